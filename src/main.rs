@@ -2,7 +2,8 @@
 
 /// The budget of a command reads its counts.
 #[global_allocator]
-static ALLOCATOR: eagle_core::process::CountingAllocator = eagle_core::process::CountingAllocator;
+static ALLOCATOR: eagle_core::process::CountingAllocator =
+    eagle_core::process::CountingAllocator::NEW;
 
 fn main() -> std::process::ExitCode {
     let build = eagle_base::build::Build {

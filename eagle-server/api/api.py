@@ -20,7 +20,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from interface import Workspace, list_interface
+from interface import Workspace, list_interface, main_path_of
 
 HERE = Path(__file__).resolve().parent
 ROOTS = ("eagle_core", "eagle_server")
@@ -34,6 +34,7 @@ forwards to the new code. An `exhaustive` line also goes when its struct gains a
 NOT_LOST = "These lines of eagle-server/api/lost.txt are not lost, or were never released. Remove them there:"
 NEW = """These lines are new. Make the items pub(crate), or keep them in an inner crate without a re-export. If it is decided
 that they are public for good, run `eagle-server/api/api.py record`:"""
+CLOSED = "These new types could never grow. Mark each #[non_exhaustive], or give it a private field:"
 WITHDRAWN = "These lines are gone, and no release had them. Run `eagle-server/api/api.py record`:"
 
 
@@ -103,9 +104,15 @@ def changes(lists: Lists, present: set[str]) -> str:
     return report([(NEW, present - lists.released - lists.unreleased), (WITHDRAWN, lists.unreleased - present)])
 
 
+def closed_types(lists: Lists, present: set[str]) -> str:
+    """Describes the new structs and enums that cannot grow. A trait can, by items with defaults."""
+    new = {main_path_of(line) for line in present - lists.released if line.startswith(("struct ", "enum "))}
+    return report([(CLOSED, {line for line in present if line.startswith("exhaustive ") and parts_of(line)[0] in new})])
+
+
 def run(command: str, lists: Lists, present: set[str]) -> str:
     """Runs `check`, `record` or `release`, and returns its complaints. If there are any, nothing has been written."""
-    faults = [breaks(lists, present), "" if command == "record" else changes(lists, present)]
+    faults = [breaks(lists, present), closed_types(lists, present), "" if command == "record" else changes(lists, present)]
     if any(faults) or command == "check":
         return "\n".join(filter(None, faults))
     if command == "release":

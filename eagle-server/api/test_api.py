@@ -149,6 +149,11 @@ class Check(unittest.TestCase):
         self.assertEqual(self.complaints("release", more), "")
         self.assertIn("released lines are gone", self.complaints("record", self.first))
 
+    def test_a_new_type_must_be_able_to_grow(self) -> None:
+        Lists(self.directory, set(), set(), set()).write()
+        refused = [line.split()[1] for line in self.complaints("record", self.first).splitlines()[1:]]
+        self.assertEqual(refused, ["eagle_outer::shapes::Point", "eagle_outer::shapes::Shape"])
+
     def test_a_lost_line_needs_a_reason_and_must_be_gone(self) -> None:
         line = "const-fn eagle_outer::shapes::origin"
         (self.directory / "lost.txt").write_text(f"# It allocates.\n{line}\n")

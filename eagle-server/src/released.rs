@@ -1,12 +1,14 @@
 //! The public paths of released versions, for items that live elsewhere now. Programs that name them keep compiling.
 //!
-//! This file is frozen: no line leaves, and none is added. The server's own code uses the inner crates directly.
+//! The list is frozen: no name leaves, and none is added. The server's own code uses the inner crates directly.
+
+use eagle_core::store::{Guard, Keyspace};
 
 pub mod acl {
     pub use eagle_acl::{
-        AccessRequest, Acl, Catalogue, ChannelUse, CommandRow, DatabaseUse, Databases, Declaration,
-        Denial, DenialContext, Identity, KeyUse, Log, LogEntry, Numbered, Place, Reason, Request,
-        RuleError, Selector, User,
+        AccessRequest, AccessRequest as Request, Acl, Catalogue, ChannelUse, CommandRow,
+        DatabaseUse, Databases, Declaration, Denial, DenialContext, DenialContext as Place,
+        Identity, KeyUse, Log, LogEntry, Numbered, Reason, RuleError, Selector, User,
     };
 }
 
@@ -59,18 +61,18 @@ pub mod cluster {
 
     pub mod proxy {
         pub use eagle_cluster::proxy::{
-            Address, Answered, Channel, Dialect, EXEC_ABORTED, Fate, ForwardedRequest, Held, Host,
-            Link, LinkError, Login, NamedScript, Order, Owner, Peer, Pool, ProxyShared,
-            Redirection, Relay, Request, Subject, Ticket, encode, encode_transaction,
-            encode_unblock, failure, is_outage,
+            Address, Answered, Channel, Dialect, EXEC_ABORTED, Fate, ForwardedRequest,
+            ForwardedRequest as Request, Held, Host, Link, LinkError, Login, NamedScript, Order,
+            Owner, Peer, Pool, ProxyShared, Redirection, Relay, Subject, Ticket, encode,
+            encode_transaction, encode_unblock, failure, is_outage,
         };
     }
 
     pub mod route {
         pub use eagle_cluster::route::{
-            CROSS_NODE, CROSS_NODE_TRANSACTION, CROSS_SLOT, DOWN, DOWN_READ_ONLY, Request, Route,
-            RoutedCommand, TRY_AGAIN, UNBOUND, redirection, redirection_for, route, route_joining,
-            towards,
+            CROSS_NODE, CROSS_NODE_TRANSACTION, CROSS_SLOT, DOWN, DOWN_READ_ONLY, Route,
+            RoutedCommand as Request, RoutedCommand, TRY_AGAIN, UNBOUND, redirection,
+            redirection_for, route, route_joining, towards,
         };
     }
 
@@ -132,9 +134,9 @@ pub mod config {
 
     pub mod kind {
         pub use eagle_base::config::kind::{
-            ByteBound, Choice, INT_MAX, INT_MIN, Int, Kind, LONG_MAX, Line, Memory,
-            MemoryOrPercent, Number, Octal, OneOf, OneOfFirst, PORT, Password, Reject, SIZE_MAX,
-            Secret, TEXT, Text, ValueSyntax, YesNo, choice, int, memory, memory_words,
+            ByteBound, Choice, INT_MAX, INT_MIN, Int, LONG_MAX, Line, Memory, MemoryOrPercent,
+            Number, Octal, OneOf, OneOfFirst, PORT, Password, Reject, SIZE_MAX, Secret, TEXT, Text,
+            ValueSyntax as Kind, ValueSyntax, YesNo, choice, int, memory, memory_words,
         };
     }
 
@@ -177,7 +179,7 @@ pub mod metrics {
     };
 
     pub mod export {
-        pub use eagle_metrics::export::{CONTENT_TYPE, Exposition, Kind, MetricKind};
+        pub use eagle_metrics::export::{CONTENT_TYPE, Exposition, MetricKind as Kind, MetricKind};
     }
 
     pub mod health {
@@ -225,8 +227,8 @@ pub mod persist {
 
     pub mod aof {
         pub use eagle_persist::aof::{
-            AofPlace, AppendLog, Durable, Figures, Found, FoundFiles, Job, Manifest, ManifestError,
-            Mode, OnDisk, Part, Place, Terms, leave, leave_late,
+            AofPlace, AofPlace as Place, AppendLog, Durable, Figures, FoundFiles as Found,
+            FoundFiles, Job, Manifest, ManifestError, Mode, OnDisk, Part, Terms, leave, leave_late,
         };
 
         pub mod form {
@@ -234,16 +236,16 @@ pub mod persist {
         }
 
         pub mod found {
-            pub use eagle_persist::aof::found::{Found, FoundFiles, ns};
+            pub use eagle_persist::aof::found_files::{FoundFiles as Found, FoundFiles, ns};
         }
 
         pub mod found_files {
-            pub use eagle_persist::aof::found_files::{Found, FoundFiles, ns};
+            pub use eagle_persist::aof::found_files::{FoundFiles as Found, FoundFiles, ns};
         }
 
         pub mod manifest {
             pub use eagle_persist::aof::manifest::{
-                AofPlace, BaseForm, Manifest, ManifestError, Part, Place,
+                AofPlace, AofPlace as Place, BaseForm, Manifest, ManifestError, Part,
             };
         }
 
@@ -280,7 +282,9 @@ pub mod persist {
     }
 
     pub mod loading {
-        pub use eagle_persist::loading::{LoadGuard, Loading, Progress, Turn, percent_of};
+        pub use eagle_persist::loading::{
+            LoadGuard, LoadGuard as Turn, Loading, Progress, percent_of,
+        };
     }
 
     pub mod rdb {
@@ -356,8 +360,8 @@ pub mod persist {
 
         pub mod listpack {
             pub use eagle_rdb::listpack::{
-                ELEMENT_OVERHEAD_BYTES_MAX, Elements, ListpackWriter, WRITTEN_BYTES_MAX, Writer,
-                elements,
+                ELEMENT_OVERHEAD_BYTES_MAX, Elements, ListpackWriter, ListpackWriter as Writer,
+                WRITTEN_BYTES_MAX, elements,
             };
         }
 
@@ -370,7 +374,7 @@ pub mod persist {
         }
 
         pub mod read_error {
-            pub use eagle_rdb::read_error::{FileAuthor, ReadError, Writer, guess};
+            pub use eagle_rdb::read_error::{FileAuthor, FileAuthor as Writer, ReadError, guess};
         }
 
         pub mod reader {
@@ -398,7 +402,7 @@ pub mod persist {
         }
 
         pub mod writer {
-            pub use eagle_rdb::writer::{RdbWriter, Use, Writer};
+            pub use eagle_rdb::writer::{RdbWriter, RdbWriter as Writer, Use};
         }
 
         pub mod ziplist {
@@ -411,7 +415,7 @@ pub mod persist {
     }
 
     pub mod saving {
-        pub use eagle_persist::saving::{Past, SaveGuard, Saving, Turn};
+        pub use eagle_persist::saving::{Past, SaveGuard, SaveGuard as Turn, Saving};
     }
 
     pub mod snapshot {
@@ -430,8 +434,8 @@ pub mod script {
     pub use eagle_script::{
         Busy, CommonEngine, CommonGuard, Engines, Failure, Finished, Function, Given, Host,
         KillError, Libraries, Library, Policy, Present, REDIS_VERSION, Refusal, Registry,
-        ReplyErrors, Returned, Run, Running, Script, ScriptError, ScriptFlags, Sha, Shared,
-        SlowScript, Source, Sources, sha_text, sha1_hex,
+        ReplyErrors, Returned, Running, Script, ScriptError, ScriptFlags, Sha, Shared,
+        SlowScript as Run, SlowScript, Source, Sources, sha_text, sha1_hex,
     };
 }
 
@@ -445,4 +449,25 @@ pub mod tls {
         HANDSHAKE_TIME_MAX, Handshake, LiveTls, RECORD_BYTES_MAX, Records, Stream, Summary, Tally,
         Wire,
     };
+}
+
+/// Keeps `node.proxy_links` of earlier releases. A field of `Node` itself would break the latest release's patterns.
+impl std::ops::Deref for crate::node::Node {
+    type Target = eagle_cluster::proxy::ProxyShared;
+
+    fn deref(&self) -> &Self::Target {
+        &self.proxy_shared
+    }
+}
+
+impl crate::pubsub::Broker {
+    pub fn turn(&self) -> crate::pubsub::PublishGuard<'_> {
+        self.lock()
+    }
+}
+
+impl crate::repl::History {
+    pub fn take_over(&self, keyspace: &Keyspace, guard: &Guard) {
+        self.become_primary(keyspace, guard);
+    }
 }

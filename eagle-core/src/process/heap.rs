@@ -8,9 +8,12 @@ thread_local! {
 }
 
 /// The system's allocator, with a count for each thread.
-pub struct CountingAllocator;
+pub struct CountingAllocator(());
 
 impl CountingAllocator {
+    /// The value for `#[global_allocator]`.
+    pub const NEW: Self = Self(());
+
     /// The bytes that this thread has allocated, minus those that it has freed. It stays 0 unless this is the global allocator.
     #[inline]
     pub fn thread_balance() -> i64 {

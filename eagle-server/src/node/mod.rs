@@ -193,16 +193,6 @@ pub struct LoadedCounts {
     pub expired: AtomicU64,
 }
 
-/// Keeps `node.proxy_links` of earlier releases. A field of `Node` itself would break the latest release's patterns.
-#[doc(hidden)]
-impl std::ops::Deref for Node {
-    type Target = ProxyShared;
-
-    fn deref(&self) -> &ProxyShared {
-        &self.proxy_shared
-    }
-}
-
 impl Node {
     /// The search indexes in the pool.
     pub(crate) fn indexes(&self) -> &crate::indexing::Indexes {

@@ -69,12 +69,6 @@ impl Broker {
         self.channels.len() == 0 && self.pattern_count() == 0
     }
 
-    /// The name of `lock` in released versions.
-    #[doc(hidden)]
-    pub fn turn(&self) -> PublishGuard<'_> {
-        self.lock()
-    }
-
     /// [`PublishGuard::publish`] for a single message.
     #[doc(hidden)]
     pub fn publish(&self, channel: &[u8], payload: &[u8], to: Receipt<'_>) -> usize {

@@ -241,12 +241,6 @@ impl History {
         keyspace.set_ring_label(guard, &label)
     }
 
-    /// The name of `become_primary` in released versions.
-    #[doc(hidden)]
-    pub fn take_over(&self, keyspace: &Keyspace, guard: &Guard) {
-        self.become_primary(keyspace, guard);
-    }
-
     /// From here on the stream is this node's own, under a new ID. Call it while nothing is added to the stream.
     pub fn become_primary(&self, keyspace: &Keyspace, guard: &Guard) {
         let mut identity = self.identity.lock();

@@ -156,6 +156,17 @@ fn only_the_tables_tell_dialects_apart() {
 }
 
 #[test]
+fn released_items_are_only_exported() {
+    let [mut uses, exports] = [
+        r"(?-u)\breleased::|::released\b",
+        "(?-u)pub use .*released::",
+    ]
+    .map(|pattern| places_in_product(pattern, r"/released\.rs"));
+    uses.retain(|place| !exports.contains(place));
+    assert!(uses.is_empty(), "use the present names: {uses:#?}");
+}
+
+#[test]
 fn the_top_level_holds_only_what_the_map_names() {
     let entries = std::fs::read_dir(workspace()).expect("the workspace is readable");
     let names = entries.map(|entry| {

@@ -40,7 +40,3 @@ pub use rule_error::{RuleError, syntax_error_cause};
 pub use selector::{AccessRequest, ChannelUse, DatabaseUse, Denial, KeyUse, Selector};
 pub use user::{User, allows_key, key_patterns};
 pub use users::Acl;
-
-// The names that released versions use.
-#[doc(hidden)]
-pub use {log::DenialContext as Place, selector::AccessRequest as Request};

@@ -206,10 +206,6 @@ pub fn redirection_for(topology: &Topology, route: Route, client: Entrance) -> O
     Some(format!("{word} {slot} {host}:{port}"))
 }
 
-// The name of this type in released versions.
-#[doc(hidden)]
-pub use RoutedCommand as Request;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -147,10 +147,6 @@ fn histogram(totals: &CommandTotals) -> Histogram {
     histogram
 }
 
-// The name of this enum in released versions.
-#[doc(hidden)]
-pub use MetricKind as Kind;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -164,10 +164,6 @@ impl Drop for LoadGuard<'_> {
     }
 }
 
-// The name that released versions use.
-#[doc(hidden)]
-pub use LoadGuard as Turn;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -282,10 +282,6 @@ impl Drop for SaveGuard<'_> {
     }
 }
 
-// The name that released versions use.
-#[doc(hidden)]
-pub use SaveGuard as Turn;
-
 #[cfg(test)]
 mod tests {
     use super::*;

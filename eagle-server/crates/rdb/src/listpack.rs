@@ -156,9 +156,6 @@ impl Default for ListpackWriter {
     }
 }
 
-#[doc(hidden)]
-pub use ListpackWriter as Writer;
-
 impl ListpackWriter {
     /// Appends a string, as an integer if it is the text of one.
     ///

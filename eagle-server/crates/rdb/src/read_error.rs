@@ -142,7 +142,3 @@ impl fmt::Display for ReadError {
 }
 
 impl std::error::Error for ReadError {}
-
-// The name that released versions use.
-#[doc(hidden)]
-pub use FileAuthor as Writer;

@@ -192,7 +192,3 @@ pub fn write_key_head(
     out.push(kind);
     string::write(out, key, compression);
 }
-
-// The name that released versions use.
-#[doc(hidden)]
-pub use RdbWriter as Writer;

@@ -102,7 +102,3 @@ impl Shared {
 
 /// The Redis version of the default dialect.
 pub const REDIS_VERSION: &str = eagle_base::config::command_line::REDIS_VERSION;
-
-// The name of this type in released versions.
-#[doc(hidden)]
-pub use running::SlowScript as Run;

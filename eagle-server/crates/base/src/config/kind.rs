@@ -452,10 +452,6 @@ pub fn memory_words(bytes: u64) -> String {
     bytes.to_string()
 }
 
-// The name of this trait in released versions.
-#[doc(hidden)]
-pub use ValueSyntax as Kind;
-
 #[cfg(test)]
 mod tests {
     use super::*;

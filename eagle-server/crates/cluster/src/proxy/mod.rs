@@ -72,7 +72,3 @@ pub use order::{Order, Ticket};
 pub use pool::{Peer, Pool, ProxyShared};
 pub use redirection::{Redirection, refuses_script};
 pub use relay::{Address, Channel, Held, Host, Owner, Relay, Subject};
-
-// The name of this type in released versions.
-#[doc(hidden)]
-pub use forwarded_request::ForwardedRequest as Request;

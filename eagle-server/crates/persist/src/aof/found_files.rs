@@ -101,10 +101,6 @@ fn move_single(place: &AofPlace, manifest: &Manifest) -> io::Result<()> {
     sync_folder(&place.single())
 }
 
-// The name that released versions use.
-#[doc(hidden)]
-pub use FoundFiles as Found;
-
 #[cfg(test)]
 mod tests {
     use super::*;

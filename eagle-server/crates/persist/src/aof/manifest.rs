@@ -392,10 +392,6 @@ impl Manifest {
     }
 }
 
-// The name that released versions use.
-#[doc(hidden)]
-pub use AofPlace as Place;
-
 #[cfg(test)]
 mod tests {
     use super::*;

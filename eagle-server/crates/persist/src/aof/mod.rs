@@ -59,7 +59,3 @@ pub use rewrite::Job;
 pub use found_files::FoundFiles;
 pub use left_at::{leave, leave_late};
 pub use manifest::{AofPlace, Manifest, ManifestError, Part};
-
-// The name that released versions use.
-#[doc(hidden)]
-pub use {found_files as found, found_files::FoundFiles as Found, manifest::AofPlace as Place};
