@@ -55,11 +55,6 @@ impl Limit {
         self.share(8, 16 * MIB)
     }
 
-    /// The rows and terms of all running queries and cursors. With their replies, they take up to three times as much.
-    fn query_bytes(self, used: u64) -> usize {
-        self.share(16, 16 * MIB + self.maxmemory.saturating_sub(used) / 3) as usize
-    }
-
     /// By how much `used` is above the limit on data.
     fn excess(self, used: u64) -> u64 {
         if self.bounds_data {
@@ -129,7 +124,8 @@ impl Memory {
 
     pub(super) fn set_limit(&self, keyspace: &Keyspace, limit: Limit) {
         self.change(|counts| counts.limit = limit);
-        eagle_search::limits::set_shared_bytes_max(limit.query_bytes(keyspace.used_bytes()));
+        let room = limit.share(1, 0).saturating_sub(keyspace.used_bytes());
+        eagle_budget::limit_queries(room, limit.share(16, 16 * MIB));
     }
 
     fn change(&self, change: impl FnOnce(&mut Counts)) {

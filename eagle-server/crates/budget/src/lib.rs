@@ -8,10 +8,15 @@
 
 #![forbid(unsafe_code)]
 
+mod ledger;
+
+pub use ledger::{Claim, limit_queries, query_bytes_max};
+
 use eagle_core::process::{CountingAllocator, give_back_heap};
+use ledger::LEDGER;
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// The limits are compared after this many steps, or this many more bytes. A command below both reads no clock, and never fails.
@@ -25,8 +30,6 @@ const SHUTDOWN_TIME_MAX: Duration = Duration::from_millis(500);
 /// After a command that has taken this much, free memory goes back to the system. Otherwise each thread would keep its own peak.
 const GIVEN_BACK_BYTES_MIN: i64 = 32 << 20;
 
-/// The memory of all running commands, as of their last reviews.
-static TOTAL_BYTES: AtomicI64 = AtomicI64::new(0);
 static SHUTDOWNS: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
@@ -67,7 +70,7 @@ pub fn run<T>(limits: Limits, work: impl FnOnce() -> T) -> Result<T, Exceeded> {
     .resume();
     let ended = catch_unwind(AssertUnwindSafe(work));
     if let Some(account) = suspend().filter(|account| account.peak > 0) {
-        TOTAL_BYTES.fetch_sub(account.reported, Relaxed);
+        LEDGER.lock().add_to_commands(-account.reported, 0);
         if account.peak >= GIVEN_BACK_BYTES_MIN {
             give_back_heap();
         }
@@ -146,7 +149,7 @@ struct Account {
     base: i64,
     /// The time of the first review.
     started: Option<Instant>,
-    /// Its part of [`TOTAL_BYTES`], and the highest part so far.
+    /// Its part of the ledger, and the highest part so far.
     reported: i64,
     peak: i64,
 }
@@ -163,11 +166,9 @@ impl Account {
         let bytes = (CountingAllocator::thread_balance() + needed - self.base).max(0);
         let change = bytes - self.reported;
         if change.abs() >= REVIEW_BYTES {
-            let fits = |total: &i64| change < 0 || *total as u64 <= self.limits.bytes;
-            // A refused command adds nothing, so it does not take others with it.
-            TOTAL_BYTES
-                .try_update(Relaxed, Relaxed, |total| Some(total + change).filter(fits))
-                .map_err(|_| Exceeded::Memory)?;
+            if !LEDGER.lock().add_to_commands(change, self.limits.bytes) {
+                return Err(Exceeded::Memory);
+            }
             self.reported = bytes;
             self.peak = self.peak.max(bytes);
         }

@@ -9,10 +9,10 @@ use super::{Request, Scoring, Shard};
 use crate::document::{self, Document};
 use crate::expression::{Selection, Value};
 use crate::index::{Change, Index, Scope, Wanted};
-use crate::limits::shared_bytes_max;
 use crate::query::Query;
 use crate::schema::Source;
 use crate::{Deadline, Error, Record};
+use eagle_budget::query_bytes_max;
 
 /// The state of a key, compared with its document in the index.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -87,7 +87,7 @@ impl<'a> Loader<'a> {
         let (mut result, mut changed) = (Ok(Loaded::Gone), None);
         shard.keys.read(&key, &mut |record, may_differ| {
             if may_differ && document::digest(schema, &record) != row.digest {
-                changed = Some(Document::extract(schema, &record, shared_bytes_max()));
+                changed = Some(Document::extract(schema, &record, query_bytes_max()));
             }
             result = self.fill(row, &record, budget).map(|()| Loaded::Same);
         })?;

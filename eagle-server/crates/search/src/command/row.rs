@@ -5,8 +5,8 @@ use std::cmp::Ordering;
 use serde::{Deserialize, Serialize};
 
 use crate::expression::Value;
-use crate::limits::Claim;
 use crate::{Deadline, Error};
+use eagle_budget::Claim;
 
 /// A document that matches, or a group.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -95,7 +95,7 @@ struct Work(usize);
 impl Work {
     fn add(&mut self, bytes: usize) -> Result<(), Error> {
         self.0 = self.0.saturating_add(bytes);
-        match self.0 > WORK_MAX.min(crate::limits::shared_bytes_max()) {
+        match self.0 > WORK_MAX.min(eagle_budget::query_bytes_max()) {
             true => Err("SEARCH_LIMIT_OVER The expression handles too much text".into()),
             false => Ok(()),
         }

@@ -3,9 +3,9 @@
 use super::grant::Grant;
 use crate::command::request::errors::CommandError;
 use crate::node::Node;
+use eagle_budget::Claim;
 use eagle_cluster::NodeId;
 use eagle_search::command::Cursor;
-use eagle_search::limits::Claim;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -65,7 +65,10 @@ pub(in crate::command) fn open(
     let tag = topology.map_or(0, |topology| tag_of(&topology.node(topology.myself()).id));
     let limits = node.config.added().load().search.clone();
     let bytes = cursor.bytes() + OVERHEAD_BYTES;
-    let claim = Claim::of(bytes).map_err(|text| CommandError::owned(text.into_owned()))?;
+    let claim = Claim::default();
+    claim
+        .add(bytes)
+        .map_err(|text| CommandError::owned(text.into_owned()))?;
     let id = {
         let mut open = OPEN.lock();
         let mut ids =

@@ -1,7 +1,7 @@
 //! The limits of one query's time and memory.
 
-use crate::limits::Claim;
 use crate::{Deadline, Error};
+use eagle_budget::Claim;
 use std::cell::Cell;
 
 /// The most memory for the expanded terms and the sets of documents of a query. It suffices for about a million rare terms.

@@ -18,10 +18,10 @@ pub use top::{Order, Top};
 use super::Index;
 use super::segment::Group;
 use super::segment::postings::{Cursor, END};
-use crate::limits::Claim;
 use crate::query::{Pattern, Query};
 use crate::schema::FieldId;
 use crate::{Deadline, Error, Slots};
+use eagle_budget::Claim;
 use run::Run;
 
 /// A test of a key.

@@ -4,9 +4,9 @@ use super::run::{Matches, Run};
 use super::{Hit, Scope, Sorted, Wanted};
 use crate::Error;
 use crate::index::Index;
-use crate::limits::Claim;
 use crate::query::Query;
 use crate::schema::FieldId;
+use eagle_budget::Claim;
 use std::cmp::Ordering;
 
 /// An order of matches. Those without a value come last. Among equals the older comes first, or the newer with `descending`.
