@@ -1,7 +1,9 @@
 //! The state of one node: `Node` is shared by all threads, `Thread` belongs to one worker thread.
 
+pub(crate) mod cursors;
 pub(crate) mod debug_sleep;
 pub(crate) mod paging;
+pub(crate) mod services;
 pub(crate) mod shutdown;
 pub(crate) mod spare_time;
 
@@ -196,7 +198,7 @@ pub struct LoadedCounts {
 impl Node {
     /// The search indexes in the pool.
     pub(crate) fn indexes(&self) -> &crate::indexing::Indexes {
-        &self.paging.indexes
+        &self.services().indexes
     }
 
     /// `maxmemory`, as it applies to search.

@@ -13,11 +13,10 @@
 use crate::session::ClientInfo;
 use eagle_core::store::{Keyspace, Lacking};
 use eagle_metrics::Counter;
-use eagle_persist::shm_pool::ShmPool;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 /// The most pages that one reader has in flight. A request that needs more pages is read separately.
@@ -45,10 +44,7 @@ pub struct Paging {
     pub(crate) shared_bytes: AtomicU64,
     /// Bytes that the process has made the kernel write to disks, as of the last second.
     pub(crate) written_bytes: AtomicU64,
-    /// Set if the pool lies in shared memory, and goes to its file at the end.
-    pub(crate) shm_pool: OnceLock<Arc<ShmPool>>,
-    /// See [`Node::indexes`](super::Node::indexes). A field of `Node` itself would break the released interface.
-    pub(super) indexes: crate::indexing::Indexes,
+    pub(super) services: super::services::Services,
     /// How much of the pool may be in memory; 0 if there is no bound.
     pub bytes_max: AtomicU64,
     /// How often requests have waited for the disk, and for how long.

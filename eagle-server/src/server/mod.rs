@@ -220,7 +220,7 @@ fn serve(
     );
     let node = Arc::new(Node { tls, ..node });
     if let Some(shm) = opened.shm {
-        node.paging.shm_pool.get_or_init(|| shm);
+        node.services().shm_pool.get_or_init(|| shm);
     }
     if let Some(signals) = signals {
         node.shutdown.obey(signals);
@@ -266,7 +266,7 @@ fn take_down(node: Arc<Node>, running: Option<cluster::start::Running>) -> Resul
     const IN_USE: &str =
         "The pool is still in use at shutdown; it will be recovered at the next start";
     let note = opening::failure_note(&node);
-    let shm = node.paging.shm_pool.get().cloned();
+    let shm = node.services().shm_pool.get().cloned();
     let Node {
         keyspace, cluster, ..
     } = Arc::into_inner(node).ok_or(IN_USE)?;

@@ -60,7 +60,7 @@ pub fn loss(node: &Node) -> Option<Loss> {
             None => Loss::Removed(from),
         });
     }
-    if let Some(shm) = node.paging.shm_pool.get() {
+    if let Some(shm) = node.services().shm_pool.get() {
         let from = shm.home().to_owned();
         match shm.present_home() {
             None => return Some(Loss::Removed(from)),
@@ -75,7 +75,7 @@ pub fn loss(node: &Node) -> Option<Loss> {
 /// its disk must have room.
 pub fn loss_after_sync(node: &Node) -> Option<Loss> {
     loss(node).or_else(|| {
-        let stored = match node.paging.shm_pool.get() {
+        let stored = match node.services().shm_pool.get() {
             Some(shm) => shm.check_room(),
             None => node.keyspace.sync(),
         };

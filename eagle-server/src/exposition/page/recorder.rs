@@ -115,7 +115,7 @@ impl<'a> Keeper<'a> {
             file: None,
             has_failed: false,
         };
-        let home = node.paging.shm_pool.get().map(|shm| shm.home());
+        let home = node.services().shm_pool.get().map(|shm| shm.home());
         let path = home.or(node.opened.0.path.as_deref());
         let path: Option<PathBuf> = path.map(|pool| pool.with_added_extension("timeline"));
         match path.as_deref().map(TimelineFile::open) {

@@ -348,7 +348,7 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
     let path = &cx.config.pool.pool_path;
     report.field("pool_path", path.replace(['\r', '\n'], "?"));
     report.field("pool_medium", opened.medium);
-    let shm = cx.node.paging.shm_pool.get().map(|shm| shm.file());
+    let shm = cx.node.services().shm_pool.get().map(|shm| shm.file());
     let kind = match (&shm, &opened.path) {
         (Some(_), _) => "shm",
         (None, Some(_)) => "file",

@@ -5,8 +5,9 @@ use super::{names, query};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::service::search::cursors::{self, Owner};
 use crate::command::service::search::{peers, threads};
+use crate::node::Node;
+use crate::node::cursors::{self, Owner};
 use eagle_cluster::TopologyNode;
 use eagle_core::resp::Protocol;
 use serde::{Deserialize, Serialize};
@@ -24,11 +25,12 @@ struct Use {
 
 impl Use {
     /// The client's reply; `None` if the cursor is not here.
-    fn run(&self) -> Option<Vec<u8>> {
-        match self.deletes {
-            true => cursors::delete(self.id, &self.owner).then(|| OK.to_vec()),
-            false => cursors::read(self.id, &self.owner, self.count, self.resp3),
+    fn run(&self, node: &Node) -> Option<Vec<u8>> {
+        let cursors = &node.services().cursors;
+        if self.deletes {
+            return cursors.delete(self.id, &self.owner).then(|| OK.to_vec());
         }
+        cursors.read(self.id, &self.owner, self.count, self.resp3)
     }
 
     fn missing(&self) -> CommandError {
@@ -71,25 +73,25 @@ pub(super) fn cursor(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if !args.is_empty() {
         return Err(errors::SYNTAX);
     }
-    let resp3 = cx.out.protocol() == Protocol::Resp3;
-    let (wanted, others) = (
-        Use {
-            id,
-            owner: owner(cx),
-            deletes,
-            count,
-            resp3,
-        },
-        other_holders(cx, id),
-    );
+    let wanted = Use {
+        id,
+        owner: owner(cx),
+        deletes,
+        count,
+        resp3: cx.out.protocol() == Protocol::Resp3,
+    };
+    let others = other_holders(cx, id);
     if !cx.may_block && others.is_empty() {
-        cx.out.raw(&wanted.run().ok_or_else(|| wanted.missing())?);
+        cx.out
+            .raw(&wanted.run(cx.node).ok_or_else(|| wanted.missing())?);
         return Ok(Flow::Done);
     }
     let until = Instant::now() + Duration::from_millis(cx.config.cluster.cluster_proxy_timeout);
     later(cx, args.argv(), async move |thread| {
         let here = wanted.clone();
-        let (mut reply, mut others) = (threads::run(move || Ok(here.run())).await?, others.iter());
+        let own = thread.node.clone();
+        let mut reply = threads::run(move || Ok(here.run(&own))).await?;
+        let mut others = others.iter();
         while reply.is_none()
             && let Some(node) = others.next()
         {
@@ -127,7 +129,8 @@ pub(super) fn for_other_node(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     if wanted.owner.db != cx.db() {
         return Err(peers::MALFORMED);
     }
-    later(cx, &args.argv()[..1], async move |_| {
-        threads::run(move || Ok(for_node(&wanted.run()))).await
+    later(cx, &args.argv()[..1], async move |thread| {
+        let node = thread.node.clone();
+        threads::run(move || Ok(for_node(&wanted.run(&node)))).await
     })
 }

@@ -9,12 +9,11 @@ use super::{cursor, error};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
-use crate::command::request::permission;
+use crate::command::request::permission::{self, catalogue, request_of};
 use crate::command::request::spec::Flags;
-use crate::command::service::search::cursors::{self, Opener};
-use crate::command::service::search::grant::Grant;
 use crate::command::service::search::peers::{self, MALFORMED};
 use crate::command::service::search::threads;
+use crate::node::cursors::Opener;
 use crate::node::{Node, Thread};
 use eagle_search::Reply;
 use eagle_search::command::Outcome as Finished;
@@ -52,9 +51,18 @@ fn parse(
 ) -> Result<(Arc<Search>, Option<Opener>), CommandError> {
     let schema = names::find(cx, args.word()?).ok_or(NOT_FOUND)?;
     let search = Search::of_query(cx, args.argv(), schema)?;
-    let opener = search.request()?.has_cursor().then(|| Opener {
-        owner: cursor::owner(cx),
-        grant: Grant::new(cx, args.argv(), search.order.patterns.clone()),
+    let opener = search.request()?.has_cursor().then(|| {
+        let argv = args.argv();
+        let request = request_of(cx.session, &cx.config, cx.entry, argv);
+        Opener {
+            owner: cursor::owner(cx),
+            catalogue: catalogue(),
+            user: cx.session.user.clone(),
+            command: request.command,
+            words: [argv[0].to_vec(), argv[1].to_vec()],
+            databases: request.databases,
+            patterns: search.order.patterns.clone(),
+        }
     });
     Ok((search, opener))
 }
@@ -150,7 +158,9 @@ fn finish(
         }
         Finished::Cursor(cursor) => {
             let opener = opener.expect("the request has a cursor");
-            cursors::open(node, opener.clone(), cursor, search.order.settings.resp3)
+            let cursors = &node.services().cursors;
+            let opened = cursors.open(node, opener.clone(), cursor, search.order.settings.resp3);
+            opened.map_err(error)
         }
     }
 }

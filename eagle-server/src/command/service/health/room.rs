@@ -33,7 +33,7 @@ pub fn pool_room(node: &Node, measured: &Measured) -> PoolRoom {
         limit: medium.unwrap_or(usage.capacity).max(usage.used),
         bound: match node.opened.0.path {
             _ if medium.is_none() && node.config.load().pool.pool_size != 0 => "pool-size",
-            Some(_) if node.paging.shm_pool.get().is_some() => "the size of /dev/shm",
+            Some(_) if node.services().shm_pool.get().is_some() => "the size of /dev/shm",
             Some(_) => "its disk",
             None => "the machine's memory",
         },

@@ -1,8 +1,6 @@
-//! The node's own work for search: threads, cursors, and the definitions of indexes on all nodes of a cluster.
+//! The node's own work for search: threads, and the definitions of indexes on all nodes of a cluster.
 
-pub(in crate::command) mod cursors;
 pub(in crate::command) mod definitions;
-pub(in crate::command) mod grant;
 pub(in crate::command) mod peers;
 pub(in crate::command) mod shared;
 pub(in crate::command) mod spreading;

@@ -5,7 +5,7 @@
 
 use super::peers::{self, Failure, Sender, join_all};
 use super::shared::{self, SHARED};
-use super::{cursors, definitions, threads};
+use super::{definitions, threads};
 use crate::command::request::errors::CommandError;
 use crate::node::{Node, Thread};
 use eagle_cluster::proxy::Pool;
@@ -206,7 +206,7 @@ pub(crate) fn watch(node: &Arc<Node>, stop: &AtomicBool) {
     // The inputs of the last comparison of pool and catalogue, and the last error in the log.
     let (mut checked, mut logged) = (None, None);
     while !stop.load(Ordering::Acquire) {
-        cursors::expire();
+        node.services().cursors.expire();
         let Some(cluster) = &node.cluster else {
             std::thread::park_timeout(RETRY_PAUSE);
             continue;
