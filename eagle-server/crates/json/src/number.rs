@@ -114,20 +114,6 @@ pub(crate) fn write_float(out: &mut Vec<u8>, number: f64) {
     }
 }
 
-/// The text of C's `%.17g`.
-pub(crate) fn seventeen_digits(number: f64) -> String {
-    let trimmed = |text: &str| match text.contains('.') {
-        true => text.trim_end_matches('0').trim_end_matches('.').to_owned(),
-        false => text.to_owned(),
-    };
-    let text = format!("{number:.16e}");
-    let (digits, exponent) = text.split_once('e').unwrap_or((&text, "0"));
-    match exponent.parse::<i32>().unwrap_or(0) {
-        exponent @ -4..17 => trimmed(&format!("{number:.*}", (16 - exponent) as usize)),
-        exponent => format!("{}e{exponent:+03}", trimmed(digits)),
-    }
-}
-
 /// The elements as an array of 32-bit floats, if that is shorter and each prints as before.
 pub(crate) fn floats(count: usize, items: &[u8]) -> Option<Vec<u8>> {
     let single = |value: Value<'_>, tag: u8| {

@@ -7,4 +7,4 @@ mod reply;
 pub mod words;
 
 pub use dialect::Family;
-pub use reply::Reply;
+pub use reply::{Reply, write_digits};

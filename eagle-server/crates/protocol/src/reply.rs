@@ -1,6 +1,7 @@
-//! A reply as a tree, which can be written in RESP2 or RESP3.
+//! A reply as a tree, which can be written in RESP2 or RESP3, and the text of numbers in replies.
 
 use eagle_core::resp::Writer;
+use std::io::Write;
 
 /// A reply. RESP2 has no maps, sets, doubles or booleans: it gets flat arrays, strings and integers in their place.
 #[derive(Clone, Debug, PartialEq)]
@@ -65,5 +66,40 @@ impl Reply {
                 }
             }
         }
+    }
+}
+
+/// Writes a number with `precision` significant digits, from 1 to 24, like C's `%g`.
+pub fn write_digits(out: &mut Vec<u8>, number: f64, precision: usize) {
+    if number.is_nan() {
+        return out.extend_from_slice(b"nan");
+    }
+    if number.is_sign_negative() {
+        out.push(b'-');
+    }
+    if number.is_infinite() {
+        return out.extend_from_slice(b"inf");
+    }
+    let mut buffer = std::io::Cursor::new([0; 32]);
+    let _ = write!(buffer, "{:.*e}", precision - 1, number.abs());
+    let text = str::from_utf8(&buffer.get_ref()[..buffer.position() as usize]).unwrap_or_default();
+    let (mantissa, exponent) = text.split_once('e').unwrap_or((text, "0"));
+    let exponent: i32 = exponent.parse().unwrap_or(0);
+    let (first, rest) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let is_scientific = exponent < -4 || exponent >= precision as i32;
+    let fraction = if exponent < 0 && !is_scientific {
+        out.extend_from_slice(&b"0.000"[..=exponent.unsigned_abs() as usize]);
+        out.extend_from_slice(first.as_bytes());
+        rest.trim_end_matches('0')
+    } else {
+        let (whole, fraction) = rest.split_at(if is_scientific { 0 } else { exponent as usize });
+        let fraction = fraction.trim_end_matches('0');
+        out.extend(first.bytes().chain(whole.bytes()));
+        out.extend((!fraction.is_empty()).then_some(b'.'));
+        fraction
+    };
+    out.extend_from_slice(fraction.as_bytes());
+    if is_scientific {
+        let _ = write!(out, "e{exponent:+03}");
     }
 }

@@ -19,6 +19,7 @@ use crate::path::{Match, Miss, Path, Selection, Selector};
 use crate::requests::SET;
 use crate::value::{Kind, UNSIGNED, Value};
 use crate::{Changes, Error, Pieces, Request, Rules};
+use eagle_core::text::integer::parse_i64;
 use eagle_protocol::words::is;
 
 /// A request for one key.
@@ -101,12 +102,7 @@ impl<'a> Call<'a> {
     }
 
     fn integer(&self, at: usize) -> Result<i64, Error> {
-        let word = self.word(at)?;
-        let number = str::from_utf8(word)
-            .ok()
-            .and_then(|text| text.parse::<i64>().ok());
-        let number = number.filter(|number| itoa::Buffer::new().format(*number).as_bytes() == word);
-        number.ok_or_else(|| self.rules.not_an_integer().into())
+        Ok(parse_i64(self.word(at)?).ok_or(self.rules.not_an_integer())?)
     }
 
     /// The first argument; by default the root, in the legacy syntax.

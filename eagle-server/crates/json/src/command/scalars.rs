@@ -3,10 +3,11 @@
 use super::editor::{COPIED_BYTES_MAX, Editor, Legacy, places};
 use super::{Alone, Call, Outcome, Reply};
 use crate::Error;
-use crate::number::{seventeen_digits, write_float};
+use crate::number::write_float;
 use crate::parse::parse;
 use crate::path::{Path, Selector};
 use crate::value::{self, ARRAY, FALSE, Kind, OBJECT, TEXT, TRUE, Value};
+use eagle_core::text::double::DoubleText;
 
 const FOUND: &str = "no edit of a scalar removes a place";
 
@@ -74,7 +75,7 @@ fn result(
         }
         _ => Value {
             tag: TEXT,
-            body: seventeen_digits(float).as_bytes(),
+            body: DoubleText::new(float).as_bytes(),
         }
         .write(&mut out),
     }

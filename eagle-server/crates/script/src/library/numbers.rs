@@ -1,6 +1,6 @@
 //! Numbers as Lua prints and parses them (`%.14g`, `strtod`), with short ways for numbers of few digits.
 
-use std::io::Write;
+use eagle_protocol::write_digits;
 
 /// The significant digits of Lua's `tostring`.
 pub(crate) const PRECISION: usize = 14;
@@ -81,41 +81,7 @@ fn write_short(out: &mut Vec<u8>, number: f64, precision: usize) -> bool {
 /// Writes a number with `precision` significant digits, at most 14, like `%g`.
 pub(crate) fn write_general(out: &mut Vec<u8>, number: f64, precision: usize) {
     if !write_short(out, number, precision) {
-        write_long(out, number, precision);
-    }
-}
-
-fn write_long(out: &mut Vec<u8>, number: f64, precision: usize) {
-    if number.is_nan() {
-        return out.extend_from_slice(b"nan");
-    }
-    if number.is_sign_negative() {
-        out.push(b'-');
-    }
-    if number.is_infinite() {
-        return out.extend_from_slice(b"inf");
-    }
-    let mut buffer = std::io::Cursor::new([0; 32]);
-    let _ = write!(buffer, "{:.*e}", precision - 1, number.abs());
-    let text = str::from_utf8(&buffer.get_ref()[..buffer.position() as usize]).unwrap_or_default();
-    let (mantissa, exponent) = text.split_once('e').unwrap_or((text, "0"));
-    let exponent: i32 = exponent.parse().unwrap_or(0);
-    let (first, rest) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let is_scientific = exponent < -4 || exponent >= precision as i32;
-    let fraction = if exponent < 0 && !is_scientific {
-        out.extend_from_slice(&b"0.000"[..=exponent.unsigned_abs() as usize]);
-        out.extend_from_slice(first.as_bytes());
-        rest.trim_end_matches('0')
-    } else {
-        let (whole, fraction) = rest.split_at(if is_scientific { 0 } else { exponent as usize });
-        let fraction = fraction.trim_end_matches('0');
-        out.extend(first.bytes().chain(whole.bytes()));
-        out.extend((!fraction.is_empty()).then_some(b'.'));
-        fraction
-    };
-    out.extend_from_slice(fraction.as_bytes());
-    if is_scientific {
-        let _ = write!(out, "e{exponent:+03}");
+        write_digits(out, number, precision);
     }
 }
 
@@ -166,7 +132,7 @@ mod tests {
             let (plain, len) = parse_plain(text.as_bytes()).unwrap();
             assert_eq!((plain.to_bits(), len), (number.to_bits(), text.len()));
             let (mut long, precision) = (Vec::new(), PRECISION - round % 7 * (round % 3));
-            write_long(&mut long, number, precision);
+            write_digits(&mut long, number, precision);
             assert_eq!(general(number, precision).as_bytes(), long, "{text}");
         }
     }

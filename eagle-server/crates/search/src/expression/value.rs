@@ -203,17 +203,7 @@ pub fn number_text(number: f64, precision: usize) -> String {
     if number.fract() == 0.0 && number.abs() < i64::MAX as f64 {
         return itoa::Buffer::new().format(number as i64).into();
     }
-    let scientific = format!("{number:.*e}", precision - 1);
-    let Some((digits, exponent)) = scientific.split_once('e') else {
-        return scientific.to_lowercase();
-    };
-    let trimmed = |text: &str| match text.contains('.') {
-        true => text.trim_end_matches('0').trim_end_matches('.').to_owned(),
-        false => text.to_owned(),
-    };
-    let exponent: isize = exponent.parse().expect("an exponent is an integer");
-    match usize::try_from(precision as isize - 1 - exponent) {
-        Ok(decimals) if exponent >= -4 => trimmed(&format!("{number:.decimals$}")),
-        _ => format!("{}e{exponent:+03}", trimmed(digits)),
-    }
+    let mut text = Vec::new();
+    eagle_protocol::write_digits(&mut text, number, precision);
+    String::from_utf8(text).expect("digits are ASCII")
 }
