@@ -3,7 +3,12 @@
 use super::Node;
 use super::cursors::Cursors;
 use crate::indexing::Indexes;
+use eagle_cluster::sharing::{Spread, Subject};
 use eagle_persist::shm_pool::ShmPool;
+use eagle_search::schema::Schema;
+use parking_lot::{Mutex, RwLock};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 #[derive(Default)]
@@ -12,6 +17,26 @@ pub(crate) struct Services {
     pub shm_pool: OnceLock<Arc<ShmPool>>,
     pub indexes: Indexes,
     pub cursors: Cursors,
+    /// Slots are locked before this lock, never after it.
+    pub definitions: RwLock<Shared>,
+    /// The path of the file, and the digest of the catalogue in it. Queries never wait for this lock.
+    pub definitions_file: Mutex<Option<(PathBuf, u64)>>,
+}
+
+/// This node's copy of the cluster's index definitions.
+pub(crate) struct Shared {
+    pub spread: Spread,
+    /// The decoded values of the catalogue, by database and name.
+    pub schemas: BTreeMap<(u8, Vec<u8>), Arc<Schema>>,
+}
+
+impl Default for Shared {
+    fn default() -> Shared {
+        Shared {
+            spread: Spread::new(Subject::Indexes),
+            schemas: BTreeMap::new(),
+        }
+    }
 }
 
 impl Node {

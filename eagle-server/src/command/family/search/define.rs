@@ -48,7 +48,7 @@ fn check_cluster(cx: &Context<'_>, edits: &[Edit]) -> Result<(), CommandError> {
     }
     let mut schemas = edits.iter().filter_map(|edit| edit.schema.as_deref());
     match schemas.any(|schema| definitions::home(schema).is_none()) {
-        true => spreading::require_eagledb(&topology),
+        true => spreading::require_eagledb(cx.node, &topology),
         false => Ok(()),
     }
 }
@@ -62,7 +62,8 @@ pub(super) fn record(cx: &mut Context<'_>, edits: &[Edit]) -> Result<Vec<u8>, Co
         })?;
     }
     let cluster = cx.node.cluster.as_ref().filter(|_| !cx.session.is_primary);
-    Ok(cluster.map_or_else(Vec::new, |cluster| definitions::share(cluster, edits)))
+    let entries = cluster.map(|cluster| definitions::share(cx.node, cluster, edits));
+    Ok(entries.unwrap_or_default())
 }
 
 fn change(cx: &mut Context<'_>, args: &Args<'_>, edits: &[Edit]) -> Outcome {
@@ -176,7 +177,8 @@ fn drop_with(cx: &mut Context<'_>, mut args: Args<'_>, name: &[u8], deletes: boo
 async fn drop_aside(thread: &Thread, search: Arc<Search>) -> Result<(), CommandError> {
     let edits = move || vec![Edit::drop(search.order.db, &search.schema)];
     if let Some(cluster) = &thread.node.cluster {
-        return spreading::spread(thread, &definitions::share(cluster, &edits())).await;
+        let entries = definitions::share(&thread.node, cluster, &edits());
+        return spreading::spread(thread, &entries).await;
     }
     while !thread.node.following.is_replica() {
         let (node, edits) = (thread.node.clone(), edits());

@@ -25,7 +25,7 @@ pub(in crate::command::family) fn drop_flushed(cx: &Context<'_>, databases: Rang
         });
         edits.extend(all.iter().map(|schema| Edit::drop(db, schema)));
     }
-    definitions::share(cluster, &edits)
+    definitions::share(cx.node, cluster, &edits)
 }
 
 /// Drops the indexes of the client's namespace. Returns the entries to spread.
@@ -50,12 +50,12 @@ pub(in crate::command::family) fn drop_in_namespace(
 
 /// Drops all indexes on this node alone, so that they do not reach its next cluster.
 pub(in crate::command::family) fn leave_cluster(cx: &mut Context<'_>) -> Result<(), CommandError> {
-    spreading::forget();
+    spreading::forget(cx.node);
     for db in 0..DATABASES_MAX as u8 {
         for schema in indexing::definitions(&cx.view, db) {
             let replicate = |db, words: &[&[u8]]| cx.effects.also(db, words);
             definitions::apply(cx.node, &mut cx.view, &Edit::drop(db, &schema), replicate)?;
         }
     }
-    shared::store()
+    shared::store(cx.node)
 }

@@ -6,7 +6,6 @@ use super::shard::{Job, check_up};
 use crate::command::request::context::Context;
 use crate::command::request::errors::CommandError;
 use crate::command::service::search::peers::{self, Failure, Sender, join_all};
-use crate::command::service::search::shared::SHARED;
 use crate::command::service::search::{definitions, spreading, threads};
 use crate::node::{Node, Thread};
 use eagle_cluster::route::TRY_AGAIN;
@@ -115,8 +114,8 @@ async fn present_schema(
 ) -> Result<Arc<Schema>, CommandError> {
     if node.cluster.is_some() {
         spreading::settle(node).await?;
-        return SHARED
-            .read()
+        let shared = node.services().definitions.read();
+        return shared
             .find(search.order.db, &search.order.name)
             .ok_or(NOT_FOUND);
     }

@@ -85,7 +85,7 @@ pub(in crate::command::family) fn spread_after(
         return reply(cx);
     }
     if !cx.may_block {
-        return match shared::store() {
+        return match shared::store(cx.node) {
             Ok(()) => reply(cx),
             Err(error) => cx.fail_late(&error),
         };

@@ -47,7 +47,7 @@ pub(super) fn find(cx: &Context<'_>, name: &[u8]) -> Option<Arc<Schema>> {
 pub(super) fn all(cx: &Context<'_>, db: u8) -> Vec<Arc<Schema>> {
     let mut all = match cx.session.is_primary {
         true => indexing::definitions(&cx.view, db),
-        false => definitions::all(&cx.view, db),
+        false => definitions::all(cx.node, &cx.view, db),
     };
     all.retain(|schema| is_visible(prefix(cx), schema));
     all

@@ -1,11 +1,11 @@
 //! Finding and changing the definitions of indexes: in the pool, in the replication stream, and in the cluster's catalogue.
 
-use super::shared::{SHARED, Shared};
 use crate::command::notify::end::commit;
 use crate::command::request::context::SLOTS_WAIT_MAX;
 use crate::command::request::errors::CommandError;
 use crate::command::request::types::modules;
 use crate::indexing;
+use crate::node::services::Shared;
 use crate::node::{Node, unix_ms};
 use eagle_base::log::user_data;
 use eagle_cluster::Cluster;
@@ -63,14 +63,15 @@ pub(in crate::command) fn find(
     if node.cluster.is_none() {
         return in_pool();
     }
-    let shared = SHARED.read().find(db, name);
-    shared.or_else(|| in_pool().filter(|schema| SHARED.read().entry(db, &schema.name).is_none()))
+    let shared = &node.services().definitions;
+    let found = shared.read().find(db, name);
+    found.or_else(|| in_pool().filter(|schema| shared.read().entry(db, &schema.name).is_none()))
 }
 
 /// All indexes that clients know in a database.
-pub(in crate::command) fn all(view: &View<'_>, db: u8) -> Vec<Arc<Schema>> {
+pub(in crate::command) fn all(node: &Node, view: &View<'_>, db: u8) -> Vec<Arc<Schema>> {
     let mut all = indexing::definitions(view, db);
-    let shared = SHARED.read();
+    let shared = node.services().definitions.read();
     all.retain(|schema| shared.entry(db, &schema.name).is_none());
     all.extend(shared.of_db(db).cloned());
     all
@@ -165,8 +166,9 @@ fn warn_of_replicas(node: &Node, name: &[u8]) {
 }
 
 /// Records changes for the whole cluster. Returns their entries, which the caller spreads.
-pub(in crate::command) fn share(cluster: &Cluster, edits: &[Edit]) -> Vec<u8> {
-    SHARED.write().record(cluster, edits, unix_ms())
+pub(in crate::command) fn share(node: &Node, cluster: &Cluster, edits: &[Edit]) -> Vec<u8> {
+    let mut shared = node.services().definitions.write();
+    shared.record(cluster, edits, unix_ms())
 }
 
 pub(in crate::command) fn takes_writes(node: &Node) -> bool {
@@ -216,7 +218,7 @@ fn differences(node: &Node, view: &View<'_>) -> Differences {
     let mut found = Differences::default();
     for db in (0..node.config.load().databases()).map(|db| db as u8) {
         let in_pool = indexing::definitions(view, db);
-        found.add(db, &in_pool, &SHARED.read());
+        found.add(db, &in_pool, &node.services().definitions.read());
     }
     // Drops come first, as they make room.
     found.missing.sort_by_key(|edit| edit.schema.is_some());
@@ -261,7 +263,7 @@ pub(super) fn reconcile(node: &Node) -> Result<bool, CommandError> {
     }
     apply_aside(node, |view| {
         let mut found = differences(node, view);
-        let mut shared = SHARED.write();
+        let mut shared = node.services().definitions.write();
         found
             .unrecorded
             .retain(|edit| shared.entry(edit.db, &edit.name).is_none());

@@ -5,34 +5,12 @@ use super::definitions::Edit;
 use super::peers::MALFORMED;
 use crate::command::request::errors::CommandError;
 use crate::node::Node;
+use crate::node::services::Shared;
 use eagle_cluster::Cluster;
-use eagle_cluster::sharing::{self, Catalogue, Entry, Key, Kind, Spread, Subject, file};
+use eagle_cluster::sharing::{self, Catalogue, Entry, Key, Kind, file};
 use eagle_search::schema::Schema;
-use parking_lot::{Mutex, RwLock};
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock};
-
-/// Slots are locked before this lock, never after it.
-pub(in crate::command) static SHARED: LazyLock<RwLock<Shared>> = LazyLock::new(RwLock::default);
-
-/// The path of the file, and the digest of the catalogue in it. Queries never wait for this lock.
-static FILE: Mutex<Option<(PathBuf, u64)>> = Mutex::new(None);
-
-pub(in crate::command) struct Shared {
-    pub(super) spread: Spread,
-    /// The decoded values of the catalogue, by database and name.
-    schemas: BTreeMap<(u8, Vec<u8>), Arc<Schema>>,
-}
-
-impl Default for Shared {
-    fn default() -> Shared {
-        Shared {
-            spread: Spread::new(Subject::Indexes),
-            schemas: BTreeMap::new(),
-        }
-    }
-}
+use std::path::Path;
+use std::sync::Arc;
 
 fn key_of(db: u8, name: &[u8]) -> Key {
     (Kind::Index, [&[db], name].concat().into())
@@ -106,8 +84,8 @@ impl Shared {
     }
 }
 
-pub(super) fn digest() -> u64 {
-    SHARED.read().spread.digest()
+pub(super) fn digest(node: &Node) -> u64 {
+    node.services().definitions.read().spread.digest()
 }
 
 /// Reads the file of a cluster node. Call it before any client is served.
@@ -119,19 +97,19 @@ pub(crate) fn restore(node: &Node) -> Result<(), String> {
     let name = format!("{}.indexes", config.cluster.cluster_config_file);
     let path = Path::new(&config.process.dir).join(name);
     let stored = file::read(&path, "definitions of indexes")?;
-    SHARED.write().take(&stored);
-    *FILE.lock() = Some((path, digest()));
+    node.services().definitions.write().take(&stored);
+    *node.services().definitions_file.lock() = Some((path, digest(node)));
     Ok(())
 }
 
 /// Writes the file durably, unless it is up to date.
-pub(in crate::command) fn store() -> Result<(), CommandError> {
-    let mut file = FILE.lock();
-    let Some((path, stored)) = file.as_mut().filter(|(_, stored)| *stored != digest()) else {
+pub(in crate::command) fn store(node: &Node) -> Result<(), CommandError> {
+    let mut file = node.services().definitions_file.lock();
+    let Some((path, stored)) = file.as_mut().filter(|(_, stored)| *stored != digest(node)) else {
         return Ok(());
     };
     let (bytes, digest) = {
-        let shared = SHARED.read();
+        let shared = node.services().definitions.read();
         (shared.spread.entries(), shared.spread.digest())
     };
     file::write(path, &bytes).map_err(|error| {

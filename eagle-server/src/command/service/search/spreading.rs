@@ -4,8 +4,7 @@
 //! merge their entries.
 
 use super::peers::{self, Failure, Sender, join_all};
-use super::shared::{self, SHARED};
-use super::{definitions, threads};
+use super::{definitions, shared, threads};
 use crate::command::request::errors::CommandError;
 use crate::node::{Node, Thread};
 use eagle_cluster::proxy::Pool;
@@ -32,21 +31,21 @@ pub(in crate::command) struct Offer {
 }
 
 /// Forgets all definitions, for a node that leaves its cluster.
-pub(in crate::command) fn forget() {
-    *SHARED.write() = Default::default();
+pub(in crate::command) fn forget(node: &Node) {
+    *node.services().definitions.write() = Default::default();
 }
 
 /// Stores the catalogue, and puts it in force on this node.
 pub(in crate::command) async fn settle(node: &Arc<Node>) -> Result<(), CommandError> {
     let node = node.clone();
-    let work = move || shared::store().and(definitions::reconcile(&node).map(drop));
+    let work = move || shared::store(&node).and(definitions::reconcile(&node).map(drop));
     spawn_blocking(work).await.unwrap_or(Err(threads::FAILED))
 }
 
 /// Merges the offer in the arguments of FT._SYNC, and returns its digest.
 pub(in crate::command) fn receive(node: &Node, args: &[&[u8]]) -> Result<u64, CommandError> {
     // With this lock, `forget` cannot come between the check of the sender and the merge.
-    let mut shared = SHARED.write();
+    let mut shared = node.services().definitions.write();
     let offer: Offer = peers::message(node, args)?;
     shared.merge(&offer.entries).map(|()| offer.digest)
 }
@@ -57,7 +56,7 @@ pub(in crate::command) async fn answer(
     offered: u64,
 ) -> Result<Offer, CommandError> {
     settle(node).await?;
-    let spread = &SHARED.read().spread;
+    let spread = &node.services().definitions.read().spread;
     let digest = spread.digest();
     let entries = if digest == offered {
         Vec::new()
@@ -73,15 +72,16 @@ pub(in crate::command) async fn exchange(
     peer: &TopologyNode,
     entries: &[u8],
 ) -> Result<(), Failure> {
+    let node = &sender.node;
     let until = Instant::now() + EXCHANGE_MAX;
     let offer = async |entries| {
         let own = Offer {
-            digest: shared::digest(),
+            digest: shared::digest(node),
             entries,
         };
         let theirs: Offer = peers::ask(sender, (peer, 0), "FT._SYNC", &own, until).await?;
-        let mut shared = SHARED.write();
-        peers::check_known(&sender.node, peer.id)
+        let mut shared = node.services().definitions.write();
+        peers::check_known(node, peer.id)
             .and_then(|()| shared.merge(&theirs.entries))
             .map_err(Failure::Refused)?;
         Ok(theirs.digest)
@@ -89,9 +89,9 @@ pub(in crate::command) async fn exchange(
     let mut outcome = offer(entries.to_vec()).await;
     if outcome
         .as_ref()
-        .is_ok_and(|digest| *digest != shared::digest())
+        .is_ok_and(|digest| *digest != shared::digest(node))
     {
-        let all = SHARED.read().spread.entries();
+        let all = node.services().definitions.read().spread.entries();
         outcome = offer(all).await;
     }
     let contact = match outcome {
@@ -99,7 +99,8 @@ pub(in crate::command) async fn exchange(
         Err(Failure::Foreign) => Contact::Foreign,
         Err(_) => Contact::Failed,
     };
-    SHARED.write().spread.note(peer.id, contact, Instant::now());
+    let spread = &mut node.services().definitions.write().spread;
+    spread.note(peer.id, contact, Instant::now());
     outcome.map(drop)
 }
 
@@ -134,12 +135,12 @@ pub(in crate::command) fn must_wait(thread: &Thread, topology: &Topology) -> boo
         (Contact::Foreign, at) if at.elapsed() >= EXCHANGE_MAX => None,
         (contact, at) => Some(contact == Contact::Awaited && at.elapsed() < EXCHANGE_MAX),
     };
-    let shared = SHARED.read();
+    let shared = thread.node.services().definitions.read();
     if other_primaries(topology).all(|peer| is_awaited(&shared.spread, peer) == Some(false)) {
         return false;
     }
     drop(shared);
-    let spread = &mut SHARED.write().spread;
+    let spread = &mut thread.node.services().definitions.write().spread;
     for peer in other_primaries(topology) {
         if is_awaited(spread, peer).is_none() {
             spread.note(peer.id, Contact::Awaited, Instant::now());
@@ -157,21 +158,25 @@ fn other_primaries(topology: &Topology) -> impl Iterator<Item = &TopologyNode> {
 }
 
 /// Fails if a primary is known to have no search.
-pub(in crate::command) fn require_eagledb(topology: &Topology) -> Result<(), CommandError> {
-    let spread = &SHARED.read().spread;
+pub(in crate::command) fn require_eagledb(
+    node: &Node,
+    topology: &Topology,
+) -> Result<(), CommandError> {
+    let spread = &node.services().definitions.read().spread;
     let foreign = other_primaries(topology)
         .find(|node| matches!(spread.contact(&node.id), Some((Contact::Foreign, _))));
     foreign.map_or(Ok(()), |node| Err(Failure::Foreign.into_error(node)))
 }
 
 /// The nodes that may lack entries of this node.
-fn due(topology: &Topology) -> Vec<&TopologyNode> {
+fn due<'t>(node: &Node, topology: &'t Topology) -> Vec<&'t TopologyNode> {
     let now = Instant::now();
-    let is_due = |peer: &&TopologyNode| SHARED.read().spread.is_due(&peer.id, now);
+    let shared = &node.services().definitions;
+    let is_due = |peer: &&TopologyNode| shared.read().spread.is_due(&peer.id, now);
     let peers: Vec<_> = others(topology).filter(is_due).collect();
     if !peers.is_empty() {
         let known: BTreeSet<NodeId> = topology.nodes().map(|(_, node)| node.id).collect();
-        SHARED.write().spread.retain(|id, _| known.contains(id));
+        shared.write().spread.retain(|id, _| known.contains(id));
     }
     peers
 }
@@ -211,9 +216,9 @@ pub(crate) fn watch(node: &Arc<Node>, stop: &AtomicBool) {
             std::thread::park_timeout(RETRY_PAUSE);
             continue;
         };
-        let inputs = Some((shared::digest(), node.keyspace.definitions_version()));
+        let inputs = Some((shared::digest(node), node.keyspace.definitions_version()));
         if checked != inputs {
-            let outcome = shared::store().and(definitions::reconcile(node));
+            let outcome = shared::store(node).and(definitions::reconcile(node));
             checked = inputs.filter(|_| outcome == Ok(true));
             let error = outcome.err();
             if let Some(new) = error.as_ref().filter(|_| error != logged) {
@@ -225,7 +230,7 @@ pub(crate) fn watch(node: &Arc<Node>, stop: &AtomicBool) {
             logged = error;
         }
         let topology = Arc::clone(&cluster.topology());
-        let peers = due(&topology);
+        let peers = due(node, &topology);
         if !peers.is_empty()
             && let Some(caller) = Caller::new(node.clone())
         {
