@@ -5,7 +5,7 @@ _eagledb() {
   local word=${COMP_WORDS[COMP_CWORD]}
   COMPREPLY=()
   case ${COMP_WORDS[1]}:$COMP_CWORD in
-    cluster:2) COMPREPLY=($(compgen -W "start stop restart status create add remove replace rebalance upgrade" -- "$word")) ;;
+    cluster:2) COMPREPLY=($(compgen -W "start stop restart status create add remove replace scale rebalance upgrade" -- "$word")) ;;
     pool:2) COMPREPLY=($(compgen -W "check log" -- "$word")) ;;
     cluster:* | backup:* | restore:* | move:*)
       local command=("${COMP_WORDS[1]}")

@@ -2,9 +2,12 @@
 
 use crate::lossless::{has_full_record, served};
 use eagledb_tests::cluster::NODE_TIMEOUT_MS;
+use eagledb_tests::ledger::Ledger;
 use eagledb_tests::port::Port;
 use eagledb_tests::replicas::{LONG, wait_linked};
-use eagledb_tests::{Certificates, Cluster, KEYS_OF_ALL, Launch, Server, admin, wait_until};
+use eagledb_tests::{
+    Certificates, Client, Cluster, KEYS_OF_ALL, Launch, Server, admin, wait_until,
+};
 
 /// Nodes with the same line, not yet started. The first three are the seeds.
 fn nodes(launch: Launch, shape: &str, count: usize) -> Vec<Server> {
@@ -207,4 +210,73 @@ fn with_a_witness_a_replaced_node_is_forgotten_and_the_next_failover_works() {
     wait_lossless(&nodes);
     nodes[1 - first].kill9();
     assert_eq!(served(&nodes[first], &["GET", "key"]).text(), "value");
+}
+
+#[test]
+fn scaling_makes_shards_of_replicas_and_drains_them_again() {
+    let lossless = Launch::eagledb().option("cluster-lossless", "yes");
+    let mut cluster = start_together(nodes(lossless, "1 3", 4)).without_failures();
+    let seed = cluster.nodes[0].port();
+    wait_until("all replicas to be synchronous", LONG, || {
+        (cluster.nodes.iter())
+            .all(|node| node.client().cluster_info("cluster_lossless_copies") == "4")
+    });
+    let keys = (0..20).map(|number| format!("list:{number}")).collect();
+    let mut ledger = Ledger::start(seed, keys, Client::connect);
+    let scale = |nodes: &[Server]| {
+        let names: Vec<String> = nodes.iter().map(Server::address).collect();
+        let line = format!(
+            "cluster scale {} --replicas 1 -p {seed} --yes",
+            names.join(",")
+        );
+        admin::run(&line.split(' ').collect::<Vec<_>>()).success()
+    };
+    let said = scale(&cluster.nodes);
+    assert!(said.contains("4 nodes in 2 shards"), "{said}");
+    assert!(scale(&cluster.nodes).contains("nothing to do"));
+
+    // One node of each shard stays.
+    let shard = |at: usize| {
+        if is_replica(&cluster.nodes[at]) {
+            primary_of(&cluster.nodes, &cluster.nodes[at])
+        } else {
+            Some(at)
+        }
+    };
+    let other = (1..4).find(|at| shard(*at) != shard(0)).unwrap();
+    cluster.nodes.swap(1, other);
+    let said = scale(&cluster.nodes[..2]);
+    assert!(said.contains("2 nodes in 1 shard"), "{said}");
+    ledger.check();
+}
+
+#[test]
+fn an_upgrade_holds_the_lease_and_follows_nodes_to_new_addresses() {
+    let mut nodes = start_together(nodes(Launch::eagledb(), "1 1", 2)).nodes;
+    nodes.sort_by_cached_key(|node| !is_replica(node));
+    wait_linked(&nodes[0]);
+    let port = nodes[1].port().to_string();
+    let words = ["cluster", "upgrade", "-p", &port, "--from-files"];
+    let mut upgrade = admin::Running::start(&words);
+    upgrade.wait_said(&format!("restart {} now", nodes[0].address()));
+    let said = admin::run(&[&words[..], &["--restart", "false"]].concat()).failure();
+    assert!(
+        said.contains("working on this cluster: cluster upgrade"),
+        "{said}"
+    );
+    for (index, node) in nodes.iter_mut().enumerate() {
+        if index > 0 {
+            upgrade.wait_said(&format!("restart {} now", node.address()));
+        }
+        node.kill9();
+        node.set_option("bind", "127.0.0.2");
+        node.set_option("cluster-announce-ip", "127.0.0.2");
+        node.spawn();
+    }
+    let said = upgrade.finish().success();
+    assert_eq!(
+        said.matches("its address is now 127.0.0.2").count(),
+        2,
+        "{said}"
+    );
 }

@@ -147,6 +147,15 @@ impl Lease {
         }
     }
 
+    /// From now on, renews the lease of the node that was at `old` at its `new` address.
+    pub fn follow(&self, old: &Address, new: &Address) {
+        let mut grantors = self.claim.grantors.lock();
+        if let Some(grantor) = grantors.iter_mut().find(|grantor| grantor.address == *old) {
+            grantor.address = new.clone();
+            grantor.client = None;
+        }
+    }
+
     /// Tells all nodes that these are being added or removed. No node rebalances until they have left, or are unreserved.
     pub fn reserve(&self, ids: &[NodeId]) {
         self.tell("RESERVE", ids);

@@ -5,11 +5,11 @@ use crate::access::{Access, LongHelp};
 use crate::address::Address;
 use crate::full_copy::Verdict;
 use crate::layout::{AGREE_TIMEOUT, Layout, Member};
+use crate::lease::{self, Lease};
 use crate::outcome::{EXIT_CODES, Failure, counted, fail, say, warn};
 use crate::peer::Peer;
 use crate::waiting::{self, wait_for};
 use clap::Args;
-use eagle_cluster::NodeId;
 use std::process::Command;
 use std::time::Duration;
 
@@ -58,13 +58,13 @@ pub struct Upgrade {
 
 impl Upgrade {
     pub fn run(&self) -> Result<(), Failure> {
-        let due = self
-            .plan()
-            .map_err(|failure| failure.and("Nothing was changed."))?;
+        let unchanged = |failure: Failure| failure.and("Nothing was changed.");
+        let lease = self.take_lease().map_err(unchanged)?;
+        let due = self.plan().map_err(unchanged)?;
         let mut has_unsaved = false;
         for (index, member) in due.iter().enumerate() {
             say(&format!("[{}/{}] {}", index + 1, due.len(), member.address));
-            has_unsaved |= self.upgrade(member).map_err(|failure| {
+            has_unsaved |= self.upgrade(member, &lease).map_err(|failure| {
                 failure.and(format!(
                     "The upgrade has stopped at {}, after {index} of {} nodes; `cluster status` shows their state. \
                      With --to-version, a second run skips the nodes that are done.",
@@ -86,9 +86,18 @@ impl Upgrade {
         Ok(())
     }
 
+    fn layout(&self) -> Result<Layout, Failure> {
+        Layout::of(&mut self.peer(&Address::new(&self.host, self.port)))
+    }
+
+    fn take_lease(&self) -> Result<Lease, Failure> {
+        let nodes = lease::grantors(&self.layout()?);
+        Lease::take(&self.access, &nodes, &lease::holder("cluster upgrade"))
+    }
+
     /// The nodes to restart, in their order.
     fn plan(&self) -> Result<Vec<Member>, Failure> {
-        let layout = Layout::of(&mut self.peer(&Address::new(&self.host, self.port)))?;
+        let layout = self.layout()?;
         layout.check_health(&self.access)?;
         let mut due = Vec::new();
         for member in &layout.members {
@@ -165,7 +174,8 @@ impl Upgrade {
     }
 
     /// Returns whether the node had settings or users that are not in its files.
-    fn upgrade(&self, member: &Member) -> Result<bool, Failure> {
+    fn upgrade(&self, member: &Member, lease: &Lease) -> Result<bool, Failure> {
+        lease.confirm()?;
         // Roles may have changed since the plan was made.
         let layout = self.healthy(&member.address, AGREE_TIMEOUT)?;
         let node = layout.myself();
@@ -177,23 +187,31 @@ impl Upgrade {
         }
         waiting::go_on()?;
         let carried = self.carried(&mut self.peer(&node.address))?;
-        self.restart(&node.address, node.line.id)?;
+        let address = self.restart(&layout)?;
+        if address != node.address {
+            say(&format!("  its address is now {address}"));
+            lease.follow(&node.address, &address);
+        }
         // Restore the settings first: without `masterauth` the node may not be able to replicate from its primary.
         let has_unsaved = match carried {
-            Some(carried) => carried.put_back(&mut self.peer(&node.address))?,
+            Some(carried) => carried.put_back(&mut self.peer(&address))?,
             None => false,
         };
-        self.healthy(&node.address, self.limit())?;
+        let after = self.healthy(&address, self.limit())?;
         if let Some(stand_in) = stand_in {
-            layout.hand_over(&self.access, stand_in, node)?;
+            after.hand_over(&self.access, stand_in, after.myself())?;
             say("  it has its slots back");
-            self.healthy(&node.address, self.limit())?;
+            self.healthy(&address, self.limit())?;
         }
         Ok(has_unsaved)
     }
 
-    /// Restarts the node, or asks the operator to, and waits until it answers again.
-    fn restart(&self, address: &Address, id: NodeId) -> Result<(), Failure> {
+    /// Restarts the node whose view is `layout`, or asks the operator to. Returns the address at which it answers again.
+    fn restart(&self, layout: &Layout) -> Result<Address, Failure> {
+        let address = &layout.myself().address;
+        let id = layout.myself().line.id;
+        let other = layout.members.iter().find(|member| member.line.id != id);
+        let mut observer = other.map(|member| self.peer(&member.address));
         let mut peer = self.peer(address);
         let before = peer.section("server")?;
         peer.close();
@@ -202,6 +220,13 @@ impl Upgrade {
             None => say(&format!("  Upgrade and restart {address} now.")),
         }
         let after = wait_for(&format!("{address} to come back"), self.limit(), || {
+            let view = observer.as_mut().and_then(|other| Layout::of(other).ok());
+            if let Some(seen) = view.as_ref().and_then(|view| view.find(id))
+                && !seen.is_failing()
+                && seen.address != peer.address
+            {
+                peer = self.peer(&seen.address);
+            }
             match peer.section("server") {
                 Ok(info) if info.text("run_id") == before.text("run_id") => {
                     fail("the old process still runs")
@@ -228,7 +253,7 @@ impl Upgrade {
             peer.text(&["CLUSTER", "MYID"])
         })?;
         match found == id.to_string() {
-            true => Ok(()),
+            true => Ok(peer.address.clone()),
             false => fail(format!(
                 "{address} has come back as another node: it has lost its nodes.conf"
             )),

@@ -92,6 +92,28 @@ pub(crate) enum Reshape {
         #[command(flatten)]
         options: Options,
     },
+    /// Grow or shrink a cluster to exactly these nodes, in shards of equal size.
+    ///
+    /// The nodes may be empty, or have any role in the cluster, as those that cluster-form has joined. Shards are added or
+    /// drained, and get equal shares of the slots. All other nodes are removed and reset, except witnesses. If the command
+    /// is interrupted, run it again.
+    #[command(disable_help_flag = true, after_help = format!(
+        "Example: eagledb cluster scale db{{1..8}}:6379 --replicas 1 --host db1 --port 6379\n{EXIT_CODES}"
+    ))]
+    Scale {
+        /// All nodes that the cluster is to have.
+        #[arg(value_name = "HOST:PORT", value_delimiter = ',', required = true)]
+        nodes: Vec<Address>,
+        /// The number of replicas for each primary.
+        #[arg(long, value_name = "N")]
+        replicas: u8,
+        #[command(flatten)]
+        seed: Seed,
+        #[command(flatten)]
+        weighing: Weighing,
+        #[command(flatten)]
+        options: Options,
+    },
     /// Even out the slots and the replicas of a cluster.
     ///
     /// Slots move until all primaries have the same share, and hot slots are apart. Replicas move until all shards

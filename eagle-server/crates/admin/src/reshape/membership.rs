@@ -104,6 +104,15 @@ pub(super) fn replicate(nodes: &Nodes<'_>, pairs: &[(NodeId, NodeId)]) -> Result
     Ok(())
 }
 
+pub(super) fn detach(nodes: &Nodes<'_>, id: NodeId) -> Result<(), Failure> {
+    // The replica deletes its data, so its primary must have them.
+    check_served_without(nodes, &[id])?;
+    nodes
+        .peer(id)
+        .call(&["CLUSTER", "REPLICATE", "NO", "ONE"])?;
+    nodes.wait_until_all_know(id, "the role", |seen| seen.line.primary.is_none())
+}
+
 /// Waits until the replica has its primary's data, for as long as a synchronisation is under way.
 fn wait_until_synced(replica: &mut Peer<'_>, primary: &mut Peer<'_>) -> Result<(), Failure> {
     let snapshots_before = primary.section("stats")?.number("sync_full");

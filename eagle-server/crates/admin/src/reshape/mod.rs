@@ -1,4 +1,4 @@
-//! `eagledb cluster create`, `add`, `remove`, `replace` and `rebalance`: the commands that change the shape of a cluster.
+//! `eagledb cluster create`, `add`, `remove`, `replace`, `scale` and `rebalance`: the commands that change the shape of a cluster.
 //!
 //! ```text
 //!   survey, weigh  ---->  plan  ---->  show  ---->  membership, moves

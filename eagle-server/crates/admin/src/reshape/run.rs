@@ -10,7 +10,7 @@ use crate::access::Access;
 use crate::address::Address;
 use crate::layout::Layout;
 use crate::lease::{self, Lease};
-use crate::outcome::{Failure, counted, fail, say};
+use crate::outcome::{Failure, counted, fail, say, warn};
 use crate::peer::Peer;
 use crate::waiting;
 use eagle_cluster::NodeId;
@@ -30,6 +30,7 @@ pub(crate) fn run(command: &Reshape) -> Result<(), Failure> {
     | Reshape::Add { options, .. }
     | Reshape::Remove { options, .. }
     | Reshape::Replace { options, .. }
+    | Reshape::Scale { options, .. }
     | Reshape::Rebalance { options, .. }) = command;
     let unchanged = |failure: Failure| failure.and("Nothing was changed.");
     let lease = (!options.dry_run).then(|| take_lease(command, &options.access));
@@ -70,6 +71,7 @@ fn take_lease(command: &Reshape, access: &Access) -> Result<Lease, Failure> {
         Reshape::Add { nodes, seed, .. } => ("add", Some(seed), nodes),
         Reshape::Remove { seed, .. } => ("remove", Some(seed), &[]),
         Reshape::Replace { with, seed, .. } => ("replace", Some(seed), with),
+        Reshape::Scale { nodes, seed, .. } => ("scale", Some(seed), nodes),
         Reshape::Rebalance { seed, .. } => ("rebalance", Some(seed), &[]),
     };
     let mut nodes = Vec::new();
@@ -81,7 +83,7 @@ fn take_lease(command: &Reshape, access: &Access) -> Result<Lease, Failure> {
         }
     }
     let mut new = new.to_vec();
-    new.retain(|address| !nodes.contains(address));
+    new.retain(|address| !nodes.iter().any(|node| node.is_same(address)));
     new.sort_by_cached_key(Address::to_string);
     nodes.extend(new);
     Lease::take(access, &nodes, &lease::holder(&format!("cluster {name}")))
@@ -106,6 +108,12 @@ fn propose(command: &Reshape, access: &Access) -> Result<Proposal, Failure> {
             ..
         } => {
             let survey = survey::cluster(access, &seed.address(), nodes, &[])?;
+            for node in (survey.cluster.owners()).filter(|node| survey.joining.contains(&node.id)) {
+                warn(&format!(
+                    "{} has slots already, so it counts as a new shard. `cluster scale` sets the total number of shards.",
+                    node.name()
+                ));
+            }
             let growth = Growth {
                 nodes: &survey.joining,
                 shards: *shards,
@@ -128,6 +136,26 @@ fn propose(command: &Reshape, access: &Access) -> Result<Proposal, Failure> {
         Reshape::Replace {
             nodes, with, seed, ..
         } => propose_replacement(access, seed, nodes, with),
+        Reshape::Scale {
+            nodes,
+            replicas,
+            seed,
+            weighing,
+            ..
+        } => {
+            let others = survey::others(access, &seed.address(), nodes)?;
+            let survey = survey::cluster(access, &seed.address(), nodes, &others)?;
+            let all: Vec<NodeId> = survey.cluster.nodes.iter().map(|node| node.id).collect();
+            Proposal::weighed(
+                access,
+                survey.cluster,
+                weighing,
+                &all,
+                |cluster, weights| {
+                    plan::scale(cluster, &survey.joining, usize::from(*replicas), weights)
+                },
+            )
+        }
         Reshape::Rebalance {
             seed,
             keep_replicas,
@@ -271,6 +299,7 @@ fn take(nodes: &Nodes<'_>, step: &Step) -> Result<(), Failure> {
         Step::Assign(id, slots) => membership::assign(nodes, *id, slots),
         Step::Meet => membership::meet(nodes),
         Step::Replicate(pairs) => membership::replicate(nodes, pairs),
+        Step::Detach(id) => membership::detach(nodes, *id),
         Step::HandOver { primary, heir } => membership::hand_over(nodes, *primary, *heir),
         Step::Move(transfer, method) => moves::run(nodes, transfer, *method),
         Step::Close(id, slots) => key_by_key::close(nodes, *id, slots),

@@ -52,6 +52,7 @@ pub(super) fn step(cluster: &Cluster, step: &Step) -> String {
             let pairs: Vec<String> = pairs.iter().map(pair).collect();
             format!("Make {}", pairs.join(",\n        "))
         }
+        Step::Detach(id) => format!("Make {} the primary of a new shard", name(id)),
         Step::HandOver { primary, heir } => {
             format!("Fail over from {} to {}", name(primary), name(heir))
         }

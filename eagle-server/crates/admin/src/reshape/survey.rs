@@ -70,6 +70,26 @@ pub(super) fn cluster(
     })?
 }
 
+/// The nodes that the seed or one of `named` knows, without those and without witnesses.
+pub(super) fn others(
+    access: &Access,
+    seed: &Address,
+    named: &[Address],
+) -> Result<Vec<Name>, Failure> {
+    let mut peer = Peer::new(seed, access);
+    let mut known = Report::read(&mut peer)?.0.known;
+    let info = peer.cluster_info()?;
+    let reports = read_new(access, named)?;
+    known.extend(reports.iter().flat_map(|report| &report.known));
+    known.retain(|id| {
+        reports.iter().all(|report| report.node.id != *id)
+            && !info
+                .text("cluster_known_witnesses")
+                .contains(&id.to_string())
+    });
+    Ok(known.into_iter().map(Name::Id).collect())
+}
+
 /// The cluster of the node at `seed`, if all nodes answer and agree, all replicas have their data, and no slots are moving.
 pub(super) fn at_rest(seed: &mut Peer<'_>) -> Result<Cluster, Failure> {
     let cluster = look(seed, &[], &[])

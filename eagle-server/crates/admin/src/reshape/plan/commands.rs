@@ -19,17 +19,7 @@ pub(crate) struct Growth<'a> {
 
 /// Makes a cluster of all nodes, with so many replicas for each primary.
 pub(crate) fn create(cluster: &Cluster, replicas: usize) -> Result<Plan, Failure> {
-    let (count, size) = (cluster.holders().count(), replicas + 1);
-    let shards = count / size;
-    if count == 0 {
-        return fail("all these nodes are witnesses, which hold no data");
-    }
-    if !count.is_multiple_of(size) || shards > usize::from(SLOT_COUNT) {
-        return fail(format!(
-            "with --replicas {replicas}, a shard has {size} nodes, and {} cannot be divided into such shards",
-            counted(count as u64, "node")
-        ));
-    }
+    let shards = shard_count(cluster.holders().count(), replicas)?;
     let mut plan = Plan::empty(cluster);
     let owned: SlotSet = cluster
         .owners()
@@ -65,6 +55,22 @@ pub(crate) fn create(cluster: &Cluster, replicas: usize) -> Result<Plan, Failure
     Ok(plan)
 }
 
+/// The number of shards that `count` nodes make.
+pub(super) fn shard_count(count: usize, replicas: usize) -> Result<usize, Failure> {
+    let size = replicas + 1;
+    let shards = count / size;
+    if count == 0 {
+        return fail("all these nodes are witnesses, which hold no data");
+    }
+    if !count.is_multiple_of(size) || shards > usize::from(SLOT_COUNT) {
+        return fail(format!(
+            "with --replicas {replicas}, a shard has {size} nodes, and {} cannot be divided into such shards",
+            counted(count as u64, "node")
+        ));
+    }
+    Ok(shards)
+}
+
 /// Adds nodes as new shards and as replicas, and gives the new shards their share of the slots.
 pub(crate) fn add(
     cluster: &Cluster,
@@ -86,7 +92,8 @@ pub(crate) fn add(
     free.retain(|node| !node.is_witness && node.primary.is_none() && !is_primary(node));
     if free.len() < missing {
         return fail(format!(
-            "{} cannot be made of these nodes, because too many of them are replicas in this cluster already",
+            "{} cannot be made of these nodes, because too many of them are replicas in this cluster already; \
+             `cluster scale` makes shards of replicas",
             counted(shards as u64, "new shard")
         ));
     }
@@ -260,11 +267,11 @@ fn even_out(plan: &mut Plan, primaries: &[NodeId], weights: &Weights) -> Result<
     plan.move_slots(primaries, &wanted)
 }
 
-fn slots_of(plan: &Plan, primaries: &[NodeId]) -> Vec<SlotSet> {
+pub(super) fn slots_of(plan: &Plan, primaries: &[NodeId]) -> Vec<SlotSet> {
     let slots = |id: &NodeId| plan.after.node(*id).slots.clone();
     primaries.iter().map(slots).collect()
 }
 
-fn ids<'c>(nodes: impl Iterator<Item = &'c Node>) -> Vec<NodeId> {
+pub(super) fn ids<'c>(nodes: impl Iterator<Item = &'c Node>) -> Vec<NodeId> {
     nodes.map(|node| node.id).collect()
 }

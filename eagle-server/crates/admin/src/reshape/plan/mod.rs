@@ -6,6 +6,7 @@ mod gradual;
 mod model;
 mod open_slots;
 mod placement;
+mod scale;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -16,4 +17,5 @@ pub(super) use gradual::{Average, Gradual};
 pub(crate) use model::Transfer;
 pub(super) use model::{Cluster, Method, Node, Protocol, Site, Step, common};
 pub(super) use open_slots::close_open_slots;
+pub(super) use scale::scale;
 pub(super) use steps::Plan;

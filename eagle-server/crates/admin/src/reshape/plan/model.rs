@@ -66,6 +66,8 @@ pub(crate) enum Step {
     Meet,
     /// Makes the first node of each pair a replica of the second, and waits until all have their data.
     Replicate(Vec<(NodeId, NodeId)>),
+    /// Turns a replica into an empty primary.
+    Detach(NodeId),
     /// Lets a replica take the place of its primary.
     HandOver {
         primary: NodeId,
@@ -135,7 +137,12 @@ impl Cluster {
                     (replica.primary, replica.is_synced) = (Some(*primary), true);
                 }
             }
+            Step::Detach(id) => {
+                let node = self.node_mut(*id);
+                (node.primary, node.is_synced) = (None, false);
+            }
             Step::HandOver { primary, heir } => {
+                self.node_mut(*primary).is_synced = true;
                 let slots = std::mem::take(&mut self.node_mut(*primary).slots);
                 self.follow(*primary, *heir);
                 let heir = self.node_mut(*heir);
@@ -147,6 +154,9 @@ impl Cluster {
                 self.node_mut(source).slots.subtract(&transfer.slots);
                 // A shard that loses its last slot replicates from the new owner of that slot.
                 if self.node(source).slots.is_empty() {
+                    for node in self.nodes.iter_mut().filter(|node| node.shard() == source) {
+                        node.is_synced = false;
+                    }
                     self.follow(source, target);
                 }
             }

@@ -52,6 +52,22 @@ impl Plan {
         primaries: &[NodeId],
         leaving: &[NodeId],
     ) -> Result<(), Failure> {
+        let pairs = self.homes(replicas, primaries, leaving).into_iter();
+        // New replicas get their data before any replica gives up the data that it has.
+        let (new, moved) = pairs.partition(|(replica, primary)| {
+            (self.after.node(*replica).primary).is_none_or(|present| present == *primary)
+        });
+        self.replicate(new)?;
+        self.replicate(moved)
+    }
+
+    /// Each of `replicas` with the primary that `place` gives it.
+    pub(super) fn homes(
+        &self,
+        replicas: &[NodeId],
+        primaries: &[NodeId],
+        leaving: &[NodeId],
+    ) -> Vec<(NodeId, NodeId)> {
         let cluster = &self.after;
         let is_kept = |node: &&Node| !replicas.contains(&node.id) && !leaving.contains(&node.id);
         let shard = |id: &NodeId| Shard {
@@ -61,16 +77,8 @@ impl Plan {
         let shards: Vec<Shard<'_>> = primaries.iter().map(shard).collect();
         let nodes: Vec<&Node> = replicas.iter().map(|id| cluster.node(*id)).collect();
         let homes = placement::place(&nodes, &shards).into_iter();
-        let pairs = replicas
-            .iter()
-            .copied()
-            .zip(homes.map(|home| primaries[home]));
-        // New replicas get their data before any replica gives up the data that it has.
-        let (new, moved) = pairs.partition(|(replica, primary)| {
-            (cluster.node(*replica).primary).is_none_or(|present| present == *primary)
-        });
-        self.replicate(new)?;
-        self.replicate(moved)
+        let homes = homes.map(|home| primaries[home]);
+        replicas.iter().copied().zip(homes).collect()
     }
 
     /// Makes the first node of each pair a replica of the second, unless it is one and has the data.

@@ -89,6 +89,7 @@ fn check_safe(cluster: &Cluster, step: &Step) {
         Step::Replicate(pairs) => (pairs.iter()).all(|(replica, primary)| {
             cluster.has_met && has_no_slots(replica) && is_primary(primary)
         }),
+        Step::Detach(id) => !is_primary(id),
         Step::HandOver { primary, heir } => cluster.node(*heir).primary == Some(*primary),
         Step::Move(transfer, method) => {
             let (source, target) = (cluster.node(transfer.source), cluster.node(transfer.target));
@@ -426,5 +427,53 @@ fn no_even_placement_has_fewer_conflicts_or_moves_than_the_chosen_one() {
             &shards.collect::<Vec<_>>(),
         );
         assert_eq!(Some(faults(&homes)), every.min(), "seed {seed}");
+    }
+}
+
+/// The nodes with the highest numbers come and go, as the pods of a StatefulSet do. Their roles are random.
+#[test]
+fn scaling_reaches_any_shape_from_any_step_and_leaves_each_shard_a_copy() {
+    let mut rng = StdRng::seed_from_u64(1);
+    for _ in 0..40 {
+        let [from, to] = [(); 2].map(|()| (rng.random_range(1..6), rng.random_range(0..3)));
+        let [before, after]: [usize; 2] =
+            [from, to].map(|(shards, replicas)| shards * (1 + replicas));
+        let sites: Vec<String> = (0..before.max(after))
+            .map(|number| format!("{}{number}", ["a", "b", "c"][rng.random_range(0..3)]))
+            .collect();
+        let mut cluster = created(&sites[..before].join(" "), from.1);
+        for (number, site) in sites.iter().enumerate().skip(before) {
+            let primary = cluster.node(id(rng.random_range(0..before))).shard();
+            cluster = with_nodes(cluster, site);
+            cluster.apply(&Step::Replicate(vec![(id(number), primary)]));
+        }
+        for _ in 0..before {
+            let heir = id(rng.random_range(0..sites.len()));
+            if let Some(primary) = cluster.node(heir).primary {
+                cluster.apply(&Step::HandOver { primary, heir });
+            }
+        }
+        let plan =
+            |cluster: &Cluster| scale(cluster, &ids(0..after), to.1, &Weights::equal()).unwrap();
+        for step in plan(&cluster).steps {
+            check_safe(&cluster, &step);
+            cluster.apply(&step);
+            let has_copy = |node: &Node| cluster.replicas_of(node.id).any(|node| node.is_synced);
+            assert!(
+                from.1 == 0 || to.1 == 0 || cluster.owners().all(has_copy),
+                "{from:?} to {to:?}: {step:?}"
+            );
+            let resumed = plan(&cluster).after;
+            let is_even = |(slots, replicas): &(usize, usize)| {
+                slots.abs_diff(16384 / to.0) <= 1 && *replicas == to.1
+            };
+            assert!(
+                shape(&resumed).iter().all(is_even),
+                "{from:?} to {to:?}: {step:?}"
+            );
+            assert_eq!(resumed.nodes.len(), after);
+        }
+        assert_eq!(shape(&cluster).len(), to.0);
+        assert_eq!(plan(&cluster).steps, []);
     }
 }
