@@ -4,7 +4,7 @@ use crate::Cluster;
 use crate::state::forming::{self, Line, Lookup};
 use eagle_base::config::Settings;
 use eagle_base::config::topic::forming::Seed;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
@@ -13,6 +13,8 @@ use tokio::sync::oneshot;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The same while it reaches all nodes of its cluster.
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+/// Debian's `/etc/hosts` gives the machine's own name this address.
+const OWN_NAME: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 1));
 
 /// Applies `cluster-form`, if it is set. Call it inside the runtime of the bus, before the bus runs.
 pub fn start(cluster: Option<&Arc<Cluster>>, settings: &Settings) -> Result<(), String> {
@@ -31,17 +33,36 @@ pub fn start(cluster: Option<&Arc<Cluster>>, settings: &Settings) -> Result<(), 
         zone: settings.config.process.availability_zone.clone(),
     };
     cluster.act(|state, _| forming::begin(state, &line));
-    tokio::spawn(watch(cluster.clone(), formation.seeds.clone().into()));
+    let bound = settings.config.network.bind.iter();
+    let own_ip = own_ip(bound.map(|address| address.host.as_str()));
+    tokio::spawn(watch(
+        cluster.clone(),
+        formation.seeds.clone().into(),
+        own_ip,
+    ));
     Ok(())
 }
 
-async fn watch(cluster: Arc<Cluster>, seeds: Arc<[Seed]>) {
+/// The address that stands for [`OWN_NAME`], at which a node with `bind` does not listen.
+fn own_ip<'a>(bound: impl Iterator<Item = &'a str>) -> IpAddr {
+    let mut ips = bound.filter_map(|host| host.parse::<IpAddr>().ok());
+    ips.find(|ip| !ip.is_loopback() && !ip.is_unspecified())
+        .unwrap_or(OWN_NAME)
+}
+
+async fn watch(cluster: Arc<Cluster>, seeds: Arc<[Seed]>, own_ip: IpAddr) {
     let own_port = cluster.links().port();
     loop {
         // A thread of its own: a lookup cannot be cancelled, and the runtime would wait for it at shutdown.
         let (seeds, (sender, lookups)) = (seeds.clone(), oneshot::channel());
-        let resolve_all =
-            move || sender.send(seeds.iter().map(|seed| resolve(seed, own_port)).collect());
+        let resolve_all = move || {
+            sender.send(
+                seeds
+                    .iter()
+                    .map(|seed| resolve(seed, own_ip, own_port))
+                    .collect(),
+            )
+        };
         let thread = std::thread::Builder::new().name("seeds".to_owned());
         if let Err(error) = thread.spawn(resolve_all) {
             tracing::warn!("cluster-form: can't start a thread to resolve the seeds: {error}");
@@ -57,19 +78,41 @@ async fn watch(cluster: Arc<Cluster>, seeds: Arc<[Seed]>) {
     }
 }
 
-/// A name with both kinds of address stands for its IPv4 addresses, because nodes often listen only on those.
-fn resolve(seed: &Seed, own_port: u16) -> Lookup {
-    let found = (seed.host.as_str(), seed.bus_port.unwrap_or(own_port)).to_socket_addrs();
-    let addresses = found.map(|found| {
-        let mut addresses: Vec<SocketAddr> = found.collect();
-        if addresses.iter().any(SocketAddr::is_ipv4) {
-            addresses.retain(SocketAddr::is_ipv4);
-        }
-        addresses.sort_unstable();
-        addresses
-    });
+fn resolve(seed: &Seed, own_ip: IpAddr, own_port: u16) -> Lookup {
+    let addresses = addresses_of(&seed.host, seed.bus_port.unwrap_or(own_port), own_ip);
     Lookup {
         seed: seed.to_string(),
         addresses: addresses.map_err(|error| error.to_string()),
+    }
+}
+
+/// A name with both kinds of address stands for its IPv4 addresses, because nodes often listen only on those.
+fn addresses_of(host: &str, port: u16, own_ip: IpAddr) -> std::io::Result<Vec<SocketAddr>> {
+    let mut addresses: Vec<SocketAddr> = (host, port).to_socket_addrs()?.collect();
+    if addresses.iter().any(SocketAddr::is_ipv4) {
+        addresses.retain(SocketAddr::is_ipv4);
+    }
+    for address in &mut addresses {
+        if address.ip() == OWN_NAME {
+            address.set_ip(own_ip);
+        }
+    }
+    addresses.sort_unstable();
+    Ok(addresses)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_own_name_stands_for_the_bound_address() {
+        let found = |host: &str, bind: &str| {
+            addresses_of(host, 1, own_ip(bind.split(' '))).unwrap()[0].to_string()
+        };
+        assert_eq!(found("127.0.1.1", "127.0.0.1 192.0.2.1"), "192.0.2.1:1");
+        assert_eq!(found("127.0.1.1", "* ::*"), "127.0.1.1:1");
+        assert_eq!(found("127.0.1.1", "127.0.1.2"), "127.0.1.1:1");
+        assert_eq!(found("127.0.0.1", "192.0.2.1"), "127.0.0.1:1");
     }
 }
