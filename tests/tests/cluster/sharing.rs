@@ -268,3 +268,19 @@ fn a_node_that_was_away_never_admits_a_deleted_user() {
     let refusal = call(&cluster.nodes[2], "AUTH leaver any").expect_error();
     assert!(refusal.starts_with("WRONGPASS"), "{refusal}");
 }
+
+#[test]
+fn the_status_names_a_node_with_another_password() {
+    let cluster = Cluster::create(vec![launch(); 3]).without_failures();
+    let mut client = cluster.nodes[1].client();
+    for (password, count) in [("", 0), ("other", 1), ("", 0)] {
+        client
+            .call(&["CONFIG", "SET", "requirepass", password])
+            .ok();
+        wait_until("the status to follow", PATIENCE, || {
+            let mut states = states(&cluster.nodes[0]);
+            states.retain(|state| state != "ok");
+            states.len() == count && states.iter().all(|state| state.contains("requirepass"))
+        });
+    }
+}

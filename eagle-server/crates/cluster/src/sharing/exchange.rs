@@ -61,6 +61,7 @@ pub struct State {
     pub applied: BTreeMap<Key, super::Version>,
     /// Why values are not in force on this node.
     pub problems: BTreeMap<Key, String>,
+    pub passwords: super::Passwords,
     /// Why the file lacks entries of other nodes.
     store_error: Option<String>,
     /// Changes of this node that have yet to be sent.
@@ -248,6 +249,7 @@ pub fn exchange(cluster: &Cluster, shares: bool) {
     for (sender, message, body) in messages.filter(|(sender, ..)| routes.contains_key(sender)) {
         match message {
             wire::STATUS => state.note_status(sender, body),
+            wire::PASSWORDS => state.passwords.note(sender, body),
             wire::PULL if !pulling.contains(&sender) => pulling.push(sender),
             wire::ENTRIES => drop(arrived.merge_all(&wire::read_entries(body).unwrap_or_default())),
             _ => {}
@@ -272,7 +274,10 @@ pub fn exchange(cluster: &Cluster, shares: bool) {
     }
     let problems = state.own_report().problems.join("\n");
     let status = [&state.digest().to_be_bytes()[..], problems.as_bytes()].concat();
-    let (hash, frame) = (xxh3_64(&status), wire::frame(myself, wire::STATUS, &status));
+    let hash = xxh3_64(&status) ^ xxh3_64(&state.passwords.own);
+    let frame = wire::frame(myself, wire::STATUS, &status);
+    let passwords = wire::frame(myself, wire::PASSWORDS, &state.passwords.own);
+    (state.passwords.peers).retain(|id, _| routes.contains_key(id));
     state
         .told
         .retain(|_, (.., at)| at.elapsed() < STATUS_PERIOD);
@@ -281,7 +286,7 @@ pub fn exchange(cluster: &Cluster, shares: bool) {
             .told
             .get(id)
             .is_some_and(|told| (told.0, told.1) == (link.number(), hash));
-        if !is_told && send(id, &frame) {
+        if !is_told && send(id, &passwords) && send(id, &frame) {
             state
                 .told
                 .insert(*id, (link.number(), hash, Instant::now()));

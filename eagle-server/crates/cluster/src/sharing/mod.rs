@@ -6,11 +6,13 @@
 mod catalogue;
 mod exchange;
 pub mod file;
+mod passwords;
 mod spread;
 pub(crate) mod wire;
 
 pub use catalogue::{Catalogue, Entry, Key, Kind, Version};
 pub(crate) use exchange::Sharing;
 pub use exchange::{Report, State, exchange, lock};
+pub use passwords::Passwords;
 pub use spread::{Change, Contact, RETRY_PAUSE, Spread, Subject};
 pub use wire::{entries, read_entries};

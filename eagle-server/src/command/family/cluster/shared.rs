@@ -152,6 +152,9 @@ fn status(cx: &mut Context<'_>) -> Outcome {
             None => ("not-covered", vec![NOT_COVERED.to_owned()]),
             Some(report) if !report.is_current => ("differs", report.problems),
             Some(report) if !report.problems.is_empty() => ("incomplete", report.problems),
+            Some(_) if state.passwords.differ_at(&node.id) => {
+                ("differs", vec![OTHER_PASSWORDS.to_owned()])
+            }
             Some(_) => ("ok", Vec::new()),
         };
         out.map(4);
@@ -168,4 +171,5 @@ fn status(cx: &mut Context<'_>) -> Outcome {
     Ok(Flow::Done)
 }
 
+const OTHER_PASSWORDS: &str = "its default user has other passwords (requirepass), or the cluster-bus-secret is being changed";
 const NOT_COVERED: &str = "it sends no status: it is Redis, Valkey or an earlier EagleDB, or lacks cluster-sharing or the cluster-bus-secret";
