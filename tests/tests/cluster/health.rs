@@ -2,7 +2,7 @@
 
 use eagledb_tests::monitoring::{wait_finding, wait_mark, wait_well};
 use eagledb_tests::port::Port;
-use eagledb_tests::replicas::{LONG, wait_online};
+use eagledb_tests::replicas::{LONG, wait_linked, wait_online};
 use eagledb_tests::{Cluster, KEYS_OF_ALL, Launch, Server, binary, tool, wait_until};
 
 fn status(node: &Server) -> String {
@@ -127,4 +127,36 @@ fn a_script_that_has_begun_ends_whole_when_the_cluster_goes_down() {
     });
     nodes[1].kill9();
     assert_eq!(client.receive().unwrap().int(), 2);
+}
+
+#[test]
+fn a_node_is_not_ready_while_it_cannot_log_in_or_reaches_no_other() {
+    let claim = Port::claim();
+    let port = claim.number();
+    let launch = (Launch::eagledb().option("repl-diskless-sync-delay", "0"))
+        .option("availability-zone", "a");
+    let mut cluster = Cluster::create(vec![launch.clone(); 3]);
+    let replica = cluster.add_replica(launch.option("metrics-port", &port.to_string()), 0);
+    let mut nodes = cluster.without_failures().nodes;
+    wait_online(&nodes[0]);
+    wait_linked(&nodes[replica]);
+    let set = |node: &Server, name, value| node.client().call(&["CONFIG", "SET", name, value]).ok();
+    assert!(status(&nodes[0]).contains("a whole shard is in one zone"));
+    set(&nodes[replica], "availability-zone", "b");
+    assert!(!status(&nodes[0]).contains("one zone"));
+
+    set(&nodes[replica], "masterauth", "wrong");
+    nodes[0]
+        .client()
+        .call(&["CLIENT", "KILL", "TYPE", "replica"]);
+    wait_finding(&nodes[replica], port, "primary_lost", ("critical", false));
+
+    nodes.iter_mut().for_each(Server::kill9);
+    nodes[1].set_option("metrics-port", &port.to_string());
+    nodes[1].set_option("cluster-node-timeout", "300000");
+    nodes[1].start();
+    wait_until("the node to serve its slots", LONG, || {
+        nodes[1].client().cluster_info("cluster_state") == "ok"
+    });
+    wait_finding(&nodes[1], port, "node_silent", ("warning", false));
 }

@@ -15,8 +15,9 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
             "Wait. A new node needs `eagledb cluster create` or `eagledb cluster add`."
         }
         Reason::ClusterDown | Reason::SlotsUnserved => {
-            "Start the missing primaries, or repair the network between the nodes. A replica takes over by itself after \
-             cluster-node-timeout. `redis-cli --cluster fix` assigns slots that have no owner."
+            "Start the missing primaries, or repair the network between the nodes. An election needs a majority of the \
+             primaries and a replica with a current copy; CLUSTER FAILOVER TAKEOVER needs neither, but can lose writes. \
+             `redis-cli --cluster fix` assigns slots that have no owner."
         }
         Reason::PrimaryLost if !is_critical => {
             "Wait for the synchronisation. If this lasts, check the primary and the network."

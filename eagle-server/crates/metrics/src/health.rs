@@ -5,7 +5,7 @@
 
 use parking_lot::Mutex;
 use serde::Serialize;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// The severity of a problem. The metrics report it as this number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -260,6 +260,8 @@ pub struct Signs {
     pub measured: Mutex<Option<Measured>>,
     pub replicas: Mutex<KnownReplicas>,
     pub formation: Formation,
+    /// At the last measurement, this node replicated from a lossless primary, and was not synchronous.
+    pub is_catching_up: AtomicBool,
     /// The reasons of the last judgement, and since when each holds.
     since_s: Mutex<Vec<(Reason, u64)>>,
 }

@@ -15,6 +15,9 @@ use std::io;
 /// The most findings and hot keys that are taken from one node.
 const LISTED_MAX: usize = 64;
 
+/// A reason that no node reports, because a node does not know the zones of the others.
+const ONE_ZONE: &str = "shard_in_one_zone";
+
 pub struct Answer {
     pub keys: u64,
     /// `used_memory`, in bytes.
@@ -22,6 +25,8 @@ pub struct Answer {
     /// 0 if there is no limit.
     pub maxmemory: u64,
     pub requests_per_s: u64,
+    /// `availability-zone`; empty if it is not set.
+    pub(crate) zone: String,
     pub(crate) is_witness: bool,
     /// The IDs of the witnesses that the node knows, separated by commas.
     pub(crate) known_witnesses: String,
@@ -68,6 +73,7 @@ impl Answer {
             memory: info.number("used_memory"),
             maxmemory: info.number("maxmemory"),
             requests_per_s: info.number("instantaneous_ops_per_sec"),
+            zone: info.text("availability_zone").to_owned(),
             is_witness: cluster.text("cluster_witness") == "yes",
             known_witnesses: cluster.text("cluster_known_witnesses").to_owned(),
             lossless_state: cluster.text("cluster_lossless_state").to_owned(),
@@ -111,8 +117,20 @@ impl Finding {
         }
     }
 
+    pub(super) fn of_one_zone() -> Finding {
+        Finding {
+            level: Level::Warning,
+            reason: ONE_ZONE.to_owned(),
+            summary: "a whole shard is in one zone".to_owned(),
+            detail: "Its replicas may fail together with their primary.".to_owned(),
+        }
+    }
+
     /// What to do about it.
     pub fn advice(&self) -> &'static str {
+        if self.reason == ONE_ZONE {
+            return "Run `eagledb cluster rebalance`, or add a replica in another zone.";
+        }
         let known = Reason::ALL
             .iter()
             .find(|reason| reason.name() == self.reason);

@@ -91,8 +91,27 @@ impl Overview {
             .into_iter()
             .map(|(found, nodes)| (found.clone(), nodes));
         let mut findings: Vec<_> = findings.collect();
+        let exposed = self.shards_in_one_zone();
+        if !exposed.is_empty() {
+            findings.push((Finding::of_one_zone(), exposed));
+        }
         findings.sort_by_key(|(found, _)| Reverse(found.level));
         findings
+    }
+
+    /// The primaries that have working replicas, and all of them in their own zone.
+    fn shards_in_one_zone(&self) -> Vec<String> {
+        let is_exposed = |(primary, own): &(&Entry, &Answer)| {
+            let replicas = || {
+                self.answers()
+                    .filter(|(node, _)| node.line.primary == Some(primary.line.id))
+            };
+            !own.zone.is_empty()
+                && replicas().next().is_some()
+                && replicas().all(|(_, answer)| answer.zone == own.zone)
+        };
+        let exposed = self.answers().filter(is_exposed);
+        exposed.map(|(node, _)| node.name.clone()).collect()
     }
 
     /// The hottest keys of all nodes, each with its node.

@@ -74,7 +74,7 @@ function drawSlots() {
   find("slots").replaceChildren(shape("svg", { viewBox: `0 0 ${SLOTS} 1`, preserveAspectRatio: "none" }, ...blocks, ...lines));
 }
 
-// A shard's keys, memory and requests. Each bar compares it with the shard that has the most.
+// A shard's keys, memory and requests. Each bar compares it with the shard that has the most, or with its maxmemory.
 function loads(owner) {
   const own = figuresOf(owner);
   if (!own) return null;
@@ -87,7 +87,8 @@ function loads(owner) {
   };
   return element("div", "loads", ...Object.entries(texts).map(([name, text]) => {
     const most = Math.max(1, ...shards.map((shard) => (shard.owner && figuresOf(shard.owner)?.[name]) || 0));
-    const bar = shape("svg", { viewBox: "0 0 1 1", preserveAspectRatio: "none" }, shape("rect", { width: own[name] / most, height: 1 }));
+    const full = (name === "memory" && own.maxmemory) || most;
+    const bar = shape("svg", { viewBox: "0 0 1 1", preserveAspectRatio: "none" }, shape("rect", { width: own[name] / full, height: 1 }));
     return element("div", "", text, bar);
   }));
 }

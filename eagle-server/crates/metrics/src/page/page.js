@@ -3,7 +3,7 @@
 import { showTimeline } from "./charts.js";
 import { parseNodes, showCluster } from "./cluster.js";
 import { showTables } from "./tables.js";
-import { age, bytes, capital, clock, count, counted, element, fill, find, say, seconds } from "./text.js";
+import { advice, age, bytes, capital, clock, count, counted, element, fill, find, say, seconds } from "./text.js";
 
 const EVERY_MS = 2000;
 const PATIENCE_MS = 5000;
@@ -67,7 +67,7 @@ function showHealth({ level, ready, findings, now_s, node }, timeline) {
   const well = node?.cluster?.overview?.findings.length ? "This node is well; the cluster has findings below" : "All well";
   const verdict = { ok: well, warning: "Warning", critical: "Critical" }[level];
   showVerdict(level, ready ? verdict : `${verdict}: not ready for clients`, findings.map((found) =>
-    finding(found.level, [element("b", "", `${capital(found.summary)}. `), found.detail, element("span", "advice", found.advice)],
+    finding(found.level, [element("b", "", `${capital(found.summary)}. `), found.detail, advice(found.advice)],
       found.since_s || now_s, now_s)));
 }
 

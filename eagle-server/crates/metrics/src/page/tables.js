@@ -1,6 +1,6 @@
 // The tables: replicas, commands, keys, the slow log.
 
-import { age, bytes, capital, clock, count, element, fill, find, say, seconds, whole } from "./text.js";
+import { advice, age, bytes, capital, clock, count, element, fill, find, say, seconds, whole } from "./text.js";
 
 const ROWS = 8;
 
@@ -43,7 +43,7 @@ function showOverview(overview) {
   const where = (nodes) => (nodes.length > 1 ? `${nodes[0]} and ${nodes.length - 1} more` : nodes[0]);
   const rows = overview.findings.slice(0, ROWS).map((found) => [
     ["", element("b", "", `${capital(found.summary)}. `), `${found.detail} At ${where(found.nodes)}.`,
-      element("span", "advice", found.advice)],
+      advice(found.advice)],
     ["", element("span", `state ${found.level}`, found.level)],
   ]);
   const more = overview.findings.length - rows.length;

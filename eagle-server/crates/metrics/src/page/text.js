@@ -10,6 +10,9 @@ export function element(name, classes, ...children) {
   return made;
 }
 
+// The advice for a finding. Its commands stand between backticks.
+export const advice = (text) => element("span", "advice", ...text.split("`").map((part, at) => (at % 2 ? element("code", "", part) : part)));
+
 export function shape(name, attributes, ...children) {
   const made = document.createElementNS("http://www.w3.org/2000/svg", name);
   for (const [attribute, value] of Object.entries(attributes)) made.setAttribute(attribute, value);

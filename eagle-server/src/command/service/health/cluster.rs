@@ -45,6 +45,15 @@ fn is_silent(case: &Case<'_>, node: &TopologyNode) -> bool {
     is_unreachable(node) || unanswered.any(|id| id.as_bytes() == node.id.as_bytes())
 }
 
+/// Whether this node is a replica in a cluster that has not marked its primary as failed.
+pub(super) fn has_living_primary(case: &Case<'_>) -> bool {
+    case.node.cluster.as_ref().is_some_and(|cluster| {
+        let topology = cluster.topology();
+        let primary = topology.node(topology.myself()).primary;
+        primary.is_some_and(|primary| !has_failed(topology.node(primary)))
+    })
+}
+
 /// If slots have no working owner, every node refuses the same commands, and clients gain nothing by going to another.
 /// They do if this node is alone with its view: it is cut off, new, or has just come back.
 pub(super) fn state(case: &Case<'_>) -> Option<Finding> {
@@ -112,7 +121,7 @@ fn lossless_refusal(case: &Case<'_>) -> Option<Finding> {
         return None;
     };
     let detail = format!("Commands for this shard are refused with CLUSTERDOWN: {reason}.");
-    Some(Finding::new(Reason::SlotsUnserved, Level::Critical, detail))
+    Some(Finding::new(Reason::SlotsUnserved, Level::Critical, detail).sending_away(true))
 }
 
 pub(super) fn failed(case: &Case<'_>) -> Option<Finding> {
@@ -128,7 +137,11 @@ pub(super) fn silent(case: &Case<'_>) -> Option<Finding> {
         !has_failed(node) && is_silent(case, node)
     })?;
     let detail = format!("This node has no answer from {names}.");
-    Some(Finding::warning(Reason::NodeSilent, detail))
+    // `cluster_state` stays ok for a node timeout, also on a node that has reached no other since its start.
+    let living = || topology.nodes().filter(|(_, node)| !has_failed(node));
+    let unheard = living().filter(|(_, node)| is_silent(case, node)).count();
+    let is_cut_off = 2 * unheard > living().count();
+    Some(Finding::warning(Reason::NodeSilent, detail).sending_away(is_cut_off))
 }
 
 /// A cluster that was built without any replicas lacks none.

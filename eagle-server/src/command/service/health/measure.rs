@@ -4,6 +4,7 @@ use super::judge;
 use crate::command::service::pool_file;
 use crate::node::Node;
 use eagle_base::clock::unix_ms;
+use eagle_cluster::lossless::Rules;
 use eagle_metrics::health::{DiskSpace, Measured, Reason};
 use eagle_metrics::process;
 use eagle_persist::aof::Mode;
@@ -34,6 +35,10 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
         written.store(process::written_bytes(), Ordering::Relaxed);
         let measured = measure(node);
         *node.health.measured.lock() = Some(measured);
+        if let Some(cluster) = &node.cluster {
+            let flag = &node.health.is_catching_up;
+            flag.store(cluster.look(Rules::is_catching_up), Ordering::Relaxed);
+        }
         let judgement = judge(node);
         for (reason, is_logged) in LOGGED.into_iter().zip(&mut is_logged) {
             let found = judgement.find(reason);

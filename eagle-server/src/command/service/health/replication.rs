@@ -1,9 +1,10 @@
 //! Checks of replication: the primary of this node, and its replicas.
 
-use super::{Case, size};
+use super::{Case, cluster, size};
 use crate::command::service::replication::lacks_replicas;
 use crate::repl::{History, LinkPhase, Phase, Replica};
 use eagle_metrics::health::{Finding, Reason, listed};
+use std::sync::atomic::Ordering;
 
 /// A replica is behind if it has not confirmed so many bytes,
 const BEHIND_BYTES: u64 = 64 << 20;
@@ -47,7 +48,8 @@ pub(super) fn primary(case: &Case<'_>) -> Option<Finding> {
         }
     };
     // If the primary is dead, all its replicas have old data. Together they are better than none.
-    Some(finding.sending_away(!has_copy || !replication.replica_serve_stale_data))
+    let is_left_out = cluster::has_living_primary(case);
+    Some(finding.sending_away(is_left_out || !has_copy || !replication.replica_serve_stale_data))
 }
 
 pub(super) fn too_few(case: &Case<'_>) -> Option<Finding> {
@@ -103,11 +105,24 @@ fn incomplete(case: &Case<'_>) -> Option<Finding> {
         "This replica could not run a write of its primary; the log names it. It does not count for WAIT and is not \
          elected until it has had a full synchronisation. {remedy}."
     );
-    Some(Finding::critical(Reason::ReplicaBehind, detail))
+    Some(
+        Finding::critical(Reason::ReplicaBehind, detail)
+            .sending_away(cluster::has_living_primary(case)),
+    )
+}
+
+/// This node, if lossless failover would not elect it.
+fn catching_up(case: &Case<'_>) -> Option<Finding> {
+    let detail = "This replica is not synchronous, so it cannot be elected.";
+    let is_behind = case.node.health.is_catching_up.load(Ordering::Relaxed)
+        && cluster::has_living_primary(case);
+    is_behind.then(|| Finding::warning(Reason::ReplicaBehind, detail).sending_away(true))
 }
 
 pub(super) fn behind(case: &Case<'_>) -> Option<Finding> {
-    incomplete(case).or_else(|| replicas_behind(case))
+    incomplete(case)
+        .or_else(|| catching_up(case))
+        .or_else(|| replicas_behind(case))
 }
 
 fn replicas_behind(case: &Case<'_>) -> Option<Finding> {
