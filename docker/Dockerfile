@@ -6,17 +6,22 @@
 # packages and builds this file on them.
 ARG DEBIAN_IMAGE=debian:bookworm-slim
 ARG RUST_IMAGE=rust:1.95-bookworm
-# The stage or image the binary is taken from, at /usr/local/bin/eagledb.
+# The stage or image the binary is taken from, at /usr/local/bin/eagledb, with its licences in /usr/share/doc/eagledb.
 ARG BINARY_IMAGE=build
 
 FROM ${RUST_IMAGE} AS build
-RUN rustup component add llvm-tools && apt-get update && apt-get install --yes --no-install-recommends libssl-dev pkg-config redis-tools
+RUN rustup component add llvm-tools && apt-get update \
+ && apt-get install --yes --no-install-recommends libssl-dev pkg-config python3 redis-tools
 WORKDIR /source
 COPY . .
 # The commit that --version and INFO show. The context has no .git.
 ARG EAGLEDB_COMMIT
-RUN eagle-server/package/optimise.sh \
- && install target/optimised/eagledb /usr/local/bin/eagledb
+# `release` is one plain build. `optimised` is two longer ones, and gives a faster server.
+ARG BUILD=optimised
+RUN if [ "$BUILD" = release ]; then cargo build --release --locked --package eagledb; else eagle-server/package/optimise.sh; fi \
+ && install "target/$BUILD/eagledb" /usr/local/bin/eagledb \
+ && install -D --mode 644 LICENSE /usr/share/doc/eagledb/copyright \
+ && eagle-server/package/notices.py >/usr/share/doc/eagledb/NOTICES
 
 FROM ${BINARY_IMAGE} AS binary
 
@@ -31,6 +36,7 @@ RUN { ! getent passwd redis || userdel redis; } && { ! getent group redis || gro
  && useradd --system --uid 999 --gid redis --home-dir /data --shell /usr/sbin/nologin redis \
  && install --directory --owner=redis --group=redis --mode=1777 /data
 COPY --from=binary /usr/local/bin/eagledb /usr/local/bin/eagledb
+COPY --from=binary /usr/share/doc/eagledb /usr/share/doc/eagledb
 # Scripts and charts that call the server by its usual names find it.
 RUN ln -s eagledb /usr/local/bin/redis-server && ln -s eagledb /usr/local/bin/valkey-server \
  && ln -s /usr/bin/redis-benchmark /usr/local/bin/valkey-benchmark

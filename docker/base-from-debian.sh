@@ -29,6 +29,8 @@ if [[ -z ${EAGLEDB_BIN:-} ]]; then
   EAGLEDB_BIN=${CARGO_TARGET_DIR:-target}/release/eagledb
 fi
 install -D "$EAGLEDB_BIN" "$work/context/usr/local/bin/eagledb"
+install -D --mode 644 LICENSE "$work/context/usr/share/doc/eagledb/copyright"
+eagle-server/package/notices.py >"$work/context/usr/share/doc/eagledb/NOTICES"
 tar -C "$work/context" -c . | docker import - eagledb-binary
 
 # Without the stage that builds from source, which a Docker without BuildKit would run, too. Of the sources the rest needs
