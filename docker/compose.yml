@@ -5,14 +5,18 @@
 #   redis-cli -p 7001 cluster nodes                     # the primaries and their replicas
 #   docker compose --file docker/compose.yml kill node-1    # its replica takes over; `start node-1` brings it back
 #
-# The nodes form the cluster by themselves, and are healthy when it serves all slots.
+# The nodes form the cluster by themselves, and are healthy when it serves all slots and the replicas have their data.
 #
 # Each node has two client ports, and tells a client the addresses that fit the port it came in at:
 #
 #   on this machine       127.0.0.1:7001 to 7006, the published ports
 #   in other containers   node-1:6379 to node-6:6379, on the network below
 #
-# For clients on other machines, set ANNOUNCE_IP to an address or name of this one.
+# The ports are published only on loopback. For clients on other machines, set these variables:
+#
+#   REDISCLI_AUTH   the password, which redis-cli reads from there too
+#   ANNOUNCE_IP     the address or name at which they reach this machine
+#   PUBLISH_IP      the address to publish on, if ANNOUNCE_IP is a name or behind NAT; 0.0.0.0 for all
 #
 # Data stays in the volumes; `down --volumes` removes it. Metrics are on ports 9101 to 9106.
 
@@ -25,6 +29,7 @@ x-node: &node
     args:
       DEBIAN_IMAGE: ${DEBIAN_IMAGE:-debian:bookworm-slim}
       RUST_IMAGE: ${RUST_IMAGE:-rust:1.95-bookworm}
+      BUILD: ${EAGLEDB_BUILD:-release}
       BINARY_IMAGE: ${BINARY_IMAGE:-build}
   restart: unless-stopped
   stop_grace_period: 30s
@@ -36,9 +41,11 @@ x-node: &node
       exec docker-entrypoint.sh eagledb --cluster-enabled yes
       --cluster-form 3 1 node-1 node-2 node-3 node-4 node-5 node-6
       --cluster-announce-networks published,listen=$$PORT,host=${ANNOUNCE_IP:-127.0.0.1}
+      --cluster-lossless yes --appendonly yes
+      --requirepass "$$REDISCLI_AUTH" --masterauth "$$REDISCLI_AUTH"
       --metrics-port 9121 --metrics-bind 0.0.0.0
   healthcheck:
-    test: [CMD-SHELL, "redis-cli cluster info | grep -q cluster_state:ok"]
+    test: [CMD-SHELL, "redis-cli cluster info | grep -q cluster_state:ok && redis-cli info health | grep -q health_ready:1"]
     interval: 2s
     timeout: 2s
     retries: 30
@@ -46,43 +53,55 @@ x-node: &node
 services:
   node-1:
     <<: *node
-    environment: {PORT: 7001}
-    ports: ["7001:7001", "9101:9121"]
+    environment: {PORT: 7001, REDISCLI_AUTH: null}
+    ports:
+      - "${PUBLISH_IP:-${ANNOUNCE_IP:-127.0.0.1}}:7001:7001"
+      - "${PUBLISH_IP:-${ANNOUNCE_IP:-127.0.0.1}}:9101:9121"
     networks: {cluster: {ipv4_address: 172.28.7.11}}
     volumes: ["data-1:/data"]
 
   node-2:
     <<: *node
-    environment: {PORT: 7002}
-    ports: ["7002:7002", "9102:9121"]
+    environment: {PORT: 7002, REDISCLI_AUTH: null}
+    ports:
+      - "${PUBLISH_IP:-${ANNOUNCE_IP:-127.0.0.1}}:7002:7002"
+      - "${PUBLISH_IP:-${ANNOUNCE_IP:-127.0.0.1}}:9102:9121"
     networks: {cluster: {ipv4_address: 172.28.7.12}}
     volumes: ["data-2:/data"]
 
   node-3:
     <<: *node
-    environment: {PORT: 7003}
-    ports: ["7003:7003", "9103:9121"]
+    environment: {PORT: 7003, REDISCLI_AUTH: null}
+    ports:
+      - "${PUBLISH_IP:-${ANNOUNCE_IP:-127.0.0.1}}:7003:7003"
+      - "${PUBLISH_IP:-${ANNOUNCE_IP:-127.0.0.1}}:9103:9121"
     networks: {cluster: {ipv4_address: 172.28.7.13}}
     volumes: ["data-3:/data"]
 
   node-4:
     <<: *node
-    environment: {PORT: 7004}
-    ports: ["7004:7004", "9104:9121"]
+    environment: {PORT: 7004, REDISCLI_AUTH: null}
+    ports:
+      - "${PUBLISH_IP:-${ANNOUNCE_IP:-127.0.0.1}}:7004:7004"
+      - "${PUBLISH_IP:-${ANNOUNCE_IP:-127.0.0.1}}:9104:9121"
     networks: {cluster: {ipv4_address: 172.28.7.14}}
     volumes: ["data-4:/data"]
 
   node-5:
     <<: *node
-    environment: {PORT: 7005}
-    ports: ["7005:7005", "9105:9121"]
+    environment: {PORT: 7005, REDISCLI_AUTH: null}
+    ports:
+      - "${PUBLISH_IP:-${ANNOUNCE_IP:-127.0.0.1}}:7005:7005"
+      - "${PUBLISH_IP:-${ANNOUNCE_IP:-127.0.0.1}}:9105:9121"
     networks: {cluster: {ipv4_address: 172.28.7.15}}
     volumes: ["data-5:/data"]
 
   node-6:
     <<: *node
-    environment: {PORT: 7006}
-    ports: ["7006:7006", "9106:9121"]
+    environment: {PORT: 7006, REDISCLI_AUTH: null}
+    ports:
+      - "${PUBLISH_IP:-${ANNOUNCE_IP:-127.0.0.1}}:7006:7006"
+      - "${PUBLISH_IP:-${ANNOUNCE_IP:-127.0.0.1}}:9106:9121"
     networks: {cluster: {ipv4_address: 172.28.7.16}}
     volumes: ["data-6:/data"]
 

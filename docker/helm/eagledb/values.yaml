@@ -2,15 +2,40 @@
 image: eagledb:latest
 imagePullSecrets: []
 
-# The shape of a new cluster. There are shards * (1 + replicas) pods. Automatic failover needs three shards.
+# The shape of the cluster, which `helm upgrade` changes. There are shards * (1 + replicas) pods. Automatic failover needs three shards.
 shards: 3
 replicas: 1
 
+# A cache has neither lossless failover nor append-only files, and evicts keys at maxmemory. It is faster, and can lose writes.
+cache: false
+
 # A Secret whose key `password` is the password of clients and replicas. Without it, whoever reaches a pod has all rights.
 passwordSecret: ""
+# While you change the password: the Secret with the old one, which stays valid until you remove this value.
+previousPasswordSecret: ""
 
 # A Secret whose key `bus` is the secret of the cluster bus, of 16 bytes or more. Without it, whoever reaches a pod can join the cluster.
 busSecret: ""
+
+tls:
+  # A Secret with `tls.crt`, `tls.key` and `ca.crt`. Clients, replicas and the bus then use only TLS. The certificate must be valid for
+  # both servers and clients. Choose this at the installation.
+  secret: ""
+  # Whether clients need a certificate too.
+  authClients: false
+
+networkPolicy:
+  enabled: true
+  # Who may reach the client port and the metrics port, as in the `from` of a NetworkPolicy. An empty list admits everybody.
+  clients: []
+  metrics: []
+  # Nodes of the cluster outside this release, such as a witness. Nobody else reaches the bus.
+  nodes: []
+
+# It needs the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  labels: {}
 
 # The field of the pod that is its availability zone. A replica avoids the zone of its primary.
 # Where pods have the label, use metadata.labels['topology.kubernetes.io/zone'].
@@ -18,7 +43,7 @@ zoneField: spec.nodeName
 
 clusterDomain: cluster.local
 
-# More options of the server, such as ["--maxmemory", "2gb"].
+# More options of the server, such as ["--maxmemory", "2gb"]. They override those of the chart.
 extraArgs: []
 
 storage:
@@ -26,6 +51,7 @@ storage:
   # Empty for the default class.
   className: ""
 
+# With limits.memory, maxmemory is (limit - 128 MiB) / 1.5.
 resources: {}
 nodeSelector: {}
 tolerations: []

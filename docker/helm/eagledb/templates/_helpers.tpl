@@ -8,29 +8,106 @@ app.kubernetes.io/name: eagledb
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
+{{/* The services and the disruption budget must not take a job for a node. */}}
+{{- define "eagledb.jobLabels" -}}
+app.kubernetes.io/name: eagledb-job
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end -}}
+
 {{- define "eagledb.pods" -}}
 {{- mul .Values.shards (add1 .Values.replicas) -}}
 {{- end -}}
 
-{{/*
-The server's options. Each pod is a seed by its own name: the name of a missing pod does not resolve, so no cluster is
-founded without it. The service's name would list only the pods that exist.
-*/}}
-{{- define "eagledb.args" -}}
-{{- $name := include "eagledb.name" . -}}
-{{- $domain := printf "%s-nodes.%s.svc.%s" $name .Release.Namespace .Values.clusterDomain -}}
-{{- $args := list "eagledb" "--cluster-enabled" "yes" "--cluster-form" .Values.shards .Values.replicas -}}
-{{- range until (include "eagledb.pods" . | int) -}}
-{{- $args = append $args (printf "%s-%d.%s" $name . $domain) -}}
+{{/* A pod's host name is its own name in this domain. */}}
+{{- define "eagledb.domain" -}}
+{{- printf "%s-nodes.%s.svc.%s" (include "eagledb.name" .) .Release.Namespace .Values.clusterDomain -}}
 {{- end -}}
-{{- $args = concat $args (list "--cluster-announce-ip" "$(POD_IP)" "--cluster-announce-hostname" (printf "$(POD_NAME).%s" $domain)) -}}
-{{- $args = concat $args (list "--availability-zone" "$(ZONE)" "--cluster-replica-validity-factor" "0") -}}
-{{- $args = concat $args (list "--shutdown-on-sigterm" "failover" "--metrics-port" "9121" "--metrics-bind" "0.0.0.0") -}}
+
+{{/* Not empty if extraArgs change the login or the port, so that the jobs cannot connect. */}}
+{{- define "eagledb.hasOwnAccess" -}}
+{{- join " " .Values.extraArgs | regexFind "--(requirepass|aclfile|user default|port|tls-cluster) " -}}
+{{- end -}}
+
+{{/* In bytes. It is empty without a memory limit, or if extraArgs set it. */}}
+{{- define "eagledb.maxmemory" -}}
+{{- $limit := ((.Values.resources).limits).memory -}}
+{{- if and $limit (not (join " " .Values.extraArgs | contains "--maxmemory ")) -}}
+{{- $units := dict "" 1 "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
+{{- $unit := toString $limit | regexFind "[A-Za-z]*$" -}}
+{{- $bytes := mulf (toString $limit | trimSuffix $unit) (get $units $unit | required "the memory limit has an unknown unit") | int64 -}}
+{{- div (max (sub $bytes 134217728 | mul 2) $bytes) 3 -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The server's command line. A shell chooses the address of the probes, because a machine may lack either kind. */}}
+{{- define "eagledb.args" -}}
+{{- $start := `case $POD_IP in *:*) all=:: ;; *) all=0.0.0.0 ;; esac; exec docker-entrypoint.sh eagledb --metrics-bind $all "$@"` -}}
+{{- $args := list "sh" "-c" $start "sh" "--metrics-port" "9121" "--cluster-enabled" "yes" "--cluster-form $(CLUSTER_FORM)" -}}
+{{- $host := printf "$(POD_NAME).%s" (include "eagledb.domain" .) -}}
+{{- $args = concat $args (list "--cluster-announce-ip" "$(POD_IP)" "--cluster-announce-hostname" $host) -}}
+{{- $args = concat $args (list "--availability-zone" "$(ZONE)" "--shutdown-on-sigterm" "failover") -}}
+{{- if .Values.cache -}}
+{{- $args = concat $args (list "--cluster-replica-validity-factor" "0" "--maxmemory-policy" "allkeys-lru") -}}
+{{- else -}}
+{{- $args = concat $args (list "--cluster-lossless" "yes" "--appendonly" "yes") -}}
+{{- end -}}
+{{- with include "eagledb.maxmemory" . -}}
+{{- $args = concat $args (list "--maxmemory" .) -}}
+{{- end -}}
 {{- if .Values.passwordSecret -}}
 {{- $args = concat $args (list "--requirepass" "$(REDISCLI_AUTH)" "--masterauth" "$(REDISCLI_AUTH)") -}}
+{{- end -}}
+{{- if .Values.previousPasswordSecret -}}
+{{- $_ := required "previousPasswordSecret needs passwordSecret" .Values.passwordSecret -}}
+{{- $args = concat $args (list "--user" "default" "on" ">$(REDISCLI_AUTH)" ">$(PREVIOUS_PASSWORD)" "~*" "&*" "+@all") -}}
 {{- end -}}
 {{- if .Values.busSecret -}}
 {{- $args = concat $args (list "--cluster-bus-secret" "$(BUS_SECRET)") -}}
 {{- end -}}
-{{- concat $args .Values.extraArgs | toStrings | toJson -}}
+{{- if (.Values.tls).secret -}}
+{{- $args = concat $args (list "--port" "0" "--tls-port" "6379" "--tls-cluster" "yes" "--tls-replication" "yes") -}}
+{{- $args = concat $args (list "--tls-cert-file" "/run/tls/tls.crt" "--tls-key-file" "/run/tls/tls.key") -}}
+{{- $clients := empty .Values.tls.authClients | ternary "optional" "yes" -}}
+{{- $args = concat $args (list "--tls-ca-cert-file" "/run/tls/ca.crt" "--tls-auth-clients" $clients) -}}
+{{- end -}}
+{{- /* YAML reads yes as a boolean, and toString would give a large number an exponent. */ -}}
+{{- range .Values.extraArgs -}}
+{{- if kindIs "bool" . -}}
+{{- $args = append $args (ternary "yes" "no" .) -}}
+{{- else -}}
+{{- $args = append $args (kindIs "string" . | ternary . (toJson .)) -}}
+{{- end -}}
+{{- end -}}
+{{- toRawJson $args -}}
+{{- end -}}
+
+{{/* The settings that nodes and jobs have in common. */}}
+{{- define "eagledb.podSettings" -}}
+automountServiceAccountToken: false
+imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+nodeSelector: {{ toJson .Values.nodeSelector }}
+tolerations: {{ toJson .Values.tolerations }}
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 999
+  runAsGroup: 999
+  fsGroup: 999
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+{{- with (.Values.tls).secret }}
+volumes:
+  - {name: tls, secret: {secretName: {{ . | quote }}}}
+{{- end }}
+{{- end -}}
+
+{{- define "eagledb.secrets" -}}
+{{- with .Values.passwordSecret }}
+- {name: REDISCLI_AUTH, valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: password}}}
+{{- end }}
+{{- with .Values.previousPasswordSecret }}
+- {name: PREVIOUS_PASSWORD, valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: password}}}
+{{- end }}
+{{- with .Values.busSecret }}
+- {name: BUS_SECRET, valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: bus}}}
+{{- end }}
 {{- end -}}

@@ -1,3 +1,7 @@
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "eagledb.name" .) -}}
+{{- if and (include "eagledb.hasOwnAccess" .) (gt (dig "spec" "replicas" 0 $running | int) (include "eagledb.pods" . | int)) -}}
+{{- fail "extraArgs change how to connect, so the chart cannot drain pods. Run `eagledb cluster scale` and `kubectl scale` first." -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -15,12 +19,8 @@ spec:
     metadata:
       labels: {{- include "eagledb.labels" . | nindent 8 }}
     spec:
-      automountServiceAccountToken: false
+      {{- include "eagledb.podSettings" . | nindent 6 }}
       terminationGracePeriodSeconds: 60
-      imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
-      nodeSelector: {{ toJson .Values.nodeSelector }}
-      tolerations: {{ toJson .Values.tolerations }}
-      securityContext: {runAsNonRoot: true, runAsUser: 999, runAsGroup: 999, fsGroup: 999, fsGroupChangePolicy: OnRootMismatch}
       topologySpreadConstraints:
         {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
         - topologyKey: {{ . }}
@@ -37,12 +37,8 @@ spec:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: ZONE, valueFrom: {fieldRef: {fieldPath: {{ .Values.zoneField | quote }}}}}
-            {{- with .Values.passwordSecret }}
-            - {name: REDISCLI_AUTH, valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: password}}}
-            {{- end }}
-            {{- with .Values.busSecret }}
-            - {name: BUS_SECRET, valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: bus}}}
-            {{- end }}
+            - {name: CLUSTER_FORM, valueFrom: {configMapKeyRef: {name: {{ include "eagledb.name" . }}-form, key: line}}}
+            {{- include "eagledb.secrets" . | nindent 12 }}
           ports:
             - {name: client, containerPort: 6379}
             - {name: bus, containerPort: 16379}
@@ -53,14 +49,19 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # Ready means that the next pod may go down. A node needs some seconds to notice that it reaches no other.
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 2
             timeoutSeconds: 2
+            successThreshold: 3
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: data, mountPath: /data}
+            {{- if (.Values.tls).secret }}
+            - {name: tls, mountPath: /run/tls, readOnly: true}
+            {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data

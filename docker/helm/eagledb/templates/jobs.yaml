@@ -1,0 +1,40 @@
+{{- if not (include "eagledb.hasOwnAccess" .) }}
+{{- range $task, $hooks := dict "prepare" "pre-upgrade,pre-rollback" "reshape" "post-upgrade,post-rollback" "check" "test" }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "eagledb.name" $ }}-{{ $task }}
+  labels: {{- include "eagledb.jobLabels" $ | nindent 4 }}
+  annotations:
+    helm.sh/hook: {{ $hooks }}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 0
+  template:
+    metadata:
+      labels: {{- include "eagledb.jobLabels" $ | nindent 8 }}
+    spec:
+      {{- include "eagledb.podSettings" $ | nindent 6 }}
+      restartPolicy: Never
+      containers:
+        - name: {{ $task }}
+          image: {{ $.Values.image | quote }}
+          args: [bash, -c, {{ $.Files.Get "files/job.sh" | toRawJson }}, job.sh, {{ $task }}]
+          env:
+            - {name: NAME, value: {{ include "eagledb.name" $ | quote }}}
+            - {name: DOMAIN, value: {{ include "eagledb.domain" $ | quote }}}
+            - {name: SHARDS, value: {{ $.Values.shards | quote }}}
+            - {name: REPLICAS, value: {{ $.Values.replicas | quote }}}
+            {{- if not $.Values.cache }}
+            - {name: MAXMEMORY, value: {{ include "eagledb.maxmemory" $ | quote }}}
+            {{- end }}
+            {{- include "eagledb.secrets" $ | nindent 12 }}
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+          resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {cpu: "1", memory: 256Mi}}
+          {{- if ($.Values.tls).secret }}
+          volumeMounts:
+            - {name: tls, mountPath: /run/tls, readOnly: true}
+          {{- end }}
+{{- end }}
+{{- end }}
