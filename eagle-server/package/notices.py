@@ -9,12 +9,11 @@ import os
 import re
 import sys
 import tarfile
+import tomllib
 from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
-
-import tomllib
 
 ROOT = Path(__file__).resolve().parents[2]
 CACHE = Path(os.environ.get("CARGO_HOME", Path.home() / ".cargo"), "registry/cache")

@@ -19,7 +19,7 @@ class Release:
         self.api = kubelet.api
         # Like the service, this leads only to ready pods.
         self.access = Access(lambda: [(pod.address, 6379) for pod in kubelet.nodes().values() if pod.is_ready])
-        self.access.password = PASSWORDS.get(values.get("passwordSecret", ""), "")
+        self.access.password = PASSWORDS["first"] if "passwordSecret" in values else ""
         self.writers = Writers(self.access)
         self.step = self.writers.step
         Path("values.json").write_text(json.dumps({"image": "new", **values}))
@@ -82,6 +82,10 @@ class Release:
         run("kubectl delete jobs,pods,persistentvolumeclaims --all")
 
 
+def uptime(node: Connection) -> int:
+    return int(node.call("INFO").split("uptime_in_seconds:")[1].split()[0])
+
+
 def make_secrets() -> None:
     for name, password in PASSWORDS.items():
         run(f"kubectl create secret generic {name}", f"--from-literal=password={password}", f"--from-literal=bus=bus of {password}")
@@ -107,7 +111,7 @@ def secrets(kubelet: Kubelet) -> Release:
         db.upgrade("busSecret=second,previousPasswordSecret=,tls.secret=second-trusts-both")
         assert db.setting("cluster-bus-secret") == {f"bus of {db.access.password}"}
         connection = db.connect("db-0")
-        assert "second-ca" in str(connection.socket.getpeercert())
+        assert isinstance(connection.socket, ssl.SSLSocket) and "second-ca" in str(connection.socket.getpeercert())
         try:
             assert connection.call("AUTH", PASSWORDS["first"]) != "OK"
         except Refusal as error:
@@ -149,11 +153,12 @@ def failures(kubelet: Kubelet) -> Release:
         db.wait_ready()
     with db.step("a primary is killed, and its volume is lost", 60):
         pod = kubelet.nodes()[db.shards()[1][0]]
-        run(f"kubectl delete persistentvolumeclaim data-{pod.name} --wait=false")
+        claim = f"persistentvolumeclaims/data-{pod.name}"
+        run(f"kubectl delete {claim} --wait=false")
         kubelet.held = {pod.name}
         pod.process.kill()
         pod.deleted.set()
-        wait_for("a new claim", lambda: "deletionTimestamp" not in db.api.call("GET", f"persistentvolumeclaims/data-{pod.name}")["metadata"])
+        wait_for("a new claim", lambda: "deletionTimestamp" not in db.api.call("GET", claim)["metadata"])
         kubelet.held = set()
         db.wait_ready()
     with db.step("a replica misses writes, all pods stop, and its primary starts late", 300):
@@ -166,7 +171,7 @@ def failures(kubelet: Kubelet) -> Release:
         kubelet.held = {primary}
         wait_for("the replica to start", lambda: replica in kubelet.nodes())
         # Twice the node timeout, by which an election would be over.
-        wait_for("the replica to age", lambda: int(db.connect(replica).call("INFO").split("uptime_in_seconds:")[1].split()[0]) > 30)
+        wait_for("the replica to age", lambda: uptime(db.connect(replica)) > 30)
         assert db.connect(replica).call("ROLE")[0] == "slave"
         kubelet.held = set()
         db.wait_ready()
@@ -175,13 +180,25 @@ def failures(kubelet: Kubelet) -> Release:
 
 
 def upgrade(kubelet: Kubelet) -> Release:
-    values = {"image": "old", "passwordSecret": "first", "busSecret": "first", "extraArgs": ["--maxclients", 5000]}
+    run(f"kubectl create secret generic edited --from-literal password={PASSWORDS['first']}")
+    values = {"image": "old", "passwordSecret": "edited", "busSecret": "first", "extraArgs": ["--maxclients", 5000]}
     db = Release(kubelet, values, "old-chart")
     with db.step("from the chart and the server of 2eb158e", 10):
         run("helm upgrade db chart --reuse-values --timeout 15m --set image=new")
         db.wait_ready()
         assert db.setting("cluster-lossless") == db.setting("appendonly") == {"yes"}
         db.check_shape(3, 1)
+    with db.step("the password is edited in its Secret, and a rolling restart halts at the first pod"):
+        before = kubelet.nodes()
+        run("kubectl patch secret edited --patch", json.dumps({"stringData": {"password": PASSWORDS["second"]}}))
+        run("kubectl rollout restart statefulset db")
+        last = before.pop("db-5")
+        wait_for("the last pod to restart", lambda: kubelet.nodes().get("db-5", last) is not last)
+        access = Access(db.access.seeds, PASSWORDS["second"])
+        wait_for("it to age", lambda: uptime(Connection((kubelet.nodes()["db-5"].address, 6379), access)) > 30)
+        assert before.items() <= kubelet.nodes().items() and not kubelet.nodes()["db-5"].is_ready
+    with db.step("previousPasswordSecret completes that change"):
+        db.upgrade("previousPasswordSecret=first")
     return db
 
 

@@ -22,7 +22,7 @@ for image in new old; do
   install docker/entrypoint.sh "$work/images/$image/docker-entrypoint.sh"
   install "$(command -v redis-cli)" "$work/images/$image"
 done
-cp -r docker/helm/eagledb "$work/chart"
+cp -R docker/helm/eagledb "$work/chart"
 git archive --prefix old-chart/ 2eb158e:docker/helm/eagledb | tar -x -C "$work"
 # The network, the mounts and all processes end with these namespaces.
 unshare --net --mount --pid --fork --kill-child --mount-proc --wd "$work" \

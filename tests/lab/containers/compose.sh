@@ -15,7 +15,7 @@ echo "{\"deprecated-key-path\": \"$work/key.json\"}" >"$work/daemon.json"
 unshare --net --mount --pid --fork --kill-child --mount-proc sh -c 'mount -t tmpfs tmpfs /run && ip link set lo up && "$@"' sh \
   dockerd --host "$DOCKER_HOST" --data-root "$work/data" --config-file "$work/daemon.json" >"$work/log" 2>&1 &
 engine=$!
-trap 'kill -KILL $engine; wait; rm -rf "$work"' EXIT
+trap 'kill -KILL $engine; wait 2>/dev/null; rm -rf "$work"' EXIT
 until docker version >/dev/null 2>&1; do
   kill -0 $engine || { cat "$work/log" && exit 1; }
   sleep 1

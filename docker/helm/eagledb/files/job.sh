@@ -90,13 +90,13 @@ may_upgrade() {
 
 # Fails if a new maxmemory, or a lower number of shards, leaves too little room for the data.
 check_memory() {
-  local pod used shards
-  shards=$(field cluster_size 0 cluster info)
+  local pod used present
+  present=$(field cluster_size 0 cluster info)
   for pod in "${running[@]}"; do
     [[ $(setting "$pod" maxmemory-policy) == noeviction ]] || continue
     used=$(field used_memory "$pod" info memory)
-    if ((shards > SHARDS)); then
-      used=$((used * shards / SHARDS))
+    if ((present > SHARDS)); then
+      used=$((used * present / SHARDS))
     elif [[ $(setting "$pod" maxmemory) == "$MAXMEMORY" ]]; then
       continue
     fi

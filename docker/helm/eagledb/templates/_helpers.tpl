@@ -23,9 +23,9 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- printf "%s-nodes.%s.svc.%s" (include "eagledb.name" .) .Release.Namespace .Values.clusterDomain -}}
 {{- end -}}
 
-{{/* Not empty if extraArgs change the login or the port, so that the jobs cannot connect. */}}
+{{/* Not empty if extraArgs change the login, the port, or the names of hosts or commands, on which the jobs rely. */}}
 {{- define "eagledb.hasOwnAccess" -}}
-{{- join " " .Values.extraArgs | regexFind "--(requirepass|aclfile|user default|port|tls-cluster) " -}}
+{{- join " " .Values.extraArgs | regexFind "--(requirepass|aclfile|user default|port|tls-cluster|cluster-announce-hostname|rename-command) " -}}
 {{- end -}}
 
 {{/* In bytes. It is empty without a memory limit, or if extraArgs set it. */}}
