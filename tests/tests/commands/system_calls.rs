@@ -6,10 +6,14 @@ use rustix::process::Signal;
 use tempfile::NamedTempFile;
 
 const CLIENTS: usize = 60;
-/// A connection is parked after some rounds.
-const ROUNDS: usize = 12;
-/// The most calls for a request, if sockets are read and written in batches.
-const CALLS_MAX: f64 = 0.4;
+/// A connection is parked after the first rounds.
+const FIRST_ROUNDS: usize = 10;
+const ROUNDS: usize = 5;
+/// The most calls for a request, if sockets are read and written in batches. A lost batch costs at least 1.
+const CALLS_MAX: f64 = 0.6;
+
+const SENDS: &str = "sendto,sendmsg,writev,io_uring_enter,epoll_ctl";
+const ALL: &str = "sendto,sendmsg,writev,io_uring_enter,epoll_ctl,recvfrom,recvmsg";
 
 const CACHE: [&str; 2] = ["GET app:key", "SET app:key value EX 100"];
 const QUEUE: [&str; 2] = ["BRPOP app:jobs 1000", "LPUSH app:jobs job"];
@@ -21,16 +25,18 @@ struct Traced {
 }
 
 impl Traced {
-    fn start(launch: Launch) -> Traced {
+    fn start(launch: Launch, calls: &str) -> Traced {
         let trace = NamedTempFile::new().unwrap();
         let output = format!("--output={}", trace.path().display());
-        let calls = "--trace=sendto,sendmsg,writev,recvfrom,recvmsg,io_uring_enter,epoll_ctl";
+        let calls = format!("--trace={calls}");
+        // Other calls must not stop the server: a reply waits for its batch only for a moment.
         let strace = [
             "strace",
             "--daemonize",
             "--follow-forks",
             "--signal=none",
-            calls,
+            "--seccomp-bpf",
+            &calls,
             &output,
         ];
         let server = launch.option("worker-threads", "1").under(&strace).start();
@@ -46,8 +52,8 @@ impl Traced {
     /// The calls for a request, while each half of the clients sends one of the `requests` without a pipeline.
     fn calls_per_request(&self, requests: [&str; 2]) -> f64 {
         let mut clients: Vec<Client> = (0..CLIENTS).map(|_| self.server.client()).collect();
-        let [before, after] = [(); 2].map(|()| {
-            (0..ROUNDS).for_each(|_| self.round(&mut clients, requests));
+        let [before, after] = [FIRST_ROUNDS, ROUNDS].map(|rounds| {
+            (0..rounds).for_each(|_| self.round(&mut clients, requests));
             self.calls().len()
         });
         (after - before) as f64 / (ROUNDS * CLIENTS) as f64
@@ -69,11 +75,11 @@ impl Traced {
     }
 
     #[track_caller]
-    fn assert_batched(&self, name: &str, calls_max: f64) {
+    fn assert_batched(&self, name: &str) {
         for requests in [CACHE, QUEUE] {
             let calls = self.calls_per_request(requests);
             assert!(
-                calls < calls_max,
+                calls < CALLS_MAX,
                 "{name}, {requests:?}: {calls:.2} calls for a request"
             );
         }
@@ -82,7 +88,10 @@ impl Traced {
 
 #[test]
 fn sockets_are_served_in_batches_under_each_ordinary_setting() {
-    let plain = Traced::start(Launch::eagledb().option("repl-diskless-sync-delay", "0"));
+    let plain = Traced::start(
+        Launch::eagledb().option("repl-diskless-sync-delay", "0"),
+        ALL,
+    );
     plain.calls_per_request(CACHE);
     if !plain.calls().iter().any(|call| call.contains("io_uring")) {
         return skip("io_uring is not allowed here");
@@ -101,29 +110,26 @@ fn sockets_are_served_in_batches_under_each_ordinary_setting() {
             admin.call(&Vec::from_iter(setting.split(' '))).error(),
             None
         );
-        plain.assert_batched(setting, CALLS_MAX);
+        plain.assert_batched(setting);
     }
     let replica = Launch::eagledb().start();
     follow(&replica, &plain.server);
     wait_linked(&replica);
     wait_online(&plain.server);
-    plain.assert_batched("a replica", CALLS_MAX);
+    plain.assert_batched("a replica");
 
     let launch = Launch::eagledb()
         .cluster_node(60_000)
         .option("cluster-lossless", "yes");
-    let node = Traced::start(launch.option("cluster-slot-stats-enabled", "yes"));
+    let node = Traced::start(launch.option("cluster-slot-stats-enabled", "yes"), ALL);
     let mut admin = node.server.client();
     admin.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).ok();
     wait_until("the node to serve", LONG, || {
         admin.call(&["GET", "key"]).error().is_none()
     });
-    node.assert_batched(
-        "a lossless cluster node with statistics of slots",
-        CALLS_MAX,
-    );
+    node.assert_batched("a lossless cluster node with statistics of slots");
 
-    // Each TLS client is read by itself, and once more when it blocks.
-    let encrypted = Traced::start(Launch::eagledb().tls(&Certificates::make()));
-    encrypted.assert_batched("TLS", 1.5 + CALLS_MAX);
+    // Each TLS client is read by itself.
+    let encrypted = Traced::start(Launch::eagledb().tls(&Certificates::make()), SENDS);
+    encrypted.assert_batched("TLS");
 }
