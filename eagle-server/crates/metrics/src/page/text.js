@@ -11,7 +11,8 @@ export function element(name, classes, ...children) {
 }
 
 // The advice for a finding. Its commands stand between backticks.
-export const advice = (text) => element("span", "advice", ...text.split("`").map((part, at) => (at % 2 ? element("code", "", part) : part)));
+export const advice = (text) =>
+  element("span", "advice", ...text.split("`").map((part, at) => (at % 2 ? element("code", "", part) : part)));
 
 export function shape(name, attributes, ...children) {
   const made = document.createElementNS("http://www.w3.org/2000/svg", name);
