@@ -5,7 +5,7 @@ use eagledb_tests::replicas::LONG;
 use eagledb_tests::{Client, Cluster, Kind, Launch, Reply, Server, admin, tool, wait_until};
 use rustix::process::Signal;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub const PRIMARY: usize = 0;
 pub const REPLICA: usize = 1;
@@ -183,9 +183,15 @@ fn with_a_witness_one_shard_fails_over_without_the_node_timeout_and_back_by_comm
     );
     nodes[PRIMARY].start();
     wait_synchronous(&nodes, PRIMARY);
+    let mut next_attempt = Instant::now();
     wait_until("the primary to be back", LONG, || {
         let mut client = nodes[PRIMARY].client();
-        client.call(&["CLUSTER", "FAILOVER"]).error().is_some() && client.info("role") == "master"
+        // Each request starts the failover anew, so the last one must have timed out.
+        if Instant::now() >= next_attempt && client.call(&["CLUSTER", "FAILOVER"]).error().is_none()
+        {
+            next_attempt = Instant::now() + Duration::from_secs(5);
+        }
+        client.info("role") == "master"
     });
     assert_eq!(served(&nodes[PRIMARY], &["GET", "key"]).text(), "second");
     // The next crash is noticed as quickly as the first.

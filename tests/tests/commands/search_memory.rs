@@ -112,11 +112,12 @@ fn half_of_the_memory_keeps_about_half_of_the_indexed_keys() {
     create_copies(&mut client, 2);
     let half = settled_bytes(&mut client, keys_bytes) / 2;
     set_maxmemory(&mut client, half);
+    // `used_memory` may not include the new index yet.
     wait_until("the memory to be freed", PATIENCE, || {
-        number(&mut client, "used_memory") < half + half / 16
+        found(&mut client) < 2200 && number(&mut client, "used_memory") < half + half / 16
     });
     let left = found(&mut client);
-    assert!((1600..2200).contains(&left), "{left}");
+    assert!(left >= 1600, "{left}");
 }
 
 #[test]
