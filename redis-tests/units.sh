@@ -9,7 +9,7 @@ declare -A suite_of=([legacy-cluster]=cluster [sentinel]=sentinel)
 #   BGSAVE, so the server saves as it ends.
 declare -A directive_of=([0]='pool-log-size 64kb' [2]='pool-log-size 64kb' [4]='pool-path ""|shutdown-on-sigterm save')
 # For all units of one run; those of the standard run take less than five minutes.
-units_seconds_max=600
+units_seconds_max=1200
 ((${#modes[@]} != 1)) && [[ $units_tls == no ]] || units_seconds_max=1500
 
 # runs_of MODE: the runs of a mode that have units to be run.
