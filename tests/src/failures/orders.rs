@@ -59,8 +59,18 @@ impl Site {
         let own = nodes.lines().find(|line| line.contains("myself,slave"));
         if let Some(primary) = own.and_then(|line| line.split(' ').nth(3)) {
             self.order(node, "CLUSTER REPLICATE NO ONE");
-            self.insist(node, &format!("CLUSTER REPLICATE {primary}"));
+            let follow = format!("CLUSTER REPLICATE {primary}");
+            // A replica that was elected before the first command has kept its keys, and refuses the second.
+            wait_until(&format!("node {node} to rejoin"), HEAL_LIMIT, || {
+                self.order(node, &follow).is_some() || self.has_slots(node)
+            });
         }
+    }
+
+    fn has_slots(&self, node: Node) -> bool {
+        let nodes = self.insist(node, "CLUSTER NODES").text();
+        let own = nodes.lines().find(|line| line.contains("myself,master"));
+        own.is_some_and(|line| line.split_whitespace().count() > 8)
     }
 
     /// Removes all nodes but the primaries by one command, and adds them again with their new IDs.
