@@ -2,6 +2,7 @@
 
 use super::Node;
 use super::cursors::Cursors;
+use super::search_threads::SearchThreads;
 use crate::indexing::Indexes;
 use eagle_cluster::sharing::{Spread, Subject};
 use eagle_persist::shm_pool::ShmPool;
@@ -17,6 +18,7 @@ pub(crate) struct Services {
     pub shm_pool: OnceLock<Arc<ShmPool>>,
     pub indexes: Indexes,
     pub cursors: Cursors,
+    pub search_threads: SearchThreads,
     /// Slots are locked before this lock, never after it.
     pub definitions: RwLock<Shared>,
     /// The path of the file, and the digest of the catalogue in it. Queries never wait for this lock.

@@ -41,6 +41,7 @@ const OWN: &[&str] = &[
     "client|routing",
     "cluster|hotkeys",
     "cluster|lease",
+    "cluster|myslots",
     "cluster|shared",
 ];
 

@@ -2,10 +2,12 @@
 //! commands on all keys.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use eagledb_tests::replicas::LONG;
 use eagledb_tests::routed::key_slot;
-use eagledb_tests::{Client, Cluster, Launch, Reply, wait_until};
+use eagledb_tests::{Client, Cluster, Launch, Reply, moves, wait_until};
 
 /// A cluster with these keys, which were written through its first node.
 fn filled(keys: &[String]) -> Cluster {
@@ -251,4 +253,71 @@ fn all_nodes_are_counted() {
         let info = client.call(&["INFO", "keyspace"]).text();
         assert!(!info.contains("keys=30,"), "{info}");
     }
+}
+
+#[test]
+fn dbsize_and_keys_count_each_slot_once_while_slots_move() {
+    let keys = names(300);
+    let cluster = filled(&keys).without_failures();
+    let is_done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let counting = cluster.nodes.iter().map(|node| {
+            let (mut client, is_done) = (node.client(), &is_done);
+            scope.spawn(move || {
+                while !is_done.load(Relaxed) {
+                    assert_eq!(client.call(&["DBSIZE"]).int(), 300);
+                    assert_eq!(client.call(&["KEYS", "*"]).items().len(), 300);
+                }
+            })
+        });
+        let counting: Vec<_> = counting.collect();
+        let moving = scope.spawn(|| {
+            for (from, to) in [(0, 1), (1, 0)].repeat(4) {
+                let (source, target) = (&cluster.nodes[from], cluster.id(to));
+                wait_until("a move to begin", LONG, || {
+                    moves::begin(&mut source.client(), (0, 2000), &target)
+                        .error()
+                        .is_none()
+                });
+                moves::wait_state(source, "success");
+            }
+        });
+        let moved = moving.join();
+        is_done.store(true, Relaxed);
+        moved.unwrap();
+        counting
+            .into_iter()
+            .for_each(|thread| thread.join().unwrap());
+    });
+}
+
+#[test]
+fn dbsize_waits_for_a_slot_that_no_node_answers_for() {
+    let cluster = filled(&names(30)).without_failures();
+    let (mut client, mut owner) = (cluster.nodes[0].client(), cluster.nodes[1].client());
+    client
+        .call(&["CONFIG", "SET", "cluster-proxy-timeout", "500"])
+        .ok();
+    owner.call(&["CLUSTER", "DELSLOTS", "6000"]).ok();
+    assert_eq!(
+        owner.call(&["CLUSTER", "MYSLOTS"]).text(),
+        "5461-5999 6001-10922"
+    );
+    let reply = client.call(&["DBSIZE"]);
+    assert!(
+        reply
+            .error()
+            .is_some_and(|text| text.starts_with("TRYAGAIN")),
+        "{reply:?}"
+    );
+    client
+        .call(&["CONFIG", "SET", "cluster-proxy-timeout", "60000"])
+        .ok();
+    let probes = |owner: &mut Client| owner.info("cmdstat_cluster|myslots");
+    let before = probes(&mut owner);
+    client.send(&["DBSIZE"]).unwrap();
+    client.flush().unwrap();
+    wait_until("the first round", LONG, || probes(&mut owner) != before);
+    owner.call(&["CLUSTER", "ADDSLOTS", "6000"]).ok();
+    assert_eq!(client.receive().unwrap().int(), 30);
 }

@@ -18,5 +18,6 @@ pub mod pool_file;
 pub mod replication;
 pub mod saving;
 pub(crate) mod search;
+pub(crate) mod shards;
 pub(crate) mod sharing;
 pub mod step_down;

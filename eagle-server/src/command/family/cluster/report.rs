@@ -7,6 +7,7 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Command, Docs, Flags, Handler, Traits};
 use crate::command::run::redirect::entrance;
+use crate::command::service::shards::slots_text;
 use eagle_base::config::Differences;
 use eagle_cluster::state::{Direction, NodeEndpoint, ShardNode};
 use eagle_core::resp::Writer;
@@ -94,6 +95,20 @@ pub(super) const MYSHARDID: Command = report(
 fn myshardid(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let id = cluster(cx)?.look(|state| state.my_shard_id());
     cx.reply_bulk(id.to_string().as_bytes())
+}
+
+/// CLUSTER MYSLOTS -- tells a node that asks all shards for which slots this one answers.
+pub(super) const MYSLOTS: Command = Command::new(
+    "myslots",
+    2,
+    myslots,
+    docs("7.0.0", "Return the slots of this node", O_1, ""),
+)
+.flags(&[Flags::STALE, Flags::SKIP_MONITOR]);
+
+fn myslots(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
+    let topology = cluster(cx)?.topology();
+    cx.reply_bulk(slots_text(&topology, topology.myself()).as_bytes())
 }
 
 pub(super) const SLOTS_REPORT: Command = {

@@ -89,8 +89,7 @@ pub(super) fn cursor(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let until = Instant::now() + Duration::from_millis(cx.config.cluster.cluster_proxy_timeout);
     later(cx, args.argv(), async move |thread| {
         let here = wanted.clone();
-        let own = thread.node.clone();
-        let mut reply = threads::run(move || Ok(here.run(&own))).await?;
+        let mut reply = threads::run(&thread.node, move |node| Ok(here.run(node))).await?;
         let mut others = others.iter();
         while reply.is_none()
             && let Some(node) = others.next()
@@ -130,7 +129,6 @@ pub(super) fn for_other_node(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         return Err(peers::MALFORMED);
     }
     later(cx, &args.argv()[..1], async move |thread| {
-        let node = thread.node.clone();
-        threads::run(move || Ok(for_node(&wanted.run(&node)))).await
+        threads::run(&thread.node, move |node| Ok(for_node(&wanted.run(node)))).await
     })
 }

@@ -181,8 +181,12 @@ async fn drop_aside(thread: &Thread, search: Arc<Search>) -> Result<(), CommandE
         return spreading::spread(thread, &entries).await;
     }
     while !thread.node.following.is_replica() {
-        let (node, edits) = (thread.node.clone(), edits());
-        if threads::run(move || definitions::apply_aside(&node, |_| edits)).await? {
+        let edits = edits();
+        if threads::run(&thread.node, move |node| {
+            definitions::apply_aside(node, |_| edits)
+        })
+        .await?
+        {
             return Ok(());
         }
         tokio::time::sleep(Duration::from_millis(10)).await;

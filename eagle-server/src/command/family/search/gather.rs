@@ -5,18 +5,17 @@ use super::names::{NOT_FOUND, is_visible};
 use super::shard::{Job, check_up};
 use crate::command::request::context::Context;
 use crate::command::request::errors::CommandError;
-use crate::command::service::search::peers::{self, Failure, Sender, join_all};
+use crate::command::service::search::peers::{self, Failure, Sender};
 use crate::command::service::search::{definitions, spreading, threads};
+use crate::command::service::shards::{PAUSE_MAX, Rounds};
 use crate::node::{Node, Thread};
 use eagle_cluster::route::TRY_AGAIN;
 use eagle_cluster::{Cluster, NodeFlags, NodeId, NodeIndex, SlotSet, Topology, holdings};
 use eagle_core::store::Access;
 use eagle_search::schema::Schema;
+use futures_util::future::join_all;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-
-/// The longest pause between two rounds, and the period at which a silent node's state is checked.
-const PAUSE_MAX: Duration = Duration::from_millis(64);
+use std::time::Instant;
 
 const UNSERVED: CommandError = CommandError::new("CLUSTERDOWN Hash slot not served");
 const UNSETTLED: CommandError = CommandError::new(
@@ -65,10 +64,8 @@ pub(super) async fn gather(
     search: &mut Arc<Search>,
     mut step: Step,
 ) -> Result<Parts, CommandError> {
-    let patience =
-        Duration::from_millis(thread.with_config(|config| config.cluster.cluster_proxy_timeout));
     let mut progress = Progress::new(&search.schema);
-    let (mut gives_up_at, mut pause) = (None, Duration::ZERO);
+    let mut rounds = Rounds::new(thread);
     loop {
         match &thread.node.cluster {
             Some(cluster) => progress.ask_shards(thread, cluster, search, &step).await?,
@@ -78,7 +75,7 @@ pub(super) async fn gather(
             return Ok(progress.parts);
         }
         let obstacle = progress.obstacle.take();
-        if Instant::now() > *gives_up_at.get_or_insert_with(|| Instant::now() + patience) {
+        if !rounds.next().await {
             return Err(obstacle.unwrap_or(UNSETTLED));
         }
         if std::mem::take(&mut progress.differs) {
@@ -100,10 +97,6 @@ pub(super) async fn gather(
                 }
             }
         }
-        if !pause.is_zero() {
-            tokio::time::sleep(pause).await;
-        }
-        pause = (2 * pause).clamp(Duration::from_millis(1), PAUSE_MAX);
     }
 }
 
@@ -119,13 +112,13 @@ async fn present_schema(
             .find(search.order.db, &search.order.name)
             .ok_or(NOT_FOUND);
     }
-    let (node, search) = (node.clone(), search.clone());
-    let work = move || {
+    let search = search.clone();
+    let work = move |node: &Node| {
         let (guard, mut worker) = (node.keyspace.pin(), node.keyspace.worker());
         let view = node.keyspace.view(&mut worker, &guard, Access::LockFree, 0);
-        definitions::find(&node, &view, search.order.db, &search.order.name).ok_or(NOT_FOUND)
+        definitions::find(node, &view, search.order.db, &search.order.name).ok_or(NOT_FOUND)
     };
-    threads::run(work).await
+    threads::run(node, work).await
 }
 
 /// The state of a step between two rounds.

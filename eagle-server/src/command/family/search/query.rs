@@ -107,7 +107,10 @@ async fn run(
         return Ok(reply);
     }
     let parts = gather(thread, &mut search, Step::Run(frequencies)).await?;
-    threads::run_while_awaited(move || finish(&node, &search, opener.as_ref(), parts)).await
+    threads::run_while_awaited(&node, move |node| {
+        finish(node, &search, opener.as_ref(), parts)
+    })
+    .await
 }
 
 /// Outside a cluster, one turn of a search thread makes the reply. `None` if the definition has changed.

@@ -68,16 +68,16 @@ impl Job {
     ) -> Result<T, CommandError> {
         let until = after(self.search.catch_up_max());
         let deletes = matches!(self.step, Step::Delete);
-        let shared = Arc::new((self, node.clone(), then));
+        let shared = Arc::new((self, then));
         let mut obstacle = None;
         loop {
             let shared = shared.clone();
-            let work = move || {
+            let work = move |node: &Node| {
                 // The wait for a thread counts, or the queries of clients that have given up would pile up without end.
                 until
                     .check()
                     .map_err(|late| error(obstacle.unwrap_or(late)))?;
-                let (job, node, then) = &*shared;
+                let (job, then) = &*shared;
                 match job.answer(node, None) {
                     Ok(answer) => then(answer).map(ControlFlow::Break),
                     Err(Stop::Behind(text)) => Ok(ControlFlow::Continue(text)),
@@ -85,9 +85,9 @@ impl Job {
                 }
             };
             let outcome = if deletes {
-                threads::run(work).await
+                threads::run(node, work).await
             } else {
-                threads::run_while_awaited(work).await
+                threads::run_while_awaited(node, work).await
             };
             if outcome.as_ref().err() == Some(&threads::FAILED) {
                 node.indexes().suspect();

@@ -4,10 +4,11 @@
 //! clients share, that offset advances with every command, and under steady writes no sync ever catches up with it.
 
 use crate::command::service::confirmation::{Reached, Wanted};
+use crate::command::service::shards::{Call, patience};
 use crate::node::Thread;
 use eagle_cluster::proxy::{Dialect, Peer, encode};
 use std::time::Duration;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 /// The longest single wait, so that a node that has silently gone is noticed.
 const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -19,33 +20,18 @@ pub(super) async fn await_sync(
     wanted: Wanted,
     left: Option<Duration>,
 ) -> Option<Reached> {
-    let config = thread.node.config.snapshot();
-    let patience = Duration::from_millis(config.cluster.cluster_proxy_timeout);
-    let in_use_max = config.cluster.cluster_proxy_dedicated_connections as usize;
-    drop(config);
-    let (wait, begun) = (
-        left.map_or(WAIT_MAX, |left| left.min(WAIT_MAX)),
-        Instant::now(),
-    );
-    let link = thread.proxy.take_link(
-        peer,
-        Dialect::default(),
-        in_use_max,
-        begun + wait.min(patience),
-    );
-    let mut link = link.await.ok()?;
+    let wait = left.map_or(WAIT_MAX, |left| left.min(WAIT_MAX));
+    let (begun, patience) = (Instant::now(), patience(thread));
+    let links_max = thread.with_config(|config| config.cluster.cluster_proxy_dedicated_connections);
+    let call = Call {
+        in_use_max: links_max as usize,
+        ends_by: begun + wait + patience,
+        ..Call::new(peer, Dialect::default(), begun + wait.min(patience))
+    };
     let words = wanted.words(wait);
     let words: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
-    let asking = async {
-        link.send(&[encode(&[b"INFO", b"server"]), encode(&words)].concat())
-            .await?;
-        std::io::Result::Ok((link.receive().await?, link.receive().await?))
-    };
-    let (info, reply) = timeout_at(begun + wait + patience, asking)
-        .await
-        .ok()?
-        .ok()?;
-    thread.proxy.give_back(link);
+    let requests = [encode(&[b"INFO", b"server"]), encode(&words)];
+    let [info, reply] = call.run(&thread.proxy, requests).await.ok()?;
     // Redis and Valkey answer only for the connection's own writes, and this one has made none.
     memchr::memmem::find(&info, b"eagledb_version:")?;
     wanted.read_reply(&reply)

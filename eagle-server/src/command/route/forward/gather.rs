@@ -1,5 +1,7 @@
 //! Merges the replies of several nodes, for commands about all keys or all clients.
 
+use super::merge::merge_all;
+use crate::command::request::forwarding::Merge;
 use bytes::Bytes;
 use eagle_core::resp::{Protocol, ReplyLimits, ReplyScanner, ReplyStep, Writer};
 use eagle_core::text::integer;
@@ -9,6 +11,17 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The error for a client if a node's reply does not have the shape that the command replies.
 pub(super) const NONSENSE: Bytes =
     Bytes::from_static(b"-ERR a node's reply to a part of the command makes no sense\r\n");
+
+/// The first error among the replies, or else their merged reply.
+pub(super) fn unless_failed(replies: &[Bytes], merge: impl FnOnce(&[Bytes]) -> Bytes) -> Bytes {
+    let error = replies.iter().find(|reply| reply.starts_with(b"-"));
+    error.cloned().unwrap_or_else(|| merge(replies))
+}
+
+/// Adds the integer replies of all nodes.
+pub(super) fn sum(replies: &[Bytes]) -> Bytes {
+    merge_all(Protocol::Resp2, Merge::Sum, Vec::new())(replies)
+}
 
 /// Concatenates the array replies of all nodes.
 pub(super) fn join(replies: &[Bytes]) -> Bytes {

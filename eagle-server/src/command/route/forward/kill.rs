@@ -7,16 +7,16 @@ use super::lane::{ForwardTarget, SHUTTING_DOWN};
 use crate::command::request::context::Flow;
 use crate::command::run::batch::Batch;
 use crate::command::run::routing::{dialect, sees_one_server};
+use crate::command::service::shards::{Call, patience};
 use crate::node::Thread;
 use crate::session::Session;
 use bytes::Bytes;
-use eagle_cluster::proxy::{Dialect, Fate, encode, failure};
+use eagle_cluster::proxy::{Dialect, encode, failure};
 use eagle_cluster::route::Route;
 use eagle_core::resp::Protocol;
-use std::rc::Rc;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use std::time::Duration;
-use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 /// Kills a slow script at another node; `None` if a script is slow here, or there is no other node to ask.
 pub(in crate::command) fn kill(
@@ -49,18 +49,15 @@ pub(in crate::command) fn kill(
         ..dialect(session, protocol)
     };
     let request = encode(argv);
-    let (told, mut replies) = mpsc::unbounded_channel();
-    for target in targets {
-        let (thread, request, told) = (batch.thread.clone(), request.clone(), told.clone());
-        tokio::task::spawn_local(async move {
-            // The receiver is gone if another node was faster.
-            let _ = told.send(ask(&thread, &target, dialect, &request).await);
-        });
-    }
-    drop(told);
+    let asked = targets.into_iter().map(|target| {
+        let (thread, request) = (batch.thread.clone(), request.clone());
+        // A task of its own goes on if another node is faster.
+        tokio::task::spawn_local(async move { ask(&thread, &target, dialect, request).await })
+    });
+    let mut replies: FuturesUnordered<_> = asked.collect();
     Some(Flow::Later(Box::pin(async move {
         let mut best = None;
-        while let Some(reply) = replies.recv().await {
+        while let Some(Ok(reply)) = replies.next().await {
             if !reply.starts_with(b"-") {
                 return reply.into();
             }
@@ -76,44 +73,21 @@ pub(in crate::command) fn kill(
 const NOT_BUSY: &[u8] = b"-NOTBUSY";
 
 /// The reply of one node.
-async fn ask(
-    thread: &Rc<Thread>,
-    target: &ForwardTarget,
-    dialect: Dialect,
-    request: &[u8],
-) -> Bytes {
+async fn ask(thread: &Thread, target: &ForwardTarget, dialect: Dialect, request: Bytes) -> Bytes {
     let config = thread.node.config.snapshot();
     // A node whose script has just begun answers only once the script is slow. Assume it has our threshold.
     let threshold = Duration::from_millis(config.process.busy_reply_threshold.min(u32::MAX.into()));
-    let config = &config.cluster;
-    let until = Instant::now() + Duration::from_millis(config.cluster_proxy_timeout);
-    let in_use_max = config.cluster_proxy_dedicated_connections as usize;
-    let failed = |fate, why: &str| failure(&target.name(), fate, false, why);
-    let link = thread
-        .proxy
-        .take_link(target.peer(), dialect, in_use_max, until);
-    let mut link = match link.await {
-        Ok(link) => link,
-        Err(error) => return failed(Fate::NotRun, &error.to_string()),
+    let until = Instant::now() + patience(thread);
+    let call = Call {
+        in_use_max: config.cluster.cluster_proxy_dedicated_connections as usize,
+        ends_by: until + threshold,
+        // If the request ran later, it might kill another script.
+        is_fenced: true,
+        ..Call::new(target.peer(), dialect, until)
     };
     thread.stats.forwards.add(1);
-    let reply = timeout_at(until + threshold, async {
-        link.send(request).await?;
-        link.receive().await
-    });
-    match reply.await {
-        Ok(Ok(reply)) => {
-            thread.proxy.give_back(link);
-            reply
-        }
-        // If the request ran later, it might kill another script.
-        Ok(Err(error)) => {
-            thread.proxy.abandon(link);
-            failed(Fate::Unknown, &error.to_string())
-        }
-        Err(_) => {
-            thread.proxy.abandon(link);
-            failed(Fate::Unknown, "no answer in time")
-        }
+    match call.run(&thread.proxy, [request]).await {
+        Ok([reply]) => reply,
+        Err((fate, why)) => failure(&target.name(), fate, false, &why),
     }
 }

@@ -19,6 +19,7 @@
 
 mod await_sync;
 mod confirm;
+mod exact;
 mod flows;
 mod gather;
 mod kill;

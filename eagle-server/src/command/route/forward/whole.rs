@@ -12,8 +12,9 @@
 //!   | shard: 23 bits | cursor at the node that serves it: 41 bits |        0 begins, and 0 is the end
 //! ```
 
+use super::exact::{self, Question};
 use super::flows::alone;
-use super::gather::{NONSENSE, counts, draw, join, keyspace, line, names};
+use super::gather::{NONSENSE, counts, draw, join, keyspace, line, names, sum, unless_failed};
 use super::lane::{Lane, NO_ADDRESS, peer_of};
 use super::merge::merge_all;
 use crate::command::family::series::by_label::merger;
@@ -141,7 +142,7 @@ struct Asker<'s, 'b> {
     batch: &'s mut Batch<'b>,
     session: &'s mut Session,
     out: &'s mut Writer,
-    topology: &'s Topology,
+    topology: &'s Arc<Topology>,
 }
 
 impl Asker<'_, '_> {
@@ -165,12 +166,13 @@ impl Asker<'_, '_> {
                 let size = Request::with_key(size, &[b"DBSIZE"], None);
                 return Some(self.ask(&nodes, &[&size, request], Box::new(draw)));
             }
-            Gather::Keys => Box::new(join),
+            Gather::Keys => return Some(self.ask_exactly(request, join)),
+            Gather::Merged(Merge::Sum) => return Some(self.ask_exactly(request, sum)),
             Gather::Keyspace => Box::new(move |replies| keyspace(protocol, replies)),
             Gather::First => Box::new(|replies| replies[0].clone()),
             Gather::Names => Box::new(names),
             Gather::Counts => Box::new(move |replies| counts(protocol, replies)),
-            Gather::Patterns => Box::new(merge_all(protocol, Merge::Sum, Vec::new())),
+            Gather::Patterns => Box::new(sum),
             Gather::Merged(merge) => Box::new(merge_all(protocol, merge, Vec::new())),
         };
         Some(self.ask(&nodes, &[request], merge))
@@ -191,13 +193,45 @@ impl Asker<'_, '_> {
         Some(self.ask(&[step.node], &[&part], merge))
     }
 
-    /// Sends the requests to each of `nodes`, and merges the replies unless one is an error. This node goes first: if a request
-    /// must wait here, nothing has been sent yet.
+    /// Asks all nodes that serve slots, and merges replies that cover each slot exactly once. The client's later commands wait, as the
+    /// request may be sent again.
+    fn ask_exactly(
+        &mut self,
+        request: &Request<'_>,
+        merge: fn(&[Bytes]) -> Bytes,
+    ) -> Result<Flow, CommandError> {
+        let question = Question {
+            thread: self.batch.thread.clone(),
+            dialect: dialect(self.session, self.out.protocol()),
+            request: encode(request.argv),
+            merge,
+        };
+        let topology = self.topology.clone();
+        let finish = move |replies| question.settle(topology, replies);
+        let nodes = self.topology.serving();
+        self.send(&nodes, &[request], Some(exact::PROBE), finish)
+            .map(alone)
+    }
+
+    /// Sends the requests to each of `nodes`, and merges the replies unless one is an error.
     fn ask(
         &mut self,
         nodes: &[NodeIndex],
         requests: &[&Request<'_>],
         merge: Merger,
+    ) -> Result<Flow, CommandError> {
+        let finish = move |replies: Vec<Bytes>| ready(unless_failed(&replies, merge));
+        self.send(nodes, requests, None, finish)
+    }
+
+    /// Sends the requests to each of `nodes`, and gives all replies to `finish`. Other nodes get `probe` before and after them. This
+    /// node goes first: if a request must wait here, nothing has been sent yet.
+    fn send<F: Future<Output = Bytes> + 'static>(
+        &mut self,
+        nodes: &[NodeIndex],
+        requests: &[&Request<'_>],
+        probe: Option<Bytes>,
+        finish: impl FnOnce(Vec<Bytes>) -> F + 'static,
     ) -> Result<Flow, CommandError> {
         let dialect = dialect(self.session, self.out.protocol());
         let routes = self.topology.routes();
@@ -238,13 +272,20 @@ impl Asker<'_, '_> {
                 reply
             }));
         }
+        let is_read = requests
+            .iter()
+            .all(|request| request.entry.has(Flags::READONLY));
+        let namespace = self.session.namespace();
+        let said = requests
+            .iter()
+            .map(|it| encode(&namespace::said(namespace, it.entry, it.argv)));
+        let encoded: Vec<Bytes> = probe.clone().into_iter().chain(said).chain(probe).collect();
         self.session.order.split(true);
         for lane in &lanes {
-            for request in requests {
-                let (entry, argv) = (request.entry, request.argv);
-                let is_read = entry.has(Flags::READONLY);
-                let bytes = encode(&namespace::said(self.session.namespace(), entry, argv));
-                match lane.send(self.batch, self.session, bytes, is_read, |sent| sent) {
+            for bytes in &encoded {
+                match lane.send(self.batch, self.session, bytes.clone(), is_read, |sent| {
+                    sent
+                }) {
                     Flow::Forwarded(reply) => replies.push(reply),
                     // The lanes had room just now. The requests already sent are safe to repeat.
                     flow => {
@@ -260,8 +301,7 @@ impl Asker<'_, '_> {
             for reply in replies {
                 done.push(reply.await);
             }
-            let error = done.iter().find(|reply| reply.starts_with(b"-"));
-            error.cloned().unwrap_or_else(|| merge(&done))
+            finish(done).await
         });
         if !are_ready {
             return Ok(Flow::Forwarded(merged));

@@ -1,6 +1,7 @@
 //! Requests to other nodes. Each takes a link of its own, since a query would hold up the requests behind it on a lane.
 
 use crate::command::request::errors::{CommandError, one_line};
+use crate::command::service::shards::Call;
 use crate::node::{Node, Thread};
 use eagle_cluster::proxy::{Dialect, Peer, Pool, encode};
 use eagle_cluster::{NodeId, TopologyNode};
@@ -9,7 +10,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Instant;
 
 /// The first argument of each request between nodes. It changes with the encoding of any message.
@@ -104,29 +104,21 @@ pub(in crate::command) async fn ask<T: DeserializeOwned>(
     message: &impl Serialize,
     until: Instant,
 ) -> Result<T, Failure> {
-    let away = |why: &dyn ToString| Failure::Away(why.to_string());
     let (host, port) = (node.ip.as_str(), node.port);
     if host.is_empty() || port == 0 {
-        return Err(away(&"its address is not known yet"));
+        return Err(Failure::Away("its address is not known yet".into()));
     }
     let dialect = Dialect {
         protocol: Protocol::Resp2,
         db,
         namespace: None,
     };
-    let (pool, id) = (&sender.pool, sender.id().ok_or(Failure::Refused(STRANGER))?);
-    let link = pool.take_link(Peer { host, port }, dialect, usize::MAX, until.into());
-    let mut link = link.await.map_err(|error| away(&error))?;
+    let id = sender.id().ok_or(Failure::Refused(STRANGER))?;
     let message = pack(&(id.as_bytes().to_vec(), message));
     let request = encode(&[command.as_bytes(), VERSION, &message]);
-    let call = async {
-        link.send(&request).await?;
-        link.receive().await
-    };
-    let reply = tokio::time::timeout_at(until.into(), call).await;
-    let reply = reply.map_err(|_| away(&"the time is up"))?;
-    let reply = reply.map_err(|error| away(&error))?;
-    pool.give_back(link);
+    let call = Call::new(Peer { host, port }, dialect, until.into());
+    let replies = call.run(&sender.pool, [request]).await;
+    let [reply] = replies.map_err(|(_, why)| Failure::Away(why))?;
     match Reply::parse(&reply, &ReplyLimits::default()) {
         Ok(Some((Reply::Bulk(bytes), _))) => unpack(&bytes).map_err(Failure::Refused),
         Ok(Some((Reply::Error(text), _))) => Err(failure_of(&text)),
@@ -143,23 +135,4 @@ fn failure_of(text: &[u8]) -> Failure {
         }
         _ => Failure::Refused(error),
     }
-}
-
-/// Runs the futures at the same time, and returns their results in order.
-pub(in crate::command) async fn join_all<F: Future>(
-    futures: impl Iterator<Item = F>,
-) -> Vec<F::Output> {
-    let mut all: Vec<_> = futures.map(|future| (Box::pin(future), None)).collect();
-    std::future::poll_fn(|context| {
-        let mut state = Poll::Ready(());
-        for (future, result) in all.iter_mut().filter(|(_, result)| result.is_none()) {
-            match future.as_mut().poll(context) {
-                Poll::Ready(output) => *result = Some(output),
-                Poll::Pending => state = Poll::Pending,
-            }
-        }
-        state
-    })
-    .await;
-    all.into_iter().filter_map(|(_, result)| result).collect()
 }

@@ -3,13 +3,14 @@
 //! A command sends its change to all nodes before it replies. In the background, a node calls each node that is due, and the two
 //! merge their entries.
 
-use super::peers::{self, Failure, Sender, join_all};
+use super::peers::{self, Failure, Sender};
 use super::{definitions, shared, threads};
 use crate::command::request::errors::CommandError;
 use crate::node::{Node, Thread};
 use eagle_cluster::proxy::Pool;
 use eagle_cluster::sharing::{Contact, RETRY_PAUSE, Spread};
 use eagle_cluster::{NodeFlags, NodeId, Topology, TopologyNode};
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
