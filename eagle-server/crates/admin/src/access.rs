@@ -5,6 +5,7 @@ use super::outcome::shell_word;
 use clap::{ArgAction, Args};
 use eagle_base::config::Secret;
 use eagle_cluster::outbound::{Login, auth_request, needs_no_password};
+use eagle_cluster::proxy::encode;
 use eagle_core::process::title::TitleArea;
 use eagle_core::resp::Reply;
 use eagle_tls::{BlockingStream, ClientFiles, Connector};
@@ -186,11 +187,11 @@ impl Access {
     pub fn sign_in(&self, client: &mut Client) -> io::Result<bool> {
         let password = self.password();
         let reply = match (&self.user, &password) {
-            (None, None) => client.request(&["PING"]),
+            (None, None) => client.refusal_of(&encode(&[b"PING"])),
             (user, _) => {
                 let password = password.as_ref().map_or(&[][..], Secret::as_bytes);
                 let auth = auth_request(user.as_deref().map(str::as_bytes), password);
-                client.send(&auth).and_then(|()| client.receive())
+                client.refusal_of(&auth)
             }
         };
         let reply = reply.map_err(|error| {
@@ -203,12 +204,11 @@ impl Access {
             io::Error::new(error.kind(), format!("{error}{hint}"))
         })?;
         let has_tried = self.user.is_some() || password.is_some();
-        let Reply::Error(refusal) = reply else {
+        let Some(refusal) = reply else {
             return Ok(has_tried);
         };
         // The error for an unknown command quotes its arguments, which include the password, so the server's text is
         // not shown.
-        let refusal = String::from_utf8_lossy(&refusal);
         let denied = |text: &str| Err(io::Error::new(ErrorKind::PermissionDenied, text));
         match refusal.split(' ').next().unwrap_or_default() {
             "NOAUTH" => denied("it requires a password: set REDISCLI_AUTH or give --pass"),

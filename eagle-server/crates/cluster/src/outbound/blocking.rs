@@ -1,5 +1,6 @@
 //! The client for threads. The calls named `try_` wait only as long as the socket does, so not at all if it is set not to block.
 
+use super::{Dial, Login, configured_auth, needs_no_password};
 use bytes::{Buf, BytesMut};
 use eagle_base::propagation::request;
 use eagle_core::resp::{Reply, ReplyLimits, ReplyScanner, ReplyStep};
@@ -27,6 +28,25 @@ pub struct BlockingClient {
 }
 
 impl BlockingClient {
+    /// Connects, encrypts and logs in. Also returns the server's refusal of the login: it may serve this client without one.
+    pub fn connect(dial: &Dial<'_>, login: &Login) -> io::Result<(BlockingClient, Option<String>)> {
+        let mut client = BlockingClient::over(dial.open_blocking()?, || false)?;
+        let Some(auth) = configured_auth(&login.username, &login.password) else {
+            return Ok((client, None));
+        };
+        let refusal = client.refusal_of(&auth)?;
+        Ok((client, refusal.filter(|text| !needs_no_password(text))))
+    }
+
+    /// Sends an encoded request, and returns the text of its reply if that is an error.
+    pub fn refusal_of(&mut self, request: &[u8]) -> io::Result<Option<String>> {
+        self.send(request)?;
+        Ok(match self.receive()? {
+            Reply::Error(text) => Some(String::from_utf8_lossy(&text).into_owned()),
+            _ => None,
+        })
+    }
+
     pub fn over(
         stream: BlockingStream,
         is_interrupted: fn() -> bool,

@@ -6,7 +6,7 @@ use crate::node::{Node, unix_ms};
 use crate::session::ClientInfo;
 use eagle_base::propagation::request;
 use eagle_cluster::moves::{Job, Phase, Role};
-use eagle_cluster::outbound::{BlockingClient, Dial, configured_auth};
+use eagle_cluster::outbound::{BlockingClient, Dial};
 use eagle_core::resp::Reply;
 use std::io::ErrorKind;
 use std::net::IpAddr;
@@ -65,10 +65,11 @@ impl<'a> Link<'a> {
         let connect = || {
             let address = address_of(node, job, connector.is_some());
             let (ip, port) = address.ok_or(ErrorKind::AddrNotAvailable)?;
-            let stream =
-                Dial::new(&ip.to_string(), port, connector, CONNECT_TIME_MAX).open_blocking()?;
-            stream.socket().set_nonblocking(true)?;
-            BlockingClient::over(stream, || false)
+            let host = ip.to_string();
+            let dial = Dial::new(&host, port, connector, CONNECT_TIME_MAX);
+            let (client, login_error) = BlockingClient::connect(&dial, &login)?;
+            client.socket().set_nonblocking(true)?;
+            std::io::Result::Ok((client, login_error))
         };
         let peer = peer_of(job);
         let failed = |error| {
@@ -77,22 +78,15 @@ impl<'a> Link<'a> {
                 format!("Unable to connect to {peer} node: {error}"),
             )
         };
-        let mut link = Link {
+        let (client, login_error) = connect().map_err(failed)?;
+        Ok(Link {
             node,
             job,
-            client: connect().map_err(failed)?,
-            login_error: None,
+            client,
+            login_error,
             is_in_haste,
             listed: None,
-        };
-        if let Some(auth) = configured_auth(&login.username, &login.password) {
-            match link.call_encoded(&auth) {
-                // The other node may need no password.
-                Err(Failure::Lasting(error)) => link.login_error = Some(error),
-                reply => drop(reply?),
-            }
-        }
-        Ok(link)
+        })
     }
 
     /// Shows the connection in CLIENT LIST, with the flag `E`. CLIENT KILL then breaks it.
@@ -120,10 +114,6 @@ impl<'a> Link<'a> {
     pub fn call(&mut self, words: &[&[u8]]) -> Result<Reply, Failure> {
         let mut bytes = Vec::new();
         request(&mut bytes, words);
-        self.call_encoded(&bytes)
-    }
-
-    fn call_encoded(&mut self, bytes: &[u8]) -> Result<Reply, Failure> {
         let began = Instant::now();
         let mut sent = 0;
         let timeout = match self.job.phase() {
