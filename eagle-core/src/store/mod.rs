@@ -50,6 +50,7 @@ mod member_table;
 mod mover;
 mod open;
 mod reaper;
+mod released;
 mod root;
 mod snapshot;
 mod staging;
@@ -118,12 +119,8 @@ pub use crate::pmem::{
     RING_LABEL_BYTES, RingReader, RingRecord, RingState, Swept,
 };
 
-// The names that released versions have, for programs that link this crate.
 #[doc(hidden)]
-pub use self::{
-    ExpiredField as MetField, ExpiredKey as MetKey, FoundExpired as Met, HashedKey as KnownKey,
-    HashedKeys as KnownKeys, KeyInfo as Entry, ReadSet as Seen,
-};
+pub use released::{Entry, KnownKey, KnownKeys, Met, MetField, MetKey, Seen};
 
 /// The most databases that a keyspace can have. The server's `databases` directive says how many of them clients may select.
 pub const DATABASES_MAX: usize = 128;

@@ -106,6 +106,7 @@ pub const FLOORS: &[Floors] = &[
         module: "store",
         crate_dir: "eagle-core",
         floors: &[
+            &["released"],
             // What works on the whole keyspace, mostly beside commands.
             &[
                 "check", "defrag", "expiry", "open", "reaper", "snapshot", "staging",
