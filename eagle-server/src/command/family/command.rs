@@ -5,7 +5,7 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::describe::{write_docs, write_info, write_key_flags};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::keys::{self, KeyRefs};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Handler};
+use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Handler, help_row};
 use crate::command::request::table::{Entry, Lookup, table};
 use crate::command::request::types::modules;
 use eagle_core::text::glob;
@@ -264,17 +264,7 @@ fn keys_of(cx: &Context<'_>, request: &[&[u8]]) -> Result<KeyRefs, CommandError>
     Ok(keys)
 }
 
-const HELP: Command = row(
-    "help",
-    2,
-    help,
-    Docs::new(
-        "server",
-        "5.0.0",
-        "Show helpful text about the different subcommands",
-    )
-    .complexity("O(1)"),
-);
+const HELP: Command = help_row("server", "5.0.0", help).family(Categories::CONNECTION);
 
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[

@@ -3,7 +3,7 @@
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Hold, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Command, Docs, Family, Flags, Handler, Traits};
+use crate::command::request::spec::{Command, Docs, Family, Flags, Handler, Traits, help_row};
 use eagle_base::config::directive::{self, Flags as DirectiveFlags};
 use eagle_base::config::live::matching;
 use eagle_base::config::special::os_error_text;
@@ -40,18 +40,7 @@ const fn admin(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> 
     ])
 }
 
-const HELP: Command = Command::new(
-    "help",
-    2,
-    help,
-    Docs::new(
-        "server",
-        "5.0.0",
-        "Show helpful text about the different subcommands",
-    )
-    .complexity("O(1)"),
-)
-.flags(&[Flags::LOADING, Flags::STALE]);
+const HELP: Command = help_row("server", "5.0.0", help);
 
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[

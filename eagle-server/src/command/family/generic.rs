@@ -10,7 +10,7 @@ use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::{Forwarding, Gather, Merge};
 use crate::command::request::spec::{
-    Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits,
+    Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits, help_row,
 };
 use eagle_base::config::EvictionPolicy;
 use eagle_base::config::special::EventClasses;
@@ -446,19 +446,7 @@ const fn object(
         .tips(&["nondeterministic_output"])
 }
 
-const OBJECT_HELP: Command = Command::new(
-    "help",
-    2,
-    object_help,
-    Docs::new(
-        "generic",
-        "6.2.0",
-        "Show helpful text about the different subcommands",
-    )
-    .complexity("O(1)"),
-)
-.flags(&[Flags::LOADING, Flags::STALE])
-.family(Categories::KEYSPACE);
+const OBJECT_HELP: Command = help_row("generic", "6.2.0", object_help).family(Categories::KEYSPACE);
 
 fn object_help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[

@@ -45,12 +45,14 @@ pub(super) trait Collection {
 
     /// Appends any requests that must follow those that have added these members.
     fn complete(
-        view: &View<'_>,
-        db: u8,
-        key: &[u8],
-        added: &[Member<'_>],
-        out: &mut Vec<u8>,
-    ) -> Result<(), StoreError>;
+        _view: &View<'_>,
+        _db: u8,
+        _key: &[u8],
+        _added: &[Member<'_>],
+        _out: &mut Vec<u8>,
+    ) -> Result<(), StoreError> {
+        Ok(())
+    }
 }
 
 /// How a change is followed.

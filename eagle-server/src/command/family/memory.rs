@@ -9,7 +9,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors;
 use crate::command::request::spec::{
-    Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits,
+    Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits, help_row,
 };
 use eagle_core::store::{KeyInfo, Overhead, Usage, View};
 use eagle_metrics::process;
@@ -345,18 +345,7 @@ fn malloc_stats(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     Ok(Flow::Done)
 }
 
-const HELP: Command = Command::new(
-    "help",
-    2,
-    help,
-    Docs::new(
-        "server",
-        "4.0.0",
-        "Show helpful text about the different subcommands",
-    )
-    .complexity("O(1)"),
-)
-.flags(&[Flags::LOADING, Flags::STALE]);
+const HELP: Command = help_row("server", "4.0.0", help);
 
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[

@@ -4,7 +4,7 @@
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Command, Docs, Family, Flags, Handler};
+use crate::command::request::spec::{Command, Docs, Family, Flags, Handler, help_row};
 use crate::command::request::types::modules;
 
 pub const FAMILY: Family = Family {
@@ -31,18 +31,7 @@ const fn loader(name: &'static str, arity: i16, handler: Handler, docs: Docs) ->
     ])
 }
 
-const HELP: Command = Command::new(
-    "help",
-    2,
-    help,
-    Docs::new(
-        "server",
-        "5.0.0",
-        "Show helpful text about the different subcommands",
-    )
-    .complexity("O(1)"),
-)
-.flags(&[Flags::LOADING, Flags::STALE]);
+const HELP: Command = help_row("server", "5.0.0", help);
 
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[

@@ -2,8 +2,8 @@
 
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::errors::CommandError;
-use crate::command::request::spec::{Command, Docs, Family, Flags, Traits};
+use crate::command::request::errors::{CommandError, subcommand_syntax};
+use crate::command::request::spec::{Command, Docs, Family, Flags, Traits, help_row};
 use eagle_metrics::Slowlog;
 
 pub const FAMILY: Family = Family {
@@ -46,10 +46,7 @@ fn get(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         [] => COUNT_DEFAULT,
         [word] => parse_count(word)?,
         _ => {
-            return Err(CommandError::owned(format!(
-                "ERR unknown subcommand or wrong number of arguments for '{}'. Try SLOWLOG HELP.",
-                String::from_utf8_lossy(args.argv()[1])
-            )));
+            return Err(subcommand_syntax("SLOWLOG", args.argv()[1]));
         }
     };
     reply_entries(cx, &cx.node.slowlog, count)
@@ -124,18 +121,7 @@ fn reset(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_ok()
 }
 
-const HELP: Command = Command::new(
-    "help",
-    2,
-    help,
-    Docs::new(
-        "server",
-        "6.2.0",
-        "Show helpful text about the different subcommands",
-    )
-    .complexity("O(1)"),
-)
-.flags(&[Flags::LOADING, Flags::STALE]);
+const HELP: Command = help_row("server", "6.2.0", help);
 
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[

@@ -145,6 +145,17 @@ pub fn invalid_expire(full_name: &str) -> CommandError {
     CommandError::owned(format!("ERR invalid expire time in '{full_name}' command"))
 }
 
+/// The error for a subcommand that gets arguments which its row allows, and which it does not take.
+pub(crate) fn subcommand_syntax(container: &str, subcommand: &[u8]) -> CommandError {
+    CommandError::quoting(&[
+        b"ERR unknown subcommand or wrong number of arguments for '",
+        &subcommand[..subcommand.len().min(QUOTED_BYTES_MAX)],
+        b"'. Try ",
+        container.as_bytes(),
+        b" HELP.",
+    ])
+}
+
 /// How many bytes of a name, or of all arguments, an error quotes.
 const QUOTED_BYTES_MAX: usize = 128;
 

@@ -1,6 +1,7 @@
 //! Random elements of a collection: HRANDFIELD, SRANDMEMBER, SPOP and others.
 
-use super::errors::CommandError;
+use super::args::Args;
+use super::errors::{self, CommandError};
 use hashbrown::HashSet;
 use std::hash::Hash;
 
@@ -15,6 +16,51 @@ pub const REPLY_TOO_LONG: CommandError = CommandError::new("ERR reply exceeds th
 /// The longest reply to a draw with repetition, where the client may ask for any number of elements. A reply is built
 /// in memory before it is sent.
 pub const REPLY_BYTES_MAX: usize = 1 << 30;
+
+/// The arguments of HRANDFIELD and ZRANDMEMBER after the key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Draw {
+    pub count: usize,
+    /// The count is negative: every draw is from the whole collection.
+    pub repeat: bool,
+    pub with_values: bool,
+}
+
+impl Draw {
+    /// `option` asks for the values beside the names.
+    pub fn parse(mut args: Args<'_>, option: &str) -> Result<Draw, CommandError> {
+        let count = args.integer_in(-i64::MAX..=i64::MAX, COUNT_OUT_OF_RANGE)?;
+        let with_values = args.accept(option);
+        args.finish()?;
+        if with_values && count.unsigned_abs() > i64::MAX as u64 / 2 {
+            return Err(errors::OUT_OF_RANGE);
+        }
+        Ok(Draw {
+            count: count.unsigned_abs() as usize,
+            repeat: count < 0,
+            with_values,
+        })
+    }
+}
+
+/// Calls `found` with `count` different ones of the `len` pairs in `all`, or with all of them. `draw` returns a random one.
+pub(crate) fn distinct_pairs<'a, V: Copy>(
+    count: usize,
+    len: usize,
+    all: impl Iterator<Item = (&'a [u8], V)>,
+    draw: impl FnMut() -> (&'a [u8], V),
+    found: impl FnMut((&'a [u8], V)),
+) {
+    match plan(count, len) {
+        Plan::Whole => all.for_each(found),
+        Plan::Shuffle => {
+            let mut pairs: Vec<_> = all.collect();
+            shuffle_front(&mut pairs, count, &mut rand::random::<u64>);
+            pairs.into_iter().take(count).for_each(found);
+        }
+        Plan::Redraw => distinct(count, draw, |pair| pair.0, found),
+    }
+}
 
 /// How to draw without repetition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -189,6 +189,17 @@ impl Categories {
     }
 }
 
+/// The row of the subcommand HELP.
+pub(crate) const fn help_row(
+    group: &'static str,
+    since: &'static str,
+    handler: Handler,
+) -> Command {
+    let summary = "Show helpful text about the different subcommands";
+    let docs = Docs::new(group, since, summary).complexity("O(1)");
+    Command::new("help", 2, handler, docs).flags(&[Flags::LOADING, Flags::STALE])
+}
+
 /// How a command accesses the keyspace. This decides what is locked while its handler runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scope {

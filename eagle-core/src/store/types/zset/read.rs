@@ -8,7 +8,6 @@ use super::ordered::Ordered;
 use super::range::{LexRange, ScoreRange};
 use super::sorted::Member;
 use crate::store::blocks::Reader;
-use crate::store::change::Contents;
 use crate::store::dash::hash::{Hash, POSITION_BITS};
 use crate::store::dash::walk;
 use crate::store::encoding::PackedIf;
@@ -90,14 +89,8 @@ impl<'a> View<'a> {
         key: &[u8],
         members: &[&[u8]],
     ) -> Result<RemovedMembers, StoreError> {
-        self.change(|change| {
-            let place = change.place(db, key);
-            match place.live() {
-                Some(here) => change.remove_scored(&place, here, members),
-                None => change
-                    .remove(&place, Contents::Discard)
-                    .map(|_| RemovedMembers::default()),
-            }
+        self.change_live(db, key, |change, place, here| {
+            change.remove_scored(place, here, members)
         })
     }
 
@@ -108,14 +101,8 @@ impl<'a> View<'a> {
         key: &[u8],
         ranks: Range<u64>,
     ) -> Result<RemovedMembers, StoreError> {
-        self.change(|change| {
-            let place = change.place(db, key);
-            match place.live() {
-                Some(here) => change.remove_ranks(&place, here, ranks),
-                None => change
-                    .remove(&place, Contents::Discard)
-                    .map(|_| RemovedMembers::default()),
-            }
+        self.change_live(db, key, |change, place, here| {
+            change.remove_ranks(place, here, ranks)
         })
     }
 

@@ -1,9 +1,9 @@
 //! ACL subcommands that change no user.
 
-use super::{admin, hide_user_names, open, wrong_subcommand};
+use super::{admin, hide_user_names, open};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::errors::{self, CommandError};
+use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::permission;
 use crate::command::request::spec::{Command, Docs};
 use crate::command::request::table::{Lookup, table};
@@ -170,7 +170,7 @@ fn cat(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
                 cx.out.bulk(catalogue.rows()[id].name);
             }
         }
-        _ => return Err(wrong_subcommand(&args)),
+        _ => return Err(subcommand_syntax("ACL", args.argv()[1])),
     }
     Ok(Flow::Done)
 }
@@ -195,7 +195,7 @@ fn genpass(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let bits = match args.rest() {
         [] => BITS_DEFAULT,
         [bits] => parse_integer(bits)?,
-        _ => return Err(wrong_subcommand(&args)),
+        _ => return Err(subcommand_syntax("ACL", args.argv()[1])),
     };
     if !(1..=BITS_MAX).contains(&bits) {
         return Err(CommandError::owned(format!(
@@ -237,7 +237,7 @@ fn log(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             return cx.reply_ok();
         }
         [word] => usize::try_from(parse_integer(word)?).unwrap_or(0),
-        _ => return Err(wrong_subcommand(&args)),
+        _ => return Err(subcommand_syntax("ACL", args.argv()[1])),
     };
     let entries = log.newest_numbered(count);
     let has_ids = cx.config.manners().acl_log_has_ids;

@@ -1,9 +1,9 @@
 //! ACL subcommands that change users.
 
-use super::{admin, hide_user_names, wrong_subcommand};
+use super::{admin, hide_user_names};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
-use crate::command::request::errors::{self, CommandError};
+use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::spec::{Command, Docs};
 use crate::command::service::sharing::{Recorder, apply_values, is_hearing_too_much};
 use crate::node::Node;
@@ -210,7 +210,7 @@ fn load(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         return Err(no_file(cx));
     }
     if !args.is_empty() {
-        return Err(wrong_subcommand(&args));
+        return Err(subcommand_syntax("ACL", args.argv()[1]));
     }
     let (node, own) = (cx.node, cx.session.info.id);
     let mut kills_itself = false;

@@ -5,8 +5,7 @@ mod manage;
 
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
-use crate::command::request::errors::CommandError;
-use crate::command::request::spec::{Command, Docs, Family, Flags, Handler};
+use crate::command::request::spec::{Command, Docs, Family, Flags, Handler, help_row};
 
 pub const FAMILY: Family = Family {
     name: "acl",
@@ -63,27 +62,7 @@ fn hide_user_names(cx: &mut Context<'_>, args: &Args<'_>) {
     }
 }
 
-/// The error for a subcommand with too many arguments.
-fn wrong_subcommand(args: &Args<'_>) -> CommandError {
-    CommandError::quoting(&[
-        b"ERR unknown subcommand or wrong number of arguments for '",
-        args.argv()[1],
-        b"'. Try ACL HELP.",
-    ])
-}
-
-const HELP: Command = Command::new(
-    "help",
-    2,
-    help,
-    Docs::new(
-        "server",
-        "6.0.0",
-        "Show helpful text about the different subcommands",
-    )
-    .complexity("O(1)"),
-)
-.flags(&[Flags::LOADING, Flags::STALE]);
+const HELP: Command = help_row("server", "6.0.0", help);
 
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[

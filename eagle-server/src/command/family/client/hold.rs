@@ -4,7 +4,7 @@ use super::admin;
 use crate::command::request::args::Args;
 use crate::command::request::blocking;
 use crate::command::request::context::{Context, Outcome};
-use crate::command::request::errors::{self, CommandError};
+use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::spec::{Command, Docs, Scope, Traits};
 use crate::session::{PauseMode, PausedBy, WaitEnd};
 use eagle_core::text::integer;
@@ -85,11 +85,7 @@ fn refuse_more_than(words_max: usize, args: &Args<'_>) -> Result<(), CommandErro
     if args.len() <= words_max {
         return Ok(());
     }
-    Err(CommandError::quoting(&[
-        b"ERR unknown subcommand or wrong number of arguments for '",
-        args.argv()[1],
-        b"'. Try CLIENT HELP.",
-    ]))
+    Err(subcommand_syntax("CLIENT", args.argv()[1]))
 }
 
 fn unblock(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {

@@ -9,7 +9,9 @@ use super::tracking;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Handler, Traits};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Family, Flags, Handler, Traits, help_row,
+};
 use crate::session::ReplyMode;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -83,19 +85,7 @@ const fn admin(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> 
         .family(Categories::CONNECTION)
 }
 
-const HELP: Command = Command::new(
-    "help",
-    2,
-    help,
-    Docs::new(
-        "connection",
-        "5.0.0",
-        "Show helpful text about the different subcommands",
-    )
-    .complexity("O(1)"),
-)
-.flags(&[Flags::LOADING, Flags::STALE])
-.family(Categories::CONNECTION);
+const HELP: Command = help_row("connection", "5.0.0", help).family(Categories::CONNECTION);
 
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[

@@ -1,6 +1,7 @@
 //! Atomic slot migration as Valkey 9 orders it, at the source: MIGRATESLOTS, GETSLOTMIGRATIONS, CANCELSLOTMIGRATIONS. Also
 //! FLUSHSLOT.
 
+use super::order::order;
 use super::report::parse_slot;
 use super::{cluster, docs};
 use crate::command::family::keyspace::flush_mode;
@@ -26,15 +27,6 @@ const CONFIRMATION_MS_MAX: u64 = 2000;
 
 const O_JOBS: &str = "O(N) where N is the number of migrations that the node lists.";
 pub(super) const O_SLOTS: &str = "O(N) where N is the number of slots in the ranges.";
-
-/// The row of a subcommand about moves.
-pub(super) const fn row(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
-    Command::new(name, arity, handler, docs).flags(&[
-        Flags::ADMIN,
-        Flags::STALE,
-        Flags::NO_ASYNC_LOADING,
-    ])
-}
 
 pub(super) fn error(text: impl std::fmt::Display) -> CommandError {
     CommandError::owned(format!("ERR {text}"))
@@ -98,7 +90,7 @@ pub(super) fn check_room(cx: &Context<'_>, new: usize) -> Result<(), CommandErro
     }
 }
 
-pub(super) const MIGRATESLOTS: Command = row(
+pub(super) const MIGRATESLOTS: Command = order(
     "migrateslots",
     -4,
     migrateslots,
@@ -207,7 +199,7 @@ fn target(topology: &Topology, name: &[u8]) -> Result<NodeId, CommandError> {
     }
 }
 
-pub(super) const CANCELSLOTMIGRATIONS: Command = row(
+pub(super) const CANCELSLOTMIGRATIONS: Command = order(
     "cancelslotmigrations",
     2,
     cancel,
@@ -234,7 +226,7 @@ fn cancel(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_ok()
 }
 
-pub(super) const GETSLOTMIGRATIONS: Command = row(
+pub(super) const GETSLOTMIGRATIONS: Command = order(
     "getslotmigrations",
     2,
     list,

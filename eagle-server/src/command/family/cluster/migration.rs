@@ -1,6 +1,7 @@
 //! Atomic slot migration as Redis 8.4 orders it, at the target: CLUSTER MIGRATION IMPORT, STATUS and CANCEL.
 
-use super::migrate_slots::{O_SLOTS, check_room, error, row, slot};
+use super::migrate_slots::{O_SLOTS, check_room, error, slot};
+use super::order::order;
 use super::{cluster, docs};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
@@ -14,7 +15,7 @@ use std::sync::Arc;
 
 const UNKNOWN: CommandError = CommandError::new("ERR unknown argument");
 
-pub(super) const MIGRATION: Command = row(
+pub(super) const MIGRATION: Command = order(
     "migration",
     -4,
     migration,

@@ -17,7 +17,7 @@ mod tools;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Traits};
+use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Traits, help_row};
 use eagle_cluster::Cluster;
 use eagle_cluster::state::AdminError;
 use std::sync::Arc;
@@ -92,18 +92,7 @@ fn refused(error: AdminError) -> CommandError {
     ))
 }
 
-const HELP: Command = Command::new(
-    "help",
-    2,
-    help,
-    docs(
-        "5.0.0",
-        "Show helpful text about the different subcommands",
-        O_1,
-        "",
-    ),
-)
-.flags(&[Flags::LOADING, Flags::STALE]);
+const HELP: Command = help_row("cluster", "5.0.0", help);
 
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cluster(cx)?;

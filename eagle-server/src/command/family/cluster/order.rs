@@ -3,7 +3,7 @@
 use super::{O_1, cluster, docs, refused};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::errors::{self, CommandError};
+use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::spec::{Command, Docs, Flags, Handler, Scope};
 use crate::command::service::{follow, moves};
 use eagle_cluster::state::{AdminError, ClusterState, Takeover};
@@ -47,17 +47,11 @@ pub(super) const MEET: Command = order(
 fn meet(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let cluster = cluster(cx)?;
     if args.len() > 3 {
-        return Err(wrong_count("meet"));
+        return Err(subcommand_syntax("CLUSTER", b"meet"));
     }
     let (ip, port, bus_port) = (args.word()?, args.word()?, args.word().ok());
     let done = cluster.act(|state, now_ms| state.meet(ip, port, bus_port, now_ms));
     reply_done(cx, done)
-}
-
-fn wrong_count(name: &str) -> CommandError {
-    CommandError::owned(format!(
-        "ERR unknown subcommand or wrong number of arguments for '{name}'. Try CLUSTER HELP."
-    ))
 }
 
 pub(super) const FORGET: Command = order(
@@ -282,7 +276,7 @@ pub(super) const RESET: Command = Command::new(
 fn reset(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let cluster = cluster(cx)?;
     if args.len() > 1 {
-        return Err(wrong_count("reset"));
+        return Err(subcommand_syntax("CLUSTER", b"reset"));
     }
     let hard = args.accept("HARD");
     if !hard && !args.accept("SOFT") {
@@ -377,7 +371,7 @@ fn failover(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     let cluster = cluster(cx)?;
     if args.len() > 1 {
-        return Err(wrong_count("failover"));
+        return Err(subcommand_syntax("CLUSTER", b"failover"));
     }
     let way = if args.is_empty() {
         Takeover::Agreed

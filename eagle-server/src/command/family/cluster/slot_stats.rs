@@ -5,7 +5,7 @@ use super::report::parse_slot;
 use super::{cluster, docs};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::errors::{self, CommandError};
+use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::spec::{Command, Flags};
 use eagle_core::store::SLOTS;
 use eagle_metrics::SlotUsage;
@@ -59,11 +59,7 @@ fn slot_stats(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         rows.truncate(order.limit);
         return reply(cx, &rows);
     }
-    Err(CommandError::quoting(&[
-        b"ERR unknown subcommand or wrong number of arguments for '",
-        args.argv()[1],
-        b"'. Try CLUSTER HELP.",
-    ]))
+    Err(subcommand_syntax("CLUSTER", args.argv()[1]))
 }
 
 /// The statistics of one slot.

@@ -8,7 +8,8 @@
 //! - `REQUEST NAME name SLOTSRANGE ... NODE id`: MIGRATESLOTS with a name that the target has chosen.
 //! - `FUNCTIONS`: FUNCTION DUMP, for which the other node then needs no further right.
 
-use super::migrate_slots::{check_room, error, export, owner, ranges, row};
+use super::migrate_slots::{check_room, error, export, owner, ranges};
+use super::order::order;
 use super::{O_1, cluster, docs};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
@@ -25,7 +26,7 @@ use eagle_cluster::{Cluster, NodeId, SlotSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-pub(super) const SYNCSLOTS: Command = row(
+pub(super) const SYNCSLOTS: Command = order(
     "syncslots",
     -3,
     syncslots,

@@ -17,7 +17,7 @@ use super::generic::refcount;
 use crate::command::notify::clock::idle_s;
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::errors::{self, CommandError};
+use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::spec::{Command, Docs, Family, Flags, Scope, Traits};
 use eagle_base::config::special::os_error_text;
 use eagle_base::propagation::request;
@@ -305,12 +305,7 @@ fn debug(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 }
 
 fn refusal(word: &[u8]) -> CommandError {
-    const QUOTED_BYTES_MAX: usize = 128;
-    CommandError::quoting(&[
-        b"ERR unknown subcommand or wrong number of arguments for '",
-        &word[..word.len().min(QUOTED_BYTES_MAX)],
-        b"'. Try DEBUG HELP.",
-    ])
+    subcommand_syntax("DEBUG", word)
 }
 
 /// Whether a switch is turned on. A word that is not a number turns it off, as in Redis.

@@ -2,10 +2,8 @@
 
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::errors::{self, CommandError};
-use crate::command::request::sample::{
-    COUNT_OUT_OF_RANGE, Plan, REPLY_BYTES_MAX, REPLY_TOO_LONG, distinct, plan, shuffle_front,
-};
+use crate::command::request::errors::CommandError;
+use crate::command::request::sample::{Draw, REPLY_BYTES_MAX, REPLY_TOO_LONG, distinct_pairs};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
 use eagle_core::resp::{Protocol, Writer};
 
@@ -38,7 +36,7 @@ fn hrandfield(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             .bulk_or_null(hash.map(|hash| hash.random(&mut rand::random::<u64>).0));
         return Ok(Flow::Done);
     }
-    let draw = Draw::parse(args)?;
+    let draw = Draw::parse(args, "WITHVALUES")?;
     remove_expired(cx, key)?;
     let Some(hash) = cx.noted(cx.view.hash(cx.db(), key))? else {
         cx.out.array(0);
@@ -69,22 +67,8 @@ fn hrandfield(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return Ok(Flow::Done);
     }
     reply.begin(draw.count.min(len));
-    match plan(draw.count, len) {
-        Plan::Whole => hash.iter().for_each(|pair| reply.push(pair)),
-        Plan::Shuffle => {
-            let mut pairs: Vec<_> = hash.iter().collect();
-            shuffle_front(&mut pairs, draw.count, rng);
-            pairs[..draw.count]
-                .iter()
-                .for_each(|pair| reply.push(*pair));
-        }
-        Plan::Redraw => distinct(
-            draw.count,
-            || hash.random(rng),
-            |pair| pair.0,
-            |pair| reply.push(pair),
-        ),
-    }
+    let (all, random) = (hash.iter(), || hash.random(rng));
+    distinct_pairs(draw.count, len, all, random, |pair| reply.push(pair));
     Ok(Flow::Done)
 }
 
@@ -97,31 +81,6 @@ fn remove_expired(cx: &mut Context<'_>, key: &[u8]) -> Result<(), CommandError> 
         cx.view.hash_lapse_all(db, key)?;
     }
     Ok(())
-}
-
-/// Arguments after the key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Draw {
-    count: usize,
-    /// The count is negative: every draw is from the whole hash.
-    repeat: bool,
-    with_values: bool,
-}
-
-impl Draw {
-    fn parse(mut args: Args<'_>) -> Result<Draw, CommandError> {
-        let count = args.integer_in(-i64::MAX..=i64::MAX, COUNT_OUT_OF_RANGE)?;
-        let with_values = args.accept("WITHVALUES");
-        args.finish()?;
-        if with_values && count.unsigned_abs() > i64::MAX as u64 / 2 {
-            return Err(errors::OUT_OF_RANGE);
-        }
-        Ok(Draw {
-            count: count.unsigned_abs() as usize,
-            repeat: count < 0,
-            with_values,
-        })
-    }
 }
 
 /// Writes fields, or fields with values: pairs in RESP3, one flat array in RESP2.
@@ -154,10 +113,12 @@ impl PairWriter<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::request::errors;
+    use crate::command::request::sample::COUNT_OUT_OF_RANGE;
 
     fn parse(line: &str) -> Result<Draw, CommandError> {
         let words: Vec<&[u8]> = line.split_whitespace().map(str::as_bytes).collect();
-        Draw::parse(Args::new(&words, 0))
+        Draw::parse(Args::new(&words, 0), "WITHVALUES")
     }
 
     #[test]

@@ -2,9 +2,9 @@
 
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::errors::{self, CommandError};
+use crate::command::request::errors::{self, subcommand_syntax};
 use crate::command::request::forwarding::{Forwarding, Gather};
-use crate::command::request::spec::{ChannelWords, Command, Docs, Flags, Handler};
+use crate::command::request::spec::{ChannelWords, Command, Docs, Flags, Handler, help_row};
 use crate::session::hung_up;
 
 /// PUBSUB -- container.
@@ -79,7 +79,7 @@ fn all_own(cx: &Context<'_>) -> Option<Vec<u8>> {
 
 fn active(cx: &mut Context<'_>, args: Args<'_>, sharded: bool) -> Outcome {
     if args.len() > 1 {
-        return Err(wrong_count(&args));
+        return Err(subcommand_syntax("PUBSUB", args.argv()[1]));
     }
     forget_gone(cx);
     let own = all_own(cx);
@@ -90,15 +90,6 @@ fn active(cx: &mut Context<'_>, args: Args<'_>, sharded: bool) -> Outcome {
         cx.out.bulk(cx.said(&name));
     }
     Ok(Flow::Done)
-}
-
-/// The error for a subcommand with too many arguments.
-fn wrong_count(args: &Args<'_>) -> CommandError {
-    CommandError::quoting(&[
-        b"ERR unknown subcommand or wrong number of arguments for '",
-        args.argv()[1],
-        b"'. Try PUBSUB HELP.",
-    ])
 }
 
 const NUMSUB: Command = row(
@@ -176,18 +167,7 @@ fn numpat(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_integer(count as i64)
 }
 
-const HELP: Command = Command::new(
-    "help",
-    2,
-    help,
-    Docs::new(
-        "pubsub",
-        "6.2.0",
-        "Show helpful text about the different subcommands",
-    )
-    .complexity("O(1)"),
-)
-.flags(&[Flags::LOADING, Flags::STALE]);
+const HELP: Command = help_row("pubsub", "6.2.0", help);
 
 fn help(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     if args.argv().len() != 2 {

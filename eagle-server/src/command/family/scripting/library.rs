@@ -6,9 +6,9 @@
 use super::script::kill;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::errors::{self, CommandError};
+use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::forwarding::Forwarding;
-use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope};
+use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope, help_row};
 use crate::command::run::script::BUSY_SCRIPT;
 use crate::command::service::saving;
 use crate::command::service::sharing::{is_shared_library, record_libraries};
@@ -146,7 +146,7 @@ const FLUSH: Command = Command::new(
 
 fn flush(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if args.len() > 1 {
-        return Err(subcommand_syntax(&args));
+        return Err(subcommand_syntax("FUNCTION", args.argv()[1]));
     }
     if !(args.is_empty() || args.accept("SYNC") || args.accept("ASYNC")) {
         return Err(CommandError::new(
@@ -155,15 +155,6 @@ fn flush(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     replace(cx, Libraries::default())?;
     cx.reply_ok()
-}
-
-/// Too many words behind a subcommand.
-fn subcommand_syntax(args: &Args<'_>) -> CommandError {
-    CommandError::quoting(&[
-        b"ERR unknown subcommand or wrong number of arguments for '",
-        args.argv()[1],
-        b"'. Try FUNCTION HELP.",
-    ])
 }
 
 /// FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]
@@ -359,7 +350,7 @@ const RESTORE: Command = Command::new(
 
 fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if args.len() > 2 {
-        return Err(subcommand_syntax(&args));
+        return Err(subcommand_syntax("FUNCTION", args.argv()[1]));
     }
     let payload = args.word()?;
     let policy = if args.is_empty() || args.accept("APPEND") {
@@ -407,19 +398,7 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 }
 
 /// FUNCTION HELP
-const HELP: Command = Command::new(
-    "help",
-    2,
-    help,
-    Docs::new(
-        "scripting",
-        "7.0.0",
-        "Show helpful text about the different subcommands",
-    )
-    .complexity("O(1)"),
-)
-.flags(&[Flags::LOADING, Flags::STALE])
-.family(Categories::SCRIPTING);
+const HELP: Command = help_row("scripting", "7.0.0", help).family(Categories::SCRIPTING);
 
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[

@@ -5,7 +5,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
-use crate::command::request::spec::{Categories, Command, Docs, Flags};
+use crate::command::request::spec::{Categories, Command, Docs, Flags, help_row};
 use crate::command::run::script::busy;
 use eagle_script::{Busy, KillError};
 
@@ -130,19 +130,7 @@ fn flush(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 }
 
 /// SCRIPT HELP
-const HELP: Command = Command::new(
-    "help",
-    2,
-    help,
-    Docs::new(
-        "scripting",
-        "5.0.0",
-        "Show helpful text about the different subcommands",
-    )
-    .complexity("O(1)"),
-)
-.flags(&[Flags::LOADING, Flags::STALE])
-.family(Categories::SCRIPTING);
+const HELP: Command = help_row("scripting", "5.0.0", help).family(Categories::SCRIPTING);
 
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let mut lines = vec![

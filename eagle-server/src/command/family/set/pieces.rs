@@ -39,14 +39,4 @@ impl Collection for Names {
         let exists = view.set(db, key)?.is_some_and(|set| set.contains(name));
         Ok(exists.then_some(Value::None))
     }
-
-    fn complete(
-        _: &View<'_>,
-        _: u8,
-        _: &[u8],
-        _: &[Member<'_>],
-        _: &mut Vec<u8>,
-    ) -> Result<(), StoreError> {
-        Ok(())
-    }
 }

@@ -1,10 +1,12 @@
 //! XGROUP: creates, changes and removes consumer groups and their consumers.
 
-use super::{id, no_group, subcommand_syntax};
+use super::{id, no_group};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Outcome};
-use crate::command::request::errors::CommandError;
-use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
+use crate::command::request::errors::{CommandError, subcommand_syntax};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Flags, KeyFlags, KeySpec, help_row,
+};
 use eagle_base::config::special::EventClasses;
 use eagle_core::store::{StoreError, StreamEdit, StreamId};
 
@@ -264,19 +266,7 @@ fn delconsumer(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     cx.reply_integer(pending.unwrap_or(0) as i64)
 }
 
-const HELP: Command = Command::new(
-    "help",
-    2,
-    help,
-    Docs::new(
-        "stream",
-        "5.0.0",
-        "Show helpful text about the different subcommands",
-    )
-    .complexity("O(1)"),
-)
-.flags(&[Flags::LOADING, Flags::STALE])
-.family(Categories::STREAM);
+const HELP: Command = help_row("stream", "5.0.0", help).family(Categories::STREAM);
 
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[

@@ -1,11 +1,13 @@
 //! XINFO: describes streams, groups and consumers.
 
 use super::consumer::{owner_and_time, shown_consumers};
-use super::{idempotent, no_group, reply, subcommand_syntax};
+use super::{idempotent, no_group, reply};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::errors;
-use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
+use crate::command::request::errors::{self, subcommand_syntax};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope, help_row,
+};
 use eagle_base::config::dialect::Manners;
 use eagle_core::resp::Writer;
 use eagle_core::store::{GroupRef, RELEASED, StreamId, StreamRef};
@@ -297,19 +299,7 @@ fn radix_nodes(keys: &[[u8; 16]], depth: usize) -> usize {
     own + 1 + below
 }
 
-const HELP: Command = Command::new(
-    "help",
-    2,
-    help,
-    Docs::new(
-        "stream",
-        "5.0.0",
-        "Show helpful text about the different subcommands",
-    )
-    .complexity("O(1)"),
-)
-.flags(&[Flags::LOADING, Flags::STALE])
-.family(Categories::STREAM);
+const HELP: Command = help_row("stream", "5.0.0", help).family(Categories::STREAM);
 
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[

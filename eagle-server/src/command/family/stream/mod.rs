@@ -76,16 +76,3 @@ fn no_group(key: &[u8], group: &[u8]) -> CommandError {
         b"'",
     ])
 }
-
-/// The error for a subcommand with wrong arguments.
-fn subcommand_syntax(container: &str, subcommand: &[u8]) -> CommandError {
-    const QUOTED_BYTES_MAX: usize = 128;
-    let quoted = c_string(subcommand);
-    CommandError::quoting(&[
-        b"ERR unknown subcommand or wrong number of arguments for '",
-        &quoted[..quoted.len().min(QUOTED_BYTES_MAX)],
-        b"'. Try ",
-        container.as_bytes(),
-        b" HELP.",
-    ])
-}

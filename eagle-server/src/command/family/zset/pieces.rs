@@ -41,14 +41,4 @@ impl Collection for Scores {
         let score = view.zset(db, key)?.and_then(|zset| zset.score(name));
         Ok(score.map(Value::Score))
     }
-
-    fn complete(
-        _: &View<'_>,
-        _: u8,
-        _: &[u8],
-        _: &[Member<'_>],
-        _: &mut Vec<u8>,
-    ) -> Result<(), StoreError> {
-        Ok(())
-    }
 }
