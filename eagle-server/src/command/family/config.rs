@@ -1,9 +1,10 @@
 //! CONFIG: reading and changing the configuration.
 
+use super::acl::admin;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Hold, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Command, Docs, Family, Flags, Handler, Traits, help_row};
+use crate::command::request::spec::{Command, Docs, Family, Traits, help_row};
 use eagle_base::config::directive::{self, Flags as DirectiveFlags};
 use eagle_base::config::live::matching;
 use eagle_base::config::special::os_error_text;
@@ -30,15 +31,6 @@ const CONFIG: Command = Command::new(
 )
 .subcommands(&[&GET, &HELP, &RESETSTAT, &REWRITE, &SET])
 .is(Traits::OF_SERVER);
-
-const fn admin(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
-    Command::new(name, arity, handler, docs).flags(&[
-        Flags::ADMIN,
-        Flags::NOSCRIPT,
-        Flags::LOADING,
-        Flags::STALE,
-    ])
-}
 
 const HELP: Command = help_row("server", "5.0.0", help);
 

@@ -10,7 +10,8 @@ use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::{Forwarding, Gather, Merge};
 use crate::command::request::spec::{
-    Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits, help_row,
+    Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits, UPDATED_KEY,
+    help_row,
 };
 use eagle_base::config::EvictionPolicy;
 use eagle_base::config::special::EventClasses;
@@ -338,10 +339,7 @@ const MOVE: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::KEYSPACE)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE],
-)]);
+.keys(UPDATED_KEY);
 
 fn move_key(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if cx.has_one_database() {

@@ -14,6 +14,14 @@ use crate::command::run::routing::watched_elsewhere;
 use crate::command::run::transaction::run_transaction;
 use crate::session::Multi;
 
+const ANY_TIME: &[Flags] = &[
+    Flags::NOSCRIPT,
+    Flags::LOADING,
+    Flags::STALE,
+    Flags::FAST,
+    Flags::ALLOW_BUSY,
+];
+
 pub const FAMILY: Family = Family {
     name: "transactions",
     commands: &[&MULTI, &EXEC, &DISCARD, &WATCH, &UNWATCH],
@@ -31,13 +39,7 @@ const MULTI: Command = Command::new(
     )
     .complexity("O(1)"),
 )
-.flags(&[
-    Flags::NOSCRIPT,
-    Flags::LOADING,
-    Flags::STALE,
-    Flags::FAST,
-    Flags::ALLOW_BUSY,
-])
+.flags(ANY_TIME)
 .family(Categories::TRANSACTION)
 .forwarded(Forwarding::Transaction)
 .is(Traits::NEVER_QUEUED)
@@ -120,13 +122,7 @@ const DISCARD: Command = Command::new(
     )
     .complexity("O(N), when N is the number of queued commands"),
 )
-.flags(&[
-    Flags::NOSCRIPT,
-    Flags::LOADING,
-    Flags::STALE,
-    Flags::FAST,
-    Flags::ALLOW_BUSY,
-])
+.flags(ANY_TIME)
 .family(Categories::TRANSACTION)
 .forwarded(Forwarding::Transaction)
 .is(Traits::NEVER_QUEUED)
@@ -154,13 +150,7 @@ const WATCH: Command = Command::new(
     .complexity("O(1) for every key.")
     .syntax("key [key ...]"),
 )
-.flags(&[
-    Flags::NOSCRIPT,
-    Flags::LOADING,
-    Flags::STALE,
-    Flags::FAST,
-    Flags::ALLOW_BUSY,
-])
+.flags(ANY_TIME)
 .keys(&[KeySpec::range(1, -1, 1, &[KeyFlags::RO])])
 .scope(Scope::Keys)
 .family(Categories::TRANSACTION)
@@ -199,13 +189,7 @@ const UNWATCH: Command = Command::new(
     unwatch,
     Docs::new("transactions", "2.2.0", "Forget about all watched keys").complexity("O(1)"),
 )
-.flags(&[
-    Flags::NOSCRIPT,
-    Flags::LOADING,
-    Flags::STALE,
-    Flags::FAST,
-    Flags::ALLOW_BUSY,
-])
+.flags(ANY_TIME)
 .family(Categories::TRANSACTION)
 .forwarded(Forwarding::Transaction);
 

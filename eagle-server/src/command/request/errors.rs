@@ -149,7 +149,7 @@ pub fn invalid_expire(full_name: &str) -> CommandError {
 pub(crate) fn subcommand_syntax(container: &str, subcommand: &[u8]) -> CommandError {
     CommandError::quoting(&[
         b"ERR unknown subcommand or wrong number of arguments for '",
-        &subcommand[..subcommand.len().min(QUOTED_BYTES_MAX)],
+        clip(subcommand, QUOTED_BYTES_MAX),
         b"'. Try ",
         container.as_bytes(),
         b" HELP.",

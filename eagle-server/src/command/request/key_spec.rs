@@ -55,6 +55,26 @@ impl KeyFlags {
     }
 }
 
+/// The first argument is a key whose value is changed and replied.
+pub(crate) const UPDATED_KEY: &[KeySpec] = &[KeySpec::index(
+    1,
+    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE],
+)];
+
+/// The first argument is a key from which the reply is removed.
+pub(crate) const POPPED_KEY: &[KeySpec] = &[KeySpec::index(
+    1,
+    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE],
+)];
+
+/// The same for all arguments before a timeout.
+pub(crate) const AWAITED_KEYS: &[KeySpec] = &[KeySpec::range(
+    1,
+    -2,
+    1,
+    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE],
+)];
+
 /// Where the search for keys starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BeginSearch {

@@ -43,18 +43,18 @@ impl Draw {
     }
 }
 
-/// Calls `found` with `count` different ones of the `len` pairs in `all`, or with all of them. `draw` returns a random one.
-pub(crate) fn distinct_pairs<'a, V: Copy>(
+/// Calls `found` with `count` different ones of the `len` pairs that `all` lists, or with all of them. `draw` returns a random one.
+pub(crate) fn distinct_pairs<'a, V, I: Iterator<Item = (&'a [u8], V)>>(
     count: usize,
     len: usize,
-    all: impl Iterator<Item = (&'a [u8], V)>,
+    all: impl FnOnce() -> I,
     draw: impl FnMut() -> (&'a [u8], V),
     found: impl FnMut((&'a [u8], V)),
 ) {
     match plan(count, len) {
-        Plan::Whole => all.for_each(found),
+        Plan::Whole => all().for_each(found),
         Plan::Shuffle => {
-            let mut pairs: Vec<_> = all.collect();
+            let mut pairs: Vec<_> = all().collect();
             shuffle_front(&mut pairs, count, &mut rand::random::<u64>);
             pairs.into_iter().take(count).for_each(found);
         }

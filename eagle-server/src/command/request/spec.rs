@@ -11,6 +11,7 @@ use super::keys::KeyRefs;
 
 pub use super::channels::ChannelWords;
 pub use super::docs::Docs;
+pub(crate) use super::key_spec::{AWAITED_KEYS, POPPED_KEY, UPDATED_KEY};
 pub use super::key_spec::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use super::traits::Traits;
 

@@ -12,10 +12,9 @@
 
 use super::saving;
 use crate::node::{Node, unix_ms};
-use crate::repl::{Batch, Job, Member};
-use eagle_persist::snapshot::{Form, Progress};
+use crate::repl::{Batch, Member};
+use eagle_persist::snapshot::Progress;
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The longest hold.
@@ -47,18 +46,7 @@ pub(in crate::command) fn start(node: &Arc<Node>, member: Member) {
 
 fn send(node: &Node, batch: &Batch, progress: &Arc<Progress>) -> io::Result<()> {
     let (config, member) = (node.config.snapshot(), &batch.members[0]);
-    let job = Job {
-        keyspace: &node.keyspace,
-        history: &node.history,
-        form: Form {
-            is_followed: true,
-            format: batch.format.unwrap_or(saving::format(&config)),
-            ..saving::form(&config, batch.parts)
-        },
-        dir: PathBuf::from(&config.process.dir),
-        batch,
-        progress,
-    };
+    let job = saving::transfer_job(node, &config, batch, progress);
     job.run_diskless(|| {
         let held = node.pause.release(member.replica.client.id, unix_ms());
         let held = held.ok_or_else(|| io::Error::other("the hold on writes has lapsed"))?;

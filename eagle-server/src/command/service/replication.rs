@@ -6,13 +6,11 @@ use super::older_replicas;
 use super::saving;
 use crate::node::shutdown::{Scheduled, ShutdownRequest};
 use crate::node::{Node, unix_ms};
-use crate::repl::{Batch, Job, Phase, Replica, Terms};
+use crate::repl::{Batch, Phase, Replica, Terms};
 use crate::session::PausedBy;
 use eagle_base::config::Config;
 use eagle_base::propagation::request;
 use eagle_core::store::{Access, Keyspace};
-use eagle_persist::snapshot::Form;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -90,18 +88,7 @@ pub fn start_due(node: &Arc<Node>) {
             // The stream must be kept before the snapshot's cut.
             owner.follow_ring();
             let config = owner.config.snapshot();
-            let job = Job {
-                keyspace: &owner.keyspace,
-                history: &owner.history,
-                form: Form {
-                    is_followed: true,
-                    format: batch.format.unwrap_or(saving::format(&config)),
-                    ..saving::form(&config, batch.parts)
-                },
-                dir: PathBuf::from(&config.process.dir),
-                batch,
-                progress,
-            };
+            let job = saving::transfer_job(&owner, &config, batch, progress);
             log_begin(batch);
             match job.run() {
                 Ok(()) => log_success(batch),

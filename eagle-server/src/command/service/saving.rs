@@ -6,6 +6,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::service::libraries::load_libraries;
 use crate::command::service::pool_file;
 use crate::node::{Node, unix_ms};
+use crate::repl::{Batch, Job};
 use eagle_base::config::topic::VersionCheck;
 use eagle_base::config::{Config, EvictionPolicy};
 use eagle_base::process::affinity::Work;
@@ -13,7 +14,7 @@ use eagle_core::store::{Access, DATABASES_MAX};
 use eagle_persist::encoder::Spelling;
 use eagle_persist::load::{self, LoadError, Loaded, Options};
 use eagle_persist::saving::SaveGuard;
-use eagle_persist::snapshot::{self, Form, Parts, Plan};
+use eagle_persist::snapshot::{self, Form, Parts, Plan, Progress};
 use eagle_rdb::writer::Use;
 use eagle_rdb::{Compression, Format, Versions, function};
 use eagle_script::Library;
@@ -113,6 +114,27 @@ fn plan(config: &Config) -> Plan {
         number: rand::random_range(1..u64::MAX),
         incremental_fsync: config.persistence.rdb_save_incremental_fsync,
         form: form(config, Parts::ALL),
+    }
+}
+
+/// The job that sends a snapshot to the replicas or backups of `batch`.
+pub(super) fn transfer_job<'a>(
+    node: &'a Node,
+    config: &Config,
+    batch: &'a Batch,
+    progress: &'a Arc<Progress>,
+) -> Job<'a> {
+    Job {
+        keyspace: &node.keyspace,
+        history: &node.history,
+        form: Form {
+            is_followed: true,
+            format: batch.format.unwrap_or(format(config)),
+            ..form(config, batch.parts)
+        },
+        dir: PathBuf::from(&config.process.dir),
+        batch,
+        progress,
     }
 }
 

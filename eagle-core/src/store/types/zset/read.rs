@@ -16,7 +16,7 @@ use crate::store::encoding::score::order_key;
 use crate::store::entry::{Encoding, Ttl};
 use crate::store::error::StoreError;
 use crate::store::view::View;
-use crate::sync::ReadStamp;
+use crate::store::view::key_ref::KeyRef;
 
 /// A sorted set as a view sees it.
 ///
@@ -24,12 +24,8 @@ use crate::sync::ReadStamp;
 /// needs the slot locked. Ranks count from the lowest score, beginning with 0.
 #[derive(Clone, Copy)]
 pub struct ZsetRef<'v, 'a> {
-    view: &'v View<'a>,
-    db: u8,
-    slot: u16,
-    key: &'v [u8],
+    at: KeyRef<'v, 'a>,
     form: ZsetForm<'a>,
-    stamp: Option<ReadStamp>,
 }
 
 /// The most members that [`ZsetRef::scores`] looks up together.
@@ -52,20 +48,8 @@ impl<'a> View<'a> {
         db: u8,
         key: &'v [u8],
     ) -> Result<Option<ZsetRef<'v, 'a>>, StoreError> {
-        let slot = self.slot_of(key);
-        let (form, stamp) = self.read(slot, |reader| {
-            self.lookup(reader, db, slot, key)
-                .map(|here| ZsetForm::read(reader, &here.blob))
-                .transpose()
-        });
-        Ok(form?.map(|form| ZsetRef {
-            view: self,
-            db,
-            slot,
-            key,
-            form,
-            stamp,
-        }))
+        let found = self.locate(db, key, ZsetForm::read)?;
+        Ok(found.map(|(at, form)| ZsetRef { at, form }))
     }
 
     /// Adds members to the sorted set at `key`, one after another; it is made if absent.
@@ -154,30 +138,17 @@ impl<'a> View<'a> {
 }
 
 impl<'a> ZsetRef<'_, 'a> {
-    /// Reads the set. Without a lock, and if the slot has changed meanwhile, looks the key up again and repeats the
-    /// read; returns `gone` if the key is no longer there.
     fn read<T>(&self, gone: T, read: impl Fn(&Reader<'a>, &ZsetForm<'a>) -> T) -> T {
-        let result = read(&self.view.reader(), &self.form);
-        let Some(stamp) = self.stamp else {
-            return result;
-        };
-        if matches!(self.form, ZsetForm::Packed(_))
-            || self.view.keyspace().slots().validate(self.slot, stamp)
-        {
-            return result;
+        match self.form {
+            ZsetForm::Packed(_) => read(&self.at.view.reader(), &self.form),
+            ZsetForm::Sorted(_) => self.at.read(&self.form, ZsetForm::read, gone, read),
         }
-        let again = |reader: &Reader<'a>| {
-            let here = self.view.lookup(reader, self.db, self.slot, self.key)?;
-            let form = ZsetForm::read(reader, &here.blob).ok()?;
-            Some(read(reader, &form))
-        };
-        self.view.read(self.slot, again).0.unwrap_or(gone)
     }
 
     /// The set, to walk its tree: this needs the slot locked.
     fn locked(&self) -> (Reader<'a>, ZsetForm<'a>) {
-        debug_assert!(self.stamp.is_none(), "a tree is read under the lock");
-        (self.view.reader(), self.form)
+        debug_assert!(self.at.stamp.is_none(), "a tree is read under the lock");
+        (self.at.view.reader(), self.form)
     }
 
     /// Number of members; zero only if the set has gone since it was found, which a lock prevents.

@@ -510,13 +510,7 @@ impl ClusterState {
         self.election.abandon();
         self.slots.migrating_to.clear();
         self.slots.importing_from.clear();
-        let others: Vec<NodeKey> = self
-            .nodes
-            .keys()
-            .copied()
-            .filter(|key| *key != self.myself)
-            .collect();
-        for key in others {
+        for key in self.other_keys() {
             self.remove_node(key);
         }
         self.unassign_all(self.myself);

@@ -27,13 +27,7 @@ impl ClusterState {
         }
         self.tick_forming();
         self.ticks += 1;
-        let others: Vec<NodeKey> = self
-            .nodes
-            .keys()
-            .copied()
-            .filter(|key| *key != self.myself)
-            .collect();
-        for key in others {
+        for key in self.other_keys() {
             self.watch(key);
         }
         self.notify_lossless(LosslessEvent::Tick);
@@ -46,14 +40,14 @@ impl ClusterState {
         self.pending.health |= !self.health.ok;
     }
 
+    /// All nodes but this one, as a copy, so that the caller may change them.
+    pub(super) fn other_keys(&self) -> Vec<NodeKey> {
+        let all = self.nodes.keys().copied();
+        all.filter(|key| *key != self.myself).collect()
+    }
+
     fn connect_all(&mut self) {
-        let others: Vec<NodeKey> = self
-            .nodes
-            .keys()
-            .copied()
-            .filter(|key| *key != self.myself)
-            .collect();
-        for key in others {
+        for key in self.other_keys() {
             let node = self.node(key);
             if node.flags.contains(NodeFlags::NOADDR) {
                 continue;

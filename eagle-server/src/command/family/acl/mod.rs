@@ -41,7 +41,7 @@ const ACL: Command = Command::new(
 ]);
 
 /// A subcommand for administrators.
-const fn admin(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
+pub(super) const fn admin(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
     Command::new(name, arity, handler, docs).flags(&[
         Flags::ADMIN,
         Flags::NOSCRIPT,

@@ -3,7 +3,9 @@
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::CommandError;
-use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Flags, KeyFlags, KeySpec, UPDATED_KEY,
+};
 use eagle_base::config::special::EventClasses;
 use eagle_core::bits::bitmap;
 use eagle_core::store::StringForm;
@@ -25,10 +27,7 @@ pub(super) const SETBIT: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])
 .family(Categories::BITMAP)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE],
-)]);
+.keys(UPDATED_KEY);
 
 fn setbit(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     const BAD_BIT: CommandError = CommandError::new("ERR bit is not an integer or out of range");

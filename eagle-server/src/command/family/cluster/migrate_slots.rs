@@ -8,7 +8,7 @@ use crate::command::family::keyspace::flush_mode;
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Hold, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Categories, Command, Docs, Flags, Handler, Scope};
+use crate::command::request::spec::{Categories, Command, Flags, Scope};
 use crate::command::service::moves;
 use eagle_base::config::Differences;
 use eagle_base::config::special::EventClasses;

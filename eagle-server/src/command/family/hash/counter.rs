@@ -4,7 +4,7 @@ use super::past::{make_way, note_expired};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{Categories, Command, Docs, Flags, UPDATED_KEY};
 use eagle_core::store::FieldTtl;
 use eagle_core::text::integer;
 use eagle_core::text::long_double::LongDouble;
@@ -24,10 +24,7 @@ pub(super) const HINCRBY: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::HASH)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE],
-)])
+.keys(UPDATED_KEY)
 .replies_first();
 
 fn hincrby(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
@@ -68,10 +65,7 @@ pub(super) const HINCRBYFLOAT: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::HASH)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE],
-)])
+.keys(UPDATED_KEY)
 .replies_first();
 
 fn hincrbyfloat(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {

@@ -67,7 +67,7 @@ fn hrandfield(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return Ok(Flow::Done);
     }
     reply.begin(draw.count.min(len));
-    let (all, random) = (hash.iter(), || hash.random(rng));
+    let (all, random) = (|| hash.iter(), || hash.random(rng));
     distinct_pairs(draw.count, len, all, random, |pair| reply.push(pair));
     Ok(Flow::Done)
 }

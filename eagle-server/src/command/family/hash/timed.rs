@@ -9,7 +9,9 @@ use super::past::{
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
-use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Flags, KeyFlags, KeySpec, POPPED_KEY,
+};
 use eagle_core::store::{FieldChange, FieldRule, FieldTtl};
 use itoa::Buffer;
 use std::collections::HashSet;
@@ -29,10 +31,7 @@ pub(super) const HGETDEL: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::HASH)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE],
-)]);
+.keys(POPPED_KEY);
 
 fn hgetdel(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, db) = (args.word()?, cx.db());

@@ -2,7 +2,7 @@
 
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::scan::{ScanOptions, Scanned, read_cursor};
+use crate::command::request::scan::{O_SCAN, ScanOptions, Scanned, read_cursor};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
 
 /// HLEN key -- the number of fields; 0 if there is no hash. Expired fields count until they are deleted.
@@ -116,11 +116,7 @@ pub(super) const HSCAN: Command = Command::new(
         "2.8.0",
         "Incrementally iterate hash fields and associated values",
     )
-    .complexity(
-        "O(1) for every call. O(N) for a complete iteration, including enough command \
-             calls for the cursor to return back to 0. N is the number of elements inside the \
-             collection..",
-    )
+    .complexity(O_SCAN)
     .syntax("key cursor [MATCH pattern] [COUNT count] [NOVALUES]{7.4.0}"),
 )
 .flags(&[Flags::READONLY])

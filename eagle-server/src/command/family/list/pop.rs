@@ -4,7 +4,9 @@ use crate::command::request::args::Args;
 use crate::command::request::args::parse_integer;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Flags, KeyFlags, KeySpec, POPPED_KEY,
+};
 use eagle_base::config::special::EventClasses;
 use eagle_core::resp::Writer;
 use eagle_core::store::End;
@@ -26,10 +28,7 @@ pub(super) const LPOP: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::LIST)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE],
-)])
+.keys(POPPED_KEY)
 .replies_first();
 
 fn lpop(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
@@ -52,10 +51,7 @@ pub(super) const RPOP: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::LIST)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE],
-)])
+.keys(POPPED_KEY)
 .replies_first();
 
 fn rpop(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {

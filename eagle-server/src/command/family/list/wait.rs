@@ -2,11 +2,13 @@
 
 use super::pop::{Several, drop_elements, index_of, pop_word, take_some};
 use crate::command::request::args::Args;
-use crate::command::request::blocking::{self, Block, Nothing, Served};
+use crate::command::request::blocking::{self, Block, Nothing, Served, TIMEOUT_HISTORY};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors;
 use crate::command::request::forwarding::{Forwarding, Timeout};
-use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{
+    AWAITED_KEYS, Categories, Command, Docs, Flags, KeyFlags, KeySpec,
+};
 use crate::session::Awaited;
 use crate::tracking::Maker;
 use eagle_core::store::End;
@@ -24,19 +26,11 @@ pub(super) const BLPOP: Command = Command::new(
     )
     .complexity("O(N) where N is the number of provided keys.")
     .syntax("key [key ...] timeout:double")
-    .history(&[(
-        "6.0.0",
-        "`timeout` is interpreted as a double instead of an integer.",
-    )]),
+    .history(TIMEOUT_HISTORY),
 )
 .flags(&[Flags::WRITE, Flags::NOSCRIPT, Flags::BLOCKING])
 .family(Categories::LIST)
-.keys(&[KeySpec::range(
-    1,
-    -2,
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE],
-)])
+.keys(AWAITED_KEYS)
 .forwarded(Forwarding::Wait(Timeout::Last))
 .replies_first();
 
@@ -56,19 +50,11 @@ pub(super) const BRPOP: Command = Command::new(
     )
     .complexity("O(N) where N is the number of provided keys.")
     .syntax("key [key ...] timeout:double")
-    .history(&[(
-        "6.0.0",
-        "`timeout` is interpreted as a double instead of an integer.",
-    )]),
+    .history(TIMEOUT_HISTORY),
 )
 .flags(&[Flags::WRITE, Flags::NOSCRIPT, Flags::BLOCKING])
 .family(Categories::LIST)
-.keys(&[KeySpec::range(
-    1,
-    -2,
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE],
-)])
+.keys(AWAITED_KEYS)
 .forwarded(Forwarding::Wait(Timeout::Last))
 .replies_first();
 

@@ -11,7 +11,7 @@ use eagle_script::{Given, Script as Compiled, Sha};
 
 const DEPENDS: &str = "Depends on the script that is executed.";
 
-const FLAGS: &[Flags] = &[
+pub(super) const FLAGS: &[Flags] = &[
     Flags::NOSCRIPT,
     Flags::STALE,
     Flags::SKIP_MONITOR,
@@ -19,7 +19,7 @@ const FLAGS: &[Flags] = &[
     Flags::NO_MANDATORY_KEYS,
     Flags::MOVABLE_KEYS,
 ];
-const FLAGS_RO: &[Flags] = &[
+pub(super) const FLAGS_RO: &[Flags] = &[
     Flags::READONLY,
     Flags::NOSCRIPT,
     Flags::STALE,

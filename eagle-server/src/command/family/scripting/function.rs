@@ -1,10 +1,11 @@
 //! FCALL, FCALL_RO.
 
+use super::eval::{FLAGS, FLAGS_RO};
 use super::{KEYS_NOTED, KEYS_RO_NOTED};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::CommandError;
-use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope, Traits};
+use crate::command::request::spec::{Categories, Command, Docs, Scope, Traits};
 use crate::command::run::script::{Script, execute, given, keys_said};
 use eagle_core::text::integer::parse_i64;
 use eagle_script::Given;
@@ -20,14 +21,7 @@ pub(super) const FCALL: Command = Command::new(
         .complexity(DEPENDS)
         .syntax("function numkeys [key ...] [arg ...]"),
 )
-.flags(&[
-    Flags::NOSCRIPT,
-    Flags::STALE,
-    Flags::SKIP_MONITOR,
-    Flags::MAY_REPLICATE,
-    Flags::NO_MANDATORY_KEYS,
-    Flags::MOVABLE_KEYS,
-])
+.flags(FLAGS)
 .keys(KEYS_NOTED)
 .scope(Scope::Keys)
 .family(Categories::SCRIPTING)
@@ -42,14 +36,7 @@ pub(super) const FCALL_RO: Command = Command::new(
         .complexity(DEPENDS)
         .syntax("function numkeys [key ...] [arg ...]"),
 )
-.flags(&[
-    Flags::READONLY,
-    Flags::NOSCRIPT,
-    Flags::STALE,
-    Flags::SKIP_MONITOR,
-    Flags::NO_MANDATORY_KEYS,
-    Flags::MOVABLE_KEYS,
-])
+.flags(FLAGS_RO)
 .keys(KEYS_RO_NOTED)
 .scope(Scope::Keys)
 .family(Categories::SCRIPTING)

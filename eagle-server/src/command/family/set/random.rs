@@ -8,7 +8,9 @@ use crate::command::request::lookup::write_text;
 use crate::command::request::sample::{
     COUNT_OUT_OF_RANGE, Plan, REPLY_BYTES_MAX, REPLY_TOO_LONG, distinct, plan, shuffle_front,
 };
-use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Flags, KeyFlags, KeySpec, POPPED_KEY, Scope,
+};
 use eagle_base::config::special::EventClasses;
 use eagle_core::store::{SetRef, Text, Ttl};
 use smallvec::SmallVec;
@@ -31,10 +33,7 @@ pub(super) const SPOP: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::SET)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE],
-)])
+.keys(POPPED_KEY)
 .tips(&["nondeterministic_output"])
 .replies_first();
 

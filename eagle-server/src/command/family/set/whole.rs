@@ -4,7 +4,7 @@ use super::entry::is_listpack_set;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::lookup::write_text;
-use crate::command::request::scan::{ScanOptions, Scanned, read_cursor};
+use crate::command::request::scan::{O_SCAN, ScanOptions, Scanned, read_cursor};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
 
 /// SCARD key -- returns the number of members, 0 if the key does not exist.
@@ -59,11 +59,7 @@ pub(super) const SSCAN: Command = Command::new(
     -3,
     sscan,
     Docs::new("set", "2.8.0", "Incrementally iterate Set elements")
-        .complexity(
-            "O(1) for every call. O(N) for a complete iteration, including enough command \
-             calls for the cursor to return back to 0. N is the number of elements inside the \
-             collection..",
-        )
+        .complexity(O_SCAN)
         .syntax("key cursor [MATCH pattern] [COUNT count]"),
 )
 .flags(&[Flags::READONLY])

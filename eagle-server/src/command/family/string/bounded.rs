@@ -5,7 +5,7 @@ use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::deadline::Unit;
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{Categories, Command, Docs, Flags, UPDATED_KEY};
 use eagle_base::config::special::EventClasses;
 use eagle_core::store::{StringForm, Text, Ttl};
 use eagle_core::text::integer;
@@ -24,10 +24,7 @@ pub(super) const INCREX: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::STRING)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE],
-)]);
+.keys(UPDATED_KEY);
 
 fn increx(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let key = args.word()?;

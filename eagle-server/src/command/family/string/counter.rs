@@ -6,7 +6,7 @@
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{Categories, Command, Docs, Flags, UPDATED_KEY};
 use eagle_base::config::special::EventClasses;
 use eagle_core::store::{StringForm, Text, Ttl};
 use eagle_core::text::long_double::LongDouble;
@@ -26,10 +26,7 @@ pub(super) const INCR: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::STRING)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE],
-)]);
+.keys(UPDATED_KEY);
 
 fn incr(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     add(cx, args.word()?, 1)
@@ -50,10 +47,7 @@ pub(super) const DECR: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::STRING)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE],
-)]);
+.keys(UPDATED_KEY);
 
 fn decr(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     add(cx, args.word()?, -1)
@@ -74,10 +68,7 @@ pub(super) const INCRBY: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::STRING)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE],
-)]);
+.keys(UPDATED_KEY);
 
 fn incrby(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let key = args.word()?;
@@ -99,10 +90,7 @@ pub(super) const DECRBY: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::STRING)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE],
-)]);
+.keys(UPDATED_KEY);
 
 fn decrby(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     const NOT_NEGATABLE: CommandError = CommandError::new("ERR decrement would overflow");
@@ -142,10 +130,7 @@ pub(super) const INCRBYFLOAT: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::STRING)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE],
-)]);
+.keys(UPDATED_KEY);
 
 fn incrbyfloat(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, increment) = (args.word()?, args.word()?);

@@ -9,6 +9,10 @@ use eagle_base::config::special::EventClasses;
 use eagle_core::store::{StringForm, Ttl};
 use std::ops::Range;
 
+const O_RETURNED: &str = "O(N) where N is the length of the returned string. The complexity is ultimately \
+    determined by the returned length, but because creating a substring from an \
+    existing string is very cheap, it can be considered O(1) for small strings.";
+
 /// APPEND key value -- appends to a string, which is created if missing.
 pub(super) const APPEND: Command = Command::new(
     "append",
@@ -98,11 +102,7 @@ pub(super) const GETRANGE: Command = Command::new(
         "2.4.0",
         "Get a substring of the string stored at a key",
     )
-    .complexity(
-        "O(N) where N is the length of the returned string. The complexity is ultimately \
-             determined by the returned length, but because creating a substring from an \
-             existing string is very cheap, it can be considered O(1) for small strings.",
-    )
+    .complexity(O_RETURNED)
     .syntax("key start end"),
 )
 .flags(&[Flags::READONLY])
@@ -131,11 +131,7 @@ pub(super) const SUBSTR: Command = Command::new(
         "1.0.0",
         "Get a substring of the string stored at a key",
     )
-    .complexity(
-        "O(N) where N is the length of the returned string. The complexity is ultimately \
-             determined by the returned length, but because creating a substring from an \
-             existing string is very cheap, it can be considered O(1) for small strings.",
-    )
+    .complexity(O_RETURNED)
     .syntax("key start end")
     .deprecated("2.0.0", "`GETRANGE`"),
 )

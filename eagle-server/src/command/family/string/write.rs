@@ -8,7 +8,9 @@ use crate::command::request::deadline::Unit;
 use crate::command::request::errors::CommandError;
 use crate::command::request::keys::KeyRef;
 use crate::command::request::keys::KeyRefs;
-use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Flags, KeyFlags, KeySpec, POPPED_KEY, UPDATED_KEY,
+};
 use eagle_base::config::special::EventClasses;
 use eagle_core::store::{StringForm, Ttl};
 use smallvec::SmallVec;
@@ -211,10 +213,7 @@ pub(super) const GETSET: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::STRING)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE],
-)])
+.keys(UPDATED_KEY)
 .replies_first();
 
 fn getset(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
@@ -242,10 +241,7 @@ pub(super) const GETDEL: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::STRING)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE],
-)])
+.keys(POPPED_KEY)
 .replies_first();
 
 fn getdel(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {

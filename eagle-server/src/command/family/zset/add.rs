@@ -4,7 +4,9 @@ use super::reply::reply_score;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Flags, KeyFlags, KeySpec, UPDATED_KEY,
+};
 use eagle_base::config::special::EventClasses;
 use eagle_core::store::{AddRule, Added};
 use smallvec::SmallVec;
@@ -65,10 +67,7 @@ pub(super) const ZINCRBY: Command = Command::new(
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::SORTEDSET)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE],
-)])
+.keys(UPDATED_KEY)
 .replies_first();
 
 fn zincrby(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {

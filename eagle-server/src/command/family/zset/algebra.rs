@@ -14,6 +14,13 @@ use hashbrown::HashMap;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
+const O_DIFFERENCE: &str = "O(L + (N-K)log(N)) worst case where L is the total number of elements in all the \
+    sets, N is the size of the first set, and K is the size of the result set.";
+
+const O_INTERSECTION: &str = "O(N*K)+O(M*log(M)) worst case with N being the smallest input sorted set, K being \
+    the number of input sorted sets and M being the number of elements in the resulting \
+    sorted set.";
+
 const NEGATIVE_LIMIT: CommandError = CommandError::new("ERR LIMIT can't be negative");
 const NOT_A_WEIGHT: CommandError = CommandError::new("ERR weight value is not a float");
 
@@ -94,11 +101,7 @@ pub(super) const ZINTER: Command = replying(
     "zinter",
     zinter,
     Docs::new("sorted-set", "6.2.0", "Intersect multiple sorted sets")
-        .complexity(
-            "O(N*K)+O(M*log(M)) worst case with N being the smallest input sorted set, K being \
-         the number of input sorted sets and M being the number of elements in the resulting \
-         sorted set.",
-        )
+        .complexity(O_INTERSECTION)
         .syntax(
             "numkeys key [key ...] [WEIGHTS weight...] [AGGREGATE aggregate=<SUM | MIN | MAX | COUNT{8.8.0}>] \
          [WITHSCORES]",
@@ -119,11 +122,7 @@ pub(super) const ZINTERSTORE: Command = storing(
         "2.0.0",
         "Intersect multiple sorted sets and store the resulting sorted set in a new key",
     )
-    .complexity(
-        "O(N*K)+O(M*log(M)) worst case with N being the smallest input sorted set, K being \
-         the number of input sorted sets and M being the number of elements in the resulting \
-         sorted set.",
-    )
+    .complexity(O_INTERSECTION)
     .syntax(
         "destination numkeys key [key ...] [WEIGHTS weight...] [AGGREGATE aggregate=<SUM | \
          MIN | MAX | COUNT{8.8.0}>]",
@@ -173,10 +172,7 @@ pub(super) const ZDIFF: Command = replying(
     "zdiff",
     zdiff,
     Docs::new("sorted-set", "6.2.0", "Subtract multiple sorted sets")
-        .complexity(
-            "O(L + (N-K)log(N)) worst case where L is the total number of elements in all the \
-         sets, N is the size of the first set, and K is the size of the result set.",
-        )
+        .complexity(O_DIFFERENCE)
         .syntax("numkeys key [key ...] [WITHSCORES]"),
 );
 
@@ -193,10 +189,7 @@ pub(super) const ZDIFFSTORE: Command = storing(
         "6.2.0",
         "Subtract multiple sorted sets and store the resulting sorted set in a new key",
     )
-    .complexity(
-        "O(L + (N-K)log(N)) worst case where L is the total number of elements in all the \
-         sets, N is the size of the first set, and K is the size of the result set.",
-    )
+    .complexity(O_DIFFERENCE)
     .syntax("destination numkeys key [key ...]"),
 );
 

@@ -3,11 +3,13 @@
 use super::pop::{End, PopRequest, pop};
 use super::reply::ScoredWriter;
 use crate::command::request::args::Args;
-use crate::command::request::blocking::{Block, Nothing, Served, seconds_in};
+use crate::command::request::blocking::{Block, Nothing, Served, TIMEOUT_HISTORY, seconds_in};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::forwarding::{Forwarding, Timeout};
-use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{
+    AWAITED_KEYS, Categories, Command, Docs, Flags, KeyFlags, KeySpec,
+};
 use crate::session::Awaited;
 use eagle_core::store::Kind;
 
@@ -25,19 +27,11 @@ pub(super) const BZPOPMIN: Command = Command::new(
     )
     .complexity("O(log(N)) with N being the number of elements in the sorted set.")
     .syntax("key [key ...] timeout:double")
-    .history(&[(
-        "6.0.0",
-        "`timeout` is interpreted as a double instead of an integer.",
-    )]),
+    .history(TIMEOUT_HISTORY),
 )
 .flags(&[Flags::WRITE, Flags::NOSCRIPT, Flags::FAST, Flags::BLOCKING])
 .family(Categories::SORTEDSET)
-.keys(&[KeySpec::range(
-    1,
-    -2,
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE],
-)])
+.keys(AWAITED_KEYS)
 .forwarded(Forwarding::Wait(Timeout::Last))
 .replies_first();
 
@@ -58,19 +52,11 @@ pub(super) const BZPOPMAX: Command = Command::new(
     )
     .complexity("O(log(N)) with N being the number of elements in the sorted set.")
     .syntax("key [key ...] timeout:double")
-    .history(&[(
-        "6.0.0",
-        "`timeout` is interpreted as a double instead of an integer.",
-    )]),
+    .history(TIMEOUT_HISTORY),
 )
 .flags(&[Flags::WRITE, Flags::NOSCRIPT, Flags::FAST, Flags::BLOCKING])
 .family(Categories::SORTEDSET)
-.keys(&[KeySpec::range(
-    1,
-    -2,
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE],
-)])
+.keys(AWAITED_KEYS)
 .forwarded(Forwarding::Wait(Timeout::Last))
 .replies_first();
 

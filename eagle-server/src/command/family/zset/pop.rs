@@ -5,9 +5,14 @@ use super::reply::ScoredWriter;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
+use crate::command::request::spec::{
+    Categories, Command, Docs, Flags, KeyFlags, KeySpec, POPPED_KEY,
+};
 use eagle_core::resp::Protocol;
 use eagle_core::text::integer;
+
+const O_POPPED: &str = "O(log(N)*M) with N being the number of elements in the sorted set, and M being the \
+    number of elements popped.";
 
 const NO_KEYS: CommandError = CommandError::new("ERR numkeys should be greater than 0");
 const NO_COUNT: CommandError = CommandError::new("ERR count should be greater than 0");
@@ -39,18 +44,12 @@ pub(super) const ZPOPMIN: Command = Command::new(
         "5.0.0",
         "Remove and return members with the lowest scores in a sorted set",
     )
-    .complexity(
-        "O(log(N)*M) with N being the number of elements in the sorted set, and M being the \
-         number of elements popped.",
-    )
+    .complexity(O_POPPED)
     .syntax("key [count]"),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::SORTEDSET)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE],
-)])
+.keys(POPPED_KEY)
 .replies_first();
 
 fn zpopmin(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
@@ -67,18 +66,12 @@ pub(super) const ZPOPMAX: Command = Command::new(
         "5.0.0",
         "Remove and return members with the highest scores in a sorted set",
     )
-    .complexity(
-        "O(log(N)*M) with N being the number of elements in the sorted set, and M being the \
-         number of elements popped.",
-    )
+    .complexity(O_POPPED)
     .syntax("key [count]"),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::SORTEDSET)
-.keys(&[KeySpec::index(
-    1,
-    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE],
-)])
+.keys(POPPED_KEY)
 .replies_first();
 
 fn zpopmax(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {

@@ -56,7 +56,7 @@ fn zrandmember(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     let len = zset.len() as usize;
     reply.begin(draw.count.min(len));
-    let (all, random) = (zset.iter(), || zset.random(rng));
+    let (all, random) = (|| zset.iter(), || zset.random(rng));
     distinct_pairs(draw.count, len, all, random, |pair| reply.push(pair));
     Ok(Flow::Done)
 }

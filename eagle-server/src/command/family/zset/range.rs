@@ -14,6 +14,13 @@ use eagle_core::text::c_string::c_string;
 use eagle_core::text::double;
 use std::ops::Range;
 
+const O_RETURNED: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M the number \
+    of elements returned.";
+
+const O_LIMITED: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M the number \
+    of elements being returned. If M is constant (e.g. always asking for the first 10 \
+    elements with LIMIT), you can consider it O(log(N)).";
+
 const NOT_A_SCORE: CommandError = CommandError::new("ERR min or max is not a float");
 const NOT_A_BOUND: CommandError = CommandError::new("ERR min or max not valid string range item");
 const LIMIT_BY_RANK: CommandError = CommandError::new(
@@ -32,10 +39,7 @@ pub(super) const ZRANGE: Command = Command::new(
         "1.2.0",
         "Return a range of members in a sorted set",
     )
-    .complexity(
-        "O(log(N)+M) with N being the number of elements in the sorted set and M the number \
-         of elements returned.",
-    )
+    .complexity(O_RETURNED)
     .syntax(
         "key start:string stop sortby=[BYSCORE | BYLEX]{6.2.0} [REV]{6.2.0} [LIMIT \
          offset_count=<offset count>]{6.2.0} [WITHSCORES]",
@@ -65,10 +69,7 @@ pub(super) const ZREVRANGE: Command = Command::new(
         "Return a range of members in a sorted set, by index, with scores ordered from high \
          to low",
     )
-    .complexity(
-        "O(log(N)+M) with N being the number of elements in the sorted set and M the number \
-         of elements returned.",
-    )
+    .complexity(O_RETURNED)
     .syntax("key start stop:integer [WITHSCORES]")
     .deprecated("6.2.0", "`ZRANGE` with the `REV` argument"),
 )
@@ -91,11 +92,7 @@ pub(super) const ZRANGEBYSCORE: Command = Command::new(
         "1.0.5",
         "Return a range of members in a sorted set, by score",
     )
-    .complexity(
-        "O(log(N)+M) with N being the number of elements in the sorted set and M the number \
-         of elements being returned. If M is constant (e.g. always asking for the first 10 \
-         elements with LIMIT), you can consider it O(log(N)).",
-    )
+    .complexity(O_LIMITED)
     .syntax("key min:double max:double [WITHSCORES]{2.0.0} [LIMIT offset_count=<offset count>]")
     .history(&[("2.0.0", "Added the `WITHSCORES` modifier.")])
     .deprecated("6.2.0", "`ZRANGE` with the `BYSCORE` argument"),
@@ -120,11 +117,7 @@ pub(super) const ZREVRANGEBYSCORE: Command = Command::new(
         "Return a range of members in a sorted set, by score, with scores ordered from high \
          to low",
     )
-    .complexity(
-        "O(log(N)+M) with N being the number of elements in the sorted set and M the number \
-         of elements being returned. If M is constant (e.g. always asking for the first 10 \
-         elements with LIMIT), you can consider it O(log(N)).",
-    )
+    .complexity(O_LIMITED)
     .syntax("key max:double min:double [WITHSCORES] [LIMIT offset_count=<offset count>]")
     .history(&[("2.1.6", "`min` and `max` can be exclusive.")])
     .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYSCORE` arguments"),
@@ -149,11 +142,7 @@ pub(super) const ZRANGEBYLEX: Command = Command::new(
         "2.8.9",
         "Return a range of members in a sorted set, by lexicographical range",
     )
-    .complexity(
-        "O(log(N)+M) with N being the number of elements in the sorted set and M the number \
-         of elements being returned. If M is constant (e.g. always asking for the first 10 \
-         elements with LIMIT), you can consider it O(log(N)).",
-    )
+    .complexity(O_LIMITED)
     .syntax("key min max [LIMIT offset_count=<offset count>]")
     .deprecated("6.2.0", "`ZRANGE` with the `BYLEX` argument"),
 )
@@ -177,11 +166,7 @@ pub(super) const ZREVRANGEBYLEX: Command = Command::new(
         "Return a range of members in a sorted set, by lexicographical range, ordered from \
          higher to lower strings.",
     )
-    .complexity(
-        "O(log(N)+M) with N being the number of elements in the sorted set and M the number \
-         of elements being returned. If M is constant (e.g. always asking for the first 10 \
-         elements with LIMIT), you can consider it O(log(N)).",
-    )
+    .complexity(O_LIMITED)
     .syntax("key max min [LIMIT offset_count=<offset count>]")
     .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYLEX` arguments"),
 )

@@ -9,6 +9,9 @@ use eagle_base::config::special::EventClasses;
 use eagle_core::store::{RemovedMembers, ZsetRef};
 use std::ops::Range;
 
+const O_REMOVED: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M the number \
+    of elements removed by the operation.";
+
 /// ZREM key member [member ...] -- removes members. Returns how many there were.
 pub(super) const ZREM: Command = Command::new(
     "zrem",
@@ -47,10 +50,7 @@ pub(super) const ZREMRANGEBYRANK: Command = Command::new(
         "2.0.0",
         "Remove all members in a sorted set within the given indexes",
     )
-    .complexity(
-        "O(log(N)+M) with N being the number of elements in the sorted set and M the number \
-         of elements removed by the operation.",
-    )
+    .complexity(O_REMOVED)
     .syntax("key start stop:integer"),
 )
 .flags(&[Flags::WRITE])
@@ -76,10 +76,7 @@ pub(super) const ZREMRANGEBYSCORE: Command = Command::new(
         "1.2.0",
         "Remove all members in a sorted set within the given scores",
     )
-    .complexity(
-        "O(log(N)+M) with N being the number of elements in the sorted set and M the number \
-         of elements removed by the operation.",
-    )
+    .complexity(O_REMOVED)
     .syntax("key min:double max:double"),
 )
 .flags(&[Flags::WRITE])
@@ -106,10 +103,7 @@ pub(super) const ZREMRANGEBYLEX: Command = Command::new(
         "2.8.9",
         "Remove all members in a sorted set between the given lexicographical range",
     )
-    .complexity(
-        "O(log(N)+M) with N being the number of elements in the sorted set and M the number \
-         of elements removed by the operation.",
-    )
+    .complexity(O_REMOVED)
     .syntax("key min max"),
 )
 .flags(&[Flags::WRITE])

@@ -5,7 +5,7 @@ use super::reply::reply_score;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors;
-use crate::command::request::scan::{ScanOptions, Scanned, read_cursor};
+use crate::command::request::scan::{O_SCAN, ScanOptions, Scanned, read_cursor};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
 use eagle_core::store::Encoding;
 use eagle_core::store::SOUGHT_MAX;
@@ -188,11 +188,7 @@ pub(super) const ZSCAN: Command = Command::new(
         "2.8.0",
         "Incrementally iterate sorted sets elements and associated scores",
     )
-    .complexity(
-        "O(1) for every call. O(N) for a complete iteration, including enough command calls \
-         for the cursor to return back to 0. N is the number of elements inside the \
-         collection..",
-    )
+    .complexity(O_SCAN)
     .syntax("key cursor [MATCH pattern] [COUNT count] [NOSCORES]{8.0.0}"),
 )
 .flags(&[Flags::READONLY])

@@ -55,6 +55,7 @@ pub use abroad::Abroad;
 pub(crate) use parked::{ParkedWait, Timeouts};
 pub(in crate::command) use role::reads_from_replicas;
 pub use role::{disconnect_all, redirection, wait_refusal};
+pub(crate) use timeout::TIMEOUT_HISTORY;
 pub use timeout::{milliseconds, seconds, seconds_in};
 
 use super::confirmation::Confirmation;

@@ -1,7 +1,5 @@
 //! Merges the replies of several nodes, for commands about all keys or all clients.
 
-use super::merge::merge_all;
-use crate::command::request::forwarding::Merge;
 use bytes::Bytes;
 use eagle_core::resp::{Protocol, ReplyLimits, ReplyScanner, ReplyStep, Writer};
 use eagle_core::text::integer;
@@ -20,7 +18,9 @@ pub(super) fn unless_failed(replies: &[Bytes], merge: impl FnOnce(&[Bytes]) -> B
 
 /// Adds the integer replies of all nodes.
 pub(super) fn sum(replies: &[Bytes]) -> Bytes {
-    merge_all(Protocol::Resp2, Merge::Sum, Vec::new())(replies)
+    let add = |total: i64, reply: &Bytes| total.checked_add(line(reply.strip_prefix(b":")?)?.0);
+    let total = replies.iter().try_fold(0, add);
+    total.map_or(NONSENSE, |total| format!(":{total}\r\n").into())
 }
 
 /// Concatenates the array replies of all nodes.
@@ -79,7 +79,7 @@ pub(super) fn draw(replies: &[Bytes]) -> Bytes {
 }
 
 /// The elements of a list, each as it is in the reply.
-fn elements(reply: &[u8]) -> Option<Vec<&[u8]>> {
+pub(super) fn elements(reply: &[u8]) -> Option<Vec<&[u8]>> {
     let (count, mut rest) = list(reply)?;
     let mut found = Vec::new();
     for _ in 0..count {

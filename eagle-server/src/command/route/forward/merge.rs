@@ -1,73 +1,35 @@
 //! One reply made of the replies to the parts of a command.
 
+use super::gather::{NONSENSE, elements, sum, unless_failed};
 use crate::command::request::forwarding::Merge;
-use bytes::{Bytes, BytesMut};
-use eagle_core::resp::{Protocol, ReplyLimits, ReplyScanner, ReplyStep, Writer};
-use eagle_core::text::integer;
+use bytes::Bytes;
+
+const OK: &[u8] = b"+OK\r\n";
 
 /// The reply made from the parts' replies; `keys` says for each part which keys it had.
-pub(super) fn merge_all(
-    protocol: Protocol,
-    merge: Merge,
-    keys: Vec<Vec<usize>>,
-) -> impl FnOnce(&[Bytes]) -> Bytes {
+pub(super) fn merge_all(merge: Merge, keys: Vec<Vec<usize>>) -> impl FnOnce(&[Bytes]) -> Bytes {
     move |replies| {
-        if let Some(error) = replies.iter().find(|reply| reply.starts_with(b"-")) {
-            return error.clone();
-        }
-        let merged = match merge {
-            Merge::Ok => replies
-                .iter()
-                .all(|reply| &reply[..] == b"+OK\r\n")
-                .then(|| Bytes::from_static(b"+OK\r\n")),
-            Merge::Sum => sum(protocol, replies),
-            Merge::Elements => elements(replies, &keys),
-        };
-        merged.unwrap_or_else(|| {
-            Bytes::from_static(b"-ERR a node's reply to a part of the command makes no sense\r\n")
+        unless_failed(replies, |replies| match merge {
+            Merge::Ok if replies.iter().all(|reply| reply == OK) => Bytes::from_static(OK),
+            Merge::Ok => NONSENSE,
+            Merge::Sum => sum(replies),
+            Merge::Elements => in_order(replies, &keys).unwrap_or(NONSENSE),
         })
     }
 }
 
-fn sum(protocol: Protocol, replies: &[Bytes]) -> Option<Bytes> {
-    let mut total = 0i64;
-    for reply in replies {
-        let digits = reply.strip_prefix(b":")?.strip_suffix(b"\r\n")?;
-        total = total.checked_add(integer::parse_i64(digits)?)?;
-    }
-    let mut out = Writer::new(protocol);
-    out.integer(total);
-    Some(out.take())
-}
-
-fn elements(replies: &[Bytes], keys: &[Vec<usize>]) -> Option<Bytes> {
-    let count = keys.iter().map(Vec::len).sum();
-    let mut found: Vec<Bytes> = vec![Bytes::new(); count];
+/// One list of all elements, each at the place of its key.
+fn in_order(replies: &[Bytes], keys: &[Vec<usize>]) -> Option<Bytes> {
+    let mut found = vec![None; keys.iter().map(Vec::len).sum()];
     for (reply, keys) in replies.iter().zip(keys) {
-        let head = memchr::memchr(b'\n', reply)? + 1;
-        let digits = reply[..head].strip_prefix(b"*")?.strip_suffix(b"\r\n")?;
-        if integer::parse_i64(digits)? != keys.len() as i64 {
-            return None;
-        }
-        let mut at = head;
-        for key in keys {
-            let step = ReplyScanner::new().next(&reply[at..], &ReplyLimits::default());
-            let Ok(ReplyStep::Whole { len }) = step else {
-                return None;
-            };
-            found[*key] = reply.slice(at..at + len);
-            at += len;
+        let elements = elements(reply).filter(|elements| elements.len() == keys.len())?;
+        for (key, element) in keys.iter().zip(elements) {
+            found[*key] = Some(element);
         }
     }
-    let mut merged = BytesMut::with_capacity(found.iter().map(Bytes::len).sum::<usize>() + 16);
-    merged.extend_from_slice(format!("*{count}\r\n").as_bytes());
-    for element in &found {
-        if element.is_empty() {
-            return None;
-        }
-        merged.extend_from_slice(element);
-    }
-    Some(merged.freeze())
+    let head = format!("*{}\r\n", found.len());
+    let parts: Option<Vec<_>> = [Some(head.as_bytes())].into_iter().chain(found).collect();
+    Some(parts?.concat().into())
 }
 
 #[cfg(test)]
@@ -77,7 +39,7 @@ mod tests {
     fn merged(merge: Merge, keys: &[&[usize]], replies: &[&'static str]) -> String {
         let keys = keys.iter().map(|keys| keys.to_vec()).collect();
         let replies: Vec<Bytes> = replies.iter().map(|text| Bytes::from(*text)).collect();
-        let bytes = merge_all(Protocol::Resp2, merge, keys)(&replies);
+        let bytes = merge_all(merge, keys)(&replies);
         String::from_utf8_lossy(&bytes).into_owned()
     }
 

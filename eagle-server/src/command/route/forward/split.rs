@@ -161,7 +161,7 @@ fn run_parts(
     }
     session.order.split(false);
     late.extend(parts);
-    let merged = merge_all(protocol, merge, keys);
+    let merged = merge_all(merge, keys);
     if is_ready && late.is_empty() {
         // Every part was this node's own.
         let done: Vec<Bytes> = replies.into_iter().filter_map(ready).collect();
@@ -233,7 +233,7 @@ fn run_in_motion(
         for part in &parts {
             replies.push(run_alone(thread, session, protocol, entry, &part.argv).await);
         }
-        merge_all(protocol, merge, keys)(&replies)
+        merge_all(merge, keys)(&replies)
     });
     let flow = Flow::Forwarded(Box::pin(async { reply.await.unwrap_or(BROKEN_OFF) }));
     Some(match entry.has(Flags::WRITE) {

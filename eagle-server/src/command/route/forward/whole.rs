@@ -173,7 +173,7 @@ impl Asker<'_, '_> {
             Gather::Names => Box::new(names),
             Gather::Counts => Box::new(move |replies| counts(protocol, replies)),
             Gather::Patterns => Box::new(sum),
-            Gather::Merged(merge) => Box::new(merge_all(protocol, merge, Vec::new())),
+            Gather::Merged(merge) => Box::new(merge_all(merge, Vec::new())),
         };
         Some(self.ask(&nodes, &[request], merge))
     }
