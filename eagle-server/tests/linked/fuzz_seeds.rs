@@ -173,7 +173,29 @@ fn add_search(seeds: &mut Seeds) {
         b"@v:[VECTOR_RANGE 1 $v]=>[KNN $n @v $v AS d]".into(),
     );
     let vector = "VECTOR HNSW 6 TYPE INT8 DIM 3 DISTANCE_METRIC L2";
-    for kind in ["TEXT WEIGHT 2", "TAG SORTABLE", "NUMERIC", "GEO", vector] {
+    let shapes = [
+        "POINT(1 1)",
+        "POLYGON((0 0,4 0,0 4,0 0))",
+        "POLYGON((0 0,9 0,9 9,0 9),(1 1,4 1,1 4))",
+        "POLYGON((170 -10,-170 -10,180 90))",
+    ];
+    for one in shapes {
+        for other in shapes {
+            seeds.add("search_shape", format!("{one}\n{other}").into_bytes());
+        }
+    }
+    seeds.add(
+        "search_query",
+        b"@s:[WITHIN $s] @f:jon=>{$phonetic:false}".into(),
+    );
+    for kind in [
+        "TEXT PHONETIC dm:en WEIGHT 2",
+        "TAG SORTABLE",
+        "NUMERIC",
+        "GEO",
+        "GEOSHAPE",
+        vector,
+    ] {
         for rule in ["FILTER @a!=1 LANGUAGE_FIELD b", "ON JSON"] {
             let seed = format!("i {rule} SCHEMA a {kind}\na=1,2&b=german\n{{\"a\":[1,2,3]}}");
             seeds.add("search_schema", seed.into_bytes());

@@ -102,8 +102,8 @@ fn the_indexes_in_a_file_of_redis_or_valkey_are_built() {
 
 #[test]
 fn a_file_with_an_unsupported_index_is_refused_by_name() {
-    const REASON: &str = "index 'shop': GEOSHAPE is not supported";
-    let mut server = started_with(&of_redis(32));
+    const REASON: &str = "index 'shop': field type 64 is not supported";
+    let mut server = started_with(&of_redis(64));
     assert!(server.wait_ready_or_end().is_err());
     assert!(server.log().contains(REASON), "{}", server.log());
     let said = run(

@@ -5,6 +5,7 @@ use crate::examples;
 use crate::index::{Change, Index, Order, Scope, Wanted};
 use crate::query::{Options, Query};
 use crate::schema::Schema;
+use crate::shape::{self, Coordinates, Relation, Shape};
 use std::sync::LazyLock;
 
 fn check_error(error: &str) {
@@ -16,9 +17,17 @@ fn check_error(error: &str) {
 
 /// The input is a query. It is parsed, explained and evaluated in both grammars, with an index and without.
 pub fn query(input: &[u8]) {
-    static SCHEMA: LazyLock<Schema> = LazyLock::new(examples::every_type);
+    static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
+        let more = examples::split("SCHEMA ADD s GEOSHAPE FLAT f TEXT PHONETIC dm:en");
+        examples::every_type()
+            .alter(&more)
+            .expect("the fields are valid")
+    });
     static DOCUMENT: LazyLock<Document> = LazyLock::new(|| {
-        let document = examples::hash(&SCHEMA, "t=red cars été&u=&g=x,y z&c=X&n=1&p=1,1&v=ab");
+        let document = examples::hash(
+            &SCHEMA,
+            "t=red cars été&u=&g=x,y z&c=X&n=1&p=1,1&v=ab&s=POINT(1 1)&f=jon",
+        );
         document.ok().flatten().expect("the document is valid")
     });
     static INDEX: LazyLock<Index> = LazyLock::new(|| {
@@ -26,7 +35,12 @@ pub fn query(input: &[u8]) {
         index.apply(vec![Change::Put(DOCUMENT.clone())]);
         index
     });
-    let params: [(&[u8], &[u8]); 3] = [(b"v", b"aa"), (b"n", b"1"), (b"q", input)];
+    let params: [(&[u8], &[u8]); 4] = [
+        (b"v", b"aa"),
+        (b"n", b"1"),
+        (b"q", input),
+        (b"s", b"POLYGON((0 0,4 0,0 4))"),
+    ];
     for (dialect, slop) in [(1, None), (2, None), (3, Some(1))] {
         let options = Options {
             dialect,
@@ -52,6 +66,30 @@ pub fn query(input: &[u8]) {
                 }
             }
             Err(error) => check_error(&error),
+        }
+    }
+}
+
+/// Each of two lines is a shape in WKT. Their relations must agree with each other.
+pub fn shape(input: &[u8]) {
+    use Relation::{Contains, Disjoint, Intersects, Within};
+    for coordinates in Coordinates::ALL {
+        let lines = input.splitn(2, |byte| *byte == b'\n');
+        let parsed =
+            lines.map(|line| shape::parse(line, coordinates).map_err(|error| check_error(&error)));
+        let [one, other] = &Vec::from_iter(parsed.flatten())[..] else {
+            continue;
+        };
+        let holds = |own: &[u8], relation, other: &[u8]| {
+            let other = Shape::decode(other, coordinates).expect("a stored shape decodes");
+            other.is_met_by(own, relation, &|_| Ok(())) == Ok(true)
+        };
+        assert!(holds(one, Intersects, one));
+        assert_eq!(holds(one, Within, other), holds(other, Contains, one));
+        assert_ne!(holds(one, Intersects, other), holds(one, Disjoint, other));
+        // On the sphere, rounding may decide where a vertex lies on an edge.
+        if coordinates == Coordinates::Flat {
+            assert_eq!(holds(one, Intersects, other), holds(other, Intersects, one));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::Reply;
 use crate::index::Stats;
-use crate::schema::{Algorithm, Field, FieldKind, Schema, Source};
+use crate::schema::{Algorithm, Field, FieldKind, Schema, Source, Vamana};
 use crate::text::Language;
 
 type Entries = Vec<(&'static str, Reply)>;
@@ -112,11 +112,17 @@ fn attribute(field: &Field, resp3: bool) -> Reply {
                 ("distance_metric", Reply::Simple(vector.metric.name())),
             ]);
             if let Algorithm::Hnsw(hnsw) = vector.algorithm {
-                entries.extend([
-                    ("M", Reply::count(hnsw.m)),
-                    ("ef_construction", Reply::count(hnsw.ef_construction)),
-                ]);
+                entries.extend(match hnsw.vamana {
+                    Some(own) => vamana(own, hnsw.ef_construction, vector.dimension),
+                    None => vec![
+                        ("M", Reply::count(hnsw.m)),
+                        ("ef_construction", Reply::count(hnsw.ef_construction)),
+                    ],
+                });
             }
+        }
+        FieldKind::Shape(coordinates) => {
+            entries.push(("coord_system", Reply::Simple(coordinates.name())))
         }
         FieldKind::Numeric | FieldKind::Geo => {}
     }
@@ -147,6 +153,24 @@ fn attribute(field: &Field, resp3: bool) -> Reply {
         .into_iter()
         .flat_map(|(name, value)| [Reply::Simple(name), value]);
     Reply::Array(pairs.chain(flags).collect())
+}
+
+fn vamana(options: Vamana, window: usize, dimension: usize) -> Entries {
+    let compression = options.compression.unwrap_or("NO_COMPRESSION");
+    let mut entries = vec![
+        ("graph_max_degree", Reply::count(options.degree)),
+        ("construction_window_size", Reply::count(window)),
+        ("compression", Reply::Simple(compression)),
+    ];
+    if options.compression.is_some() {
+        let threshold = options.training_threshold.unwrap_or(10 << 10);
+        entries.push(("training_threshold", Reply::count(threshold)));
+    }
+    if options.reduces() {
+        let reduced = options.reduced_dimension.unwrap_or(dimension / 2);
+        entries.push(("reduced_dim", Reply::count(reduced)));
+    }
+    entries
 }
 
 /// The sizes of structures that only Redis has are zero.

@@ -21,6 +21,7 @@ pub mod limits;
 pub mod query;
 mod reply;
 pub mod schema;
+pub mod shape;
 pub mod text;
 
 pub use eagle_protocol::Reply;

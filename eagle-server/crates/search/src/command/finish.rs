@@ -6,6 +6,7 @@ use super::profile::milliseconds;
 use super::row::{Budget, Order, Row};
 use super::{Command, Cursor, MISMATCH, Outcome, Partial, Request};
 use crate::expression::Value;
+use crate::schema::Dictionary;
 use crate::{Deadline, Error, Reply};
 
 /// The rows between two steps.
@@ -69,12 +70,22 @@ impl Table {
 impl Request {
     /// Makes the result from the parts of all shards. Their order breaks ties between rows.
     pub fn finish(&self, parts: Vec<Partial>, deadline: Deadline) -> Result<Outcome, Error> {
+        self.finish_with(parts, &[], deadline)
+    }
+
+    /// The same for a request with [`Request::dictionaries`].
+    pub fn finish_with(
+        &self,
+        parts: Vec<Partial>,
+        dictionaries: &[Dictionary],
+        deadline: Deadline,
+    ) -> Result<Outcome, Error> {
         let budget = &mut Budget::new(self.settings.memory_max, deadline);
         let shards = self
             .profile
             .map(|profile| parts.iter().map(|part| profile.shard(self, part)).collect());
-        let mut all = self.join(parts, budget)?;
         let reply = match &self.command {
+            Command::Spellcheck(check) => check.reply(self, parts, dictionaries, budget)?,
             Command::Explain { as_lines: false } => Reply::bulk(self.query.explain(&self.schema)),
             Command::Explain { as_lines: true } => Reply::Array(
                 self.query
@@ -84,19 +95,20 @@ impl Request {
                     .collect(),
             ),
             Command::TagValues(_) => {
+                let mut all = self.join(parts, budget)?;
                 all.tags.sort();
                 all.tags.dedup();
                 Reply::Set(all.tags.into_iter().map(Reply::Bulk).collect())
             }
             Command::Search(highlights) => {
-                let Table { mut rows, total } = self.table(all, budget)?;
+                let Table { mut rows, total } = self.table(parts, budget)?;
                 rows.iter_mut()
                     .try_for_each(|row| highlights.apply(self, row, budget))?;
                 self.layout
                     .reply(total, rows.into_iter(), self.settings.resp3)
             }
             Command::Aggregate(paging) => {
-                let Table { rows, total } = self.table(all, budget)?;
+                let Table { rows, total } = self.table(parts, budget)?;
                 let most = self.settings.aggregate_results_max;
                 if rows.len() > most {
                     return Err(format!(
@@ -119,7 +131,7 @@ impl Request {
                 }
             }
             Command::Hybrid(_) => {
-                let Table { rows, total } = self.table(all, budget)?;
+                let Table { rows, total } = self.table(parts, budget)?;
                 Reply::map([
                     ("total_results", Reply::count(total)),
                     (
@@ -161,8 +173,8 @@ impl Request {
     }
 
     /// The rows after the last step.
-    fn table(&self, all: Partial, budget: &mut Budget) -> Result<Table, Error> {
-        let mut table = self.merge(all, budget)?;
+    fn table(&self, parts: Vec<Partial>, budget: &mut Budget) -> Result<Table, Error> {
+        let mut table = self.merge(self.join(parts, budget)?, budget)?;
         for step in &self.plan.steps[self.shard_steps().len()..] {
             table = table.run(step, budget)?;
         }

@@ -7,11 +7,11 @@ use super::Request;
 use super::plan::Origin;
 use super::row::{Budget, Row};
 use crate::Error;
-use crate::document::STEM_MARK;
+use crate::document::{STEM_MARK, sound_of};
 use crate::expression::Value;
-use crate::query::Node;
+use crate::query::{Node, Pattern};
 use crate::schema::{FieldId, FieldKind, TextField};
-use crate::text::{self, Language, is_word_byte};
+use crate::text::{self, Language, chinese, is_word_byte};
 
 /// Matches that are more words apart belong to different fragments.
 const GAP_MAX: usize = 8;
@@ -118,6 +118,8 @@ impl Highlights {
         });
         let patterns: Vec<_> = patterns.collect();
         let language = self.language.unwrap_or(request.schema.language);
+        let may_be_chinese =
+            request.schema.language.is_chinese() || request.schema.language_field.is_some();
         let (mut matches, mut word, mut at, mut position) = (Vec::new(), Vec::new(), 0, 0);
         while let Some(bytes) = text::next_word(text, at, &mut word) {
             at = bytes.end;
@@ -126,21 +128,63 @@ impl Highlights {
             if !request.schema.stop_words.contains(&word) {
                 position += 1;
                 let stem = language.stem(&word).filter(|_| !field.no_stem);
-                let stem = stem
-                    .map(|stem| crate::query::Pattern::Exact([&[STEM_MARK], &stem[..]].concat()));
-                let term = patterns
-                    .iter()
-                    .position(|pattern| pattern.matches(&word) || stem.as_ref() == Some(pattern));
-                matches.extend(term.map(|term| Match {
-                    bytes,
-                    position,
-                    term,
-                }));
+                let stem = stem.map(|stem| [&[STEM_MARK], &stem[..]].concat());
+                let sound = field.is_phonetic.then(|| sound_of(&word)).flatten();
+                let forms = [stem, sound].map(|form| form.map(Pattern::Exact));
+                let term = patterns.iter().position(|pattern| {
+                    pattern.matches(&word) || forms.iter().flatten().any(|form| form == *pattern)
+                });
+                if may_be_chinese && !word.is_ascii() && term.is_none() {
+                    chinese_matches(text, bytes, &patterns, &mut position, &mut matches, budget)?;
+                } else {
+                    matches.extend(term.map(|term| Match {
+                        bytes,
+                        position,
+                        term,
+                    }));
+                }
             }
             word.clear();
         }
         Ok(matches)
     }
+}
+
+/// Adds the matches among the Chinese words in a range of a text, or among their parts.
+fn chinese_matches(
+    text: &[u8],
+    within: Range<usize>,
+    patterns: &[&Pattern],
+    position: &mut usize,
+    matches: &mut Vec<Match>,
+    budget: &mut Budget,
+) -> Result<(), Error> {
+    chinese::words(&text[within.clone()], &mut |place, word| {
+        *position += 1;
+        budget.work(word.len() * patterns.len())?;
+        let parts = chinese::parts(word).into_iter();
+        let parts = parts.map(|part| {
+            (
+                place.start + part.start..place.start + part.end,
+                &word[part],
+            )
+        });
+        for (place, word) in [(place.clone(), word)].into_iter().chain(parts) {
+            let bytes = within.start + place.start..within.start + place.end;
+            if matches
+                .last()
+                .is_none_or(|last| last.bytes.end <= bytes.start)
+                && let Some(term) = patterns.iter().position(|pattern| pattern.matches(word))
+            {
+                matches.push(Match {
+                    bytes,
+                    position: *position,
+                    term,
+                });
+            }
+        }
+        budget.allow(size_of_val(&matches[..]))
+    })
 }
 
 impl Summary {

@@ -18,6 +18,7 @@ mod reducer;
 mod row;
 mod run;
 mod scan;
+mod spelling;
 #[cfg(test)]
 mod tests;
 
@@ -126,9 +127,10 @@ enum Command {
     Hybrid(Box<hybrid::Hybrid>),
     Explain { as_lines: bool },
     TagValues(FieldId),
+    Spellcheck(spelling::Spellcheck),
 }
 
-/// FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.PROFILE, FT.EXPLAIN, FT.EXPLAINCLI or FT.TAGVALS, ready to run.
+/// FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.PROFILE, FT.EXPLAIN, FT.EXPLAINCLI, FT.TAGVALS or FT.SPELLCHECK, ready to run.
 pub struct Request {
     schema: Arc<Schema>,
     settings: Settings,

@@ -18,6 +18,8 @@ pub(super) struct Layout {
     pub score: Option<usize>,
     pub payload: Option<usize>,
     pub sort_key: Option<usize>,
+    /// The column of EXPLAINSCORE.
+    pub explanation: Option<usize>,
     /// None with NOCONTENT.
     pub properties: Option<Vec<Property>>,
     /// FORMAT EXPAND
@@ -57,8 +59,7 @@ impl Layout {
         let parts = [
             self.key
                 .map(|column| ("id", self.value(&row.values[column]))),
-            self.score
-                .map(|column| ("score", Reply::Double(row.number(column)))),
+            self.score.map(|column| ("score", self.score(&row, column))),
             self.payload
                 .map(|column| ("payload", self.value(row.values[column].plain()))),
             self.sort_key
@@ -68,6 +69,17 @@ impl Layout {
                 .then(|| ("extra_attributes", self.content(row))),
         ];
         parts.into_iter().flatten()
+    }
+
+    fn score(&self, row: &Row, column: usize) -> Reply {
+        let score = Reply::Double(row.number(column));
+        match self.explanation.and_then(|at| row.values[at].as_text()) {
+            Some(text) => {
+                let lines = Vec::from_iter(text.split(|byte| *byte == b'\n'));
+                Reply::Array(vec![score, explanation(&lines, 0)])
+            }
+            None => score,
+        }
     }
 
     /// The properties of a row, and then the other fields of its hash.
@@ -107,6 +119,19 @@ impl Layout {
             }
         }
     }
+}
+
+/// The first line, and then a list of its details, if it has any. Those are the lines with more tabs in front.
+fn explanation(lines: &[&[u8]], depth: usize) -> Reply {
+    /// Deeper than any query. The lines may come from another node.
+    const DEPTH_MAX: usize = 128;
+    let head = Reply::bulk(lines[0].trim_ascii_start());
+    if lines.len() == 1 || depth == DEPTH_MAX {
+        return head;
+    }
+    let details = lines[1..].chunk_by(|_, next| next.get(depth + 1) == Some(&b'\t'));
+    let details = details.map(|lines| explanation(lines, depth + 1));
+    Reply::Array(vec![head, Reply::Array(details.collect())])
 }
 
 fn sort_key(value: &Value) -> Reply {

@@ -291,7 +291,7 @@ fn has_sort_values(field: FieldId, schema: &Schema) -> bool {
     match field.kind {
         FieldKind::Numeric => field.is_indexed || field.is_sortable,
         FieldKind::Text(_) | FieldKind::Tag(_) => field.is_sortable,
-        FieldKind::Geo | FieldKind::Vector(_) => false,
+        FieldKind::Geo | FieldKind::Shape(_) | FieldKind::Vector(_) => false,
     }
 }
 

@@ -74,6 +74,7 @@ impl Profile {
             Node::Tag { .. } => "TAG",
             Node::Numeric { .. } => "NUMERIC",
             Node::Geo { .. } => "GEO",
+            Node::Shape(_) => "GEO-SHAPE",
             Node::Missing(_) => "MISSING",
             Node::VectorRange(_) => "METRIC - VECTOR DISTANCE",
             Node::Keys(_) => "ID-LIST",
@@ -86,13 +87,7 @@ impl Profile {
             Node::Text {
                 pattern: Pattern::Exact(term),
                 ..
-            } => Some((
-                "Term",
-                match term.strip_prefix(&[crate::document::STEM_MARK]) {
-                    Some(stem) => Reply::Bulk([b"+", stem].concat()),
-                    None => Reply::bulk(term),
-                },
-            )),
+            } => Some(("Term", Reply::Bulk(crate::document::spelled(term)))),
             Node::Or(children) if self.is_limited => Some((
                 "Child iterators",
                 Reply::bulk(format!(

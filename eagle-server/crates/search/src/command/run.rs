@@ -99,6 +99,7 @@ impl<'a> Run<'a> {
         };
         match (&request.command, request.nearest(), self.steps.last()) {
             (Command::Explain { .. }, ..) => {}
+            (Command::Spellcheck(check), ..) => self.part = check.run(shard, &mut self.budget)?,
             (Command::TagValues(field), ..) => {
                 self.part.tags = shard.index.tag_values(*field, shard.scope)?;
                 self.budget
@@ -138,6 +139,9 @@ impl<'a> Run<'a> {
                 })?;
                 self.part.rows = rows;
             }
+        }
+        if let Some(column) = request.layout.explanation {
+            scan.explain(&mut self.part.rows, column, &mut self.budget)?;
         }
         Ok(())
     }

@@ -66,6 +66,24 @@ impl<'a> Scan<'a> {
         Ok(Some((top.total, rows.collect::<Result<_, _>>()?)))
     }
 
+    /// Fills the column of EXPLAINSCORE.
+    pub fn explain(
+        self,
+        rows: &mut [Row],
+        column: usize,
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        let Shard { index, scope, .. } = self.shard;
+        let keys = Vec::from_iter(rows.iter().map(|row| &row.key[..]));
+        let mut texts = index.explain_scores(self.query, scope, &self.wanted(), &keys)?;
+        for row in rows {
+            let text = texts.remove(&row.key[..]).unwrap_or_default();
+            budget.hold(text.len())?;
+            row.values[column] = Value::Text(text.into());
+        }
+        Ok(())
+    }
+
     fn wanted(self) -> Wanted<'a> {
         Wanted {
             scorer: self.request.scorer().filter(|_| self.is_scored),

@@ -69,6 +69,32 @@ fn requests_give_their_replies() {
 }
 
 #[test]
+fn an_explanation_adds_up_to_the_score() {
+    let shards = [Memory::sample(), Memory::sample()];
+    for scorer in ["BM25STD", "BM25", "TFIDF", "TFIDF.DOCNORM"] {
+        for query in [
+            "*",
+            "red apple",
+            "(ap*|pie)=>{$weight:3} ~@kind:{fruit|cake} -pear @price:[0 20]",
+        ] {
+            let line = format!(
+                "FT.SEARCH idx `{query}` SCORER {scorer} WITHSCORES EXPLAINSCORE NOCONTENT"
+            );
+            let found = reply(&shards, &line);
+            let words =
+                Vec::from_iter(found.split([' ', '[', ']']).filter(|word| !word.is_empty()));
+            let (score, line) = (words[2].parse::<f64>().expect(&found), &words[3..]);
+            let line = line
+                .iter()
+                .take_while(|word| !word.starts_with('(') && !word.ends_with("*:"));
+            let numbers = Vec::from_iter(line.filter_map(|word| word.parse::<f64>().ok()));
+            let product = numbers[0] * numbers[1] / numbers[2..].iter().product::<f64>();
+            assert!((product - score).abs() < 0.006, "{found}");
+        }
+    }
+}
+
+#[test]
 fn json_values_follow_the_dialect_and_the_format() {
     let mut shards = [Memory::new("idx ON JSON SCHEMA $.n[*] AS n NUMERIC")];
     shards[0].put("shop:a", r#"{"n":[2,1.5],"o":{"t":"x"}}"#);

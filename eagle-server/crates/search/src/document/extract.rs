@@ -3,19 +3,23 @@
 use super::source::{Found, Sources};
 use super::{Document, FieldValue, Point, SortValue, Span, Token, Values};
 use crate::schema::{Field, FieldKind, Schema, TagField, TextField, VectorField};
-use crate::text::{Language, Stems, next_word, parse_number, push_lowercase, shown};
+use crate::shape::{self, Coordinates};
+use crate::text::{Language, Stems, chinese, next_word, parse_number, push_lowercase, shown};
 use crate::{Error, Record};
 use eagle_json::read::{Node, Typed};
 use smallvec::SmallVec;
+use std::ops::Range;
 
 /// Shorter words are indexed without their stems.
 const STEM_BYTES_MIN: usize = 4;
+/// The same for sounds.
+const SOUND_BYTES_MIN: usize = 3;
 /// The distance between the last word of one value of a field, and the first word of the next value.
 const VALUE_DISTANCE: u32 = 100;
 /// The last position at which a value may begin. The words of one key cannot take it beyond 32 bits.
 const POSITION_MAX: u32 = 1 << 30;
 
-/// The memory that indexing takes at most: for a word, a stem or a tag, and for a byte of text.
+/// The memory that indexing takes at most: for a term, a tag or a vertex, and for a byte of text.
 const TERM_MEMORY: usize = 200;
 const TEXT_MEMORY: usize = 4;
 
@@ -53,6 +57,7 @@ impl Document {
             bytes: Vec::with_capacity(sources.text_bytes + sources.text_bytes / 4),
             position: 0,
             length: 0,
+            failure: None,
         };
         let mut fields = Vec::with_capacity(schema.fields.len());
         for (field, found) in schema.fields.iter().zip(&sources.fields) {
@@ -71,6 +76,7 @@ impl Document {
             length: builder.length,
             fields,
             bytes: builder.bytes,
+            failure: builder.failure,
         }))
     }
 }
@@ -83,6 +89,7 @@ struct Builder<'a> {
     position: u32,
     length: u32,
     terms_left: usize,
+    failure: Option<Error>,
 }
 
 impl Builder<'_> {
@@ -124,6 +131,14 @@ impl Builder<'_> {
                     FieldKind::Tag(tag) => {
                         Values::Tags(self.tags(tag, field.indexes_empty, &strings)?)
                     }
+                    FieldKind::Shape(coordinates) => match (found.first(), &strings[..]) {
+                        (Typed::String(_), [text]) => self.shape(text, coordinates)?,
+                        _ => {
+                            return Err(
+                                "SEARCH_JSON_TYPE_INVALID A GEOSHAPE field takes one string".into(),
+                            );
+                        }
+                    },
                     _ => Values::Points(
                         strings
                             .into_iter()
@@ -134,6 +149,17 @@ impl Builder<'_> {
             }
         };
         Ok(FieldValue { values, sort })
+    }
+
+    fn shape(&mut self, text: &[u8], coordinates: Coordinates) -> Result<Values, Error> {
+        let left = self.terms_left.checked_sub(shape::vertices_in(text));
+        self.terms_left = left.ok_or(TOO_LARGE)?;
+        let stored = shape::parse(text, coordinates);
+        Ok(stored.map(Values::Shape).unwrap_or_else(|error| {
+            self.failure =
+                Some(format!("SEARCH_VALUE_BAD Error indexing geoshape: {error}").into());
+            Values::Nothing
+        }))
     }
 
     fn span_from(&self, start: usize) -> Span {
@@ -181,8 +207,9 @@ impl Builder<'_> {
                 tokens.push(self.token_from(self.bytes.len()));
             }
             match field.no_stem {
-                true => self.split(text, None, &mut tokens)?,
-                false => Stems::with(|stems| self.split(text, Some(stems), &mut tokens))?,
+                _ if self.language.is_chinese() => self.split_chinese(text, &mut tokens)?,
+                true => self.split(field, text, None, &mut tokens)?,
+                false => Stems::with(|stems| self.split(field, text, Some(stems), &mut tokens))?,
             }
             let length = (self.position - before).saturating_mul(field.frequency(false));
             self.length = self.length.saturating_add(length);
@@ -190,8 +217,28 @@ impl Builder<'_> {
         Ok(tokens)
     }
 
+    /// The parts of a compound are indexed too, since a query may split it differently.
+    fn split_chinese(&mut self, text: &[u8], tokens: &mut Vec<Token>) -> Result<(), Error> {
+        chinese::words(text, &mut |_, word| {
+            if self.schema.stop_words.contains(word) {
+                return Ok(());
+            }
+            self.position += 1;
+            let parts = chinese::parts(word).into_iter().map(|part| &word[part]);
+            for term in [word].into_iter().chain(parts) {
+                self.count_term()?;
+                tokens.push(Token {
+                    term: self.push(term, true),
+                    position: self.position,
+                });
+            }
+            Ok(())
+        })
+    }
+
     fn split(
         &mut self,
+        field: TextField,
         text: &[u8],
         mut stems: Option<&mut Stems>,
         tokens: &mut Vec<Token>,
@@ -216,7 +263,21 @@ impl Builder<'_> {
                     tokens.push(self.token_from(end));
                 }
             }
+            if field.is_phonetic && end - start >= SOUND_BYTES_MIN {
+                self.add_sound(start..end, tokens)?;
+            }
             start = self.bytes.len();
+        }
+        Ok(())
+    }
+
+    fn add_sound(&mut self, word: Range<usize>, tokens: &mut Vec<Token>) -> Result<(), Error> {
+        if let Some(sound) = super::sound_of(&self.bytes[word]) {
+            self.count_term()?;
+            tokens.push(Token {
+                term: self.push(&sound, true),
+                position: self.position,
+            });
         }
         Ok(())
     }

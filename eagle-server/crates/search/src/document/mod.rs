@@ -9,7 +9,7 @@ pub(crate) use extract::TOO_LARGE;
 pub use extract::digest;
 
 use crate::Error;
-use crate::text::parse_number;
+use crate::text::{parse_number, push_sound};
 use smallvec::SmallVec;
 
 /// The indexed form of a key.
@@ -28,6 +28,8 @@ pub struct Document {
     pub fields: Vec<FieldValue>,
     /// The text of all terms, tags and sort values.
     pub bytes: Vec<u8>,
+    /// Why a shape was left out. As in Redis, the other fields are indexed.
+    pub failure: Option<Error>,
 }
 
 impl Document {
@@ -57,7 +59,7 @@ pub struct FieldValue {
 pub enum Values {
     /// The key lacks the field: `ismissing` finds it.
     Missing,
-    /// The value is null, or the field is NOINDEX.
+    /// The value is null or an invalid shape, or the field is NOINDEX.
     Nothing,
     /// In the order of their positions.
     Terms(Vec<Token>),
@@ -66,14 +68,40 @@ pub enum Values {
     /// None is NaN or a negative zero.
     Numbers(SmallVec<[f64; 2]>),
     Points(SmallVec<[Point; 1]>),
+    /// The [stored form](crate::shape) of a shape.
+    Shape(Vec<u8>),
     /// One vector after the other, in the field's element type.
     Vectors(Vec<u8>),
 }
 
 /// The first byte of a term that is the stem of another word. No word has this byte.
 pub const STEM_MARK: u8 = 1;
+/// The same for the sound of a word.
+pub const SOUND_MARK: u8 = 2;
 
-/// An occurrence of a term. A word that differs from its stem is followed by that stem, at the same position.
+/// Whether a term is a stem or a sound.
+#[inline]
+pub(crate) fn is_marked(term: &[u8]) -> bool {
+    matches!(term, [STEM_MARK | SOUND_MARK, ..])
+}
+
+/// The term for the sound of a word, if it has one.
+pub(crate) fn sound_of(word: &[u8]) -> Option<Vec<u8>> {
+    let mut term = vec![SOUND_MARK];
+    push_sound(word, &mut term);
+    (term.len() > 1).then_some(term)
+}
+
+/// A term as replies show it, with a sign for its mark.
+pub(crate) fn spelled(term: &[u8]) -> Vec<u8> {
+    match term {
+        [STEM_MARK, stem @ ..] => [b"+", stem].concat(),
+        [SOUND_MARK, sound @ ..] => [b"<", sound].concat(),
+        _ => term.to_vec(),
+    }
+}
+
+/// An occurrence of a term. The stem, the sound and the parts of a word follow it, at the same position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Token {
     pub term: Span,

@@ -6,7 +6,7 @@ mod redis;
 mod tests;
 mod valkey;
 
-pub use redis::{Item, redis_indexes};
+pub use redis::{Item, redis_dictionaries, redis_indexes};
 pub use valkey::{Update, ValkeyRecord, internal_update};
 
 use crate::Error;

@@ -1,15 +1,18 @@
-//! The record `ft_index0` in the files of Redis.
+//! The records `ft_index0` and `scdtype00` in the files of Redis.
 //!
 //! ```text
 //! record   count, indexes
 //! index    name, flags, count, fields, rule, (stop words), (synonyms), timeout, count, aliases
 //! field    name, optional path, type, options, sort position, the type's settings
 //! rule     key type, count, prefixes, optional filter and fields of language, score and payload, score, language, INDEXALL
+//!
+//! scdtype00   count, then for each dictionary: name, count, then for each term: text, score
 //! ```
 
 use super::{DAMAGED, numbered, parse, refusal};
 use crate::Error;
-use crate::schema::{Element, Metric, Schema, Words};
+use crate::schema::{COMPRESSIONS, Dictionary, Element, Metric, Schema, Words};
+use crate::shape::Coordinates;
 use std::ops::RangeInclusive;
 
 /// From RediSearch 2.0 on.
@@ -17,6 +20,7 @@ const VERSIONS: RangeInclusive<u16> = 17..=27;
 const SINCE_PATH: u16 = 18;
 const SINCE_BLOB_SIZE: u16 = 20;
 const SINCE_MULTI_VALUE: u16 = 21;
+const SINCE_COORDINATES: u16 = 23;
 const SINCE_INDEX_ALL: u16 = 24;
 /// This version also drops the sizes of allocations.
 const SINCE_EPSILON: u16 = 25;
@@ -34,10 +38,10 @@ const CLEARING: [(u64, &str); 4] = [
 const HAS_FIELD_SETS: u64 = 0x2;
 const IS_WIDE: u64 = 0x80;
 const IS_TEMPORARY: u64 = 0x200;
+const IS_PHONETIC: u64 = 0x8;
 /// In the order of FT.CREATE.
-const FIELD_OPTIONS: [(u64, &str); 8] = [
+const FIELD_OPTIONS: [(u64, &str); 7] = [
     (0x2, "NOSTEM"),
-    (0x8, "PHONETIC"),
     (0x40, "WITHSUFFIXTRIE"),
     (0x100, "INDEXEMPTY"),
     (0x200, "INDEXMISSING"),
@@ -71,6 +75,28 @@ pub fn redis_indexes(version: u16, items: &[Item]) -> Result<Vec<Schema>, Error>
         Ok(schemas)
     } else {
         Err(DAMAGED.into())
+    }
+}
+
+/// The definitions for the dictionaries of FT.SPELLCHECK in a record. All belong to database 0.
+pub fn redis_dictionaries(version: u16, items: &[Item]) -> Result<Vec<Schema>, Error> {
+    if version != 1 {
+        return Err(format!("version {version} of scdtype00 is not supported").into());
+    }
+    let mut reader = Reader { version, items };
+    let schemas = reader.list(|reader| {
+        let name = reader.text()?;
+        let terms =
+            reader.list(|reader| reader.text().and_then(|term| reader.double().and(Ok(term))))?;
+        let schema = Dictionary::default()
+            .with(&terms)
+            .and_then(|all| all.into_definition(name));
+        let schema = schema.map_err(|error| refusal(name, &error))?;
+        Ok((!terms.is_empty()).then_some(schema))
+    })?;
+    match reader.items {
+        [] => Ok(schemas.into_iter().flatten().collect()),
+        _ => Err(DAMAGED.into()),
     }
 }
 
@@ -188,6 +214,7 @@ impl<'a> Reader<'a> {
                 let (_id, weight) = (self.number()?, self.double()?);
                 words.word("TEXT");
                 words.number("WEIGHT", weight);
+                words.optional("PHONETIC", (options & IS_PHONETIC != 0).then_some("dm:en"));
             }
             0x2 => words.word("NUMERIC"),
             0x4 => words.word("GEO"),
@@ -200,7 +227,16 @@ impl<'a> Reader<'a> {
                 );
             }
             0x10 => self.vector(words)?,
-            0x20 => return Err("GEOSHAPE is not supported".into()),
+            0x20 => {
+                let number = match self.version >= SINCE_COORDINATES {
+                    true => self.number()?,
+                    false => 0,
+                };
+                words.pair(
+                    "GEOSHAPE",
+                    numbered(&Coordinates::ALL, number, "coordinate system")?.name(),
+                );
+            }
             _ => return Err(format!("field type {kind} is not supported").into()),
         }
         FIELD_OPTIONS
@@ -214,9 +250,9 @@ impl<'a> Reader<'a> {
         const TIERED: u64 = 2;
         let has_sizes = self.version < SINCE_EPSILON;
         self.skip_number_if(self.version >= SINCE_BLOB_SIZE)?;
-        let mut algorithm = self.number()?;
+        let (mut algorithm, mut threshold) = (self.number()?, 0);
         if algorithm == TIERED {
-            (algorithm, _) = (self.number()?, self.number()?);
+            (algorithm, threshold) = (self.number()?, self.number()?);
         }
         let mut options = Words::default();
         options.pair(
@@ -241,19 +277,42 @@ impl<'a> Reader<'a> {
                 for option in ["M", "EF_CONSTRUCTION", "EF_RUNTIME"] {
                     options.number(option, self.number()?);
                 }
-                // Zero stands for the default.
-                if !has_sizes
-                    && let epsilon = self.double()?
-                    && epsilon != 0.0
-                {
-                    options.number("EPSILON", epsilon);
+                if !has_sizes {
+                    self.epsilon(&mut options)?;
                 }
                 self.skip_number_if(self.version >= SINCE_RERANK)?;
             }
+            "SVS-VAMANA" => self.vamana(threshold, &mut options)?,
             _ => return Err(format!("{algorithm} is not supported").into()),
         }
         words.word("VECTOR");
         words.list(algorithm, &options.0);
         Ok(())
+    }
+
+    /// Zero stands for the default.
+    fn epsilon(&mut self, options: &mut Words) -> Result<(), Error> {
+        let epsilon = Some(self.double()?).filter(|epsilon| *epsilon != 0.0);
+        options.optional("EPSILON", epsilon.map(|epsilon| epsilon.to_string()));
+        Ok(())
+    }
+
+    fn vamana(&mut self, threshold: u64, options: &mut Words) -> Result<(), Error> {
+        // An option with the value zero was not given.
+        let text = |number: u64| (number != 0).then(|| number.to_string());
+        // A compression changes no result here, so an unknown one is left out.
+        let bits = self.number()?;
+        let compression = COMPRESSIONS.iter().find(|(own, _)| *own == bits);
+        for option in ["GRAPH_MAX_DEGREE", "CONSTRUCTION_WINDOW_SIZE"] {
+            options.optional(option, text(self.number()?));
+        }
+        let reduced = self.number()?;
+        if let Some((_, name)) = compression {
+            options.pair("COMPRESSION", name);
+            options.optional("TRAINING_THRESHOLD", text(threshold));
+            options.optional("REDUCE", text(reduced));
+        }
+        options.optional("SEARCH_WINDOW_SIZE", text(self.number()?));
+        self.epsilon(options)
     }
 }

@@ -56,12 +56,44 @@ fn vectors_are_read_in_each_version_of_redis() {
 }
 
 #[test]
+fn sounds_shapes_and_vamana_are_read_from_redis() {
+    for (field, expected) in [
+        ("1 9 0 0 1.0", "TEXT PHONETIC dm:en SORTABLE"),
+        ("32 0 0 0", "GEOSHAPE FLAT"),
+        ("32 512 0 1", "GEOSHAPE INDEXMISSING"),
+        (
+            "16 0 0 16 2 3 2048 0 4 2 0 67588 40 100 2 0 0.0",
+            "VECTOR SVS-VAMANA 16 TYPE FLOAT32 DIM 4 DISTANCE_METRIC COSINE COMPRESSION LeanVec4x8 \
+            TRAINING_THRESHOLD 2048 GRAPH_MAX_DEGREE 40 CONSTRUCTION_WINDOW_SIZE 100 REDUCE 2",
+        ),
+    ] {
+        let record = items(&format!("1 i 83 1 f 0 {field} {RULE} 0 0 0"));
+        let expected = schema(&format!("i PREFIX 1 p: SCHEMA f {expected}"));
+        assert_eq!(Schema::decode(&expected.encode()).as_ref(), Ok(&expected));
+        assert_eq!(redis_indexes(26, &record), Ok(vec![expected]));
+    }
+}
+
+#[test]
+fn the_dictionaries_of_redis_become_definitions() {
+    let record = items("2 none 0 slang 2 yo 1.0 Hey 1.0");
+    let [slang] = &redis_dictionaries(1, &record).unwrap()[..] else {
+        panic!("an empty dictionary does not exist");
+    };
+    let (name, dictionary) = slang.as_dictionary().unwrap();
+    assert_eq!(name, b"slang");
+    assert!(dictionary.terms().eq([&b"Hey"[..], b"yo"]));
+    let bytes = slang.encode();
+    assert_eq!(Schema::decode(&bytes).as_ref(), Ok(slang));
+    assert!(Schema::decode(&bytes[..bytes.len() - 1]).is_err());
+    assert!((0..record.len()).all(|len| redis_dictionaries(1, &record[..len]).is_err()));
+}
+
+#[test]
 fn a_refusal_names_the_index_and_the_feature() {
     for (flags, field, feature) in [
-        (83, "32 0 0 0", "GEOSHAPE"),
-        (83, "1 8 0 0 1.0", "PHONETIC"),
+        (83, "32 0 0 7", "coordinate system 7"),
         (595, "2 0 0", "TEMPORARY"),
-        (83, "16 0 0 16 2 3 0 0 4 2 0", "SVS-VAMANA"),
     ] {
         let record = items(&format!("1 i {flags} 1 f 0 {field} {RULE} 0 0 0"));
         assert_eq!(

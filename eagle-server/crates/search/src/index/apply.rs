@@ -80,7 +80,12 @@ impl Index {
                 Change::Put(new) if bytes_of(self.schema(), &new) > PLANNED_BYTES_MAX => {
                     self.fail(new.key, "The document is too large to be indexed".into())
                 }
-                Change::Put(new) => added.push(new),
+                Change::Put(mut new) => {
+                    if let Some(error) = new.failure.take() {
+                        self.fail(new.key.clone(), error);
+                    }
+                    added.push(new)
+                }
                 Change::Failed { key, error } => self.fail(key, error),
                 Change::Remove(_) => {}
             }

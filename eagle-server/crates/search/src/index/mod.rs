@@ -17,7 +17,7 @@ mod tests;
 
 pub use apply::Change;
 pub use merge::{Merge, Merged};
-pub use search::{Frequencies, Hit, Order, Scope, Scorer, Sorted, Top, Wanted};
+pub use search::{Frequencies, Hit, Order, Scope, Scorer, Sorted, Speller, Spelling, Top, Wanted};
 pub use stats::Stats;
 
 use crate::schema::Schema;

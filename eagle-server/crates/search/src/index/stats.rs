@@ -14,7 +14,7 @@ pub struct Stats {
     pub segments: u64,
     /// Words and stems. Each counts once for each segment that has it.
     pub terms: u64,
-    /// Postings, numbers and points.
+    /// Postings, numbers, points and shapes.
     pub records: u64,
     pub positions: u64,
     /// The sum of the lengths of the documents.
@@ -97,7 +97,7 @@ impl Stats {
                 }
             } else {
                 self.records += bytes(&[Values]) / 8;
-                self.postings_bytes += bytes(&[Values, Owners, Extras]);
+                self.postings_bytes += bytes(&[Values, Owners, Extras, VectorBounds, Codes]);
             }
         }
     }

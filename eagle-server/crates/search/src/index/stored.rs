@@ -4,6 +4,7 @@ use super::marks::Marked;
 use super::{Context, Index, Part};
 use crate::Error;
 use crate::schema::Schema;
+use crate::text::tables;
 use bytes::Bytes;
 use hashbrown::HashMap;
 use serde::{Deserialize, Serialize};
@@ -60,7 +61,8 @@ impl Index {
             segments: self.segments.iter().map(parts).collect(),
         };
         let body = bincode::serialize(&manifest).expect("numbers and lists can be encoded");
-        [&HEADER[..], &xxh3_64(&body).to_le_bytes(), &body].concat()
+        let (tables, sum) = (tables(self.schema()), xxh3_64(&body).to_le_bytes());
+        [tables.as_bytes(), HEADER, &sum, &body].concat()
     }
 
     /// Reads a part from a copy from now on. An unknown number is ignored.
@@ -88,6 +90,8 @@ impl Index {
         parts: Vec<(u64, Bytes)>,
     ) -> Result<Index, Error> {
         let manifest: Manifest = manifest
+            .strip_prefix(tables(&schema).as_bytes())
+            .ok_or("The index was made with other tables for its languages")?
             .strip_prefix(HEADER)
             .ok_or("The index was stored in another format")?
             .split_first_chunk()

@@ -1,8 +1,9 @@
 //! The meaning of a query: its evaluation on one document, without an index.
 
 use super::{Node, Pattern, Proximity, Query};
-use crate::document::{Document, STEM_MARK, Values};
+use crate::document::{Document, Values, is_marked};
 use crate::schema::{FieldId, FieldKind, Schema, TextFields};
+use crate::shape::Shape;
 use smallvec::SmallVec;
 
 impl Query {
@@ -65,7 +66,7 @@ impl Subject<'_> {
             };
             for token in tokens.iter().take_while(|_| fields & text.bit() != 0) {
                 let term = self.document.text(token.term);
-                let is_word = !matches!(term, [] | [STEM_MARK, ..]);
+                let is_word = !term.is_empty() && !is_marked(term);
                 if (is_word || matches!(pattern, Pattern::Exact(_))) && pattern.matches(term) {
                     found.push(token.position);
                 }
@@ -99,6 +100,11 @@ impl Subject<'_> {
             } if let Values::Points(points) = self.values(*field) => points
                 .iter()
                 .any(|point| center.meters_to(*point) <= *meters),
+            Node::Shape(test) if let Values::Shape(own) = self.values(test.field) => {
+                Shape::decode(&test.stored, test.coordinates)
+                    .and_then(|shape| shape.is_met_by(own, test.relation, &|_| Ok(())))
+                    == Ok(true)
+            }
             Node::VectorRange(range) => match (
                 self.schema.fields[range.field].kind,
                 self.values(range.field),

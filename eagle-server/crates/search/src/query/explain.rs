@@ -1,7 +1,7 @@
 //! The text of FT.EXPLAIN.
 
 use super::{Node, Pattern, Proximity, Query};
-use crate::document::STEM_MARK;
+use crate::document::spelled;
 use crate::schema::{FieldId, Schema, TextFields};
 use crate::text::shown;
 
@@ -125,6 +125,7 @@ impl Printer<'_> {
                 center.longitude,
                 center.latitude
             ),
+            Node::Shape(test) => &format!("GEOSHAPE{{{} {}}}", test.relation as u8, test.shown),
             Node::VectorRange(range) => {
                 let option = range
                     .epsilon
@@ -188,8 +189,7 @@ fn pattern_text(pattern: &Pattern) -> String {
     match pattern {
         Pattern::Exact(text) => match &text[..] {
             [] => "\"\"".into(),
-            [STEM_MARK, stem @ ..] => format!("+{}", shown(stem)),
-            _ => shown(text),
+            _ => shown(&spelled(text)),
         },
         Pattern::Prefix(text) => format!("PREFIX{{{}*}}", shown(text)),
         Pattern::Suffix(text) => format!("SUFFIX{{*{}}}", shown(text)),

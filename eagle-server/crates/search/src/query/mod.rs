@@ -9,7 +9,7 @@ mod pattern;
 mod tests;
 mod tree;
 
-pub use tree::{Knn, Node, NumberRange, Pattern, Policy, Proximity, Query, VectorRange};
+pub use tree::{Knn, Node, NumberRange, Pattern, Policy, Proximity, Query, ShapeTest, VectorRange};
 
 use crate::text::Language;
 
@@ -21,7 +21,7 @@ pub struct Options<'a> {
     /// The names and values of PARAMS.
     pub params: &'a [(&'a [u8], &'a [u8])],
     pub verbatim: bool,
-    /// EXPANDER SYNONYM: words stand for their synonyms, but not for their stems.
+    /// EXPANDER SYNONYM: words stand for their synonyms, but not for their stems and sounds.
     pub no_stems: bool,
     pub no_stop_words: bool,
     pub language: Option<Language>,

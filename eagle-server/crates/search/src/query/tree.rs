@@ -1,7 +1,8 @@
 //! The tree of a query, resolved against a schema.
 
-use crate::document::{Point, STEM_MARK};
+use crate::document::{Point, is_marked};
 use crate::schema::{FieldId, TextFields};
+use crate::shape::{Coordinates, Relation};
 
 /// A parsed query.
 #[derive(Clone, Debug, PartialEq)]
@@ -47,6 +48,7 @@ pub enum Node {
         center: Point,
         meters: f64,
     },
+    Shape(Box<ShapeTest>),
     Missing(FieldId),
     VectorRange(VectorRange),
     /// INKEYS. The keys are sorted.
@@ -75,19 +77,19 @@ impl Node {
         }
     }
 
-    /// Whether the children of a union are one word of the query, followed by its stems.
+    /// Whether the children of a union are one word of the query, followed by its sound or its stems.
     pub(crate) fn are_forms_of_a_word(nodes: &[Node]) -> bool {
         match nodes.get(1) {
             Some(Node::Text {
                 pattern: Pattern::Exact(term),
                 ..
-            }) => term.first() == Some(&STEM_MARK),
+            }) => is_marked(term),
             _ => false,
         }
     }
 }
 
-/// A set of terms or tags. In text fields, only `Exact` matches stems and the empty term.
+/// A set of terms or tags. In text fields, only `Exact` matches stems, sounds and the empty term.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pattern {
     Exact(Vec<u8>),
@@ -122,6 +124,18 @@ impl NumberRange {
         (number > self.min || number == self.min && !self.excludes_min)
             && (number < self.max || number == self.max && !self.excludes_max)
     }
+}
+
+/// The documents whose shape has a relation to the query's.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ShapeTest {
+    pub field: FieldId,
+    pub coordinates: Coordinates,
+    pub relation: Relation,
+    /// The [stored form](crate::shape) of the query's shape.
+    pub stored: Vec<u8>,
+    /// The beginning of its text, for FT.EXPLAIN.
+    pub shown: String,
 }
 
 /// The documents with a vector at a distance of at most `radius`.

@@ -1,6 +1,7 @@
 //! The fields of a schema.
 
-use super::Source;
+use super::{Source, Vamana};
+use crate::shape::Coordinates;
 
 /// The position of a field in its schema. It is below 1,024.
 pub type FieldId = usize;
@@ -33,6 +34,7 @@ pub enum FieldKind {
     Tag(TagField),
     Numeric,
     Geo,
+    Shape(Coordinates),
     Vector(VectorField),
 }
 
@@ -43,6 +45,7 @@ impl FieldKind {
             FieldKind::Tag(_) => "TAG",
             FieldKind::Numeric => "NUMERIC",
             FieldKind::Geo => "GEO",
+            FieldKind::Shape(_) => "GEOSHAPE",
             FieldKind::Vector(_) => "VECTOR",
         }
     }
@@ -54,6 +57,8 @@ pub struct TextField {
     pub number: u8,
     pub weight: f64,
     pub no_stem: bool,
+    /// PHONETIC: words are also indexed by their sound.
+    pub is_phonetic: bool,
 }
 
 impl TextField {
@@ -100,6 +105,7 @@ impl Algorithm {
     pub fn name(self) -> &'static str {
         match self {
             Algorithm::Flat => "FLAT",
+            Algorithm::Hnsw(hnsw) if hnsw.vamana.is_some() => "SVS-VAMANA",
             Algorithm::Hnsw(_) => "HNSW",
         }
     }
@@ -112,6 +118,8 @@ pub struct Hnsw {
     pub ef_construction: usize,
     pub ef_runtime: usize,
     pub epsilon: f64,
+    /// Present if the field was defined as SVS-VAMANA.
+    pub vamana: Option<Vamana>,
 }
 
 /// The type of the elements of a vector. They are little-endian.

@@ -1,19 +1,24 @@
 //! The definition of an index: the keys that it covers, and its fields.
 
+mod dictionary;
 mod field;
 mod parse;
 mod stored;
 mod synonyms;
 #[cfg(test)]
 mod tests;
+mod vamana;
 mod vector;
 
+pub use dictionary::{Dictionary, dictionary_requests};
 pub use field::{
     Algorithm, Element, Field, FieldId, FieldKind, Hnsw, Metric, TagField, TextField, TextFields,
     VectorField,
 };
 pub(crate) use stored::Words;
 pub use synonyms::Synonyms;
+pub(crate) use vamana::COMPRESSIONS;
+pub use vamana::Vamana;
 
 use crate::Error;
 use crate::expression::Expression;
@@ -78,6 +83,8 @@ pub struct Schema {
     pub name: Vec<u8>,
     pub aliases: Vec<Vec<u8>>,
     pub synonyms: Synonyms,
+    /// Present if this definition is no index, but keeps a dictionary.
+    pub dictionary: Option<Dictionary>,
     pub on: KeyType,
     /// Never empty. The empty prefix covers all keys.
     pub prefixes: Vec<Vec<u8>>,
@@ -108,7 +115,7 @@ pub struct Schema {
 impl Schema {
     /// Whether the key has one of the prefixes.
     pub fn covers(&self, key: &[u8]) -> bool {
-        self.prefixes.iter().any(|prefix| key.starts_with(prefix))
+        self.dictionary.is_none() && self.prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
 
     /// The field that queries know by this name.
@@ -129,6 +136,7 @@ impl Schema {
             name: self.name.clone(),
             aliases: self.aliases.clone(),
             synonyms: self.synonyms.clone(),
+            dictionary: other.dictionary.as_ref().and(self.dictionary.clone()),
             ..other.clone()
         };
         *self == renamed

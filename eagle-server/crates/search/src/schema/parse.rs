@@ -2,18 +2,19 @@
 
 use super::{
     Algorithm, Element, Field, FieldKind, Filter, Hnsw, KeyType, Metric, Property, Schema, Source,
-    Synonyms, TagField, TextField, TextFields, VectorField,
+    Synonyms, TagField, TextField, TextFields, Vamana, VectorField,
 };
 use crate::Error;
 use crate::arguments::{Arguments, bad_arguments};
 use crate::expression::Expression;
+use crate::shape::Coordinates;
 use crate::text::{Language, StopWords, parse_number, shown};
 
 const FIELDS_MAX: usize = 1024;
 const DIMENSION_MAX: usize = 32_768;
-const M_MAX: usize = 512;
-const EF_CONSTRUCTION_MAX: usize = 4096;
-const EF_RUNTIME_MAX: usize = 1_000_000;
+pub(super) const M_MAX: usize = 512;
+pub(super) const EF_CONSTRUCTION_MAX: usize = 4096;
+pub(super) const EF_RUNTIME_MAX: usize = 1_000_000;
 const DEFINITION_BYTES_MAX: usize = 1 << 20;
 const VALKEY_PUNCTUATION: &str = r#",.<>{}[]"':;!@#$%^&*()-+=~/\|?"#;
 
@@ -157,11 +158,12 @@ impl Schema {
         self.clone().with_fields(args, false)
     }
 
-    fn named(name: &[u8]) -> Schema {
+    pub(super) fn named(name: &[u8]) -> Schema {
         Schema {
             name: name.to_vec(),
             aliases: Vec::new(),
             synonyms: Synonyms::default(),
+            dictionary: None,
             on: KeyType::Hash,
             prefixes: Vec::new(),
             filter: None,
@@ -297,6 +299,7 @@ impl Schema {
                     number,
                     weight: 1.0,
                     no_stem: false,
+                    is_phonetic: false,
                 })
             }
             b"TAG" => FieldKind::Tag(TagField {
@@ -306,7 +309,11 @@ impl Schema {
             b"NUMERIC" => FieldKind::Numeric,
             b"GEO" => FieldKind::Geo,
             b"VECTOR" => FieldKind::Vector(parse_vector(args)?),
-            b"GEOSHAPE" => return Err(unsupported("GEOSHAPE")),
+            b"GEOSHAPE" => {
+                let mut all = Coordinates::ALL.into_iter();
+                let named = all.find(|coordinates| args.accept_option(coordinates.name()));
+                FieldKind::Shape(named.unwrap_or(Coordinates::Spherical))
+            }
             _ => {
                 return Err(format!(
                     "SEARCH_PARSE_ARGS Invalid field type for field `{}`",
@@ -330,8 +337,20 @@ fn parse_option(field: &mut Field, args: &mut Arguments<'_>) -> Result<bool, Err
             text.weight = args.within("weight", 0.0..=f64::MAX)?
         }
         Text(text) if args.accept_option("NOSTEM") => text.no_stem = true,
-        Text(_) if is_early && args.accept_option("PHONETIC") => {
-            return Err(unsupported("PHONETIC"));
+        Text(text) if is_early && args.accept_option("PHONETIC") => {
+            // All four stand for the same rules, in Redis too.
+            match args
+                .next()
+                .ok_or("SEARCH_PARSE_ARGS PHONETIC requires an argument")?
+            {
+                b"dm:en" | b"dm:fr" | b"dm:pt" | b"dm:es" => text.is_phonetic = true,
+                _ => {
+                    return Err(bad_arguments(
+                        "PHONETIC",
+                        "Matcher Format: dm:en, dm:fr, dm:pt or dm:es",
+                    ));
+                }
+            }
         }
         Tag(tag) if is_early && args.accept_option("SEPARATOR") => {
             match args
@@ -364,15 +383,20 @@ fn parse_option(field: &mut Field, args: &mut Arguments<'_>) -> Result<bool, Err
 
 fn parse_vector(args: &mut Arguments<'_>) -> Result<VectorField, Error> {
     const OPTION: &str = "vector similarity algorithm";
+    const GRAPH: Hnsw = Hnsw {
+        m: 16,
+        ef_construction: 200,
+        ef_runtime: 10,
+        epsilon: 0.01,
+        vamana: None,
+    };
     let mut algorithm = match &args.word(OPTION)?.to_ascii_uppercase()[..] {
         b"FLAT" => Algorithm::Flat,
-        b"HNSW" => Algorithm::Hnsw(Hnsw {
-            m: 16,
-            ef_construction: 200,
-            ef_runtime: 10,
-            epsilon: 0.01,
+        b"HNSW" => Algorithm::Hnsw(GRAPH),
+        b"SVS-VAMANA" => Algorithm::Hnsw(Hnsw {
+            vamana: Some(Vamana::DEFAULT),
+            ..GRAPH
         }),
-        b"SVS-VAMANA" => return Err(unsupported("SVS-VAMANA")),
         _ => return Err(bad_arguments(OPTION, "Unknown argument")),
     };
     let name = algorithm.name();
@@ -381,6 +405,11 @@ fn parse_vector(args: &mut Arguments<'_>) -> Result<VectorField, Error> {
     while let Some(word) = args.next() {
         let keyword = shown(word).to_ascii_uppercase();
         let option = &format!("vector similarity {name} index `{keyword}`");
+        if let Algorithm::Hnsw(hnsw) = &mut algorithm
+            && hnsw.read_vamana(&keyword, option, &mut args)?
+        {
+            continue;
+        }
         match (&keyword[..], &mut algorithm) {
             ("TYPE", _) => element = Some(args.choice(option, &Element::ALL, Element::name)?),
             ("DIM", _) => dimension = Some(args.within(option, 1..=DIMENSION_MAX)?),
@@ -391,11 +420,13 @@ fn parse_vector(args: &mut Arguments<'_>) -> Result<VectorField, Error> {
             ("INITIAL_CAP", _) | ("BLOCK_SIZE", Algorithm::Flat) => {
                 _ = args.within(option, 0..=usize::MAX)?
             }
-            ("M", Algorithm::Hnsw(hnsw)) => hnsw.m = args.within(option, 2..=M_MAX)?,
-            ("EF_CONSTRUCTION", Algorithm::Hnsw(hnsw)) => {
+            ("M", Algorithm::Hnsw(hnsw)) if name == "HNSW" => {
+                hnsw.m = args.within(option, 2..=M_MAX)?
+            }
+            ("EF_CONSTRUCTION", Algorithm::Hnsw(hnsw)) if name == "HNSW" => {
                 hnsw.ef_construction = args.within(option, 1..=EF_CONSTRUCTION_MAX)?
             }
-            ("EF_RUNTIME", Algorithm::Hnsw(hnsw)) => {
+            ("EF_RUNTIME", Algorithm::Hnsw(hnsw)) if name == "HNSW" => {
                 hnsw.ef_runtime = args.within(option, 1..=EF_RUNTIME_MAX)?
             }
             ("EPSILON", Algorithm::Hnsw(hnsw)) => {
@@ -409,9 +440,15 @@ fn parse_vector(args: &mut Arguments<'_>) -> Result<VectorField, Error> {
             "SEARCH_PARSE_ARGS Missing mandatory parameter: cannot create {name} index without specifying {option} argument"
         )
     };
+    let element = element.ok_or_else(|| missing("TYPE"))?;
+    if let Algorithm::Hnsw(hnsw) = algorithm
+        && let Some(vamana) = hnsw.vamana
+    {
+        vamana.check(element)?;
+    }
     Ok(VectorField {
         algorithm,
-        element: element.ok_or_else(|| missing("TYPE"))?,
+        element,
         dimension: dimension.ok_or_else(|| missing("DIM"))?,
         metric: metric.ok_or_else(|| missing("DISTANCE_METRIC"))?,
     })

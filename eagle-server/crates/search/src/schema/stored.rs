@@ -49,6 +49,7 @@ impl Words {
             FieldKind::Text(text) => {
                 self.number("WEIGHT", text.weight);
                 self.flag("NOSTEM", text.no_stem);
+                self.optional("PHONETIC", text.is_phonetic.then_some("dm:en"));
             }
             FieldKind::Tag(tag) => {
                 self.optional("SEPARATOR", tag.separator.map(|byte| [byte]));
@@ -60,13 +61,11 @@ impl Words {
                 options.number("DIM", vector.dimension);
                 options.pair("DISTANCE_METRIC", vector.metric.name());
                 if let Algorithm::Hnsw(hnsw) = vector.algorithm {
-                    options.number("M", hnsw.m);
-                    options.number("EF_CONSTRUCTION", hnsw.ef_construction);
-                    options.number("EF_RUNTIME", hnsw.ef_runtime);
-                    options.number("EPSILON", hnsw.epsilon);
+                    hnsw.write(&mut options);
                 }
                 self.list(vector.algorithm.name(), &options.0);
             }
+            FieldKind::Shape(coordinates) => self.word(coordinates.name()),
             FieldKind::Numeric | FieldKind::Geo => {}
         }
         self.flag("WITHSUFFIXTRIE", field.has_suffix_trie);
@@ -121,6 +120,9 @@ impl Schema {
     }
 
     pub fn encode(&self) -> Vec<u8> {
+        if let Some(dictionary) = &self.dictionary {
+            return dictionary.encode(&self.name);
+        }
         let pairs = self
             .synonyms
             .groups()
@@ -137,6 +139,9 @@ impl Schema {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Schema, Error> {
+        if let [super::dictionary::FORM, rest @ ..] = bytes {
+            return super::Dictionary::decode(rest).ok_or("The dictionary is damaged".into());
+        }
         let Some((&VERSION, mut rest)) = bytes.split_first() else {
             return Err("The index definition has an unknown version".into());
         };

@@ -10,17 +10,13 @@ fn errors_name_the_argument() {
         ("i PREFIX 9 a", "Bad arguments for PREFIX"),
         ("i TEMPORARY 5 SCHEMA a TAG", "TEMPORARY is not supported"),
         (
-            "i LANGUAGE chinese SCHEMA a TAG",
-            "`chinese` is not supported",
+            "i LANGUAGE klingon SCHEMA a TAG",
+            "`klingon` is not supported",
         ),
+        ("i SCHEMA a TEXT PHONETIC dm:xx", "Matcher Format"),
         (
-            "i SCHEMA a TEXT PHONETIC dm:en",
-            "PHONETIC is not supported",
-        ),
-        ("i SCHEMA a GEOSHAPE", "GEOSHAPE is not supported"),
-        (
-            "i SCHEMA a VECTOR SVS-VAMANA 0",
-            "SVS-VAMANA is not supported",
+            "i SCHEMA a VECTOR SVS-VAMANA 4 TYPE FLOAT32 REDUCE 2",
+            "REDUCE is irrelevant",
         ),
         ("i SCHEMA a VECTOR FLAT 2 M 4", "algorithm FLAT: M"),
         (
@@ -90,8 +86,8 @@ fn the_stored_form_has_aliases_and_synonyms() {
 proptest! {
     #[test]
     fn each_accepted_schema_survives_storing(
-        head in "( ON JSON| PREFIX 1 k| FILTER @a>1| LANGUAGE french| SCORE 0\\.3| SCORE_FIELD b| NOHL| NOOFFSETS| STOPWORDS 1 É){0,4}",
-        fields in "( ([a-f]|unf|as)( AS [g-z])? (TEXT( NOSTEM| WEIGHT 0\\.1)?|TAG( SEPARATOR ;)?|NUMERIC|GEO)( SORTABLE( UNF)?| NOINDEX| INDEXMISSING){0,2}){1,4}",
+        head in "( ON JSON| PREFIX 1 k| FILTER @a>1| LANGUAGE french| LANGUAGE chinese| SCORE 0\\.3| SCORE_FIELD b| NOHL| NOOFFSETS| STOPWORDS 1 É){0,4}",
+        fields in "( ([a-f]|unf|as)( AS [g-z])? (TEXT( NOSTEM| WEIGHT 0\\.1| PHONETIC dm:fr)?|TAG( SEPARATOR ;)?|NUMERIC|GEO|GEOSHAPE( FLAT)?)( SORTABLE( UNF)?| NOINDEX| INDEXMISSING){0,2}){1,4}",
         value in "\\PC{0,12}",
     ) {
         crate::fuzzing::schema(format!("i{head} SCHEMA{fields}\na=2&b={value}\n{{\"a\":[{value:?},null],\"b\":2}}").as_bytes());

@@ -1,29 +1,53 @@
 //! Languages and their stems.
 
+use super::tables::{CHINESE_WORDS, FIRST_STEMMERS, MORE_STEMMERS};
 use crate::document::STEM_MARK;
+use Rules::{Chinese, First, More};
 use rust_stemmers::{Algorithm, Stemmer};
+use snowball_stemmers_rs as more;
 use std::cell::{Cell, RefCell};
 use std::sync::Mutex;
 
-const LANGUAGES: [(&str, Algorithm); 18] = [
-    ("english", Algorithm::English),
-    ("arabic", Algorithm::Arabic),
-    ("danish", Algorithm::Danish),
-    ("dutch", Algorithm::Dutch),
-    ("finnish", Algorithm::Finnish),
-    ("french", Algorithm::French),
-    ("german", Algorithm::German),
-    ("greek", Algorithm::Greek),
-    ("hungarian", Algorithm::Hungarian),
-    ("italian", Algorithm::Italian),
-    ("norwegian", Algorithm::Norwegian),
-    ("portuguese", Algorithm::Portuguese),
-    ("romanian", Algorithm::Romanian),
-    ("russian", Algorithm::Russian),
-    ("spanish", Algorithm::Spanish),
-    ("swedish", Algorithm::Swedish),
-    ("tamil", Algorithm::Tamil),
-    ("turkish", Algorithm::Turkish),
+#[derive(Clone, Copy)]
+enum Rules {
+    First(Algorithm),
+    /// A later release of Snowball. It has the first languages too, but would change their stems.
+    More(more::Algorithm),
+    /// A dictionary splits the text, and words have no stems.
+    Chinese,
+}
+
+const LANGUAGES: [(&str, Rules); 30] = [
+    ("english", First(Algorithm::English)),
+    ("arabic", First(Algorithm::Arabic)),
+    ("danish", First(Algorithm::Danish)),
+    ("dutch", First(Algorithm::Dutch)),
+    ("finnish", First(Algorithm::Finnish)),
+    ("french", First(Algorithm::French)),
+    ("german", First(Algorithm::German)),
+    ("greek", First(Algorithm::Greek)),
+    ("hungarian", First(Algorithm::Hungarian)),
+    ("italian", First(Algorithm::Italian)),
+    ("norwegian", First(Algorithm::Norwegian)),
+    ("portuguese", First(Algorithm::Portuguese)),
+    ("romanian", First(Algorithm::Romanian)),
+    ("russian", First(Algorithm::Russian)),
+    ("spanish", First(Algorithm::Spanish)),
+    ("swedish", First(Algorithm::Swedish)),
+    ("tamil", First(Algorithm::Tamil)),
+    ("turkish", First(Algorithm::Turkish)),
+    ("armenian", More(more::Algorithm::Armenian)),
+    ("basque", More(more::Algorithm::Basque)),
+    ("catalan", More(more::Algorithm::Catalan)),
+    ("hindi", More(more::Algorithm::Hindi)),
+    ("indonesian", More(more::Algorithm::Indonesian)),
+    ("irish", More(more::Algorithm::Irish)),
+    ("lithuanian", More(more::Algorithm::Lithuanian)),
+    ("malay", More(more::Algorithm::Indonesian)),
+    ("nepali", More(more::Algorithm::Nepali)),
+    ("serbian", More(more::Algorithm::Serbian)),
+    ("yiddish", More(more::Algorithm::Yiddish)),
+    ("chinese", Chinese),
 ];
 
 /// Longer words are their own stems. The time of a stemmer can grow with the square of the length.
@@ -54,15 +78,35 @@ impl Language {
         LANGUAGES[usize::from(self.0)].0
     }
 
+    fn rules(self) -> Rules {
+        LANGUAGES[usize::from(self.0)].1
+    }
+
+    pub(crate) fn is_chinese(self) -> bool {
+        matches!(self.rules(), Chinese)
+    }
+
+    /// The name and the version of the tables for this language.
+    pub(super) fn table(self) -> &'static str {
+        match self.rules() {
+            First(_) => FIRST_STEMMERS,
+            More(_) => MORE_STEMMERS,
+            Chinese => CHINESE_WORDS,
+        }
+    }
+
     /// The stem of a word in lower case, if it differs from the word.
     pub fn stem(self, word: &[u8]) -> Option<Vec<u8>> {
         let word = str::from_utf8(word)
             .ok()
             .filter(|word| word.len() <= WORD_BYTES_MAX)?;
-        let stemmer = Stemmer::create(LANGUAGES[usize::from(self.0)].1);
         // The Greek stemmer panics at a few words, such as "ισαισα". They have no stem.
         IS_STEMMING.set(true);
-        let stem = std::panic::catch_unwind(|| stemmer.stem(word));
+        let stem = std::panic::catch_unwind(|| match self.rules() {
+            First(algorithm) => Stemmer::create(algorithm).stem(word),
+            More(algorithm) => more::Stemmer::create(algorithm).stem(word),
+            Chinese => word.into(),
+        });
         IS_STEMMING.set(false);
         let stem = stem.ok()?;
         (stem != word && !stem.is_empty()).then(|| stem.into_owned().into_bytes())

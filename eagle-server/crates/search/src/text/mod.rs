@@ -1,9 +1,16 @@
-//! Words: splitting a text, lower case, stop words and stems.
+//! Words: splitting a text, lower case, stop words, stems and sounds.
 
+pub(crate) mod chinese;
 mod language;
+mod sound;
+mod tables;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use language::Stems;
 pub use language::{Language, is_stemming};
+pub(crate) use sound::push_sound;
+pub(crate) use tables::tables;
 
 use std::ops::Range;
 

@@ -11,6 +11,7 @@ use std::time::Instant;
 use super::output::{Layout, Paging};
 use super::plan::{Origin, Plan};
 use super::profile::Profile;
+use super::spelling::Spellcheck;
 use super::{Command, Request, Settings};
 use crate::Error;
 use crate::arguments::{Arguments, invalid, keyword, unknown};
@@ -62,6 +63,11 @@ impl Request {
             "EXPLAIN" => (Command::Explain { as_lines: false }, parser.search()?.1),
             "EXPLAINCLI" => (Command::Explain { as_lines: true }, parser.search()?.1),
             "TAGVALS" => parser.tag_values()?,
+            "SPELLCHECK" => {
+                let (check, query) =
+                    Spellcheck::parse(&mut parser.words, schema, settings.dialect)?;
+                (Command::Spellcheck(check), query)
+            }
             _ => return Err("ERR unknown command".into()),
         };
         if is_limited.is_some() && matches!(command, Command::Aggregate(Some(_))) {

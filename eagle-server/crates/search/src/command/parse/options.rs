@@ -66,9 +66,8 @@ impl Parser<'_> {
                     }
                 }
             }
-            "EXPLAINSCORE" | "WITHRAWIDS" => {
-                return Err(invalid(format!("{name} is not supported")));
-            }
+            "EXPLAINSCORE" => return Err(invalid("EXPLAINSCORE is supported only on FT.SEARCH")),
+            "WITHRAWIDS" => return Err(invalid("WITHRAWIDS is not supported")),
             _ => return Ok(false),
         }
         Ok(true)

@@ -5,10 +5,10 @@ use super::options::limit;
 use super::steps::{Load, loads};
 use crate::Error;
 use crate::arguments::{invalid, keyword, unknown};
-use crate::command::Command;
 use crate::command::highlight::{Highlights, Summary};
 use crate::command::plan::{Origin, Page};
 use crate::command::row::{Order, SortKey};
+use crate::command::{Command, Scoring};
 use crate::document::Point;
 use crate::query::{Node, NumberRange, Query, meters_per};
 use crate::schema::{FieldId, FieldKind, KeyType};
@@ -23,6 +23,7 @@ const MARK_BYTES_MAX: usize = 1024;
 struct Search<'a> {
     no_content: bool,
     with_scores: bool,
+    explains_scores: bool,
     with_payloads: bool,
     with_sort_keys: bool,
     returns: Option<Vec<Load<'a>>>,
@@ -39,6 +40,7 @@ impl Parser<'_> {
             match keyword(word).as_str() {
                 "NOCONTENT" => search.no_content = true,
                 "WITHSCORES" => search.with_scores = true,
+                "EXPLAINSCORE" => search.explains_scores = true,
                 "WITHPAYLOADS" => search.with_payloads = true,
                 "WITHSORTKEYS" => search.with_sort_keys = true,
                 "RETURN" => search.returns = Some(loads(&mut self.words, "RETURN")?),
@@ -92,6 +94,15 @@ impl Parser<'_> {
         layout.key = Some(plan.column(Origin::Key)?);
         if search.with_scores {
             layout.score = Some(plan.column(Origin::Score)?);
+        }
+        if search.explains_scores {
+            layout.explanation = Some(match self.options.scoring()? {
+                _ if !search.with_scores => {
+                    Err(invalid("EXPLAINSCORE must be accompanied with WITHSCORES"))
+                }
+                Scoring::Hamming(_) => Err(invalid("EXPLAINSCORE is not supported with HAMMING")),
+                Scoring::Index(_) => plan.column(Origin::Computed),
+            }?);
         }
         // A computed column that no step fills gives null.
         if search.with_sort_keys {

@@ -7,6 +7,7 @@ use super::terms::{Needs, Term, Terms, expand};
 use crate::Error;
 use crate::index::Context;
 use crate::index::segment::postings::Cursor;
+use crate::index::segment::shapes::Shapes;
 use crate::index::segment::vectors::Vectors;
 use crate::index::segment::{Group, Segment, hash_key};
 use crate::query::{Node, Pattern, Proximity};
@@ -72,6 +73,10 @@ impl<'a> Compiler<'a, '_> {
                 center,
                 meters,
             } => condition(Condition::geo(segment.numbers(*field), *center, *meters)),
+            Node::Shape(test) => {
+                self.budget.allocate(3 * test.stored.len())?;
+                condition(Condition::shape(Shapes::open(segment, test.field), test)?)
+            }
             Node::VectorRange(range) => {
                 let vectors =
                     Vectors::open(segment, range.field, vector_field(schema, range.field)?);

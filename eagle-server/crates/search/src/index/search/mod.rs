@@ -2,17 +2,20 @@
 
 mod budget;
 mod compile;
+mod explain;
 mod hit;
 mod nearest;
 mod operator;
 mod ranges;
 mod run;
 mod score;
+mod spelling;
 mod terms;
 mod top;
 
 pub use hit::{Hit, Sorted};
 pub use score::{Frequencies, Scorer};
+pub use spelling::{Speller, Spelling};
 pub use top::{Order, Top};
 
 use super::Index;

@@ -31,11 +31,11 @@ pub enum Kind<'a> {
 }
 
 pub struct Operator<'a> {
-    kind: Kind<'a>,
+    pub kind: Kind<'a>,
     pub children: Vec<Operator<'a>>,
     /// An upper estimate of the number of matches.
     pub cost: usize,
-    weight: f64,
+    pub weight: f64,
     /// The candidates of the last call of `filter` that match.
     pub matched: Bits,
 }

@@ -1,4 +1,4 @@
-//! The leaves of a query that test numbers, points, vectors and keys.
+//! The leaves of a query that test numbers, points, shapes, vectors and keys.
 
 use super::budget::Budget;
 use super::nearest::within_radius;
@@ -7,10 +7,12 @@ use crate::document::Point;
 use crate::index::bits::{Bits, WINDOW};
 use crate::index::segment::coding::Column;
 use crate::index::segment::postings::END;
+use crate::index::segment::shapes::Shapes;
 use crate::index::segment::vectors::{Probe, Vectors, rounded};
 use crate::index::segment::{FieldSection, Numbers, Segment};
-use crate::query::{NumberRange, VectorRange};
+use crate::query::{NumberRange, ShapeTest, VectorRange};
 use crate::schema::FieldId;
+use crate::shape::{Bounds, Relation, Shape};
 use std::ops::Range;
 
 /// Some documents of a segment. Only windows with a member take room.
@@ -90,6 +92,12 @@ enum Test<'a> {
         center: Point,
         meters: f64,
     },
+    Shape {
+        shapes: Box<Shapes<'a>>,
+        within: Range<u32>,
+        shape: Box<Shape>,
+        relation: Relation,
+    },
     Vector {
         vectors: Box<Vectors<'a>>,
         range: &'a VectorRange,
@@ -162,6 +170,23 @@ impl<'a> Condition<'a> {
         )
     }
 
+    pub fn shape(shapes: Shapes<'a>, test: &ShapeTest) -> Result<Self, Error> {
+        let shape = Shape::decode(&test.stored, test.coordinates)?;
+        let within = match test.relation {
+            Relation::Disjoint => shapes.bottoms.all(),
+            _ => shapes.near(&shape.bounds),
+        };
+        Ok(Condition::new(
+            within.len(),
+            Test::Shape {
+                shapes: Box::new(shapes),
+                within,
+                shape: Box::new(shape),
+                relation: test.relation,
+            },
+        ))
+    }
+
     pub fn vector(vectors: Vectors<'a>, range: &'a VectorRange) -> Self {
         // The highest cost makes an intersection compare vectors last.
         Condition::new(
@@ -197,6 +222,20 @@ impl<'a> Condition<'a> {
             Test::Numeric { range, column, .. } if self.set.is_none() => {
                 budget.spend(candidates.count())?;
                 candidates.retain(base, |document| range.contains(column.float(document)));
+            }
+            Test::Shape {
+                shapes,
+                shape,
+                relation,
+                ..
+            } => {
+                budget.spend(candidates.count())?;
+                for document in std::mem::replace(candidates, Bits::EMPTY).documents(base) {
+                    let stored = shapes.stored.get(document);
+                    if shape.is_met_by(stored, *relation, &|steps| budget.spend(steps))? {
+                        candidates.insert(document);
+                    }
+                }
             }
             Test::Vector { vectors, range, .. } => {
                 let field = &vectors.exact.field;
@@ -250,6 +289,22 @@ impl<'a> Condition<'a> {
                         }) <= *meters
                 });
                 Set::collect(inside.map(|at| points.owners.get(at) as u32), budget).map(Some)
+            }
+            Test::Shape {
+                shapes,
+                within,
+                shape,
+                relation,
+            } if expected >= within.len() && *relation != Relation::Disjoint => {
+                budget.spend(within.len())?;
+                let owners = within
+                    .clone()
+                    .map(|at| shapes.bottoms.owners.get(at) as u32);
+                let near = owners.filter(|document| {
+                    Bounds::read(shapes.stored.get(*document))
+                        .is_some_and(|bounds| bounds.meets(&shape.bounds))
+                });
+                Set::collect(near, budget).map(Some)
             }
             Test::Vector {
                 vectors,

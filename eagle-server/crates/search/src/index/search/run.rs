@@ -114,7 +114,7 @@ pub struct Run<'a, 's> {
     pub scope: Scope<'s>,
     pub budget: Budget,
     /// With the average length of documents.
-    scorer: Option<(Scorer, f64)>,
+    pub scorer: Option<(Scorer, f64)>,
     yields_distances: bool,
 }
 

@@ -126,7 +126,7 @@ impl Curve<'_> {
 pub struct Scoring<'a> {
     pub scorer: Scorer,
     pub curve: Curve<'a>,
-    segment: &'a Segment,
+    pub segment: &'a Segment,
     spare: RefCell<Vec<Vec<f64>>>,
 }
 

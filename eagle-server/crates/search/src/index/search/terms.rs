@@ -3,7 +3,7 @@
 use super::budget::Budget;
 use super::score::{Scores, Scoring};
 use crate::Error;
-use crate::document::STEM_MARK;
+use crate::document::{SOUND_MARK, STEM_MARK};
 use crate::index::bits::{Bits, WINDOW, place};
 use crate::index::marks::Marked;
 use crate::index::segment::coding::{gallop, partition};
@@ -41,7 +41,7 @@ pub fn expand(
         budget.spend(cost * term.len())?;
         at = match text {
             [] if group == Group::TEXT => at + 1,
-            [STEM_MARK, ..] if group == Group::TEXT => after(at + 1, &term[..3]),
+            [STEM_MARK | SOUND_MARK, ..] if group == Group::TEXT => after(at + 1, &term[..3]),
             _ if let (Pattern::Fuzzy(word, _), Some(length)) =
                 (pattern, pattern.dead_prefix(text)) =>
             {
@@ -116,10 +116,10 @@ pub struct Terms<'a> {
     /// `None` stands for all fields.
     fields: Option<TextFields>,
     /// Whether only the best term of a document counts for its score.
-    takes_best: bool,
-    /// For scores: the postings of the window, and for each term among them its IDF and the end of its postings.
+    pub takes_best: bool,
+    /// For scores: the postings of the window, and for each term among them its number and the end of its postings.
     found: Vec<Found>,
-    ends: Vec<(f64, usize)>,
+    ends: Vec<(usize, usize)>,
     /// For positions: the postings of the window by document, and the first that has not been read.
     located: Vec<Posting<'a>>,
     unread: usize,
@@ -187,7 +187,7 @@ impl<'a> Terms<'a> {
                 budget.spend(128)?;
             }
             if self.found.len() > start {
-                self.ends.push((self.terms[term].idf, self.found.len()));
+                self.ends.push((term, self.found.len()));
             }
             if self.buffer_bytes() > bytes {
                 budget.allocate(self.buffer_bytes() - bytes)?;
@@ -260,6 +260,17 @@ impl<'a> Terms<'a> {
         }
     }
 
+    /// The text, the IDF and the frequency of each term in a document of the window.
+    pub fn found_in(&self, document: u32) -> impl Iterator<Item = (&'a [u8], f64, u32)> {
+        let mut start = 0;
+        self.ends.iter().filter_map(move |&(term, end)| {
+            let (term, found) = (&self.terms[term], &self.found[start..end]);
+            start = end;
+            let at = found.binary_search_by_key(&document, |found| found.document);
+            Some((term.text, term.idf, found[at.ok()?].frequency))
+        })
+    }
+
     pub fn score(&self, wanted: &Bits, weight: f64, scoring: &Scoring, scores: &mut Scores) {
         if self.takes_best && self.ends.len() > 1 {
             let mut best = scoring.borrow_scores();
@@ -284,7 +295,8 @@ impl<'a> Terms<'a> {
         mut visit: impl FnMut(usize, f64),
     ) {
         let (mut start, curve) = (0, scoring.curve);
-        for &(idf, end) in &self.ends {
+        for &(term, end) in &self.ends {
+            let idf = self.terms[term].idf;
             for found in self.found[start..end]
                 .iter()
                 .filter(|found| wanted.contains(found.document))

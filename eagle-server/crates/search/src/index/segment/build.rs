@@ -22,6 +22,7 @@ pub fn bytes_of(schema: &Schema, document: &Document) -> usize {
             (Values::Tags(tags), _) => 16 * tags.len(),
             (Values::Numbers(numbers), _) => 12 * numbers.len(),
             (Values::Points(points), _) => 20 * points.len(),
+            (Values::Shape(stored), _) => 16 + stored.len(),
             (Values::Vectors(bytes), FieldKind::Vector(field)) => {
                 bytes.len() + bytes.len() / field.bytes() * (12 + vectors::linked_bytes(&field))
             }
@@ -244,6 +245,15 @@ impl Source for Inverted<'_> {
             }
         }
         all
+    }
+
+    fn shapes(&self, field: FieldId) -> impl Iterator<Item = &[u8]> {
+        self.documents
+            .iter()
+            .map(move |document| match &document.fields[field].values {
+                Values::Shape(stored) => &stored[..],
+                _ => &[],
+            })
     }
 
     fn vectors(&self, id: FieldId, _: VectorField) -> impl Iterator<Item = &[u8]> {

@@ -1,6 +1,7 @@
 //! Makes one segment of the living documents of several, in their order.
 
 use super::postings::{Cursor, END, Posting};
+use super::shapes::Shapes;
 use super::vectors::{LINKED_MIN, Linking, Vectors};
 use super::write::{Number, Source, TermWriter, write};
 use super::{Group, Section, Segment};
@@ -166,6 +167,13 @@ impl Source for Combination<'_> {
                 })
             });
         all.filter(|number| number.document != NONE).collect()
+    }
+
+    fn shapes(&self, field: FieldId) -> impl Iterator<Item = &[u8]> {
+        self.gather(move |segment| {
+            let shapes = Shapes::open(segment, field);
+            move |document| shapes.stored.get(document)
+        })
     }
 
     fn vectors(&self, id: FieldId, field: VectorField) -> impl Iterator<Item = &[u8]> {

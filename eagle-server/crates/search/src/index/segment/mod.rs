@@ -5,6 +5,7 @@ pub mod coding;
 pub mod combine;
 mod output;
 pub mod postings;
+pub mod shapes;
 pub mod vectors;
 mod write;
 
@@ -46,12 +47,13 @@ pub enum FieldSection {
     SortTexts,
     /// The numbers to sort by, or the bounds of the texts.
     SortColumn,
-    /// Sorted numbers, sorted latitudes, or vectors.
+    /// Sorted numbers, latitudes or lower edges of shapes; or vectors.
     Values,
     /// The document of each value.
     Owners,
-    /// Longitudes, or the squared norms of vectors. For numbers, one byte if the sort column does not have them all.
+    /// Longitudes, the squared norms of vectors, or the greatest height of a shape. For numbers, one byte if the sort column does not have them all.
     Extras,
+    /// The bounds of each document's vectors, or of its shape among the codes.
     VectorBounds,
     Codes,
     Graph,

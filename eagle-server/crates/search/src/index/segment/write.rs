@@ -7,6 +7,7 @@ use super::vectors::{self, Linking};
 use super::{Address, FieldSection, Group, Section, Total, hash_key, home, section_count};
 use crate::index::Sorted;
 use crate::schema::{FieldId, FieldKind, Schema, VectorField};
+use crate::shape::Bounds;
 use bytes::Bytes;
 
 /// The documents of a new segment. All lists are in the order of the documents.
@@ -20,6 +21,8 @@ pub trait Source {
     fn sort_values(&self, field: FieldId) -> impl Iterator<Item = Option<Sorted<'_>>>;
     /// In any order.
     fn numbers(&self, field: FieldId) -> Vec<Number>;
+    /// The stored form of each document's shape, or nothing.
+    fn shapes(&self, field: FieldId) -> impl Iterator<Item = &[u8]>;
     fn vectors(&self, id: FieldId, field: VectorField) -> impl Iterator<Item = &[u8]>;
     /// `None`: the field gets no graph.
     fn linking(&self, id: FieldId, field: VectorField) -> Option<Linking<'_>>;
@@ -60,13 +63,14 @@ pub fn write(schema: &Schema, seed: u64, source: &impl Source, capacity: usize) 
         match field.kind {
             FieldKind::Numeric => out.numbers(id, source),
             FieldKind::Geo => {
-                let points = out.sorted(id, source);
+                let points = out.sorted(id, source.numbers(id));
                 out.begin((id, FieldSection::Extras)).extend(
                     points
                         .iter()
                         .flat_map(|point| point.longitude.to_le_bytes()),
                 );
             }
+            FieldKind::Shape(_) => out.shapes(id, source),
             FieldKind::Vector(field) => out.vectors(id, field, source)?,
             FieldKind::Text(_) | FieldKind::Tag(_) => {}
         }
@@ -164,8 +168,7 @@ impl Writer {
         }
     }
 
-    fn sorted(&mut self, id: FieldId, source: &impl Source) -> Vec<Number> {
-        let mut numbers = source.numbers(id);
+    fn sorted(&mut self, id: FieldId, mut numbers: Vec<Number>) -> Vec<Number> {
         numbers.sort_by(|one, other| one.value.total_cmp(&other.value));
         self.begin((id, FieldSection::Values))
             .extend(numbers.iter().flat_map(|number| number.value.to_le_bytes()));
@@ -189,12 +192,38 @@ impl Writer {
             std::mem::replace(&mut column[number.document as usize], ABSENT)
                 == number.value.to_bits()
         };
-        if !self.sorted(id, source).iter().all(is_sort_value)
+        if !self
+            .sorted(id, source.numbers(id))
+            .iter()
+            .all(is_sort_value)
             || column.iter().any(|bits| *bits != ABSENT)
         {
             self.begin((id, FieldSection::Extras))
                 .extend_from_slice(&[1]);
         }
+    }
+
+    fn shapes(&mut self, id: FieldId, source: &impl Source) {
+        let (mut bottoms, mut height, mut ends) = (Vec::new(), 0f64, vec![0]);
+        for (stored, document) in source.shapes(id).zip(0..) {
+            ends.push(ends[document as usize] + stored.len() as u64);
+            if let Some(Bounds { low, high }) = Bounds::read(stored) {
+                height = height.max(high[1] - low[1]);
+                bottoms.push(Number {
+                    value: low[1],
+                    longitude: 0.0,
+                    document,
+                });
+            }
+        }
+        self.sorted(id, bottoms);
+        self.begin((id, FieldSection::Extras))
+            .extend_from_slice(&height.to_le_bytes());
+        self.column((id, FieldSection::VectorBounds), &ends);
+        let out = self.begin((id, FieldSection::Codes));
+        source
+            .shapes(id)
+            .for_each(|stored| out.extend_from_slice(stored));
     }
 
     fn vectors(&mut self, id: FieldId, field: VectorField, source: &impl Source) -> Option<()> {

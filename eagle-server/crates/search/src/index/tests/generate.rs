@@ -2,8 +2,9 @@
 
 use crate::document::{Document, Point};
 use crate::examples;
-use crate::query::{Knn, Node, NumberRange, Pattern, Proximity, Query, VectorRange};
+use crate::query::{Knn, Node, NumberRange, Pattern, Proximity, Query, ShapeTest, VectorRange};
 use crate::schema::{FieldId, Schema};
+use crate::shape::{self, Coordinates, Relation};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -13,6 +14,7 @@ pub const NUMBER: FieldId = 3;
 const NUMBERS: FieldId = 4;
 const POINTS: FieldId = 5;
 const VECTORS: FieldId = 6;
+const SHAPE: FieldId = 7;
 
 const WORDS: [&str; 12] = [
     "run",
@@ -37,7 +39,7 @@ pub fn schema(options: &str, is_wide: bool) -> Schema {
     examples::schema(&format!(
         "i ON JSON {options} SCHEMA $.t AS t TEXT WEIGHT 3 SORTABLE $.u[*] AS u TEXT INDEXEMPTY $.g[*] AS g TAG INDEXMISSING \
         $.n AS n NUMERIC $.m[*] AS m NUMERIC $.p[*] AS p GEO $.v[*] AS v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2 \
-        {filler} $.y AS y TEXT NOSTEM $.z AS z TEXT"
+        $.s AS s GEOSHAPE {filler} $.y AS y TEXT NOSTEM PHONETIC dm:en $.z AS z TEXT"
     ))
 }
 
@@ -87,6 +89,14 @@ impl Dice {
         }
     }
 
+    fn shape(&mut self) -> String {
+        let (x, y) = (self.number() + self.pick(&[0.0, 177.0]), self.number());
+        match self.pick(&[0.0, 0.5, 3.0, 60.0]) {
+            0.0 => format!("POINT({x} {y})"),
+            size => format!("POLYGON(({x} {y},{} {y},{x} {}))", x + size, y + size),
+        }
+    }
+
     fn vector(&mut self) -> Vec<u8> {
         (0..2)
             .flat_map(|_| (self.number() as f32).to_le_bytes())
@@ -101,6 +111,7 @@ impl Dice {
         let mut members = vec![
             format!(r#""u":{:?}"#, self.several(0, 2, Dice::text)),
             format!(r#""g":{:?}"#, self.several(0, 3, Dice::word)),
+            format!(r#""s":{:?}"#, self.shape()),
             format!(r#""n":{}"#, self.number()),
             format!(r#""m":{:?}"#, self.several(0, 3, Dice::number)),
             format!(r#""p":{:?}"#, Vec::from_iter(points)),
@@ -128,7 +139,7 @@ impl Dice {
             2 => Pattern::Infix(word[1..3].into()),
             3 => Pattern::Wildcard(self.pick(&["c*t", "?at*", "*", "d?g"]).into()),
             4 => Pattern::Fuzzy(word.into(), self.pick(&[1, 2, 3])),
-            5 => Pattern::Exact(self.pick(&["", "\x01run", "\x01cat"]).into()),
+            5 => Pattern::Exact(self.pick(&["", "\x01run", "\x01cat", "\x02KT"]).into()),
             6..10 => Pattern::Exact(self.word().into()),
             _ => Pattern::Exact(word.into()),
         }
@@ -145,7 +156,7 @@ impl Dice {
     }
 
     fn leaf(&mut self) -> Node {
-        match self.below(20) {
+        match self.below(22) {
             0 => [Node::All, Node::Nothing, Node::Missing(TAGS)][self.below(3)].clone(),
             1 | 2 => Node::Tag {
                 field: TAGS,
@@ -169,6 +180,18 @@ impl Dice {
                 meters: self.pick(&[0.0, 6e4, 1.2e5, 1.2e6, 3e7]),
             },
             7 => self.range(None),
+            20 | 21 => Node::Shape(Box::new(ShapeTest {
+                field: SHAPE,
+                coordinates: Coordinates::Spherical,
+                relation: self.pick(&[
+                    Relation::Within,
+                    Relation::Contains,
+                    Relation::Intersects,
+                    Relation::Disjoint,
+                ]),
+                stored: shape::parse(self.shape().as_bytes(), Coordinates::Spherical).unwrap(),
+                shown: String::new(),
+            })),
             8..12 => Node::Text {
                 fields: self.0.random(),
                 pattern: self.pattern(),

@@ -1,6 +1,6 @@
 //! Scores and distances by their definitions, for one document at a time.
 
-use crate::document::{Document, STEM_MARK, Values};
+use crate::document::{Document, SOUND_MARK, STEM_MARK, Values};
 use crate::index::Scorer;
 use crate::query::{Node, Pattern};
 use crate::schema::{FieldId, FieldKind, Schema, TextFields};
@@ -139,7 +139,8 @@ impl<'a> Corpus<'a> {
                         .map(|place| place.1)
                         .collect();
                     if !positions.is_empty()
-                        && (matches!(pattern, Pattern::Exact(_)) || text.first() > Some(&STEM_MARK))
+                        && (matches!(pattern, Pattern::Exact(_))
+                            || text.first() > Some(&SOUND_MARK))
                     {
                         parts.push((self.term(plain, Some(term)), positions));
                     }
@@ -157,7 +158,7 @@ impl<'a> Corpus<'a> {
         });
         let score = match node {
             Node::All => self.term(plain, None),
-            Node::Numeric { .. } | Node::Geo { .. } if !self.is_standard() => {
+            Node::Numeric { .. } | Node::Geo { .. } | Node::Shape(_) if !self.is_standard() => {
                 self.term(plain, None)
             }
             Node::Text { .. } => best,

@@ -2,8 +2,9 @@
 
 use super::{Clause, Parser};
 use crate::Error;
-use crate::query::Node;
+use crate::document::SOUND_MARK;
 use crate::query::lexer::Kind;
+use crate::query::{Node, Pattern};
 use crate::text::{parse_number, shown};
 
 #[derive(Clone, Copy)]
@@ -69,6 +70,32 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// `$phonetic`. A word has its sound by default. As in Redis, the attribute of a group does not reach the words in it.
+    fn choose_sound(&self, node: &mut Node, is_wanted: bool) -> Result<(), Error> {
+        let word = match &*node {
+            Node::Or(forms) if Node::are_forms_of_a_word(forms) => &forms[0],
+            node => node,
+        };
+        if let Node::Text {
+            fields,
+            pattern: Pattern::Exact(_),
+        } = word
+            && is_wanted
+            && !self.options.verbatim
+            && !self.has_sounds(*fields)
+        {
+            return Err("SEARCH_QUERY_BAD field does not support phonetics".into());
+        }
+        if let Node::Or(forms) = node
+            && !is_wanted
+        {
+            forms.retain(|form| {
+                !matches!(form, Node::Text { pattern, .. } if pattern.prefix().first() == Some(&SOUND_MARK))
+            });
+        }
+        Ok(())
+    }
+
     pub(super) fn with_attributes(&mut self, node: Option<Node>) -> Clause {
         let attributes = self.attributes()?;
         let (mut weight, mut node) = match node {
@@ -84,10 +111,7 @@ impl<'a> Parser<'a> {
                     slop = u32::try_from(attribute.integer(-1)?.min(u32::MAX.into())).ok()
                 }
                 (b"inorder", _) => in_order = attribute.boolean()?,
-                (b"phonetic", _) if attribute.boolean()? => {
-                    return Err("SEARCH_OPTION_BAD PHONETIC is not supported".into());
-                }
-                (b"phonetic", _) => {}
+                (b"phonetic", node) => self.choose_sound(node, attribute.boolean()?)?,
                 (b"epsilon", Node::VectorRange(range)) => {
                     range.epsilon = Some(attribute.number(|epsilon| epsilon > 0.0)?)
                 }

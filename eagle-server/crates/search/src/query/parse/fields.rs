@@ -150,10 +150,14 @@ impl Parser<'_> {
         })
     }
 
-    /// The text between brackets: a range of numbers, a circle, or a range of vectors.
+    /// The text between brackets: a range of numbers, a circle, a shape, or a range of vectors.
     fn range(&mut self, name: Token<'_>) -> Clause {
         if !self.is_dialect_1() && self.is_keyword("VECTOR_RANGE") {
             return self.vector_range(name).map(Some);
+        }
+        if !self.is_dialect_1() && self.kind() == Kind::Word && self.lexer.peek() == Kind::Parameter
+        {
+            return self.shape(name);
         }
         let (min, excludes_min) = self.bound()?;
         let is_single = self.kind() == Kind::Sign(b']') && !excludes_min && !self.is_dialect_1();

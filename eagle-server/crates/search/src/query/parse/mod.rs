@@ -2,6 +2,7 @@
 
 mod attributes;
 mod fields;
+mod shapes;
 mod terms;
 mod vectors;
 

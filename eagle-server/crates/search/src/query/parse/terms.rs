@@ -2,11 +2,11 @@
 
 use super::{Clause, Parser, combine};
 use crate::Error;
-use crate::document::STEM_MARK;
+use crate::document::{STEM_MARK, is_marked, sound_of};
 use crate::query::lexer::{Kind, unescape};
 use crate::query::{Node, Pattern};
 use crate::schema::TextFields;
-use crate::text::{lowercase, next_word};
+use crate::text::{Language, chinese, lowercase, next_word};
 use std::collections::BTreeSet;
 
 /// A shorter prefix, suffix or infix matches nothing.
@@ -59,6 +59,25 @@ impl Parser<'_> {
         !self.options.no_stop_words && self.schema.stop_words.contains(word)
     }
 
+    fn language(&self) -> Language {
+        self.options.language.unwrap_or(self.schema.language)
+    }
+
+    /// Whether one of the fields is PHONETIC.
+    pub(super) fn has_sounds(&self, fields: TextFields) -> bool {
+        let mut all = self.schema.text_fields();
+        all.any(|(_, text)| text.is_phonetic && fields & text.bit() != 0)
+    }
+
+    fn chinese_words(&mut self, text: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
+        let mut words = Vec::new();
+        chinese::words(text, &mut |_, word| {
+            words.push(word.to_vec());
+            self.spend(1, 0)
+        })?;
+        Ok(words)
+    }
+
     /// In dialect 1, adjacent words are one operand. A stop word ends the list, and so does a number after the second word.
     fn word_list(&mut self) -> Clause {
         let mut nodes = Vec::from_iter(self.word()?);
@@ -91,7 +110,7 @@ impl Parser<'_> {
         if kind == Kind::Word && self.is_stop_word(&word) {
             return Ok(None);
         }
-        if word.first() == Some(&STEM_MARK) {
+        if is_marked(&word) {
             return Ok(Some(Node::Nothing));
         }
         if self.options.verbatim || word.is_empty() {
@@ -104,12 +123,17 @@ impl Parser<'_> {
                 .fold(0, |all, (_, text)| all | text.bit()),
         };
         let mut forms = vec![exact(searched, word.clone())];
-        if stemmed != 0 && kind != Kind::Number && !self.options.no_stems {
-            let stem = self
-                .options
-                .language
-                .unwrap_or(self.schema.language)
-                .stem(&word);
+        let expands = !self.options.no_stems;
+        if expands && self.has_sounds(searched) {
+            forms.extend(sound_of(&word).map(|sound| exact(searched, sound)));
+        }
+        if expands && self.language().is_chinese() {
+            let mut words = self.chinese_words(&word)?;
+            words.retain(|part| *part != word && !self.is_stop_word(part));
+            let nodes = words.into_iter().map(|part| exact(searched, part));
+            forms.extend(combine(nodes.collect(), Node::And));
+        } else if expands && stemmed != 0 && kind != Kind::Number {
+            let stem = self.language().stem(&word);
             forms.push(exact(
                 stemmed,
                 [&[STEM_MARK], &stem.as_ref().unwrap_or(&word)[..]].concat(),
@@ -140,6 +164,14 @@ impl Parser<'_> {
             while words.is_empty() || !self.take_sign(b'"') {
                 self.spend(1, 0)?;
                 words.push(normalize(self.value()?, false));
+            }
+        }
+        if self.language().is_chinese() && !self.options.verbatim {
+            for word in std::mem::take(&mut words) {
+                match word.is_ascii() {
+                    true => words.push(word),
+                    false => words.extend(self.chinese_words(&word)?),
+                }
             }
         }
         words.retain(|word| !self.is_stop_word(word));

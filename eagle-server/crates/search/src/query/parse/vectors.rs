@@ -3,6 +3,7 @@
 use super::attributes::Attribute;
 use super::{Parser, error_at, invalid_number};
 use crate::Error;
+use crate::arguments::keyword;
 use crate::query::lexer::{Kind, Token};
 use crate::query::{Knn, Node, Policy, VectorRange};
 use crate::schema::{Algorithm, FieldId, FieldKind, VectorField};
@@ -115,7 +116,13 @@ impl Parser<'_> {
             attributes.extend(self.attributes()?);
         }
         let (mut ef_runtime, mut policy, mut distance) = (None, None, None);
+        let is_vamana = matches!(algorithm, Algorithm::Hnsw(hnsw) if hnsw.vamana.is_some());
         for attribute in attributes {
+            let window = || {
+                attribute
+                    .integer(1)
+                    .map(|size| size.min(u32::MAX.into()) as usize)
+            };
             match &attribute.name.to_ascii_lowercase()[..] {
                 b"as" | b"yield_distance_as" => {
                     if let Some(first) = distance.replace(attribute.value) {
@@ -126,9 +133,8 @@ impl Parser<'_> {
                         .into());
                     }
                 }
-                b"ef_runtime" if algorithm != Algorithm::Flat => {
-                    ef_runtime = Some(attribute.integer(1)?.min(u32::MAX.into()) as usize)
-                }
+                b"ef_runtime" if algorithm != Algorithm::Flat => ef_runtime = Some(window()?),
+                b"search_window_size" if is_vamana => ef_runtime = Some(window()?),
                 b"hybrid_policy" | b"batch_size" if !has_filter => {
                     return Err(bad_option(
                         "SEARCH_HYBRID_ATTR_NON_HYBRID hybrid query attributes were sent for a non-hybrid query",
@@ -137,6 +143,12 @@ impl Parser<'_> {
                 b"hybrid_policy" => policy = Some(parse_policy(attribute.value)?),
                 // These tune Redis's way to the result, and not the result.
                 b"batch_size" => _ = attribute.integer(1)?,
+                b"search_buffer_capacity" if is_vamana => _ = attribute.integer(1)?,
+                b"use_search_history" if is_vamana => {
+                    if !matches!(keyword(attribute.value).as_str(), "ON" | "OFF" | "AUTO") {
+                        return Err(attribute.invalid());
+                    }
+                }
                 b"shard_k_ratio" => _ = attribute.number(|ratio| ratio > 0.0 && ratio <= 1.0)?,
                 b"epsilon" => {
                     return Err(bad_option(
