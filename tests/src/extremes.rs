@@ -73,6 +73,7 @@ const FURTHER: &[&str] = &[
     "FT.CREATE i SCHEMA f TEXT; HSET <a> f v; FT.AGGREGATE i * LOAD 1 @f GROUPBY 1 @f REDUCE RANDOM_SAMPLE 2 @f 9",
     "FT.CREATE i SCHEMA f TEXT; FT.EXPLAIN i v",
     "FT.CREATE i SCHEMA f TEXT; FT.SYNUPDATE i g v",
+    "FT.CREATE i SCHEMA f TEXT; HSET <a> f v; FT.DICTADD d w; FT.SPELLCHECK i x DISTANCE 2 TERMS INCLUDE d",
 ];
 
 /// An index of many documents, and examples that run on it.

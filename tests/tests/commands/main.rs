@@ -45,6 +45,7 @@ mod search_memory;
 mod search_page;
 mod search_syntax;
 mod search_waiting;
+mod search_words;
 mod secrets;
 mod series;
 mod server_commands;

@@ -10,4 +10,5 @@ fn the_examples_of_the_manual_say_what_it_says() {
     reader.replace("redis-cli", format!("redis-cli -p {}", server.port()));
     reader.follow(&Page("search.md").block("search products"));
     reader.follow(&Page("search.md").block("search vectors"));
+    reader.follow(&Page("search.md").block("check spelling"));
 }

@@ -373,12 +373,15 @@ fn trimslots_answers_clients_as_redis_8_8_does() {
 }
 
 #[test]
-fn a_snapshot_is_loaded_if_the_search_module_has_nothing_in_it() {
+fn a_snapshot_with_the_dictionaries_of_the_search_module_is_loaded() {
     // The ID of the type `scdtype00` in version 1, and the mark "before the keys".
     const RECORD: &[u8] = b"\xf7\x81\xb1\xc7\x6d\xca\x97\xb4\xd0\x01\x02\x01";
-    for (content, is_loaded) in [
-        (&b"\x02\x00\x00"[..], true),
-        (b"\x02\x01\x05\x01d\x02\x00\x00", false),
+    for (content, terms) in [
+        (&b"\x02\x00\x00"[..], 0),
+        (
+            b"\x02\x01\x05\x02d\0\x02\x01\x05\x02t\0\x04\0\0\0\0\0\0\xf0\x3f\x00",
+            1,
+        ),
     ] {
         let mut server = Launch::eagledb().settle();
         let file = [
@@ -390,15 +393,9 @@ fn a_snapshot_is_loaded_if_the_search_module_has_nothing_in_it() {
         .concat();
         fs::write(server.dir().join("dump.rdb"), file).unwrap();
         server.spawn();
-        assert_eq!(
-            server.wait_ready_or_end().is_ok(),
-            is_loaded,
-            "{}",
-            server.log()
-        );
-        match is_loaded {
-            true => assert_eq!(call(&mut server.client(), "GET k").text(), "v"),
-            false => assert!(server.log().contains("scdtype00"), "{}", server.log()),
-        }
+        assert!(server.wait_ready_or_end().is_ok(), "{}", server.log());
+        let client = &mut server.client();
+        assert_eq!(call(client, "GET k").text(), "v");
+        assert_eq!(call(client, "FT.DICTDUMP d").items().len(), terms);
     }
 }

@@ -5,7 +5,7 @@ use eagle_rdb::cursor::Cursor;
 use eagle_rdb::search_record::Part;
 use eagle_rdb::{length, string};
 use eagle_search::Error;
-use eagle_search::foreign::{Item, ValkeyRecord, redis_indexes};
+use eagle_search::foreign::{Item, ValkeyRecord, redis_dictionaries, redis_indexes};
 use eagle_search::schema::Schema;
 use std::io;
 
@@ -20,8 +20,12 @@ pub struct IndexNotes {
     record: Option<Record>,
 }
 
+/// Makes the definitions of a record of Redis from its version and its values.
+type Read = fn(u16, &[Item]) -> Result<Vec<Schema>, Error>;
+
 enum Record {
     Redis {
+        read: Read,
         version: u16,
         items: Vec<Item>,
         bytes: usize,
@@ -47,8 +51,12 @@ impl IndexNotes {
 
     fn take_part(&mut self, part: Part<'_>) -> Result<(), Error> {
         match (part, &mut self.record) {
-            (Part::Redis { version }, _) => {
+            (Part::Redis { version } | Part::Dictionaries { version }, _) => {
                 self.record = Some(Record::Redis {
+                    read: match part {
+                        Part::Redis { .. } => redis_indexes,
+                        _ => redis_dictionaries,
+                    },
                     version,
                     items: Vec::new(),
                     bytes: 0,
@@ -72,7 +80,7 @@ impl IndexNotes {
             items.push(item);
             *bytes += size_of::<Item>() + len;
             if *bytes > RECORD_BYTES_MAX {
-                return Err("the record ft_index0 is too large".into());
+                return Err("the record of the search module is too large".into());
             }
         }
         Ok(())
@@ -80,8 +88,13 @@ impl IndexNotes {
 
     fn end_record(&mut self) -> Result<(), Error> {
         match self.record.take() {
-            Some(Record::Redis { version, items, .. }) => {
-                let schemas = redis_indexes(version, &items)?;
+            Some(Record::Redis {
+                read,
+                version,
+                items,
+                ..
+            }) => {
+                let schemas = read(version, &items)?;
                 self.schemas
                     .extend(schemas.into_iter().map(|schema| (0, schema)));
                 Ok(())

@@ -5,7 +5,7 @@ use crate::aof::requests;
 use eagle_base::propagation::request;
 use eagle_core::store::{IndexDefinition, StoreError, View};
 use eagle_search::Error;
-use eagle_search::schema::Schema;
+use eagle_search::schema::{Schema, dictionary_requests};
 use std::sync::Arc;
 
 /// The auxiliary field of a snapshot that has one definition: a byte for the database, then the encoded schema.
@@ -86,6 +86,11 @@ pub(crate) fn creating_requests(definitions: &[(u8, IndexDefinition)]) -> Vec<u8
     let mut out = Vec::new();
     for (db, definition) in definitions {
         let schema = schema_of(definition);
+        if let Some(all) = dictionary_requests(None, Some(&schema)) {
+            requests::select(&mut out, *db);
+            all.iter().for_each(|words| request(&mut out, words));
+            continue;
+        }
         let words = schema.words();
         let mut create: Vec<&[u8]> = vec![b"FT._CREATEIFNX"];
         create.extend(words.iter().map(Vec::as_slice));

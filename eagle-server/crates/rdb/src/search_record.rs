@@ -1,4 +1,4 @@
-//! The records in which the search modules of Redis and Valkey keep their indexes.
+//! The records in which the search modules of Redis and Valkey keep their indexes and dictionaries.
 //!
 //! Valkey's record has whole graphs, so the reader never holds such a record. It yields a note for each value in it.
 
@@ -8,6 +8,7 @@ use super::{DecodeError, length, module};
 use std::borrow::Cow;
 
 const REDIS: &[u8] = b"search-of-redis";
+const DICTIONARIES: &[u8] = b"search-dictionaries";
 const VALKEY: &[u8] = b"search-of-valkey";
 const NUMBER: &[u8] = b"search-number";
 const DOUBLE: &[u8] = b"search-double";
@@ -21,6 +22,7 @@ pub(super) type Note<'a> = (&'static [u8], Cow<'a, [u8]>);
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Part<'a> {
     Redis { version: u16 },
+    Dictionaries { version: u16 },
     Valkey,
     Number(u64),
     Double(f64),
@@ -34,6 +36,9 @@ impl<'a> Part<'a> {
         let number = || value.try_into().ok().map(u64::from_le_bytes);
         Some(match name {
             REDIS => Part::Redis {
+                version: module::version(number()?),
+            },
+            DICTIONARIES => Part::Dictionaries {
                 version: module::version(number()?),
             },
             VALKEY => Part::Valkey,
@@ -55,6 +60,7 @@ pub(super) fn begin(cursor: &mut Cursor<'_>) -> Result<Note<'static>, DecodeErro
     let id = length::read_plain(cursor)?;
     let name = match (module::name(id).as_str(), module::version(id)) {
         ("ft_index0", _) => REDIS,
+        ("scdtype00", _) => DICTIONARIES,
         ("Vk-Search", 1) => VALKEY,
         _ => return Err(DecodeError::Module(id)),
     };

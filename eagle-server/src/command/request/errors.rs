@@ -167,7 +167,6 @@ fn missing_in_search(name: &[u8]) -> Option<&'static str> {
             .strip_prefix(b"ft.")?
         {
             b"sugadd" | b"sugget" | b"sugdel" | b"suglen" => "suggestions",
-            b"spellcheck" | b"dictadd" | b"dictdel" | b"dictdump" => "spelling correction",
             b"add" | b"del" | b"get" | b"mget" => {
                 "commands for single documents; use those of hashes or JSON"
             }

@@ -5,7 +5,7 @@ use super::stored::Stored;
 use crate::outcome::{Failure, fail, warn};
 use crate::peer::{Peer, items_of};
 use eagle_core::resp::Reply;
-use eagle_search::schema::Schema;
+use eagle_search::schema::{Schema, dictionary_requests};
 use std::collections::BTreeMap;
 
 /// Fails unless the server has search, and lets the user create indexes. It changes nothing.
@@ -55,6 +55,16 @@ fn create_one(
     schema: &Schema,
     overwrites: bool,
 ) -> Result<(), Failure> {
+    if let Some(requests) = dictionary_requests(None, Some(schema)) {
+        // The terms join those that a dictionary has already.
+        for Target { peer, .. } in targets {
+            select(peer, db, schema)?;
+            for words in &requests {
+                call(peer, schema, words)?;
+            }
+        }
+        return Ok(());
+    }
     for Target { peer, .. } in targets.iter_mut() {
         if !exists(peer, db, schema)? {
             continue;
@@ -77,14 +87,19 @@ fn create_one(
     Ok(())
 }
 
-/// Selects the database, and looks for the index in it.
-fn exists(peer: &mut Peer<'_>, db: u64, schema: &Schema) -> Result<bool, Failure> {
+fn select(peer: &mut Peer<'_>, db: u64, schema: &Schema) -> Result<(), Failure> {
     // A user who may not select has never left database 0.
     if let Err(refusal) = peer.try_call(&["SELECT", &db.to_string()])?
         && db != 0
     {
         return refused(peer, schema, &refusal);
     }
+    Ok(())
+}
+
+/// Selects the database, and looks for the index in it.
+fn exists(peer: &mut Peer<'_>, db: u64, schema: &Schema) -> Result<bool, Failure> {
+    select(peer, db, schema)?;
     let name = String::from_utf8_lossy(&schema.name);
     let listed = call(peer, schema, &[b"FT._LIST"])?;
     Ok(items_of(&listed).iter().any(|other| match other {

@@ -32,7 +32,7 @@ fn redundant(cx: &mut Context<'_>, refusal: CommandError) -> Outcome {
 }
 
 /// Fails if the cluster's definitions cannot be changed from here now.
-fn check_cluster(cx: &Context<'_>, edits: &[Edit]) -> Result<(), CommandError> {
+pub(super) fn check_cluster(cx: &Context<'_>, edits: &[Edit]) -> Result<(), CommandError> {
     let Some(cluster) = cx.node.cluster.as_ref().filter(|_| !cx.session.is_primary) else {
         return Ok(());
     };
@@ -101,6 +101,16 @@ fn warn_of_scan(cx: &Context<'_>, schema: &Schema) {
     }
 }
 
+/// Fails unless the database has room for another index or dictionary.
+pub(super) fn check_count(cx: &Context<'_>) -> Result<(), CommandError> {
+    if !cx.session.is_primary && cx.view.index_definitions(cx.db()).len() >= INDEXES_MAX {
+        return Err(CommandError::owned(format!(
+            "ERR A database can have at most {INDEXES_MAX} indexes"
+        )));
+    }
+    Ok(())
+}
+
 fn create_from(cx: &mut Context<'_>, args: Args<'_>, schema: Schema) -> Outcome {
     let schema = names::translate(schema, |name| names::stored(cx, name));
     // The stored names must be within the limits too.
@@ -109,11 +119,7 @@ fn create_from(cx: &mut Context<'_>, args: Args<'_>, schema: Schema) -> Outcome 
     if names::holder(cx, &schema.name).is_some_and(is_taken) {
         return redundant(cx, CommandError::new("Index already exists"));
     }
-    if !cx.session.is_primary && cx.view.index_definitions(cx.db()).len() >= INDEXES_MAX {
-        return Err(CommandError::owned(format!(
-            "ERR A database can have at most {INDEXES_MAX} indexes"
-        )));
-    }
+    check_count(cx)?;
     if schema.skips_scan {
         warn_of_scan(cx, &schema);
     }
@@ -289,6 +295,7 @@ pub(super) fn update_from_valkey(cx: &mut Context<'_>, mut args: Args<'_>) -> Ou
 
 pub(super) fn list(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let mut all = names::all(cx, cx.db());
+    all.retain(|schema| schema.dictionary.is_none());
     all.sort_by(|one, other| one.name.cmp(&other.name));
     cx.out.set(all.len());
     for schema in all {

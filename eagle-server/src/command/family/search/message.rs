@@ -1,6 +1,6 @@
 //! A search, the requests that it makes of shards, and their answers. Between nodes they are encoded with bincode.
 
-use super::{config, error, names};
+use super::{config, dictionary, error, names};
 use crate::command::request::context::Context;
 use crate::command::request::errors::CommandError;
 use crate::command::request::permission;
@@ -10,7 +10,7 @@ use eagle_core::text::glob;
 use eagle_search::Deadline;
 use eagle_search::command::{Partial, Request, Settings};
 use eagle_search::index::{Frequencies, Stats};
-use eagle_search::schema::Schema;
+use eagle_search::schema::{Dictionary, Schema};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,6 +35,9 @@ pub(super) struct Order {
     timeout_ms: u64,
     /// The patterns of the keys that the user may use; `None` for all keys.
     pub patterns: Option<Vec<Vec<u8>>>,
+    /// Those that FT.SPELLCHECK names. Only the node that was asked needs them.
+    #[serde(skip)]
+    pub dictionaries: Vec<Dictionary>,
 }
 
 impl Order {
@@ -73,6 +76,7 @@ impl Search {
             settings: config::settings(cx),
             timeout_ms: cx.thread.with_added(|added| added.search.search_timeout),
             patterns: permission::key_patterns(cx, argv),
+            dictionaries: Vec::new(),
         }
     }
 
@@ -84,7 +88,15 @@ impl Search {
         let mut words: Vec<Vec<u8>> = argv.iter().map(|word| word.to_vec()).collect();
         // The command may have been renamed.
         words[0] = cx.entry.command.name.into();
-        Search::new(Search::order(cx, argv, words), schema)
+        let mut search = Search::new(Search::order(cx, argv, words), schema)?;
+        let named = search
+            .request()?
+            .dictionaries(|name| dictionary::find(cx, name));
+        Arc::get_mut(&mut search)
+            .expect("it is new")
+            .order
+            .dictionaries = named.map_err(error)?;
+        Ok(search)
     }
 
     /// For a command about all keys of an index.

@@ -7,6 +7,7 @@
 mod config;
 mod cursor;
 mod define;
+mod dictionary;
 mod erase;
 mod flush;
 mod gather;

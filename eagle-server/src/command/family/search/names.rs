@@ -40,10 +40,11 @@ pub(super) fn holder(cx: &Context<'_>, name: &[u8]) -> Option<Arc<Schema>> {
 
 /// The index that the client calls `name`.
 pub(super) fn find(cx: &Context<'_>, name: &[u8]) -> Option<Arc<Schema>> {
-    holder(cx, &stored(cx, name)).filter(|schema| is_visible(prefix(cx), schema))
+    holder(cx, &stored(cx, name))
+        .filter(|schema| schema.dictionary.is_none() && is_visible(prefix(cx), schema))
 }
 
-/// The indexes that the client sees in a database.
+/// The indexes and dictionaries that the client sees in a database.
 pub(super) fn all(cx: &Context<'_>, db: u8) -> Vec<Arc<Schema>> {
     let mut all = match cx.session.is_primary {
         true => indexing::definitions(&cx.view, db),

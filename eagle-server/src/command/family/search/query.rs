@@ -67,7 +67,7 @@ fn parse(
     Ok((search, opener))
 }
 
-/// FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.PROFILE and FT.TAGVALS.
+/// FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.PROFILE, FT.TAGVALS and FT.SPELLCHECK.
 pub(super) fn query(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let argv = args.argv();
     let (search, opener) = parse(cx, args)?;
@@ -148,7 +148,11 @@ fn finish(
     let partials = partials.collect::<Result<_, _>>()?;
     match search
         .request()?
-        .finish(partials, after(search.timeout()))
+        .finish_with(
+            partials,
+            &search.order.dictionaries,
+            after(search.timeout()),
+        )
         .map_err(error)?
     {
         Finished::Reply(reply) => {

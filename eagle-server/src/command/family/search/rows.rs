@@ -1,6 +1,6 @@
 //! The rows of the FT commands.
 
-use super::{config, cursor, define, query};
+use super::{config, cursor, define, dictionary, query};
 use crate::command::request::spec::{
     Categories, Command, Docs, Family, Flags, Handler, Scope, Traits,
 };
@@ -76,6 +76,23 @@ pub(in crate::command::family) const FAMILY: Family = Family {
             docs("List the values of a tag field", "index:string field"),
         )
         .family(Categories::DANGEROUS),
+        &reader(
+            "ft.spellcheck",
+            -3,
+            query::query,
+            docs(
+                "Suggest spellings for the words of a query",
+                "index:string query [option [option ...]]",
+            ),
+        ),
+        &DICTADD,
+        &DICTDEL,
+        &describer(
+            "ft.dictdump",
+            2,
+            dictionary::dump,
+            docs("List the terms of a dictionary", "dictionary"),
+        ),
         &describer(
             "ft.explain",
             -3,
@@ -170,6 +187,14 @@ pub(in crate::command::family) const FAMILY: Family = Family {
         &Command {
             name: "_ft.synupdate",
             ..SYNUPDATE
+        },
+        &Command {
+            name: "_ft.dictadd",
+            ..DICTADD
+        },
+        &Command {
+            name: "_ft.dictdel",
+            ..DICTDEL
         },
         &RESTORE,
         &Command {
@@ -282,6 +307,21 @@ const SYNUPDATE: Command = grower(
     docs(
         "Add terms to a group of synonyms",
         "index:string group [SKIPINITIALSCAN] term [term ...]",
+    ),
+);
+const DICTADD: Command = grower(
+    "ft.dictadd",
+    -3,
+    dictionary::add,
+    docs("Add terms to a dictionary", "dictionary term [term ...]"),
+);
+const DICTDEL: Command = writer(
+    "ft.dictdel",
+    -3,
+    dictionary::delete,
+    docs(
+        "Delete terms from a dictionary",
+        "dictionary term [term ...]",
     ),
 );
 

@@ -10,7 +10,7 @@ use crate::node::{Node, unix_ms};
 use eagle_base::log::user_data;
 use eagle_cluster::Cluster;
 use eagle_core::store::{Access, StoreError, View, key_slot};
-use eagle_search::schema::Schema;
+use eagle_search::schema::{Schema, dictionary_requests};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -95,6 +95,10 @@ pub(in crate::command) fn apply(
     match new {
         Some(new) => indexing::define(view, *db, new)?,
         None => drop(indexing::undefine(view, *db, name)?),
+    }
+    if let Some(requests) = dictionary_requests(old.as_deref(), new.as_deref()) {
+        requests.iter().for_each(|words| replicate(*db, words));
+        return Ok(());
     }
     // No command removes fields or synonyms, so the stream has such an index dropped and created again.
     let kept = old.as_ref().filter(|old| {
