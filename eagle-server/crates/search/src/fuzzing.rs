@@ -94,7 +94,7 @@ pub fn shape(input: &[u8]) {
     }
 }
 
-/// The first line has the arguments of FT.CREATE. Each other line is read as a hash, as JSON, and as a definition of Valkey.
+/// The first line has the arguments of FT.CREATE. Each other line is read as a hash, as JSON, and as a definition of Valkey or our own.
 pub fn schema(input: &[u8]) {
     let mut lines = input.split(|byte| *byte == b'\n');
     let words = Vec::from_iter(lines.next().unwrap_or_default().split(|byte| *byte == b' '));
@@ -108,6 +108,7 @@ pub fn schema(input: &[u8]) {
             examples::hash(&schema, line).err(),
             examples::json(&schema, line).err(),
             crate::foreign::internal_update(line, line).err(),
+            Schema::decode(line).err(),
         ];
         errors.iter().flatten().for_each(|error| check_error(error));
     }

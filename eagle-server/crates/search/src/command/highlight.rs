@@ -134,7 +134,7 @@ impl Highlights {
                 let term = patterns.iter().position(|pattern| {
                     pattern.matches(&word) || forms.iter().flatten().any(|form| form == *pattern)
                 });
-                if may_be_chinese && !word.is_ascii() && term.is_none() {
+                if may_be_chinese && term.is_none() && chinese::has_han(&word) {
                     chinese_matches(text, bytes, &patterns, &mut position, &mut matches, budget)?;
                 } else {
                     matches.extend(term.map(|term| Match {

@@ -34,6 +34,11 @@ fn class_of(character: char) -> Class {
     }
 }
 
+pub(crate) fn has_han(text: &[u8]) -> bool {
+    let mut characters = text.utf8_chunks().flat_map(|chunk| chunk.valid().chars());
+    characters.any(|character| class_of(character) == Class::Han)
+}
+
 /// Takes the place of a word in the text, and its indexed form.
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(Range<usize>, &[u8]) -> Result<(), Error>;
 
@@ -92,8 +97,7 @@ fn narrow(character: char) -> char {
 
 /// The places of the shorter words in a compound, by their start. Single characters are left out.
 pub(crate) fn parts(word: &[u8]) -> Vec<Range<usize>> {
-    let is_han = |word: &&str| word.chars().next().map(class_of) == Some(Class::Han);
-    let Some(word) = str::from_utf8(word).ok().filter(is_han) else {
+    let Some(word) = str::from_utf8(word).ok().filter(|_| has_han(word)) else {
         return Vec::new();
     };
     let bounds = Vec::from_iter(word.char_indices().map(|(at, _)| at).chain([word.len()]));
