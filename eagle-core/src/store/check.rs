@@ -57,6 +57,18 @@ impl Checker<'_> {
         }
     }
 
+    /// Reaches the definitions of search indexes in the root array at `array`.
+    fn definitions(&mut self, array: u64) {
+        self.named_block(root::definitions_at(array));
+        for word_at in root::index_tables_at(array) {
+            let header = self.reader.load(word_at);
+            if header != 0 {
+                self.needs_layout(root::VERSION_NAMED_INDEXES, header);
+                self.collection(header);
+            }
+        }
+    }
+
     /// Reaches the journal and the parts of search indexes.
     fn search(&mut self, keyspace: &Keyspace) {
         let journal = self.reader.load(root::journal_at(keyspace.root()));
@@ -74,7 +86,7 @@ impl Checker<'_> {
                 continue;
             };
             self.reach(array, ARRAY_BYTES as u64);
-            self.named_block(root::definitions_at(array));
+            self.definitions(array);
             let index = self.index(array);
             let mut sum = Counts::default();
             for slot in 0..SLOTS as u16 {
@@ -132,7 +144,7 @@ impl Checker<'_> {
         if !self.reach(node, ARRAY_BYTES as u64) {
             return false;
         }
-        self.named_block(root::definitions_at(node));
+        self.definitions(node);
         self.trashed_index(node);
         for slot in self.reader.load(node + 8)..SLOTS as u64 {
             let root_at = root::slot_at(node, slot as u16);

@@ -74,7 +74,7 @@ pub use key_slot::key_slot;
 pub use keys::cost::Overhead;
 pub use keys::sample::Among;
 pub use keyspace::interest::Interest;
-pub use keyspace::journal::JournalNote;
+pub use keyspace::journal::{JournalEntry, JournalNote};
 pub use keyspace::paged::Need;
 pub use keyspace::parts::IndexPart;
 pub use keyspace::prefetch::{Intent, PREFETCH_MAX};

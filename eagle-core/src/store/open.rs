@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use super::entry::ValueType;
 use super::keyspace::Keyspace;
-use super::root::{self, SUBTYPE_NAME_BYTES, SUBTYPES, VERSION, VERSION_MIN, VERSION_SEARCH};
+use super::root::{
+    self, SUBTYPE_NAME_BYTES, SUBTYPES, VERSION, VERSION_MIN, VERSION_NAMED_INDEXES,
+};
 use super::types;
 use crate::pmem::{self, Offset, OutOfSpace, Pool};
 use crate::sync::primitive::Ordering;
@@ -169,7 +171,7 @@ impl Keyspace {
 
 /// Why this program cannot use a keyspace with this layout version; `None` if it can. Reads the root area only.
 fn refusal(pool: &Pool, version: u64) -> Option<String> {
-    if version > VERSION_SEARCH {
+    if version > VERSION_NAMED_INDEXES {
         return Some(format!("the keyspace has layout version {version}"));
     }
     let unknown = (0..SUBTYPES as u8).filter_map(|subtype| {

@@ -196,6 +196,13 @@ fn array(
         writer.store_apart(root::definitions_at(node), 0)?;
         writer.free(definitions)?;
     }
+    for word_at in root::index_tables_at(node) {
+        let header = writer.load(word_at);
+        if header != 0 {
+            writer.store_apart(word_at, 0)?;
+            push(writer, head_at, TrashKind::Collection, header)?;
+        }
+    }
     let (slot_cursor_at, directory_cursor_at) = (node + 8, node + 16);
     let mut slot = writer.load(slot_cursor_at);
     while slot < SLOTS as u64 && *freed < blocks_min {

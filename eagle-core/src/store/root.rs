@@ -15,6 +15,7 @@
 //!     0     32 B      a trash node (see `trash`), unused while the array is in use
 //!     32    u64       byte offset of the index of expiring fields (see `field_index`); 0 while there is none
 //!     40    u64       byte offset of the definitions of search indexes (see `definitions`), or 0
+//!     48    2 x u64   byte offsets of the tables of definitions and of aliases (see `definitions`), or 0
 //!     64    16384 x   { u64 root word of the slot's table, u32 keys, u32 keys with an expiry }
 //! ```
 //!
@@ -36,6 +37,9 @@ pub(super) const VERSION_EXTENDED: u64 = 6;
 
 /// The version of a pool that has had a search index.
 pub(super) const VERSION_SEARCH: u64 = 7;
+
+/// The version of a pool that has had a table of definitions or of aliases.
+pub(super) const VERSION_NAMED_INDEXES: u64 = 8;
 
 /// Subtypes of extended types are below this number, and not zero.
 pub(super) const SUBTYPES: usize = 64;
@@ -65,6 +69,7 @@ const TRASH_AT: u64 = 256;
 const ARRAY_HEADER_BYTES: u64 = 64;
 const INDEX_AT: u64 = 32;
 const DEFINITIONS_AT: u64 = 40;
+const INDEX_TABLES_AT: u64 = 48;
 const SLOT_BYTES: u64 = 16;
 
 /// The bit in which the number of a staged database differs from that of the one whose place it is to take.
@@ -110,6 +115,11 @@ pub(super) fn parts_at(root: u64) -> u64 {
 /// Byte offset of the word that names the definitions of search indexes, in the root array at `array`.
 pub(super) fn definitions_at(array: u64) -> u64 {
     array + DEFINITIONS_AT
+}
+
+/// Byte offsets of the words that name the tables of definitions and of aliases, in the root array at `array`.
+pub(super) fn index_tables_at(array: u64) -> [u64; 2] {
+    [array + INDEX_TABLES_AT, array + INDEX_TABLES_AT + 8]
 }
 
 /// Byte offset of the name of an extended type.

@@ -201,13 +201,14 @@ pub struct Background {
 
 impl Background {
     pub fn start(node: &Arc<Node>) -> std::io::Result<Background> {
-        let jobs: [(&str, Job); 8] = [
+        let jobs: [(&str, Job); 9] = [
             ("keyspace", run),
             ("space", |node, stop| give_back::run(node, stop)),
             ("health", |node, stop| health::watch(node, stop)),
             ("moves", moves::watch),
             ("sharing", crate::command::sharing::watch),
             ("definitions", crate::command::search::watch),
+            ("idle-indexes", crate::command::family::drop_idle_indexes),
             ("rebalancing", super::rebalancing::run),
             ("read-ahead", |node, stop| read_ahead::run(node, stop)),
         ];

@@ -3,11 +3,14 @@
 //! A checkpoint's last part is its *list*, which names the others by their serial numbers. So a checkpoint counts from the
 //! moment its list is stored, and the newest list counts. `eagle-core/FORMAT.md` specifies the words.
 
-use super::live::{Live, Walk};
+use super::building::Walk;
+use super::live::{Life, Live};
+use super::shared_map::Tick;
 use super::state::State;
 use bytes::Bytes;
 use eagle_core::store::{IndexPart, Keyspace, OutOfSpace, SLOTS, Worker};
 use eagle_search::index::Index;
+use eagle_search::schema::Schema;
 use hashbrown::HashMap;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
@@ -26,21 +29,19 @@ pub(super) fn is_intact(part: &IndexPart) -> bool {
 /// An index in a checkpoint.
 #[derive(Clone)]
 pub(super) struct SavedIndex {
-    /// The [`Live::life`] and [`Live::revision`] that were saved.
-    of: (u64, u64),
+    pub life: Life,
+    revision: u64,
+    /// The scans that its definition had asked for, and [`Live::built_fields`].
+    scans: u32,
+    built_fields: usize,
     build: Option<Walk>,
     manifest: IndexPart,
     parts: Arc<HashMap<u64, IndexPart>>,
 }
 
 impl SavedIndex {
-    pub fn life(&self) -> u64 {
-        self.of.0
-    }
-
-    /// The index as it was saved, or the `empty` one if this program cannot read the parts.
-    pub fn open(&self, empty: Live) -> Live {
-        let schema = empty.index.schema().clone();
+    /// The index as it was saved, and the walk that builds it; `None` if this program cannot read the parts.
+    pub fn open(&self, schema: Arc<Schema>) -> Option<(Live, Option<Walk>)> {
         let parts = self
             .parts
             .iter()
@@ -51,28 +52,34 @@ impl SavedIndex {
             false => Err("A part of the index is damaged".into()),
         };
         match opened {
-            Ok(index) => Live {
-                life: self.of.0,
-                index,
-                build: self.build,
-                stored: self.parts.clone(),
-                ..empty
-            },
+            Ok(index) => {
+                let mut live = Live {
+                    life: self.life,
+                    index,
+                    built_fields: self.built_fields,
+                    stored: self.parts.clone(),
+                    ..Live::new(self.life.id, schema)
+                };
+                live.coverage.scans = self.scans;
+                Some((live, self.build))
+            }
             Err(error) => {
                 let name = eagle_base::log::user_data(schema.name.escape_ascii());
                 tracing::warn!("The search index {name} is built anew: {error}");
-                empty
+                None
             }
         }
     }
 
-    fn write(&self, id: u64, words: &mut Vec<u64>) {
+    fn write(&self, words: &mut Vec<u64>) {
         let built = Walk {
             slot: SLOTS as u16,
             ..Walk::default()
         };
         let walk = self.build.unwrap_or(built);
-        words.extend([id, walk.slot.into(), walk.position, walk.passed, walk.total]);
+        let packed =
+            u64::from(walk.slot) | (self.built_fields as u64) << 16 | u64::from(self.scans) << 32;
+        words.extend([self.life.id, packed, walk.position, walk.passed, walk.total]);
         words.extend([self.manifest.serial(), self.parts.len() as u64]);
         words.extend(
             self.parts
@@ -82,10 +89,10 @@ impl SavedIndex {
     }
 
     /// Reads the words after the id. `None` if a part is missing.
-    fn read(words: &mut &[u64], all: &[IndexPart]) -> Option<SavedIndex> {
+    fn read(id: u64, words: &mut &[u64], all: &[IndexPart]) -> Option<SavedIndex> {
         let part =
             |serial| Some(all[all.binary_search_by_key(&serial, IndexPart::serial).ok()?].clone());
-        let &[slot, position, passed, total, manifest, count] =
+        let &[packed, position, passed, total, manifest, count] =
             words.split_off(..6)?.first_chunk()?;
         let (pairs, _) = words
             .split_off(..count.checked_mul(2)? as usize)?
@@ -93,14 +100,18 @@ impl SavedIndex {
         let parts = pairs
             .iter()
             .map(|&[number, serial]| Some((number, part(serial)?)));
+        let walk = Walk {
+            slot: packed as u16,
+            position,
+            passed,
+            total,
+        };
         Some(SavedIndex {
-            of: (rand::random(), 0),
-            build: (slot < SLOTS as u64).then_some(Walk {
-                slot: slot as u16,
-                position,
-                passed,
-                total,
-            }),
+            life: Life::new(id),
+            revision: 0,
+            scans: (packed >> 32) as u32,
+            built_fields: usize::from((packed >> 16) as u16),
+            build: Some(walk).filter(Walk::has_slots_left),
             manifest: part(manifest)?,
             parts: Arc::new(parts.collect::<Option<_>>()?),
         })
@@ -113,6 +124,8 @@ pub(super) struct Checkpoint {
     pub position: u64,
     indexes: HashMap<u64, SavedIndex>,
     list: Option<IndexPart>,
+    /// The indexes that have not changed since this tick are sealed and stored.
+    pub tick: Tick,
 }
 
 impl Checkpoint {
@@ -130,7 +143,7 @@ impl Checkpoint {
             .split_off_first()
             .map_or_else(|| keyspace.journal_skip(), |word| *word);
         while let Some(id) = words.split_off_first() {
-            indexes.extend(SavedIndex::read(&mut words, &all).map(|saved| (*id, saved)));
+            indexes.extend(SavedIndex::read(*id, &mut words, &all).map(|saved| (*id, saved)));
         }
         let state = State::from_checkpoint(position, indexes.clone());
         (
@@ -138,50 +151,39 @@ impl Checkpoint {
                 position,
                 indexes,
                 list,
+                tick: 0,
             },
             state,
         )
     }
 
     /// Each part with the life of its index.
-    pub fn parts(&self) -> Vec<(u64, IndexPart)> {
+    pub fn parts(&self) -> Vec<(Life, IndexPart)> {
         let all = self.indexes.values();
-        all.flat_map(|saved| {
-            saved
-                .parts
-                .values()
-                .map(|part| (saved.life(), part.clone()))
-        })
-        .collect()
+        all.flat_map(|saved| saved.parts.values().map(|part| (saved.life, part.clone())))
+            .collect()
     }
 
-    /// The saved index, if it equals the live one.
+    /// The saved index, if it has the documents of the live one.
     fn unchanged(&self, live: &Live) -> Option<&SavedIndex> {
-        self.indexes
-            .get(&live.id)
-            .filter(|saved| saved.of == (live.life, live.revision))
+        let saved = self.indexes.get(&live.id());
+        saved.filter(|saved| (saved.life, saved.revision) == (live.life, live.revision))
     }
 
     pub fn has(&self, live: &Live) -> bool {
         self.unchanged(live).is_some()
     }
 
-    /// Whether `state` has the same indexes, each of them built if and only if it is here. Their documents may differ.
-    pub fn has_indexes_of(&self, state: &State) -> bool {
-        let is_here = |live: &Arc<Live>| {
-            let saved = self.indexes.get(&live.id);
-            saved.is_some_and(|saved| {
-                saved.of.0 == live.life && saved.build.is_some() == live.build.is_some()
-            })
-        };
-        self.indexes.len() == state.indexes.len() && state.indexes.iter().all(is_here)
-    }
-
     /// Whether storing `state` would change nothing.
     pub fn equals(&self, state: &State) -> bool {
+        let is_here = |live: &Arc<Live>| {
+            let walk = state.build_of(live).map(|build| build.walk);
+            self.unchanged(live)
+                .is_some_and(|saved| saved.build == walk)
+        };
         self.position == state.position
             && self.indexes.len() == state.indexes.len()
-            && state.indexes.iter().all(|live| self.has(live))
+            && state.indexes.all().all(is_here)
     }
 
     /// Stores a state whose indexes are sealed. A failure returns the bytes for which there was no room.
@@ -191,13 +193,23 @@ impl Checkpoint {
         worker: &mut Worker,
         state: &State,
     ) -> Result<(), usize> {
-        let (mut words, mut indexes) = (vec![state.position], HashMap::new());
-        for live in &state.indexes {
+        let (mut words, mut indexes) = (
+            vec![state.position],
+            HashMap::with_capacity(state.indexes.len()),
+        );
+        for live in state.indexes.all() {
+            let build = state.build_of(live).map(|build| build.walk);
             let saved = match self.unchanged(live) {
-                Some(saved) => saved.clone(),
+                Some(saved) => SavedIndex {
+                    build,
+                    ..saved.clone()
+                },
                 None => SavedIndex {
-                    of: (live.life, live.revision),
-                    build: live.build,
+                    life: live.life,
+                    revision: live.revision,
+                    scans: live.coverage.scans,
+                    built_fields: live.built_fields,
+                    build,
                     parts: Arc::new(store_parts(
                         keyspace,
                         worker,
@@ -207,8 +219,8 @@ impl Checkpoint {
                     manifest: store(keyspace, worker, DATA, &live.index.manifest())?,
                 },
             };
-            saved.write(live.id, &mut words);
-            indexes.insert(live.id, saved);
+            saved.write(&mut words);
+            indexes.insert(live.id(), saved);
         }
         let bytes: Vec<_> = words.into_iter().flat_map(u64::to_le_bytes).collect();
         self.list = match indexes.is_empty() {
@@ -216,19 +228,21 @@ impl Checkpoint {
             false => Some(store(keyspace, worker, LIST, &bytes)?),
         };
         (self.position, self.indexes) = (state.position, indexes);
+        self.tick = state.indexes.tick();
         Ok(())
     }
 
-    /// Lets the indexes read their parts from the pool instead of the heap.
-    pub fn hand_to(&self, state: &mut State) {
-        for live in &mut state.indexes {
-            let saved = self.indexes.get(&live.id);
-            let is_news = |saved: &&SavedIndex| {
-                saved.of.0 == live.life && !Arc::ptr_eq(&saved.parts, &live.stored)
-            };
-            if let Some(saved) = saved.filter(is_news) {
-                Arc::make_mut(live).adopt(&saved.parts);
-            }
+    /// Lets the indexes that have changed since `tick` read their parts from the pool instead of the heap.
+    pub fn hand_to(&self, state: &mut State, tick: Tick) {
+        let news = state.indexes.changed_since(tick).filter_map(|live| {
+            let saved = self.indexes.get(&live.id());
+            saved
+                .filter(|saved| saved.life == live.life && !Arc::ptr_eq(&saved.parts, &live.stored))
+        });
+        for saved in Vec::from_iter(news) {
+            state
+                .indexes
+                .edit(saved.life.id, |live| live.adopt(&saved.parts));
         }
     }
 

@@ -1,17 +1,17 @@
-//! The background work on indexes. The *keeper* catches up, builds, stores checkpoints and merges small segments. The *merger*
-//! merges large segments and builds their graphs, which may take minutes. It also checks the stored parts.
+//! The background work on indexes. The *keeper* catches up, builds, stores checkpoints and merges small segments. Its work in a
+//! round depends on the indexes that have changed, and not on the others.
 
-use super::checkpoint::{is_intact, store_parts};
-use super::live::Live;
+use super::checkpoint::is_intact;
+use super::live::Life;
+use super::shared_map::Tick;
 use super::source::{Interrupt, Source};
-use super::state::{CORES, Goal, State};
+use super::state::{Goal, State};
 use super::{Indexes, Limit, after};
 use crate::memory::pressure::Pressure;
 use eagle_base::clock::unix_ms;
 use eagle_core::store::{IndexPart, Keyspace, Worker};
-use eagle_search::index::{Merge, Merged};
-use hashbrown::HashMap;
 use parking_lot::{Condvar, Mutex};
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -23,16 +23,16 @@ const CHECKPOINT_BYTES: u64 = 96 << 10;
 const BEHIND_BYTES: u64 = 256 << 10;
 
 /// The time after which any change is stored.
-const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// An index is idle if it has not changed for so long.
-const IDLE_AFTER: Duration = Duration::from_secs(1);
+/// Work that passes over all indexes is done no more often than once in this time for each index.
+const PAUSE_PER_INDEX: Duration = Duration::from_micros(100);
 
 /// The longest wait for a slot or the turn, after which a job looks whether the server shuts down.
 const WAIT_MAX: Duration = Duration::from_millis(200);
 
 /// The rest between two rounds, while keys change and otherwise.
-const BUSY_REST: Duration = Duration::from_millis(10);
+pub(super) const BUSY_REST: Duration = Duration::from_millis(10);
 const IDLE_REST: Duration = Duration::from_millis(100);
 
 /// How long a build pauses before the log warns, and the time between two such warnings.
@@ -58,7 +58,7 @@ impl Bell {
         self.rung.notify_one();
     }
 
-    fn rest(&self, time: Duration) {
+    pub fn rest(&self, time: Duration) {
         let mut has_rung = self.has_rung.lock();
         if !*has_rung {
             self.rung.wait_for(&mut has_rung, time);
@@ -118,16 +118,16 @@ impl Jobs<'_> {
         }
     }
 
-    fn stored_parts(self) -> Vec<(u64, IndexPart)> {
+    pub(super) fn stored_parts(self) -> Vec<(Life, IndexPart)> {
         self.indexes.published(self.keyspace);
         self.indexes.checkpoint.lock().parts()
     }
 
     /// Has each index built anew that has a damaged part.
-    fn check(self, parts: Vec<(u64, IndexPart)>) {
+    pub(super) fn check(self, parts: Vec<(Life, IndexPart)>) {
         for (life, part) in parts.into_iter().take_while(|_| !self.stop.load(Relaxed)) {
             if !is_intact(&part) {
-                self.change(|state| state.discard(life));
+                self.change(|state| state.discard(self.keyspace, life));
                 tracing::warn!("A search index is built anew: a part of it is damaged");
                 self.indexes.hurry();
             }
@@ -151,7 +151,7 @@ impl Jobs<'_> {
     }
 
     /// Makes a change that reads no key, however long the turn takes; `None` if the server shuts down first.
-    fn change(self, change: impl FnOnce(&mut State)) -> Option<Arc<State>> {
+    pub(super) fn change(self, change: impl FnOnce(&mut State)) -> Option<Arc<State>> {
         let mut change = Some(change);
         loop {
             let changed = self.update(|state, _| {
@@ -161,93 +161,6 @@ impl Jobs<'_> {
             if changed.is_ok() || self.stop.load(Relaxed) {
                 return changed.ok();
             }
-        }
-    }
-
-    pub(super) fn merge_large(self) {
-        // For each life: the revision, and since when the index has had it.
-        let mut seen = HashMap::<u64, (u64, Instant)>::new();
-        // Indexes take turns.
-        let mut first = 0;
-        while !self.stop.load(Relaxed) {
-            if self.indexes.is_suspect.swap(false, Relaxed) {
-                self.check(self.stored_parts());
-            }
-            let state = self.indexes.state(self.keyspace);
-            let since = |live: &Arc<Live>| {
-                let same = seen
-                    .get(&live.life)
-                    .filter(|(revision, _)| *revision == live.revision);
-                (
-                    live.life,
-                    same.copied().unwrap_or((live.revision, Instant::now())),
-                )
-            };
-            seen = state.indexes.iter().map(since).collect();
-            let count = state.indexes.len();
-            let mut in_turn = first..first + count;
-            let planned = self.plan_purge(&state).or_else(|| {
-                in_turn.find_map(|at| {
-                    let live = &state.indexes[at % count];
-                    let is_idle = seen[&live.life].1.elapsed() >= IDLE_AFTER;
-                    Some((
-                        at % count,
-                        live.life,
-                        live.index
-                            .plan_merge(is_idle, false, (self.limit)().merge_bytes())?,
-                    ))
-                })
-            });
-            drop(state);
-            let Some((at, life, merge)) = planned else {
-                self.indexes.merger.rest(IDLE_AFTER / 4);
-                continue;
-            };
-            first = at + 1;
-            let cancel = Arc::new(AtomicBool::new(false));
-            *self.indexes.merging.lock() = Some((life, merge.builds_graphs(), cancel.clone()));
-            cancel.fetch_or(self.stop.load(Relaxed), Relaxed);
-            let Some(merged) = merge.run(*CORES, &cancel) else {
-                continue;
-            };
-            self.install(life, merged);
-        }
-    }
-
-    /// If memory is short, a merge for the index with the most deleted bytes, with the place and the life of that index.
-    fn plan_purge(self, state: &State) -> Option<(usize, u64, Merge)> {
-        if !self.indexes.memory.needs_purge() {
-            return None;
-        }
-        let indexes = state.indexes.iter().enumerate();
-        let (at, live) = indexes.max_by_key(|(_, live)| live.index.deleted_bytes())?;
-        let keeps_graphs = !self.indexes.is_purge_urgent.load(Relaxed);
-        Some((at, live.life, live.index.plan_purge(keeps_graphs)?))
-    }
-
-    fn install(self, life: u64, merged: Merged) {
-        // The copy takes long, so it is not left to the keeper, unless the pool has no room now.
-        let stored = self.indexes.memory.storing(merged.bytes() as u64, || {
-            store_parts(
-                self.keyspace,
-                &mut self.keyspace.worker(),
-                merged.parts(),
-                &HashMap::new(),
-            )
-        });
-        self.change(|state| {
-            if let Some(live) = state.living(life).map(Live::revise) {
-                live.index.install(merged);
-                live.adopt(&Arc::new(stored.unwrap_or_default()));
-            }
-        });
-        // Only a checkpoint frees the inputs. Without the wait, those of many merges could pile up.
-        let is_due = &self.indexes.is_checkpoint_due;
-        is_due.store(true, Relaxed);
-        self.indexes.hurry();
-        let patience = after(CHECKPOINT_INTERVAL);
-        while is_due.load(Relaxed) && !self.stop.load(Relaxed) && patience.check().is_ok() {
-            self.indexes.merger.rest(BUSY_REST);
         }
     }
 }
@@ -261,6 +174,12 @@ struct Keeper<'n> {
     failures: u32,
     /// The steps of building since the last checkpoint.
     build_steps: usize,
+    /// The milestone, the position and the tick of the last state that needed no further checkpoint.
+    settled: (u64, u64, Tick),
+    /// When unused parts were last freed.
+    freed_at: Instant,
+    /// The ids of the indexes that may need a small merge, up to this tick.
+    unmerged: (BTreeSet<u64>, Tick),
     /// A moment that the indexes have not reached yet, and the used bytes of the pool then.
     sample: (Goal, u64),
     /// The used bytes at the last such moment that they have reached.
@@ -290,6 +209,9 @@ impl<'n> Keeper<'n> {
             tried_at: Instant::now(),
             failures: 0,
             build_steps: 0,
+            settled: Default::default(),
+            freed_at: Instant::now(),
+            unmerged: Default::default(),
             sample: (Goal::present(jobs.keyspace), jobs.keyspace.used_bytes()),
             indexed_bytes: jobs.keyspace.used_bytes(),
             unhindered_at: Instant::now(),
@@ -305,19 +227,21 @@ impl<'n> Keeper<'n> {
             ..
         } = self.jobs;
         let mut head = 0;
-        self.follow_memory();
+        self.follow_memory(true);
         while !stop.load(Relaxed) {
             let has_more = self.advance();
             let is_due = indexes.is_checkpoint_due.load(Relaxed);
             self.store_if_due(is_due && self.failures == 0);
             self.merge_small();
             let state = indexes.state(keyspace);
-            self.cancel_merge(|life, _| state.indexes.iter().all(|live| live.life != life));
+            self.cancel_merge(|life, _| state.indexes.living(life).is_none());
+            let frees = is_due || self.failures > 0 || self.freed_at.elapsed() >= pause_for(&state);
             drop(state);
-            if !keyspace.disk().lacks_room() {
+            if frees && !keyspace.disk().lacks_room() {
                 keyspace.free_index_parts(&mut self.worker);
+                self.freed_at = Instant::now();
             }
-            self.follow_memory();
+            self.follow_memory(frees);
             if is_due {
                 indexes.is_checkpoint_due.store(false, Relaxed);
                 indexes.merger.ring();
@@ -341,13 +265,13 @@ impl<'n> Keeper<'n> {
     }
 
     /// Starts eviction and purges, and holds writers back, as the memory of the indexes requires.
-    fn follow_memory(&mut self) {
+    fn follow_memory(&mut self, has_freed: bool) {
         let Jobs {
             indexes, keyspace, ..
         } = self.jobs;
         self.jobs.follow_limit();
         let state = indexes.state(keyspace);
-        let verdict = indexes.memory.recount(keyspace, &state);
+        let verdict = indexes.memory.recount(keyspace, &state, has_freed);
         if verdict.evicts && !state.indexes.is_empty() {
             self.jobs.evicting.store(true, Relaxed);
             self.jobs.pressure.call();
@@ -372,7 +296,7 @@ impl<'n> Keeper<'n> {
             .memory
             .hold_writers_above(if verdict.awaits_purge { 0 } else { mark });
         let now = Instant::now();
-        if !indexes.memory.is_exhausted() || state.indexes.iter().all(|live| live.build.is_none()) {
+        if !indexes.memory.is_exhausted() || state.builds.is_empty() {
             self.warns_at = self.warns_at.max(now + WARNING_DELAY);
         } else if now >= self.warns_at {
             self.warns_at = now + WARNING_INTERVAL;
@@ -382,7 +306,7 @@ impl<'n> Keeper<'n> {
         }
     }
 
-    fn cancel_merge(&self, is_unwanted: impl FnOnce(u64, bool) -> bool) {
+    fn cancel_merge(&self, is_unwanted: impl FnOnce(Life, bool) -> bool) {
         if let Some((life, builds_graphs, cancel)) = &*self.jobs.indexes.merging.lock()
             && is_unwanted(*life, *builds_graphs)
         {
@@ -396,9 +320,10 @@ impl<'n> Keeper<'n> {
         let may_build = !self.jobs.indexes.memory.is_exhausted();
         let unbuilt = |state: &State| {
             state
-                .indexes
-                .iter()
-                .position(|live| may_build && live.build.is_some())
+                .builds
+                .first()
+                .filter(|_| may_build)
+                .map(|build| build.number)
         };
         let has_work = |state: &State| !state.has_reached(goal) || unbuilt(state).is_some();
         if !has_work(&self.jobs.indexes.state(self.jobs.keyspace)) {
@@ -406,11 +331,11 @@ impl<'n> Keeper<'n> {
         }
         let stepped = self.jobs.update(|state, source| {
             state.catch_up(source)?;
-            let Some(at) = unbuilt(state) else {
+            let Some(build) = unbuilt(state) else {
                 return Ok(());
             };
             self.build_steps += 1;
-            state.build(source, at)
+            state.build(source, build)
         });
         stepped.ok().is_none_or(|state| has_work(&state))
     }
@@ -422,24 +347,31 @@ impl<'n> Keeper<'n> {
         let state = indexes.state(keyspace);
         let mut checkpoint = indexes.checkpoint.lock();
         let is_urgent = state.position >= checkpoint.position + CHECKPOINT_BYTES
-            || self.build_steps >= 4
-            || state.unstored_bytes() >= indexes.memory.limit().step_bytes() as u64
-            || !checkpoint.has_indexes_of(&state);
+            || state.unstored_bytes() >= indexes.memory.limit().step_bytes() as u64;
         let interval = match self.failures {
             0 if is_urgent => Duration::ZERO,
+            0 if self.build_steps >= 4 || state.milestone != self.settled.0 => pause_for(&state),
             1..Self::FAILURES_MAX => IDLE_REST,
             _ => CHECKPOINT_INTERVAL,
         };
-        let is_due = state.version.is_some()
-            && (is_forced || self.tried_at.elapsed() >= interval)
-            && (self.failures > 0 || !checkpoint.equals(&state));
+        let mark = |state: &State| (state.milestone, state.position, state.indexes.tick());
+        let mut is_due =
+            state.version.is_some() && (is_forced || self.tried_at.elapsed() >= interval);
+        if is_due && self.failures == 0 {
+            let is_same = self.settled == mark(&state) && self.build_steps == 0;
+            is_due = !is_same && !checkpoint.equals(&state);
+            if !is_due {
+                (self.settled, self.build_steps) = (mark(&state), 0);
+            }
+        }
+        let tick = checkpoint.tick;
         let seal = |state: &mut State| {
-            for live in state
+            let changed = state
                 .indexes
-                .iter_mut()
-                .filter(|live| !checkpoint.has(live))
-            {
-                Arc::make_mut(live).index.seal();
+                .changed_since(tick)
+                .filter(|live| !checkpoint.has(live));
+            for id in Vec::from_iter(changed.map(|live| live.id())) {
+                state.indexes.edit(id, |live| live.index.seal());
             }
         };
         if is_due && let Some(sealed) = self.jobs.change(seal) {
@@ -448,7 +380,8 @@ impl<'n> Keeper<'n> {
             });
             self.count(stored);
             if stored.is_ok() {
-                self.jobs.change(|state| checkpoint.hand_to(state));
+                self.settled = mark(&sealed);
+                self.jobs.change(|state| checkpoint.hand_to(state, tick));
             } else if self.failures >= Self::FAILURES_MAX {
                 checkpoint.give_up();
             }
@@ -491,7 +424,15 @@ impl<'n> Keeper<'n> {
         } = self.jobs;
         let limit = indexes.memory.limit();
         let mut bytes = 0;
-        for live in &indexes.state(keyspace).indexes {
+        let state = indexes.state(keyspace);
+        let (unmerged, tick) = &mut self.unmerged;
+        let changed = state.indexes.changed_since(*tick);
+        unmerged.extend(changed.map(|live| live.id()));
+        *tick = state.indexes.tick();
+        while let Some(id) = unmerged.pop_first() {
+            let Some(live) = state.indexes.get(id) else {
+                continue;
+            };
             let merged = live
                 .index
                 .plan_merge(false, true, limit.merge_bytes())
@@ -500,16 +441,16 @@ impl<'n> Keeper<'n> {
                 continue;
             };
             bytes += merged.bytes();
-            self.jobs.change(|state| {
-                if let Some(live) = state.living(live.life).map(Live::revise) {
-                    live.index.install(merged);
-                    live.adopt(&Arc::default());
-                }
-            });
+            self.jobs
+                .change(|state| state.install(live.life, merged, &Arc::default()));
             // The results stay outside the pool until the next checkpoint.
             if bytes >= limit.merge_bytes() / 2 {
                 break;
             }
         }
     }
+}
+
+fn pause_for(state: &State) -> Duration {
+    (PAUSE_PER_INDEX * state.indexes.len() as u32).min(CHECKPOINT_INTERVAL)
 }

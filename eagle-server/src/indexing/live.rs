@@ -1,104 +1,147 @@
 //! One index, with the progress of building and storing it.
 
-use eagle_core::store::{IndexPart, SLOTS};
+use eagle_core::store::{IndexPart, JournalEntry};
+use eagle_persist::indexes::Coverage;
 use eagle_search::index::Index;
 use eagle_search::schema::Schema;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::time::Instant;
 
 pub(super) type Key = Arc<[u8]>;
 
-/// Keys that an index has still to read. Large ones take several steps.
-#[derive(Clone)]
-pub(super) struct Unread {
-    pub keys: Arc<[Key]>,
-    /// The keys before this place have been read.
-    pub next: usize,
+/// An index from the time when it was begun. The numbers of parts count within one life.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Life {
+    /// The id of the definition.
+    pub id: u64,
+    number: u64,
 }
 
-impl From<Vec<Key>> for Unread {
-    fn from(keys: Vec<Key>) -> Unread {
-        Unread {
-            keys: keys.into(),
-            next: 0,
+impl Life {
+    pub fn new(id: u64) -> Life {
+        Life {
+            id,
+            number: rand::random(),
         }
     }
 }
 
-/// The place at which the walk through the keys of a new index continues.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Walk {
-    pub slot: u16,
-    pub position: u64,
-    /// The keys passed so far, and those of the database at the last step.
-    pub passed: u64,
-    pub total: u64,
+/// The bytes of the parts of indexes.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Sizes {
+    pub all: u64,
+    /// The parts that are not in the pool yet.
+    pub unstored: u64,
+    /// An estimate for deleted documents.
+    pub deleted: u64,
 }
 
-impl Walk {
-    pub fn has_slots_left(&self) -> bool {
-        usize::from(self.slot) < SLOTS
+impl Sizes {
+    pub fn add(&mut self, other: Sizes) {
+        self.all += other.all;
+        self.unstored += other.unstored;
+        self.deleted += other.deleted;
+    }
+
+    pub fn subtract(&mut self, other: Sizes) {
+        self.all -= other.all;
+        self.unstored -= other.unstored;
+        self.deleted -= other.deleted;
     }
 }
 
 /// One index.
 #[derive(Clone)]
 pub(super) struct Live {
-    /// The id of the definition.
-    pub id: u64,
+    pub life: Life,
     pub db: u8,
-    /// Differs if the index was begun anew for the same definition. The numbers of parts count within one life.
-    pub life: u64,
+    /// The number of its database in the journal.
+    pub scope: u64,
+    /// Of the definition's bytes.
+    pub checksum: u64,
+    pub coverage: Coverage,
     /// Rises with each change.
     pub revision: u64,
     pub index: Index,
-    /// `None` once the index is built.
-    pub build: Option<Walk>,
-    /// The next keys of the walk, and its place after them.
-    pub walked: Option<(Unread, Walk)>,
+    /// The number of the build that reads all keys for the index; `None` once it is built.
+    pub build: Option<u64>,
+    /// So many of the schema's first fields need no build.
+    pub built_fields: usize,
     /// The parts that the pool has, by the index's numbers.
     pub stored: Arc<HashMap<u64, IndexPart>>,
-    /// Held by the query that helps to build the index. The other queries wait without a thread.
-    pub helper: Arc<Mutex<()>>,
+    /// When the index was last queried or defined. All states share it.
+    pub used_at: Arc<Mutex<Instant>>,
 }
 
 impl Live {
-    pub fn new(id: u64, db: u8, schema: Arc<Schema>) -> Live {
+    /// An empty index, which is in no build yet.
+    pub fn new(id: u64, schema: Arc<Schema>) -> Live {
         Live {
-            id,
-            db,
-            life: rand::random(),
+            life: Life::new(id),
+            db: 0,
+            scope: 0,
+            checksum: 0,
+            coverage: Coverage::default(),
             revision: 0,
             index: Index::new(schema),
-            build: Some(Walk::default()),
-            walked: None,
+            build: None,
+            built_fields: 0,
             stored: Arc::default(),
-            helper: Arc::default(),
+            used_at: Arc::new(Mutex::new(Instant::now())),
         }
     }
 
     /// An empty index of the same definition.
-    pub fn anew(&self) -> Arc<Live> {
-        Arc::new(Live::new(self.id, self.db, self.index.schema().clone()))
-    }
-
-    /// The index, for a change.
-    pub fn revise(live: &mut Arc<Live>) -> &mut Live {
-        let live = Arc::make_mut(live);
-        live.revision += 1;
-        live
-    }
-
-    /// The share that is built; 1 only when all is.
-    pub fn progress(&self) -> f64 {
-        let Some(mut walk) = self.build else {
-            return 1.0;
-        };
-        if let Some((unread, next)) = &self.walked {
-            walk.passed += unread.next as u64;
-            walk.total = next.total;
+    pub fn anew(&self) -> Live {
+        Live {
+            db: self.db,
+            scope: self.scope,
+            checksum: self.checksum,
+            coverage: self.coverage,
+            ..Live::new(self.id(), self.index.schema().clone())
         }
-        (walk.passed as f64 / walk.total.max(1) as f64).min(0.99)
+    }
+
+    pub fn id(&self) -> u64 {
+        self.life.id
+    }
+
+    /// Whether a query that uses so many of the first fields must wait for the build.
+    pub fn lacks(&self, fields: usize) -> bool {
+        self.build.is_some() && fields.max(1) > self.built_fields
+    }
+
+    /// Whether the key of a note must be read. With SKIPINITIALSCAN, reading a key that was not written would add it.
+    pub fn follows(&self, entry: &JournalEntry) -> bool {
+        let is_own = |since| entry.position >= since && entry.scope == self.scope;
+        self.coverage.since.is_none_or(is_own)
+    }
+
+    pub fn note_use(&self) {
+        if self.index.schema().idle_seconds_max.is_some() {
+            *self.used_at.lock() = Instant::now();
+        }
+    }
+
+    /// Whether the time of a temporary index is up.
+    pub fn is_idle(&self) -> bool {
+        let seconds_max = self.index.schema().idle_seconds_max;
+        seconds_max.is_some_and(|seconds| self.used_at.lock().elapsed().as_secs() >= seconds)
+    }
+
+    pub fn sizes(&self) -> Sizes {
+        let mut sizes = Sizes {
+            deleted: self.index.deleted_bytes(),
+            ..Sizes::default()
+        };
+        for (number, part) in self.index.parts() {
+            sizes.all += part.len() as u64;
+            if !self.stored.contains_key(&number) {
+                sizes.unstored += part.len() as u64;
+            }
+        }
+        sizes
     }
 }

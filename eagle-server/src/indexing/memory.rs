@@ -163,19 +163,14 @@ impl Memory {
         store()
     }
 
-    /// Counts the garbage anew, and decides how the work goes on.
-    pub(super) fn recount(&self, keyspace: &Keyspace, state: &State) -> Verdict {
+    /// Counts the garbage anew, and decides how the work goes on. The parts in the pool are counted only if it `has_freed` some.
+    pub(super) fn recount(&self, keyspace: &Keyspace, state: &State, has_freed: bool) -> Verdict {
         let limit = self.limit();
-        let deleted: u64 = state
-            .indexes
-            .iter()
-            .map(|live| live.index.deleted_bytes())
-            .sum();
-        let parts = state.indexes.iter().flat_map(|live| live.index.parts());
-        let living = parts.map(|(_, part)| part.len() as u64).sum::<u64>() - deleted;
+        let deleted = state.indexes.sizes.deleted;
+        let living = state.indexes.sizes.all - deleted;
         let used = keyspace.used_bytes() + keyspace.clock_bytes();
         self.change(|counts| {
-            if counts.storing == 0 {
+            if has_freed && counts.storing == 0 {
                 let parts = keyspace.index_parts();
                 counts.parts = parts.iter().map(|part| part.as_ref().len() as u64).sum();
             }

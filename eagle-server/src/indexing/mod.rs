@@ -9,36 +9,45 @@
 //! One thread at a time has the *turn*, and replaces the published [`State`]. That thread may wait for slots, so a thread that
 //! has slots locked never asks for the turn: it advances a private copy of the state.
 
+mod building;
 mod checkpoint;
 pub(crate) mod jobs;
 mod live;
 mod memory;
+mod merging;
 mod opened;
+mod reading;
+mod redefining;
+mod registry;
+mod shared_map;
 mod source;
 mod state;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use eagle_persist::indexes::{define, definitions, undefine};
+pub(crate) use eagle_persist::indexes::{alias_holders, count, define, definitions, undefine};
 pub(crate) use memory::Limit;
 pub(crate) use opened::Opened;
 pub(crate) use source::StoredJson;
+pub(crate) use state::Need;
 
 use arc_swap::ArcSwap;
 use checkpoint::Checkpoint;
 use eagle_base::clock::unix_ms;
 use eagle_core::store::{Keyspace, View};
+use eagle_persist::indexes::{definition, schema_of};
 use eagle_search::index::Stats;
 use eagle_search::schema::Schema;
 use eagle_search::{Deadline, Error};
 use jobs::Bell;
-use live::Live;
+use live::{Life, Live};
 use parking_lot::{Mutex, MutexGuard};
 use source::{Interrupt, Source};
 use state::State;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// How long FT.INFO helps to catch up and to build before it reports the progress.
 const STATUS_WAIT: Duration = Duration::from_millis(500);
@@ -59,7 +68,7 @@ pub(crate) struct Indexes {
     /// Wakes the thread for large merges.
     merger: Bell,
     /// The life of the index in the last large merge, whether that merge builds graphs, and the flag that cancels it.
-    merging: Mutex<Option<(u64, bool, Arc<AtomicBool>)>>,
+    merging: Mutex<Option<(Life, bool, Arc<AtomicBool>)>>,
     /// Writers have waited too long for deleted documents to be dropped, so merges give up their graphs.
     is_purge_urgent: AtomicBool,
     /// The stored parts are to be checked.
@@ -103,25 +112,30 @@ impl Indexes {
     }
 
     /// Advances the state until the index has all changes so far. Returns the last state, and whether it got that far in time.
-    fn prepare(&self, mut source: Source<'_>, db: u8, name: &[u8]) -> (Arc<State>, bool) {
+    fn prepare(&self, mut source: Source<'_>, mut need: Need<'_>) -> (Arc<State>, bool) {
         let keyspace = source.keyspace;
+        // One step reads all keys then, so that is worth the wait.
+        if keyspace.len(need.db) < state::STEP_KEYS as u64 && !self.memory.is_exhausted() {
+            need.fields = usize::MAX;
+        }
         let goal = state::Goal::present(keyspace);
         let mut state = self.state(keyspace);
-        let unbuilt = state.find(db, name).filter(|live| live.build.is_some());
-        let helper = unbuilt
+        if let Some(live) = state.find(need) {
+            live.note_use();
+        }
+        let helper = state
+            .awaited(need)
             .filter(|_| source.view.is_none())
-            .map(|live| live.helper.clone());
+            .map(|build| build.helper.clone());
         let help = helper.as_ref().map(|helper| helper.try_lock());
         if let Some(None) = help {
             return (state, false);
         }
         let mut build_steps = 0;
-        while !state.is_ready(goal, db, name, source.now_ms) {
+        while !state.is_ready(goal, need, source.now_ms) {
             source.limit = self.memory.limit();
-            let unbuilt = state
-                .find(db, name)
-                .filter(|live| live.build.is_some() && state.has_reached(goal));
-            build_steps += usize::from(unbuilt.is_some_and(|live| live.walked.is_none()));
+            let unbuilt = state.awaited(need).filter(|_| state.has_reached(goal));
+            build_steps += usize::from(unbuilt.is_some_and(|build| build.walked.is_none()));
             let is_too_much = source.view.is_some()
                 && (build_steps > LOCKED_BUILD_STEPS_MAX
                     || unbuilt.is_some() && state.unstored_bytes() > source.limit.excess_bytes());
@@ -131,7 +145,7 @@ impl Indexes {
             {
                 return (state, false);
             }
-            let step = |state: &mut State| state.step_for(source, goal, db, name);
+            let step = |state: &mut State| state.step_for(source, goal, need);
             let next = if source.view.is_some() {
                 let mut private = State::clone(&state);
                 step(&mut private).map(|()| Arc::new(private))
@@ -146,34 +160,32 @@ impl Indexes {
     fn open_from<'s>(
         &self,
         source: Source<'s>,
-        db: u8,
-        name: &[u8],
+        need: Need<'_>,
     ) -> Result<Option<Opened<'s>>, Error> {
-        let (state, is_ready) = self.prepare(source, db, name);
-        match state.find(db, name) {
+        let (state, is_ready) = self.prepare(source, need);
+        match state.find(need) {
             live if is_ready => Ok(live.map(|live| Opened::new(source, &state, live))),
-            Some(live) if live.build.is_some() && self.memory.is_exhausted() => Err(
+            Some(live) if live.lacks(need.fields) && self.memory.is_exhausted() => Err(
                 "SEARCH_OOM The index cannot be built further until there is room below maxmemory"
                     .into(),
             ),
             Some(live) if live.build.is_some() => Err(format!(
                 "TRYAGAIN The index is still being built ({:.0}% done). FT.INFO shows the progress",
-                (100.0 * live.progress()).floor()
+                (100.0 * state.progress(live)).floor()
             )
             .into()),
             _ => Err(Interrupt::Timeout.into()),
         }
     }
 
-    /// The index with this name or alias, with all changes so far. It blocks, and the caller must have no slot locked.
+    /// An index with all changes so far. It blocks, and the caller must have no slot locked.
     pub(crate) fn open<'s>(
         &self,
         keyspace: &'s Keyspace,
-        db: u8,
-        name: &[u8],
+        need: Need<'_>,
         deadline: Deadline,
     ) -> Result<Option<Opened<'s>>, Error> {
-        self.open_from(Source::new(keyspace, unix_ms(), deadline), db, name)
+        self.open_from(Source::new(keyspace, unix_ms(), deadline), need)
     }
 
     /// Like [`Indexes::open`] for a view that has all slots locked. The index has that view's own changes too. With a
@@ -181,18 +193,18 @@ impl Indexes {
     pub(crate) fn open_within<'s>(
         &self,
         view: &'s View<'_>,
-        db: u8,
-        name: &[u8],
+        need: Need<'_>,
         deadline: Deadline,
     ) -> Result<Option<Opened<'s>>, Error> {
-        self.open_from(Source::within(view, deadline), db, name)
+        self.open_from(Source::within(view, deadline), need)
     }
 
     fn status_from(&self, source: Source<'_>, db: u8, name: &[u8]) -> Option<(Stats, f64)> {
-        let (state, is_ready) = self.prepare(source, db, name);
-        let progress = |live: &Live| live.progress().min(if is_ready { 1.0 } else { 0.99 });
+        let need = Need::whole(db, name);
+        let (state, is_ready) = self.prepare(source, need);
+        let progress = |live: &Live| state.progress(live).min(if is_ready { 1.0 } else { 0.99 });
         let found = state
-            .find(db, name)
+            .find(need)
             .map(|live| (live.index.stats(), progress(live)));
         // Without the time to read the definitions, the index may be a new one.
         found.or_else(|| (!is_ready).then(Default::default))
@@ -221,15 +233,21 @@ impl Indexes {
     pub(crate) fn schema(&self, view: &View<'_>, db: u8, name: &[u8]) -> Option<Arc<Schema>> {
         let state = self.published(view.keyspace()).load();
         if state.version == Some(view.keyspace().definitions_version()) {
-            return state.find(db, name).map(|live| live.index.schema().clone());
+            return state
+                .indexes
+                .find(db, name)
+                .map(|live| live.index.schema().clone());
         }
-        let all = definitions(view, db);
-        let named = all.iter().find(|schema| schema.name == name);
-        let aliased = || {
-            all.iter()
-                .find(|schema| schema.aliases.iter().any(|alias| alias == name))
-        };
-        named.or_else(aliased).cloned()
+        let aliased = || definition(view, db, alias_holders(view, db, name).first()?);
+        let stored = definition(view, db, name).or_else(aliased)?;
+        let known = state
+            .indexes
+            .get(stored.id)
+            .filter(|live| live.checksum == xxh3_64(&stored.schema));
+        Some(known.map_or_else(
+            || Arc::new(schema_of(&stored)),
+            |live| live.index.schema().clone(),
+        ))
     }
 
     /// The figures of each index, and the share of it that is built, without catching up.
@@ -240,14 +258,45 @@ impl Indexes {
         let of = |live: &Arc<Live>| {
             (
                 live.index.stats(),
-                if is_known { live.progress() } else { 0.0 },
+                if is_known { state.progress(live) } else { 0.0 },
             )
         };
-        let mut figures: Vec<_> = state.indexes.iter().map(of).collect();
+        let mut figures: Vec<_> = state.indexes.all().map(of).collect();
         if !is_known && figures.is_empty() && keyspace.journal_is_on() {
             figures.push(Default::default());
         }
         figures
+    }
+
+    /// The temporary indexes whose time is up, each with its database. One that this node does not `decide` on counts as used.
+    pub(crate) fn idle(
+        &self,
+        keyspace: &Keyspace,
+        decide: impl Fn(&Schema) -> bool,
+    ) -> Vec<(u8, Arc<Schema>)> {
+        let state = self.state.get().map(|_| self.state(keyspace));
+        let Some(state) = state.filter(|state| state.indexes.temporary > 0) else {
+            return Vec::new();
+        };
+        let mut idle = Vec::new();
+        for live in state.indexes.all() {
+            let schema = live.index.schema();
+            if schema.idle_seconds_max.is_some() && !decide(schema) {
+                live.note_use();
+            } else if live.is_idle() {
+                idle.push((live.db, schema.clone()));
+            }
+        }
+        idle
+    }
+
+    /// Whether a result of [`Indexes::idle`] still holds.
+    pub(crate) fn is_idle(&self, keyspace: &Keyspace, db: u8, schema: &Arc<Schema>) -> bool {
+        let state = self.state(keyspace);
+        let (_, redefined) = keyspace.redefined_since(state.version.unwrap_or(0));
+        let live = state.indexes.named(db, &schema.name);
+        live.is_some_and(|live| Arc::ptr_eq(live.index.schema(), schema) && live.is_idle())
+            && redefined.is_some_and(|names| !names.contains(&(db, schema.name.clone())))
     }
 
     /// Counts the documents of an evicted key as freed. Call it after the removal, while the key's slot is locked.

@@ -4,6 +4,7 @@ use super::live::Live;
 use super::source::Source;
 use super::state::State;
 use eagle_core::store::View;
+use eagle_persist::indexes::definition;
 use eagle_search::index::Index;
 use eagle_search::{Error, Keys, Record};
 use std::cell::Cell;
@@ -51,9 +52,9 @@ impl<'s> Opened<'s> {
     /// Whether the index still belongs to its database.
     fn is_defined(&self, view: &View<'_>) -> bool {
         let version = Some(self.source.keyspace.definitions_version());
-        let definitions = || view.index_definitions(self.live.db);
         if self.version.get() != version {
-            let is_there = definitions().iter().any(|one| one.id == self.live.id);
+            let stored = definition(view, self.live.db, &self.index().schema().name);
+            let is_there = stored.is_some_and(|stored| stored.id == self.live.id());
             self.version.set(version.filter(|_| is_there));
         }
         self.version.get() == version

@@ -36,7 +36,7 @@ impl eagle_json::Pieces for StoredJson<'_> {
 pub(super) enum Interrupt {
     /// A slot or the turn was not free in time.
     Timeout,
-    /// The definitions are no longer those of the state.
+    /// The index is no longer one of its database.
     Redefined,
 }
 

@@ -52,7 +52,7 @@ impl Fixture {
 
     fn define(&self, name: &[u8]) {
         let schema = Schema::parse(&[name, b"SCHEMA", b"t", b"TAG"]).unwrap();
-        self.write(|view| define(view, 0, &schema).unwrap());
+        self.write(|view| drop(define(view, 0, &schema, true).unwrap()));
     }
 
     fn jobs(&self) -> Jobs<'_> {
@@ -71,12 +71,15 @@ impl Fixture {
     }
 
     fn live(&self) -> Arc<Live> {
-        self.indexes.state(&self.keyspace).indexes[0].clone()
+        let state = self.indexes.state(&self.keyspace);
+        state.indexes.named(0, b"i").unwrap().clone()
     }
 
     /// The number of documents that a query finds.
     fn count(&self) -> Result<u64, Error> {
-        let opened = self.indexes.open_from(self.source(), 0, b"i")?;
+        let opened = self
+            .indexes
+            .open_from(self.source(), Need::whole(0, b"i"))?;
         Ok(opened.unwrap().index().stats().documents)
     }
 
@@ -136,16 +139,39 @@ fn notes_are_not_passed_before_a_new_definition_is_read() {
     assert!(state.catch_up(f.source()).is_ok());
     f.define(b"new");
     f.put(b"other");
-    let outcome = state.read_notes(f.source());
-    assert!(matches!(outcome, Err(Interrupt::Redefined)));
+    let position = state.position;
+    assert!(state.read_notes(f.source()).is_ok());
+    assert!(state.position == position && position < f.keyspace.journal_head());
+}
+
+#[test]
+fn a_definition_or_a_write_touches_only_its_own_index_and_new_indexes_share_a_walk() {
+    let f = Fixture::new(None);
+    let create = |view: &mut View<'_>, name: &[u8]| {
+        let schema =
+            Schema::parse(&[name, b"PREFIX", b"1", name, b"SCHEMA", b"t", b"TAG"]).unwrap();
+        define(view, 0, &schema, true).unwrap();
+    };
+    f.write(|view| (0..500).for_each(|n| create(view, format!("{n}:").as_bytes())));
+    assert_eq!(f.count(), Ok(1));
+    let before = f.indexes.state(&f.keyspace);
+    assert!(before.builds.is_empty());
+    f.write(|view| create(view, b"new:"));
+    f.put(b"7:key");
+    assert_eq!(f.count(), Ok(2));
+    let state = f.indexes.state(&f.keyspace);
+    let changed = state.indexes.changed_since(before.indexes.tick());
+    let mut names = Vec::from_iter(changed.map(|live| &live.index.schema().name[..]));
+    names.sort_unstable();
+    assert_eq!(names, [&b"7:"[..], b"i", b"new:"]);
 }
 
 #[test]
 fn only_one_query_at_a_time_builds_an_index() {
     let f = Fixture::new(None);
     assert!(f.jobs().update(State::catch_up).is_ok());
-    let live = f.live();
-    let other_query = live.helper.lock();
+    let state = f.indexes.state(&f.keyspace);
+    let other_query = state.builds[0].helper.lock();
     assert!(f.count().unwrap_err().starts_with("TRYAGAIN"));
     drop(other_query);
     assert_eq!(f.count(), Ok(1));

@@ -4,12 +4,11 @@ use super::Node;
 use super::cursors::Cursors;
 use super::search_threads::SearchThreads;
 use crate::indexing::Indexes;
-use eagle_cluster::sharing::{Spread, Subject};
+use eagle_cluster::sharing::{Spread, Subject, file::Log};
 use eagle_persist::shm_pool::ShmPool;
 use eagle_search::schema::Schema;
 use parking_lot::{Mutex, RwLock};
-use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 #[derive(Default)]
@@ -21,15 +20,25 @@ pub(crate) struct Services {
     pub search_threads: SearchThreads,
     /// Slots are locked before this lock, never after it.
     pub definitions: RwLock<Shared>,
-    /// The path of the file, and the digest of the catalogue in it. Queries never wait for this lock.
-    pub definitions_file: Mutex<Option<(PathBuf, u64)>>,
+    /// The file, and the digest of the catalogue in it. Queries never wait for this lock.
+    pub definitions_file: Mutex<Option<(Log, u64)>>,
+    /// The version of the pool's definitions that was last compared with the catalogue. It is locked before any slot.
+    pub definitions_compared: Mutex<Option<u64>>,
 }
+
+/// The databases and names of some indexes; `None` stands for all.
+pub(crate) type IndexNames = Option<BTreeSet<(u8, Vec<u8>)>>;
 
 /// This node's copy of the cluster's index definitions.
 pub(crate) struct Shared {
     pub spread: Spread,
     /// The decoded values of the catalogue, by database and name.
     pub schemas: BTreeMap<(u8, Vec<u8>), Arc<Schema>>,
+    /// The database, an alias, and the name of an index that has it.
+    pub aliases: BTreeSet<(u8, Vec<u8>, Vec<u8>)>,
+    /// The changes that the file may lack, and those that the pool may lack.
+    pub unstored: IndexNames,
+    pub unapplied: IndexNames,
 }
 
 impl Default for Shared {
@@ -37,6 +46,9 @@ impl Default for Shared {
         Shared {
             spread: Spread::new(Subject::Indexes),
             schemas: BTreeMap::new(),
+            aliases: BTreeSet::new(),
+            unstored: None,
+            unapplied: None,
         }
     }
 }

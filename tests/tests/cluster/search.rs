@@ -380,3 +380,73 @@ fn an_alias_that_moves_at_another_node_moves_at_a_replica_too() {
         assert_eq!(at(&replica, "FT.INFO alias").items()[1].text(), index);
     }
 }
+
+#[test]
+fn skipinitialscan_and_temporary_hold_on_all_nodes() {
+    let cluster = patient(Cluster::forwarding());
+    let (nodes, client) = (&cluster.nodes, &mut cluster.nodes[0].client());
+    for n in 0..20 {
+        run(client, &format!("HSET k{n} n {n}")).int();
+    }
+    spread(
+        nodes,
+        client,
+        "FT.CREATE docs SKIPINITIALSCAN SCHEMA n NUMERIC",
+    );
+    for n in 15..30 {
+        run(client, &format!("HSET k{n} n {n}")).int();
+    }
+    assert_eq!(count(client, "docs"), 15);
+    spread(nodes, client, "FT.DROPINDEX docs DD");
+    assert_eq!(run(client, "DBSIZE").int(), 15);
+
+    // Only the last node is asked, and another one decides when the time is up.
+    let asking = &mut nodes[2].client();
+    spread(
+        nodes,
+        client,
+        "FT.CREATE used TEMPORARY 3 PREFIX 1 k1 SCHEMA n NUMERIC",
+    );
+    run(
+        client,
+        "FT.CREATE idle TEMPORARY 4 PREFIX 2 k2 k3 SCHEMA n NUMERIC",
+    )
+    .ok();
+    wait_until("the idle index to be dropped", PATIENCE, || {
+        assert_eq!(count(asking, "used"), 6);
+        nodes
+            .iter()
+            .all(|node| listed(&mut node.client()) == ["used"])
+    });
+    assert_eq!(run(client, "DBSIZE").int(), 13);
+}
+
+#[test]
+fn a_change_among_many_indexes_is_appended_to_their_file() {
+    let mut cluster = patient(Cluster::forwarding());
+    let client = &mut cluster.nodes[0].client();
+    let lines = (0..300).map(|n| format!("FT.CREATE i{n} PREFIX 1 {n}: SCHEMA t TAG"));
+    run(client, "MULTI").ok();
+    lines.for_each(|line| assert_eq!(run(client, &line).error(), None));
+    run(client, "EXEC");
+    wait_until("the definitions to spread", PATIENCE, || {
+        cluster
+            .nodes
+            .iter()
+            .all(|node| listed(&mut node.client()).len() == 300)
+    });
+    // This also waits until the earlier changes are stored.
+    run(client, "FT.DROPINDEX i0").ok();
+    let path = cluster.nodes[1].dir().join("nodes.conf.indexes");
+    let before = std::fs::read(&path).unwrap();
+    run(client, "FT.ALIASADD alias i7").ok();
+    wait_until("the file to change", PATIENCE, || {
+        std::fs::read(&path).unwrap() != before
+    });
+    assert!(std::fs::read(&path).unwrap().starts_with(&before));
+    cluster.nodes[1].kill9();
+    cluster.nodes[1].start();
+    cluster.wait_agreed();
+    run(client, "HSET 7:key t x").int();
+    assert_eq!(count(&mut cluster.nodes[1].client(), "alias"), 1);
+}

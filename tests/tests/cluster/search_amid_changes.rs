@@ -1,4 +1,4 @@
-//! Generated queries at any node equal a plain scan of a model, while clients write, slots move and nodes fail.
+//! Generated queries at any node equal a plain scan of a model, while clients write, definitions change, slots move and nodes fail.
 
 use super::move_pair::{PATIENCE, run};
 use super::search::{patient, spread};
@@ -387,6 +387,14 @@ fn queries_equal_a_plain_scan() {
         };
         for seed in seeds.by_ref().take_while(|_| !is_over.load(Relaxed)) {
             println!("seed {seed}");
+            let mut definer = User::new(&ports, seed);
+            for line in [
+                format!("FT._ALTERIFNX docs SCHEMA ADD tag AS tag{} TAG", seed % 100),
+                format!("FT._DROPINDEXIFX other{}", seed % 2),
+                format!("FT._CREATEIFNX other{} SCHEMA n NUMERIC", seed % 2),
+            ] {
+                definer.call(&Vec::from_iter(line.split(' ')));
+            }
             disturb(&mut cluster, seed, &|| await_queries(2));
             await_queries(20);
         }

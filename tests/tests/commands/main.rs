@@ -41,6 +41,7 @@ mod script_dialects;
 mod script_threads;
 mod scripting;
 mod search_commands;
+mod search_definitions;
 mod search_memory;
 mod search_page;
 mod search_syntax;

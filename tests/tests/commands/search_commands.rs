@@ -205,19 +205,16 @@ fn with_many_keys() -> (Server, Client) {
 
 #[test]
 fn a_transaction_does_not_hold_up_writers_to_build_an_index() {
-    let (server, mut client) = with_many_keys();
+    let (_server, mut client) = with_many_keys();
     expect(
         &mut client,
         "
         MULTI => OK
-        FT.CREATE i SKIPINITIALSCAN SCHEMA t TAG => QUEUED
+        FT.CREATE i SCHEMA t TAG => QUEUED
         FT.SEARCH i * LIMIT 0 0 => QUEUED
         EXEC => TRYAGAIN
         FT.SEARCH i * LIMIT 0 0 => [:10000]",
     );
-    wait_until("the warning", PATIENCE, || {
-        server.log().contains("SKIPINITIALSCAN has no effect")
-    });
 }
 
 #[test]
@@ -234,20 +231,6 @@ fn an_index_counts_as_being_built_from_the_moment_of_its_definition() {
         );
         expect(&mut server.client(), &lines);
     }
-}
-
-#[test]
-fn altering_an_index_with_skipinitialscan_warns_that_all_keys_are_covered() {
-    let (server, mut client) = filled();
-    expect(
-        &mut client,
-        "
-        FT.ALTER i SKIPINITIALSCAN SCHEMA ADD u TAG => OK
-        FT.SEARCH i @u:{z} NOCONTENT => [:1, a2]",
-    );
-    wait_until("the warning", PATIENCE, || {
-        server.log().contains("SKIPINITIALSCAN has no effect")
-    });
 }
 
 #[test]

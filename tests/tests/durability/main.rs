@@ -53,6 +53,7 @@ mod restore_checks;
 mod role_changes;
 mod room;
 mod safe_endings;
+mod search_amid_definitions;
 mod search_dictionaries;
 mod search_indexes;
 mod search_moving;

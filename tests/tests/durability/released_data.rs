@@ -41,6 +41,21 @@ fn a_released_pool_is_served() {
 }
 
 #[test]
+fn the_indexes_of_a_released_pool_can_be_changed_without_a_rebuild() {
+    let recording = &Recording::all("server-2eb158e-indexes")[0];
+    let mut server = start(recording, "no", &["eagle.pool"]);
+    for line in [
+        "FT.ALTER library SCHEMA ADD more TAG",
+        "FT.CREATE new SCHEMA more TAG",
+        "FT.DROPINDEX new",
+    ] {
+        server.client().call(&Vec::from_iter(line.split(' '))).ok();
+    }
+    read_change_and_kill(recording, &mut server);
+    assert!(!server.log().contains("built anew"));
+}
+
+#[test]
 fn a_released_snapshot_is_loaded() {
     for recording in all_but(&[]) {
         read_change_and_kill(&recording, &mut start(&recording, "no", &["dump.rdb"]));

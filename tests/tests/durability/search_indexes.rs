@@ -425,8 +425,8 @@ fn indexes_with_a_damaged_list_of_parts_are_built_anew() {
     call(client, "HSET k tag a");
     assert_eq!(count(client, "i"), 1);
     assert!(server.stop().success());
-    // A list has these words for the walk of a built index. `eagle-core/FORMAT.md` has the words around them.
-    let walk = [16384u64, 0, 0, 0].map(u64::to_le_bytes);
+    // A list has these words for the walk of a built index with one field. `eagle-core/FORMAT.md` has the words around them.
+    let walk = [16384u64 + (1 << 16), 0, 0, 0].map(u64::to_le_bytes);
     let bytes = std::fs::read(&pool).unwrap();
     let word = |at: usize| u64::from_le_bytes(*bytes[at..].first_chunk().unwrap());
     let has_length_of_list =

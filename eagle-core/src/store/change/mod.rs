@@ -98,7 +98,7 @@ impl<'a> Change<'_, 'a> {
         if self.keyspace.journal_is_on()
             && here.is_some_and(|here| is_searchable(here.blob.value_type(&reader)))
         {
-            self.keyspace.journal_key(db, key);
+            self.keyspace.journal_key(&reader, db, key);
         }
         let settings = self.keyspace.settings();
         let clock = match (settings.fresh_clock(), &here) {
@@ -205,7 +205,8 @@ impl<'a> Change<'_, 'a> {
         let is_noted =
             |here: FoundEntry| is_searchable(here.blob.value_type(&self.writer.reader()));
         if is_covered && !place.here.is_some_and(is_noted) {
-            self.keyspace.journal_key(place.db, place.key);
+            self.keyspace
+                .journal_key(&self.writer.reader(), place.db, place.key);
         }
     }
 

@@ -12,7 +12,7 @@ impl View<'_> {
     /// Removes all keys and search indexes of `db`, in constant time. Needs [`Access::All`](crate::store::Access::All).
     pub fn flush_db(&mut self, db: u8) -> Result<(), StoreError> {
         assert!(self.locks.all(), "FLUSHDB locks all slots");
-        if self.len(db) == 0 && self.keyspace().definitions_block(&self.reader(), db) == 0 {
+        if self.len(db) == 0 && !self.keyspace().has_definitions(&self.reader(), db) {
             return Ok(());
         }
         self.keyspace().raise_definitions_version();

@@ -14,10 +14,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use super::prefixes::Prefixes;
 use super::{Guard, Keyspace};
 use crate::pmem::{Offset, OutOfSpace};
+use crate::store::blocks::Reader;
 use crate::store::root::{self, STAGED};
-use crate::store::{SLOTS, key_slot};
+use crate::store::{IndexDefinition, SLOTS, key_slot};
 
 /// Bytes of the journal's block: a line with the head, then the ring.
 pub(in crate::store) const JOURNAL_BYTES: usize = 1 << 20;
@@ -30,8 +32,13 @@ const KEY_BYTES_MAX: usize = 4088;
 /// The bytes before the head that are intact, even if a crash has interrupted a note.
 const INTACT_BYTES: u64 = RING_BYTES - 8 - KEY_BYTES_MAX as u64;
 
-/// Marks the first word of a note that names a slot. Otherwise that word is the length of a key.
+/// Marks the first word of a note that names a slot. Otherwise that word has the length of a key, and its scope above that.
 const SLOT_MARK: u64 = 1 << 63;
+const SCOPE_SHIFT: u32 = 16;
+
+/// The most changes of single definitions that are remembered, and the longest name among them.
+const REDEFINED_MAX: usize = 4096;
+const REDEFINED_BYTES_MAX: usize = 1024;
 
 /// The most notes in memory. Older ones are lost.
 const NOTES_MAX: usize = 1 << 22;
@@ -45,22 +52,36 @@ pub enum JournalNote {
     Slot(u16),
 }
 
+/// A note with its place in the journal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JournalEntry {
+    /// The position before the note.
+    pub position: u64,
+    /// The [scope](crate::store::View::index_scope) of the key's database; 0 for a slot.
+    pub scope: u64,
+    /// What may have changed.
+    pub note: JournalNote,
+}
+
 #[derive(Default)]
 pub(in crate::store) struct Journal {
     /// Whether there is any prefix.
     is_on: AtomicBool,
     is_behind: AtomicBool,
-    /// Ascending, and none begins with another.
-    prefixes: ArcSwap<Vec<Vec<u8>>>,
+    prefixes: ArcSwap<Prefixes>,
     definitions_version: AtomicU64,
+    /// The version that the last change of whole databases has set.
+    databases_version: AtomicU64,
+    /// For each of the last versions, the database and the name of the definition that has changed.
+    redefined: Mutex<VecDeque<(u8, Vec<u8>)>>,
     /// Boxed, so that its writers do not share a line with the flags that all commands read.
     notes: Box<Mutex<Notes>>,
 }
 
 #[derive(Default)]
 struct Notes {
-    /// Each note with its position.
-    queue: VecDeque<(u64, JournalNote)>,
+    queue: VecDeque<JournalEntry>,
     /// No reader has got the last note, so that note also stands for further changes of the same key.
     is_last_unread: bool,
     /// The position beyond which the journal is behind.
@@ -88,13 +109,17 @@ impl Keyspace {
         Ok(())
     }
 
-    /// Has the keys with these prefixes noted from now on, and those with the present prefixes too if it `widens`.
-    pub(in crate::store) fn journal_prefixes(&self, mut prefixes: Vec<Vec<u8>>, widens: bool) {
-        if widens {
-            prefixes.extend_from_slice(&self.journal.prefixes.load());
-        }
-        prefixes.sort_unstable();
-        prefixes.dedup_by(|later, kept| later.starts_with(kept));
+    /// Has the keys that these definitions cover noted from now on, and those with the present prefixes too if it `widens`.
+    pub(in crate::store) fn journal_prefixes<'p>(
+        &self,
+        definitions: impl Iterator<Item = &'p IndexDefinition>,
+        widens: bool,
+    ) {
+        let added = definitions.flat_map(|one| one.prefixes.iter().map(Vec::as_slice));
+        let prefixes = match widens {
+            true => self.journal.prefixes.load().with(added),
+            false => Prefixes::default().with(added),
+        };
         self.journal.is_on.store(!prefixes.is_empty(), Relaxed);
         self.journal.prefixes.store(Arc::new(prefixes));
     }
@@ -107,31 +132,30 @@ impl Keyspace {
 
     /// Whether an index of any database may cover this name.
     pub fn journal_covers(&self, key: &[u8]) -> bool {
-        let prefixes = self.journal.prefixes.load();
-        let before = &prefixes[..prefixes.partition_point(|prefix| **prefix <= *key)];
-        before.last().is_some_and(|prefix| key.starts_with(prefix))
+        self.journal.prefixes.load().cover(key)
     }
 
     /// Notes a key that is about to change, if an index may cover it.
     #[inline(never)]
-    pub(in crate::store) fn journal_key(&self, db: u8, key: &[u8]) {
+    pub(in crate::store) fn journal_key(&self, reader: &Reader<'_>, db: u8, key: &[u8]) {
         if db & STAGED == 0 && self.journal_covers(key) {
-            self.append_note(JournalNote::Key(key.into()));
+            self.append_note(self.index_scope(reader, db), JournalNote::Key(key.into()));
         }
     }
 
     /// Notes a slot whose keys are about to be removed.
     pub(in crate::store) fn journal_slot(&self, slot: u16) {
         if self.journal_is_on() {
-            self.append_note(JournalNote::Slot(slot));
+            self.append_note(0, JournalNote::Slot(slot));
         }
     }
 
-    fn append_note(&self, note: JournalNote) {
+    fn append_note(&self, scope: u64, note: JournalNote) {
         let block = self.journal_block().expect("an index has made the journal");
-        let words = encode(&note);
+        let words = encode(scope, &note);
         let mut notes = self.journal.notes.lock();
-        if notes.is_last_unread && notes.queue.back().is_some_and(|(_, last)| *last == note) {
+        let is_same = |last: &JournalEntry| last.scope == scope && last.note == note;
+        if notes.is_last_unread && notes.queue.back().is_some_and(is_same) {
             return;
         }
         let position = self.pool.load_u64(block, Relaxed);
@@ -146,7 +170,11 @@ impl Keyspace {
         if notes.queue.len() == NOTES_MAX {
             notes.queue.pop_front();
         }
-        notes.queue.push_back((position, note));
+        notes.queue.push_back(JournalEntry {
+            position,
+            scope,
+            note,
+        });
         notes.is_last_unread = true;
         if notes.limit.is_some_and(|limit| head > limit) {
             self.journal.is_behind.store(true, Relaxed);
@@ -161,9 +189,15 @@ impl Keyspace {
 
     /// Up to `count` notes from `position` on, and the position after them; `None` if any of them is lost.
     pub fn journal_since(&self, position: u64, count: usize) -> Option<(Vec<JournalNote>, u64)> {
+        let (entries, end) = self.journal_entries(position, count)?;
+        Some((entries.into_iter().map(|entry| entry.note).collect(), end))
+    }
+
+    /// Like [`Keyspace::journal_since`], with the position and the scope of each note.
+    pub fn journal_entries(&self, position: u64, count: usize) -> Option<(Vec<JournalEntry>, u64)> {
         let mut notes = self.journal.notes.lock();
         let head = self.journal_head();
-        let floor = notes.queue.front().map_or(head, |(at, _)| *at);
+        let floor = notes.queue.front().map_or(head, |entry| entry.position);
         let behind = head.checked_sub(position)?;
         if position < floor {
             let block = self.journal_block().filter(|_| behind <= INTACT_BYTES)?;
@@ -172,10 +206,15 @@ impl Keyspace {
             }
         }
         notes.is_last_unread = false;
-        let first = notes.queue.partition_point(|(at, _)| *at < position);
+        let first = notes
+            .queue
+            .partition_point(|entry| entry.position < position);
         let mut rest = notes.queue.range(first..);
-        let found = rest.by_ref().take(count).map(|(_, note)| note.clone());
-        Some((found.collect(), rest.next().map_or(head, |(at, _)| *at)))
+        let found = rest.by_ref().take(count).cloned();
+        Some((
+            found.collect(),
+            rest.next().map_or(head, |entry| entry.position),
+        ))
     }
 
     /// The head, for a reader that passes over all notes so far because it reads all keys.
@@ -186,22 +225,30 @@ impl Keyspace {
     }
 
     /// Reads notes from the ring; `None` if they are damaged.
-    fn read_notes(&self, block: Offset, mut at: u64, end: u64) -> Option<Vec<(u64, JournalNote)>> {
+    fn read_notes(&self, block: Offset, mut at: u64, end: u64) -> Option<Vec<JournalEntry>> {
         let word = |position| self.pool.load_u64(in_ring(block, position), Relaxed);
         let mut notes = Vec::new();
         while at < end {
             let (position, first) = (at, word(at));
             at += 8;
-            let note = if first <= KEY_BYTES_MAX as u64 {
+            let (scope, len) = (
+                (first & !SLOT_MARK) >> SCOPE_SHIFT,
+                first % (1 << SCOPE_SHIFT),
+            );
+            let note = if first < SLOT_MARK && len <= KEY_BYTES_MAX as u64 {
                 let bytes = (at..).step_by(8).flat_map(|at| word(at).to_le_bytes());
-                at += first.next_multiple_of(8);
-                JournalNote::Key(bytes.take(first as usize).collect())
+                at += len.next_multiple_of(8);
+                JournalNote::Key(bytes.take(len as usize).collect())
             } else if first ^ SLOT_MARK < SLOTS as u64 {
                 JournalNote::Slot(first as u16)
             } else {
                 return None;
             };
-            notes.push((position, note));
+            notes.push(JournalEntry {
+                position,
+                scope,
+                note,
+            });
         }
         (at == end).then_some(notes)
     }
@@ -210,7 +257,7 @@ impl Keyspace {
     pub fn journal_release(&self, position: u64) {
         const KEPT_CAPACITY: usize = 1 << 14;
         let queue = &mut self.journal.notes.lock().queue;
-        queue.drain(..queue.partition_point(|(at, _)| *at < position));
+        queue.drain(..queue.partition_point(|entry| entry.position < position));
         if queue.len() < KEPT_CAPACITY {
             queue.shrink_to(KEPT_CAPACITY);
         }
@@ -235,8 +282,44 @@ impl Keyspace {
         self.journal.definitions_version.load(SeqCst)
     }
 
-    /// Announces a change of definitions, or of whole databases. The caller has all slots locked.
+    /// The [version](Keyspace::definitions_version) that the last change of all definitions of a database has set, as by FLUSHDB
+    /// or SWAPDB.
+    pub fn databases_version(&self) -> u64 {
+        self.journal.databases_version.load(SeqCst)
+    }
+
+    /// The present version, and the databases and names of the definitions that may have changed since `version`; `None` if any
+    /// may have.
+    pub fn redefined_since(&self, version: u64) -> (u64, Option<Vec<(u8, Vec<u8>)>>) {
+        let redefined = self.journal.redefined.lock();
+        let present = self.definitions_version();
+        let first = redefined
+            .len()
+            .checked_sub(present.wrapping_sub(version) as usize);
+        (
+            present,
+            first.map(|first| redefined.range(first..).cloned().collect()),
+        )
+    }
+
+    /// Announces a change of whole databases, or of all their definitions. The caller has all slots locked.
     pub(in crate::store) fn raise_definitions_version(&self) {
+        let mut redefined = self.journal.redefined.lock();
+        redefined.clear();
+        let version = self.journal.definitions_version.fetch_add(1, SeqCst) + 1;
+        self.journal.databases_version.store(version, SeqCst);
+    }
+
+    /// Announces a change of one definition. The caller has all slots locked.
+    pub(in crate::store) fn note_redefinition(&self, db: u8, name: &[u8]) {
+        let mut redefined = self.journal.redefined.lock();
+        if redefined.len() == REDEFINED_MAX {
+            redefined.pop_front();
+        }
+        match db & STAGED == 0 && name.len() <= REDEFINED_BYTES_MAX {
+            true => redefined.push_back((db, name.to_vec())),
+            false => redefined.clear(),
+        }
         self.journal.definitions_version.fetch_add(1, SeqCst);
     }
 }
@@ -245,9 +328,11 @@ fn in_ring(block: Offset, position: u64) -> Offset {
     block.plus(RING_AT + position % RING_BYTES)
 }
 
-fn encode(note: &JournalNote) -> SmallVec<[u64; 16]> {
+fn encode(scope: u64, note: &JournalNote) -> SmallVec<[u64; 16]> {
     let (first, key): (u64, &[u8]) = match note {
-        JournalNote::Key(key) if key.len() <= KEY_BYTES_MAX => (key.len() as u64, key),
+        JournalNote::Key(key) if key.len() <= KEY_BYTES_MAX => {
+            (scope << SCOPE_SHIFT | key.len() as u64, key)
+        }
         JournalNote::Key(key) => (SLOT_MARK | u64::from(key_slot(key)), &[]),
         JournalNote::Slot(slot) => (SLOT_MARK | u64::from(*slot), &[]),
     };

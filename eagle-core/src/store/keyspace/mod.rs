@@ -9,6 +9,7 @@ mod locking;
 pub(super) mod paged;
 pub(super) mod parts;
 pub(super) mod prefetch;
+mod prefixes;
 mod ring;
 mod room;
 pub(super) mod section;

@@ -94,6 +94,49 @@ fn definitions_go_with_their_database() {
 }
 
 #[test]
+fn named_definitions_change_one_by_one_and_whole_across_a_crash() {
+    let sim = Sim::new(16 << 20, 3);
+    let mut store = open(&sim);
+    let put = |view: &mut View<'_>, name: u64, id: Option<u64>| {
+        view.set_index_definition(0, &name.to_be_bytes(), id.map(definition))
+            .unwrap();
+    };
+    run(&mut store, |view| {
+        (0..40).for_each(|name| put(view, name, Some(name)))
+    });
+    let (start, version) = (sim.points(), store.0.definitions_version());
+    run(&mut store, |view| {
+        put(view, 0, None);
+        put(view, 1, Some(100));
+        view.set_index_alias(0, b"alias", b"bytes").unwrap();
+    });
+    assert_eq!(
+        store.0.redefined_since(version).1.map(|names| names.len()),
+        Some(3)
+    );
+    run(&mut store, |view| view.flush_db(0)).unwrap();
+    assert_eq!(store.0.redefined_since(version).1, None);
+    drop(store);
+    let mut states = Vec::new();
+    each_crash(&sim, start, |store| {
+        let state = run(store, |view| {
+            let second = view
+                .index_definition(0, &1u64.to_be_bytes())
+                .map(|one| one.id);
+            (
+                view.index_definitions(0).len(),
+                second,
+                view.index_alias(0, b"alias").len(),
+            )
+        });
+        if !states.contains(&state) {
+            states.push(state);
+        }
+    });
+    assert_eq!(states, [(40, Some(1), 0), (39, Some(100), 5), (0, None, 0)]);
+}
+
+#[test]
 fn the_journal_notes_each_change_of_a_covered_key_and_no_other() {
     let store = &mut open(&Sim::new(16 << 20, 3));
     set(store, "doc:0");
@@ -139,7 +182,9 @@ fn the_ring_has_the_newest_notes_and_says_when_older_ones_are_lost() {
         .collect();
     let long = "b".repeat(5000);
     for key in keys.iter().chain([&long]) {
-        store.0.journal_key(0, key.as_bytes());
+        store
+            .0
+            .journal_key(&store.0.reader(&store.0.pin()), 0, key.as_bytes());
     }
     let keyspace = &store.0;
     let (_, later) = keyspace.journal_since(0, 100).expect("memory has all");

@@ -271,7 +271,9 @@ fn define_indexes(
     for (db, schemas) in schemas {
         let guard = keyspace.pin();
         let mut view = keyspace.view(worker, &guard, Access::All, 0);
-        indexes::define_all(&mut view, db, &schemas).map_err(LoadError::Store)?;
+        for schema in schemas {
+            indexes::define(&mut view, db, &schema, false).map_err(LoadError::Store)?;
+        }
         view.commit();
     }
     Ok(())

@@ -59,6 +59,7 @@ mod within;
 mod zset;
 
 pub use memory::key_bytes;
+pub(crate) use search::drop_idle as drop_idle_indexes;
 
 /// All data types and commands of this server. Their order is that of COMMAND, ACL CAT and the rules of ACL GETUSER.
 const TABLE: &[Part] = &[

@@ -70,7 +70,10 @@ fn create_one(
             continue;
         }
         if overwrites {
-            call(peer, schema, &[b"FT.DROPINDEX", &schema.name])?;
+            let mut request: Vec<&[u8]> = vec![b"FT.DROPINDEX", &schema.name];
+            // A temporary index would take the restored keys with it.
+            request.extend(schema.idle_seconds_max.map(|_| &b"_FORCEKEEPDOCS"[..]));
+            call(peer, schema, &request)?;
         } else {
             warn(&format!(
                 "{} has an index {} already, and keeps its definition.",
@@ -121,9 +124,8 @@ fn define(peer: &mut Peer<'_>, schema: &Schema) -> Result<(), Failure> {
     for alias in &schema.aliases {
         call(peer, schema, &[b"FT.ALIASUPDATE", alias, &schema.name])?;
     }
-    for (group, terms) in schema.synonyms.groups() {
-        let mut update: Vec<&[u8]> = vec![b"FT.SYNUPDATE", &schema.name, group];
-        update.extend(terms.iter().map(Vec::as_slice));
+    for list in schema.synonyms.lists() {
+        let update = [&[&b"FT.SYNUPDATE"[..], &schema.name], &list[..]].concat();
         call(peer, schema, &update)?;
     }
     Ok(())

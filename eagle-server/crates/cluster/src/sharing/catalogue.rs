@@ -74,16 +74,8 @@ impl Catalogue {
         entry
     }
 
-    /// Forgets the oldest deletions, so that at most `count_max` remain.
-    pub(super) fn limit_deletions(&mut self, count_max: usize) {
-        let deleted = self.iter().filter(|(_, entry)| entry.value.is_none());
-        let mut deleted: Vec<_> = deleted
-            .map(|(key, entry)| (entry.version, key.clone()))
-            .collect();
-        deleted.sort_unstable();
-        for (_, key) in deleted.iter().rev().skip(count_max) {
-            self.0.remove(key);
-        }
+    pub(super) fn forget(&mut self, key: &Key) -> Option<Entry> {
+        self.0.remove(key)
     }
 
     /// Takes an entry of another node, if it wins. Returns whether it did.

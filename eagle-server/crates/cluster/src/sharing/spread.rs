@@ -3,10 +3,10 @@
 //! A transport sends the result of [`Spread::change`] to all nodes, and reports the entries and digests that it receives. It
 //! exchanges all entries with a node that [is due](Spread::is_due). So a node that has missed a change gets it from any other.
 
-use super::{Catalogue, Key, wire};
+use super::{Catalogue, Entry, Key, Version, wire};
 use crate::NodeId;
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -44,7 +44,10 @@ pub enum Contact {
 pub struct Spread {
     subject: Subject,
     catalogue: Catalogue,
+    /// For indexes, which may be many, the sum of the hashes of the entries. Otherwise the hash of all entries.
     digest: u64,
+    /// The dropped indexes, the oldest first.
+    drops: BTreeSet<(Version, Key)>,
     contacts: BTreeMap<NodeId, (Contact, Instant)>,
 }
 
@@ -70,6 +73,11 @@ impl Spread {
         self.digest
     }
 
+    /// Whether a node with this digest has the same entries. Released versions give indexes the hash of all entries.
+    pub fn has_digest(&self, digest: u64) -> bool {
+        digest == self.digest || digest == xxh3_64(&self.entries())
+    }
+
     /// All entries, encoded.
     pub fn entries(&self) -> Vec<u8> {
         wire::entries(&self.catalogue)
@@ -79,7 +87,9 @@ impl Spread {
     pub fn change(&mut self, changes: Vec<Change>, origin: NodeId, now_ms: u64) -> Catalogue {
         let mut new = Catalogue::default();
         for (key, value) in changes {
+            let former = self.catalogue.get(&key).cloned();
             let entry = self.catalogue.change(key.clone(), value, origin, now_ms);
+            self.count(&key, former.as_ref(), Some(&entry));
             new.merge(&key, &entry);
         }
         self.update_digest();
@@ -88,18 +98,49 @@ impl Spread {
 
     /// Takes the entries that win, and returns their keys.
     pub fn merge(&mut self, theirs: &Catalogue) -> Vec<Key> {
-        let taken = self.catalogue.merge_all(theirs);
+        let mut taken = Vec::new();
+        for (key, entry) in theirs.iter() {
+            let former = self.catalogue.get(key).cloned();
+            if self.catalogue.merge(key, entry) {
+                self.count(key, former.as_ref(), Some(entry));
+                taken.push(key.clone());
+            }
+        }
         if !taken.is_empty() {
             self.update_digest();
         }
         taken
     }
 
-    fn update_digest(&mut self) {
-        if self.subject == Subject::Indexes {
-            self.catalogue.limit_deletions(DROPS_MAX);
+    /// Keeps the digest and the drops of indexes up to date, when an entry is replaced.
+    fn count(&mut self, key: &Key, former: Option<&Entry>, new: Option<&Entry>) {
+        if self.subject != Subject::Indexes {
+            return;
         }
-        self.digest = xxh3_64(&self.entries());
+        let hash = |entry: &Entry| {
+            let mut bytes = Vec::new();
+            wire::put_entry(&mut bytes, key, entry);
+            xxh3_64(&bytes)
+        };
+        let as_drop = |entry: &Entry| entry.value.is_none().then(|| (entry.version, key.clone()));
+        if let Some(drop) = former.and_then(as_drop) {
+            self.drops.remove(&drop);
+        }
+        self.drops.extend(new.and_then(as_drop));
+        let others = self.digest.wrapping_sub(former.map_or(0, hash));
+        self.digest = others.wrapping_add(new.map_or(0, hash));
+    }
+
+    fn update_digest(&mut self) {
+        if self.subject == Subject::Values {
+            self.digest = xxh3_64(&self.entries());
+        }
+        while self.drops.len() > DROPS_MAX
+            && let Some((_, key)) = self.drops.pop_first()
+        {
+            let former = self.catalogue.forget(&key);
+            self.count(&key, former.as_ref(), None);
+        }
     }
 
     pub fn note(&mut self, id: NodeId, contact: Contact, now: Instant) {

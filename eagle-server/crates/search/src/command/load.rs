@@ -86,7 +86,7 @@ impl<'a> Loader<'a> {
         let schema = &self.request.schema;
         let (mut result, mut changed) = (Ok(Loaded::Gone), None);
         shard.keys.read(&key, &mut |record, may_differ| {
-            if may_differ && document::digest(schema, &record) != row.digest {
+            if may_differ && !document::has_digest(schema, &record, row.digest) {
                 changed = Some(Document::extract(schema, &record, query_bytes_max()));
             }
             result = self.fill(row, &record, budget).map(|()| Loaded::Same);

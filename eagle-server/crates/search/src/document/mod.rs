@@ -7,6 +7,7 @@ mod tests;
 
 pub(crate) use extract::TOO_LARGE;
 pub use extract::digest;
+pub use source::has_digest;
 
 use crate::Error;
 use crate::text::{parse_number, push_sound};

@@ -1,7 +1,7 @@
 //! Reading the values that a schema names from a key.
 
 use crate::expression;
-use crate::schema::{FieldKind, Filter, Property, Schema, Source};
+use crate::schema::{FieldId, FieldKind, Filter, Property, Schema, Source};
 use crate::text::parse_number;
 use crate::{Error, Record, Value};
 use eagle_json::read::{Node, Typed};
@@ -122,6 +122,29 @@ impl<'a> Sources<'a> {
             text_bytes,
         }))
     }
+}
+
+/// Whether the document with this digest is still that of the key. It is if it only lacks added fields, which the key lacks too.
+pub fn has_digest(schema: &Schema, record: &Record<'_>, wanted: u64) -> bool {
+    let Ok(Some(sources)) = Sources::read(schema, record) else {
+        return false;
+    };
+    let of_first = |count: usize| {
+        let mut digest = Digest::default();
+        let fields = schema.fields[..count].iter().map(|field| &field.source);
+        for source in fields
+            .chain(&schema.language_field)
+            .chain(&schema.score_field)
+        {
+            digest.read(source, record).ok()?;
+        }
+        Some(digest.hash.max(1))
+    };
+    let adds_nothing = |id: &FieldId| {
+        matches!(sources.fields[*id], Found::Missing) && !schema.fields[*id].indexes_missing
+    };
+    let mut counts = (1..schema.fields.len()).rev().take_while(adds_nothing);
+    sources.digest == wanted || counts.any(|count| of_first(count) == Some(wanted))
 }
 
 #[derive(Default)]

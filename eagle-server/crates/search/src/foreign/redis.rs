@@ -158,7 +158,6 @@ impl<'a> Reader<'a> {
             "MAXTEXTFIELDS",
             flags & IS_WIDE != 0 && flags & HAS_FIELD_SETS != 0,
         );
-        words.flag("TEMPORARY", flags & IS_TEMPORARY != 0);
         self.list(|reader| reader.field(&mut fields))?;
         self.rule(&mut words)?;
         if flags & HAS_STOP_WORDS != 0 {
@@ -173,7 +172,8 @@ impl<'a> Reader<'a> {
                 reader.list(|reader| schema.synonyms.add(reader.text()?, &[term]))
             })?;
         }
-        let _timeout = self.number()?;
+        let idle_ms_max = self.number()?;
+        schema.idle_seconds_max = (flags & IS_TEMPORARY != 0).then(|| idle_ms_max.div_ceil(1000));
         schema.aliases = self.list(|reader| Ok(reader.text()?.to_vec()))?;
         Ok(schema)
     }

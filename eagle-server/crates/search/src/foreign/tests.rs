@@ -90,10 +90,18 @@ fn the_dictionaries_of_redis_become_definitions() {
 }
 
 #[test]
+fn a_temporary_index_keeps_its_time() {
+    let record = items(&format!("1 i 595 1 f 0 2 0 0 {RULE} 0 77000 0"));
+    assert_eq!(
+        redis_indexes(26, &record).unwrap()[0].idle_seconds_max,
+        Some(77)
+    );
+}
+
+#[test]
 fn a_refusal_names_the_index_and_the_feature() {
     for (flags, field, feature) in [
         (83, "32 0 0 7", "coordinate system 7"),
-        (595, "2 0 0", "TEMPORARY"),
     ] {
         let record = items(&format!("1 i {flags} 1 f 0 {field} {RULE} 0 0 0"));
         assert_eq!(

@@ -20,9 +20,11 @@ pub use merge::{Merge, Merged};
 pub use search::{Frequencies, Hit, Order, Scope, Scorer, Sorted, Speller, Spelling, Top, Wanted};
 pub use stats::Stats;
 
+use crate::Slots;
 use crate::schema::Schema;
 use bytes::Bytes;
 use marks::Marked;
+use segment::Section;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -82,10 +84,29 @@ impl Index {
         &self.context.schema
     }
 
-    /// Takes a schema that makes the same documents: see [`Schema::indexes_like`].
+    /// Takes a schema that [extends](Schema::extends) the present one. Documents lack its added fields until they are put again.
     pub fn set_schema(&mut self, schema: Arc<Schema>) {
-        debug_assert!(schema.indexes_like(self.schema()));
+        debug_assert!(schema.extends(self.schema()));
         self.context.schema = schema;
+    }
+
+    /// The digest of a key's document.
+    pub fn digest_of(&self, key: &[u8]) -> Option<u64> {
+        let (at, document) = self.find(key)?;
+        Some(
+            self.segments[at]
+                .segment
+                .column(Section::Digests)
+                .get(document),
+        )
+    }
+
+    /// The keys of the documents in these slots.
+    pub fn keys_in<'a>(&'a self, slots: &'a Slots) -> impl Iterator<Item = &'a [u8]> {
+        self.segments.iter().flat_map(|marked| {
+            let documents = marked.in_slots(|slot| slots.contains(slot)).into_iter();
+            documents.map(|document| marked.segment.key(document))
+        })
     }
 
     /// The keys with a field that has expired. Their documents are out of date.

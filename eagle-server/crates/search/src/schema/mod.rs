@@ -1,5 +1,6 @@
 //! The definition of an index: the keys that it covers, and its fields.
 
+mod change;
 mod dictionary;
 mod field;
 mod parse;
@@ -108,8 +109,10 @@ pub struct Schema {
     pub max_text_fields: bool,
     /// INDEXALL. Only FT.INFO shows it.
     pub indexes_all: bool,
-    /// SKIPINITIALSCAN
+    /// SKIPINITIALSCAN, in the last command that could have asked to read all keys.
     pub skips_scan: bool,
+    /// TEMPORARY: the index and its keys are deleted when it has not been used for so long.
+    pub idle_seconds_max: Option<u64>,
 }
 
 impl Schema {
@@ -128,17 +131,5 @@ impl Schema {
             FieldKind::Text(text) => Some((field, text)),
             _ => None,
         })
-    }
-
-    /// Whether both make the same documents: they differ at most in name, aliases and synonyms.
-    pub fn indexes_like(&self, other: &Schema) -> bool {
-        let renamed = Schema {
-            name: self.name.clone(),
-            aliases: self.aliases.clone(),
-            synonyms: self.synonyms.clone(),
-            dictionary: other.dictionary.as_ref().and(self.dictionary.clone()),
-            ..other.clone()
-        };
-        *self == renamed
     }
 }

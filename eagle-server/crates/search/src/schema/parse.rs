@@ -115,7 +115,8 @@ impl Schema {
                 b"WITHOFFSETS" => (schema.no_offsets, schema.no_highlights) = (false, false),
                 b"MINSTEMSIZE" => take_default(&mut args, "MINSTEMSIZE", "4")?,
                 b"PUNCTUATION" => take_default(&mut args, "PUNCTUATION", VALKEY_PUNCTUATION)?,
-                b"TEMPORARY" => return Err(unsupported("TEMPORARY")),
+                b"TEMPORARY" if args.accept("-1") => schema.idle_seconds_max = None,
+                b"TEMPORARY" => schema.idle_seconds_max = Some(args.number("TEMPORARY")?),
                 _ => {
                     return Err(format!(
                         "SEARCH_ARG_UNRECOGNIZED Unknown argument `{}`",
@@ -148,14 +149,18 @@ impl Schema {
     pub fn alter(&self, args: &[&[u8]]) -> Result<Schema, Error> {
         check_size(args)?;
         let mut args = Arguments::new(args);
-        args.accept("SKIPINITIALSCAN");
+        let skips_scan = args.accept("SKIPINITIALSCAN");
         if !args.accept("SCHEMA") {
             return Err("ALTER must be followed by SCHEMA".into());
         }
         if !args.accept("ADD") {
             return Err("Unknown action passed to ALTER SCHEMA".into());
         }
-        self.clone().with_fields(args, false)
+        Schema {
+            skips_scan,
+            ..self.clone()
+        }
+        .with_fields(args, false)
     }
 
     pub(super) fn named(name: &[u8]) -> Schema {
@@ -181,6 +186,7 @@ impl Schema {
             max_text_fields: false,
             indexes_all: false,
             skips_scan: false,
+            idle_seconds_max: None,
         }
     }
 

@@ -3,10 +3,11 @@
 //! The stored form is a version byte and three lists: those arguments, the aliases, and pairs of a synonym group and a term.
 //! A list is a count and its strings, and a string is a length and its bytes. Both numbers have 32 bits, little-endian.
 
-use super::{Algorithm, Field, FieldKind, Schema};
+use super::{Algorithm, Field, FieldKind, Schema, Synonyms};
 use crate::Error;
 
 const VERSION: u8 = 1;
+const DAMAGED: &str = "The index definition is damaged";
 
 /// Arguments that are being collected.
 #[derive(Default)]
@@ -41,7 +42,7 @@ impl Words {
         values.iter().for_each(|value| self.word(value));
     }
 
-    fn field(&mut self, field: &Field) {
+    pub(super) fn field(&mut self, field: &Field) {
         self.word(&field.source.text);
         self.pair("AS", &field.name);
         self.word(field.kind.name());
@@ -96,6 +97,10 @@ impl Schema {
         }
         self.options().for_each(|option| words.word(option));
         words.flag("SKIPINITIALSCAN", self.skips_scan);
+        words.optional(
+            "TEMPORARY",
+            self.idle_seconds_max.map(|seconds| seconds.to_string()),
+        );
         words.optional("INDEXALL", self.indexes_all.then_some("ENABLE"));
         if let Some(stop_words) = self.stop_words.custom() {
             words.list("STOPWORDS", stop_words);
@@ -123,18 +128,16 @@ impl Schema {
         if let Some(dictionary) = &self.dictionary {
             return dictionary.encode(&self.name);
         }
-        let pairs = self
-            .synonyms
-            .groups()
-            .flat_map(|(group, terms)| terms.iter().flat_map(|term| [group.clone(), term.clone()]));
         let mut out = vec![VERSION];
-        for list in [&self.words(), &self.aliases, &pairs.collect()] {
-            out.extend((list.len() as u32).to_le_bytes());
-            for word in list {
-                out.extend((word.len() as u32).to_le_bytes());
-                out.extend(word);
-            }
+        for list in [&self.words(), &self.aliases] {
+            put_list(&mut out, list.len(), list.iter().map(Vec::as_slice));
         }
+        let pairs = self.synonyms.pairs();
+        put_list(
+            &mut out,
+            2 * pairs.len(),
+            pairs.flat_map(|(group, term)| [group, term]),
+        );
         out
     }
 
@@ -147,14 +150,20 @@ impl Schema {
         };
         let lists = [(); 3].map(|()| take_list(&mut rest));
         let ([Some(words), Some(aliases), Some(synonyms)], []) = (lists, rest) else {
-            return Err("The index definition is damaged".into());
+            return Err(DAMAGED.into());
         };
         let mut schema = Schema::parse(&words)?;
         schema.aliases = aliases.into_iter().map(<[u8]>::to_vec).collect();
-        for pair in synonyms.chunks(2) {
-            schema.synonyms.add(pair[0], &pair[1..])?;
-        }
+        schema.synonyms = Synonyms::from_pairs(synonyms.as_chunks().0).ok_or(DAMAGED)?;
         Ok(schema)
+    }
+}
+
+fn put_list<'a>(out: &mut Vec<u8>, count: usize, words: impl Iterator<Item = &'a [u8]>) {
+    out.extend_from_slice(&(count as u32).to_le_bytes());
+    for word in words {
+        out.extend_from_slice(&(word.len() as u32).to_le_bytes());
+        out.extend_from_slice(word);
     }
 }
 

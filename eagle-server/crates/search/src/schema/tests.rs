@@ -8,7 +8,7 @@ fn errors_name_the_argument() {
         ("i ON HASH", "No schema found"),
         ("i FAST SCHEMA a TAG", "Unknown argument `FAST`"),
         ("i PREFIX 9 a", "Bad arguments for PREFIX"),
-        ("i TEMPORARY 5 SCHEMA a TAG", "TEMPORARY is not supported"),
+        ("i TEMPORARY x SCHEMA a TAG", "Bad arguments for TEMPORARY"),
         (
             "i LANGUAGE klingon SCHEMA a TAG",
             "`klingon` is not supported",

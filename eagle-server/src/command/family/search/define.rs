@@ -9,8 +9,8 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::service::search::definitions::{self, Edit};
 use crate::command::service::search::{spreading, threads};
+use crate::indexing;
 use crate::node::Thread;
-use eagle_base::log::user_data;
 use eagle_cluster::route::DOWN;
 use eagle_core::resp::Protocol;
 use eagle_persist::index_notes::redis_definition;
@@ -18,7 +18,7 @@ use eagle_search::schema::Schema;
 use std::sync::Arc;
 use std::time::Duration;
 
-const INDEXES_MAX: usize = 10_000;
+const INDEXES_MAX: usize = 100_000;
 const ALIASES_MAX: usize = 1_000;
 const ALIAS_BYTES_MAX: usize = 1_024;
 
@@ -91,19 +91,9 @@ pub(super) fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     create_from(cx, args, schema)
 }
 
-/// Nodes, replicas and restarts could not agree on the keys that SKIPINITIALSCAN leaves out.
-fn warn_of_scan(cx: &Context<'_>, schema: &Schema) {
-    if !cx.session.is_primary {
-        tracing::warn!(
-            "SKIPINITIALSCAN has no effect: the search index '{}' also covers the keys that exist already",
-            user_data(schema.name.escape_ascii())
-        );
-    }
-}
-
 /// Fails unless the database has room for another index or dictionary.
 pub(super) fn check_count(cx: &Context<'_>) -> Result<(), CommandError> {
-    if !cx.session.is_primary && cx.view.index_definitions(cx.db()).len() >= INDEXES_MAX {
+    if !cx.session.is_primary && indexing::count(&cx.view, cx.db()) >= INDEXES_MAX {
         return Err(CommandError::owned(format!(
             "ERR A database can have at most {INDEXES_MAX} indexes"
         )));
@@ -120,8 +110,14 @@ fn create_from(cx: &mut Context<'_>, args: Args<'_>, schema: Schema) -> Outcome 
         return redundant(cx, CommandError::new("Index already exists"));
     }
     check_count(cx)?;
-    if schema.skips_scan {
-        warn_of_scan(cx, &schema);
+    let schema = Arc::new(schema);
+    if schema.idle_seconds_max.is_some()
+        && !cx.session.is_primary
+        && !Search::of_keys(cx, args.argv(), schema.clone())?.sees_all()
+    {
+        return Err(CommandError::new(
+            "NOPERM A TEMPORARY index deletes its keys, so it needs access to all keys with its prefixes",
+        ));
     }
     change(cx, &args, &[Edit::define(cx.db(), schema)])
 }
@@ -129,12 +125,7 @@ fn create_from(cx: &mut Context<'_>, args: Args<'_>, schema: Schema) -> Outcome 
 pub(super) fn alter(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let schema = names::find(cx, args.word()?).ok_or(names::NOT_FOUND)?;
     match schema.alter(args.rest()) {
-        Ok(altered) => {
-            if args.accept("SKIPINITIALSCAN") {
-                warn_of_scan(cx, &altered);
-            }
-            change(cx, &args, &[Edit::define(cx.db(), altered)])
-        }
+        Ok(altered) => change(cx, &args, &[Edit::define(cx.db(), altered)]),
         Err(text) if text.contains("Duplicate field") => redundant(cx, error(text)),
         Err(text) => Err(error(text)),
     }
@@ -155,7 +146,7 @@ pub(super) fn drop_with_keys(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcom
 }
 
 fn drop_with(cx: &mut Context<'_>, mut args: Args<'_>, name: &[u8], deletes: bool) -> Outcome {
-    let deletes = !args.accept("_FORCEKEEPDOCS") && deletes;
+    let keeps = args.accept("_FORCEKEEPDOCS");
     // Older clients send an empty word in place of the option.
     args.accept("");
     if !args.is_empty() {
@@ -165,13 +156,16 @@ fn drop_with(cx: &mut Context<'_>, mut args: Args<'_>, name: &[u8], deletes: boo
         return redundant(cx, UNKNOWN);
     };
     let edit = Edit::drop(cx.db(), &schema);
-    if deletes {
+    // A primary sends the deletions itself.
+    let is_temporary = schema.idle_seconds_max.is_some() && !cx.session.is_primary;
+    if !keeps && (deletes || is_temporary) {
         check_cluster(cx, &[])?;
         let search = Search::of_keys(cx, args.argv(), schema)?;
         if cx.may_block {
             return later(cx, args.argv(), async move |thread| {
-                gather::gather(&thread, &mut search.clone(), Step::Delete).await?;
-                drop_aside(&thread, search).await.map(|()| OK.to_vec())
+                drop_with_keys_aside(&thread, search)
+                    .await
+                    .map(|()| OK.to_vec())
             });
         }
         erase::in_place(cx, &search)?;
@@ -179,8 +173,12 @@ fn drop_with(cx: &mut Context<'_>, mut args: Args<'_>, name: &[u8], deletes: boo
     change(cx, &args, &[edit])
 }
 
-/// Drops an index after its keys have been deleted.
-async fn drop_aside(thread: &Thread, search: Arc<Search>) -> Result<(), CommandError> {
+/// Deletes the keys of an index, and then drops it.
+pub(super) async fn drop_with_keys_aside(
+    thread: &Thread,
+    search: Arc<Search>,
+) -> Result<(), CommandError> {
+    gather::gather(thread, &mut search.clone(), Step::Delete).await?;
     let edits = move || vec![Edit::drop(search.order.db, &search.schema)];
     if let Some(cluster) = &thread.node.cluster {
         let entries = definitions::share(&thread.node, cluster, &edits());
@@ -202,13 +200,17 @@ async fn drop_aside(thread: &Thread, search: Arc<Search>) -> Result<(), CommandE
 
 /// The changes that take an alias from its index. After changes at two nodes at once, several indexes may have it.
 fn without_alias(cx: &Context<'_>, alias: &[u8]) -> Vec<Edit> {
-    let without = |schema: &Arc<Schema>| {
+    let without = |name: &Vec<u8>| {
+        let schema = names::holder(cx, name).filter(|schema| {
+            schema.name == *name && names::is_visible(names::prefix(cx), schema)
+        })?;
         let at = schema.aliases.iter().position(|other| other == alias)?;
-        let mut schema = Schema::clone(schema);
+        let mut schema = Arc::unwrap_or_clone(schema);
         schema.aliases.remove(at);
         Some(Edit::define(cx.db(), schema))
     };
-    names::all(cx, cx.db()).iter().filter_map(without).collect()
+    let holders = definitions::alias_holders(cx.node, &cx.view, cx.db(), alias);
+    holders.iter().filter_map(without).collect()
 }
 
 pub(super) fn add_alias(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
@@ -258,7 +260,12 @@ pub(super) fn add_synonyms(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome 
     let group = args.word()?;
     // Terms in the stream are in lower case, so this word is never mistaken for one.
     let terms = match args.rest() {
-        [b"SKIPINITIALSCAN", terms @ ..] | terms => terms,
+        [b"SKIPINITIALSCAN", terms @ ..] => terms,
+        // Synonyms need no scan here. But in Redis that scan also adds the keys that SKIPINITIALSCAN has left out.
+        terms => {
+            schema.skips_scan = false;
+            terms
+        }
     };
     schema.synonyms.add(group, terms).map_err(error)?;
     change(cx, &args, &[Edit::define(cx.db(), schema)])
@@ -284,11 +291,7 @@ pub(super) fn update_from_valkey(cx: &mut Context<'_>, mut args: Args<'_>) -> Ou
     let db = cx.parse_db(i32::try_from(update.db).unwrap_or(-1))?;
     let edit = match update.schema {
         Some(schema) => Edit::define(db, schema),
-        None => Edit {
-            db,
-            name: update.name,
-            schema: None,
-        },
+        None => Edit::drop_named(db, update.name),
     };
     change(cx, &args, &[edit])
 }
@@ -307,8 +310,8 @@ pub(super) fn list(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
 /// FT._SYNC: another node offers its definitions.
 pub(super) fn sync(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     query::require_node(cx, args.argv())?;
-    let offered = spreading::receive(cx.node, args.rest())?;
+    let asked = spreading::receive(cx.node, args.rest())?;
     later(cx, &args.argv()[..1], async move |thread| {
-        Ok(for_node(&spreading::answer(&thread.node, offered).await?))
+        Ok(for_node(&spreading::answer(&thread.node, asked).await?))
     })
 }

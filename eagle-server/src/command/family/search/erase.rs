@@ -8,6 +8,7 @@ use crate::command::request::errors::CommandError;
 use crate::command::request::event::Notice;
 use crate::command::run::apply::apply_on;
 use crate::command::service::search::definitions::takes_writes;
+use crate::indexing::Need;
 use crate::node::Node;
 use eagle_base::config::special::EventClasses;
 use eagle_cluster::route::TRY_AGAIN;
@@ -95,10 +96,11 @@ pub(super) fn in_place(cx: &mut Context<'_>, search: &Search) -> Result<(), Comm
             true => Deadline::default(),
             false => after(search.catch_up_max()),
         };
-        let opened =
-            cx.node
-                .indexes()
-                .open_within(&cx.view, cx.db(), &search.schema.name, deadline);
+        let opened = cx.node.indexes().open_within(
+            &cx.view,
+            Need::whole(cx.db(), &search.schema.name),
+            deadline,
+        );
         let opened = opened.map_err(error)?.ok_or(names::UNKNOWN)?;
         let scope = Scope {
             now_ms: opened.now_ms(),

@@ -108,6 +108,20 @@ impl Search {
         Search::new(Search::order(cx, argv, Vec::new()), schema)
     }
 
+    /// For the node's own work on all keys of an index.
+    pub fn of_node(db: u8, schema: Arc<Schema>) -> Result<Arc<Search>, CommandError> {
+        let order = Order {
+            db,
+            name: schema.name.clone(),
+            words: Vec::new(),
+            settings: Settings::default(),
+            timeout_ms: 0,
+            patterns: None,
+            dictionaries: Vec::new(),
+        };
+        Search::new(order, schema)
+    }
+
     /// Whether the user's patterns certainly allow all keys of the index.
     pub fn sees_all(&self) -> bool {
         self.order.patterns.as_ref().is_none_or(|patterns| {

@@ -17,10 +17,12 @@ mod names;
 mod query;
 mod rows;
 mod shard;
+mod temporary;
 
 pub(super) use flush::{drop_flushed, drop_in_namespace, leave_cluster};
 pub(super) use later::spread_after;
 pub(super) use rows::FAMILY;
+pub(crate) use temporary::drop_idle;
 
 use crate::command::request::errors::CommandError;
 

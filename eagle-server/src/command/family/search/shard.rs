@@ -7,7 +7,7 @@ use super::message::{Answer, Part, Search, Share, Step, after};
 use super::{erase, error};
 use crate::command::request::errors::{CommandError, LOADING};
 use crate::command::service::search::threads;
-use crate::indexing::Opened;
+use crate::indexing::{Need, Opened};
 use crate::node::Node;
 use eagle_cluster::route::{DOWN, TRY_AGAIN};
 use eagle_cluster::{Cluster, SlotSet, Topology, holdings};
@@ -130,15 +130,18 @@ impl Job {
                 Some((found, progress)) => return Ok(self.while_building(found, progress)),
             }
         }
+        let fields = self
+            .search
+            .request()
+            .map_or(usize::MAX, |request| request.fields_used());
+        let need = Need { db, name, fields };
         let mut deadline = None;
         for tries_left in (0..TRIES).rev() {
             let before = self.hold(node)?;
             check_loaded(node)?;
             let opened = match view {
-                Some(view) => {
-                    indexes.open_within(view, db, name, after(self.search.catch_up_max()))
-                }
-                None => indexes.open(&node.keyspace, db, name, after(CATCH_UP_SLICE)),
+                Some(view) => indexes.open_within(view, need, after(self.search.catch_up_max())),
+                None => indexes.open(&node.keyspace, need, after(CATCH_UP_SLICE)),
             };
             check_loaded(node)?;
             let is_same = |opened: &Opened<'_>| {

@@ -5,13 +5,12 @@ use crate::command::request::context::SLOTS_WAIT_MAX;
 use crate::command::request::errors::CommandError;
 use crate::command::request::types::modules;
 use crate::indexing;
-use crate::node::services::Shared;
 use crate::node::{Node, unix_ms};
 use eagle_base::log::user_data;
 use eagle_cluster::Cluster;
 use eagle_core::store::{Access, StoreError, View, key_slot};
 use eagle_search::schema::{Schema, dictionary_requests};
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -20,6 +19,8 @@ pub(in crate::command) struct Edit {
     pub db: u8,
     pub name: Vec<u8>,
     pub schema: Option<Arc<Schema>>,
+    /// False if the change comes too late for its SKIPINITIALSCAN.
+    pub may_skip: bool,
 }
 
 impl Edit {
@@ -29,14 +30,20 @@ impl Edit {
             db,
             name: schema.name.clone(),
             schema: Some(schema),
+            may_skip: true,
         }
     }
 
     pub fn drop(db: u8, schema: &Schema) -> Edit {
+        Edit::drop_named(db, schema.name.clone())
+    }
+
+    pub fn drop_named(db: u8, name: Vec<u8>) -> Edit {
         Edit {
             db,
-            name: schema.name.clone(),
+            name,
             schema: None,
+            may_skip: true,
         }
     }
 }
@@ -77,6 +84,18 @@ pub(in crate::command) fn all(node: &Node, view: &View<'_>, db: u8) -> Vec<Arc<S
     all
 }
 
+/// The names of the indexes that may have this alias, in the pool or in the cluster's catalogue.
+pub(in crate::command) fn alias_holders(
+    node: &Node,
+    view: &View<'_>,
+    db: u8,
+    alias: &[u8],
+) -> BTreeSet<Vec<u8>> {
+    let in_pool = indexing::alias_holders(view, db, alias);
+    let shared = node.services().definitions.read().alias_holders(db, alias);
+    in_pool.into_iter().chain(shared).collect()
+}
+
 /// Changes the pool, with all slots locked. `replicate` gets the requests for the stream, which can be applied twice.
 pub(in crate::command) fn apply(
     node: &Node,
@@ -85,41 +104,62 @@ pub(in crate::command) fn apply(
         db,
         name,
         schema: new,
+        may_skip,
     }: &Edit,
     mut replicate: impl FnMut(u8, &[&[u8]]),
 ) -> Result<(), StoreError> {
-    let old = node
-        .indexes()
-        .schema(view, *db, name)
-        .filter(|old| old.name == *name);
-    match new {
-        Some(new) => indexing::define(view, *db, new)?,
-        None => drop(indexing::undefine(view, *db, name)?),
-    }
-    if let Some(requests) = dictionary_requests(old.as_deref(), new.as_deref()) {
+    let old = match new {
+        Some(new) => indexing::define(view, *db, new, *may_skip)?,
+        None => indexing::undefine(view, *db, name)?,
+    };
+    if let Some(requests) = dictionary_requests(old.as_ref(), new.as_deref()) {
         requests.iter().for_each(|words| replicate(*db, words));
         return Ok(());
     }
-    // No command removes fields or synonyms, so the stream has such an index dropped and created again.
-    let kept = old.as_ref().filter(|old| {
+    let extended = old
+        .as_ref()
+        .filter(|old| new.as_ref().is_some_and(|new| new.extends(old)));
+    let kept = extended.filter(|old| {
         new.as_ref()
-            .is_some_and(|new| new.indexes_like(old) && added_synonyms(Some(new), old).is_empty())
+            .is_some_and(|new| commands_can_change(old, new))
     });
-    if old.is_some() && kept.is_none() {
-        replicate(*db, &[b"FT._DROPINDEXIFX", name]);
+    if let Some(old) = old.as_ref().filter(|_| kept.is_none()) {
+        let option: &[&[u8]] = if old.idle_seconds_max.is_some() {
+            &[b"_FORCEKEEPDOCS"]
+        } else {
+            &[]
+        };
+        replicate(*db, &[&[&b"FT._DROPINDEXIFX"[..], name], option].concat());
     }
     let Some(new) = new else {
         return Ok(());
     };
-    if kept.is_none() {
-        let words = new.words();
-        let mut request: Vec<&[u8]> = vec![b"FT._CREATEIFNX"];
-        request.extend(words.iter().map(Vec::as_slice));
-        replicate(*db, &request);
-        warn_of_replicas(node, name);
+    let mut request = |command: &[u8], words: Vec<Vec<u8>>| {
+        let words = words.iter().map(Vec::as_slice);
+        replicate(*db, &Vec::from_iter([command].into_iter().chain(words)));
+    };
+    // A replica must not leave out keys that the index has here.
+    let told = Schema {
+        skips_scan: new.skips_scan && *may_skip && extended.is_some() == kept.is_some(),
+        ..Schema::clone(new)
+    };
+    match kept.map(|old| told.altering_words(old)) {
+        Some(Some(words)) => request(b"FT._ALTERIFNX", words),
+        Some(None) => {}
+        None => {
+            request(b"FT._CREATEIFNX", told.words());
+            warn_of_replicas(node, name);
+        }
     }
-    for words in added_synonyms(kept.map(Arc::as_ref), new) {
-        replicate(*db, &[&[&b"FT.SYNUPDATE"[..], name], &words[..]].concat());
+    let lists = match kept {
+        Some(old) if !new.scans_after(old) => new.synonyms.lists_beyond(&old.synonyms),
+        _ => new.synonyms.lists(),
+    };
+    for mut list in lists {
+        if new.skips_scan {
+            list.insert(1, b"SKIPINITIALSCAN");
+        }
+        replicate(*db, &[&[&b"FT.SYNUPDATE"[..], name], &list[..]].concat());
     }
     let before = kept.map_or(&[][..], |old| &old.aliases);
     for alias in before.iter().filter(|alias| !new.aliases.contains(alias)) {
@@ -137,20 +177,13 @@ pub(in crate::command) fn apply(
     Ok(())
 }
 
-/// The synonyms that only `new` has. Each list has a group, followed by terms.
-fn added_synonyms<'s>(old: Option<&Schema>, new: &'s Schema) -> Vec<Vec<&'s [u8]>> {
-    let known: BTreeMap<_, _> = old.iter().flat_map(|old| old.synonyms.groups()).collect();
-    let lists = new.synonyms.groups().map(|(group, terms)| {
-        let added = terms
-            .iter()
-            .filter(|term| known.get(group).is_none_or(|old| !old.contains(*term)));
-        [group]
-            .into_iter()
-            .chain(added)
-            .map(Vec::as_slice)
-            .collect::<Vec<_>>()
-    });
-    lists.filter(|words| words.len() > 1).collect()
+/// Whether commands can turn a schema into one that extends it. If not, the stream has the index dropped and created again.
+fn commands_can_change(old: &Schema, new: &Schema) -> bool {
+    // No command removes synonyms, and only those that add fields or synonyms ask for a scan.
+    old.synonyms.lists_beyond(&new.synonyms).is_empty()
+        && (!new.scans_after(old)
+            || new.fields.len() > old.fields.len()
+            || !new.synonyms.lists().is_empty())
 }
 
 fn warn_of_replicas(node: &Node, name: &[u8]) {
@@ -207,72 +240,4 @@ pub(in crate::command) fn apply_aside(
     node.note_changes(view.dirty());
     drop(commit(node, &mut view, &mut stream));
     Ok(outcome.map(|()| true)?)
-}
-
-/// How the pool differs from the cluster's catalogue.
-#[derive(Default)]
-struct Differences {
-    /// The changes that the pool lacks.
-    missing: Vec<Edit>,
-    /// The definitions of which the catalogue has no record: they came with a file, or from a former primary.
-    unrecorded: Vec<Edit>,
-}
-
-fn differences(node: &Node, view: &View<'_>) -> Differences {
-    let mut found = Differences::default();
-    for db in (0..node.config.load().databases()).map(|db| db as u8) {
-        let in_pool = indexing::definitions(view, db);
-        found.add(db, &in_pool, &node.services().definitions.read());
-    }
-    // Drops come first, as they make room.
-    found.missing.sort_by_key(|edit| edit.schema.is_some());
-    found
-}
-
-impl Differences {
-    fn add(&mut self, db: u8, in_pool: &[Arc<Schema>], shared: &Shared) {
-        for schema in in_pool {
-            match shared.entry(db, &schema.name) {
-                None => self.unrecorded.push(Edit::define(db, schema.clone())),
-                Some(entry) if entry.value.is_none() => self.missing.push(Edit::drop(db, schema)),
-                Some(_) => {}
-            }
-        }
-        let by_name: BTreeMap<_, _> = in_pool
-            .iter()
-            .map(|schema| (&schema.name, schema))
-            .collect();
-        let outdated = shared
-            .of_db(db)
-            .filter(|schema| by_name.get(&schema.name) != Some(schema));
-        self.missing
-            .extend(outdated.map(|schema| Edit::define(db, schema.clone())));
-    }
-}
-
-/// Makes the pool of a primary agree with the cluster's catalogue. Returns false if that must be tried again. It may block.
-pub(super) fn reconcile(node: &Node) -> Result<bool, CommandError> {
-    let Some(cluster) = node.cluster.as_ref().filter(|_| takes_writes(node)) else {
-        return Ok(false);
-    };
-    let found = {
-        let (guard, mut worker) = (node.keyspace.pin(), node.keyspace.worker());
-        differences(
-            node,
-            &node.keyspace.view(&mut worker, &guard, Access::LockFree, 0),
-        )
-    };
-    if found.missing.is_empty() && found.unrecorded.is_empty() {
-        return Ok(true);
-    }
-    apply_aside(node, |view| {
-        let mut found = differences(node, view);
-        let mut shared = node.services().definitions.write();
-        found
-            .unrecorded
-            .retain(|edit| shared.entry(edit.db, &edit.name).is_none());
-        // With time 0 they lose against any change that another node knows of.
-        shared.record(cluster, &found.unrecorded, 0);
-        found.missing
-    })
 }

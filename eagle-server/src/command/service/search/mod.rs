@@ -2,6 +2,7 @@
 
 pub(in crate::command) mod definitions;
 pub(in crate::command) mod peers;
+mod reconciling;
 pub(in crate::command) mod shared;
 pub(in crate::command) mod spreading;
 pub(in crate::command) mod threads;

@@ -12,6 +12,9 @@ use eagle_search::schema::Schema;
 use std::path::Path;
 use std::sync::Arc;
 
+/// The most changes that are listed. After more, all definitions count as changed.
+const CHANGES_MAX: usize = 4096;
+
 fn key_of(db: u8, name: &[u8]) -> Key {
     (Kind::Index, [&[db], name].concat().into())
 }
@@ -27,11 +30,17 @@ impl Shared {
         from.map_while(move |((of, _), schema)| (*of == db).then_some(schema))
     }
 
+    /// The names of the indexes with this alias.
+    pub fn alias_holders(&self, db: u8, alias: &[u8]) -> Vec<Vec<u8>> {
+        let from = self.aliases.range((db, alias.to_vec(), Vec::new())..);
+        let own = from.take_while(|(of, other, _)| *of == db && other == alias);
+        own.map(|(_, _, name)| name.clone()).collect()
+    }
+
     /// The index with this name or alias.
     pub fn find(&self, db: u8, name: &[u8]) -> Option<Arc<Schema>> {
-        let has_alias = |schema: &&Arc<Schema>| schema.aliases.iter().any(|alias| alias == name);
-        let named = self.schemas.get(&(db, name.to_vec()));
-        named.or_else(|| self.of_db(db).find(has_alias)).cloned()
+        let named = |name| self.schemas.get(&(db, name)).cloned();
+        named(name.to_vec()).or_else(|| named(self.alias_holders(db, name).into_iter().next()?))
     }
 
     /// Records changes made at this node. Returns their entries for the other nodes.
@@ -40,6 +49,7 @@ impl Shared {
             return Vec::new();
         }
         for edit in edits {
+            self.note_change(edit.db, &edit.name);
             self.set((edit.db, edit.name.clone()), edit.schema.clone());
         }
         let value = |edit: &Edit| edit.schema.as_ref().map(|schema| schema.encode().into());
@@ -63,6 +73,7 @@ impl Shared {
             let (Kind::Index, [db, name @ ..]) = (key.0, &key.1[..]) else {
                 continue;
             };
+            self.note_change(*db, name);
             let value = theirs.get(&key).and_then(|entry| entry.value.as_deref());
             match value.map(Schema::decode).transpose() {
                 Ok(schema) if schema.as_ref().is_none_or(|schema| schema.name == name) => {
@@ -77,10 +88,39 @@ impl Shared {
     }
 
     fn set(&mut self, key: (u8, Vec<u8>), schema: Option<Arc<Schema>>) {
-        match schema {
-            Some(schema) => self.schemas.insert(key, schema),
-            None => self.schemas.remove(&key),
-        };
+        let entry = |alias: &Vec<u8>| (key.0, alias.clone(), key.1.clone());
+        for alias in self
+            .schemas
+            .remove(&key)
+            .iter()
+            .flat_map(|old| &old.aliases)
+        {
+            self.aliases.remove(&entry(alias));
+        }
+        if let Some(schema) = schema {
+            self.aliases.extend(schema.aliases.iter().map(entry));
+            self.schemas.insert(key, schema);
+        }
+    }
+
+    fn note_change(&mut self, db: u8, name: &[u8]) {
+        for names in [&mut self.unstored, &mut self.unapplied] {
+            names.take_if(|names| names.len() >= CHANGES_MAX);
+            if let Some(names) = names {
+                names.insert((db, name.to_vec()));
+            }
+        }
+    }
+
+    /// The encoded entries that the file lacks, if they are known. They count as stored from now on.
+    fn take_unstored(&mut self) -> Option<Vec<u8>> {
+        let mut changed = Catalogue::default();
+        for (db, name) in self.unstored.replace(Default::default())? {
+            if let Some(entry) = self.entry(db, &name) {
+                changed.merge(&key_of(db, &name), entry);
+            }
+        }
+        Some(sharing::entries(&changed))
     }
 }
 
@@ -98,21 +138,27 @@ pub(crate) fn restore(node: &Node) -> Result<(), String> {
     let path = Path::new(&config.process.dir).join(name);
     let stored = file::read(&path, "definitions of indexes")?;
     node.services().definitions.write().take(&stored);
-    *node.services().definitions_file.lock() = Some((path, digest(node)));
+    *node.services().definitions_file.lock() = Some((file::Log::new(path), digest(node)));
     Ok(())
 }
 
 /// Writes the file durably, unless it is up to date.
 pub(in crate::command) fn store(node: &Node) -> Result<(), CommandError> {
     let mut file = node.services().definitions_file.lock();
-    let Some((path, stored)) = file.as_mut().filter(|(_, stored)| *stored != digest(node)) else {
+    let Some((log, stored)) = file.as_mut().filter(|(_, stored)| *stored != digest(node)) else {
         return Ok(());
     };
-    let (bytes, digest) = {
-        let shared = node.services().definitions.read();
-        (shared.spread.entries(), shared.spread.digest())
+    let shared = &node.services().definitions;
+    let (changed, mut digest) = {
+        let mut shared = shared.write();
+        (shared.take_unstored(), shared.spread.digest())
     };
-    file::write(path, &bytes).map_err(|error| {
+    let all = || {
+        let spread = &shared.read().spread;
+        digest = spread.digest();
+        spread.entries()
+    };
+    log.store(changed.as_deref(), all).map_err(|error| {
         CommandError::owned(format!(
             "ERR The definitions of indexes have changed, but their file cannot be written: {error}"
         ))

@@ -4,7 +4,7 @@
 //! merge their entries.
 
 use super::peers::{self, Failure, Sender};
-use super::{definitions, shared, threads};
+use super::{reconciling, shared, threads};
 use crate::command::request::errors::CommandError;
 use crate::node::{Node, Thread};
 use eagle_cluster::proxy::Pool;
@@ -39,35 +39,38 @@ pub(in crate::command) fn forget(node: &Node) {
 /// Stores the catalogue, and puts it in force on this node.
 pub(in crate::command) async fn settle(node: &Arc<Node>) -> Result<(), CommandError> {
     let node = node.clone();
-    let work = move || shared::store(&node).and(definitions::reconcile(&node).map(drop));
+    let work = move || shared::store(&node).and(reconciling::reconcile(&node).map(drop));
     spawn_blocking(work).await.unwrap_or(Err(threads::FAILED))
 }
 
-/// Merges the offer in the arguments of FT._SYNC, and returns its digest.
-pub(in crate::command) fn receive(node: &Node, args: &[&[u8]]) -> Result<u64, CommandError> {
+/// Merges the offer in the arguments of FT._SYNC. An offer without entries asks for all, and its digest is returned.
+pub(in crate::command) fn receive(
+    node: &Node,
+    args: &[&[u8]],
+) -> Result<Option<u64>, CommandError> {
     // With this lock, `forget` cannot come between the check of the sender and the merge.
     let mut shared = node.services().definitions.write();
     let offer: Offer = peers::message(node, args)?;
-    shared.merge(&offer.entries).map(|()| offer.digest)
+    shared.merge(&offer.entries)?;
+    Ok(offer.entries.is_empty().then_some(offer.digest))
 }
 
-/// The reply to FT._SYNC. It has all entries if the catalogue still differs from the `offered` digest.
+/// The reply to FT._SYNC. It has all entries if the sender has `asked` with the digest of another catalogue.
 pub(in crate::command) async fn answer(
     node: &Arc<Node>,
-    offered: u64,
+    asked: Option<u64>,
 ) -> Result<Offer, CommandError> {
     settle(node).await?;
     let spread = &node.services().definitions.read().spread;
-    let digest = spread.digest();
-    let entries = if digest == offered {
-        Vec::new()
-    } else {
-        spread.entries()
+    let (digest, entries) = match asked {
+        Some(digest) if spread.has_digest(digest) => (digest, Vec::new()),
+        Some(_) => (spread.digest(), spread.entries()),
+        None => (spread.digest(), Vec::new()),
     };
     Ok(Offer { digest, entries })
 }
 
-/// Merges the catalogues of this node and `peer`. `entries` are those that the peer is known to lack.
+/// Sends `peer` new `entries`. Without any, or if the peer has not answered before, the two nodes merge their catalogues.
 pub(in crate::command) async fn exchange(
     sender: &Sender,
     peer: &TopologyNode,
@@ -85,23 +88,42 @@ pub(in crate::command) async fn exchange(
         peers::check_known(node, peer.id)
             .and_then(|()| shared.merge(&theirs.entries))
             .map_err(Failure::Refused)?;
-        Ok(theirs.digest)
+        let agrees = !theirs.entries.is_empty() && shared.spread.has_digest(theirs.digest);
+        Ok(if agrees {
+            shared.spread.digest()
+        } else {
+            theirs.digest
+        })
     };
+    let differs = |outcome: &Result<u64, Failure>| {
+        outcome
+            .as_ref()
+            .is_ok_and(|digest| *digest != shared::digest(node))
+    };
+    let former = node.services().definitions.read().spread.contact(&peer.id);
     let mut outcome = offer(entries.to_vec()).await;
-    if outcome
-        .as_ref()
-        .is_ok_and(|digest| *digest != shared::digest(node))
-    {
-        let all = node.services().definitions.read().spread.entries();
-        outcome = offer(all).await;
+    // Amid many changes, digests differ most of the time. The background then finds what is really missing.
+    if entries.is_empty() || !matches!(former, Some((Contact::Digest(_), _))) {
+        if !entries.is_empty() && differs(&outcome) {
+            outcome = offer(Vec::new()).await;
+        }
+        if differs(&outcome) {
+            let all = node.services().definitions.read().spread.entries();
+            outcome = offer(all).await;
+        }
     }
     let contact = match outcome {
         Ok(digest) => Contact::Digest(digest),
         Err(Failure::Foreign) => Contact::Foreign,
         Err(_) => Contact::Failed,
     };
+    // Further changes must not put off the exchange that a difference needs.
+    let at = match former {
+        Some((Contact::Digest(_), at)) if !entries.is_empty() && differs(&outcome) => at,
+        _ => Instant::now(),
+    };
     let spread = &mut node.services().definitions.write().spread;
-    spread.note(peer.id, contact, Instant::now());
+    spread.note(peer.id, contact, at);
     outcome.map(drop)
 }
 
@@ -219,7 +241,7 @@ pub(crate) fn watch(node: &Arc<Node>, stop: &AtomicBool) {
         };
         let inputs = Some((shared::digest(node), node.keyspace.definitions_version()));
         if checked != inputs {
-            let outcome = shared::store(node).and(definitions::reconcile(node));
+            let outcome = shared::store(node).and(reconciling::reconcile(node));
             checked = inputs.filter(|_| outcome == Ok(true));
             let error = outcome.err();
             if let Some(new) = error.as_ref().filter(|_| error != logged) {

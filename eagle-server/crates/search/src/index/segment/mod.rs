@@ -129,12 +129,11 @@ pub struct Segment {
 }
 
 impl Segment {
-    /// Reads only the directory and the totals.
+    /// Reads only the directory and the totals. The segment may have been written for fewer `fields`.
     pub fn open(part: Part, fields: usize) -> Option<Segment> {
-        let directory = part
-            .bytes
-            .len()
-            .checked_sub(4 * (section_count(fields) + 1))?;
+        let directory = u32_at(&part.bytes, part.bytes.len().checked_sub(4)?) as usize;
+        let length = part.bytes.len().checked_sub(directory)?;
+        (0..=fields).rfind(|fields| 4 * (section_count(*fields) + 1) == length)?;
         let bounds = part.bytes[directory..]
             .chunks(4)
             .map(|bound| u32_at(bound, 0) as usize);
@@ -153,13 +152,15 @@ impl Segment {
         (segment.count <= DOCUMENTS_MAX).then_some(segment)
     }
 
+    /// Empty for a field that was added after the segment was written.
     #[inline]
     pub fn bytes(&self, section: impl Address) -> &[u8] {
         let (bytes, at) = (
             &self.part.bytes[..],
             self.directory + 4 * section.position(),
         );
-        &bytes[u32_at(bytes, at) as usize..u32_at(bytes, at + 4) as usize]
+        let range = u32_at(bytes, at) as usize..u32_at(bytes, at + 4) as usize;
+        bytes.get(range).unwrap_or_default()
     }
 
     #[inline]
@@ -274,7 +275,7 @@ impl Numbers<'_> {
 
     /// Whether the only number of each document is its sort value.
     pub fn are_sort_values(&self) -> bool {
-        self.extras.is_empty()
+        self.extras.is_empty() && !self.values.is_empty()
     }
 
     pub fn within(&self, range: &crate::query::NumberRange) -> Range<u32> {

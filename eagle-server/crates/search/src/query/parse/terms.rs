@@ -143,8 +143,8 @@ impl Parser<'_> {
         let mut synonyms = BTreeSet::new();
         for synonym in self.schema.synonyms.of(&word) {
             self.spend(1, synonym.len())?;
-            if *synonym != word && synonyms.insert(synonym) {
-                forms.push(exact(searched, synonym.clone()));
+            if *synonym != word[..] && synonyms.insert(synonym) {
+                forms.push(exact(searched, synonym.to_vec()));
             }
         }
         Ok(combine(forms, Node::Or))
