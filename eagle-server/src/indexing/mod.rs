@@ -268,6 +268,16 @@ impl Indexes {
         figures
     }
 
+    /// The number of indexes in which many vectors wait for a graph.
+    pub(crate) fn awaiting_graphs(&self, keyspace: &Keyspace) -> usize {
+        let (state, bytes_max) = (self.state(keyspace), self.memory.limit().merge_bytes());
+        state
+            .indexes
+            .all()
+            .filter(|live| live.index.awaits_graph(bytes_max))
+            .count()
+    }
+
     /// The temporary indexes whose time is up, each with its database. One that this node does not `decide` on counts as used.
     pub(crate) fn idle(
         &self,

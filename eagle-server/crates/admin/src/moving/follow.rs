@@ -191,7 +191,8 @@ fn wait_until_in_step(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Fail
     check_nothing_refused(new)
 }
 
-/// Waits until `new` has built its search indexes, as searches fail before that. Returns whether it had to wait.
+/// Waits until `new` has built its search indexes and their graphs, as searches fail or are slow before that. Returns whether it had
+/// to wait.
 fn wait_for_indexes(new: &mut Peer<'_>) -> Result<bool, Failure> {
     // In Redis, the figure also counts indexes that are being written to.
     if Release::of(&new.section("server")?) != Release::EagleDb {
@@ -200,7 +201,9 @@ fn wait_for_indexes(new: &mut Peer<'_>) -> Result<bool, Failure> {
     let (mut has_waited, mut progress) = (false, Progress::begin());
     loop {
         let search = new.section("search")?;
-        if search.number("search_number_of_active_indexes_indexing") == 0 {
+        if search.number("search_number_of_active_indexes_indexing") == 0
+            && search.number("search_number_of_indexes_building_graphs") == 0
+        {
             return Ok(has_waited);
         }
         let keys = counted(search.number("search_total_num_docs_in_indexes"), "key");

@@ -132,6 +132,7 @@ pub(super) fn ask(
         slots: None,
         may_read: None,
         deadline,
+        keys: None,
     };
     let is_alone = shards.len() == 1;
     let shards = shards.iter().map(|keys| Shard {

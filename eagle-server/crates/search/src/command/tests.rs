@@ -307,6 +307,7 @@ fn a_damaged_part_causes_no_panic() {
         slots: None,
         may_read: None,
         deadline: Deadline(None),
+        keys: None,
     };
     let shard = Shard {
         index: &keys.index,

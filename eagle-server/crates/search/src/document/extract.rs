@@ -354,6 +354,15 @@ fn numbers(found: &Found<'_>) -> Result<SmallVec<[f64; 2]>, Error> {
     Ok(numbers)
 }
 
+/// The vectors that a key has for a field, one after the other.
+pub(crate) fn vectors_of(
+    source: &crate::schema::Source,
+    field: &VectorField,
+    record: &Record<'_>,
+) -> Result<Vec<u8>, Error> {
+    vectors(field, &Found::read(source, record)?)
+}
+
 fn vectors(field: &VectorField, found: &Found<'_>) -> Result<Vec<u8>, Error> {
     let expected = field.bytes();
     let mut out = Vec::with_capacity(expected);

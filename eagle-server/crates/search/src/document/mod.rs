@@ -5,8 +5,8 @@ mod source;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use extract::TOO_LARGE;
 pub use extract::digest;
+pub(crate) use extract::{TOO_LARGE, vectors_of};
 pub use source::has_digest;
 
 use crate::Error;

@@ -78,6 +78,11 @@ impl Index {
         self.reserve(at..at + 1, has_graph && keeps_graphs)
     }
 
+    /// Whether graphs are due or being built for many vectors, which queries compare one by one until then.
+    pub fn awaits_graph(&self, bytes_max: usize) -> bool {
+        policy::awaits_graph(&self.segments, bytes_max)
+    }
+
     fn reserve(&self, run: Range<usize>, builds_graphs: bool) -> Option<Merge> {
         let reserved = self.segments[run.clone()]
             .iter()

@@ -7,7 +7,7 @@
 //! graph, and then join the graph before them. Most are linked only once.
 
 use super::marks::Marked;
-use super::segment::vectors::{LINKED_MIN, linked_bytes};
+use super::segment::vectors::{LINKED_MIN, Vectors, linked_bytes};
 use super::segment::{DOCUMENTS_MAX, FieldSection, PLANNED_BYTES_MAX, Segment};
 use crate::schema::{Algorithm, FieldKind, Schema};
 use std::ops::Range;
@@ -23,6 +23,9 @@ const INPUTS_MAX: usize = 48;
 
 /// A merge takes no more inputs once it links this many vectors. A crash loses the work of one merge.
 const LINKED_AT_ONCE: usize = 100_000;
+
+/// An index that is being written links its waiting vectors once they are one in so many.
+const BUSY_SHARE: usize = 16;
 
 /// The measures of one or more segments, with their deleted documents.
 #[derive(Clone, Copy, Default)]
@@ -52,7 +55,7 @@ impl Size {
                 continue;
             };
             let bytes = segment.bytes((id, FieldSection::Values)).len();
-            let count = bytes / field.bytes();
+            let count = Vectors::open(segment, id, field).count() as usize;
             size.work -= bytes / 8 * 7;
             if !segment.bytes((id, FieldSection::Graph)).is_empty() {
                 size.linked = size.linked.max(count);
@@ -125,6 +128,22 @@ pub(super) fn choose(
     Some((run, has_graph))
 }
 
+/// Whether so many vectors wait for a graph that queries are much slower than they will be.
+pub(super) fn awaits_graph(segments: &[Arc<Marked>], bytes_max: usize) -> bool {
+    let policy = Policy {
+        segments,
+        is_idle: false,
+        is_small: false,
+        bytes_max,
+    };
+    let linked: usize = segments.iter().map(|marked| marked.size.linked).sum();
+    let unlinked: usize = segments.iter().map(|marked| marked.size.unlinked).sum();
+    // The policy does not see the segments that are fresh or being merged.
+    let is_hidden = |marked: &Arc<Marked>| !is_free(marked) && marked.size.unlinked > 0;
+    unlinked >= LINKED_MIN.max(linked / BUSY_SHARE)
+        && (segments.iter().any(is_hidden) || policy.by_vectors().is_some())
+}
+
 /// The segment whose deleted documents take the most bytes, and whether it has a graph.
 pub(super) fn most_deleted(segments: &[Arc<Marked>]) -> Option<(usize, bool)> {
     let (at, marked) = segments
@@ -179,7 +198,7 @@ impl Policy<'_> {
                 .last()
                 .unwrap_or_default();
             // The merge copies the whole graph, so enough vectors must be waiting.
-            let share = if self.is_idle { 128 } else { 16 };
+            let share = if self.is_idle { 128 } else { BUSY_SHARE };
             if sum.unlinked >= LINKED_MIN.max(sum.linked / share) {
                 return Some(start..end);
             }

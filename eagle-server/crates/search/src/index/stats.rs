@@ -2,6 +2,7 @@
 
 use super::Index;
 use super::marks::Marked;
+use super::segment::vectors::Vectors;
 use super::segment::{FieldSection, Section, Total};
 use crate::schema::{Algorithm, FieldKind, Schema};
 use serde::{Deserialize, Serialize};
@@ -93,7 +94,7 @@ impl Stats {
             if let FieldKind::Vector(field) = field.kind {
                 self.vector_bytes += bytes(&[Values, Owners, Extras, VectorBounds, Codes, Graph]);
                 if field.algorithm != Algorithm::Flat && bytes(&[Graph]) == 0 {
-                    self.unlinked_vectors += bytes(&[Values]) / field.bytes() as u64;
+                    self.unlinked_vectors += u64::from(Vectors::open(segment, id, field).count());
                 }
             } else {
                 self.records += bytes(&[Values]) / 8;

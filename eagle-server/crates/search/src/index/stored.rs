@@ -13,7 +13,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Raise the version when the bytes change, or the documents that a value yields. Servers then build their indexes anew.
-const HEADER: &[u8; 8] = b"EGLIDX01";
+const HEADER: &[u8; 8] = b"EGLIDX02";
+/// Such an index is read as it is. None of its segments has only codes, or lacks a field.
+const FORMER_HEADER: &[u8; 8] = b"EGLIDX01";
 
 #[derive(Serialize, Deserialize)]
 struct Manifest {
@@ -93,6 +95,7 @@ impl Index {
             .strip_prefix(tables(&schema).as_bytes())
             .ok_or("The index was made with other tables for its languages")?
             .strip_prefix(HEADER)
+            .or_else(|| manifest.strip_prefix(FORMER_HEADER))
             .ok_or("The index was stored in another format")?
             .split_first_chunk()
             .filter(|(sum, body)| **sum == xxh3_64(body).to_le_bytes())

@@ -12,6 +12,10 @@ pub(super) fn search(report: &mut Report, cx: &Context<'_>) {
     let (cursors, cursor_bytes) = cx.node.services().cursors.usage();
     report.field("search_number_of_indexes", indexes.len());
     report.field("search_number_of_active_indexes_indexing", building.count());
+    report.field(
+        "search_number_of_indexes_building_graphs",
+        cx.node.indexes().awaiting_graphs(&cx.node.keyspace),
+    );
     report.field("search_total_num_docs_in_indexes", sum.documents);
     report.field("search_used_memory_indexes", sum.total_bytes);
     report.field("search_used_memory_vector_index", sum.vector_bytes);

@@ -107,6 +107,7 @@ pub(super) fn in_place(cx: &mut Context<'_>, search: &Search) -> Result<(), Comm
             slots: slots.as_ref(),
             may_read: Some(&|key| search.order.allows(key)),
             deadline,
+            keys: None,
         };
         keys_of(opened.index(), &scope)?
     };

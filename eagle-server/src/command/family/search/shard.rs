@@ -279,6 +279,7 @@ impl Attempt<'_> {
             slots: slots.as_ref(),
             may_read: (!search.sees_all() || answered.is_some()).then_some(&may_read),
             deadline: self.deadline,
+            keys: Some(self),
         };
         let mut left = share
             .as_ref()

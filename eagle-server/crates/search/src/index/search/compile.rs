@@ -4,7 +4,6 @@ use super::budget::Budget;
 use super::operator::{Kind, Operator};
 use super::ranges::{Condition, Set};
 use super::terms::{Needs, Term, Terms, expand};
-use crate::Error;
 use crate::index::Context;
 use crate::index::segment::postings::Cursor;
 use crate::index::segment::shapes::Shapes;
@@ -12,6 +11,7 @@ use crate::index::segment::vectors::Vectors;
 use crate::index::segment::{Group, Segment, hash_key};
 use crate::query::{Node, Pattern, Proximity};
 use crate::schema::{FieldId, FieldKind, Schema, TextFields, VectorField};
+use crate::{Error, Keys};
 
 pub fn vector_field(schema: &Schema, id: FieldId) -> Result<VectorField, Error> {
     match schema.fields[id].kind {
@@ -23,6 +23,7 @@ pub fn vector_field(schema: &Schema, id: FieldId) -> Result<VectorField, Error> 
 pub struct Compiler<'a, 'b> {
     pub context: &'a Context,
     pub segment: &'a Segment,
+    pub keys: Option<&'a dyn Keys>,
     pub budget: &'b Budget,
     /// Whether a list of tags scores as its best one, and not as their sum.
     pub is_dismax: bool,
@@ -80,6 +81,7 @@ impl<'a> Compiler<'a, '_> {
             Node::VectorRange(range) => {
                 let vectors =
                     Vectors::open(segment, range.field, vector_field(schema, range.field)?);
+                let vectors = vectors.reading(self.keys, &schema.fields[range.field].source);
                 condition(Condition::vector(vectors, range)).weighted(0.0)
             }
             Node::Keys(keys) => {

@@ -23,7 +23,7 @@ use super::segment::Group;
 use super::segment::postings::{Cursor, END};
 use crate::query::{Pattern, Query};
 use crate::schema::FieldId;
-use crate::{Deadline, Error, Slots};
+use crate::{Deadline, Error, Keys, Slots};
 use eagle_budget::Claim;
 use run::Run;
 
@@ -38,6 +38,8 @@ pub struct Scope<'a> {
     pub slots: Option<&'a Slots>,
     pub may_read: Option<KeyTest<'a>>,
     pub deadline: Deadline,
+    /// They have the exact vectors of which a segment has only codes. Without them, such distances are estimates.
+    pub keys: Option<&'a dyn Keys>,
 }
 
 /// The scores that a query computes.

@@ -16,6 +16,13 @@ use crate::schema::{Algorithm, Hnsw};
 use eagle_vector::Space;
 use hashbrown::HashSet;
 
+/// Redis compares all vectors that pass most filters, so clients expect exact results. Unless the query sets EF_RUNTIME, a walk with
+/// a filter keeps at least so many candidates beyond `k`.
+const FILTERED_EF: usize = 100;
+
+/// The most candidates that wait to be measured on their keys.
+const SHORTLIST_MAX: usize = 4096;
+
 /// The settings of the graph, if there is one.
 fn graph_settings(vectors: &Vectors) -> Option<Hnsw> {
     match vectors.exact.field.algorithm {
@@ -50,7 +57,7 @@ pub fn within_radius(
             break;
         };
         // A walk misses few of the nodes that belong in the nearer half of its result.
-        if vectors.exact.distance(&probe, found[ef / 2].node) > reach {
+        if vectors.estimate(&probe, found[ef / 2].node) > reach {
             return Set::collect(found.iter().map(|near| vectors.owner(near.node)), budget)
                 .map(Some);
         }
@@ -65,36 +72,68 @@ struct Nearest<'n, 'a> {
     view: &'n View<'a>,
     knn: &'n Knn,
     probe: &'n Probe<'n>,
-    vectors: Vectors<'a>,
+    vectors: Vectors<'n>,
     /// The documents in the scope that pass the filter, if there is one.
     passing: Option<Set>,
 }
 
 impl<'a> Nearest<'_, 'a> {
     fn search(&self, best: &mut Best<'a>) -> Result<(), Error> {
-        let measure = |document| {
-            if let Some(distance) = self.vectors.distance(self.probe, document) {
-                let mut hit = self.view.hit(document);
-                hit.distances.push((self.knn.distance, distance));
-                best.offer(hit);
-            }
-            self.run.budget.spend(self.vectors.cost(document))
-        };
         match (self.walk()?, &self.passing) {
-            (Some(proposed), _) => proposed.into_iter().try_for_each(measure),
-            (None, Some(set)) => set
-                .windows()
-                .flat_map(|(base, bits)| bits.documents(base))
-                .try_for_each(measure),
+            (Some(proposed), _) => {
+                // A walk is approximate anyway. The errors of codes point in random directions, so few reach this share.
+                let share = 3.0 / (self.vectors.exact.field.dimension as f32).sqrt();
+                self.measure_all(proposed.into_iter(), share, best)
+            }
+            (None, Some(set)) => {
+                let passing = set.windows().flat_map(|(base, bits)| bits.documents(base));
+                self.measure_all(passing, 1.0, best)
+            }
             (None, None) => {
                 self.run.budget.spend(self.view.segment.count as usize)?;
-                self.view
-                    .marks
-                    .documents()
-                    .filter(|document| self.view.shows(&self.run.scope, *document))
-                    .try_for_each(measure)
+                let living = self.view.marks.documents();
+                let shown = living.filter(|document| self.view.shows(&self.run.scope, *document));
+                self.measure_all(shown, 1.0, best)
             }
         }
+    }
+
+    fn measure(&self, document: u32, best: &mut Best<'a>) -> Result<(), Error> {
+        if let Some(distance) = self.vectors.distance(self.probe, document)? {
+            let mut hit = self.view.hit(document);
+            hit.distances.push((self.knn.distance, distance));
+            best.offer(hit);
+        }
+        self.run.budget.spend(self.vectors.cost(document))
+    }
+
+    /// With only codes, it passes over the documents that cannot be among the best, if errors stay within this `share` of their bounds.
+    fn measure_all(
+        &self,
+        mut documents: impl Iterator<Item = u32>,
+        share: f32,
+        best: &mut Best<'a>,
+    ) -> Result<(), Error> {
+        if !self.vectors.has_only_codes() {
+            return documents.try_for_each(|document| self.measure(document, best));
+        }
+        let (mut documents, mut shortlist) = (documents.peekable(), Vec::new());
+        while let Some(document) = documents.next() {
+            let (least, cost) = self.vectors.least(self.probe, document, share);
+            self.run.budget.spend(cost)?;
+            shortlist.extend(best.admits_distance(least).then_some((least, document)));
+            if shortlist.len() < SHORTLIST_MAX && documents.peek().is_some() {
+                continue;
+            }
+            shortlist.sort_unstable_by(|one, other| one.0.total_cmp(&other.0));
+            for (least, document) in shortlist.drain(..) {
+                if !best.admits_distance(least) {
+                    break;
+                }
+                self.measure(document, best)?;
+            }
+        }
+        Ok(())
     }
 
     /// At least `k` documents that the graph proposes.
@@ -116,10 +155,10 @@ impl<'a> Nearest<'_, 'a> {
             .as_ref()
             .map_or(view.marks.living as usize, Set::count);
         let share = documents as f64 / f64::from(view.segment.count);
-        let nodes = share * f64::from(vectors.exact.count());
+        let nodes = share * f64::from(vectors.count());
         // A walk expands about `ef / share` nodes. This many take as long as comparing all candidates.
         let mut expansions = match knn.policy {
-            Some(Policy::Batches) => f64::from(vectors.exact.count()),
+            Some(Policy::Batches) => f64::from(vectors.count()),
             _ => 2.0 * nodes / settings.m as f64,
         };
         let shows_all = view.shows_all(&run.scope);
@@ -127,7 +166,13 @@ impl<'a> Nearest<'_, 'a> {
             Some(set) => set.contains(vectors.owner(node)),
             None => shows_all || view.shows(&run.scope, vectors.owner(node)),
         };
-        let mut ef = knn.ef_runtime.unwrap_or(settings.ef_runtime).max(knn.k);
+        let least = knn
+            .k
+            .saturating_add(self.passing.as_ref().map_or(0, |_| FILTERED_EF));
+        let mut ef = knn
+            .ef_runtime
+            .unwrap_or(settings.ef_runtime.max(least))
+            .max(knn.k);
         while (ef as f64) < expansions * share {
             let found = vectors.walk(self.probe, ef, accept, || {
                 expansions -= 0.5;
@@ -142,10 +187,16 @@ impl<'a> Nearest<'_, 'a> {
                 break;
             };
             // Codes may swap near neighbours, so more than `k` are measured.
-            let wanted = knn.k + knn.k / 4 + 2 + ef / 16;
+            let wanted = match vectors.has_only_codes() {
+                true => ef,
+                false => knn.k + knn.k / 4 + 2 + ef / 16,
+            };
             let mut proposed = HashSet::with_capacity(wanted);
             for near in found {
-                if proposed.len() < wanted && proposed.insert(vectors.owner(near.node)) {
+                if proposed.len() < wanted
+                    && proposed.insert(vectors.owner(near.node))
+                    && !vectors.has_only_codes()
+                {
                     vectors.exact.prefetch(near.node);
                 }
             }
@@ -195,7 +246,10 @@ impl<'a> Run<'a, '_> {
                         Ok(true)
                     })?;
                 }
-                let vectors = Vectors::open(view.segment, knn.field, field);
+                let vectors = Vectors::open(view.segment, knn.field, field).reading(
+                    self.scope.keys,
+                    &self.context.schema.fields[knn.field].source,
+                );
                 Nearest {
                     run: self,
                     view,

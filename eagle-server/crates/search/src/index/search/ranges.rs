@@ -245,9 +245,16 @@ impl<'a> Condition<'a> {
                 );
                 self.distances.clear();
                 for document in std::mem::replace(candidates, Bits::EMPTY).documents(base) {
+                    if vectors.has_only_codes() {
+                        let (least, cost) = vectors.least(&probe, document, 1.0);
+                        budget.spend(cost)?;
+                        if least > radius {
+                            continue;
+                        }
+                    }
                     budget.spend(vectors.cost(document))?;
                     if let Some(distance) = vectors
-                        .distance(&probe, document)
+                        .distance(&probe, document)?
                         .filter(|distance| *distance <= radius)
                     {
                         candidates.insert(document);

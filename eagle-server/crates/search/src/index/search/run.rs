@@ -153,6 +153,7 @@ impl<'a, 's> Run<'a, 's> {
     ) -> Result<Vec<Operator<'q>>, Error>
     where
         'a: 'q,
+        's: 'q,
     {
         let needs = Needs {
             scores: scorer.is_some_and(|scorer| scorer != Scorer::DocScore),
@@ -163,6 +164,7 @@ impl<'a, 's> Run<'a, 's> {
             let compiler = Compiler {
                 context: self.context,
                 segment: view.segment,
+                keys: self.scope.keys,
                 budget: &self.budget,
                 is_dismax: scorer == Some(Scorer::DisMax),
             };
@@ -208,6 +210,7 @@ impl<'a, 's> Run<'a, 's> {
     ) -> Result<Vec<Operator<'q>>, Error>
     where
         'a: 'q,
+        's: 'q,
     {
         let mut roots = self.compile(query, wanted.scorer)?;
         self.yields_distances = !query.distances.is_empty();

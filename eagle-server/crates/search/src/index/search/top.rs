@@ -86,6 +86,11 @@ impl<'a> Best<'a> {
             .is_none_or(|bar| compare(rank, bar, self.descending).is_lt())
     }
 
+    /// Whether a hit at this distance could still be among the nearest.
+    pub fn admits_distance(&self, distance: f64) -> bool {
+        self.admits(&(Some(Sorted::Number(distance)), 0))
+    }
+
     pub fn offer(&mut self, hit: Hit<'a>) {
         let value = match self.order {
             Order::Score => Some(Sorted::Number(-hit.score)),

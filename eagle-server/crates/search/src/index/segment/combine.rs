@@ -1,8 +1,9 @@
 //! Makes one segment of the living documents of several, in their order.
 
+use super::codes::{Codes, code_bytes};
 use super::postings::{Cursor, END, Posting};
 use super::shapes::Shapes;
-use super::vectors::{LINKED_MIN, Linking, Vectors};
+use super::vectors::{LINKED_MIN, Linking, Vectors, may_keep_only_codes};
 use super::write::{Number, Source, TermWriter, write};
 use super::{Group, Section, Segment};
 use crate::index::Sorted;
@@ -80,7 +81,7 @@ impl<'a> Combination<'a> {
     }
 }
 
-impl Source for Combination<'_> {
+impl<'a> Source for Combination<'a> {
     fn count(&self) -> usize {
         self.inputs.iter().map(|input| input.living as usize).sum()
     }
@@ -183,6 +184,34 @@ impl Source for Combination<'_> {
         })
     }
 
+    fn only_codes(&self, id: FieldId, field: VectorField) -> Option<(Vec<u8>, Vec<u32>)> {
+        let open = |segment: &'a Segment| Vectors::open(segment, id, field);
+        let lacks_exact = self
+            .inputs
+            .iter()
+            .any(|input| open(&input.segment).has_only_codes());
+        if !lacks_exact && (self.threads.is_none() || field.algorithm == Algorithm::Flat) {
+            return None;
+        }
+        let counts = Vec::from_iter(self.gather(|segment| {
+            let vectors = open(segment);
+            move |document| vectors.of(document).len() as u32
+        }));
+        let count = counts.iter().map(|count| *count as usize).sum();
+        if !lacks_exact && !may_keep_only_codes(&field, count) {
+            return None;
+        }
+        let (mut codes, mut are_finite) = (Vec::with_capacity(count * code_bytes(&field)), true);
+        for input in self.inputs {
+            let vectors = open(&input.segment);
+            for document in input.documents() {
+                are_finite &= vectors.append_codes(document, &mut codes);
+            }
+        }
+        (lacks_exact || are_finite && Codes::new(&field, &codes).tell_neighbours_apart())
+            .then_some((codes, counts))
+    }
+
     fn linking(&self, id: FieldId, field: VectorField) -> Option<Linking<'_>> {
         let (Algorithm::Hnsw(settings), Some(threads)) = (field.algorithm, self.threads) else {
             return None;
@@ -190,7 +219,7 @@ impl Source for Combination<'_> {
         let (mut next, mut base, mut most) = (0.., None, 0);
         for input in self.inputs {
             let (vectors, first) = (Vectors::open(&input.segment, id, field), next.start);
-            let mut numbers = vec![NONE; vectors.exact.count() as usize];
+            let mut numbers = vec![NONE; vectors.count() as usize];
             for (node, number) in input
                 .documents()
                 .flat_map(|document| vectors.of(document))

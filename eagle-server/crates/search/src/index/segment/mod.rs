@@ -1,6 +1,7 @@
 //! Segments: immutable indexes of some documents, read in place. `FORMAT.md` of this crate specifies their bytes.
 
 pub mod build;
+mod codes;
 pub mod coding;
 pub mod combine;
 mod output;

@@ -1,27 +1,44 @@
-//! The vectors of a field in a segment: exact values, 8-bit codes and a graph.
+//! The vectors of a field in a segment: exact values, codes and a graph.
+//!
+//! A segment with many large vectors has only their codes. A query then reads the exact values of its best candidates from the keys.
 
-use super::coding::{Column, u32_at};
+use super::codes::{Codes, code_bytes};
+use super::coding::Column;
 use super::{FieldSection, Segment};
-use crate::schema::{Algorithm, Element, FieldId, Hnsw, Metric, VectorField};
-use eagle_vector::{Build, Near, Packed, Space, Target, dot_quantised, prefetch, quantise};
+use crate::document::vectors_of;
+use crate::schema::{Algorithm, Element, FieldId, Hnsw, Metric, Source, VectorField};
+use crate::{Error, Keys};
+use eagle_vector::{Build, Near, Packed, Space, Target, prefetch};
 use std::ops::Range;
 use std::sync::atomic::AtomicBool;
 
 /// No graph is planned for fewer vectors: comparing them all is as fast.
 pub const LINKED_MIN: usize = 512;
 
-/// A code begins with its step and its squared norm.
-const CODE_HEADER: usize = 8;
+/// A segment that has dropped its exact vectors cannot get them back. With fewer vectors or dimensions, it is too uncertain
+/// whether codes will still tell neighbours apart when more come.
+const CODED_ONLY_MIN: usize = 2048;
+const CODED_ONLY_DIMENSION_MIN: usize = 64;
+
+/// The steps that reading a key takes.
+const KEY_COST: usize = 256;
+
+/// Whether a graph of so many vectors drops their exact values, if their codes are good.
+pub fn may_keep_only_codes(field: &VectorField, count: usize) -> bool {
+    field.element.bytes() > 1
+        && field.dimension >= CODED_ONLY_DIMENSION_MIN
+        && count >= CODED_ONLY_MIN
+}
 
 /// An upper estimate of the bytes that a graph adds for each vector.
 pub fn linked_bytes(field: &VectorField) -> usize {
     match field.algorithm {
         Algorithm::Flat => 0,
-        Algorithm::Hnsw(settings) => CODE_HEADER + field.dimension + 8 * settings.m + 32,
+        Algorithm::Hnsw(settings) => code_bytes(field) + 8 * settings.m + 32,
     }
 }
 
-fn element(field: &VectorField) -> eagle_vector::Element {
+pub(super) fn element(field: &VectorField) -> eagle_vector::Element {
     match field.element {
         Element::Float32 => eagle_vector::Element::F32,
         Element::Float64 => eagle_vector::Element::F64,
@@ -49,17 +66,51 @@ pub fn rounded(field: &VectorField, distance: f64) -> f64 {
     }
 }
 
-/// The vector of a query.
-pub struct Probe<'a> {
+/// A vector as it was given.
+#[derive(Clone, Copy)]
+struct Point<'a> {
     vector: &'a [u8],
     squared_norm: f64,
 }
 
-impl<'a> Probe<'a> {
-    pub fn new(field: &VectorField, vector: &'a [u8]) -> Probe<'a> {
-        Probe {
+impl<'a> Point<'a> {
+    fn new(field: &VectorField, vector: &'a [u8]) -> Point<'a> {
+        Point {
             vector,
             squared_norm: squared_norm(field, vector),
+        }
+    }
+
+    fn distance(self, field: &VectorField, other: Point) -> f64 {
+        let element = element(field);
+        let distance = match field.metric {
+            Metric::L2 => element.squared_l2(self.vector, other.vector),
+            Metric::InnerProduct => 1.0 - element.dot(self.vector, other.vector),
+            Metric::Cosine => match (self.squared_norm * other.squared_norm).sqrt() {
+                norms if norms.is_normal() => 1.0 - element.dot(self.vector, other.vector) / norms,
+                // A norm is zero, or beyond single precision.
+                _ => field.distance(self.vector, other.vector),
+            },
+        };
+        rounded(field, distance)
+    }
+}
+
+/// The vector of a query.
+pub struct Probe<'a> {
+    point: Point<'a>,
+    code: Vec<u8>,
+    /// Whether the numbers of the code are finite.
+    is_finite: bool,
+}
+
+impl<'a> Probe<'a> {
+    pub fn new(field: &VectorField, vector: &'a [u8]) -> Probe<'a> {
+        let mut code = Vec::new();
+        Probe {
+            point: Point::new(field, vector),
+            is_finite: Codes::encode(field, vector, &mut Vec::new(), &mut code),
+            code,
         }
     }
 }
@@ -91,136 +142,34 @@ impl<'a> Exact<'a> {
         &self.values[nodes.start as usize * self.width..nodes.end as usize * self.width]
     }
 
-    fn probe(&self, node: u32) -> Probe<'a> {
-        Probe {
+    fn point(&self, node: u32) -> Point<'a> {
+        Point {
             vector: self.bytes(node..node + 1),
             squared_norm: self.squared_norms.float(node),
         }
     }
 
-    pub fn distance(&self, probe: &Probe, node: u32) -> f64 {
-        let (own, element) = (self.probe(node), element(&self.field));
-        let distance = match self.field.metric {
-            Metric::L2 => element.squared_l2(probe.vector, own.vector),
-            Metric::InnerProduct => 1.0 - element.dot(probe.vector, own.vector),
-            Metric::Cosine => match (probe.squared_norm * own.squared_norm).sqrt() {
-                norms if norms.is_normal() => 1.0 - element.dot(probe.vector, own.vector) / norms,
-                // A norm is zero, or beyond single precision.
-                _ => self.field.distance(probe.vector, own.vector),
-            },
-        };
-        rounded(&self.field, distance)
+    fn distance(&self, probe: &Probe, node: u32) -> f64 {
+        probe.point.distance(&self.field, self.point(node))
+    }
+
+    /// Appends the codes of some nodes, and returns whether their numbers are finite.
+    fn encode(&self, nodes: Range<u32>, out: &mut Vec<u8>) -> bool {
+        let (mut floats, mut are_finite) = (Vec::new(), true);
+        for vector in self.bytes(nodes).chunks(self.width) {
+            are_finite &= Codes::encode(&self.field, vector, &mut floats, out);
+        }
+        are_finite
     }
 }
 
 impl Space for Exact<'_> {
     fn between(&self, one: u32, other: u32) -> f32 {
-        self.distance(&self.probe(one), other) as f32
+        self.point(one).distance(&self.field, self.point(other)) as f32
     }
 
     fn prefetch(&self, node: u32) {
         prefetch(self.bytes(node..node + 1));
-    }
-}
-
-/// Vectors with 8 bits for each element. For the cosine, they are scaled to a norm of one.
-#[derive(Clone, Copy)]
-struct Codes<'a> {
-    bytes: &'a [u8],
-    width: usize,
-    is_euclidean: bool,
-}
-
-impl<'a> Codes<'a> {
-    fn new(field: &VectorField, bytes: &'a [u8]) -> Self {
-        Codes {
-            bytes,
-            width: CODE_HEADER + field.dimension,
-            is_euclidean: field.metric == Metric::L2,
-        }
-    }
-
-    /// Appends the code of a vector, and returns whether its numbers are finite.
-    fn encode(
-        field: &VectorField,
-        vector: &[u8],
-        floats: &mut Vec<f32>,
-        out: &mut Vec<u8>,
-    ) -> bool {
-        floats.clear();
-        element(field).decode(vector, floats);
-        let start = out.len();
-        out.extend([0; CODE_HEADER]);
-        let range = quantise(floats, out);
-        let (header, code) = out[start..].split_at_mut(CODE_HEADER);
-        let square = dot_quantised(code, code) as f32;
-        let step = match field.metric {
-            Metric::Cosine => square.max(1.0).sqrt().recip(),
-            _ => range / 127.0,
-        };
-        let squared_norm = step * step * square;
-        header.copy_from_slice([step, squared_norm].map(f32::to_le_bytes).as_flattened());
-        (range + 4.0 * squared_norm).is_finite()
-    }
-
-    #[inline]
-    fn get(&self, node: u32) -> &'a [u8] {
-        &self.bytes[node as usize * self.width..][..self.width]
-    }
-
-    /// A number that rises with the distance.
-    #[inline]
-    fn distance(&self, one: &[u8], other: &[u8]) -> f32 {
-        let float = |code, at| f32::from_bits(u32_at(code, at));
-        let product = float(one, 0)
-            * float(other, 0)
-            * dot_quantised(&one[CODE_HEADER..], &other[CODE_HEADER..]) as f32;
-        match self.is_euclidean {
-            true => float(one, 4) + float(other, 4) - 2.0 * product,
-            false => -product,
-        }
-    }
-
-    /// Whether the error of rounding is small beside the distances between neighbours, judged by a sample. It is not with few
-    /// dimensions, with tight clusters, or far from the origin.
-    fn tell_neighbours_apart(self) -> bool {
-        const SAMPLES: usize = 8;
-        const NEIGHBOURS: usize = 8;
-        let codes = Codes {
-            is_euclidean: true,
-            ..self
-        };
-        let all = self.bytes.chunks(self.width);
-        let mut samples = Vec::from_iter(all.clone().step_by(all.len().div_ceil(SAMPLES)).map(
-            |code| {
-                let squared_error = f32::from_bits(u32_at(code, 0)).powi(2)
-                    * (self.width - CODE_HEADER) as f32
-                    / 12.0;
-                (code, 400.0 * squared_error, 0)
-            },
-        ));
-        for code in all {
-            for (sample, limit, too_near) in &mut samples {
-                *too_near += usize::from(codes.distance(sample, code) <= *limit);
-            }
-        }
-        samples
-            .iter()
-            .filter(|(.., too_near)| *too_near > NEIGHBOURS)
-            .count()
-            <= SAMPLES / 4
-    }
-}
-
-impl Space for Codes<'_> {
-    #[inline]
-    fn between(&self, one: u32, other: u32) -> f32 {
-        self.distance(self.get(one), self.get(other))
-    }
-
-    #[inline]
-    fn prefetch(&self, node: u32) {
-        prefetch(self.get(node));
     }
 }
 
@@ -249,10 +198,10 @@ pub struct Linking<'a> {
 }
 
 impl Linking<'_> {
-    /// Returns the codes, which are empty if the graph uses the exact vectors, and the graph. `None`: the work was cancelled.
-    pub fn run(&self, exact: Exact) -> Option<(Vec<u8>, Vec<u8>)> {
+    /// Returns the graph of `count` nodes. `None`: the work was cancelled.
+    pub fn link(&self, space: &(impl Space + Sync), count: u32) -> Option<Vec<u8>> {
         let build = Build {
-            count: exact.count(),
+            count,
             m: self.settings.m,
             ef: self.settings.ef_construction,
             threads: self.threads,
@@ -262,31 +211,35 @@ impl Linking<'_> {
                 .map(|(graph, numbers)| (*graph, &numbers[..])),
             cancel: self.cancel,
         };
-        let field = &exact.field;
+        build.run(space)
+    }
+
+    /// Returns the codes, which are empty if the graph uses the exact vectors, and the graph. `None`: the work was cancelled.
+    pub fn run(&self, exact: Exact) -> Option<(Vec<u8>, Vec<u8>)> {
+        let (field, count) = (&exact.field, exact.count());
         if field.element.bytes() > 1 {
-            let mut bytes =
-                Vec::with_capacity(exact.count() as usize * (CODE_HEADER + field.dimension));
-            let mut floats = Vec::new();
-            let are_finite = exact
-                .values
-                .chunks(exact.width)
-                .all(|vector| Codes::encode(field, vector, &mut floats, &mut bytes));
+            let mut bytes = Vec::with_capacity(count as usize * code_bytes(field));
+            let are_finite = exact.encode(0..count, &mut bytes);
             let codes = Codes::new(field, &bytes);
             if are_finite && codes.tell_neighbours_apart() {
-                return build.run(&codes).map(|graph| (bytes, graph));
+                return self.link(&codes, count).map(|graph| (bytes, graph));
             }
         }
-        Some((Vec::new(), build.run(&exact)?))
+        Some((Vec::new(), self.link(&exact, count)?))
     }
 }
 
 #[derive(Clone, Copy)]
 pub struct Vectors<'a> {
+    /// Empty if the segment has only codes.
     pub exact: Exact<'a>,
     pub graph: Option<Packed<'a>>,
     owners: Column<'a>,
     bounds: Column<'a>,
-    codes: &'a [u8],
+    codes: Codes<'a>,
+    segment: &'a Segment,
+    /// The keys, and the place of the vectors in them.
+    originals: Option<(&'a dyn Keys, &'a Source)>,
 }
 
 impl<'a> Vectors<'a> {
@@ -300,8 +253,26 @@ impl<'a> Vectors<'a> {
             graph: Packed::open(segment.bytes((id, FieldSection::Graph))),
             owners: segment.column((id, FieldSection::Owners)),
             bounds: segment.column((id, FieldSection::VectorBounds)),
-            codes: segment.bytes((id, FieldSection::Codes)),
+            codes: Codes::new(&field, segment.bytes((id, FieldSection::Codes))),
+            segment,
+            originals: None,
         }
+    }
+
+    /// Lets distances be measured on the keys, where the segment has only codes.
+    pub fn reading(self, keys: Option<&'a dyn Keys>, source: &'a Source) -> Self {
+        Vectors {
+            originals: keys.map(|keys| (keys, source)),
+            ..self
+        }
+    }
+
+    pub fn count(&self) -> u32 {
+        self.exact.count().max(self.codes.count())
+    }
+
+    pub fn has_only_codes(&self) -> bool {
+        self.exact.values.is_empty() && self.codes.count() > 0
     }
 
     /// The nodes of a document.
@@ -309,23 +280,79 @@ impl<'a> Vectors<'a> {
         self.bounds.get(document) as u32..self.bounds.get(document + 1) as u32
     }
 
-    /// The steps that measuring the distance to a document takes.
+    /// Appends the codes of a document. Returns false if it had to make one whose numbers are not finite.
+    pub fn append_codes(&self, document: u32, out: &mut Vec<u8>) -> bool {
+        if self.codes.count() == 0 {
+            return self.exact.encode(self.of(document), out);
+        }
+        out.extend_from_slice(self.codes.bytes(self.of(document)));
+        true
+    }
+
+    /// The steps that [`Vectors::distance`] takes.
     pub fn cost(&self, document: u32) -> usize {
-        4 + self.of(document).len() * self.exact.width.div_ceil(32)
+        let start = if self.has_only_codes() { KEY_COST } else { 4 };
+        start + self.of(document).len() * self.exact.width.div_ceil(32)
     }
 
     pub fn owner(&self, node: u32) -> u32 {
         self.owners.get(node) as u32
     }
 
-    /// The distance to the nearest vector of a document.
-    pub fn distance(&self, probe: &Probe, document: u32) -> Option<f64> {
-        self.of(document)
-            .map(|node| self.exact.distance(probe, node))
-            .reduce(f64::min)
+    /// The distance to a node, as exactly as the segment knows it.
+    pub fn estimate(&self, probe: &Probe, node: u32) -> f64 {
+        match self.has_only_codes() {
+            true => rounded(
+                &self.exact.field,
+                self.codes
+                    .estimate(&probe.code, self.codes.get(node))
+                    .into(),
+            ),
+            false => self.exact.distance(probe, node),
+        }
     }
 
-    /// Up to `ef` accepted nodes near the probe, about nearest first. `None`: there is no graph, or `stop` returned true.
+    /// A lower bound for [`Vectors::distance`] from the codes, as [`Codes::least`] gives it, and the steps that it has taken.
+    pub fn least(&self, probe: &Probe, document: u32, share: f32) -> (f64, usize) {
+        let nodes = self.of(document);
+        let cost = 4 + nodes.len() * self.exact.field.dimension.div_ceil(32);
+        let of = |node| self.codes.least(&probe.code, self.codes.get(node), share);
+        (nodes.map(of).fold(f32::INFINITY, f32::min).into(), cost)
+    }
+
+    /// The distance to the nearest vector of a document. If its key has other vectors by now, that is only an estimate.
+    pub fn distance(&self, probe: &Probe, document: u32) -> Result<Option<f64>, Error> {
+        let (field, nodes, mut exact) = (&self.exact.field, self.of(document), None);
+        if let Some((keys, source)) = self
+            .originals
+            .filter(|_| self.has_only_codes() && !nodes.is_empty())
+        {
+            keys.read(self.segment.key(document), &mut |record, may_differ| {
+                let bytes = vectors_of(source, field, &record).unwrap_or_default();
+                let own = Exact::new(*field, &bytes, Column::open(&[]));
+                if may_differ {
+                    let mut codes = Vec::new();
+                    own.encode(0..own.count(), &mut codes);
+                    if codes != self.codes.bytes(nodes.clone()) {
+                        return;
+                    }
+                }
+                let points = bytes
+                    .chunks(own.width)
+                    .map(|vector| Point::new(field, vector));
+                exact = points
+                    .map(|point| probe.point.distance(field, point))
+                    .reduce(f64::min);
+            })?;
+        }
+        Ok(exact.or_else(|| {
+            nodes
+                .map(|node| self.estimate(probe, node))
+                .reduce(f64::min)
+        }))
+    }
+
+    /// Up to `ef` accepted nodes near the probe, about nearest first. `None`: there is no graph for the probe, or `stop` returned true.
     pub fn walk(
         &self,
         probe: &Probe,
@@ -333,22 +360,15 @@ impl<'a> Vectors<'a> {
         accept: impl FnMut(u32) -> bool,
         stop: impl FnMut() -> bool,
     ) -> Option<Vec<Near>> {
-        let (graph, field, mut code) = (self.graph?, &self.exact.field, Vec::new());
-        if !self.codes.is_empty() && Codes::encode(field, probe.vector, &mut Vec::new(), &mut code)
-        {
-            let codes = Codes::new(field, self.codes);
-            return graph.search(
-                &Aim(codes, |node| codes.distance(&code, codes.get(node))),
-                ef,
-                accept,
-                stop,
-            );
+        let (graph, codes) = (self.graph?, self.codes);
+        if codes.count() > 0 && probe.is_finite {
+            let aim = Aim(codes, |node| codes.distance(&probe.code, codes.get(node)));
+            return graph.search(&aim, ef, accept, stop);
         }
-        graph.search(
-            &Aim(self.exact, |node| self.exact.distance(probe, node) as f32),
-            ef,
-            accept,
-            stop,
-        )
+        if self.has_only_codes() {
+            return None;
+        }
+        let aim = Aim(self.exact, |node| self.exact.distance(probe, node) as f32);
+        graph.search(&aim, ef, accept, stop)
     }
 }

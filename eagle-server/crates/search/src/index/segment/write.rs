@@ -1,5 +1,6 @@
 //! Lays out a segment, from new documents or from other segments.
 
+use super::codes::Codes;
 use super::coding::Column;
 use super::output::Output;
 use super::postings::{Encoder, Posting};
@@ -26,6 +27,10 @@ pub trait Source {
     fn vectors(&self, id: FieldId, field: VectorField) -> impl Iterator<Item = &[u8]>;
     /// `None`: the field gets no graph.
     fn linking(&self, id: FieldId, field: VectorField) -> Option<Linking<'_>>;
+    /// The codes of all vectors and the number of those of each document, if the segment is to have only codes.
+    fn only_codes(&self, _: FieldId, _: VectorField) -> Option<(Vec<u8>, Vec<u32>)> {
+        None
+    }
 }
 
 /// A number, or a point with its latitude as the value.
@@ -228,6 +233,24 @@ impl Writer {
 
     fn vectors(&mut self, id: FieldId, field: VectorField, source: &impl Source) -> Option<()> {
         let (mut owners, mut norms, mut bounds) = (Vec::new(), Vec::new(), vec![0]);
+        if let Some((codes, counts)) = source.only_codes(id, field) {
+            for (count, document) in counts.into_iter().zip(0..) {
+                owners.extend(std::iter::repeat_n(document, count as usize));
+                bounds.push(owners.len() as u64);
+            }
+            self.column((id, FieldSection::Owners), &owners);
+            self.column((id, FieldSection::VectorBounds), &bounds);
+            self.begin((id, FieldSection::Codes))
+                .extend_from_slice(&codes);
+            drop(codes);
+            self.begin((id, FieldSection::Graph));
+            if let Some(linking) = source.linking(id, field) {
+                let codes = Codes::new(&field, self.written((id, FieldSection::Codes)));
+                let graph = linking.link(&codes, codes.count())?;
+                self.bytes.extend_from_slice(&graph);
+            }
+            return Some(());
+        }
         let out = self.begin((id, FieldSection::Values));
         for (all, document) in source.vectors(id, field).zip(0..) {
             out.extend_from_slice(all);

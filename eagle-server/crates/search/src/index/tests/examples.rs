@@ -277,5 +277,5 @@ fn the_stored_bytes_are_unchanged() {
     index.seal();
     let mut bytes = index.manifest();
     bytes.extend(index.parts().into_iter().flat_map(|(_, part)| part));
-    assert_eq!(xxhash_rust::xxh3::xxh3_64(&bytes), 16373938503441142351);
+    assert_eq!(xxhash_rust::xxh3::xxh3_64(&bytes), 16368741135879915530);
 }

@@ -1,5 +1,6 @@
 //! Tests of the index. `EAGLEDB_SEARCH_SEEDS` sets the number of generated histories.
 
+mod codes;
 mod examples;
 mod generate;
 mod graphs;
