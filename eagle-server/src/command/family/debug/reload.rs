@@ -100,6 +100,8 @@ fn run(node: &Node, options: Options) -> Result<(), &'static str> {
         tracing::warn!("{error}");
         NOT_LOADED
     };
+    // A query that was accepted earlier must not see the empty keyspace before the load begins.
+    let _loading = node.loading.begin(0, u64::MAX, unix_ms() / 1000);
     if !options.no_flush {
         saving::clear(node).map_err(failed)?;
     }
