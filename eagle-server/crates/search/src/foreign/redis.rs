@@ -167,10 +167,11 @@ impl<'a> Reader<'a> {
         words.0.extend(fields.0);
         let mut schema = parse(&words)?;
         if flags & HAS_SYNONYMS != 0 {
-            self.list(|reader| {
+            let pairs = self.list(|reader| {
                 let term = reader.text()?;
-                reader.list(|reader| schema.synonyms.add(reader.text()?, &[term]))
+                reader.list(|reader| Ok((reader.text()?, term)))
             })?;
+            schema.synonyms.add_pairs(pairs.into_iter().flatten())?;
         }
         let idle_ms_max = self.number()?;
         schema.idle_seconds_max = (flags & IS_TEMPORARY != 0).then(|| idle_ms_max.div_ceil(1000));

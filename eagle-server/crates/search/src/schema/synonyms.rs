@@ -61,26 +61,42 @@ impl Synonyms {
         self.text.len() + 8 * self.by_group.len()
     }
 
-    /// FT.SYNUPDATE. After an error, some of the terms may have been added.
+    /// FT.SYNUPDATE
     pub fn add(&mut self, group: &[u8], terms: &[&[u8]]) -> Result<(), Error> {
-        for term in terms {
-            let term = lowercase(term);
-            let new = (group, &term[..]);
-            let Err(at) = self
+        self.add_pairs(terms.iter().map(|term| (group, *term)))
+    }
+
+    /// Adds each term to its group. After an error, none is added.
+    pub(crate) fn add_pairs<'p>(
+        &mut self,
+        pairs: impl Iterator<Item = Pair<'p>>,
+    ) -> Result<(), Error> {
+        let mut new = Vec::from_iter(pairs.map(|(group, term)| (group, lowercase(term))));
+        new.sort_unstable();
+        new.dedup();
+        let (mut added, mut bytes) = (Vec::new(), self.bytes());
+        for (group, term) in &new {
+            let pair = (*group, &term[..]);
+            if let Err(at) = self
                 .by_group
-                .binary_search_by(|place| self.pair(place).cmp(&new))
-            else {
-                continue;
-            };
-            if self.bytes() + 8 + group.len() + term.len() > BYTES_MAX {
-                return Err(
-                    format!("SEARCH_LIMIT_OVER Synonyms are limited to {BYTES_MAX} bytes").into(),
-                );
+                .binary_search_by(|place| self.pair(place).cmp(&pair))
+            {
+                bytes += 8 + group.len() + term.len();
+                added.push((at, pair));
             }
-            let place = append(Arc::make_mut(&mut self.text), new);
-            Arc::make_mut(&mut self.by_group).insert(at, place);
-            self.by_term = Arc::default();
         }
+        if bytes > BYTES_MAX {
+            return Err(
+                format!("SEARCH_LIMIT_OVER Synonyms are limited to {BYTES_MAX} bytes").into(),
+            );
+        }
+        let (mut places, mut copied) = (Vec::with_capacity(self.by_group.len() + added.len()), 0);
+        for (at, pair) in added {
+            places.extend_from_slice(&self.by_group[std::mem::replace(&mut copied, at)..at]);
+            places.push(append(Arc::make_mut(&mut self.text), pair));
+        }
+        places.extend_from_slice(&self.by_group[copied..]);
+        (self.by_group, self.by_term) = (Arc::new(places), Arc::default());
         Ok(())
     }
 
