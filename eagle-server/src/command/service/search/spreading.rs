@@ -23,6 +23,12 @@ const PERIOD: Duration = Duration::from_millis(100);
 /// How long an exchange with one node may take.
 const EXCHANGE_MAX: Duration = Duration::from_secs(2);
 
+/// Amid changes, digests differ because of entries that are on their way. So nodes that have answered before are compared when the
+/// catalogue has not changed for so long.
+const QUIET_MIN: Duration = Duration::from_millis(500);
+/// They are compared after this time in any case.
+const COMPARISON_DELAY_MAX: Duration = Duration::from_secs(30);
+
 /// The message of FT._SYNC, and of its reply.
 #[derive(Serialize, Deserialize)]
 pub(in crate::command) struct Offer {
@@ -192,10 +198,14 @@ pub(in crate::command) fn require_eagledb(
 }
 
 /// The nodes that may lack entries of this node.
-fn due<'t>(node: &Node, topology: &'t Topology) -> Vec<&'t TopologyNode> {
+fn due<'t>(node: &Node, topology: &'t Topology, is_quiet: bool) -> Vec<&'t TopologyNode> {
     let now = Instant::now();
     let shared = &node.services().definitions;
-    let is_due = |peer: &&TopologyNode| shared.read().spread.is_due(&peer.id, now);
+    let is_due = |peer: &&TopologyNode| {
+        let spread = &shared.read().spread;
+        let can_wait = matches!(spread.contact(&peer.id), Some((Contact::Digest(_), at)) if now < at + COMPARISON_DELAY_MAX);
+        spread.is_due(&peer.id, now) && (is_quiet || !can_wait)
+    };
     let peers: Vec<_> = others(topology).filter(is_due).collect();
     if !peers.is_empty() {
         let known: BTreeSet<NodeId> = topology.nodes().map(|(_, node)| node.id).collect();
@@ -233,13 +243,19 @@ impl Caller {
 pub(crate) fn watch(node: &Arc<Node>, stop: &AtomicBool) {
     // The inputs of the last comparison of pool and catalogue, and the last error in the log.
     let (mut checked, mut logged) = (None, None);
+    // The digest, and when it was first seen.
+    let mut seen = (0, Instant::now());
     while !stop.load(Ordering::Acquire) {
         node.services().cursors.expire();
         let Some(cluster) = &node.cluster else {
             std::thread::park_timeout(RETRY_PAUSE);
             continue;
         };
-        let inputs = Some((shared::digest(node), node.keyspace.definitions_version()));
+        let digest = shared::digest(node);
+        if digest != seen.0 {
+            seen = (digest, Instant::now());
+        }
+        let inputs = Some((digest, node.keyspace.definitions_version()));
         if checked != inputs {
             let outcome = shared::store(node).and(reconciling::reconcile(node));
             checked = inputs.filter(|_| outcome == Ok(true));
@@ -253,7 +269,7 @@ pub(crate) fn watch(node: &Arc<Node>, stop: &AtomicBool) {
             logged = error;
         }
         let topology = Arc::clone(&cluster.topology());
-        let peers = due(node, &topology);
+        let peers = due(node, &topology, seen.1.elapsed() >= QUIET_MIN);
         if !peers.is_empty()
             && let Some(caller) = Caller::new(node.clone())
         {
