@@ -1,7 +1,10 @@
 //! Search indexes in the files of Redis and Valkey, in backups, and in `eagledb move`.
 
+use eagledb_tests::replicas::number as number_in_info;
 use eagledb_tests::tool::Finished;
 use eagledb_tests::{Client, Cluster, Launch, Reply, Server, admin};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 use std::path::Path;
 use tempfile::TempDir;
 
@@ -184,4 +187,67 @@ fn indexes_that_redis_will_not_get_are_named() {
     ])
     .success();
     assert!(said.contains("the new server lacks: shop."), "{said}");
+}
+
+#[test]
+fn a_move_waits_for_the_graph_which_has_no_copy_of_the_vectors() {
+    const COUNT: usize = 2100;
+    let launch = || {
+        Launch::eagledb()
+            .option("repl-diskless-sync-delay", "0")
+            .option("search-timeout", "0")
+    };
+    let (source, mut target) = (launch().start(), launch().start());
+    let rng = &mut StdRng::seed_from_u64(1);
+    let mut vectors =
+        Vec::from_iter((0..=COUNT).map(|_| [(); 64].map(|()| rng.random_range(-1f32..1.0))));
+    let bytes = |vector: &[f32; 64]| vector.map(f32::to_le_bytes).concat();
+    let words = |line: &str| Vec::from_iter(line.split(' ').map(Vec::from));
+    let probe = vectors.pop().unwrap();
+    let put = |(key, vector)| [words(&format!("HSET {key} v")), vec![bytes(vector)]].concat();
+    source
+        .client()
+        .pipeline(&Vec::from_iter(vectors.iter().enumerate().map(put)));
+    call(
+        &mut source.client(),
+        "FT.CREATE i SCHEMA v VECTOR HNSW 10 TYPE FLOAT32 DIM 64 DISTANCE_METRIC L2 M 4 EF_CONSTRUCTION 16",
+    );
+    admin::run(&[
+        "move",
+        "--from",
+        &source.address(),
+        "--to",
+        &target.address(),
+        "--yes",
+    ])
+    .success();
+    let vector_bytes = |server: &Server| {
+        number_in_info(&mut server.client(), "search_used_memory_vector_index") as usize
+    };
+    assert!(vector_bytes(&target) < COUNT * 64 * 2);
+
+    // Keys without an added field keep their place in the graph.
+    call(&mut target.client(), "FT.ALTER i SCHEMA ADD t TAG");
+    assert!(target.stop().success());
+    target.start();
+    assert_eq!(
+        count(&mut target.client(), "i -@t:{x} LIMIT 0 0"),
+        COUNT as i64
+    );
+    assert!(vector_bytes(&target) < COUNT * 64 * 2);
+    let mut query = words("FT.SEARCH i SORTBY d RETURN 1 d DIALECT 2 PARAMS 2 v");
+    query.insert(2, "*=>[KNN 5 @v $v AS d]".into());
+    query.push(bytes(&probe));
+    let reply = target.client().call(&query);
+    assert_eq!(reply.items()[0].int(), 5);
+    for hit in reply.items()[1..].chunks(2) {
+        let vector = vectors[hit[0].text().parse::<usize>().unwrap()];
+        let exact: f32 = vector
+            .iter()
+            .zip(probe)
+            .map(|(one, other)| (one - other).powi(2))
+            .sum();
+        let shown: f32 = hit[1].items()[1].text().parse().unwrap();
+        assert!((shown - exact).abs() < 1e-4, "{shown} {exact}");
+    }
 }

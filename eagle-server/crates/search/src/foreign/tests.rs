@@ -100,9 +100,7 @@ fn a_temporary_index_keeps_its_time() {
 
 #[test]
 fn a_refusal_names_the_index_and_the_feature() {
-    for (flags, field, feature) in [
-        (83, "32 0 0 7", "coordinate system 7"),
-    ] {
+    for (flags, field, feature) in [(83, "32 0 0 7", "coordinate system 7")] {
         let record = items(&format!("1 i {flags} 1 f 0 {field} {RULE} 0 0 0"));
         assert_eq!(
             redis_indexes(26, &record).unwrap_err(),
