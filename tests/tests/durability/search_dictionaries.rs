@@ -1,6 +1,7 @@
 //! Dictionaries, sounds, Chinese words and shapes in restarts, files, replicas, backups and clusters.
 
 use eagledb_tests::replicas::follow;
+use eagledb_tests::routed::key_slot;
 use eagledb_tests::{Client, Cluster, Launch, Server, admin, wait_until};
 use std::time::Duration;
 use tempfile::TempDir;
@@ -122,4 +123,26 @@ fn a_backup_brings_them_to_all_nodes_of_a_cluster() {
         let is_empty = |node: &Server| call(&mut node.client(), "FT.DICTDUMP i") == "[]";
         cluster.nodes.iter().all(is_empty)
     });
+}
+
+#[test]
+fn a_dictionary_in_a_namespace_is_its_own_also_after_a_move() {
+    let cluster = Cluster::forwarding();
+    let inside = |node: usize, name: &str, line: &str| {
+        let client = &mut cluster.nodes[node].client();
+        client.call(&["CLIENT", "NAMESPACE", name]).ok();
+        call(client, line)
+    };
+    assert_eq!(inside(2, "bar", "FT.CREATE i SCHEMA t TEXT"), "OK");
+    assert_eq!(inside(2, "bar", "HSET a t hello"), ":1");
+    assert_eq!(inside(2, "bar", "FT.DICTADD d help"), ":1");
+    assert_eq!(inside(2, "foo", "FT.DICTDUMP d"), "[]");
+    assert_eq!(inside(2, "foo", "FLUSHDB"), "OK");
+    cluster.move_slot(key_slot(b"bar"), 0, 1);
+    assert_eq!(
+        inside(2, "bar", "FT.SPELLCHECK i helo TERMS INCLUDE d"),
+        "[[TERM, helo, [[1, hello], [0, help]]]]"
+    );
+    assert_eq!(inside(1, "bar", "FLUSHDB"), "OK");
+    assert_eq!(inside(1, "bar", "FT.DICTDUMP d"), "[]");
 }
