@@ -261,7 +261,8 @@ impl Indexes {
                 if is_known { state.progress(live) } else { 0.0 },
             )
         };
-        let mut figures: Vec<_> = state.indexes.all().map(of).collect();
+        let is_index = |live: &&Arc<Live>| live.index.schema().dictionary.is_none();
+        let mut figures: Vec<_> = state.indexes.all().filter(is_index).map(of).collect();
         if !is_known && figures.is_empty() && keyspace.journal_is_on() {
             figures.push(Default::default());
         }

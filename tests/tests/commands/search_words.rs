@@ -113,6 +113,7 @@ fn spelling_uses_the_index_and_dictionaries() {
         FT._LIST => [i]
         FT.SPELLCHECK i rad TERMS EXCLUDE i => []
         FT.SPELLCHECK i rid TERMS INCLUDE i => [[1, red], [0.5, rod], [0, Rad], [0, raid]]
+        INFO search => search_number_of_indexes:1
         ACL SETUSER limited on nopass +@all ~a => OK
         AUTH limited x => OK
         FT.SPELLCHECK i rod => [[+TERM, rod, [[0.5, red]]]]
