@@ -35,6 +35,7 @@ pub const LARGE_VALUES: &[&str] = &[
     "TDIGEST.CREATE <a> COMPRESSION 1048576; TDIGEST.ADD <a><50000| #>",
     "TS.CREATE <a> CHUNK_SIZE 1048576 DUPLICATE_POLICY sum LABELS a 1 b <500000|x>; TS.MADD<10000| a # #>",
     r#"VADD <a> VALUES 2 1 2 x SETATTR {"n":[<100000|1,>1]}; VADD <a> VALUES 2 2 1 <500000|y>"#,
+    "FT.SUGADD <a> x 1 PAYLOAD <500000|x>",
 ];
 
 /// More examples: of commands without keys, and of options that set the size of a value or a reply.
@@ -72,6 +73,7 @@ const FURTHER: &[&str] = &[
     "FT.CREATE i SCHEMA f TEXT; HSET <a> f v; FT.SEARCH i v SUMMARIZE FRAGS 2 LEN 2 HIGHLIGHT TAGS x y",
     "FT.CREATE i SCHEMA f TEXT; HSET <a> f v; FT.AGGREGATE i * LOAD 1 @f GROUPBY 1 @f REDUCE RANDOM_SAMPLE 2 @f 9",
     "FT.CREATE i SCHEMA f TEXT; FT.EXPLAIN i v",
+    "FT.SUGADD <a> x 1 PAYLOAD p; FT.SUGGET <a> x FUZZY MAX 9 WITHPAYLOADS",
     "FT.CREATE i SCHEMA f TEXT; FT.SYNUPDATE i g v",
     "FT.CREATE i SCHEMA f TEXT; HSET <a> f v; FT.DICTADD d w; FT.SPELLCHECK i x DISTANCE 2 TERMS INCLUDE d",
 ];

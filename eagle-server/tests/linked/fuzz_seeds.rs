@@ -201,6 +201,12 @@ fn add_search(seeds: &mut Seeds) {
             seeds.add("search_schema", seed.into_bytes());
         }
     }
+    for change in ["+help 2 INCR", "+Été -1 PAYLOAD p", "-hello"] {
+        for lookup in ["hel", "hxl FUZZY TRIM", "é MAX 1 WITHPAYLOADS", "hello"] {
+            let seed = format!("+hello 1\n+help 3\n{change}\n?{lookup}");
+            seeds.add("search_suggestions", seed.into_bytes());
+        }
+    }
 }
 
 /// The recorded sessions with filters and sketches: a line for each request, without its key.

@@ -44,6 +44,7 @@ mod search_commands;
 mod search_definitions;
 mod search_memory;
 mod search_page;
+mod search_suggestions;
 mod search_syntax;
 mod search_waiting;
 mod search_words;

@@ -72,7 +72,6 @@ fn indexes_are_changed_and_dropped() {
         FT.DROPINDEX i DD => OK
         KEYS * => [c1]
         FT._LIST => []
-        FT.SUGADD s a 1 => has no suggestions
         FT.CONFIG SET default_dialect 2 => OK
         CONFIG GET search-default-dialect => 2
         FT.CONFIG SET ON_TIMEOUT return => fail

@@ -11,4 +11,5 @@ fn the_examples_of_the_manual_say_what_it_says() {
     reader.follow(&Page("search.md").block("search products"));
     reader.follow(&Page("search.md").block("search vectors"));
     reader.follow(&Page("search.md").block("check spelling"));
+    reader.follow(&Page("search.md").block("search suggestions"));
 }

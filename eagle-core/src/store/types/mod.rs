@@ -13,6 +13,7 @@ pub(super) mod set;
 pub mod sketch;
 pub(super) mod stream;
 pub(super) mod string;
+pub mod suggestions;
 #[cfg(any(test, feature = "trial-type"))]
 pub mod trial;
 pub mod vector_set;
@@ -47,6 +48,7 @@ pub(super) const TABLE: &[Type] = &[
     sketch::TOP_K,
     sketch::T_DIGEST,
     series::TYPE,
+    suggestions::TYPE,
     #[cfg(any(test, feature = "trial-type"))]
     trial::TYPE,
 ];

@@ -126,14 +126,10 @@ impl Module {
     }
 }
 
-/// The modules of the registered types, and search, which has no type.
+/// The modules of the registered types.
 pub fn modules() -> Vec<Module> {
     let mut modules: Vec<_> = registered().iter().map(|of| of.codec.module).collect();
     modules.dedup();
-    modules.push(Module {
-        in_redis: ("search", 80800),
-        in_valkey: ("search", 80800),
-    });
     modules
 }
 

@@ -8,7 +8,7 @@ use crate::schema::Schema;
 use crate::shape::{self, Coordinates, Relation, Shape};
 use std::sync::LazyLock;
 
-fn check_error(error: &str) {
+pub(crate) fn check_error(error: &str) {
     assert!(
         error.len() < 4096 && !error.contains(['\r', '\n']),
         "{error:?}"

@@ -22,6 +22,7 @@ pub mod query;
 mod reply;
 pub mod schema;
 pub mod shape;
+pub mod suggest;
 pub mod text;
 
 pub use eagle_protocol::Reply;

@@ -49,6 +49,7 @@ mod slowlog;
 mod sort;
 mod stream;
 mod string;
+mod suggestions;
 mod tracking;
 #[cfg(test)]
 mod trial;
@@ -112,6 +113,7 @@ const TABLE: &[Part] = &[
     Type(&sketch::TOP_K),
     Type(&sketch::T_DIGEST),
     Type(&series::TYPE),
+    Type(&suggestions::TYPE),
     #[cfg(test)]
     Type(&trial::TYPE),
 ];

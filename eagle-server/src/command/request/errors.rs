@@ -166,7 +166,6 @@ fn missing_in_search(name: &[u8]) -> Option<&'static str> {
             .to_ascii_lowercase()
             .strip_prefix(b"ft.")?
         {
-            b"sugadd" | b"sugget" | b"sugdel" | b"suglen" => "suggestions",
             b"add" | b"del" | b"get" | b"mget" => {
                 "commands for single documents; use those of hashes or JSON"
             }

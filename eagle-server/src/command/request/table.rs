@@ -78,10 +78,12 @@ fn implied_traits(command: &Command) -> Traits {
 }
 
 /// [`Traits::OF_VALUES`] for a row that is in the category of a data type, or of the commands on top of one.
-fn trait_of_values(categories: Categories) -> Traits {
+fn trait_of_values(command: &Command, categories: Categories) -> Traits {
     let on_top = [Categories::BITMAP, Categories::HYPERLOGLOG, Categories::GEO];
     let mut of_values = TYPES.iter().map(|of| of.category_bit()).chain(on_top);
-    match of_values.any(|category| categories.has(category)) {
+    // Indexes share their category with suggestions.
+    match !types::modules::is_search(command) && of_values.any(|category| categories.has(category))
+    {
         true => Traits::OF_VALUES,
         false => Traits::NONE,
     }
@@ -228,8 +230,8 @@ impl Table {
     ) -> usize {
         let id = self.entries.len();
         let inherited = parent.map_or(Traits::NONE, |id| self.entries[id].command.traits);
-        let implied =
-            implied_traits(command).with(trait_of_values(categories_of(&full_name, command)));
+        let implied = implied_traits(command)
+            .with(trait_of_values(command, categories_of(&full_name, command)));
         self.entries.push(Entry {
             id,
             command,

@@ -12,7 +12,7 @@ pub use view::JsonRef;
 use super::extended::{Body, alloc_header};
 use super::{TREE_ENTRY_BYTES, Type};
 use crate::store::blocks::{Blob, PoolWriter, Reader};
-use crate::store::btree::{Build, LeafEntry, Order, Tree, verify};
+use crate::store::btree::{Build, Cursor, LeafEntry, Order, Tree, verify};
 use crate::store::change::Change;
 use crate::store::checker::{Checker, TreeWalk};
 use crate::store::dash::{Words, WordsMut};
@@ -21,7 +21,7 @@ use crate::store::error::StoreError;
 use crate::store::mover::referred_step;
 use crate::store::trash::HEADER_BYTES;
 
-const BYTES_AT: u64 = 8;
+pub(super) const BYTES_AT: u64 = 8;
 pub(super) const LENGTH_BYTES: usize = 4;
 
 impl ValueType {
@@ -44,7 +44,7 @@ pub(super) const TYPE: Type = Type {
     copy: |change, blob| copy(change, blob, ValueType::JSON),
     check: |checker, blob| {
         if let Body::Apart(header) = Body::of(&checker.reader, blob) {
-            check(checker, header, true);
+            check(checker, header, true, are_pieces);
         }
     },
     discard: |writer, node, freed| {
@@ -53,7 +53,7 @@ pub(super) const TYPE: Type = Type {
             writer.free(entry.b)
         })
     },
-    check_trashed: |checker, header| check(checker, header, false),
+    check_trashed: |checker, header| check(checker, header, false, are_pieces),
     parts: 1,
     defragment: |view, mover, step| {
         referred_step(view, mover, tree(step.header), step.part.position)
@@ -98,6 +98,29 @@ fn write(
     Ok(LeafEntry { a: number, b: at })
 }
 
+/// Replaces the `old` entry at the cursor by a piece; either may be missing. Keeps the sum of the pieces' `bytes`.
+pub(super) fn exchange(
+    writer: &mut PoolWriter<'_, '_>,
+    header: u64,
+    (cursor, old): (&Cursor<ByNumber>, Option<LeafEntry>),
+    (number, piece): (u64, Option<&[u8]>),
+    bytes: &mut u64,
+) -> Result<(), StoreError> {
+    *bytes += piece.map_or(0, |piece| piece.len() as u64);
+    let new = piece.map(|piece| write(writer, number, piece));
+    match (old, new.transpose()?) {
+        (None, None) => {}
+        (None, Some(new)) => tree(header).insert(writer, cursor, new)?,
+        (Some(_), Some(new)) => tree(header).replace(writer, cursor, new)?,
+        (Some(_), None) => _ = tree(header).remove(writer, cursor)?,
+    }
+    if let Some(old) = old {
+        *bytes -= length(&writer.reader(), old.b) as u64;
+        writer.free(old.b)?;
+    }
+    Ok(())
+}
+
 /// Writes pieces with ascending numbers to fresh blocks; returns their header.
 fn build<'p>(
     writer: &mut PoolWriter<'_, '_>,
@@ -129,7 +152,18 @@ pub(super) fn copy(
     )
 }
 
-fn check(checker: &mut Checker<'_>, header: u64, is_whole: bool) -> bool {
+fn are_pieces(_: &Reader<'_>, entries: &[LeafEntry]) -> bool {
+    entries.first().is_some_and(|root| root.a == 0)
+        && entries.is_sorted_by(|one, next| one.a < next.a)
+}
+
+/// `is_ordered` checks the entries of a whole tree.
+pub(super) fn check(
+    checker: &mut Checker<'_>,
+    header: u64,
+    is_whole: bool,
+    is_ordered: fn(&Reader<'_>, &[LeafEntry]) -> bool,
+) -> bool {
     if !checker.reach(header, HEADER_BYTES as u64) {
         return false;
     }
@@ -142,11 +176,9 @@ fn check(checker: &mut Checker<'_>, header: u64, is_whole: bool) -> bool {
         checker.reach(entry.b, (LENGTH_BYTES + len) as u64);
         bytes += len as u64;
     }
-    let is_ordered = entries.first().is_some_and(|root| root.a == 0)
-        && entries.is_sorted_by(|one, next| one.a < next.a);
-    if is_whole && (!is_ordered || bytes != reader.load(header + BYTES_AT)) {
+    if is_whole && (!is_ordered(&reader, &entries) || bytes != reader.load(header + BYTES_AT)) {
         checker.fault(format!(
-            "document {header:#x} has wrong piece numbers or a wrong size"
+            "value {header:#x} has pieces out of order or a wrong size"
         ));
     }
     true

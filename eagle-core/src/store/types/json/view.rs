@@ -1,6 +1,6 @@
 //! The operations of a view on JSON documents.
 
-use super::{BYTES_AT, build, length, read, tree, write};
+use super::{BYTES_AT, build, exchange, read, tree};
 use crate::store::blocks::{PoolWriter, Reader};
 use crate::store::change::{Change, Place};
 use crate::store::dash::{Words, WordsMut};
@@ -142,20 +142,7 @@ fn edit(
     for &(number, piece) in pieces {
         let cursor = tree.seek_key(writer, number, |_| false);
         let old = cursor.entry(writer).filter(|entry| entry.a == number);
-        bytes += piece.map_or(0, |piece| piece.len() as u64);
-        let new = piece
-            .map(|piece| write(writer, number, piece))
-            .transpose()?;
-        match (old, new) {
-            (None, None) => {}
-            (None, Some(new)) => tree.insert(writer, &cursor, new)?,
-            (Some(_), Some(new)) => tree.replace(writer, &cursor, new)?,
-            (Some(_), None) => _ = tree.remove(writer, &cursor)?,
-        }
-        if let Some(old) = old {
-            bytes -= length(&writer.reader(), old.b) as u64;
-            writer.free(old.b)?;
-        }
+        exchange(writer, header, (&cursor, old), (number, piece), &mut bytes)?;
     }
     writer.store_apart(header + BYTES_AT, bytes)
 }

@@ -113,6 +113,6 @@ fn tree(header: u64) -> Tree<ByName> {
 }
 
 /// The first bytes of a name, as a number that sorts alike.
-fn prefix(name: &[u8]) -> u64 {
+pub(super) fn prefix(name: &[u8]) -> u64 {
     u64::from_be_bytes(std::array::from_fn(|at| name.get(at).copied().unwrap_or(0)))
 }

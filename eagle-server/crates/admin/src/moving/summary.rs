@@ -42,6 +42,7 @@ fn requests_for(kind: &str) -> (&'static str, &'static str, u64, Form) {
         "TSDB-TYPE" => ("", "TS.REVRANGE # - + COUNT 256", 0, Form::Scored),
         "CMSk-TYPE" => ("", "CMS.INFO #", 0, Form::Exact),
         "MBbloom--" | "bloomfltr" => ("BF.CARD #", "", 0, Form::Exact),
+        "trietype0" => ("FT.SUGLEN #", "", 0, Form::Exact),
         "vectorset" => ("VCARD #", "", 0, Form::Exact),
         "array" => ("ARCOUNT #", "", 0, Form::Exact),
         _ => ("", "", 0, Form::Exact),

@@ -26,6 +26,6 @@ pub(crate) use temporary::drop_idle;
 
 use crate::command::request::errors::CommandError;
 
-fn error(text: eagle_search::Error) -> CommandError {
+pub(super) fn error(text: eagle_search::Error) -> CommandError {
     CommandError::quoting(&[text.as_bytes()])
 }

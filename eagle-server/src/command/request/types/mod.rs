@@ -146,21 +146,20 @@ impl DataType {
 
     /// The bit of its ACL category.
     pub fn category_bit(&self) -> Categories {
-        let position = category_names()
-            .iter()
-            .position(|name| *name == self.category);
-        let bit = position.and_then(|position| 1u32.checked_shl(position as u32));
-        Categories(bit.expect("there are at most 32 ACL categories"))
+        category_bit(self.category)
     }
+}
+
+fn category_bit(category: &str) -> Categories {
+    let position = category_names().iter().position(|name| *name == category);
+    let bit = position.and_then(|position| 1u32.checked_shl(position as u32));
+    Categories(bit.expect("there are at most 32 ACL categories"))
 }
 
 /// The names of all ACL categories, by bit position.
 pub(in crate::command) fn category_names() -> &'static [&'static str] {
-    static NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
-        let mut names = extended(Categories::NAMES, |of| Some(of.category));
-        names.push(modules::SEARCH.0);
-        names
-    });
+    static NAMES: LazyLock<Vec<&str>> =
+        LazyLock::new(|| extended(Categories::NAMES, |of| Some(of.category)));
     &NAMES
 }
 
@@ -182,7 +181,7 @@ pub(in crate::command) fn categories_by_effect(name: &str, row: &Command) -> Cat
             true => row.family.with(Categories::SLOW),
             false => row.categories(),
         };
-        return own.with(Categories(1 << (category_names().len() - 1)));
+        return own.with(category_bit(modules::SEARCH.0));
     }
     let adds_category =
         |of: &&&DataType| !Categories::NAMES.contains(&of.category) && of.has_command(name);

@@ -28,13 +28,18 @@ pub(in crate::command) fn of_types(
 pub(in crate::command) fn listed(config: &Config) -> Vec<(&'static str, u32)> {
     let mut modules: Vec<_> = of_types(config).map(|(module, _)| module).collect();
     modules.dedup();
-    modules.push(SEARCH);
     modules
 }
 
-/// Search has no data type. It has Redis's features in all dialects, and so Redis's version.
+/// Search has Redis's features in all dialects, and so Redis's version.
 pub(in crate::command) const SEARCH: (&str, u32) = ("search", 80800);
 
+pub(in crate::command) const SEARCH_MODULE: Module = Module {
+    in_redis: SEARCH,
+    in_valkey: SEARCH,
+};
+
+/// Whether a command is one of indexes. Those of suggestions belong to their type.
 pub(in crate::command) fn is_search(row: &Command) -> bool {
     row.docs.group == SEARCH.0
 }
@@ -56,9 +61,5 @@ pub(in crate::command) fn is_for_nodes(row: &Command) -> bool {
 
 /// Whether a Redis or Valkey replica that reads this RDB version takes definitions of indexes. Valkey lacks their commands.
 pub(in crate::command) fn replica_has_search(version: u16) -> bool {
-    let module = Module {
-        in_redis: SEARCH,
-        in_valkey: SEARCH,
-    };
-    version != eagle_rdb::VERSION_VALKEY && module.is_at_replicas()
+    version != eagle_rdb::VERSION_VALKEY && SEARCH_MODULE.is_at_replicas()
 }
