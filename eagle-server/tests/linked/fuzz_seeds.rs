@@ -201,6 +201,13 @@ fn add_search(seeds: &mut Seeds) {
             seeds.add("search_schema", seed.into_bytes());
         }
     }
+    for options in ["REPLACE PARTIAL", "IF @n>1", "LANGUAGE german", "PAYLOAD p"] {
+        for score in ["0", "0.5", "1"] {
+            let seed = format!("{score} {options} FIELDS t word n 2");
+            eagle_search::fuzzing::addition(seed.as_bytes());
+            seeds.add("search_addition", seed.into_bytes());
+        }
+    }
     for change in ["+help 2 INCR", "+Été -1 PAYLOAD p", "-hello"] {
         for lookup in ["hel", "hxl FUZZY TRIM", "é MAX 1 WITHPAYLOADS", "hello"] {
             let seed = format!("+hello 1\n+help 3\n{change}\n?{lookup}");

@@ -4,7 +4,7 @@ use super::move_pair::{PATIENCE, Pair, SLOT, run};
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::replicas::follow;
 use eagledb_tests::routed::key_slot;
-use eagledb_tests::{Client, Cluster, Launch, Reply, Server, wait_for, wait_until};
+use eagledb_tests::{Client, Cluster, Launch, Reply, Server, moves, wait_for, wait_until};
 use std::time::{Duration, Instant};
 
 const CREATE: &str = "FT.CREATE docs SCHEMA n NUMERIC SORTABLE tag TAG text TEXT";
@@ -449,4 +449,37 @@ fn a_change_among_many_indexes_is_appended_to_their_file() {
     cluster.wait_agreed();
     run(client, "HSET 7:key t x").int();
     assert_eq!(count(&mut cluster.nodes[1].client(), "alias"), 1);
+}
+
+#[test]
+fn documents_and_suggestions_are_reached_from_any_node_and_move_with_their_slots() {
+    let cluster = patient(Cluster::forwarding());
+    let client = &mut cluster.nodes[0].client();
+    spread(&cluster.nodes, client, CREATE);
+    // The keys are on the second, the third and the first node.
+    for (key, n) in [("c", 1), ("a", 2), ("b", 3)] {
+        spread(
+            &cluster.nodes,
+            client,
+            &format!("FT.ADD docs {key} 0.5 FIELDS n {n}"),
+        );
+    }
+    assert_eq!(run(client, "FT.SUGADD {a}s hello 1").int(), 1);
+    let slot = key_slot(b"a");
+    moves::begin(&mut cluster.nodes[2].client(), (slot, slot), &cluster.id(1)).ok();
+    moves::wait_state(&cluster.nodes[2], "success");
+    for node in &cluster.nodes {
+        let shown = |line| format!("{:?}", at(node, line)).replace('"', "");
+        assert_eq!(
+            shown("FT.MGET docs c a x b"),
+            "[[n, 1], [n, 2], $-1, [n, 3]]"
+        );
+        assert_eq!(
+            shown("FT.SEARCH docs @n==2 WITHSCORES SCORER DOCSCORE NOCONTENT DIALECT 2"),
+            "[:1, a, 0.5]"
+        );
+        assert_eq!(shown("FT.SUGGET {a}s he"), "[hello]");
+    }
+    assert_eq!(run(client, "FT.DEL docs a").int(), 1);
+    assert_eq!(count(client, "docs"), 2);
 }

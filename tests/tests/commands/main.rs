@@ -42,6 +42,7 @@ mod script_threads;
 mod scripting;
 mod search_commands;
 mod search_definitions;
+mod search_documents;
 mod search_memory;
 mod search_page;
 mod search_suggestions;

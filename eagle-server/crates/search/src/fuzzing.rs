@@ -94,6 +94,23 @@ pub fn shape(input: &[u8]) {
     }
 }
 
+/// The arguments of FT.ADD after the key, separated by spaces. The schema that they ask for must be stored and read unchanged.
+pub fn addition(input: &[u8]) {
+    static SCHEMA: LazyLock<Schema> = LazyLock::new(examples::every_type);
+    let words = Vec::from_iter(input.split(|byte| *byte == b' '));
+    let admitted = crate::command::document::Addition::parse(&words).and_then(|addition| {
+        assert!(addition.pairs().count().is_multiple_of(2));
+        if let Some(schema) = addition.adapted(&SCHEMA) {
+            assert_eq!(Schema::decode(&schema.encode()).as_ref(), Ok(&schema));
+            assert_eq!(addition.adapted(&schema), None);
+        }
+        addition.admits(&SCHEMA, |_| words.last().copied())
+    });
+    if let Err(error) = admitted {
+        check_error(&error);
+    }
+}
+
 /// The first line has the arguments of FT.CREATE. Each other line is read as a hash, as JSON, and as a definition of Valkey or our own.
 pub fn schema(input: &[u8]) {
     let mut lines = input.split(|byte| *byte == b'\n');

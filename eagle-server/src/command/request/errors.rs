@@ -159,31 +159,8 @@ pub(crate) fn subcommand_syntax(container: &str, subcommand: &[u8]) -> CommandEr
 /// How many bytes of a name, or of all arguments, an error quotes.
 const QUOTED_BYTES_MAX: usize = 128;
 
-/// The feature of a command that Redis's search has and this server lacks.
-fn missing_in_search(name: &[u8]) -> Option<&'static str> {
-    Some(
-        match clip(name, QUOTED_BYTES_MAX)
-            .to_ascii_lowercase()
-            .strip_prefix(b"ft.")?
-        {
-            b"add" | b"del" | b"get" | b"mget" => {
-                "commands for single documents; use those of hashes or JSON"
-            }
-            _ => return None,
-        },
-    )
-}
-
 /// The error for an unknown command. It quotes at most 128 bytes of the name, and of the arguments.
 pub fn unknown_command(argv: &[&[u8]]) -> CommandError {
-    if let Some(feature) = missing_in_search(argv[0]) {
-        return CommandError::quoting(&[
-            b"ERR unknown command '",
-            argv[0],
-            b"': EagleDB's search has no ",
-            feature.as_bytes(),
-        ]);
-    }
     let mut arguments = Vec::new();
     for argument in &argv[1..] {
         if arguments.len() >= QUOTED_BYTES_MAX {

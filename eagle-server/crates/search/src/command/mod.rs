@@ -3,6 +3,7 @@
 //! A request is a plan of steps over rows. Each shard runs the steps up to the first sorting or grouping, and returns its best
 //! rows or the states of its groups. The node that was asked merges these parts, and runs the other steps.
 
+pub mod document;
 mod fields_used;
 mod finish;
 #[cfg(any(test, feature = "fuzzing"))]

@@ -161,11 +161,14 @@ fn hmset(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 /// Raises the event of HSET, whose arguments are `words`.
 #[inline]
-fn notify_set(cx: &mut Context<'_>, words: &[&[u8]]) {
+pub(in crate::command::family) fn notify_set(cx: &mut Context<'_>, words: &[&[u8]]) {
     cx.notify_fields("hset", words[0], words[1..].iter().step_by(2).copied());
 }
 
-fn set_fields(cx: &mut Context<'_>, mut args: Args<'_>) -> Result<usize, CommandError> {
+pub(in crate::command::family) fn set_fields(
+    cx: &mut Context<'_>,
+    mut args: Args<'_>,
+) -> Result<usize, CommandError> {
     let (key, db) = (args.word()?, cx.db());
     let (pairs, []) = args.rest().as_chunks::<2>() else {
         return Err(errors::wrong_arity(&cx.entry.full_name));

@@ -12,6 +12,7 @@ mod timed;
 mod whole;
 
 pub(super) use entry::TYPE;
+pub(super) use field::{notify_set, set_fields};
 
 use crate::command::request::spec::Family;
 

@@ -66,7 +66,7 @@ pub(super) fn record(cx: &mut Context<'_>, edits: &[Edit]) -> Result<Vec<u8>, Co
     Ok(entries.unwrap_or_default())
 }
 
-fn change(cx: &mut Context<'_>, args: &Args<'_>, edits: &[Edit]) -> Outcome {
+pub(super) fn change(cx: &mut Context<'_>, args: &Args<'_>, edits: &[Edit]) -> Outcome {
     check_cluster(cx, edits)?;
     let entries = record(cx, edits)?;
     spread_after(cx, args.argv(), entries, |cx| cx.reply_ok())

@@ -8,6 +8,7 @@ mod config;
 mod cursor;
 mod define;
 mod dictionary;
+mod documents;
 mod erase;
 mod flush;
 mod gather;

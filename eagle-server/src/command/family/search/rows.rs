@@ -1,8 +1,9 @@
 //! The rows of the FT commands.
 
-use super::{config, cursor, define, dictionary, query};
+use super::{config, cursor, define, dictionary, documents, query};
+use crate::command::request::forwarding::{Forwarding, Merge};
 use crate::command::request::spec::{
-    Categories, Command, Docs, Family, Flags, Handler, Scope, Traits,
+    Categories, Command, Docs, Family, Flags, Handler, KeyFlags, KeySpec, Scope, Traits,
 };
 
 pub(in crate::command::family) const FAMILY: Family = Family {
@@ -131,6 +132,10 @@ pub(in crate::command::family) const FAMILY: Family = Family {
         )
         .flags(&[Flags::ADMIN, Flags::NOSCRIPT])
         .is(Traits::OF_SERVER),
+        &ADD,
+        &DEL,
+        &GET,
+        &MGET,
         // The forms that primaries send. Redis puts an underscore in front of them in some builds.
         &Command {
             name: "ft._createifnx",
@@ -324,6 +329,48 @@ const DICTDEL: Command = writer(
         "dictionary term [term ...]",
     ),
 );
+const ADD: Command = Command::new(
+    "ft.add",
+    -4,
+    documents::add,
+    docs(
+        "Write a hash as a document of an index",
+        "index:string key score:double [REPLACE] [PARTIAL] [NOCREATE] [LANGUAGE language] [PAYLOAD payload] [IF condition] FIELDS \
+         pair=<field value ...>",
+    ),
+)
+.flags(&[Flags::WRITE, Flags::DENYOOM])
+.keys(&[KeySpec::index(2, &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE])]);
+const DEL: Command = Command::new(
+    "ft.del",
+    -3,
+    documents::delete,
+    docs("Delete a document", "index:string key [DD]"),
+)
+.flags(&[Flags::WRITE])
+.keys(&[KeySpec::index(2, &[KeyFlags::RM, KeyFlags::DELETE])]);
+const GET: Command = Command::new(
+    "ft.get",
+    3,
+    documents::get,
+    docs("Get the fields of a document", "index:string key"),
+)
+.flags(&[Flags::READONLY])
+.scope(Scope::Keys)
+.keys(&[KeySpec::index(2, &[KeyFlags::RO, KeyFlags::ACCESS])]);
+const MGET: Command = Command::new(
+    "ft.mget",
+    -3,
+    documents::get_many,
+    docs("Get the fields of documents", "index:string key [key ...]"),
+)
+.flags(&[Flags::READONLY])
+.scope(Scope::Keys)
+.keys(&[KeySpec::range(2, -1, 1, &[KeyFlags::RO, KeyFlags::ACCESS])])
+.forwarded(Forwarding::Split {
+    words: 1,
+    merge: Merge::Elements,
+});
 
 const fn docs(summary: &'static str, syntax: &'static str) -> Docs {
     Docs::new("search", "8.0.0", summary)

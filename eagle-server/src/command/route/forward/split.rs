@@ -48,21 +48,25 @@ struct Part {
 }
 
 /// Groups the keys by the result of `place`. `None` if there is only one part. A command whose arguments do not divide
-/// evenly is left to its handler, which rejects it. The last `shared` arguments go to every part.
+/// evenly is left to its handler, which rejects it. The first `leading` words, which include the name, and the last
+/// `shared` ones go to every part.
 fn parts_of<'k, P: Ord>(
     argv: &[&'k [u8]],
-    (words, shared): (usize, usize),
+    (leading, words, shared): (usize, usize, usize),
     place: impl Fn(&'k [u8]) -> P,
 ) -> Option<Vec<Part>> {
-    let name = argv.first()?;
-    let (rest, shared) = argv[1..].split_at((argv.len() - 1).checked_sub(shared)?);
+    let (head, rest) = argv.split_at_checked(leading)?;
+    let (rest, shared) = rest.split_at(rest.len().checked_sub(shared)?);
     if !rest.len().is_multiple_of(words) {
         return None;
     }
     let mut parts: BTreeMap<P, Part> = BTreeMap::new();
     for (index, group) in rest.chunks(words).enumerate() {
         let part = parts.entry(place(group[0])).or_insert_with(|| Part {
-            argv: vec![Bytes::copy_from_slice(name)],
+            argv: head
+                .iter()
+                .map(|word| Bytes::copy_from_slice(word))
+                .collect(),
             keys: Vec::new(),
         });
         part.keys.push(index);
@@ -76,10 +80,12 @@ fn parts_of<'k, P: Ord>(
     (parts.len() > 1).then(|| parts.into_values().collect())
 }
 
-/// How many arguments follow those of the last key, as the path of JSON.MGET does.
-fn shared_words(entry: &Entry) -> usize {
-    let (_, last, _) = entry.command.legacy_range();
-    usize::try_from(-last - 1).unwrap_or(0)
+/// The words before the first key, as the index of FT.MGET is; the `words` of each key; and those after the last key's, as the path of
+/// JSON.MGET is.
+fn layout(entry: &Entry, words: usize) -> (usize, usize, usize) {
+    let (first, last, _) = entry.command.legacy_range();
+    let count = |words| usize::try_from(words).unwrap_or(0);
+    (count(first), words, count(-last - 1))
 }
 
 /// Runs a command part by part, in which `words` arguments belong to each key. `None` if it can run as a whole.
@@ -97,7 +103,7 @@ pub(in crate::command) fn split(
         return None;
     }
     if slots.len() > 1
-        && let Some(parts) = parts_of(request.argv, (words, shared_words(request.entry)), key_slot)
+        && let Some(parts) = parts_of(request.argv, layout(request.entry, words), key_slot)
     {
         return Some(run_parts(batch, session, out, request.entry, parts, merge));
     }
@@ -215,7 +221,7 @@ fn run_in_motion(
     if session.order.under_way() > 0 {
         return Some(WAIT);
     }
-    let parts = parts_of(argv, (words, shared_words(entry)), |key| key)?;
+    let parts = parts_of(argv, layout(entry, words), |key| key)?;
     let whole: Vec<Bytes> = argv
         .iter()
         .map(|word| Bytes::copy_from_slice(word))
@@ -339,15 +345,15 @@ mod tests {
     #[test]
     fn a_command_is_split_by_slot() {
         assert_eq!(
-            parts_of(&[b"DEL", b"{a}1", b"{a}2"], (1, 0), key_slot),
+            parts_of(&[b"DEL", b"{a}1", b"{a}2"], (1, 1, 0), key_slot),
             None
         );
         assert_eq!(
-            parts_of(&[b"MSET", b"foo", b"1", b"bar"], (2, 0), key_slot),
+            parts_of(&[b"MSET", b"foo", b"1", b"bar"], (1, 2, 0), key_slot),
             None
         );
         let argv: [&[u8]; 7] = [b"MSET", b"foo", b"1", b"bar", b"2", b"foo", b"3"];
-        let parts = parts_of(&argv, (2, 0), key_slot).expect("two slots");
+        let parts = parts_of(&argv, (1, 2, 0), key_slot).expect("two slots");
         let words = |list: &[&'static [u8]]| list.iter().map(|w| Bytes::from_static(w)).collect();
         let expected = [
             Part {
@@ -361,7 +367,7 @@ mod tests {
         ];
         assert_eq!(parts, expected);
         let together: [&[u8]; 4] = [b"DEL", b"{a}1", b"{a}2", b"{a}1"];
-        let parts = parts_of(&together, (1, 0), |key| key).expect("two keys");
+        let parts = parts_of(&together, (1, 1, 0), |key| key).expect("two keys");
         let keys: Vec<_> = parts.iter().map(|part| &part.keys[..]).collect();
         assert_eq!(keys, [&[0, 2][..], &[1]]);
     }
