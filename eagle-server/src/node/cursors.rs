@@ -32,6 +32,8 @@ pub(crate) struct Owner {
 #[derive(Clone)]
 pub(crate) struct Opener {
     pub owner: Owner,
+    /// The stored name of the index.
+    pub index: Vec<u8>,
     pub catalogue: &'static Catalogue,
     pub user: Arc<Identity>,
     pub command: usize,
@@ -103,6 +105,16 @@ impl Cursors {
         claim.add(bytes)?;
         let idle_ms = cursor.idle_ms().min(limits.search_cursor_max_idle);
         let mut open = self.0.lock();
+        let of_index = open
+            .values()
+            .filter(|open| open.is_of(opener.owner.db, &opener.index));
+        let limit = limits.search_index_cursor_limit;
+        if of_index.count() as u64 >= limit {
+            return Err(format!(
+                "SEARCH_LIMIT_OVER INDEX_CURSOR_LIMIT of {limit} has been reached for an index"
+            )
+            .into());
+        }
         let id = loop {
             let id = tag << RANDOM_BITS | rand::random_range(1..1 << RANDOM_BITS);
             if !open.contains_key(&id) {
@@ -180,6 +192,10 @@ impl Cursors {
 }
 
 impl Open {
+    fn is_of(&self, db: u8, index: &[u8]) -> bool {
+        self.opener.owner.db == db && self.opener.index == index
+    }
+
     fn has_expired(&self) -> bool {
         self.cursor.is_some()
             && (self.read_at.elapsed() > self.idle_max || !self.opener.has_rights())

@@ -51,6 +51,9 @@ def application(python: pathlib.Path, urls: list[str]) -> bool:
 
 def passes(part: str, command: list[str], python: pathlib.Path, redis_py: str, suite: Suite) -> bool:
     """Runs one of `PARTS` on new servers."""
+    if part == "search":
+        # The tests of redis-py expect the default of Redis.
+        command = [*command, "--search-on-timeout", "return"]
     # The cluster clients of RedisVL's tests scan node by node.
     with server(command) as single, cluster(command, "node" if part == "redisvl" else "cluster") as ports:
         single.start()

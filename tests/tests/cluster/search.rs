@@ -483,3 +483,22 @@ fn documents_and_suggestions_are_reached_from_any_node_and_move_with_their_slots
     assert_eq!(run(client, "FT.DEL docs a").int(), 1);
     assert_eq!(count(client, "docs"), 2);
 }
+
+#[test]
+fn shards_follow_the_directives_of_the_clients_node() {
+    let cluster = patient(Cluster::forwarding());
+    let client = &mut cluster.nodes[0].client();
+    spread(&cluster.nodes, client, CREATE);
+    for (key, word) in [("{a}1", "xa"), ("{a}2", "xb")] {
+        run(client, &format!("HSET {key} text {word}")).int();
+    }
+    run(
+        client,
+        "CONFIG SET search-min-prefix 1 search-max-prefix-expansions 1",
+    )
+    .ok();
+    assert_eq!(run(client, "FT.SEARCH docs x*").items()[0].int(), 1);
+    run(client, "HELLO 3");
+    let reply = format!("{:?}", run(client, "FT.SEARCH docs x*"));
+    assert!(reply.contains("Max prefix expansions"), "{reply}");
+}

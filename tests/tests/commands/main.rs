@@ -45,6 +45,7 @@ mod search_definitions;
 mod search_documents;
 mod search_memory;
 mod search_page;
+mod search_settings;
 mod search_suggestions;
 mod search_syntax;
 mod search_waiting;

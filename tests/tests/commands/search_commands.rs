@@ -74,7 +74,6 @@ fn indexes_are_changed_and_dropped() {
         FT._LIST => []
         FT.CONFIG SET default_dialect 2 => OK
         CONFIG GET search-default-dialect => 2
-        FT.CONFIG SET ON_TIMEOUT return => fail
         MODULE LIST => search, ver, :80800
         ACL CAT search => ft.search",
     );

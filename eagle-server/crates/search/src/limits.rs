@@ -5,6 +5,9 @@ use std::cell::RefCell;
 use std::sync::Weak;
 use std::time::Instant;
 
+/// The error of [`Deadline::check`].
+pub(crate) const TIMED_OUT: &str = "Timeout limit was reached";
+
 thread_local! {
     static CALLER: RefCell<Option<Weak<()>>> = const { RefCell::new(None) };
 }
@@ -19,7 +22,7 @@ impl Deadline {
         let is_abandoned =
             CALLER.with_borrow(|caller| caller.as_ref().map(Weak::strong_count) == Some(0));
         if is_abandoned || self.0.is_some_and(|end| Instant::now() >= end) {
-            return Err("Timeout limit was reached".into());
+            return Err(TIMED_OUT.into());
         }
         Ok(())
     }

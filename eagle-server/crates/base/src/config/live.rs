@@ -226,6 +226,15 @@ impl Live {
             tracing::warn!("Failed applying new configuration. Possibly related to new {culprit} setting. Restoring previous settings.");
             refusal(culprit.as_bytes(), reason)
         })?;
+        for directive in directives
+            .iter()
+            .filter(|it| it.flags.has(Flags::INERT) && !old.is_same(it, &new))
+        {
+            tracing::warn!(
+                "The directive '{}' has no effect in EagleDB",
+                directive.name
+            );
+        }
         self.added.store(new.added);
         self.publish(new.config);
         Ok(())

@@ -4,7 +4,7 @@ use super::group::Groups;
 use super::plan::{Step, map_row};
 use super::profile::milliseconds;
 use super::row::{Budget, Order, Row};
-use super::{Command, Cursor, MISMATCH, Outcome, Partial, Request};
+use super::{Command, Cursor, MISMATCH, Outcome, Partial, Request, Warnings};
 use crate::expression::Value;
 use crate::schema::Dictionary;
 use crate::{Deadline, Error, Reply};
@@ -84,6 +84,8 @@ impl Request {
         let shards = self
             .profile
             .map(|profile| parts.iter().map(|part| profile.shard(self, part)).collect());
+        let mut warnings = Warnings::default();
+        parts.iter().for_each(|part| warnings.add(part.warnings));
         let reply = match &self.command {
             Command::Spellcheck(check) => check.reply(self, parts, dictionaries, budget)?,
             Command::Explain { as_lines: false } => Reply::bulk(self.query.explain(&self.schema)),
@@ -105,7 +107,7 @@ impl Request {
                 rows.iter_mut()
                     .try_for_each(|row| highlights.apply(self, row, budget))?;
                 self.layout
-                    .reply(total, rows.into_iter(), self.settings.resp3)
+                    .reply(total, rows.into_iter(), warnings, self.settings.resp3)
             }
             Command::Aggregate(paging) => {
                 let Table { rows, total } = self.table(parts, budget)?;
@@ -123,11 +125,13 @@ impl Request {
                             *paging,
                             total,
                             rows,
+                            warnings,
                         )));
                     }
-                    None => self
-                        .layout
-                        .reply(total, rows.into_iter(), self.settings.resp3),
+                    None => {
+                        self.layout
+                            .reply(total, rows.into_iter(), warnings, self.settings.resp3)
+                    }
                 }
             }
             Command::Hybrid(_) => {
@@ -142,7 +146,10 @@ impl Request {
                                 .collect(),
                         ),
                     ),
-                    ("warnings", Reply::Array(Vec::new())),
+                    (
+                        "warnings",
+                        warnings.reply("Timeout limit was reached (SEARCH)"),
+                    ),
                     ("execution_time", milliseconds(self.started.elapsed())),
                 ])
             }

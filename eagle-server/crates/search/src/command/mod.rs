@@ -53,6 +53,64 @@ pub struct Settings {
     pub memory_max: usize,
     /// The prefix of a namespace. The client sees keys without it.
     pub key_prefix: Vec<u8>,
+    /// Nodes send it after the rest of their message, where those of earlier versions do not look.
+    #[serde(skip)]
+    pub tuning: Tuning,
+}
+
+/// The directives that change the results of a query.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Tuning {
+    /// A shorter prefix, suffix or infix matches nothing.
+    pub affix_bytes_min: usize,
+    /// The most terms that a pattern stands for on one shard.
+    pub expansions_max: Option<usize>,
+    /// For a query without SCORER, and one without BM25STD_TANH_FACTOR.
+    pub scorer: Vec<u8>,
+    pub tanh_factor: u32,
+    /// Present if a query that runs out of time returns what it has found: the time for one without TIMEOUT.
+    pub returns_after_ms: Option<u64>,
+}
+
+impl Default for Tuning {
+    fn default() -> Tuning {
+        Tuning {
+            affix_bytes_min: 2,
+            expansions_max: None,
+            scorer: "BM25STD".into(),
+            tanh_factor: 4,
+            returns_after_ms: None,
+        }
+    }
+}
+
+/// Why a result may lack matches.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+struct Warnings {
+    is_late: bool,
+    /// The same for VSIM of FT.HYBRID.
+    is_vsim_late: bool,
+    has_cut_patterns: bool,
+}
+
+impl Warnings {
+    fn add(&mut self, other: Warnings) {
+        self.is_late |= other.is_late;
+        self.is_vsim_late |= other.is_vsim_late;
+        self.has_cut_patterns |= other.has_cut_patterns;
+    }
+
+    /// `late` is the text for the scan of the query.
+    fn reply(self, late: &'static str) -> Reply {
+        let texts = [
+            self.is_late.then_some(late),
+            self.is_vsim_late
+                .then_some("Timeout limit was reached (VSIM)"),
+            self.has_cut_patterns
+                .then_some("Max prefix expansions limit was reached"),
+        ];
+        Reply::Array(texts.into_iter().flatten().map(Reply::Simple).collect())
+    }
 }
 
 impl Default for Settings {
@@ -64,6 +122,7 @@ impl Default for Settings {
             aggregate_results_max: 1 << 31,
             memory_max: 1 << 30,
             key_prefix: Vec::new(),
+            tuning: Tuning::default(),
         }
     }
 }
@@ -94,6 +153,9 @@ pub struct Partial {
     /// The documents that match the query, and the time of the run, for FT.PROFILE.
     matches: u64,
     time: Duration,
+    /// They follow the rest, where nodes of earlier versions do not look, and send nothing.
+    #[serde(skip)]
+    warnings: Warnings,
 }
 
 impl Partial {
@@ -101,12 +163,17 @@ impl Partial {
     const VERSION: u8 = 1;
 
     pub fn encode(&self) -> Vec<u8> {
-        bincode::serialize(&(Partial::VERSION, self)).expect("all sequences have a length")
+        bincode::serialize(&(Partial::VERSION, self, self.warnings))
+            .expect("all sequences have a length")
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Partial, Error> {
         let body = bytes.strip_prefix(&[Partial::VERSION]).ok_or(MISMATCH)?;
-        bincode::deserialize(body).map_err(|_| MISMATCH.into())
+        let with_warnings =
+            bincode::deserialize(body).map(|(part, warnings)| Partial { warnings, ..part });
+        with_warnings
+            .or_else(|_| bincode::deserialize(body))
+            .map_err(|_| MISMATCH.into())
     }
 }
 
@@ -152,6 +219,13 @@ impl Request {
     /// The value of TIMEOUT. Zero means no limit.
     pub fn timeout_ms(&self) -> Option<u64> {
         self.timeout_ms
+    }
+
+    /// The time after which a shard ends its scan, and returns the matches so far. `None` if it fails at its deadline instead.
+    pub fn returns_after(&self) -> Option<Duration> {
+        let default_ms = self.settings.tuning.returns_after_ms?;
+        let ms = self.timeout_ms.unwrap_or(default_ms);
+        (ms > 0).then(|| Duration::from_millis(ms))
     }
 
     /// If false, [`Request::finish`] needs no parts.

@@ -5,10 +5,12 @@ use std::collections::{BTreeSet, VecDeque};
 use eagle_json::Parsed;
 use eagle_json::read::{Node, Typed};
 
+use super::Warnings;
 use super::plan::Property;
 use super::row::Row;
 use crate::Reply;
 use crate::expression::{Value, number_text};
+use crate::limits::TIMED_OUT;
 
 /// The parts of a row that the reply shows.
 #[derive(Clone, Default)]
@@ -36,7 +38,13 @@ impl Layout {
     }
 
     /// The reply of FT.SEARCH and FT.AGGREGATE.
-    pub fn reply(&self, total: u64, rows: impl Iterator<Item = Row>, resp3: bool) -> Reply {
+    pub fn reply(
+        &self,
+        total: u64,
+        rows: impl Iterator<Item = Row>,
+        warnings: Warnings,
+        resp3: bool,
+    ) -> Reply {
         if !resp3 {
             let parts = rows.flat_map(|row| self.parts(row)).map(|(_, part)| part);
             return Reply::Array([Reply::count(total)].into_iter().chain(parts).collect());
@@ -51,7 +59,7 @@ impl Layout {
             ),
             ("results", Reply::Array(results.collect())),
             ("total_results", Reply::count(total)),
-            ("warning", empty()),
+            ("warning", warnings.reply(TIMED_OUT)),
         ])
     }
 
@@ -172,16 +180,24 @@ pub struct Cursor {
     total: u64,
     rows: VecDeque<Row>,
     bytes: usize,
+    warnings: Warnings,
 }
 
 impl Cursor {
-    pub(super) fn new(layout: Layout, paging: Paging, total: u64, rows: Vec<Row>) -> Cursor {
+    pub(super) fn new(
+        layout: Layout,
+        paging: Paging,
+        total: u64,
+        rows: Vec<Row>,
+        warnings: Warnings,
+    ) -> Cursor {
         Cursor {
             layout,
             paging,
             total,
             bytes: rows.iter().map(Row::bytes).sum(),
             rows: rows.into(),
+            warnings,
         }
     }
 
@@ -195,6 +211,7 @@ impl Cursor {
         let page = self.layout.reply(
             self.total,
             rows.inspect(|row| self.bytes -= row.bytes()),
+            self.warnings,
             resp3,
         );
         let is_done = self.rows.is_empty();

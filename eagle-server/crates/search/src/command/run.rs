@@ -1,6 +1,7 @@
 //! A shard's part of a request.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::time::Instant;
 
 use super::group::Groups;
@@ -9,8 +10,9 @@ use super::plan::{Origin, Page, Step, map_row};
 use super::row::{Budget, Order, Row};
 use super::scan::Scan;
 use super::{Command, Partial, Request, Shard};
-use crate::Error;
+use crate::index::Scope;
 use crate::query::Query;
+use crate::{Deadline, Error};
 
 impl Request {
     /// Runs the request on a shard.
@@ -91,11 +93,21 @@ struct Run<'a> {
 impl<'a> Run<'a> {
     fn all(&mut self) -> Result<(), Stop> {
         let (request, shard) = (self.request, self.shard);
+        let end = request
+            .returns_after()
+            .and_then(|time| Instant::now().checked_add(time));
+        let scope = Scope {
+            deadline: Deadline([end, shard.scope.deadline.0].into_iter().flatten().min()),
+            ..*shard.scope
+        };
+        let (query, is_late) = (self.narrowed(&request.query)?, Cell::new(false));
         let scan = Scan {
             request,
             shard,
-            query: &request.query,
+            query: &query,
             is_scored: request.is_scored(),
+            scope: &scope,
+            is_late: &is_late,
         };
         match (&request.command, request.nearest(), self.steps.last()) {
             (Command::Explain { .. }, ..) => {}
@@ -106,8 +118,9 @@ impl<'a> Run<'a> {
                     .hold(self.part.tags.iter().map(Vec::len).sum())?;
             }
             (Command::Hybrid(hybrid), ..) => {
+                let nearest = self.narrowed(&hybrid.nearest)?;
                 let vectors = Scan {
-                    query: &hybrid.nearest,
+                    query: &nearest,
                     is_scored: false,
                     ..scan
                 };
@@ -116,6 +129,7 @@ impl<'a> Run<'a> {
                     &Order::by_distance(hybrid.vector_score),
                     hybrid.nearest_count(),
                 )?;
+                self.part.warnings.is_vsim_late = is_late.take();
                 self.part.rows =
                     self.winners(scan, &Order::by_score(hybrid.text_score), hybrid.window)?;
             }
@@ -143,7 +157,18 @@ impl<'a> Run<'a> {
         if let Some(column) = request.layout.explanation {
             scan.explain(&mut self.part.rows, column, &mut self.budget)?;
         }
+        self.part.warnings.is_late = is_late.get();
         Ok(())
+    }
+
+    /// The query within `search-max-prefix-expansions`.
+    fn narrowed(&mut self, query: &'a Query) -> Result<Cow<'a, Query>, Error> {
+        let Some(count) = self.request.settings.tuning.expansions_max else {
+            return Ok(Cow::Borrowed(query));
+        };
+        let narrowed = self.shard.index.narrowed(query, count, self.shard.scope)?;
+        self.part.warnings.has_cut_patterns |= narrowed.is_some();
+        Ok(narrowed.map_or(Cow::Borrowed(query), Cow::Owned))
     }
 
     /// Visits the rows that pass the shard's APPLY and FILTER steps, and counts them.
@@ -261,7 +286,7 @@ impl<'a> Run<'a> {
                     self.budget.release(row.bytes());
                 }
             }
-            if rows.len() == count || !has_more {
+            if rows.len() == count || !has_more || scan.is_late.get() {
                 return Ok(rows);
             }
             self.budget.release(rows.iter().map(Row::bytes).sum());

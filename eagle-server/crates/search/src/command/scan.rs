@@ -5,8 +5,10 @@ use super::row::{Budget, Order, Row};
 use super::{Request, Shard};
 use crate::Error;
 use crate::expression::Value;
-use crate::index::{self, Hit, Sorted, Wanted};
+use crate::index::{self, Hit, Scope, Sorted, Wanted};
+use crate::limits::TIMED_OUT;
 use crate::query::Query;
+use std::cell::Cell;
 
 #[derive(Clone, Copy)]
 pub(super) struct Scan<'a> {
@@ -14,18 +16,35 @@ pub(super) struct Scan<'a> {
     pub shard: &'a Shard<'a>,
     pub query: &'a Query,
     pub is_scored: bool,
+    /// That of the shard, with an earlier deadline if the request returns a part of its result.
+    pub scope: &'a Scope<'a>,
+    /// Set if a scan has ended at that deadline.
+    pub is_late: &'a Cell<bool>,
 }
 
 impl<'a> Scan<'a> {
     /// Visits all matches. The memory of a row is used again, unless `visit` takes it.
     pub fn each(self, mut visit: impl FnMut(&mut Row) -> Result<(), Error>) -> Result<(), Error> {
         let mut row = Row::default();
-        self.shard
+        let outcome = self
+            .shard
             .index
-            .search(self.query, self.shard.scope, &self.wanted(), &mut |hit| {
+            .search(self.query, self.scope, &self.wanted(), &mut |hit| {
                 self.fill(&mut row, hit);
                 visit(&mut row).map(|()| true)
-            })
+            });
+        self.forgive(outcome)
+    }
+
+    /// Passes over the end of the scan's own time. The shard's deadline still holds.
+    fn forgive(self, outcome: Result<(), Error>) -> Result<(), Error> {
+        match outcome {
+            Err(error) if error == TIMED_OUT && self.request.returns_after().is_some() => {
+                self.is_late.set(true);
+                self.shard.scope.deadline.check()
+            }
+            other => other,
+        }
     }
 
     /// The number of matches and the first of them, if the index knows the order.
@@ -54,10 +73,15 @@ impl<'a> Scan<'a> {
             }
             _ => return Ok(None),
         };
-        let top =
+        let found =
             self.shard
                 .index
-                .top(self.query, self.shard.scope, &self.wanted(), order, count)?;
+                .top_so_far(self.query, self.scope, &self.wanted(), order, count);
+        let (top, outcome) = match found {
+            Ok(found) => found,
+            Err(error) => return self.forgive(Err(error)).map(|()| Some((0, Vec::new()))),
+        };
+        self.forgive(outcome)?;
         let rows = top.hits.iter().map(|hit| {
             let mut row = Row::default();
             self.fill(&mut row, hit);

@@ -329,7 +329,11 @@ fn a_damaged_part_causes_no_panic() {
         .unwrap();
         let bytes = request.run(&shard).unwrap().unwrap().encode();
         for at in 0..bytes.len() {
-            assert!(Partial::decode(&bytes[..at]).is_err());
+            // Without its warnings, it is the part of an earlier version.
+            assert_eq!(
+                Partial::decode(&bytes[..at]).is_ok(),
+                at + size_of::<super::Warnings>() >= bytes.len()
+            );
             let mut damaged = bytes.clone();
             damaged[at] ^= 1;
             let parts = [&bytes, &damaged]

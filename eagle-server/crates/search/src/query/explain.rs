@@ -196,6 +196,7 @@ fn pattern_text(pattern: &Pattern) -> String {
         Pattern::Infix(text) => format!("INFIX{{*{}*}}", shown(text)),
         Pattern::Wildcard(text) => format!("WILDCARD{{{}}}", shown(text)),
         Pattern::Fuzzy(text, _) => format!("FUZZY{{{}}}", shown(text)),
+        Pattern::UpTo(pattern, _) => pattern_text(pattern),
     }
 }
 

@@ -20,6 +20,8 @@ pub struct Options<'a> {
     pub dialect: u8,
     /// The names and values of PARAMS.
     pub params: &'a [(&'a [u8], &'a [u8])],
+    /// `search-min-prefix`; `None` stands for its default.
+    pub affix_bytes_min: Option<usize>,
     pub verbatim: bool,
     /// EXPANDER SYNONYM: words stand for their synonyms, but not for their stems and sounds.
     pub no_stems: bool,

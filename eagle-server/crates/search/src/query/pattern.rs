@@ -14,6 +14,7 @@ impl Pattern {
             }
             Pattern::Wildcard(text) => wildcard(text, term),
             Pattern::Fuzzy(text, distance) => fuzzy(text, *distance, term) == Ok(true),
+            Pattern::UpTo(pattern, last) => term <= &last[..] && pattern.matches(term),
         }
     }
 
@@ -25,6 +26,7 @@ impl Pattern {
                 .split(|byte| b"*?\\".contains(byte))
                 .next()
                 .unwrap_or_default(),
+            Pattern::UpTo(pattern, _) => pattern.prefix(),
             _ => b"",
         }
     }

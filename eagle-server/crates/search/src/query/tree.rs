@@ -100,6 +100,8 @@ pub enum Pattern {
     Wildcard(Vec<u8>),
     /// The terms within a Levenshtein distance of 1 to 3.
     Fuzzy(Vec<u8>, u8),
+    /// The terms of a pattern up to this one, in the order of their bytes.
+    UpTo(Box<Pattern>, Vec<u8>),
 }
 
 /// The condition on the positions of a phrase.

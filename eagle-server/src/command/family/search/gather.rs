@@ -196,6 +196,7 @@ impl Progress {
                 identity: identity(schema),
                 step,
                 share,
+                tuning: order.settings.tuning.clone(),
             };
             let until = Instant::now() + 2 * search.catch_up_max() + search.timeout();
             let answer = tokio::select! {

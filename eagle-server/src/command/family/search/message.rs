@@ -8,10 +8,10 @@ use crate::command::service::search::peers;
 use eagle_cluster::SlotSet;
 use eagle_core::text::glob;
 use eagle_search::Deadline;
-use eagle_search::command::{Partial, Request, Settings};
+use eagle_search::command::{Partial, Request, Settings, Tuning};
 use eagle_search::index::{Frequencies, Stats};
 use eagle_search::schema::{Dictionary, Schema};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -140,7 +140,12 @@ impl Search {
         self.request.as_ref().ok_or(peers::MALFORMED)
     }
 
+    /// The time after which a step fails. A query that returns a part of its result has more, to read the keys of that part.
     pub fn timeout(&self) -> Duration {
+        if let Some(time) = self.request.as_ref().and_then(Request::returns_after) {
+            return (time.min(TIMEOUT_MAX) + time.clamp(CATCH_UP_MIN, TIMEOUT_MAX))
+                .min(TIMEOUT_MAX);
+        }
         let of = |request: &Request| request.timeout_ms().unwrap_or(self.order.timeout_ms);
         match self.request.as_ref().map_or(0, of) {
             0 => TIMEOUT_MAX,
@@ -204,6 +209,13 @@ pub(super) struct Ask {
     pub identity: u64,
     pub step: Step,
     pub share: Share,
+    /// That of the order's settings. It must stay last: earlier versions neither send it nor read it.
+    #[serde(deserialize_with = "if_sent")]
+    pub tuning: Tuning,
+}
+
+fn if_sent<'d, D: Deserializer<'d>>(input: D) -> Result<Tuning, D::Error> {
+    Ok(Tuning::deserialize(input).unwrap_or_default())
 }
 
 #[derive(Serialize, Deserialize)]

@@ -56,6 +56,7 @@ fn parse(
         let request = request_of(cx.session, &cx.config, cx.entry, argv);
         Opener {
             owner: cursor::owner(cx),
+            index: search.schema.name.clone(),
             catalogue: catalogue(),
             user: cx.session.user.clone(),
             command: request.command,
@@ -232,7 +233,8 @@ pub(super) fn require_node(cx: &Context<'_>, argv: &[&[u8]]) -> Result<(), Comma
 /// FT._SHARD and FT._SHARDDEL: another node asks for a step of its search.
 pub(super) fn shard(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     require_node(cx, args.argv())?;
-    let ask: Ask = peers::message(cx.node, args.rest())?;
+    let mut ask: Ask = peers::message(cx.node, args.rest())?;
+    ask.order.settings.tuning = ask.tuning;
     if matches!(ask.step, Step::Delete) != cx.entry.has(Flags::WRITE) || ask.order.db != cx.db() {
         return Err(MALFORMED);
     }

@@ -127,7 +127,7 @@ pub(in crate::command::family) const FAMILY: Family = Family {
             config::config,
             docs(
                 "Get or set a search directive by its older name",
-                "<GET | SET> option [value]",
+                "<GET | SET | HELP> option [value]",
             ),
         )
         .flags(&[Flags::ADMIN, Flags::NOSCRIPT])

@@ -79,7 +79,7 @@ impl Request {
             settings: settings.clone(),
             command,
             query,
-            scoring: parser.options.scoring()?,
+            scoring: parser.options.scoring(&settings.tuning)?,
             shows_all_values: parser.dialect() >= 3,
             plan: parser.plan,
             layout: parser.layout,

@@ -3,7 +3,7 @@
 use super::Parser;
 use crate::Error;
 use crate::arguments::{Arguments, invalid, keyword};
-use crate::command::Scoring;
+use crate::command::{Scoring, Tuning};
 use crate::index::Scorer;
 use crate::query::{self, Node, Query};
 use crate::text::{Language, shown};
@@ -24,12 +24,13 @@ pub(super) struct Options<'a> {
 }
 
 impl Options<'_> {
-    pub fn scoring(&self) -> Result<Scoring, Error> {
-        let Some(name) = self.scorer else {
-            return Ok(Scoring::Index(Scorer::default()));
-        };
-        match (Scorer::parse(name), self.tanh_factor) {
-            (Some(Scorer::Bm25StdTanh(_)), Some(factor)) => {
+    pub fn scoring(&self, defaults: &Tuning) -> Result<Scoring, Error> {
+        let name = self.scorer.unwrap_or(&defaults.scorer);
+        match (
+            Scorer::parse(name),
+            self.tanh_factor.unwrap_or(defaults.tanh_factor),
+        ) {
+            (Some(Scorer::Bm25StdTanh(_)), factor) => {
                 Ok(Scoring::Index(Scorer::Bm25StdTanh(factor.into())))
             }
             (Some(scorer), _) => Ok(Scoring::Index(scorer)),
@@ -135,6 +136,7 @@ impl Parser<'_> {
         let options = query::Options {
             dialect: self.dialect(),
             params: &self.options.params,
+            affix_bytes_min: Some(self.settings.tuning.affix_bytes_min),
             ..self.options.query
         };
         let mut query = Query::parse(text, self.schema, &options)?;

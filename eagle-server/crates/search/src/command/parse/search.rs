@@ -96,7 +96,7 @@ impl Parser<'_> {
             layout.score = Some(plan.column(Origin::Score)?);
         }
         if search.explains_scores {
-            layout.explanation = Some(match self.options.scoring()? {
+            layout.explanation = Some(match self.options.scoring(&self.settings.tuning)? {
                 _ if !search.with_scores => {
                     Err(invalid("EXPLAINSCORE must be accompanied with WITHSCORES"))
                 }

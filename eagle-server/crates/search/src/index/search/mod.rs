@@ -2,6 +2,7 @@
 
 mod budget;
 mod compile;
+mod expansions;
 mod explain;
 mod hit;
 mod nearest;

@@ -176,6 +176,20 @@ impl Index {
         order: Order,
         count: usize,
     ) -> Result<Top<'_>, Error> {
+        let (top, outcome) = self.top_so_far(query, scope, wanted, order, count)?;
+        outcome.map(|()| top)
+    }
+
+    /// The same, but a scan that fails returns its error beside the matches that it has found.
+    pub fn top_so_far(
+        &self,
+        query: &Query,
+        scope: &Scope,
+        wanted: &Wanted,
+        order: Order,
+        count: usize,
+    ) -> Result<(Top<'_>, Result<(), Error>), Error> {
+        let mut outcome = Ok(());
         let wanted = if count == 0 {
             Wanted::default()
         } else {
@@ -190,19 +204,20 @@ impl Index {
             }
         } else {
             let claim = Claim::default();
-            run.scan_all(query, &wanted, &mut |matches| {
+            outcome = run.scan_all(query, &wanted, &mut |matches| {
                 total += matches.bits.count() as u64;
                 if count > 0 {
                     max_score = max_score.max(best.offer_window(matches));
                     claim.raise_to(size_of_val(&best.kept[..]))?;
                 }
                 Ok(true)
-            })?;
+            });
         }
-        Ok(Top {
+        let top = Top {
             total,
             max_score,
             hits: best.finish(),
-        })
+        };
+        Ok((top, outcome))
     }
 }

@@ -222,7 +222,7 @@ impl Parser<'_> {
         };
         let text = normalize(text, keeps_case);
         Ok(match (before, after) {
-            _ if text.len() < AFFIX_BYTES_MIN => None,
+            _ if text.len() < self.options.affix_bytes_min.unwrap_or(AFFIX_BYTES_MIN) => None,
             (true, true) => Some(Pattern::Infix(text)),
             (true, false) => Some(Pattern::Suffix(text)),
             (false, _) => Some(Pattern::Prefix(text)),
