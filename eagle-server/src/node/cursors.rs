@@ -6,6 +6,7 @@ use eagle_budget::Claim;
 use eagle_cluster::NodeId;
 use eagle_search::Error;
 use eagle_search::command::Cursor;
+use eagle_search::info::CursorCounts;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -179,6 +180,16 @@ impl Cursors {
     pub fn usage(&self) -> (usize, usize) {
         let open = self.0.lock();
         (open.len(), open.values().map(|open| open.bytes).sum())
+    }
+
+    /// The cursors of this node, for FT.INFO of one index.
+    pub fn counts(&self, db: u8, index: &[u8]) -> CursorCounts {
+        let all = self.0.lock();
+        CursorCounts {
+            idle: all.values().filter(|open| open.cursor.is_some()).count(),
+            total: all.len(),
+            of_index: all.values().filter(|open| open.is_of(db, index)).count(),
+        }
     }
 
     /// Removes the cursors that have been idle for too long, or whose rights were revoked.

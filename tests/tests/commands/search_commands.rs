@@ -360,3 +360,22 @@ fn a_word_at_which_the_stemmer_fails_is_found_and_not_logged() {
     );
     assert!(!server.log().contains("panicked"), "{}", server.log());
 }
+
+#[test]
+fn last_pages_sort_keys_and_figures_are_those_of_redis() {
+    let (_server, mut client) = filled();
+    let id = call(&mut client, "FT.AGGREGATE i * LOAD 1 @t WITHCURSOR COUNT 3").items()[1].int();
+    expect(
+        &mut client,
+        &format!(
+            "
+        FT.INFO i => idle, :1, +global_total, :1, +index_capacity, :2147483647, +index_total, :1
+        FT.CURSOR READ i {id} => [[:0], :0]
+        FT.CREATE j PREFIX 1 d SCHEMA n NUMERIC m NUMERIC SORTABLE => OK
+        HSET d n 1.50 m 2.50 => :2
+        FT.SEARCH j * SORTBY n WITHSORTKEYS => d, $1.50,
+        FT.SEARCH j * SORTBY n WITHSORTKEYS RETURN 1 n => d, #1.5,
+        FT.SEARCH j * SORTBY m WITHSORTKEYS => d, #2.5,"
+        ),
+    );
+}

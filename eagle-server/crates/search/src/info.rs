@@ -51,6 +51,55 @@ pub fn reply(schema: &Schema, stats: &Stats, progress: f64, resp3: bool) -> Repl
     Reply::map(entries)
 }
 
+/// The open cursors of one node.
+pub struct CursorCounts {
+    pub idle: usize,
+    pub total: usize,
+    pub of_index: usize,
+}
+
+/// Appends the sections that clients decode besides those of [`reply`]. No collector runs here, so its figures are zero.
+pub fn add_sections(reply: &mut Reply, schema: &Schema, cursors: &CursorCounts, cursors_max: u64) {
+    let collector = [
+        "bytes_collected",
+        "total_ms_run",
+        "total_cycles",
+        "average_cycle_time_ms",
+        "last_run_time_ms",
+        "gc_numeric_trees_missed",
+        "gc_blocks_denied",
+    ];
+    let cursors = [
+        ("global_idle", Reply::count(cursors.idle)),
+        ("global_total", Reply::count(cursors.total)),
+        (
+            "index_capacity",
+            Reply::count(cursors_max.min(i32::MAX as u64)),
+        ),
+        ("index_total", Reply::count(cursors.of_index)),
+    ];
+    let names = |field: &Field| {
+        Reply::map([
+            ("identifier", Reply::bulk(&field.source.text)),
+            ("attribute", Reply::bulk(&field.name)),
+        ])
+    };
+    let sections = [
+        (
+            "gc_stats",
+            Reply::map(collector.map(|name| (name, Reply::Double(0.0)))),
+        ),
+        ("cursor_stats", Reply::map(cursors)),
+        (
+            "field statistics",
+            Reply::Array(schema.fields.iter().map(names).collect()),
+        ),
+    ];
+    if let Reply::Map(entries) = reply {
+        entries.extend(sections.map(|(name, section)| (Reply::Simple(name), section)));
+    }
+}
+
 fn strings(all: &[Vec<u8>]) -> Reply {
     Reply::Array(all.iter().map(Reply::bulk).collect())
 }

@@ -201,12 +201,13 @@ impl Cursor {
         }
     }
 
-    /// The next rows, followed by `id`, or by zero if they are the last. Also returns whether they are.
+    /// The next rows, followed by `id`, or by zero if they do not fill the page. Also returns whether the cursor has ended.
     /// A count holds for later reads too.
     pub fn read(&mut self, count: Option<usize>, id: u64, resp3: bool) -> (Reply, bool) {
         self.paging.count = count
             .filter(|count| *count > 0)
             .unwrap_or(self.paging.count);
+        let is_done = self.rows.len() < self.paging.count;
         let rows = self.rows.drain(..self.paging.count.min(self.rows.len()));
         let page = self.layout.reply(
             self.total,
@@ -214,7 +215,10 @@ impl Cursor {
             self.warnings,
             resp3,
         );
-        let is_done = self.rows.is_empty();
+        if self.rows.is_empty() {
+            // As in Redis, the empty page after a full one counts nothing.
+            self.total = 0;
+        }
         (
             Reply::Array(vec![page, Reply::count(if is_done { 0 } else { id })]),
             is_done,

@@ -167,7 +167,14 @@ fn substring(call: &mut Call) -> Result<Value, Error> {
         Err(_) => text.len().saturating_add_signed(at),
     };
     let text = call.text(0)?;
-    let rest = &text[within(text, call.integer(1)?)..];
+    // As in Redis, an offset before the start gives nothing.
+    let offset = call.integer(1)?;
+    let is_before = text.len().checked_add_signed(offset).is_none();
+    let rest = &text[if is_before {
+        text.len()
+    } else {
+        within(text, offset)
+    }..];
     Ok(Value::text(&rest[..within(rest, call.integer(2)?)]))
 }
 

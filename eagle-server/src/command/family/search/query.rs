@@ -179,13 +179,16 @@ pub(super) fn info(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if cx.may_block {
         return while_connected(cx, args.argv(), async move |thread| {
             let parts = gather(&thread, &mut search, Step::Info).await?;
-            describe(&search, parts)
+            describe(&thread.node, &search, parts)
         });
     }
-    reply_raw(cx, &describe(&search, in_place(cx, &search, Step::Info)?)?)
+    reply_raw(
+        cx,
+        &describe(cx.node, &search, in_place(cx, &search, Step::Info)?)?,
+    )
 }
 
-fn describe(search: &Search, parts: Parts) -> Result<Vec<u8>, CommandError> {
+fn describe(node: &Node, search: &Search, parts: Parts) -> Result<Vec<u8>, CommandError> {
     let (mut sum, mut nodes, mut built, mut count) = (Stats::default(), BTreeSet::new(), 1f64, 0);
     for (node, part) in parts {
         let Part::Info {
@@ -213,7 +216,13 @@ fn describe(search: &Search, parts: Parts) -> Result<Vec<u8>, CommandError> {
         *key = said(key);
     }
     let schema = names::translate(Schema::clone(&search.schema), said);
-    let reply = eagle_search::info::reply(&schema, &sum, built, settings.resp3);
+    let mut reply = eagle_search::info::reply(&schema, &sum, built, settings.resp3);
+    let cursors = node
+        .services()
+        .cursors
+        .counts(search.order.db, &search.schema.name);
+    let cursors_max = node.config.added().load().search.search_index_cursor_limit;
+    eagle_search::info::add_sections(&mut reply, &schema, &cursors, cursors_max);
     Ok(written(search, reply))
 }
 

@@ -146,13 +146,17 @@ impl Parser<'_> {
             // The reply begins with the field of SORTBY, as the key has it.
             if let Some(field) = search.sort.and_then(|(name, _)| schema.field(name)) {
                 let field = &schema.fields[field];
-                plan.add(
+                let text = plan.add(
                     &field.name,
                     Origin::Stored {
                         source: field.source.clone(),
                         is_numeric: false,
                     },
                 )?;
+                // Redis has read this field with the whole hash, so even a number is a text in its sort key.
+                if search.with_sort_keys && !field.is_sortable && schema.on == KeyType::Hash {
+                    self.layout.sort_key = Some(text);
+                }
             }
         }
         self.layout.properties = Some(plan.properties.clone());
