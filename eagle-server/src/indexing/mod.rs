@@ -279,6 +279,13 @@ impl Indexes {
             .count()
     }
 
+    /// Begins the time of a temporary index anew, for a command that does not read the index.
+    pub(crate) fn note_use(&self, keyspace: &Keyspace, db: u8, name: &[u8]) {
+        if let Some(live) = self.published(keyspace).load().indexes.find(db, name) {
+            live.note_use();
+        }
+    }
+
     /// The temporary indexes whose time is up, each with its database. One that this node does not `decide` on counts as used.
     pub(crate) fn idle(
         &self,

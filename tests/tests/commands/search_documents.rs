@@ -59,3 +59,34 @@ fn documents_are_written_and_read_as_hashes() {
         FT.DEL i d2 => NOPERM",
     );
 }
+
+#[test]
+fn a_first_score_keeps_the_documents_of_an_index_that_skipped_its_scan() {
+    let server = Launch::eagledb().start();
+    expect(
+        &mut server.client(),
+        "
+        FT.CREATE i SKIPINITIALSCAN SCHEMA t TEXT => OK
+        FT.ADD i d1 1 FIELDS t hello => OK
+        FT.ADD i d2 0.5 FIELDS t hello => OK
+        FT.SEARCH i hello WITHSCORES SCORER DOCSCORE NOCONTENT => [:2, d1, 1, d2, 0.5]",
+    );
+}
+
+#[test]
+fn adding_documents_keeps_a_temporary_index() {
+    let server = Launch::eagledb().start();
+    let client = &mut server.client();
+    expect(
+        client,
+        "
+        FT.CREATE used TEMPORARY 3 PREFIX 1 b SCHEMA t TAG => OK
+        FT.CREATE idle TEMPORARY 4 PREFIX 1 a SCHEMA t TAG => OK
+        HSET a1 t x => :1",
+    );
+    wait_until("the idle index to be dropped", PATIENCE, || {
+        expect(client, "FT.ADD used b1 1 REPLACE FIELDS t x => OK");
+        call(client, "FT._LIST").items().len() == 1
+    });
+    expect(client, "KEYS * => [b1]");
+}

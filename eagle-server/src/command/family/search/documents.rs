@@ -34,6 +34,8 @@ fn with_index(
         return Ok(WAIT);
     }
     let schema = names::find(cx, args.word()?).ok_or(UNKNOWN)?;
+    let indexes = cx.node.indexes();
+    indexes.note_use(&cx.node.keyspace, cx.db(), &schema.name);
     work(cx, args, &schema)
 }
 
