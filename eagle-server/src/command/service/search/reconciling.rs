@@ -29,7 +29,7 @@ fn in_pool(
     view: &View<'_>,
     names: &IndexNames,
 ) -> BTreeMap<(u8, Vec<u8>), Option<Arc<Schema>>> {
-    let databases = 0..node.config.load().databases() as usize;
+    let databases = 0..node.config.load().databases();
     let Some(names) = names else {
         let mut all = BTreeMap::from_iter(
             node.services()
