@@ -64,7 +64,7 @@ impl Traits {
     /// Only describes search indexes. As in Redis, `+@read` does not allow it.
     pub(in crate::command) const DESCRIBES_INDEXES: Traits = Traits(1 << 23);
 
-    /// Runs within a [budget](eagle_budget). No row says it: all commands of the group `module` do.
+    /// Runs within a [budget](eagle_budget). All commands of the group `module` do, without saying it.
     pub(in crate::command) const BUDGETED: Traits = Traits(1 << 25);
     /// May use the keys that the rules of a time series join with its own.
     pub(in crate::command) const FOLLOWS_RULES: Traits = Traits(1 << 26);

@@ -155,5 +155,9 @@ fn reply_document(cx: &mut Context<'_>, schema: &Schema, key: &[u8]) {
     cx.note_lookup(value.is_some());
     let reply = value.map_or(Reply::Null, of_value);
     let resp3 = cx.out.protocol() == Protocol::Resp3;
-    cx.out.raw(&eagle_search::written(reply, resp3));
+    let written = eagle_search::written(reply, resp3);
+    let read = fields.iter().flatten();
+    eagle_budget::spend_bytes(read.map(|(name, value)| name.len() + value.len()).sum());
+    eagle_budget::need(written.len());
+    cx.out.raw(&written);
 }

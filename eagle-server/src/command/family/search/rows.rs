@@ -366,6 +366,7 @@ const MGET: Command = Command::new(
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)
+.is(Traits::BUDGETED)
 .keys(&[KeySpec::range(2, -1, 1, &[KeyFlags::RO, KeyFlags::ACCESS])])
 .forwarded(Forwarding::Split {
     words: 1,
