@@ -26,9 +26,10 @@ RUN if [ "$BUILD" = release ]; then cargo build --release --locked --package eag
 FROM ${BINARY_IMAGE} AS binary
 
 FROM ${DEBIAN_IMAGE} AS runtime
-# redis-cli is what one looks at a server with, and what health checks run. The server needs libssl. The base may have both.
-RUN { command -v redis-cli && ldconfig -p | grep libssl.so.3; } \
- || { apt-get update && apt-get install --yes --no-install-recommends libssl3 redis-tools && rm -rf /var/lib/apt/lists/*; }
+# redis-cli is what one looks at a server with, and what health checks run. The server needs libssl, and buckets need the usual
+# authorities. The base may have all three.
+RUN { command -v redis-cli && ldconfig -p | grep libssl.so.3 && test -s /etc/ssl/certs/ca-certificates.crt; } \
+ || { apt-get update && apt-get install --yes --no-install-recommends ca-certificates libssl3 redis-tools && rm -rf /var/lib/apt/lists/*; }
 # The numbers are those of the official Redis image, so that its volumes can be taken over. Whoever the container is run as
 # may write to /data; the files there are their owner's alone. redis-tools has made a user of that name with another number.
 RUN { ! getent passwd redis || userdel redis; } && { ! getent group redis || groupdel redis; } \

@@ -19,7 +19,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 if ! docker image inspect eagledb-debian >/dev/null 2>&1; then
-  debootstrap --variant=minbase --include=libssl3,redis-tools bookworm "$work/debian" "$mirror"
+  debootstrap --variant=minbase --include=ca-certificates,libssl3,redis-tools bookworm "$work/debian" "$mirror"
   tar -C "$work/debian" --exclude='./var/cache/apt/archives/*.deb' --exclude='./var/lib/apt/lists/*' -c . |
     docker import - eagledb-debian
 fi

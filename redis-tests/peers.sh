@@ -3,11 +3,12 @@
 # Fetches the reference servers and their test suites into redis-tests/.work (git-ignored), and prints the directory. It installs
 # nothing, and needs no root. README.md says where each comes from.
 #
-# usage: redis-tests/peers.sh [--SERIES | --suite SERIES | --tcl]
+# usage: redis-tests/peers.sh [--SERIES | --suite SERIES | --tcl | --seaweedfs]
 #   --SERIES   the server and the tools of redis-7.0, redis-8.0, redis-8.8 or valkey-9.1, in any patch release.
 #              Without an option, those of redis-8.0 and valkey-9.1
 #   --suite    the source tree with the test suite
 #   --tcl      Tcl 8.6 with TLS; the directory is empty if the machine has that
+#   --seaweedfs  an S3 store, for the tests of buckets
 #   PEERS_RELEASES  the distribution's releases to look in, in place of the usual ones
 #
 # The exit code is 3 if the releases were read, and none has the series.
@@ -65,12 +66,18 @@ fetch_programs() {
       wrap "$1" "$name-$tool" "$name-$tool"
     done
   elif [[ -v conda_package_of[$2] ]] && command -v micromamba >/dev/null; then
-    # It would list the environment in the home directory.
-    HOME=$work/conda micromamba create --yes --quiet --prefix "$1/root" --channel conda-forge "${conda_package_of[$2]}" >&2
-    ln -s root/bin "$1/bin"
+    fetch_conda "$1" "${conda_package_of[$2]}"
   else
     fail "$2${conda_package_of[$2]:+ (from conda-forge, by micromamba)}" $status
   fi
+}
+
+# fetch_conda DIRECTORY PACKAGE
+fetch_conda() {
+  command -v micromamba >/dev/null || fail "$2 (from conda-forge, by micromamba)" $not_offered
+  # It would list the environment in the home directory.
+  HOME=$work/conda micromamba create --yes --quiet --prefix "$1/root" --channel conda-forge "$2" >&2
+  ln -s root/bin "$1/bin"
 }
 
 # fetch_suite DIRECTORY SERIES
@@ -114,6 +121,7 @@ case ${1:-} in
   --redis-7.0 | --redis-8.[08] | --valkey-9.1) directory=$(fetched programs "${1#--}")/bin ;;
   --suite) directory=$(fetched suite "$2") ;;
   --tcl) directory=$(fetched tcl 8.6)/bin ;;
+  --seaweedfs) directory=$(fetched conda seaweedfs=4.18)/bin ;;
   '')
     directory=$work/fetched/later/bin
     for series in redis-8.0 valkey-9.1; do

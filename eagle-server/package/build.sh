@@ -100,7 +100,7 @@ Architecture: $architecture
 Maintainer: EagleDB developers <eagledb@localhost>
 Installed-Size: $(du --summarize --block-size 1024 "$root" | cut -f 1)
 Depends: libc6 (>= $libc), libgcc-s1, ${libssl:+libssl${libssl%%.*} (>= $libssl), }adduser
-Recommends: redis-tools
+Recommends: ca-certificates, redis-tools
 Suggests: bash-completion, logrotate
 Section: database
 Priority: optional

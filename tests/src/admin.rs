@@ -18,7 +18,25 @@ pub fn run(args: &[&str]) -> Finished {
     tool::run(binary::eagledb(), args, "", LIMIT)
 }
 
+/// The same with these variables (`NAME=VALUE`), and without those of AWS that this process may have.
+pub fn run_with(variables: &[String], args: &[&str]) -> Finished {
+    tool::run("env", &env_line(variables, args)[1..], "", LIMIT)
+}
+
+fn env_line(variables: &[String], args: &[&str]) -> Vec<String> {
+    let mut line = vec!["env".to_owned()];
+    let names = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
+    let inherited =
+        names.filter(|name| name.starts_with("AWS_") || name.to_uppercase().ends_with("_PROXY"));
+    line.extend(inherited.map(|name| format!("--unset={name}")));
+    line.extend_from_slice(variables);
+    line.push(binary::eagledb().to_string_lossy().into_owned());
+    line.extend(args.iter().map(|word| (*word).to_owned()));
+    line
+}
+
 /// A command that runs. It gets SIGTERM when it is dropped or its thread ends, so that it ends what it has started.
+#[derive(Debug)]
 pub struct Running {
     child: Child,
     /// Standard output and standard error.
@@ -30,6 +48,16 @@ pub struct Running {
 impl Running {
     /// Starts `eagledb ARGS`.
     pub fn start(args: &[&str]) -> Running {
+        Running::start_with(&[], args)
+    }
+
+    /// The same with variables, as for [`run_with`].
+    pub fn start_with(variables: &[String], args: &[&str]) -> Running {
+        Running::of(&env_line(variables, args))
+    }
+
+    /// Starts a whole command line.
+    pub(crate) fn of(line: &[String]) -> Running {
         let output = NamedTempFile::new().expect("the temporary directory is writable");
         let open = || {
             File::options()
@@ -41,8 +69,7 @@ impl Running {
             .args(["--pdeathsig", "TERM", "--"])
             // The process that runs the tests may ignore SIGHUP, which its children would inherit.
             .args(["env", "--default-signal=HUP"])
-            .arg(binary::eagledb())
-            .args(args)
+            .args(line)
             .stdin(Stdio::piped())
             .stdout(open())
             .stderr(open())
@@ -105,6 +132,8 @@ impl Drop for Running {
     fn drop(&mut self) {
         if let Ok(None) = self.child.try_wait() {
             self.signal(Signal::TERM);
+            // A test may have stopped it.
+            let _ = kill_process(self.pid(), Signal::CONT);
             let _ = self.child.wait();
         }
         if std::thread::panicking() {

@@ -145,9 +145,11 @@ impl Cluster {
         }
         for node in &self.nodes {
             let mut client = node.client();
-            client
-                .call(&["CLUSTER", "SETSLOT", &text, "NODE", &to_id])
-                .ok();
+            if client.info("role") == "master" {
+                client
+                    .call(&["CLUSTER", "SETSLOT", &text, "NODE", &to_id])
+                    .ok();
+            }
         }
     }
 

@@ -6,7 +6,9 @@
 #![forbid(unsafe_code)]
 
 pub mod admin;
+pub mod archives;
 pub mod binary;
+pub mod buckets;
 pub mod chains;
 pub mod client;
 pub mod cluster;

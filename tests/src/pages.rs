@@ -107,7 +107,7 @@ impl Reader {
         let dir = TempDir::new().expect("the temporary directory is writable");
         let (program, server) = (dir.path().join("bin/eagledb"), binary::eagledb().display());
         let text = format!(
-            "#!/bin/sh\ncase $1 in cluster | backup | restore | move) exec {server} \"$@\" ;; esac\n\
+            "#!/bin/sh\ncase $1 in cluster | backup | restore | archive | standby | move) exec {server} \"$@\" ;; esac\n\
              exec {server} \"$@\" --enable-debug-command yes --bind 127.0.0.1\n"
         );
         fs::create_dir(dir.path().join("bin")).expect("own folder");

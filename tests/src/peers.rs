@@ -61,7 +61,7 @@ impl Peer {
 }
 
 /// Runs `peers.sh`, which prints the folder of the programs.
-fn fetch(option: &str) -> Option<PathBuf> {
+pub(crate) fn fetch(option: &str) -> Option<PathBuf> {
     let script = binary::workspace().join("redis-tests/peers.sh");
     let output = Command::new(script).arg(option).output().ok()?;
     eprint!("{}", String::from_utf8_lossy(&output.stderr));

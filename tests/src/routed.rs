@@ -41,13 +41,14 @@ impl RoutedClient {
         }
     }
 
-    /// Runs a command whose first key is `args[1]`. Retries errors that are normal while the cluster changes.
+    /// Runs a command whose first key is `args[1]`, or an EVAL with keys. Retries errors that are normal while the cluster changes.
     ///
     /// Only commands that were certainly not executed are retried. If the connection is lost after sending, that is
     /// an error, because the command may have run.
     pub fn call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> io::Result<Reply> {
         let deadline = Instant::now() + RETRY_TIMEOUT;
-        let slot = key_slot(args[1].as_ref());
+        let key = if args[0].as_ref() == b"EVAL" { 3 } else { 1 };
+        let slot = key_slot(args[key].as_ref());
         let mut port = self.slots.get(&slot).copied().unwrap_or(self.seed);
         let mut asking = false;
         loop {

@@ -357,6 +357,9 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
                     for lapsed in view.lapsed() {
                         node.watch.touch(lapsed.db, &lapsed.key);
                     }
+                    if !stream.is_empty() {
+                        node.mark_stream();
+                    }
                     let committed = stream.commit_apart(view);
                     post_ready(node, &committed);
                     publish_expired(node, None, &committed);

@@ -34,6 +34,7 @@ pub use gate::{changes_keys, follow_slot_stats, named_at, only_reads, run};
 pub use notify::deliver::{deliver_published, follow_slots, publish_event, publish_expired};
 pub(crate) use notify::lost_slots::ServedSlots;
 pub use request::args::{Args, parse_integer};
+pub(crate) use request::classify::classify;
 pub use request::context::{Context, Flow, Hold, Outcome};
 pub use request::errors::{self, CommandError};
 pub use request::keys::{KeyRef, KeyRefs, find as find_keys, find_routed, slots as key_slots};

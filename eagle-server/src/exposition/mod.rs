@@ -1,5 +1,6 @@
 //! The content of the monitoring pages, computed from this node's counters at every request.
 
+mod archive;
 mod durability;
 mod health;
 mod page;
@@ -91,6 +92,7 @@ const TOPICS: &[fn(&mut Exposition, &Node)] = &[
     durability::snapshots,
     durability::append_log,
     replication::replication,
+    archive::archive,
     cluster,
     hot_slots,
 ];

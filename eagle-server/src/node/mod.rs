@@ -1,5 +1,6 @@
 //! The state of one node: `Node` is shared by all threads, `Thread` belongs to one worker thread.
 
+pub(crate) mod archiving;
 pub(crate) mod cursors;
 pub(crate) mod debug_sleep;
 pub(crate) mod paging;
@@ -254,12 +255,13 @@ impl Node {
     }
 
     /// Whether expired keys stay in the keyspace for now, though no client sees them: while clients are paused, on
-    /// a replica, whose primary sends the deletions, and in `import-mode`, where a client does; and while the disk
-    /// has no room for changes.
+    /// a replica, whose primary sends the deletions, and in `import-mode` and `standby-mode`, where a client does; and
+    /// while the disk has no room for changes.
     pub fn keeps_expired(&self, now_ms: u64) -> bool {
         self.following.is_replica()
             || self.pause.current(now_ms).is_some()
             || self.config.load().memory.import_mode
+            || self.is_standby()
             || self.keyspace.disk().lacks_room()
     }
 
@@ -275,7 +277,9 @@ impl Node {
                 _ if self.following.is_replica() => true,
                 // The append-only files are written from the ring.
                 _ if is_logged => true,
-                // So are the changes of slots that move to another node.
+                // So is an archive.
+                _ if self.config.added().load().archive.archive_mode => true,
+                // And so are the changes of slots that move to another node.
                 _ if self
                     .cluster
                     .as_ref()

@@ -1,6 +1,7 @@
 //! The state of a node that the released [`Node`] has no field for. New state belongs here.
 
 use super::Node;
+use super::archiving::Archiving;
 use super::cursors::Cursors;
 use super::search_threads::SearchThreads;
 use crate::indexing::Indexes;
@@ -15,6 +16,7 @@ use std::sync::{Arc, OnceLock};
 pub(crate) struct Services {
     /// Set if the pool lies in shared memory, and goes to its file at the end.
     pub shm_pool: OnceLock<Arc<ShmPool>>,
+    pub archiving: Archiving,
     pub indexes: Indexes,
     pub cursors: Cursors,
     pub search_threads: SearchThreads,

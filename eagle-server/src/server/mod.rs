@@ -11,6 +11,7 @@
 //!   indexes, merger keep the search indexes up to date, stored and merged   (no runtime)
 //! ```
 
+mod archiving;
 mod bus_error;
 mod bus_listener;
 mod directives;
@@ -234,6 +235,7 @@ fn serve(
         cluster.listen(Box::new(ClientsOf(Arc::downgrade(&node), served)));
     }
     follow_config(&node);
+    archiving::configure(&node);
     append_log::watch(&node);
     command::sharing::restore(&node)?;
     // After the shared settings: a node that starts without lossless failover no longer counts as complete.

@@ -32,7 +32,7 @@ pub fn main() -> ExitCode {
         .map_or("eagledb".into(), |name| name.to_string_lossy().into_owned());
     let words: Vec<&[u8]> = args.iter().skip(1).map(|word| word.as_bytes()).collect();
     if words.first().is_some_and(|word| admin::is_subcommand(word)) {
-        return admin::run(&args);
+        return admin::run(&args, command::classify);
     }
     // If a file with this name exists, the word names a configuration file.
     if let Some(word) = words.first().filter(|word| is_word(word))
@@ -40,7 +40,7 @@ pub fn main() -> ExitCode {
     {
         if *word == b"help" {
             if words.get(1).is_some_and(|name| admin::is_subcommand(name)) {
-                return admin::run(&args);
+                return admin::run(&args, command::classify);
             }
             print!("{}", help_text(&program));
             return ExitCode::SUCCESS;
@@ -70,6 +70,7 @@ pub fn main() -> ExitCode {
         Invocation::TestMemory(Some(megabytes)) => return admin::test_memory(megabytes),
         Invocation::CheckSystem => return admin::check_system(),
         Invocation::Run(mut sources) => {
+            admin::end_with_parent();
             sources.defaults = std::env::var_os(DEFAULTS).unwrap_or_default().into_vec();
             return run(&program, &sources);
         }

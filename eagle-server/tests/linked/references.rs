@@ -36,6 +36,11 @@ const FROM_VALKEY: [&str; 12] = [
 
 /// The commands that only EagleDB has.
 const OWN: &[&str] = &[
+    "archive",
+    "archive|apply",
+    "archive|help",
+    "archive|read",
+    "archive|report",
     "client|lossless",
     "client|namespace",
     "client|routing",

@@ -8,6 +8,7 @@
 //! At the end of a round the network works and all processes run. Then all nodes must agree, each writer must be served, and
 //! replicas must equal their primaries. `checker` and `lossless` decide whether the settings admit these replies and losses.
 
+mod archive;
 mod checker;
 mod clients;
 mod errands;

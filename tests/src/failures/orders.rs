@@ -32,6 +32,11 @@ impl Site {
 
     /// Runs `redis-cli` or `eagledb` on a client's host. The options for the login follow the arguments.
     pub(super) fn run_tool(&self, program: &str, arguments: &str) -> tool::Finished {
+        let line = self.tool_line(program, arguments);
+        tool::run(&line[0], &line[1..], "", HEAL_LIMIT)
+    }
+
+    pub(super) fn tool_line(&self, program: &str, arguments: &str) -> Vec<String> {
         let mut line = self.network.hosts.on(CLIENTS[0]);
         line.push(program.to_owned());
         line.extend(arguments.split_whitespace().map(str::to_owned));
@@ -39,7 +44,7 @@ impl Site {
         if self.settings.has(Setting::Users) {
             line.extend(["-a", PASSWORD].map(str::to_owned));
         }
-        tool::run(&line[0], &line[1..], "", HEAL_LIMIT)
+        line
     }
 
     /// CLUSTER MEET with all other nodes.

@@ -35,12 +35,14 @@ pub enum Setting {
     Namespaces,
     Dialect,
     Threads,
+    /// `eagledb archive run` runs too.
+    Archive,
 }
 
 const SWITCH: &[&str] = &["no", "yes"];
 
 /// The values of each setting, in the order of [`Setting`]. The first is the default.
-const VALUES: [(Setting, &[&str]); 13] = [
+const VALUES: [(Setting, &[&str]); 14] = [
     (Setting::Forwarding, SWITCH),
     (Setting::Lossless, SWITCH),
     (Setting::Witness, SWITCH),
@@ -54,6 +56,7 @@ const VALUES: [(Setting, &[&str]); 13] = [
     (Setting::Namespaces, SWITCH),
     (Setting::Dialect, &["redis-7.0", "redis-8.0", "valkey-9.1"]),
     (Setting::Threads, &["0", "1", "4"]),
+    (Setting::Archive, SWITCH),
 ];
 
 /// For each setting, the position of its value.
@@ -84,6 +87,10 @@ impl Settings {
     /// Whether a setting differs from its default.
     pub fn has(&self, setting: Setting) -> bool {
         self.0[setting as usize] != 0
+    }
+
+    pub fn value(&self, setting: Setting) -> &'static str {
+        VALUES[setting as usize].1[self.0[setting as usize]]
     }
 
     /// Whether a reply may come from another node than the client's.
@@ -120,6 +127,7 @@ impl Settings {
             }
             Setting::Dialect => format!("dialect {value}"),
             Setting::Threads => format!("worker-threads {value}\nworker-assignment fixed"),
+            Setting::Archive => "archive-mode yes".to_owned(),
         });
         lines.map(|line| line + "\n").collect()
     }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::archive::Archive;
 use super::history::Node;
 use super::network::{Host, Hosts, Network};
 use super::settings::{PASSWORD, Setting, Settings};
@@ -32,6 +33,7 @@ const BETWEEN_VIEWS: Duration = Duration::from_millis(100);
 /// The running cluster.
 #[derive(Debug)]
 pub struct Site {
+    pub(super) archive: Option<Archive>,
     pub nodes: Vec<Server>,
     pub addresses: Addresses,
     pub network: Network,
@@ -138,6 +140,7 @@ impl Site {
             needs_password: settings.has(Setting::Users),
         };
         let mut site = Site {
+            archive: None,
             nodes,
             addresses,
             network,
@@ -145,6 +148,7 @@ impl Site {
             work,
         };
         site.form();
+        site.archive = settings.has(Setting::Archive).then(|| site.start_archive());
         site
     }
 

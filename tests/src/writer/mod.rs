@@ -7,6 +7,7 @@
 
 mod model;
 mod op;
+mod record;
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,6 +19,7 @@ use rand::{RngExt, SeedableRng};
 use crate::{Client, Reply, RoutedClient};
 use model::{Kind, Model, describe, difference, is_same_at, read_key};
 use op::Op;
+pub use record::Record;
 
 /// The kinds of keys: name, number and type.
 const KINDS: [(&str, u32, Kind); 8] = [

@@ -132,5 +132,6 @@ impl Campaign {
                 "too few writes were checked"
             );
         }
+        site.check_archive();
     }
 }

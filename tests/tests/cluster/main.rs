@@ -3,6 +3,7 @@
 mod admin_commands;
 mod announced_to_clients;
 mod announced_values;
+mod archive;
 mod atomic_moves;
 mod bus_secret;
 mod client_networks;

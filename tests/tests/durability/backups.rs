@@ -425,11 +425,11 @@ fn a_url_is_not_taken_for_a_directory() {
         "backup",
         "--port",
         &server.port().to_string(),
-        "s3://bucket/x",
+        "gs://bucket/x",
     ];
     let said = eagledb_tests::server::run_to_exit(server.dir(), &line).failure();
-    assert!(said.contains("it is a URL"), "{said}");
-    assert!(!server.dir().join("s3:").exists());
+    assert!(said.contains("of URLs, only s3://"), "{said}");
+    assert!(!server.dir().join("gs:").exists());
 }
 
 #[test]

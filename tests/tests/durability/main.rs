@@ -3,8 +3,10 @@
 mod ageing;
 mod append_only;
 mod append_only_read;
+mod archive;
 mod backups;
 mod brought_files;
+mod buckets;
 mod budget;
 mod busy_machine;
 mod chance;
@@ -64,6 +66,7 @@ mod shared_memory;
 mod shutdown_races;
 mod sketches;
 mod snapshots;
+mod standby;
 mod time_series;
 mod tls_replication;
 mod vector_sets;

@@ -1,6 +1,6 @@
 //! The command line of the administrative commands, and help for users who mistype it.
 
-use crate::{backup, cluster, moving, pool};
+use crate::{archive, backup, cluster, moving, pool, standby};
 use clap::error::ErrorKind;
 use clap::{Command, CommandFactory, Parser, Subcommand};
 use std::ffi::OsString;
@@ -26,6 +26,12 @@ pub enum Topic {
     Cluster(cluster::Action),
     Backup(backup::Backup),
     Restore(backup::Restore),
+    /// Archive a server or a cluster continuously, or inspect such an archive.
+    #[command(subcommand)]
+    Archive(archive::Action),
+    /// Let a second server or cluster follow an archive, or take over.
+    #[command(subcommand)]
+    Standby(standby::Action),
     Move(moving::Move),
     /// Inspect the pool file of a server that is not running.
     #[command(subcommand)]
@@ -41,7 +47,7 @@ pub fn commands() -> Command {
 pub fn is_subcommand(word: &[u8]) -> bool {
     matches!(
         word,
-        b"cluster" | b"backup" | b"restore" | b"move" | b"pool"
+        b"cluster" | b"backup" | b"restore" | b"archive" | b"standby" | b"move" | b"pool"
     )
 }
 

@@ -1,4 +1,4 @@
-//! Administrative commands of the binary: `eagledb cluster`, `backup`, `restore`, `move` and `pool`, and system checks.
+//! Administrative commands of the binary: `eagledb cluster`, `backup`, `restore`, `archive`, `standby`, `move` and `pool`, and system checks.
 //!
 //! The commands that talk to servers build on `layout` (a cluster), `peer` (one server), `access` (authentication, TLS)
 //! and `client` (the connection). `command_line` parses the arguments, `waiting` handles Ctrl-C, and `outcome` messages
@@ -10,6 +10,7 @@
 
 mod access;
 mod address;
+mod archive;
 mod backup;
 mod client;
 mod cluster;
@@ -28,9 +29,11 @@ mod pool;
 mod release;
 mod reshape;
 mod snapshot;
+mod standby;
 mod system;
 mod waiting;
 
+pub use archive::{Classify, Effect, end_with_parent};
 pub use command_line::{command_meant_by, commands, is_subcommand};
 pub use overview::{Observer, Overview};
 pub use reshape::{Rebalancer, Round};
@@ -42,7 +45,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 /// Runs the administrative command in `args`, which include the program's name.
-pub fn run(args: &[OsString]) -> ExitCode {
+pub fn run(args: &[OsString], classify: Classify) -> ExitCode {
     let command = command_line::parse(args);
     outcome::program();
     access::hide_passwords(args);
@@ -50,6 +53,8 @@ pub fn run(args: &[OsString]) -> ExitCode {
         Topic::Cluster(action) => interruptibly(|| cluster::run(&action)),
         Topic::Backup(backup) => interruptibly(|| backup.run()),
         Topic::Restore(restore) => interruptibly(|| restore.run()),
+        Topic::Archive(action) => interruptibly(|| action.run(classify)),
+        Topic::Standby(action) => interruptibly(|| action.run(classify)),
         Topic::Move(options) => interruptibly(|| moving::run(&options)),
         Topic::Pool(action) => pool::run(action),
     }

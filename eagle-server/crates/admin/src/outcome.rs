@@ -85,6 +85,14 @@ impl From<String> for Failure {
     }
 }
 
+/// The error's text must say which file or object it is about.
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Failure {
+        let interrupted = crate::waiting::go_on().err();
+        interrupted.unwrap_or_else(|| error.to_string().into())
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)

@@ -205,6 +205,12 @@ impl<'a> Peer<'a> {
         replies.into_iter().zip(&requests).map(check).collect()
     }
 
+    /// The number of this server's keys. After a CLUSTER command, a proxying node counts only its own.
+    pub(crate) fn own_keys(&mut self) -> Result<u64, Failure> {
+        let _ = self.try_call(&["CLUSTER", "MYID"])?;
+        Ok(self.section("keyspace")?.keys())
+    }
+
     /// The databases in which this cluster node has keys.
     pub(crate) fn filled_databases(&mut self) -> Result<Vec<u64>, Failure> {
         self.cluster_info()?;
@@ -214,6 +220,16 @@ impl<'a> Peer<'a> {
 
     pub fn text(&mut self, words: &[&str]) -> Result<String, Failure> {
         self.call(words).map(|reply| text_of(&reply))
+    }
+
+    /// The server's time, Unix milliseconds.
+    pub fn now_ms(&mut self) -> Result<u64, Failure> {
+        let time = self.call(&["TIME"])?;
+        let part = |index: usize| {
+            let part = items_of(&time).get(index);
+            part.and_then(|it| text_of(it).parse().ok()).unwrap_or(0u64)
+        };
+        Ok(part(0).saturating_mul(1000).saturating_add(part(1) / 1000))
     }
 
     /// The default sections of INFO.

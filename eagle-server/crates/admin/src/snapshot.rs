@@ -9,9 +9,10 @@ use super::release::{Release, module_release};
 use super::waiting;
 use eagle_cluster::{SLOT_COUNT, SlotSet};
 use eagle_core::store::key_slot;
+use eagle_core::text::glob::{self, Case};
 use eagle_core::text::human_bytes::human_bytes;
 use eagle_persist::index_notes::IndexNotes;
-use eagle_persist::load::LoadError;
+use eagle_persist::load::{LoadError, StreamPosition};
 use eagle_persist::member_expiry;
 use eagle_persist::transfer::{AS_VALKEY, Length};
 use eagle_rdb::array::ARRAY;
@@ -38,6 +39,8 @@ pub struct Contents {
     pub bytes: u64,
     /// The SHA-256 of the whole file, in hex.
     pub sha256: String,
+    /// Its place in the replication stream of its server.
+    pub position: StreamPosition,
     /// The first key that is an array, and the first with fields that expire.
     first_array: Option<Vec<u8>>,
     first_timed_hash: Option<Vec<u8>>,
@@ -49,6 +52,30 @@ pub struct Contents {
     first_produced: Option<Vec<u8>>,
     /// For each slot, the memory that its keys take in a server. Empty if there are no keys.
     memory: Vec<Footprint>,
+}
+
+/// The keys of a snapshot that count.
+#[derive(Clone, Copy)]
+pub struct Wanted<'w> {
+    pub slots: &'w SlotSet,
+    /// With a pattern, functions and indexes do not count.
+    pub pattern: Option<&'w [u8]>,
+}
+
+impl Wanted<'_> {
+    pub fn has(&self, key: &[u8]) -> bool {
+        let matches = |pattern| glob::matches(pattern, key, Case::Sensitive);
+        self.slots.contains(key_slot(key)) && self.pattern.is_none_or(matches)
+    }
+}
+
+impl<'w> From<&'w SlotSet> for Wanted<'w> {
+    fn from(slots: &'w SlotSet) -> Wanted<'w> {
+        Wanted {
+            slots,
+            pattern: None,
+        }
+    }
 }
 
 /// A number of keys, and the first of them for a message.
@@ -155,6 +182,12 @@ pub struct Tally {
 }
 
 impl Tally {
+    /// The progress of reading a file of so many bytes.
+    pub fn checking(&self, file: impl std::fmt::Display, bytes: u64) -> String {
+        let done = percent(self.bytes.load(Relaxed), bytes);
+        format!("Checking {file}: {done}")
+    }
+
     /// The progress of fetching.
     pub fn line(&self, keys_expected: u64) -> String {
         match (self.keys.load(Relaxed), self.bytes.load(Relaxed)) {
@@ -169,16 +202,16 @@ impl Tally {
 }
 
 /// Asks a server for a snapshot, and checks it while it is written to `copy`.
-pub fn fetch(
+pub fn fetch<'w>(
     peer: &mut Peer<'_>,
-    slots: &SlotSet,
+    wanted: impl Into<Wanted<'w>>,
     copy: impl Write,
     tally: &Tally,
 ) -> Result<Contents, Failure> {
     let contents = peer.with(|client| {
         introduce(client)?;
         client.send_words(&["SYNC"])?;
-        receive(client, slots, copy, tally)
+        receive(client, wanted, copy, tally)
     });
     // After SYNC the server treats the connection as a replica's, so it cannot be reused.
     peer.close();
@@ -193,9 +226,9 @@ pub fn introduce(client: &mut Client) -> io::Result<()> {
 }
 
 /// Checks a snapshot that was asked for, while it is written to `copy`.
-pub fn receive(
+pub fn receive<'w>(
     client: &mut Client,
-    slots: &SlotSet,
+    wanted: impl Into<Wanted<'w>>,
     copy: impl Write,
     tally: &Tally,
 ) -> io::Result<Contents> {
@@ -204,7 +237,7 @@ pub fn receive(
         Length::Counted(bytes) => bytes,
         Length::Marked(_) => u64::MAX,
     };
-    survey(download, bytes, slots, copy, tally)
+    survey(download, bytes, wanted, copy, tally)
 }
 
 /// The next line before a snapshot. It is empty while the server prepares the snapshot.
@@ -224,10 +257,10 @@ pub fn next_line(client: &mut Client) -> io::Result<Vec<u8>> {
 }
 
 /// Reads a snapshot of at most `bytes` bytes with the reader that a server loads it with, and writes it to `copy`.
-pub fn survey(
+pub fn survey<'w>(
     input: impl Read,
     bytes: u64,
-    slots: &SlotSet,
+    wanted: impl Into<Wanted<'w>>,
     copy: impl Write,
     tally: &Tally,
 ) -> io::Result<Contents> {
@@ -238,10 +271,11 @@ pub fn survey(
         bytes: 0,
         tally,
     };
+    let wanted = wanted.into();
     let mut surveyor = Surveyor::default();
     let mut reader = Reader::begin(&mut input, bytes, true).map_err(explained)?;
     while let Some(is_key) = reader
-        .next_any(|record| surveyor.take(record, slots))
+        .next_any(|record| surveyor.take(record, wanted))
         .map_err(explained)?
     {
         tally.keys.fetch_add(is_key?.into(), Relaxed);
@@ -287,11 +321,11 @@ struct Surveyor {
 }
 
 impl Surveyor {
-    /// Returns whether the record is a key in the requested slots.
-    fn take(&mut self, record: AnyRecord<'_>, slots: &SlotSet) -> io::Result<bool> {
+    /// Returns whether the record is a wanted key.
+    fn take(&mut self, record: AnyRecord<'_>, wanted: Wanted<'_>) -> io::Result<bool> {
         let contents = &mut self.contents;
         match record {
-            AnyRecord::Key(key) if slots.contains(key_slot(&key.key)) => {
+            AnyRecord::Key(key) if wanted.has(&key.key) => {
                 contents.keys += 1;
                 contents.last_db = contents.last_db.max(key.db);
                 contents.value_bytes_max = contents.value_bytes_max.max(key.encoded.len() as u64);
@@ -327,6 +361,7 @@ impl Surveyor {
                 return Ok(true);
             }
             AnyRecord::Key(_) | AnyRecord::Empty { .. } => self.last_key = None,
+            AnyRecord::Function(_) if wanted.pattern.is_some() => {}
             AnyRecord::Function(code) => contents.functions.push(code.into_owned()),
             AnyRecord::Note(name, member) if *name == *member_expiry::MEMBER => {
                 match self.last_key.take() {
@@ -340,6 +375,16 @@ impl Surveyor {
                     None => {}
                 }
             }
+            AnyRecord::Note(name, value) if name.starts_with(b"repl-") => {
+                let (position, text) = (&mut contents.position, String::from_utf8_lossy(&value));
+                match &name[..] {
+                    b"repl-id" => position.history = text.into_owned(),
+                    b"repl-offset" => position.offset = text.parse().unwrap_or(0),
+                    b"repl-stream-db" => position.selected = text.parse().unwrap_or(0),
+                    _ => {}
+                }
+            }
+            AnyRecord::Note(..) if wanted.pattern.is_some() => {}
             AnyRecord::Note(name, value) => {
                 contents.indexes.take(&name, &value)?;
                 if let Some((db, _)) = contents.indexes.schemas.last() {

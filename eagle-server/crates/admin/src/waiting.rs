@@ -57,6 +57,16 @@ fn ignores_hangup() -> bool {
         .is_some_and(|mask| mask & HANGUP != 0)
 }
 
+/// Ends the waits of all threads, as a signal does.
+pub(crate) fn interrupt() {
+    IS_SIGNALLED.store(true, SeqCst);
+}
+
+/// Whether a signal has come, even if a step defers it.
+pub(crate) fn is_signalled() -> bool {
+    IS_SIGNALLED.load(SeqCst)
+}
+
 pub fn is_interrupted() -> bool {
     IS_SIGNALLED.load(SeqCst) && HOLDS.load(SeqCst) == 0
 }
@@ -81,6 +91,11 @@ pub fn uninterrupted<T>(step: impl FnOnce() -> T) -> T {
 pub fn pause() -> Result<(), Failure> {
     std::thread::sleep(POLL);
     go_on()
+}
+
+/// Waits for about this long.
+pub(crate) fn sleep(time: Duration) -> Result<(), Failure> {
+    (0..time.as_millis().div_ceil(POLL.as_millis())).try_for_each(|_| pause())
 }
 
 /// Calls `probe` until it succeeds. Its failures say why the wait goes on; they are shown if that takes long.

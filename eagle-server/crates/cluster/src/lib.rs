@@ -9,6 +9,7 @@ mod config_journal;
 pub mod config_store;
 mod endpoint;
 pub mod lossless;
+pub mod marks;
 pub mod migrate;
 pub mod moves;
 mod namespace;

@@ -1,6 +1,7 @@
 //! Deletes the keys of slots that have moved to other nodes. This has its own thread, because the bus must not wait
 //! for slot locks: a thread that holds slot locks may be waiting for the bus.
 
+use super::marks::Marks;
 use super::{SlotSet, Topology};
 use arc_swap::ArcSwapOption;
 use eagle_base::process::affinity::Work;
@@ -8,7 +9,7 @@ use eagle_base::propagation::Stream;
 use eagle_core::store::{Access, DATABASES_MAX, KeyInfo, Keyspace, StoreError, View};
 use parking_lot::Mutex;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -52,16 +53,19 @@ impl SlotCleaner {
                             return;
                         };
                         // A command that had the slot locked before may have deleted the keys already.
-                        if !leftovers.0.lock().contains(slot) {
+                        if !leftovers.slots.lock().contains(slot) {
                             continue;
                         }
                         let mut stream = Stream::new(keyspace.ring_is_on());
                         match cursor.step(slot, &cluster.topology(), &mut view, &mut stream) {
-                            Ok(true) => drop(leftovers.0.lock().remove(slot)),
+                            Ok(true) => drop(leftovers.slots.lock().remove(slot)),
                             Ok(false) => {}
                             // The pool is full. The slot stays marked for the next attempt, or until it returns to
                             // this node.
                             Err(_) => break,
+                        }
+                        if let Some(marks) = leftovers.marks.get().filter(|_| !stream.is_empty()) {
+                            marks.before_write(&keyspace, Some(&cluster));
                         }
                         drop(stream.commit_apart(view));
                     }
@@ -71,7 +75,7 @@ impl SlotCleaner {
     }
 
     pub(super) fn clean(&self, slots: &SlotSet) {
-        self.leftovers.0.lock().union_with(slots);
+        self.leftovers.slots.lock().union_with(slots);
         // Sending fails only at shutdown, when the thread has ended.
         let _ = self.orders.send(());
     }
@@ -100,16 +104,24 @@ fn wait(orders: &mpsc::Receiver<()>, leftovers: &Leftovers) -> bool {
 
 /// Slots whose keys must be deleted. The lock is held only briefly.
 #[derive(Default)]
-pub struct Leftovers(Mutex<SlotSet>);
+pub struct Leftovers {
+    slots: Mutex<SlotSet>,
+    /// An archive must learn that a slot has left before it sees the deletions.
+    marks: OnceLock<Arc<Marks>>,
+}
 
 impl Leftovers {
+    pub(crate) fn use_marks(&self, marks: Arc<Marks>) {
+        let _ = self.marks.set(marks);
+    }
+
     fn first(&self) -> Option<u16> {
-        self.0.lock().iter().next()
+        self.slots.lock().iter().next()
     }
 
     /// Whether any of `slots` is marked for deletion.
     pub fn has_any(&self, slots: &SlotSet) -> bool {
-        self.0.lock().intersects(slots)
+        self.slots.lock().intersects(slots)
     }
 
     /// Deletes the keys of all marked slots. `view` has locked all slots. Call it before slots are assigned to this
@@ -120,7 +132,7 @@ impl Leftovers {
         view: &mut View<'_>,
         stream: &mut Stream,
     ) -> Result<(), StoreError> {
-        let slots = self.0.lock().clone();
+        let slots = self.slots.lock().clone();
         slots
             .iter()
             .try_for_each(|slot| empty(slot, topology, view, stream))
@@ -128,7 +140,7 @@ impl Leftovers {
 
     /// Unmarks all slots, once their deletion is committed.
     pub fn forget_all(&self) {
-        self.0.lock().clear();
+        self.slots.lock().clear();
     }
 }
 
@@ -247,7 +259,7 @@ mod tests {
         view.commit();
         let leftovers = Leftovers::default();
         let slots: SlotSet = [key_slot(b"key")].into_iter().collect();
-        leftovers.0.lock().union_with(&slots);
+        leftovers.slots.lock().union_with(&slots);
         let mut view = keyspace.view(&mut worker, &guard, Access::All, 0);
         leftovers
             .empty_all(&topology(), &mut view, &mut Stream::new(false))

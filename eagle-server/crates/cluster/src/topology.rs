@@ -4,6 +4,7 @@ use super::address::{HostName, IpText};
 use super::bus::details::Details;
 use super::endpoint::{Announced, Audience, Endpoint, PreferredEndpoint};
 use super::{Entrance, NetworkAddress, NodeFlags, NodeId, Ports, SLOT_COUNT, SlotSet};
+use crate::marks::Claim;
 use eagle_base::config::client_networks::ClientNetwork;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -65,12 +66,26 @@ pub struct Topology {
     /// See [`Topology::is_settled`].
     settled: SlotSet,
     hidden: SlotSet,
+    /// This node's config epoch, and the slots that it is receiving by atomic migration.
+    my_epoch: u64,
+    arriving: SlotSet,
 }
 
 impl Topology {
     /// Increases with every change. Replies cached for a version are valid as long as it stays the same.
     pub fn version(&self) -> u64 {
         self.version
+    }
+
+    /// This node's slots, for an archive.
+    pub(crate) fn my_claim(&self) -> Claim {
+        Claim {
+            epoch: self.my_epoch,
+            owned: holdings::owned(self, self.myself, &SlotSet::full()),
+            arriving: self.arriving.clone(),
+            migrating: self.migrating_to.keys().copied().collect(),
+            importing: self.importing_from.keys().copied().collect(),
+        }
     }
 
     /// A digest of the routes of all slots. Unlike the version, it does not change with names, flags or replicas, so
@@ -338,6 +353,8 @@ impl TopologyBuilder {
                 open_at_primary: BTreeMap::new(),
                 settled: SlotSet::new(),
                 hidden: SlotSet::new(),
+                my_epoch: 0,
+                arriving: SlotSet::new(),
             },
         }
     }
@@ -371,6 +388,12 @@ impl TopologyBuilder {
     /// Sets the details of a node.
     pub(crate) fn details(&mut self, node: NodeIndex, details: Details) {
         self.topology.details[usize::from(node.0)] = details;
+    }
+
+    /// Sets this node's config epoch, and the slots that it is receiving by atomic migration.
+    pub(crate) fn my_state(&mut self, epoch: u64, arriving: SlotSet) {
+        self.topology.my_epoch = epoch;
+        self.topology.arriving = arriving;
     }
 
     /// Sets the [hidden](Topology::hidden) slots.

@@ -6,6 +6,7 @@ use crate::command::request::spec::Family;
 use crate::command::request::types::DataType;
 
 mod acl;
+mod archive;
 mod array;
 pub(super) mod bitmap;
 pub mod client;
@@ -103,6 +104,7 @@ const TABLE: &[Part] = &[
     Commands(&persistence::FAMILY),
     Commands(&server::FAMILY),
     Commands(&trim_slots::FAMILY),
+    Commands(&archive::FAMILY),
     Commands(&search::FAMILY),
     Type(&json::TYPE),
     Type(&vector_set::TYPE),

@@ -154,8 +154,8 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
         transfer,
         since_ms: cx.now_ms,
     };
-    if backup::is_holder(cx.node, &member) {
-        backup::start(&cx.thread.node, member);
+    if let Some(purpose) = backup::purpose(cx.node, &member) {
+        backup::start(&cx.thread.node, member, purpose);
     } else {
         cx.node.syncs.enlist(member);
         replication::start_due(&cx.thread.node);
@@ -328,6 +328,10 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
                 offer.takes_new_ids |= value.eq_ignore_ascii_case(b"psync2");
                 offer.is_eagledb |= value.eq_ignore_ascii_case(b"eagledb");
                 offer.is_redis_8 |= value.eq_ignore_ascii_case(b"rdb-channel-repl");
+                if value.eq_ignore_ascii_case(b"archive") {
+                    let client = &cx.node.archiving().snapshot_client;
+                    client.store(cx.session.info.id, Relaxed);
+                }
             }
             b"version" => offer.valkey_major = Some(major_of(value)?),
             // By this Valkey finds the replica that takes over when it ends.

@@ -127,6 +127,9 @@ fn pass_gates_here(
     if node.following.is_replica() {
         checks::served_by_replica(batch, session, request)?;
     }
+    if node.is_standby() {
+        checks::served_by_standby(node, request)?;
+    }
     if client.subscriptions.any() {
         checks::allowed_among_messages(session, request)?;
     }

@@ -17,6 +17,7 @@ use crate::node::Node;
 use crate::session::Session;
 use eagle_base::config::{Differences, Permission};
 use eagle_core::resp::Protocol;
+use std::sync::atomic::Ordering;
 
 type Checked = Result<(), CommandError>;
 
@@ -174,6 +175,21 @@ pub(super) fn served_by_replica(
         return Err(error);
     }
     follow::allowed(node, &batch.config, needs_data, writes)
+}
+
+/// In `standby-mode`: refuses writes, which only the archive may bring, and reads while the data are being replaced.
+#[inline(never)]
+pub(super) fn served_by_standby(node: &Node, request: &Request<'_>) -> Checked {
+    if request.has(Flags::WRITE) && !request.is(Traits::FEEDS_STANDBY) {
+        return Err(CommandError::new(
+            "READONLY You can't write against a standby.",
+        ));
+    }
+    let reads = request.has(Flags::READONLY) || request.entry.runs_script();
+    if reads && node.archiving().is_reloading.load(Ordering::Relaxed) {
+        return Err(errors::LOADING);
+    }
+    Ok(())
 }
 
 /// A RESP2 client that is subscribed could not tell the replies of most commands from messages.

@@ -124,6 +124,9 @@ pub(in crate::command) fn commit<'a>(
     if !view.touched().is_empty() {
         tell_watchers(node, view);
     }
+    if !stream.is_empty() && !stream.is_carrying() {
+        node.mark_stream();
+    }
     stream.commit(view)
 }
 

@@ -54,6 +54,7 @@ pub(in crate::command) fn remove_if_expired(
     if view.find(db, key).is_none() && view.remove(db, key).is_ok() {
         let mut stream = node.stream();
         stream.push_expired(&view, node.config.load().memory.lazyfree_lazy_expire);
+        node.mark_stream();
         let committed = stream.commit(&mut view);
         post_ready(node, &committed);
         publish_expired(node, Some(&thread.turn), &committed);

@@ -248,6 +248,11 @@ fn short(reply: &Reply) -> String {
 
 /// Our own commands.
 const OWN: &[&str] = &[
+    "archive",
+    "archive|apply",
+    "archive|help",
+    "archive|read",
+    "archive|report",
     "client|lossless",
     "client|namespace",
     "client|routing",

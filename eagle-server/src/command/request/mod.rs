@@ -4,6 +4,7 @@ pub(in crate::command) mod args;
 pub mod blocking;
 pub(in crate::command) mod budget;
 mod channels;
+pub(in crate::command) mod classify;
 pub(in crate::command) mod client_line;
 pub(super) mod confirmation;
 pub(in crate::command) mod context;

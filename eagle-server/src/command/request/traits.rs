@@ -64,6 +64,8 @@ impl Traits {
     /// Only describes search indexes. As in Redis, `+@read` does not allow it.
     pub(in crate::command) const DESCRIBES_INDEXES: Traits = Traits(1 << 23);
 
+    /// The only write that a standby accepts (ARCHIVE APPLY).
+    pub(in crate::command) const FEEDS_STANDBY: Traits = Traits(1 << 24);
     /// Runs within a [budget](eagle_budget). All commands of the group `module` do, without saying it.
     pub(in crate::command) const BUDGETED: Traits = Traits(1 << 25);
     /// May use the keys that the rules of a time series join with its own.

@@ -2,6 +2,7 @@
 //! forwarded.
 
 pub(in crate::command) mod apply;
+pub(in crate::command) mod archived;
 pub(in crate::command) mod batch;
 pub mod bulk;
 pub(in crate::command) mod execute;

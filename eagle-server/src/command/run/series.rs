@@ -245,6 +245,7 @@ fn begin_write<'a>(
         && !keyspace.snapshot_is_on()
         && !node.slots_in_transfer.any()
         && !node.following.is_replica()
+        && !node.is_standby()
         && !node.saving.is_troubled()
         && !(are_indexes_behind(node, &cx.config) && keyspace.journal_covers(key.key()))
 }

@@ -9,6 +9,8 @@
 //! ```
 //!
 //! All holds have begun before the first one ends, and each cut lies within its hold. So all snapshots show one instant.
+//!
+//! An archiver holds nothing. Its snapshot begins with `+AT UNIX-MILLISECONDS`, a time that is no earlier than the cut.
 
 use super::saving;
 use crate::node::{Node, unix_ms};
@@ -16,23 +18,37 @@ use crate::repl::{Batch, Member};
 use eagle_persist::snapshot::Progress;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The longest hold.
 pub(in crate::command) const HOLD_MS_MAX: u64 = 60_000;
 
-/// Whether the client holds writes, or did until its hold lapsed, and asks for a snapshot as `eagledb backup` does.
-pub(in crate::command) fn is_holder(node: &Node, member: &Member) -> bool {
-    let replica = &member.replica;
-    node.pause.holder() == Some(replica.client.id)
-        && replica.offer.snapshot_only
-        && replica.offer.takes_marks
+/// Why a client gets a snapshot of its own.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::command) enum Purpose {
+    /// It holds writes, or did until its hold lapsed.
+    Backup,
+    Archive,
 }
 
-/// Starts the holder's snapshot. It waits neither for `repl-diskless-sync-delay` nor for the synchronisations of replicas.
-pub(in crate::command) fn start(node: &Arc<Node>, member: Member) {
+/// `None` unless the client asks for a snapshot as `eagledb backup` or `eagledb archive` does.
+pub(in crate::command) fn purpose(node: &Node, member: &Member) -> Option<Purpose> {
+    let (client, offer) = (member.replica.client.id, &member.replica.offer);
+    if !offer.snapshot_only || !offer.takes_marks {
+        None
+    } else if node.pause.holder() == Some(client) {
+        Some(Purpose::Backup)
+    } else {
+        let archiver = node.archiving().snapshot_client.load(Ordering::Relaxed);
+        (archiver == client).then_some(Purpose::Archive)
+    }
+}
+
+/// Starts the client's snapshot. It waits neither for `repl-diskless-sync-delay` nor for the synchronisations of replicas.
+pub(in crate::command) fn start(node: &Arc<Node>, member: Member, purpose: Purpose) {
     let (owner, client) = (node.clone(), member.replica.client.id);
     let started = node.syncs.start_alone(member, move |batch, progress| {
-        match send(&owner, batch, progress) {
+        match send(&owner, batch, progress, purpose) {
             Ok(()) => tracing::info!("The snapshot for a backup was sent"),
             Err(error) => tracing::warn!("The snapshot for a backup has failed: {error}"),
         }
@@ -44,13 +60,18 @@ pub(in crate::command) fn start(node: &Arc<Node>, member: Member) {
     }
 }
 
-fn send(node: &Node, batch: &Batch, progress: &Arc<Progress>) -> io::Result<()> {
+fn send(node: &Node, batch: &Batch, progress: &Arc<Progress>, purpose: Purpose) -> io::Result<()> {
     let (config, member) = (node.config.snapshot(), &batch.members[0]);
     let job = saving::transfer_job(node, &config, batch, progress);
     job.run_diskless(|| {
-        let held = node.pause.release(member.replica.client.id, unix_ms());
-        let held = held.ok_or_else(|| io::Error::other("the hold on writes has lapsed"))?;
-        let line = format!("+CUT {}\r\n", held.as_micros());
+        let line = match purpose {
+            Purpose::Archive => format!("+AT {}\r\n", unix_ms()),
+            Purpose::Backup => {
+                let held = node.pause.release(member.replica.client.id, unix_ms());
+                let held = held.ok_or_else(|| io::Error::other("the hold on writes has lapsed"))?;
+                format!("+CUT {}\r\n", held.as_micros())
+            }
+        };
         member.transfer.push(line.into(), false);
         Ok(())
     })

@@ -68,7 +68,8 @@ impl Evictor<'_> {
         {
             return Room::Enough;
         }
-        if memory.maxmemory_policy == EvictionPolicy::NoEviction || memory.import_mode {
+        let is_copy = memory.import_mode || self.node.is_standby();
+        if memory.maxmemory_policy == EvictionPolicy::NoEviction || is_copy {
             return self.free_deleted(bytes_max);
         }
         let started = Instant::now();
@@ -273,6 +274,7 @@ pub fn can_evict(node: &Node, config: &Config) -> bool {
     config.memory.maxmemory != 0
         && policy != EvictionPolicy::NoEviction
         && !config.memory.import_mode
+        && !node.is_standby()
         && !(node.following.is_replica() && config.replication.replica_ignore_maxmemory)
         && (0..config.databases() as u8).any(has_keys)
 }

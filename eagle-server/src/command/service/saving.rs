@@ -226,9 +226,10 @@ pub fn load(
 ) -> Result<Loaded, String> {
     let started = Instant::now();
     let config = node.config.snapshot();
+    let is_standby = node.config.added().load().archive.standby_mode;
     let options = Options {
         replaces: present == Present::Replaced,
-        keeps_expired: node.following.is_replica(),
+        keeps_expired: node.following.is_replica() || is_standby,
         ..load_options(&config)
     };
     // Only at startup. Later the stream would not show how the data came here.

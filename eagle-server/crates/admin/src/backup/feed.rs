@@ -5,20 +5,20 @@
 //! A *rehearsal* sends the same keys with an expiry time long in the past, and without REPLACE. The server checks the
 //! user's permissions and the payload, and stores nothing.
 
-use super::stored::{Stored, StoredFile};
+use super::stored::Stored;
 use crate::client::append_request;
 use crate::outcome::{Failure, Progress, fail, percent};
 use crate::peer::Peer;
 use crate::release::Release;
+use crate::snapshot::Wanted;
 use eagle_cluster::{Namespace, SLOT_COUNT, SlotSet};
 use eagle_core::resp::{Protocol, Reply, Writer};
 use eagle_core::store::key_slot;
 use eagle_persist::member_expiry;
 use eagle_rdb::module_value::AnyValue;
-use eagle_rdb::reader::{AnyKey, AnyRecord, Reader};
+use eagle_rdb::reader::{AnyKey, AnyRecord};
 use eagle_rdb::writer::Use;
 use eagle_rdb::{Compression, Format, convert, dump, value};
-use std::fs::File;
 
 const BATCH_BYTES: usize = 256 << 10;
 const BATCH_REQUESTS: usize = 1000;
@@ -257,20 +257,17 @@ impl<'t, 'a> Feed<'t, 'a> {
             _ => "Restoring",
         };
         for file in &stored.files {
-            let unreadable =
-                |error: &dyn std::fmt::Display| format!("{}: {error}", file.path.display());
-            let input = File::open(&file.path).map_err(|error| unreadable(&error))?;
-            let mut reader = Reader::begin(input, file.contents.bytes, true)
-                .map_err(|error| unreadable(&error))?;
-            while let Some(taken) = reader
-                .next_any(|record| self.take(record, file))
-                .map_err(|error| unreadable(&error))?
-            {
-                taken?;
+            let wanted = Wanted {
+                slots: &file.slots,
+                pattern: stored.pattern.as_deref(),
+            };
+            file.read(|record| {
+                self.take(record, wanted)?;
                 let done = self.sent + self.expired;
                 progress
                     .show(|| format!("{doing}: {}, {done} of {keys} keys", percent(done, keys)));
-            }
+                Ok::<(), Failure>(())
+            })?;
         }
         // The first round sends the last batches, the second reads their replies.
         for _ in 0..2 {
@@ -279,11 +276,11 @@ impl<'t, 'a> Feed<'t, 'a> {
         Ok(())
     }
 
-    fn take(&mut self, record: AnyRecord<'_>, file: &StoredFile) -> Result<(), Failure> {
+    fn take(&mut self, record: AnyRecord<'_>, wanted: Wanted<'_>) -> Result<(), Failure> {
         match record {
             AnyRecord::Key(key) => {
                 self.last_key = None;
-                if !file.slots.contains(key_slot(&key.key)) {
+                if !wanted.has(&key.key) {
                     return Ok(());
                 }
                 if key.expires_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms) {

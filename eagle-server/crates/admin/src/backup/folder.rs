@@ -25,15 +25,6 @@ pub struct Folder {
 impl Folder {
     /// Creates the directory, or uses an empty one. Only the owner may read new directories and files.
     pub fn claim(path: &Path) -> io::Result<Folder> {
-        let text = path.to_string_lossy();
-        if text
-            .split_once("://")
-            .is_some_and(|(scheme, _)| !scheme.contains('/'))
-        {
-            return Err(io::Error::other(
-                "it is a URL, and a backup needs a local directory",
-            ));
-        }
         let is_new = !path.exists();
         DirBuilder::new().recursive(true).mode(0o700).create(path)?;
         let lock = File::open(path)?;

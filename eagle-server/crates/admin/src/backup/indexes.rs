@@ -3,10 +3,10 @@
 use super::feed::Target;
 use super::stored::Stored;
 use crate::outcome::{Failure, fail, warn};
-use crate::peer::{Peer, items_of};
+use crate::peer::{Peer, Request, items_of, request};
 use eagle_core::resp::Reply;
 use eagle_search::schema::{Schema, dictionary_requests};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Fails unless the server has search, and lets the user create indexes. It changes nothing.
 pub fn check(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure> {
@@ -112,23 +112,42 @@ fn exists(peer: &mut Peer<'_>, db: u64, schema: &Schema) -> Result<bool, Failure
 }
 
 fn define(peer: &mut Peer<'_>, schema: &Schema) -> Result<(), Failure> {
+    for request in requests(schema) {
+        let words: Vec<&[u8]> = request.iter().map(Vec::as_slice).collect();
+        call(peer, schema, &words)?;
+    }
+    Ok(())
+}
+
+/// The requests that define all indexes in a server without any, each with its database.
+pub fn definitions(stored: &Stored) -> Vec<(u64, Request)> {
+    let mut seen = BTreeSet::new();
+    let schemas = stored.contents().flat_map(|it| &it.indexes.schemas);
+    schemas
+        .filter(|(db, schema)| seen.insert((*db, &schema.name)))
+        .flat_map(|(db, schema)| requests(schema).into_iter().map(|words| (*db, words)))
+        .collect()
+}
+
+fn requests(schema: &Schema) -> Vec<Request> {
+    if let Some(requests) = dictionary_requests(None, Some(schema)) {
+        return requests.iter().map(|words| request(words)).collect();
+    }
     // The keys are there already, and must be indexed.
     let words = Schema {
         skips_scan: false,
         ..schema.clone()
     }
     .words();
-    let mut create: Vec<&[u8]> = vec![b"FT.CREATE"];
-    create.extend(words.iter().map(Vec::as_slice));
-    call(peer, schema, &create)?;
+    let mut requests = vec![[request(&["FT.CREATE"]), words].concat()];
     for alias in &schema.aliases {
-        call(peer, schema, &[b"FT.ALIASUPDATE", alias, &schema.name])?;
+        requests.push(request(&[&b"FT.ALIASUPDATE"[..], alias, &schema.name]));
     }
     for list in schema.synonyms.lists() {
         let update = [&[&b"FT.SYNUPDATE"[..], &schema.name], &list[..]].concat();
-        call(peer, schema, &update)?;
+        requests.push(request(&update));
     }
-    Ok(())
+    requests
 }
 
 fn call(peer: &mut Peer<'_>, schema: &Schema, words: &[&[u8]]) -> Result<Reply, Failure> {

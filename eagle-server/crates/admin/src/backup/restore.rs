@@ -1,22 +1,26 @@
 //! `eagledb restore`: checks the backup and the servers, and only then changes anything.
 
 use super::feed::{Feed, Mode, Target};
+use super::instant::{Extras, InstantOptions};
 use super::stored::Stored;
 use super::{fit, indexes};
 use crate::access::{Access, LongHelp};
 use crate::address::Address;
 use crate::layout::Layout;
 use crate::outcome::{EXIT_CODES, Failure, counted, fail, say, warn};
-use crate::peer::{Peer, items_of, text_of};
+use crate::peer::{Peer, text_of};
 use crate::waiting::{self, wait_for};
 use clap::Args;
 use eagle_cluster::{Namespace, SLOT_COUNT, SlotSet};
 use eagle_core::resp::Reply;
 use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::time::Duration;
+use tempfile::TempDir;
 
-/// Restore a backup into a running server, or into a cluster of any size.
+/// Restore a backup, or an instant of an archive, into a running server, or into a cluster of any size.
 ///
 /// Each key goes to the node that owns its slot, with its database and its expiry times; functions go to all nodes. The
 /// whole backup is verified first. Servers that have keys or functions are refused unless --replace or --merge is
@@ -28,7 +32,7 @@ use std::time::Duration;
 #[command(disable_help_flag = true)]
 #[command(after_help = format!("Example: eagledb restore --port 7000 /backups/2026-03-01\n{EXIT_CODES}"))]
 pub struct Restore {
-    /// A directory that `eagledb backup` wrote, or a single RDB file.
+    /// A backup or a single RDB file, on a disk or at s3://BUCKET/PATH. With --at, an archive.
     backup: PathBuf,
     /// The host of the server, or of any node of the cluster.
     #[arg(long, short, default_value = "127.0.0.1")]
@@ -42,6 +46,9 @@ pub struct Restore {
     /// Keep existing keys and functions, but overwrite those that are also in the backup.
     #[arg(long)]
     merge: bool,
+    /// Restore only the keys that match this pattern of KEYS, and no functions or indexes.
+    #[arg(long = "match", value_name = "PATTERN", conflicts_with = "replace")]
+    pattern: Option<OsString>,
     /// Accept a backup that lacks slots, because they had no owner when it was taken.
     #[arg(long)]
     allow_gaps: bool,
@@ -51,11 +58,22 @@ pub struct Restore {
     #[command(flatten)]
     help: LongHelp,
     #[command(flatten)]
+    instant: InstantOptions,
+    #[command(flatten)]
     access: Access,
 }
 
 /// The code of each function library, by its name.
 type Libraries = BTreeMap<String, Vec<u8>>;
+
+/// The data that are restored.
+struct Content {
+    stored: Stored,
+    libraries: Libraries,
+    extras: Extras,
+    /// It has the files of an instant.
+    _folder: Option<TempDir>,
+}
 
 /// The servers and the namespace that a backup is restored into.
 struct Destination<'a> {
@@ -66,11 +84,11 @@ struct Destination<'a> {
 
 impl Restore {
     pub fn run(&self) -> Result<(), Failure> {
-        let (stored, libraries, mut destination) = self
+        let (content, mut destination) = self
             .prepare()
             .map_err(|failure| failure.and("Nothing was changed."))?;
         let again = if self.merge { "--merge" } else { "--replace" };
-        let (sent, expired) = self.write(&stored, &libraries, &mut destination).map_err(|failure| {
+        let (sent, expired) = self.write(&content.stored, &content.libraries, &mut destination).map_err(|failure| {
             failure.and(format!(
                 "THE RESTORE IS NOT COMPLETE: a part of the backup may be there. Run it again with {again}."
             ))
@@ -82,28 +100,47 @@ impl Restore {
         };
         let expired = match expired {
             0 => String::new(),
+            count if self.instant.is_given() => format!("; {count} more had expired since then"),
             count => format!("; {count} more had expired since the backup"),
         };
         say(&format!(
             "Restored {} into {place}{expired}.",
             counted(sent, "key")
         ));
-        Ok(())
+        let seed = Address::new(&self.host, self.port);
+        let restored = content.extras.restore(&seed, &self.access);
+        restored.map_err(|failure| failure.and("The users and settings are NOT COMPLETE."))
     }
 
-    fn prepare(&self) -> Result<(Stored, Libraries, Destination<'_>), Failure> {
+    fn prepare(&self) -> Result<(Content, Destination<'_>), Failure> {
         // Check the servers before reading the backup, which takes long, and again afterwards, because they may have
         // changed.
-        if self.backup.exists() {
+        if self.backup.exists() || eagle_archive::store::is_url(&self.backup.to_string_lossy()) {
             self.destination()?;
         }
-        let stored = Stored::check(&self.backup, self.allow_gaps)?;
-        say(&stored.summary(&self.backup));
+        let content = self.content()?;
         let mut destination = self.destination()?;
-        let libraries = libraries(&stored);
-        self.check_fit(&stored, &libraries, &mut destination)?;
+        self.check_fit(&content.stored, &content.libraries, &mut destination)?;
         waiting::go_on()?;
-        Ok((stored, libraries, destination))
+        Ok((content, destination))
+    }
+
+    fn content(&self) -> Result<Content, Failure> {
+        let pattern = self.pattern.as_ref().map(|pattern| pattern.as_bytes());
+        let (stored, extras, folder) = match self.instant.replay(&self.backup, pattern)? {
+            Some((replayed, extras)) => (replayed.stored, extras, Some(replayed.folder)),
+            None => {
+                let stored = Stored::check(&self.backup, self.allow_gaps, pattern)?;
+                say(&stored.summary(&self.backup));
+                (stored, Extras::default(), None)
+            }
+        };
+        Ok(Content {
+            libraries: libraries(&stored),
+            stored,
+            extras,
+            _folder: folder,
+        })
     }
 
     /// Fails unless the servers can take the whole backup. It changes nothing.
@@ -147,7 +184,7 @@ impl Restore {
         if owns_all && targets[0].peer.info()?.is_cluster() {
             fit::warn_of_lost_rules(stored);
         }
-        let now_ms = now_ms(&mut targets[0].peer)?;
+        let now_ms = targets[0].peer.now_ms()?;
         // Empty servers have no data to lose, so the slow rehearsal is skipped.
         match has_data {
             true => Feed::new(targets, Mode::Rehearse, now_ms).run(stored),
@@ -184,6 +221,12 @@ impl Restore {
                     peer.address
                 ));
             }
+            if peer.section("archive")?.number("standby_mode") == 1 {
+                return fail(format!(
+                    "{} is in standby-mode, and takes no writes",
+                    peer.address
+                ));
+            }
             let has_libraries = namespace.is_none() && has_functions(peer)?;
             let keys = peer.section("keyspace")?.keys();
             *has_data = keys > 0 || has_libraries;
@@ -193,6 +236,12 @@ impl Restore {
                 (0, _) => "functions".to_owned(),
                 (keys, _) => counted(keys, "key"),
             };
+            if self.pattern.is_some() {
+                return fail(format!(
+                    "{} has {found} already. --merge overwrites those that match",
+                    peer.address
+                ));
+            }
             return fail(format!(
                 "{} has {found} already. --replace deletes the existing data first; --merge keeps what the backup \
                  does not have",
@@ -256,12 +305,12 @@ impl Restore {
             }
         }
         let evicted_before = evicted(targets)?;
-        let mode = if self.merge {
+        let mode = if self.merge || stored.has_repetitions {
             Mode::Overwrite
         } else {
             Mode::Add
         };
-        let now_ms = now_ms(&mut targets[0].peer)?;
+        let now_ms = targets[0].peer.now_ms()?;
         let mut feed = Feed::new(targets, mode, now_ms);
         feed.run(stored)?;
         let counts = (feed.sent, feed.expired);
@@ -285,15 +334,6 @@ impl Restore {
             )),
         }
     }
-}
-
-/// The server's time, Unix milliseconds.
-fn now_ms(peer: &mut Peer<'_>) -> Result<u64, Failure> {
-    let time = peer.call(&["TIME"])?;
-    let now_s = items_of(&time)
-        .first()
-        .and_then(|seconds| text_of(seconds).parse::<u64>().ok());
-    Ok(now_s.unwrap_or(0).saturating_mul(1000))
 }
 
 /// Whether the server has function libraries. INFO reports that even to a user who may not list them.
@@ -330,7 +370,7 @@ fn evicted(targets: &mut [Target<'_>]) -> Result<u64, Failure> {
 }
 
 /// The function libraries of all files. Every shard has its own copy, normally with the same code.
-fn libraries(stored: &Stored) -> Libraries {
+pub fn libraries(stored: &Stored) -> Libraries {
     let mut libraries = Libraries::new();
     for file in &stored.files {
         for code in &file.contents.functions {
@@ -348,7 +388,7 @@ fn libraries(stored: &Stored) -> Libraries {
             {
                 warn(&format!(
                     "{} has other code for the library {name} than a file before it; the first is restored.",
-                    file.path.display()
+                    file.origin
                 ));
             }
         }

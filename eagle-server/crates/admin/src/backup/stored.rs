@@ -1,18 +1,18 @@
-//! A backup on disk that has been read completely and verified.
+//! A backup that has been read completely and verified.
 
 use super::folder::PARTIAL;
 use super::manifest::{self, Manifest, ShardSnapshot};
+use super::origin::{Named, Origin};
 use crate::layout::slots_named;
-use crate::outcome::{Failure, counted, fail, percent};
-use crate::snapshot::{self, Contents, Tally};
+use crate::outcome::{Failure, counted, fail};
+use crate::snapshot::{self, Contents, Tally, Wanted};
 use crate::waiting;
 use eagle_cluster::SlotSet;
 use eagle_core::text::human_bytes::human_bytes;
 use eagle_core::text::plain::plain;
-use std::fs::File;
+use eagle_rdb::reader::{AnyRecord, Reader};
 use std::io::{self, Read};
-use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering::Relaxed;
+use std::path::Path;
 
 /// The largest manifest accepted, far above any real one.
 const MANIFEST_BYTES_MAX: u64 = 16 << 20;
@@ -25,10 +25,14 @@ pub struct Stored {
     gaps: SlotSet,
     /// The manifest says that all files show the same instant.
     is_of_one_instant: bool,
+    /// Only the keys that match count.
+    pub pattern: Option<Vec<u8>>,
+    /// A key may be in two files. The later one counts.
+    pub has_repetitions: bool,
 }
 
 pub struct StoredFile {
-    pub path: PathBuf,
+    pub origin: Origin,
     /// Keys of other slots in the file are not part of the backup.
     pub slots: SlotSet,
     pub contents: Contents,
@@ -37,8 +41,13 @@ pub struct StoredFile {
 impl Stored {
     /// Checks the backup in a folder, or a single RDB file. A backup that lacks slots is rejected, unless
     /// `allows_gaps`.
-    pub fn check(path: &Path, allows_gaps: bool) -> Result<Stored, Failure> {
-        if !path.is_dir() {
+    pub fn check(
+        path: &Path,
+        allows_gaps: bool,
+        pattern: Option<&[u8]>,
+    ) -> Result<Stored, Failure> {
+        let named = Named::of(path)?;
+        if let Named::File(origin) = named {
             if path
                 .extension()
                 .is_some_and(|ending| *ending == PARTIAL[1..])
@@ -48,15 +57,11 @@ impl Stored {
                     path.display()
                 ));
             }
-            let file = survey(path, &SlotSet::full())?;
-            return Ok(Stored {
-                taken: None,
-                files: vec![file],
-                gaps: SlotSet::new(),
-                is_of_one_instant: true,
-            });
+            let slots = &SlotSet::full();
+            let file = StoredFile::survey(origin, Wanted { slots, pattern })?;
+            return Ok(Stored::of_instant(Vec::new(), vec![file], pattern));
         }
-        let manifest = read_manifest(path)?;
+        let manifest = read_manifest(&named, path)?;
         let gaps = manifest.gaps();
         if !gaps.is_empty() && !allows_gaps {
             return fail(format!(
@@ -65,13 +70,36 @@ impl Stored {
                 slots_named(&gaps)
             ));
         }
-        let files = manifest.files.iter().map(|entry| check_file(path, entry));
+        let files = manifest
+            .files
+            .iter()
+            .map(|entry| check_file(&named, entry, pattern));
         Ok(Stored {
             files: files.collect::<Result<_, _>>()?,
             taken: Some(manifest.taken),
             gaps,
             is_of_one_instant: manifest.is_of_one_instant == Some(true),
+            pattern: pattern.map(<[u8]>::to_vec),
+            has_repetitions: false,
         })
+    }
+
+    /// Files of one instant that have all slots. `imports` have keys of those slots too, which count unless `files` have them.
+    pub fn of_instant(
+        mut imports: Vec<StoredFile>,
+        files: Vec<StoredFile>,
+        pattern: Option<&[u8]>,
+    ) -> Stored {
+        let has_repetitions = !imports.is_empty();
+        imports.extend(files);
+        Stored {
+            taken: None,
+            files: imports,
+            gaps: SlotSet::new(),
+            is_of_one_instant: true,
+            pattern: pattern.map(<[u8]>::to_vec),
+            has_repetitions,
+        }
     }
 
     pub fn contents(&self) -> impl Iterator<Item = &Contents> {
@@ -115,48 +143,48 @@ pub fn wholeness(gaps: &SlotSet) -> String {
     }
 }
 
-fn read_manifest(folder: &Path) -> Result<Manifest, String> {
-    let path = folder.join(manifest::NAME);
-    let mut bytes = Vec::new();
-    match File::open(&path).and_then(|file| file.take(MANIFEST_BYTES_MAX).read_to_end(&mut bytes)) {
-        Ok(_) => {}
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Err(format!(
-                "{} has no {}: it is not a backup, or the backup was not finished. For a single RDB file, give the \
+fn read_manifest(folder: &Named, location: &Path) -> Result<Manifest, Failure> {
+    let (origin, location) = (folder.file(manifest::NAME), location.display());
+    let file = match origin.open() {
+        Ok((file, _)) => file,
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
+        Err(_) if folder.is_archive() => {
+            return fail(format!(
+                "{location} is an archive: restore it with --at TIME or --at latest, and check it with `archive verify`"
+            ));
+        }
+        Err(_) => {
+            return fail(format!(
+                "{location} has no {}: it is not a backup, or the backup was not finished. For a single RDB file, give the \
                  path of the file",
-                folder.display(),
                 manifest::NAME
             ));
         }
-        Err(error) => return Err(format!("{}: {error}", path.display())),
-    }
+    };
+    let mut bytes = Vec::new();
+    let read = file.take(MANIFEST_BYTES_MAX).read_to_end(&mut bytes);
+    read.map_err(|error| format!("{origin}: {error}"))?;
     let text = plain(&bytes).unwrap_or_default();
-    Manifest::parse(&String::from_utf8_lossy(&text))
-        .map_err(|why| format!("{}: {why}", path.display()))
+    Manifest::parse(&String::from_utf8_lossy(&text)).or_else(|why| fail(format!("{origin}: {why}")))
 }
 
-fn check_file(folder: &Path, entry: &ShardSnapshot) -> Result<StoredFile, Failure> {
-    let path = folder.join(&entry.name);
-    let differs = |how: String| {
-        fail(format!(
-            "{} is damaged or was changed: {how}",
-            path.display()
-        ))
-    };
-    if let Ok(found) = path.metadata()
-        && found.len() != entry.bytes
-    {
-        return differs(format!(
-            "it has {} bytes instead of {}",
-            found.len(),
-            entry.bytes
-        ));
+fn check_file(
+    folder: &Named,
+    entry: &ShardSnapshot,
+    pattern: Option<&[u8]>,
+) -> Result<StoredFile, Failure> {
+    let origin = folder.file(&entry.name);
+    let differs = |how: String| fail(format!("{origin} is damaged or was changed: {how}"));
+    let (_, bytes) = origin.open()?;
+    if bytes != entry.bytes {
+        return differs(format!("it has {bytes} bytes instead of {}", entry.bytes));
     }
-    let file = survey(&path, &entry.slots)?;
+    let slots = &entry.slots;
+    let file = StoredFile::survey(origin.clone(), Wanted { slots, pattern })?;
     if file.contents.sha256 != entry.sha256 {
         return differs("its SHA-256 differs from the manifest".to_owned());
     }
-    if file.contents.keys != entry.keys {
+    if pattern.is_none() && file.contents.keys != entry.keys {
         return differs(format!(
             "it has {} keys of its slots instead of {}",
             file.contents.keys, entry.keys
@@ -165,23 +193,34 @@ fn check_file(folder: &Path, entry: &ShardSnapshot) -> Result<StoredFile, Failur
     Ok(file)
 }
 
-fn survey(path: &Path, slots: &SlotSet) -> Result<StoredFile, Failure> {
-    let read = || {
-        let file = File::open(path)?;
-        let (bytes, tally) = (file.metadata()?.len(), Tally::default());
-        let line = || {
-            let done = percent(tally.bytes.load(Relaxed), bytes);
-            format!("Checking {}: {done}", path.display())
-        };
-        waiting::showing(line, || {
-            snapshot::survey(file, bytes, slots, io::sink(), &tally)
+impl StoredFile {
+    /// Reads a file through, and checks it.
+    pub fn survey(origin: Origin, wanted: Wanted<'_>) -> Result<StoredFile, Failure> {
+        let (file, bytes) = origin.open()?;
+        let tally = Tally::default();
+        let contents = waiting::showing(
+            || tally.checking(&origin, bytes),
+            || snapshot::survey(file, bytes, wanted, io::sink(), &tally),
+        );
+        waiting::go_on()?;
+        Ok(StoredFile {
+            contents: contents.map_err(|error| format!("{origin}: {error}"))?,
+            slots: wanted.slots.clone(),
+            origin,
         })
-    };
-    let contents = read();
-    waiting::go_on()?;
-    Ok(StoredFile {
-        path: path.to_owned(),
-        slots: slots.clone(),
-        contents: contents.map_err(|error| format!("{}: {error}", path.display()))?,
-    })
+    }
+
+    /// Visits all records, including the keys of other slots.
+    pub fn read<E: From<Failure>>(
+        &self,
+        mut visit: impl FnMut(AnyRecord<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let unreadable = |error| Failure::from(format!("{}: {error}", self.origin));
+        let (input, _) = self.origin.open().map_err(Failure::from)?;
+        let mut reader = Reader::begin(input, self.contents.bytes, true).map_err(unreadable)?;
+        while let Some(visited) = reader.next_any(&mut visit).map_err(unreadable)? {
+            visited?;
+        }
+        Ok(())
+    }
 }

@@ -1,8 +1,8 @@
 //! `eagledb backup`: a snapshot of each shard, all of one instant if the servers allow that, and all fetched at once.
 
 use super::cut::{self, Cut};
-use super::folder::Folder;
 use super::manifest::{Manifest, ShardSnapshot};
+use super::place::Place;
 use super::sources::{Shard, Sources};
 use super::stored::{Stored, wholeness};
 use crate::access::{Access, LongHelp};
@@ -16,10 +16,9 @@ use crate::peer::{self, Peer};
 use crate::snapshot::{self, Tally};
 use crate::waiting;
 use clap::{Args, value_parser};
-use eagle_base::whole_file::Draft;
 use eagle_core::text::human_bytes::human_bytes;
 use parking_lot::Mutex;
-use std::io;
+use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -27,7 +26,7 @@ use std::time::Duration;
 /// How often the writers are held in vain before the backup is taken without a hold.
 const ATTEMPTS_MAX: u32 = 8;
 
-/// Back up a running server, or its whole cluster, into a directory.
+/// Back up a running server, or its whole cluster, into a directory or an S3 bucket.
 ///
 /// The directory gets one RDB file for each shard, with all databases, expiry times and functions, and a manifest with
 /// their checksums. Each file is checked while it is written. The server may be EagleDB, Redis, Valkey or KeyDB, and it
@@ -40,7 +39,7 @@ const ATTEMPTS_MAX: u32 = 8;
 #[command(disable_help_flag = true)]
 #[command(after_help = format!("Example: eagledb backup --port 7000 /backups/$(date +%F)\n{EXIT_CODES}"))]
 pub struct Backup {
-    /// A new or empty directory.
+    /// A new or empty directory, or s3://BUCKET/PREFIX.
     #[arg(value_name = "DIR")]
     folder: PathBuf,
     /// The host of the server, or of any node of the cluster.
@@ -73,7 +72,7 @@ pub struct Backup {
 impl Backup {
     pub fn run(&self) -> Result<(), Failure> {
         if self.check {
-            let stored = Stored::check(&self.folder, self.allow_gaps)?;
+            let stored = Stored::check(&self.folder, self.allow_gaps, None)?;
             say(&stored.summary(&self.folder));
             return match self.one_instant && !stored.is_of_one_instant() {
                 true => fail("the backup is not of one instant"),
@@ -117,7 +116,7 @@ impl Backup {
         let at_folder = |error: io::Error| format!("{}: {error}", self.folder.display());
         let mut seed = Peer::new(&Address::new(&self.host, self.port), &self.access);
         let mut sources = Sources::find(&mut seed, self.allow_gaps)?;
-        let folder = Folder::claim(&self.folder).map_err(at_folder)?;
+        let mut place = Place::claim(&self.folder)?;
         let keys_expected = self.count_keys(&sources.shards)?;
         let cut = self.cut(&mut seed, &mut sources)?;
         let taken = chrono::Utc::now().format("%Y-%m-%dT%H:%M:%SZ").to_string();
@@ -135,15 +134,12 @@ impl Backup {
                     &lease::holder("backup"),
                 )
             });
-        let drafts: io::Result<Vec<Draft>> = shards
-            .iter()
-            .map(|shard| folder.draft(&shard.file_name))
-            .collect();
-        let mut drafts = drafts.map_err(at_folder)?;
+        let names = shards.iter().map(|shard| shard.file_name.as_str());
+        let files = place.begin(names).map_err(at_folder)?;
         let clients = cut.map_or_else(Vec::new, |cut| cut.clients);
         let manifest = Manifest {
             taken,
-            files: self.fetch_all(shards, clients, &mut drafts, keys_expected)?,
+            files: self.fetch_all(shards, clients, files, keys_expected)?,
             is_of_one_instant: Some(!is_exposed),
         };
         if held.is_none() {
@@ -152,7 +148,7 @@ impl Backup {
                 .map_err(Obstacle::into_failure)?;
         }
         waiting::go_on()?;
-        folder.complete(drafts, &manifest).map_err(at_folder)?;
+        place.complete(&manifest).map_err(at_folder)?;
         Ok((manifest, held))
     }
 
@@ -193,12 +189,12 @@ impl Backup {
         &self,
         shards: &[Shard],
         clients: Vec<Client>,
-        drafts: &mut [Draft],
+        drafts: Vec<&mut (dyn Write + Send)>,
         keys_expected: u64,
     ) -> Result<Vec<ShardSnapshot>, Failure> {
         let tally = Tally::default();
         let first_failure = Mutex::new(None);
-        let fetch = |shard: &Shard, client: Option<Client>, draft: &mut Draft| {
+        let fetch = |shard: &Shard, client: Option<Client>, draft: &mut (dyn Write + Send)| {
             let failed = |failure| {
                 first_failure.lock().get_or_insert(failure);
                 tally.is_cancelled.store(true, Relaxed);
@@ -229,12 +225,7 @@ impl Backup {
     }
 
     fn count_keys(&self, shards: &[Shard]) -> Result<u64, Failure> {
-        let count = |shard: &Shard| {
-            let mut peer = Peer::new(&shard.address, &self.access);
-            // After a CLUSTER command, a proxying node counts only its own keys.
-            let _ = peer.try_call(&["CLUSTER", "MYID"])?;
-            Ok(peer.section("keyspace")?.keys())
-        };
+        let count = |shard: &Shard| Peer::new(&shard.address, &self.access).own_keys();
         shards.iter().map(count).sum()
     }
 
@@ -242,7 +233,7 @@ impl Backup {
         &self,
         shard: &Shard,
         client: Option<Client>,
-        draft: &mut Draft,
+        draft: &mut (dyn Write + Send),
         tally: &Tally,
     ) -> Result<ShardSnapshot, Failure> {
         let (address, slots) = (&shard.address, &shard.slots);

@@ -3,13 +3,18 @@
 //! CONFIG SET and ACL SETUSER last only until a restart, unless CONFIG REWRITE or ACL SAVE has followed. From outside, such
 //! a loss looks the same as an edit of the node's files, so whatever differs after the restart is set again.
 //! Shared values are left alone: they survive the restart, and may have been changed at another node meanwhile.
+//!
+//! An archive carries the *portable* ones to another server.
 
+use crate::client::Client;
 use crate::outcome::{Failure, fail, say, warn};
-use crate::peer::{Peer, items_of};
+use crate::peer::{Peer, items_of, strings_of};
 use eagle_base::config::directive::{self, Flags};
+use eagle_base::config::topic::sharing::why_per_node;
 use eagle_cluster::sharing::Kind;
 use eagle_core::resp::Reply;
 use std::collections::BTreeMap;
+use std::io;
 
 /// Directives that depend on the node's role in the cluster, and are not restored.
 const OF_ROLE: [&[u8]; 2] = [b"replicaof", b"slaveof"];
@@ -26,9 +31,12 @@ pub struct Carried {
 
 impl Carried {
     pub fn read(node: &mut Peer<'_>) -> Result<Carried, Failure> {
+        let skip = |failure: Failure| {
+            failure.and("A restart might lose them. --from-files skips this check.")
+        };
         Ok(Carried {
-            settings: settings(node)?,
-            users: users(node)?,
+            settings: settings(node).map_err(skip)?,
+            users: users(node).map_err(skip)?,
         })
     }
 
@@ -95,12 +103,7 @@ impl Carried {
         let mut requests: Vec<Vec<&[u8]>> = Vec::new();
         for (name, rules) in &self.users {
             if present.get(name) != Some(rules) {
-                let head = [&b"ACL"[..], b"SETUSER", name, b"reset"];
-                // A selector may be split at its spaces: the server joins its words again.
-                let rules = rules
-                    .split(|byte| *byte == b' ')
-                    .filter(|rule| !rule.is_empty());
-                requests.push(head.into_iter().chain(rules).collect());
+                requests.push(set_user(name, rules));
             }
         }
         let is_deleted =
@@ -127,6 +130,76 @@ impl Carried {
         }
         Ok(done)
     }
+}
+
+fn set_user<'r>(name: &'r [u8], rules: &'r [u8]) -> Vec<&'r [u8]> {
+    let head = [&b"ACL"[..], b"SETUSER", name, b"reset"];
+    // A selector may be split at its spaces: the server joins its words again.
+    let rules = rules.split(|byte| *byte == b' ');
+    let rules = rules.filter(|rule| !rule.is_empty());
+    head.into_iter().chain(rules).collect()
+}
+
+/// Values by their names, as text. Each character stands for the byte of its number.
+type Portable = BTreeMap<String, String>;
+
+fn portable(named: Named) -> Portable {
+    let text = |bytes: Vec<u8>| bytes.into_iter().map(char::from).collect();
+    let named = named.into_iter();
+    named
+        .map(|(name, value)| (text(name), text(value)))
+        .collect()
+}
+
+pub fn portable_users(node: &mut Peer<'_>) -> Result<Portable, Failure> {
+    users(node).map(portable)
+}
+
+/// The settings that suit any node, and are no secrets.
+pub fn portable_settings(node: &mut Peer<'_>) -> Result<Portable, Failure> {
+    const OF_SITE: [&str; 3] = ["archive-mode", "standby-mode", "masteruser"];
+    let mut settings = settings(node)?;
+    settings.retain(|name, _| {
+        directive::find(name).is_some_and(|directive| {
+            directive.name.as_bytes() == name
+                && why_per_node(directive).is_none()
+                && !directive.flags.has(Flags::SENSITIVE)
+                && !OF_SITE.contains(&directive.name)
+        })
+    });
+    Ok(portable(settings))
+}
+
+/// Sets settings and users, the user `own` last. Returns those that were refused.
+pub fn set_portable(
+    client: &mut Client,
+    settings: &Portable,
+    users: &Portable,
+    own: &str,
+) -> io::Result<Vec<String>> {
+    let bytes = |text: &str| -> Vec<u8> { text.chars().map(|c| c as u8).collect() };
+    let mut refused = Vec::new();
+    // One setting may depend on another, so only a second refusal counts.
+    for is_last in [false, true] {
+        for (name, value) in settings {
+            let (key, value) = (bytes(name), bytes(value));
+            let present = client.request(&[&b"CONFIG"[..], b"GET", &key])?;
+            if strings_of(&present).nth(1) != Some(&value)
+                && let Reply::Error(_) = client.request(&[&b"CONFIG"[..], b"SET", &key, &value])?
+                && is_last
+            {
+                refused.push(format!("the setting {name}"));
+            }
+        }
+    }
+    let mut users: Vec<_> = users.iter().collect();
+    users.sort_by_key(|(name, _)| bytes(name) == own.as_bytes());
+    for (name, rules) in users {
+        if let Reply::Error(_) = client.request(&set_user(&bytes(name), &bytes(rules)))? {
+            refused.push(format!("the user {}", bytes(name).escape_ascii()));
+        }
+    }
+    Ok(refused)
 }
 
 fn settings(node: &mut Peer<'_>) -> Result<Named, Failure> {
@@ -191,7 +264,7 @@ fn strings(node: &mut Peer<'_>, words: &[&str]) -> Result<Vec<Vec<u8>>, Failure>
         Ok(reply) => Ok(items_of(&reply).iter().map(bytes).collect()),
         Err(refusal) if refusal.contains("unknown command") => Ok(Vec::new()),
         Err(refusal) => fail(format!(
-            "can't tell which settings and users a restart of {} would lose: {refusal}. --from-files skips this check",
+            "can't read the settings and users of {}: {refusal}",
             node.address
         )),
     }

@@ -7,7 +7,7 @@
 //! of the cluster in the manifest. Later runs find each node's `nodes.conf` and pool. Then `supervisor` keeps the nodes
 //! running, and takes the orders that come through `control`.
 
-mod carried;
+pub(crate) mod carried;
 mod certificates;
 mod control;
 mod form;

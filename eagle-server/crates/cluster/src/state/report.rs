@@ -10,6 +10,7 @@ use super::open::ClusterState;
 use crate::bus::MessageKind;
 use crate::config_file::{ClusterFile, NodeLine, OpenSlot};
 use crate::endpoint::{Audience, Endpoint, PreferredEndpoint};
+use crate::moves::Stage;
 use crate::topology::TopologyBuilder;
 use crate::{Entrance, NodeFlags, NodeId, SLOT_COUNT, Topology, TopologyNode};
 use std::collections::BTreeMap;
@@ -546,6 +547,9 @@ impl ClusterState {
             builder.open_slots(migrating, importing);
         }
         builder.hidden(self.hidden_slots());
+        let imports = self.moves().iter().filter(|one| one.stage == Stage::Import);
+        let arriving = imports.flat_map(|one| one.slots.iter()).collect();
+        builder.my_state(self.me().config_epoch, arriving);
         builder.networks(self.config.networks.clone());
         builder.finish(
             self.topology_version,

@@ -5,6 +5,7 @@
 //! fields at the end of sections (`later.rs`).
 
 mod activity;
+mod archive;
 pub(super) mod data;
 mod health;
 mod key_sizes;
@@ -144,6 +145,7 @@ const SECTIONS: &[Section] = &[
     section("pool", "Pool", Width::Everything, data::pool),
     section("health", "Health", Width::Everything, health::health),
     section("tls", "TLS", Width::Everything, tls::tls),
+    section("archive", "Archive", Width::Everything, archive::archive),
 ];
 
 fn info(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {

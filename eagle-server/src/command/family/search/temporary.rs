@@ -1,7 +1,7 @@
 //! Drops TEMPORARY indexes with their keys, when they have not been used for their time.
 //!
 //! In a cluster, the owner of an index's first slot decides: each query reaches it. A node that does not decide counts the index
-//! as used, so the time begins anew after a failover or a slot move.
+//! as used, so the time begins anew after a failover or a slot move. A standby never decides: its source does.
 
 use super::define::drop_with_keys_aside;
 use super::message::Search;
@@ -20,6 +20,7 @@ const PERIOD: Duration = Duration::from_millis(250);
 
 fn decides(node: &Node, schema: &Schema) -> bool {
     definitions::takes_writes(node)
+        && !node.is_standby()
         && node.cluster.as_ref().is_none_or(|cluster| {
             let topology = cluster.topology();
             topology.is_ok() && topology.is_mine(definitions::home(schema).unwrap_or(0))

@@ -25,7 +25,7 @@ pub(in crate::command) fn note_written(cx: &Context<'_>, request: &Request<'_>) 
 
 /// Whether clients may not write here.
 pub(in crate::command) fn is_read_only(node: &Node, config: &Config) -> bool {
-    node.following.is_replica() && config.replication.replica_read_only
+    node.following.is_replica() && config.replication.replica_read_only || node.is_standby()
 }
 
 /// Whether a client's command may run here, as far as this node is a replica. `needs_data`: the command is no use with

@@ -75,6 +75,9 @@ fn empty(node: &Node) {
     }
     let mut stream = node.stream();
     stream.push(0, &[b"FLUSHALL"]);
+    if !stream.is_empty() {
+        node.mark_stream();
+    }
     drop(stream.commit(&mut view));
 }
 

@@ -3,6 +3,7 @@
 //! [`judge`] reads only what is in memory and takes no lock that is held for long, so it answers while a disk hangs or
 //! a script has all slots. What needs the system or the cluster's state is measured by a thread of its own: [`watch`].
 
+mod archive;
 mod cluster;
 mod measure;
 mod replication;
@@ -48,6 +49,9 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     cluster::failed,
     cluster::silent,
     cluster::bare_shards,
+    archive::behind,
+    archive::gap,
+    archive::standby,
 ];
 
 /// What is wrong with `node` now.

@@ -15,6 +15,9 @@ pub(in crate::command) fn begin(
     jobs: &[Arc<Job>],
     stage: Stage,
 ) -> Result<(), &'static str> {
+    if node.is_standby() {
+        return Err("the slots of a standby cannot move");
+    }
     let of = |job: &Arc<Job>| Move {
         name: job.name,
         stage,

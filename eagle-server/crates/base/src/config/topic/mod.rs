@@ -2,6 +2,7 @@
 //!
 //! A new directive is one line at the end of its topic's block.
 
+pub mod archive;
 pub mod budget;
 pub mod bus_secret;
 mod clients;
@@ -60,5 +61,5 @@ macro_rules! topics {
 
 topics! {
     network clients tls security process memory pool persistence replication cluster encoding monitoring debug inert
-    budget bus_secret filters forming heartbeats lossless moves rebalancing series search sharing
+    budget bus_secret filters forming heartbeats lossless moves rebalancing series search sharing archive
 }

@@ -1,0 +1,442 @@
+//! The archiver's thread for one node. It surveys the node a few times a second, and in between reads its stream if it is a primary.
+
+use super::members::{Members, View};
+use super::run::{Archiver, PENDING_BYTES_MAX};
+use super::snapshots;
+use super::times::{Trouble, log};
+use crate::address::Address;
+use crate::cluster::carried;
+use crate::layout::Layout;
+use crate::outcome::{Failure, fail, warn};
+use crate::peer::{Peer, items_of, number_of, part, text_of};
+use crate::waiting;
+use eagle_archive::catalogue::{Catalogue, Values};
+use eagle_archive::recorder::{Attachment, Primary, Scanned};
+use eagle_base::clock::unix_ms;
+use eagle_cluster::{NodeFlags, SlotSet};
+use eagle_core::resp::Reply;
+use eagle_core::text::human_bytes::human_bytes;
+use std::collections::BTreeSet;
+use std::thread::Scope;
+use std::time::{Duration, Instant};
+
+const SURVEY_PERIOD: Duration = Duration::from_millis(400);
+/// Users and settings are read at every so many surveys.
+const SURVEYS_FOR_VALUES: u64 = 5;
+/// The pause after a read that has brought less than `BUSY_BYTES`.
+const READ_PERIOD: Duration = Duration::from_millis(20);
+const BUSY_BYTES: usize = 256 << 10;
+const READ_BYTES: usize = 2 << 20;
+/// A mark that is further ahead of the archiver's clock would stand for all instants until then.
+const CLOCK_AHEAD_MS_MAX: u64 = 10_000;
+
+/// A node, as it describes itself.
+pub(crate) struct Survey {
+    /// Its ID in a cluster, and else its address.
+    name: String,
+    view: View,
+    is_primary: bool,
+    slots: SlotSet,
+    /// Its replication IDs.
+    histories: [String; 2],
+    in_cluster: Option<InCluster>,
+    has_archive_mode: bool,
+}
+
+struct InCluster {
+    shard: String,
+    epoch: u64,
+    is_ok: bool,
+}
+
+impl Survey {
+    pub fn of(peer: &mut Peer<'_>) -> Result<Survey, Failure> {
+        // A proxying node would ask the others for some sections.
+        let info = peer.text(&["INFO", "replication", "cluster", "archive"])?;
+        let info = crate::peer::Info::of(info);
+        if info.text("archive_mode").is_empty() {
+            return fail(format!(
+                "{} has no archive-mode: it is not EagleDB, or an earlier version",
+                peer.address
+            ));
+        }
+        let mut survey = Survey {
+            name: peer.address.to_string(),
+            view: View::new(),
+            is_primary: info.is_primary(),
+            slots: SlotSet::full(),
+            histories: ["master_replid", "master_replid2"].map(|name| info.text(name).to_owned()),
+            in_cluster: None,
+            has_archive_mode: info.number("archive_mode") == 1,
+        };
+        if info.is_cluster() {
+            survey.look_at_cluster(peer)?;
+        } else {
+            let replicas = info.numbered("slave").filter_map(|(_, line)| {
+                let port = part(line, "port").parse().ok().filter(|port| *port != 0)?;
+                Some(Address::new(part(line, "ip"), port))
+            });
+            let others = match survey.is_primary {
+                true => replicas.collect(),
+                false => vec![info.primary()],
+            };
+            let named = others.into_iter().map(|it| (it.to_string(), it));
+            survey.view.extend(named);
+            (survey.view).insert(survey.name.clone(), peer.address.clone());
+        }
+        Ok(survey)
+    }
+
+    fn look_at_cluster(&mut self, peer: &mut Peer<'_>) -> Result<(), Failure> {
+        let layout = Layout::of(peer)?;
+        let members = layout.members.iter();
+        let reachable = members.filter(|it| !it.line.flags.contains(NodeFlags::NOADDR));
+        self.view = reachable
+            .map(|member| (member.line.id.to_string(), member.address.clone()))
+            .collect();
+        let own = &layout.myself().line;
+        self.name = own.id.to_string();
+        self.is_primary &= own.primary.is_none();
+        self.slots = own.slots.clone();
+        self.in_cluster = Some(InCluster {
+            shard: peer.text(&["CLUSTER", "MYSHARDID"])?,
+            epoch: own.config_epoch,
+            is_ok: peer.cluster_info()?.text("cluster_state") == "ok",
+        });
+        Ok(())
+    }
+
+    pub fn is_cluster(&self) -> bool {
+        self.in_cluster.is_some()
+    }
+
+    pub(super) fn members(&self) -> Members {
+        Members::of(&self.name, self.view.clone(), self.is_cluster())
+    }
+
+    /// The names by which an archive knows this server or cluster again. An address such as 127.0.0.1 needs this machine's name.
+    pub fn identity(&self) -> BTreeSet<String> {
+        if self.is_cluster() {
+            return self.view.keys().cloned().collect();
+        }
+        let system = rustix::system::uname();
+        let machine = system.nodename().to_string_lossy();
+        BTreeSet::from([format!("{} from {machine}", self.name)])
+    }
+
+    /// Whether the node's stream is in the archive.
+    pub fn is_in(&self, catalogue: &Catalogue) -> bool {
+        let mut histories = catalogue.tracks.iter().flat_map(|track| &track.histories);
+        histories.any(|history| self.histories.contains(&history.id))
+    }
+
+    pub fn is_source_of(&self, catalogue: &Catalogue) -> bool {
+        let is_member = !self.identity().is_disjoint(&catalogue.members);
+        is_member || !catalogue.is_cluster && !self.is_cluster() && self.is_in(catalogue)
+    }
+}
+
+/// The reply to ARCHIVE READ.
+struct Piece {
+    /// The replication IDs with their ends, the present one first.
+    histories: Vec<(String, u64)>,
+    offset: u64,
+    /// `None` if the backlog lacks them.
+    bytes: Option<Vec<u8>>,
+}
+
+impl Piece {
+    /// `None` if the node has no stream of its own now. `offset` is `None` for the head.
+    fn read(
+        peer: &mut Peer<'_>,
+        offset: Option<u64>,
+        count: usize,
+    ) -> Result<Option<Piece>, Failure> {
+        let offset = offset.map_or("START".to_owned(), |offset| offset.to_string());
+        let mut items = match peer.try_call(&["ARCHIVE", "READ", &offset, &count.to_string()])? {
+            Ok(Reply::Array(items)) if items.len() == 3 && items_of(&items[0]).len() >= 2 => items,
+            Err(refusal) if refusal.starts_with("TRYAGAIN") => return Ok(None),
+            Err(refusal) => {
+                return fail(format!("{} refuses ARCHIVE READ: {refusal}", peer.address));
+            }
+            Ok(_) => return fail(format!("{} answers ARCHIVE READ wrongly", peer.address)),
+        };
+        let history = |pair: &[Reply]| (text_of(&pair[0]), number_of(&pair[1]).unwrap_or(u64::MAX));
+        Ok(Some(Piece {
+            histories: items_of(&items[0]).chunks_exact(2).map(history).collect(),
+            offset: number_of(&items[1]).unwrap_or(0),
+            bytes: match items.pop() {
+                Some(Reply::Bulk(bytes)) => Some(bytes),
+                _ => None,
+            },
+        }))
+    }
+}
+
+/// The track that a node continues.
+struct Reading {
+    track: u32,
+    history: String,
+    /// The track's end, and the database that is selected there.
+    offset: u64,
+    db: u8,
+    /// The beginning of the next transaction.
+    rest: Vec<u8>,
+}
+
+struct Source<'a> {
+    archiver: &'a Archiver<'a>,
+    name: &'a str,
+    peer: Peer<'a>,
+    reading: Option<Reading>,
+    surveys: u64,
+}
+
+/// Asks the address that the archiver was started with for its view. All members may have got new addresses at once.
+pub(super) fn hear_seed(archiver: &Archiver<'_>, seed: &Address) {
+    let Ok(survey) = Survey::of(&mut Peer::new(seed, &archiver.options.access)) else {
+        return;
+    };
+    let mut members = archiver.members.lock();
+    if survey.is_cluster() && survey.view.len() > 1 && members.all().contains_key(&survey.name) {
+        members.hear_node(&survey.name, survey.view, false);
+    }
+}
+
+/// Works until the node is no member at this address any more, or the archiver ends.
+pub(super) fn follow<'s>(
+    archiver: &'s Archiver<'s>,
+    name: &str,
+    address: &Address,
+    scope: &'s Scope<'s, '_>,
+) {
+    let mut source = Source {
+        archiver,
+        name,
+        peer: Peer::new(address, &archiver.options.access),
+        reading: None,
+        surveys: 0,
+    };
+    let mut schedule = snapshots::Schedule::default();
+    let mut trouble = Trouble::default();
+    while !waiting::is_signalled() {
+        let next_survey = Instant::now() + SURVEY_PERIOD;
+        let worked = source.survey().and_then(|()| {
+            if let Some(reading) = &source.reading {
+                schedule.start_if_due(archiver, reading.track, address, scope);
+            }
+            source.read_until(next_survey)
+        });
+        match worked {
+            Ok(()) => trouble.end(|| format!("{address} is in order again.")),
+            Err(failure) if failure.is_interrupted() => return,
+            Err(failure) => {
+                source.reading = None;
+                trouble.note(failure);
+            }
+        }
+        std::thread::sleep(next_survey.saturating_duration_since(Instant::now()));
+        if source.reading.is_none() && archiver.members.lock().all().get(name) != Some(address) {
+            return;
+        }
+    }
+}
+
+impl Source<'_> {
+    fn survey(&mut self) -> Result<(), Failure> {
+        let survey = Survey::of(&mut self.peer)?;
+        let address = self.peer.address.clone();
+        if survey.name != self.name || survey.is_cluster() != self.archiver.is_cluster {
+            return fail(format!("another node answers at {address}"));
+        }
+        let mut members = self.archiver.members.lock();
+        let view = survey.view.clone();
+        let is_followed = if survey.is_cluster() {
+            let is_archived = self.reading.is_some() && !survey.slots.is_empty();
+            if !members.hear_node(self.name, view, is_archived) {
+                self.reading = None;
+                return Ok(());
+            }
+            survey.is_primary
+        } else {
+            members.hear_server(self.name, view, survey.is_primary)
+        };
+        drop(members);
+        // A replica must mark its first write after a failover.
+        if !survey.has_archive_mode {
+            self.peer.set("archive-mode", b"yes")?;
+            log(&format!(
+                "archive-mode is now on at {address}. Put it into the configuration, or each restart leaves a gap."
+            ));
+        }
+        self.report()?;
+        if !is_followed {
+            self.reading = None;
+        } else if self.reading.is_none() && self.has_room() {
+            self.attach(&survey)?;
+        }
+        self.surveys += 1;
+        if self.reading.is_some()
+            && survey.slots.contains(0)
+            && self.surveys % SURVEYS_FOR_VALUES == 1
+        {
+            self.note_values()?;
+        }
+        Ok(())
+    }
+
+    fn report(&mut self) -> Result<(), Failure> {
+        let status = self.archiver.status.lock().clone();
+        let gap_end_ms = status.gap_ends.last().copied().unwrap_or(0);
+        let figures = [status.latest_ms, status.gap_ends.len() as u64, gap_end_ms];
+        let [archived, gaps, gap_end] = figures.map(|figure| figure.to_string());
+        let figures = ["archived", &archived, "gaps", &gaps, "gap-end", &gap_end];
+        let request = [&["ARCHIVE", "REPORT"][..], &figures].concat();
+        self.peer.call(&request).map(drop)
+    }
+
+    fn note_values(&mut self) -> Result<(), Failure> {
+        let options = self.archiver.options;
+        let values = |by_name| Values {
+            from_ms: unix_ms(),
+            by_name,
+        };
+        if options.users {
+            let users = values(carried::portable_users(&mut self.peer)?);
+            let mut recorder = self.archiver.recorder.lock();
+            recorder.note_values(|catalogue| &mut catalogue.users, users);
+        }
+        if options.settings {
+            let settings = values(carried::portable_settings(&mut self.peer)?);
+            let mut recorder = self.archiver.recorder.lock();
+            recorder.note_values(|catalogue| &mut catalogue.settings, settings);
+        }
+        Ok(())
+    }
+
+    fn has_room(&self) -> bool {
+        self.archiver.recorder.lock().pending_bytes() < PENDING_BYTES_MAX
+    }
+
+    /// Continues the node's track, or begins one.
+    fn attach(&mut self, survey: &Survey) -> Result<(), Failure> {
+        // A primary that has just started may not know yet that it was replaced.
+        if survey.in_cluster.as_ref().is_some_and(|it| !it.is_ok) {
+            return Ok(());
+        }
+        let Some(head) = Piece::read(&mut self.peer, None, 0)? else {
+            return Ok(());
+        };
+        // The survey must be of the same life of the node.
+        if head.histories[0].0 != survey.histories[0] {
+            return Ok(());
+        }
+        let primary = Primary {
+            node: self.name,
+            shard: survey.in_cluster.as_ref().map_or("", |it| &it.shard),
+            epoch: survey.in_cluster.as_ref().map(|it| it.epoch),
+            has_slots: !survey.slots.is_empty(),
+            histories: &head.histories,
+        };
+        let address = &self.peer.address;
+        let mut recorder = self.archiver.recorder.lock();
+        let (track, news) = match recorder.attach(&primary) {
+            Attachment::IsReplaced => return Ok(()),
+            Attachment::NeedsTrack => {
+                let track = recorder.begin_track(&primary, head.offset, unix_ms());
+                (track, format!("{address} begins track {track}."))
+            }
+            Attachment::Continues {
+                track,
+                discarded: 0,
+            } => (track, format!("{address} continues track {track}.")),
+            Attachment::Continues { track, discarded } => {
+                let lost = human_bytes(discarded);
+                let news = format!(
+                    "{address} continues track {track}. The failover has discarded the last {lost} of it."
+                );
+                (track, news)
+            }
+        };
+        let end = recorder.catalogue().track(track).map(|track| track.end);
+        drop(recorder);
+        log(&news);
+        self.reading = end.map(|end| Reading {
+            track,
+            history: head.histories[0].0.clone(),
+            offset: end.offset,
+            db: end.db,
+            rest: Vec::new(),
+        });
+        Ok(())
+    }
+
+    fn read_until(&mut self, deadline: Instant) -> Result<(), Failure> {
+        while self.reading.is_some() && Instant::now() < deadline && !waiting::is_signalled() {
+            if !self.has_room() || self.read()? < BUSY_BYTES {
+                std::thread::sleep(READ_PERIOD);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the number of bytes that have come. `reading` ends if the node no longer continues its track as before.
+    fn read(&mut self) -> Result<usize, Failure> {
+        let Some(mut reading) = self.reading.take() else {
+            return Ok(0);
+        };
+        let offset = reading.offset + reading.rest.len() as u64;
+        let piece = Piece::read(&mut self.peer, Some(offset), READ_BYTES)?;
+        let Some(piece) = piece.filter(|piece| piece.histories[0].0 == reading.history) else {
+            return Ok(0);
+        };
+        let count = piece.bytes.as_ref().map_or(0, Vec::len);
+        let scanned = match piece.bytes {
+            Some(bytes) => {
+                reading.rest.extend_from_slice(&bytes);
+                scan(&reading)
+            }
+            None => Err(
+                "its backlog has moved on. A larger repl-backlog-size bridges longer delays"
+                    .to_owned(),
+            ),
+        };
+        let mut recorder = self.archiver.recorder.lock();
+        let track = recorder.track_of(reading.track, self.name, &reading.history);
+        if track.is_none_or(|track| track.end.offset != reading.offset) {
+            return Ok(0);
+        }
+        match scanned {
+            Ok(scanned) => {
+                let len = scanned.len;
+                reading.db = scanned.db;
+                recorder.append(reading.track, &reading.rest, scanned);
+                drop(recorder);
+                reading.offset += len as u64;
+                reading.rest.drain(..len);
+                reading
+                    .rest
+                    .shrink_to(2 * READ_BYTES.max(reading.rest.len()));
+                self.reading = Some(reading);
+            }
+            Err(why) => {
+                recorder.break_off(reading.track);
+                drop(recorder);
+                let (track, address) = (reading.track, &self.peer.address);
+                warn(&format!("track {track} of {address} breaks off: {why}."));
+            }
+        }
+        Ok(count)
+    }
+}
+
+fn scan(reading: &Reading) -> Result<Scanned, String> {
+    let scanned = Scanned::of(&reading.rest, reading.db).map_err(|error| error.to_string())?;
+    match scanned.marked_ms().unwrap_or(0).saturating_sub(unix_ms()) {
+        ahead_ms if ahead_ms > CLOCK_AHEAD_MS_MAX => Err(format!(
+            "its clock is {} s ahead of this machine's",
+            ahead_ms / 1000
+        )),
+        _ => Ok(scanned),
+    }
+}

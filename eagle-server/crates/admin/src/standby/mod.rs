@@ -1,0 +1,67 @@
+//! `eagledb standby`: a second server or cluster that follows an archive.
+//!
+//! ```text
+//!   site      the nodes of the standby, and the reports to them
+//!   position  how far each primary has come; it is stored with the data
+//!   follower  applies the archive from one instant to a later one
+//!   round     the tracks between two instants, and whether they can be applied as they are
+//!   reload    replaces all data by those of an instant, where they cannot
+//!   follow    the command that keeps doing that
+//!   promote   the command that ends it
+//! ```
+
+mod follow;
+mod follower;
+mod position;
+mod promote;
+mod reload;
+mod round;
+mod site;
+
+use crate::access::{Access, LongHelp};
+use crate::address::Address;
+use crate::archive::{Classify, Location};
+use crate::outcome::Failure;
+use clap::{Args, Subcommand};
+use std::path::PathBuf;
+
+#[derive(Subcommand)]
+pub enum Action {
+    Follow(follow::Follow),
+    Promote(promote::Promote),
+}
+
+impl Action {
+    pub fn run(&self, classify: Classify) -> Result<(), Failure> {
+        match self {
+            Action::Follow(follow) => follow.run(classify),
+            Action::Promote(promote) => promote.run(classify),
+        }
+    }
+}
+
+// The options of both commands. (Not a doc comment: clap would show it.)
+#[derive(Args)]
+struct Options {
+    #[command(flatten)]
+    location: Location,
+    /// The host of the standby, or of any of its nodes.
+    #[arg(long, short, default_value = "127.0.0.1")]
+    host: String,
+    /// The port of that server.
+    #[arg(long, short, default_value_t = 6379)]
+    port: u16,
+    /// Where to rebuild the data when all of them must be loaded. The default is TMPDIR, or /var/tmp.
+    #[arg(long, value_name = "DIR")]
+    work_dir: Option<PathBuf>,
+    #[command(flatten)]
+    help: LongHelp,
+    #[command(flatten)]
+    access: Access,
+}
+
+impl Options {
+    fn seed(&self) -> Address {
+        Address::new(&self.host, self.port)
+    }
+}

@@ -1,0 +1,101 @@
+//! A segment of the log: the bytes that each track has gained since the previous segment.
+//!
+//! Its content is the length of a header, the header as JSON, and the bytes of the parts. A segment has the catalogue if that has
+//! changed, and else names the segment that has it. So the last segment and at most one other tell the whole state of the archive.
+
+use crate::catalogue::{Catalogue, End};
+use crate::damaged;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Header {
+    /// A random name that all segments of an archive share.
+    pub archive: String,
+    pub number: u64,
+    /// The number of the last segment that has a catalogue.
+    pub catalogue_in: u64,
+    pub catalogue: Option<Catalogue>,
+    /// The tracks that have grown since that catalogue.
+    pub ends: BTreeMap<u32, End>,
+    pub parts: Vec<Part>,
+}
+
+/// Whole transactions of one track.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Part {
+    pub track: u32,
+    pub offset: u64,
+    pub bytes: usize,
+}
+
+#[derive(Debug)]
+pub struct Segment {
+    pub header: Header,
+    /// The bytes of the parts, one after the other.
+    pub bytes: Vec<u8>,
+}
+
+impl Segment {
+    pub(crate) fn write(&self, out: &mut impl Write) -> io::Result<()> {
+        let header = serde_json::to_vec(&self.header)?;
+        out.write_all(&(header.len() as u64).to_le_bytes())?;
+        out.write_all(&header)?;
+        out.write_all(&self.bytes)
+    }
+
+    pub(crate) fn parse(mut content: Vec<u8>) -> io::Result<Segment> {
+        let wrong = || damaged("it is damaged: its lengths do not add up");
+        let (len, rest) = content.split_first_chunk().ok_or_else(wrong)?;
+        let len = usize::try_from(u64::from_le_bytes(*len)).map_err(|_| wrong())?;
+        let (header, parts) = rest.split_at_checked(len).ok_or_else(wrong)?;
+        let header: Header = serde_json::from_slice(header).map_err(damaged)?;
+        let mut lengths = header.parts.iter().map(|part| part.bytes);
+        if lengths.try_fold(0, usize::checked_add) != Some(parts.len()) {
+            return Err(wrong());
+        }
+        content.drain(..content.len() - parts.len());
+        Ok(Segment {
+            header,
+            bytes: content,
+        })
+    }
+
+    /// The offset and the bytes of a track's part.
+    pub(crate) fn part(&self, track: u32) -> Option<(u64, &[u8])> {
+        let mut start = 0;
+        for part in &self.header.parts {
+            if part.track == track {
+                return Some((part.offset, &self.bytes[start..][..part.bytes]));
+            }
+            start += part.bytes;
+        }
+        None
+    }
+}
+
+/// An archive as of one segment.
+#[derive(Clone, Debug, Default)]
+pub struct State {
+    pub archive: String,
+    /// The number of that segment.
+    pub head: u64,
+    pub catalogue: Catalogue,
+}
+
+impl State {
+    /// Moves on to a later segment. The catalogue that the segment names must have been seen.
+    pub fn advance(&mut self, header: &Header) {
+        self.archive.clone_from(&header.archive);
+        self.head = header.number;
+        if let Some(catalogue) = &header.catalogue {
+            self.catalogue.clone_from(catalogue);
+        }
+        for (id, end) in &header.ends {
+            if let Some(track) = self.catalogue.track_mut(*id) {
+                track.end = *end;
+            }
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Named objects in a directory or in an S3 bucket. An object appears whole or not at all, and is durable once it has appeared.
+//!
+//! All calls block. Names have `/` between their folders. Each error names its object.
+
+mod bucket;
+mod credentials;
+mod directory;
+
+use std::fmt;
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+
+/// The kinds of store.
+trait Objects: Send + Sync {
+    fn create(&self, name: &str, bytes: &[u8]) -> io::Result<()>;
+    fn begin(&self, name: &str) -> io::Result<Box<dyn Upload>>;
+    fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)>;
+    fn list(&self, folder: &str) -> io::Result<Vec<String>>;
+    fn delete(&self, names: &[String]) -> io::Result<()>;
+}
+
+/// An object that is being written. Dropping it before `finish` leaves nothing.
+pub trait Upload: Write + Send {
+    fn finish(self: Box<Self>) -> io::Result<()>;
+}
+
+#[derive(Clone)]
+pub struct Store {
+    location: String,
+    objects: Arc<dyn Objects>,
+}
+
+/// Whether a location is a URL, of any scheme, and not a path.
+pub fn is_url(location: &str) -> bool {
+    location
+        .split_once("://")
+        .is_some_and(|(scheme, _)| !scheme.contains('/'))
+}
+
+impl Store {
+    /// `location` is a directory, or `s3://BUCKET/PREFIX`. Waits for a bucket fail once `is_interrupted` returns true.
+    pub fn open(location: &str, is_interrupted: fn() -> bool) -> io::Result<Store> {
+        let at_location = |error| within(location, error);
+        let objects: Arc<dyn Objects> = match location.split_once("://") {
+            Some((scheme, path)) if scheme.eq_ignore_ascii_case("s3") => {
+                Arc::new(bucket::Bucket::open(path, is_interrupted).map_err(at_location)?)
+            }
+            _ if is_url(location) => {
+                let why = "of URLs, only s3://BUCKET/PREFIX is supported";
+                return Err(at_location(io::Error::other(why)));
+            }
+            _ => Arc::new(directory::Directory::at(location)),
+        };
+        Ok(Store {
+            location: location.trim_end_matches('/').to_owned(),
+            objects,
+        })
+    }
+
+    /// The path or URL of an object, for messages.
+    pub fn locate(&self, name: &str) -> String {
+        format!("{}/{name}", self.location)
+    }
+
+    /// Stores an object, unless there is one of that name: that is an error of the kind `AlreadyExists`.
+    pub fn create(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        self.objects.create(name, bytes).map_err(self.at(name))
+    }
+
+    /// Like `create`, but succeeds if the object has these bytes already: an earlier request may have stored them without saying so.
+    /// Returns false if it has other bytes.
+    pub fn create_again(&self, name: &str, bytes: &[u8]) -> io::Result<bool> {
+        match self.create(name, bytes) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                let mut stored = Vec::new();
+                let (object, _) = self.open_object(name)?;
+                let read = object.take(bytes.len() as u64 + 1).read_to_end(&mut stored);
+                read.map_err(self.at(name))?;
+                Ok(stored == bytes)
+            }
+            created => created.map(|()| true),
+        }
+    }
+
+    /// Begins an object of any size. The memory for it is bounded.
+    pub fn begin(&self, name: &str) -> io::Result<Box<dyn Upload>> {
+        self.objects.begin(name).map_err(self.at(name))
+    }
+
+    /// A reader of an object, and its length. The error for a missing object has the kind `NotFound`.
+    pub fn open_object(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)> {
+        self.objects.open(name).map_err(self.at(name))
+    }
+
+    /// The sorted names of the objects and folders in a folder; none if there is no such folder.
+    pub fn list(&self, folder: &str) -> io::Result<Vec<String>> {
+        let mut names = self.objects.list(folder).map_err(self.at(folder))?;
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    /// Deletes these objects, as far as they exist.
+    pub fn delete(&self, names: &[String]) -> io::Result<()> {
+        let deleted = self.objects.delete(names);
+        deleted.map_err(|error| within(&self.location, error))
+    }
+
+    /// Makes an error name an object.
+    pub fn at(&self, name: &str) -> impl FnOnce(io::Error) -> io::Error {
+        move |error| within(&self.locate(name), error)
+    }
+}
+
+impl fmt::Display for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.location)
+    }
+}
+
+fn within(place: &str, error: io::Error) -> io::Error {
+    let text = match error.kind() {
+        io::ErrorKind::NotFound => format!("{place} is missing"),
+        _ => format!("{place}: {error}"),
+    };
+    io::Error::new(error.kind(), text)
+}

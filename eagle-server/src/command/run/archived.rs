@@ -1,0 +1,104 @@
+//! Running a piece of another server's replication stream, inside the view of an ARCHIVE APPLY.
+//!
+//! Requests with keys run as those of a primary do: nothing expires for them, and no limit of clients applies. Their effects go into
+//! this node's own stream. In a cluster, requests without keys run as a client's do, so that new indexes spread to all nodes.
+
+use super::invoke::invoke_within;
+use crate::command::request::Request;
+use crate::command::request::args::parse_integer;
+use crate::command::request::context::{Context, Flow};
+use crate::command::request::errors::{self, CommandError};
+use crate::command::request::spec::Flags;
+use crate::command::request::table::{Lookup, table};
+use eagle_base::propagation::parse_request;
+use std::sync::atomic::Ordering;
+
+/// Calls `work` in the state that [`run_request`] needs. If it fails or must run again, it leaves nothing in the stream.
+pub(in crate::command) fn timeless<T>(
+    cx: &mut Context<'_>,
+    work: impl FnOnce(&mut Context<'_>) -> Result<T, CommandError>,
+) -> Result<T, CommandError> {
+    let (entry, db, stream) = (cx.entry, cx.db(), cx.stream.mark());
+    let clock_ms = &cx.node.keyspace.settings().timeless_clock_ms;
+    clock_ms.store(cx.now_ms, Ordering::Relaxed);
+    cx.view.set_now_ms(0);
+    cx.session.in_exec = true;
+    let may_block = std::mem::replace(&mut cx.may_block, false);
+
+    let outcome = work(cx);
+
+    cx.may_block = may_block;
+    cx.session.in_exec = false;
+    cx.session.select(db);
+    cx.view.set_now_ms(cx.now_ms);
+    cx.entry = entry;
+    if outcome.is_err() || cx.again.is_some() {
+        cx.stream.rewind(&stream);
+    }
+    outcome
+}
+
+/// Runs the writes among these encoded requests, up to the first that fails.
+pub(in crate::command) fn run_stream(
+    cx: &mut Context<'_>,
+    mut stream: &[u8],
+) -> Result<(), CommandError> {
+    while !stream.is_empty() && cx.again.is_none() {
+        let (argv, len) = parse_request(stream)
+            .filter(|(argv, _)| !argv.is_empty())
+            .ok_or(CommandError::new("ERR The requests are damaged"))?;
+        run_request(cx, &argv)?;
+        stream = &stream[len..];
+    }
+    Ok(())
+}
+
+/// Runs a write or a SELECT, and skips any other known request.
+pub(in crate::command) fn run_request(
+    cx: &mut Context<'_>,
+    argv: &[&[u8]],
+) -> Result<(), CommandError> {
+    let Lookup::Found(entry) = table().lookup_written(argv) else {
+        return Err(errors::unknown_command(&argv[..1]));
+    };
+    if !entry.command.accepts(argv.len()) {
+        return Err(errors::wrong_arity(&entry.full_name));
+    }
+    if argv[0].eq_ignore_ascii_case(b"select") {
+        let db = cx.parse_db(i32::try_from(parse_integer(argv[1])?).unwrap_or(-1))?;
+        cx.session.select(db);
+        return Ok(());
+    }
+    if !entry.has(Flags::WRITE) || entry.has(Flags::ADMIN) {
+        return Ok(());
+    }
+    let request = Request::with_key(entry, argv, None);
+    if let Some(cluster) = &cx.node.cluster {
+        let topology = cx.thread.topology(cluster);
+        if let Some(key) = request.keys().find(|key| !topology.is_mine(key.slot)) {
+            return Err(CommandError::owned(format!(
+                "TRYAGAIN Slot {} is not served by this node",
+                key.slot
+            )));
+        }
+    }
+    let reply_at = cx.out.mark();
+    cx.entry = entry;
+    cx.session.is_primary = cx.node.cluster.is_none() || request.has_keys();
+    let flow = invoke_within(cx, &request);
+    cx.session.is_primary = false;
+    let error = match (flow, cx.out.since(reply_at).strip_prefix(b"-")) {
+        (Flow::Done, None) => None,
+        (Flow::Done, Some(error)) => Some(errors::one_line(error.trim_ascii_end())),
+        _ => Some("ERR Command not allowed inside a transaction".to_owned()),
+    };
+    cx.out.truncate(reply_at);
+    error.map_or(Ok(()), |error| {
+        let name = &entry.full_name;
+        // The write has succeeded at its source. Unless it lacks room here, the data differ.
+        Err(CommandError::owned(match error.starts_with("OOM") {
+            true => error,
+            false => format!("DIVERGED '{name}' has failed: {error}"),
+        }))
+    })
+}

@@ -1,0 +1,73 @@
+//! A node's part in an archive: its marks, whether it is a standby, and the last report of the commands that write or follow the archive.
+
+use super::{Node, unix_ms};
+use eagle_cluster::marks::Marks;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+#[derive(Default)]
+pub(crate) struct Archiving {
+    pub marks: Arc<Marks>,
+    /// `standby-mode`.
+    pub is_standby: AtomicBool,
+    /// The standby's data are being replaced, so clients must not see them.
+    pub is_reloading: AtomicBool,
+    /// The ID of the client that has last announced itself as an archiver (`REPLCONF capa archive`).
+    pub snapshot_client: AtomicU64,
+    pub report: Mutex<ArchiveReport>,
+}
+
+/// The figures of ARCHIVE REPORT. Times are Unix milliseconds; 0 means that none was reported.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct ArchiveReport {
+    /// When `archive-mode` or `standby-mode` was last changed, or the server started.
+    pub switched_at_ms: u64,
+    /// The latest instant that can be restored.
+    pub archived_ms: u64,
+    /// The number of gaps in the archive, and the end of the last one.
+    pub gaps: u64,
+    pub gap_end_ms: u64,
+    /// The latest instant that the standby has applied, and how far it is meant to stay behind.
+    pub applied_ms: u64,
+    pub delay_ms: u64,
+}
+
+impl ArchiveReport {
+    /// Milliseconds since the latest archived instant. Without a report, they count from the switch.
+    pub fn archive_lag_ms(&self) -> u64 {
+        self.lag_ms(self.archived_ms)
+    }
+
+    /// The same for the latest applied instant. It includes the delay.
+    pub fn standby_lag_ms(&self) -> u64 {
+        self.lag_ms(self.applied_ms)
+    }
+
+    fn lag_ms(&self, instant_ms: u64) -> u64 {
+        unix_ms().saturating_sub(match instant_ms {
+            0 => self.switched_at_ms,
+            reported => reported,
+        })
+    }
+}
+
+impl Node {
+    #[inline]
+    pub(crate) fn archiving(&self) -> &Archiving {
+        &self.services().archiving
+    }
+
+    /// Whether only ARCHIVE APPLY may change the data.
+    #[inline]
+    pub(crate) fn is_standby(&self) -> bool {
+        self.archiving().is_standby.load(Ordering::Relaxed)
+    }
+
+    /// Adds the marks that are due to the replication stream. Call it before a commit that adds to the stream.
+    #[inline]
+    pub(crate) fn mark_stream(&self) {
+        let marks = &self.archiving().marks;
+        marks.before_write(&self.keyspace, self.cluster.as_deref());
+    }
+}

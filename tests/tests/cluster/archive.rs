@@ -1,0 +1,301 @@
+//! The archive of a cluster that is written to, killed, failed over and resharded; and a standby of another shape.
+//!
+//! `EAGLEDB_ARCHIVE_ROUNDS` sets how often each event occurs, `EAGLEDB_ARCHIVE_RESTORES` the number of instants that are restored, and
+//! `EAGLEDB_ARCHIVE_BUCKET=1` puts the archive into SeaweedFS.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use eagledb_tests::admin::{self, Running};
+use eagledb_tests::archives::{
+    assert_same, facts, now_ms, shown, standby, start_archiver, start_follower, text, time_after,
+    wait_applied, wait_archived,
+};
+use eagledb_tests::buckets::{Bucket, s3_error};
+use eagledb_tests::cluster::NODE_TIMEOUT_MS;
+use eagledb_tests::replicas::{LONG, wait_linked};
+use eagledb_tests::sketches::must;
+use eagledb_tests::writer::Record;
+use eagledb_tests::{Cluster, Launch, Server, moves, number_from_env, wait_until};
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+use rustix::process::Signal;
+use tempfile::TempDir;
+
+fn node(launch: Launch) -> Launch {
+    let launch = launch.option("repl-diskless-sync-delay", "0");
+    launch.cluster_node(NODE_TIMEOUT_MS)
+}
+
+/// `redis-cli` makes no cluster of fewer than three.
+fn two_shards(launch: Launch) -> Cluster {
+    let nodes = [node(launch.clone()).start(), node(launch).start()];
+    for (node, (epoch, slots)) in nodes.iter().zip([(1, "0 7999"), (2, "8000 16383")]) {
+        must(
+            &mut node.client(),
+            &format!("CLUSTER SET-CONFIG-EPOCH {epoch}"),
+        );
+        must(
+            &mut node.client(),
+            &format!("CLUSTER ADDSLOTSRANGE {slots}"),
+        );
+    }
+    must(
+        &mut nodes[0].client(),
+        &format!("CLUSTER MEET 127.0.0.1 {}", nodes[1].port()),
+    );
+    let cluster = Cluster {
+        nodes: nodes.into(),
+    };
+    cluster.wait_agreed();
+    cluster.without_failures()
+}
+
+fn is_primary(server: &Server) -> bool {
+    server.client().info("role") == "master"
+}
+
+fn primaries(cluster: &Cluster) -> Vec<eagledb_tests::Client> {
+    let primaries = cluster.nodes.iter().filter(|node| is_primary(node));
+    primaries.map(Server::client).collect()
+}
+
+/// The primary among the two nodes of a shard, and its replica.
+fn roles(cluster: &Cluster, [one, other]: [usize; 2]) -> (usize, usize) {
+    match is_primary(&cluster.nodes[one]) {
+        true => (one, other),
+        false => (other, one),
+    }
+}
+
+fn move_slots(cluster: &Cluster, slots: (u16, u16), from: usize, to: usize) {
+    let source = &cluster.nodes[from];
+    moves::begin(&mut source.client(), slots, &cluster.id(to)).ok();
+    moves::wait_state(source, "success");
+    cluster.wait_agreed();
+}
+
+/// Kills a shard's primary, lets its replica take over, and starts it again.
+fn kill_and_fail_over(cluster: &mut Cluster, shard: [usize; 2]) {
+    let (primary, replica) = roles(cluster, shard);
+    wait_linked(&cluster.nodes[replica]);
+    cluster.nodes[primary].kill9();
+    must(
+        &mut cluster.nodes[replica].client(),
+        "CLUSTER FAILOVER TAKEOVER",
+    );
+    cluster.nodes[primary].start();
+    wait_until("the former primary to follow", LONG, || {
+        !is_primary(&cluster.nodes[primary])
+    });
+    wait_linked(&cluster.nodes[primary]);
+    cluster.wait_agreed();
+}
+
+/// Sets the flag when it is dropped, so that writers end after a panic too.
+struct Stop<'s>(&'s AtomicBool);
+
+impl Drop for Stop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Relaxed);
+    }
+}
+
+#[test]
+fn random_instants_equal_the_record_and_a_standby_ends_equal() {
+    const SHARD: [usize; 2] = [1, 3];
+    const STANDBY_SHARD: [usize; 2] = [1, 2];
+    let rounds = number_from_env("EAGLEDB_ARCHIVE_ROUNDS").unwrap_or(1) as u16;
+    let restores = number_from_env("EAGLEDB_ARCHIVE_RESTORES").unwrap_or(5);
+    let bucket = number_from_env("EAGLEDB_ARCHIVE_BUCKET").and_then(|_| Bucket::start());
+    let folder = TempDir::new().unwrap();
+    let archive = (bucket.as_ref()).map_or(text(folder.path()).to_owned(), |it| it.url("archive"));
+    let variables = bucket.as_ref().map(Bucket::variables).unwrap_or_default();
+    let line = |line: &str, server: &Server| format!("{line} {archive} -p {}", server.port());
+    let start =
+        |line: String| Running::start_with(&variables, &line.split(' ').collect::<Vec<_>>());
+    let run = |line: String| admin::run_with(&variables, &line.split(' ').collect::<Vec<_>>());
+
+    let archived = || node(Launch::eagledb().option("archive-mode", "yes"));
+    let mut cluster = Cluster::create(vec![archived(), archived(), archived()]).without_failures();
+    cluster.add_replica(archived(), 1);
+    let mut second = two_shards(standby());
+    second.add_replica(node(standby()), 1);
+    let archiving = line("archive run --snapshot-every 15s", &cluster.nodes[0]);
+    let mut archiver = start(archiving.clone());
+    archiver.wait_said("The archive begins at");
+    let mut follower = start(line("standby follow", &second.nodes[0]));
+    follower.wait_said("The standby has");
+
+    let (stop, seed_port, began_ms) = (AtomicBool::new(false), cluster.nodes[0].port(), now_ms());
+    let records: Vec<Record> = std::thread::scope(|scope| {
+        let stopper = Stop(&stop);
+        let stop = &stop;
+        let write =
+            |seed| scope.spawn(move || Record::write(&format!("w{seed}"), seed, seed_port, stop));
+        let writers: Vec<_> = (0..2).map(write).collect();
+        for round in 0..rounds {
+            let settle = |cluster: &Cluster| wait_archived(&mut cluster.nodes[0].client());
+            // The slots of node 0 are given away from the first on.
+            let first = round * 500;
+            move_slots(&cluster, (first, first + 299), 0, roles(&cluster, SHARD).0);
+            settle(&cluster);
+            kill_and_fail_over(&mut cluster, SHARD);
+            settle(&cluster);
+            cluster.nodes[2].kill9();
+            cluster.nodes[2].start();
+            cluster.wait_agreed();
+
+            archiver.signal(Signal::KILL);
+            kill_and_fail_over(&mut second, STANDBY_SHARD);
+            archiver = start(archiving.clone());
+            settle(&cluster);
+            if let Some(bucket) = &bucket {
+                bucket.misbehave(|_, _| Some(s3_error(403, "AccountProblem")));
+                archiver.wait_said("the archive waits");
+            }
+            let (_, replica) = roles(&cluster, SHARD);
+            must(&mut cluster.nodes[replica].client(), "CLUSTER FAILOVER");
+            wait_until("the handover", LONG, || is_primary(&cluster.nodes[replica]));
+            cluster.wait_agreed();
+            bucket.iter().for_each(Bucket::behave);
+
+            let target = match round {
+                0 => cluster.add_master(archived()),
+                _ => 2,
+            };
+            settle(&cluster);
+            move_slots(&cluster, (first + 300, first + 479), 0, target);
+            wait_applied(&mut second.nodes[0].client());
+            if round == 0 {
+                follower.signal(Signal::TERM);
+                let said = std::mem::replace(
+                    &mut follower,
+                    start(line("standby follow", &second.nodes[0])),
+                );
+                let said = said.finish().success();
+                assert_eq!(
+                    said.matches("is loaded").count(),
+                    1,
+                    "no event so far needs a load: {said}"
+                );
+            }
+            for slot in first + 480..first + 500 {
+                cluster.move_slot(slot, 0, 2);
+            }
+            cluster.wait_agreed();
+            settle(&cluster);
+        }
+        drop(stopper);
+        writers.into_iter().map(|it| it.join().unwrap()).collect()
+    });
+    let ended_ms = wait_archived(&mut cluster.nodes[0].client());
+    let said = run(format!("archive verify {archive}")).success();
+    assert!(!said.contains("GAP"), "{said}");
+    wait_applied(&mut second.nodes[0].client());
+    assert_same(&facts(primaries(&cluster)), &facts(primaries(&second)));
+
+    let single = Launch::eagledb().start_alone();
+    let pair = two_shards(Launch::eagledb());
+    let mut rng = SmallRng::seed_from_u64(ended_ms);
+    for restore in 0..restores {
+        let target = if restore % 2 == 0 {
+            &pair.nodes[0]
+        } else {
+            &single
+        };
+        let time_ms = rng.random_range(began_ms..ended_ms);
+        let said = run(line(
+            &format!("restore --replace --at {}", shown(time_ms)),
+            target,
+        ))
+        .success();
+        let instant_ms = time_after(&said, " as of ");
+        assert!((time_ms - 1000..=time_ms).contains(&instant_ms), "{said}");
+        let mut client = eagledb_tests::RoutedClient::new(target.port());
+        let mut keys = 0;
+        for record in &records {
+            let mut writer = record.as_of(instant_ms);
+            let found = writer.find(|words| client.call(words).unwrap());
+            found.unwrap_or_else(|why| panic!("at {}: {why}", shown(instant_ms)));
+            keys += writer.keys();
+        }
+        assert!(
+            said.contains(&format!("Restored {keys} key")),
+            "{keys}: {said}"
+        );
+    }
+    let writes: usize = records.iter().map(Record::count).sum();
+    assert!(writes > 500, "only {writes} writes");
+    println!("{restores} instants equal the record of {writes} writes");
+
+    // The first site is lost.
+    let expected = facts(primaries(&cluster));
+    archiver.signal(Signal::KILL);
+    drop(cluster);
+    let said = run(line("standby promote", &second.nodes[0])).success();
+    assert!(time_after(&said, "whole up to ") >= ended_ms, "{said}");
+    assert_same(&expected, &facts(primaries(&second)));
+    second.client().call(&["SET", "key", "1"]).unwrap().ok();
+}
+
+#[test]
+fn indexes_functions_and_a_flushed_shard_reach_a_standby_cluster() {
+    let folder = TempDir::new().unwrap();
+    let archive = text(folder.path());
+    let cluster =
+        Cluster::create((0..3).map(|_| node(Launch::eagledb())).collect()).without_failures();
+    let second = two_shards(standby());
+    let define = |index: &str, library: &str| {
+        must(
+            &mut cluster.nodes[0].client(),
+            &format!("FT.CREATE {index} SCHEMA title TEXT"),
+        );
+        let code = format!(
+            "#!lua name={library}\nredis.register_function('{library}', function() return 7 end)"
+        );
+        for node in &cluster.nodes {
+            assert_eq!(
+                node.client().call(&["FUNCTION", "LOAD", &code]).error(),
+                None
+            );
+        }
+    };
+    let agree = || {
+        wait_applied(&mut second.nodes[0].client());
+        let expected = facts(primaries(&cluster));
+        wait_until("the definitions to spread", LONG, || {
+            let indexes = |node: &Server| node.client().call(&["FT._LIST"]).items().len();
+            second
+                .nodes
+                .iter()
+                .all(|node| indexes(node) == indexes(&cluster.nodes[0]))
+        });
+        assert_same(&expected, &facts(primaries(&second)));
+    };
+    define("early", "one");
+    let _archiver = start_archiver(&cluster.nodes[0], archive, &[]);
+    let mut follower = start_follower(&second.nodes[0], archive, &[]);
+    follower.wait_said("The standby has");
+    define("late", "two");
+    let mut client = cluster.client();
+    for key in 0..30 {
+        client
+            .call(&["HSET", &key.to_string(), "title", "sky"])
+            .unwrap();
+    }
+    agree();
+    for index in ["early", "late"] {
+        let found = must(
+            &mut second.nodes[1].client(),
+            &format!("FT.SEARCH {index} sky LIMIT 0 0"),
+        );
+        assert_eq!(found.items()[0].int(), 30);
+    }
+    let refusal = moves::begin(&mut second.nodes[0].client(), (0, 9), &second.id(1));
+    assert!(refusal.expect_error().contains("standby"));
+
+    must(&mut cluster.nodes[1].client(), "FLUSHALL");
+    follower.wait_said("a shard has been flushed");
+    follower.wait_said("The standby has");
+    agree();
+}

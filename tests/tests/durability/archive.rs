@@ -1,0 +1,432 @@
+//! The archive of a single server, `restore --at`, and the commands of `eagle-server/docs/archive.md`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use eagledb_tests::admin;
+use eagledb_tests::archives::{
+    assert_same, facts, now_ms, restore, shown, standby, start_archiver, start_follower, text,
+    time_after, wait_applied, wait_archived,
+};
+use eagledb_tests::examples::{EXAMPLES, LIBRARY, SCRIPT, words};
+use eagledb_tests::monitoring::{Watched, metric};
+use eagledb_tests::pages::{Page, Reader};
+use eagledb_tests::replicas::{LONG, fill, follow, generate};
+use eagledb_tests::sketches::must;
+use eagledb_tests::{Launch, Line, Server, wait_until};
+use rustix::process::Signal;
+use tempfile::TempDir;
+
+/// All files below a folder, sorted.
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let below = |path: PathBuf| match path.is_dir() {
+        true => files(&path),
+        false => vec![path],
+    };
+    let mut files: Vec<PathBuf> = entries.flat_map(|entry| below(entry.path())).collect();
+    files.sort();
+    files
+}
+
+fn get(server: &Server, key: &str) -> Option<String> {
+    let reply = server.client().call(&["GET", key]);
+    (!reply.is_nil()).then(|| reply.text())
+}
+
+/// The value of a key at a time.
+fn value_at(archive: &str, time_ms: u64, key: &str) -> Option<String> {
+    let target = Launch::eagledb().start();
+    restore(&target, archive, &shown(time_ms), &[]).success();
+    get(&target, key)
+}
+
+#[test]
+fn the_page_leads_from_a_flushall_back_to_the_data() {
+    let server = Launch::eagledb().start();
+    fill(&server);
+    let mut reader = Reader::new(&[], &["/var/backups/shop"]);
+    reader.replace("6379", server.port());
+    let archive = reader.path().join("shop");
+    let _archiver = start_archiver(&server, text(&archive), &[]);
+    let mut client = server.client();
+    must(&mut client, "SET after-the-snapshot 1");
+    let expected = facts([server.client()]);
+    wait_archived(&mut client);
+    must(&mut client, "FLUSHALL");
+    must(&mut client, "SET after-the-mistake 1");
+    wait_archived(&mut client);
+
+    let block = Page("archive.md").block("undo a flushall");
+    assert_eq!(block.len(), 3);
+    let found = reader.follow(&block[..1]);
+    assert!(found.contains("FLUSHALL in database 0"), "{found}");
+    reader.replace("2026-03-01T14:30:07.200Z", shown(time_after(&found, "")));
+    reader.follow(&block[1..]);
+    assert_same(&expected, &facts([server.client()]));
+}
+
+#[test]
+fn every_command_reaches_a_restore_and_a_standby() {
+    let folder = TempDir::new().unwrap();
+    let (server, archive) = (Launch::eagledb().start(), text(folder.path()));
+    let _archiver = start_archiver(&server, archive, &[]);
+    let second = standby().start();
+    let mut follower = start_follower(&second, archive, &[]);
+    follower.wait_said("The standby has 0 keys");
+
+    generate(&server, 1, 2000);
+    fill(&server);
+    let mut client = server.client();
+    client.call(&["SCRIPT", "LOAD", SCRIPT]);
+    client.call(&["FUNCTION", "LOAD", LIBRARY]);
+    for (number, example) in EXAMPLES.iter().enumerate() {
+        for line in example.split("; ") {
+            client.call(&words(line, |_| format!("{number}:")));
+        }
+    }
+    for line in [
+        "FT.CREATE books PREFIX 1 book: SCHEMA title TEXT",
+        "FT.CREATE gone SCHEMA title TEXT",
+        "FT.DROPINDEX gone",
+        "HSET book:1 title sky",
+        "SWAPDB 1 2",
+    ] {
+        must(&mut client, line);
+    }
+    // No key or field may expire between the comparisons.
+    let script = "for _, key in ipairs(redis.call('KEYS', '*')) do \
+                  if redis.call('PTTL', key) > 0 then redis.call('PEXPIRE', key, 9000000) end end";
+    for db in 0..16 {
+        must(&mut client, &format!("SELECT {db}"));
+        assert_eq!(client.call(&["EVAL", script, "0"]).error(), None);
+    }
+    wait_applied(&mut second.client());
+    let expected = facts([server.client()]);
+    assert!(expected.len() > 300, "{}", expected.len());
+    assert_same(&expected, &facts([second.client()]));
+    assert_eq!(
+        must(&mut second.client(), "FT.SEARCH books sky").items()[0].int(),
+        1
+    );
+    follower.signal(Signal::TERM);
+    let said = follower.finish().success();
+    assert_eq!(said.matches("is loaded").count(), 1, "{said}");
+    assert!(!said.contains("Warning"), "{said}");
+
+    let target = Launch::eagledb().start();
+    restore(&target, archive, "latest", &[]).success();
+    assert_same(&expected, &facts([target.client()]));
+}
+
+#[test]
+fn a_missing_cut_or_altered_object_is_named_before_anything_changes() {
+    let folder = TempDir::new().unwrap();
+    let (server, archive) = (Launch::eagledb().start(), text(folder.path()));
+    fill(&server);
+    let archiver = start_archiver(&server, archive, &[]);
+    for _ in 0..2 {
+        must(&mut server.client(), "INCR count");
+        wait_archived(&mut server.client());
+    }
+    archiver.signal(Signal::TERM);
+    archiver.finish().success();
+    admin::run(&["archive", "verify", archive]).success();
+
+    let target = Launch::eagledb().start();
+    must(&mut target.client(), "SET precious 1");
+    let segments = files(&folder.path().join("log"));
+    let snapshots = files(&folder.path().join("snapshots"));
+    for path in [&snapshots[0], &segments[segments.len() - 2]] {
+        let whole = fs::read(path).unwrap();
+        let mut altered = whole.clone();
+        altered[whole.len() / 2] ^= 1;
+        let other = fs::read(&segments[0]).unwrap();
+        for damaged in [
+            None,
+            Some(&whole[..whole.len() - 1]),
+            Some(&altered),
+            Some(&other),
+        ] {
+            match damaged {
+                None => fs::remove_file(path).unwrap(),
+                Some(bytes) => fs::write(path, bytes).unwrap(),
+            }
+            let said = restore(&target, archive, "latest", &["--replace"]).failure();
+            assert!(said.contains(text(path)), "{said}");
+            assert!(said.contains("Nothing was changed"), "{said}");
+            let said = admin::run(&["archive", "verify", archive]).failure();
+            assert!(said.contains(text(path)), "{said}");
+        }
+        fs::write(path, whole).unwrap();
+    }
+    assert_eq!(target.client().call(&["DBSIZE"]).int(), 1);
+    restore(&target, archive, "latest", &["--replace"]).success();
+    assert_eq!(get(&target, "count").as_deref(), Some("2"));
+}
+
+#[test]
+fn an_archive_has_one_source_one_writer_and_one_key() {
+    let folder = TempDir::new().unwrap();
+    let (archive, key_file) = (folder.path().join("archive"), folder.path().join("key"));
+    fs::write(&key_file, "0123456789abcdef".repeat(4) + "\n").unwrap();
+    let (archive, key) = (text(&archive), ["--key-file", text(&key_file)]);
+    let server = Launch::eagledb().start();
+    let first = start_archiver(&server, archive, &key);
+    must(&mut server.client(), "SET name a-secret-value");
+    wait_archived(&mut server.client());
+    for path in files(Path::new(archive)) {
+        let bytes = fs::read(path).unwrap_or_default();
+        assert!(memchr::memmem::find(&bytes, b"a-secret-value").is_none());
+    }
+    let said = admin::run(&["archive", "list", archive]).failure();
+    assert!(said.contains("it is encrypted; give --key-file"), "{said}");
+
+    let run = |server: &Server, place: &str| {
+        let port = server.port().to_string();
+        admin::run(&["archive", "run", place, "-p", &port, key[0], key[1]]).failure()
+    };
+    let stranger = Launch::eagledb().start();
+    let said = run(&stranger, archive);
+    assert!(said.contains("of another server or cluster"), "{said}");
+    let said = run(&stranger, text(folder.path()));
+    assert!(said.contains("is no archive"), "{said}");
+
+    first.signal(Signal::STOP);
+    must(&mut server.client(), "SET name later");
+    let _second = start_archiver(&server, archive, &key);
+    first.signal(Signal::CONT);
+    let said = first.finish().failure();
+    assert!(said.contains("another archiver is writing"), "{said}");
+    wait_archived(&mut server.client());
+    restore(&stranger, archive, "latest", &key).success();
+    assert_eq!(get(&stranger, "name").as_deref(), Some("later"));
+    let said = admin::run(&["archive", "list", archive, key[0], key[1]]).success();
+    assert!(!said.contains("GAP"), "{said}");
+}
+
+#[test]
+fn a_stalled_archiver_delays_no_client_and_leaves_a_gap_that_is_shown_and_closed() {
+    let folder = TempDir::new().unwrap();
+    let small = Launch::eagledb().option("pool-log-size", "64kb");
+    let watched = Watched::start(small.option("repl-backlog-size", "64kb"));
+    let (server, archive) = (&watched.server, text(folder.path()));
+    let mut archiver = start_archiver(server, archive, &[]);
+    let mut client = server.client();
+    must(&mut client, "SET stage before");
+    let before_ms = wait_archived(&mut client);
+    assert_eq!(
+        client.call(&["WAIT", "1", "1"]).int(),
+        0,
+        "it is no replica"
+    );
+
+    archiver.signal(Signal::STOP);
+    let (value, stalled_ms) = ("x".repeat(10_000), now_ms());
+    wait_until("the backlog to move on", LONG, || {
+        client.pipeline(&vec![vec!["SET", "filler", &value]; 30]);
+        now_ms() > stalled_ms + 2500
+    });
+    must(&mut client, "SET stage after");
+    archiver.signal(Signal::CONT);
+    archiver.wait_said("its backlog has moved on");
+    archiver.wait_said("has a GAP");
+    let after_ms = wait_archived(&mut client);
+    watched.wait_finding("archive_gap", "warning", true);
+    assert_eq!(metric(watched.port(), "eagledb_archive_gaps"), 1.0);
+    let said = admin::run(&["archive", "list", archive]).success();
+    assert_eq!(said.matches("GAP").count(), 1, "{said}");
+
+    let target = Launch::eagledb().start();
+    let said = restore(&target, archive, &shown(stalled_ms + 2000), &[]).failure();
+    assert!(said.contains("has a gap between"), "{said}");
+    assert_eq!(
+        value_at(archive, before_ms, "stage").as_deref(),
+        Some("before")
+    );
+    assert_eq!(
+        value_at(archive, after_ms, "stage").as_deref(),
+        Some("after")
+    );
+}
+
+#[test]
+fn writes_without_marks_are_a_gap_and_a_restart_with_marks_is_none() {
+    let folder = TempDir::new().unwrap();
+    let archive = text(folder.path());
+    let mut server = Launch::eagledb().option("archive-mode", "yes").start();
+    let archiver = start_archiver(&server, archive, &[]);
+    archiver.signal(Signal::STOP);
+    server.kill9();
+    server.start();
+    let wait_ms = |ms| {
+        let until_ms = now_ms() + ms;
+        wait_until("a later instant", LONG, || now_ms() > until_ms);
+        now_ms()
+    };
+    must(&mut server.client(), "SET stage restarted");
+    let restarted_ms = wait_ms(200);
+    must(&mut server.client(), "SET stage marked");
+    must(&mut server.client(), "CONFIG SET archive-mode no");
+    let unmarked_ms = wait_ms(1500);
+    must(&mut server.client(), "SET stage unmarked");
+    archiver.signal(Signal::CONT);
+    let last_ms = wait_archived(&mut server.client());
+
+    assert_eq!(
+        value_at(archive, restarted_ms, "stage").as_deref(),
+        Some("restarted")
+    );
+    let said = restore(
+        &Launch::eagledb().start(),
+        archive,
+        &shown(unmarked_ms),
+        &[],
+    )
+    .failure();
+    assert!(said.contains("has a gap between"), "{said}");
+    assert_eq!(
+        value_at(archive, last_ms, "stage").as_deref(),
+        Some("unmarked")
+    );
+}
+
+#[test]
+fn retention_deletes_old_objects_and_keeps_what_the_kept_instants_need() {
+    let folder = TempDir::new().unwrap();
+    let (server, archive) = (Launch::eagledb().start(), text(folder.path()));
+    let archiver = start_archiver(
+        &server,
+        archive,
+        &["--keep", "3s", "--snapshot-every", "2s"],
+    );
+    let first = [
+        &files(&folder.path().join("log")),
+        &files(&folder.path().join("snapshots")),
+    ];
+    let first = first.map(|files| files[0].clone());
+    let mut counted = Vec::new();
+    wait_until("the first objects to be deleted", 2 * LONG, || {
+        let count = must(&mut server.client(), "INCR count").int();
+        counted.push((wait_archived(&mut server.client()), count));
+        first.iter().all(|path| !path.exists())
+    });
+    archiver.signal(Signal::TERM);
+    let ended_ms = time_after(&archiver.finish().success(), "The archive ends at ");
+    let said = admin::run(&["archive", "verify", archive]).success();
+    let from_ms = time_after(&said, "Restorable from ");
+    assert!(from_ms <= ended_ms - 2000, "{said}");
+    for (instant_ms, count) in counted.into_iter().filter(|(ms, _)| *ms >= from_ms) {
+        assert_eq!(
+            value_at(archive, instant_ms, "count"),
+            Some(count.to_string())
+        );
+    }
+    let said = restore(
+        &Launch::eagledb().start(),
+        archive,
+        &shown(from_ms - 100),
+        &[],
+    )
+    .failure();
+    assert!(said.contains("the archive begins at"), "{said}");
+}
+
+#[test]
+fn a_pattern_users_and_settings_can_be_restored_and_a_key_s_changes_found() {
+    let folder = TempDir::new().unwrap();
+    let (server, archive) = (Launch::eagledb().start(), text(folder.path()));
+    let mut client = server.client();
+    must(&mut client, "ACL SETUSER clerk on >word ~cart:* +get");
+    must(&mut client, "CONFIG SET maxmemory-policy allkeys-lru");
+    let _archiver = start_archiver(&server, archive, &["--users", "--settings"]);
+    for line in [
+        "SET draft 1",
+        "RENAME draft cart:1",
+        "SET other 1",
+        "SET cart:2 1 PX 4000",
+    ] {
+        must(&mut client, line);
+    }
+    wait_archived(&mut client);
+    must(&mut client, "SET cart:1 wrong");
+    must(&mut client, "SET other 2");
+    wait_until("a key to expire", LONG, || get(&server, "cart:2").is_none());
+    wait_archived(&mut client);
+
+    let said = admin::run(&["archive", "find", archive, "--key", "cart:1"]).success();
+    let lines: Vec<&str> = said.lines().collect();
+    assert!(
+        lines.len() == 2 && lines[0].contains("RENAME \"cart:1\""),
+        "{said}"
+    );
+    let at = shown(time_after(lines[1], ""));
+    let said = restore(&server, archive, &at, &["--match", "cart:*"]).failure();
+    assert!(said.contains("--merge"), "{said}");
+    restore(&server, archive, &at, &["--match", "cart:*", "--merge"]).success();
+    let values = ["cart:1", "cart:2", "other"].map(|key| get(&server, key));
+    assert_eq!(values, [Some("1".to_owned()), None, Some("2".to_owned())]);
+
+    let target = Launch::eagledb().start();
+    restore(&target, archive, "latest", &["--users", "--settings"]).success();
+    // As in Redis, a user that was reset shows one more flag.
+    let shown = |server: &Server| {
+        let replies = ["ACL LIST", "CONFIG GET maxmemory-policy"]
+            .map(|line| must(&mut server.client(), line));
+        format!("{replies:?}").replace(" sanitize-payload", "")
+    };
+    assert_eq!(shown(&target), shown(&server));
+}
+
+#[test]
+fn writes_that_a_failover_has_discarded_stay_discarded() {
+    let folder = TempDir::new().unwrap();
+    let archive = text(folder.path());
+    let at_once = || Launch::eagledb().option("repl-diskless-sync-delay", "0");
+    let (mut primary, replica) = (at_once().start(), at_once().start());
+    let line = Line::to(primary.port());
+    must(
+        &mut replica.client(),
+        &format!("REPLICAOF 127.0.0.1 {}", line.port()),
+    );
+    eagledb_tests::replicas::wait_linked(&replica);
+    let mut archiver = start_archiver(&primary, archive, &[]);
+    let second = standby().start();
+    let mut follower = start_follower(&second, archive, &[]);
+    let mut client = primary.client();
+    must(&mut client, "SET kept 1");
+    assert_eq!(client.call(&["WAIT", "1", "0"]).int(), 1);
+    wait_archived(&mut replica.client());
+
+    line.hold();
+    must(&mut client, "SET discarded 1");
+    let between_ms = wait_applied(&mut second.client());
+    assert_eq!(
+        value_at(archive, between_ms, "discarded").as_deref(),
+        Some("1")
+    );
+    primary.kill9();
+    must(&mut replica.client(), "REPLICAOF NO ONE");
+    must(&mut replica.client(), "SET later 1");
+    archiver.wait_said("The failover has discarded");
+    follower.wait_said("it has writes that a failover has discarded");
+    let last_ms = wait_applied(&mut second.client());
+
+    assert_same(&facts([replica.client()]), &facts([second.client()]));
+    for (time_ms, keys) in [(between_ms, 1), (last_ms, 2)] {
+        let target = Launch::eagledb().start();
+        restore(&target, archive, &shown(time_ms), &[]).success();
+        assert_eq!(target.client().call(&["DBSIZE"]).int(), keys);
+        assert_eq!(get(&target, "discarded"), None);
+    }
+    let said = admin::run(&["archive", "verify", archive]).success();
+    assert!(!said.contains("GAP"), "{said}");
+
+    // The former primary comes back, and is followed again after a handover.
+    primary.start();
+    follow(&primary, &replica);
+    eagledb_tests::replicas::wait_online(&replica);
+    wait_archived(&mut primary.client());
+    must(&mut replica.client(), "FAILOVER");
+    archiver.wait_said(&format!("{} continues track 1.", primary.address()));
+}
