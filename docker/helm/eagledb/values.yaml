@@ -37,6 +37,32 @@ serviceMonitor:
   enabled: false
   labels: {}
 
+# A continuous archive of the cluster. A standby writes none.
+archive:
+  # s3://BUCKET/PREFIX
+  url: ""
+  keep: 7d
+  snapshotEvery: 24h
+  # A Secret whose keys become variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
+  environmentSecret: ""
+  # For a web identity.
+  serviceAccountName: ""
+  # A Secret whose key `key` encrypts the archive.
+  keySecret: ""
+  resources: {}
+
+# The archive of another cluster, which the installation restores. The pod needs scratch space for three times the data.
+fromArchive:
+  url: ""
+  at: latest
+  # Follow the archive instead, and refuse writes. After `eagledb standby promote`, set this to false.
+  standby: false
+  delay: 0s
+  environmentSecret: ""
+  serviceAccountName: ""
+  keySecret: ""
+  resources: {}
+
 # The field of the pod that is its availability zone. A replica avoids the zone of its primary.
 # Where pods have the label, use metadata.labels['topology.kubernetes.io/zone'].
 zoneField: spec.nodeName

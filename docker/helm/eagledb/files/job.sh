@@ -4,6 +4,7 @@
 #   prepare   before an upgrade: gives the nodes the new secrets, and drains the pods that will be deleted
 #   reshape   after an upgrade: makes shards of the new pods
 #   check     helm test
+#   run       waits for the cluster, and runs the command of eagledb that follows
 #
 # A pod is named by its number. No secret appears on a command line.
 set -euo pipefail
@@ -196,7 +197,16 @@ scale() {
   fail "The cluster does not have its new shape yet. Repeat the upgrade to continue."
 }
 
+is_up() {
+  obstacle="the cluster is not up."
+  [[ $(field cluster_state 0 cluster info) == ok ]]
+}
+
 case $1 in
+  run)
+    wait_for 3600 is_up
+    exec eagledb "${@:2}" --host "$NAME-0.$DOMAIN" --port 6379 "${tls[@]}"
+    ;;
   prepare)
     # Some deployment tools run this job before the installation too. Then DNS works, and knows no pod.
     if ! getent hosts "$DOMAIN" >/dev/null && getent hosts "kubernetes.default.${DOMAIN#*.*.}" >/dev/null && ! log_in 0; then

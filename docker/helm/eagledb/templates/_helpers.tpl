@@ -54,6 +54,12 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- with include "eagledb.maxmemory" . -}}
 {{- $args = concat $args (list "--maxmemory" .) -}}
 {{- end -}}
+{{- if (.Values.archive).url -}}
+{{- $args = concat $args (list "--archive-mode" "yes") -}}
+{{- end -}}
+{{- if (.Values.fromArchive).standby -}}
+{{- $args = concat $args (list "--standby-mode" "yes") -}}
+{{- end -}}
 {{- if .Values.passwordSecret -}}
 {{- $args = concat $args (list "--requirepass" "$(REDISCLI_AUTH)" "--masterauth" "$(REDISCLI_AUTH)") -}}
 {{- end -}}
