@@ -17,9 +17,11 @@ struct Bucket<K, V> {
     newest: Tick,
 }
 
+type Buckets<K, V> = [Option<Arc<Bucket<K, V>>>; BUCKETS];
+
 #[derive(Clone)]
 pub(super) struct SharedMap<K, V> {
-    buckets: Arc<[Option<Arc<Bucket<K, V>>>; BUCKETS]>,
+    buckets: Arc<Buckets<K, V>>,
     len: usize,
     tick: Tick,
 }

@@ -52,6 +52,9 @@ pub enum JournalNote {
     Slot(u16),
 }
 
+/// The database and the name of a definition that has changed.
+type Redefined = (u8, Vec<u8>);
+
 /// A note with its place in the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -73,8 +76,8 @@ pub(in crate::store) struct Journal {
     definitions_version: AtomicU64,
     /// The version that the last change of whole databases has set.
     databases_version: AtomicU64,
-    /// For each of the last versions, the database and the name of the definition that has changed.
-    redefined: Mutex<VecDeque<(u8, Vec<u8>)>>,
+    /// The change of each of the last versions.
+    redefined: Mutex<VecDeque<Redefined>>,
     /// Boxed, so that its writers do not share a line with the flags that all commands read.
     notes: Box<Mutex<Notes>>,
 }
@@ -290,7 +293,7 @@ impl Keyspace {
 
     /// The present version, and the databases and names of the definitions that may have changed since `version`; `None` if any
     /// may have.
-    pub fn redefined_since(&self, version: u64) -> (u64, Option<Vec<(u8, Vec<u8>)>>) {
+    pub fn redefined_since(&self, version: u64) -> (u64, Option<Vec<Redefined>>) {
         let redefined = self.journal.redefined.lock();
         let present = self.definitions_version();
         let first = redefined

@@ -36,7 +36,7 @@ use zeroize::Zeroizing;
 
 #[derive(Subcommand)]
 pub enum Action {
-    Run(run::Run),
+    Run(Box<run::Run>),
     List(inspect::List),
     Find(inspect::Find),
     Verify(inspect::Verify),

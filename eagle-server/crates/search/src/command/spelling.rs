@@ -29,6 +29,9 @@ pub(super) struct Spellcheck {
 /// For each similar word, the number of its documents and whether it is in the wanted fields.
 type Similar = BTreeMap<Vec<u8>, (u64, bool)>;
 
+/// A word, and the number of its documents.
+type Suggestion = (Vec<u8>, u64);
+
 fn list_words(node: &Node, words: &mut Vec<(Vec<u8>, TextFields)>) {
     if let Node::Text {
         fields,
@@ -118,14 +121,14 @@ impl Spellcheck {
         Ok(part)
     }
 
-    /// The suggestions for a word with the numbers of their documents, the best first. `None`: the word is spelled well.
+    /// The suggestions for a word, the best first. `None`: the word is spelled well.
     fn suggest(
         &self,
         word: &[u8],
         mut similar: Similar,
         dictionaries: &[Dictionary],
         budget: &mut Budget,
-    ) -> Result<Option<Vec<(Vec<u8>, u64)>>, Error> {
+    ) -> Result<Option<Vec<Suggestion>>, Error> {
         if similar.contains_key(word) {
             return Ok(None);
         }

@@ -100,13 +100,11 @@ fn a_temporary_index_keeps_its_time() {
 
 #[test]
 fn a_refusal_names_the_index_and_the_feature() {
-    for (flags, field, feature) in [(83, "32 0 0 7", "coordinate system 7")] {
-        let record = items(&format!("1 i {flags} 1 f 0 {field} {RULE} 0 0 0"));
-        assert_eq!(
-            redis_indexes(26, &record).unwrap_err(),
-            format!("index 'i': {feature} is not supported")
-        );
-    }
+    let record = items(&format!("1 i 83 1 f 0 32 0 0 7 {RULE} 0 0 0"));
+    assert_eq!(
+        redis_indexes(26, &record).unwrap_err(),
+        "index 'i': coordinate system 7 is not supported"
+    );
     assert!(
         redis_indexes(28, &items(FULL))
             .unwrap_err()
