@@ -59,15 +59,6 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
         Reason::ReplicaBehind => {
             "Wait while it synchronises. If this lasts, check the replica's load, its log and the network."
         }
-        Reason::ArchiveBehind => {
-            "Check that `eagledb archive run` is running, and read its warnings. If nothing is archived any more, set archive-mode to no."
-        }
-        Reason::ArchiveGap => {
-            "A larger repl-backlog-size bridges longer delays of the archiver and its store."
-        }
-        Reason::StandbyBehind => {
-            "Check that `eagledb standby follow` and the archiver are running, and read their warnings."
-        }
         Reason::Paused => "Wait, or send CLIENT UNPAUSE.",
     }
 }

@@ -79,9 +79,6 @@ reasons! {
     ShardWithoutReplica "shard_without_replica" "a shard has no replica",
     ReplicaLost "replica_lost" "a replica is gone",
     ReplicaBehind "replica_behind" "a replica is behind",
-    ArchiveBehind "archive_behind" "the archive is behind",
-    ArchiveGap "archive_gap" "the archive has a gap",
-    StandbyBehind "standby_behind" "the standby is behind",
     Paused "paused" "clients are paused",
 }
 

@@ -10,7 +10,8 @@ use std::io::{self, Write};
 use std::path::Path;
 
 pub enum Place {
-    Folder(Folder, Vec<Draft>),
+    /// The drafts are dropped first, as only an empty folder is removed.
+    Folder(Vec<Draft>, Folder),
     Bucket(Store, Vec<Box<dyn Upload>>),
 }
 
@@ -21,7 +22,7 @@ impl Place {
         if !is_url(&text) {
             let folder = Folder::claim(location);
             let folder = folder.map_err(|error| io::Error::other(format!("{text}: {error}")))?;
-            return Ok(Place::Folder(folder, Vec::new()));
+            return Ok(Place::Folder(Vec::new(), folder));
         }
         let store = Store::open(&text, waiting::is_interrupted)?;
         if !store.list("")?.is_empty() {
@@ -38,7 +39,7 @@ impl Place {
         names: impl Iterator<Item = &'n str>,
     ) -> io::Result<Vec<&mut (dyn Write + Send)>> {
         Ok(match self {
-            Place::Folder(folder, drafts) => {
+            Place::Folder(drafts, folder) => {
                 *drafts = names
                     .map(|name| folder.draft(name))
                     .collect::<Result<_, _>>()?;
@@ -56,7 +57,7 @@ impl Place {
     /// The files must have been begun in the order of the manifest.
     pub fn complete(self, manifest: &Manifest) -> io::Result<()> {
         let (store, uploads) = match self {
-            Place::Folder(folder, drafts) => return folder.complete(drafts, manifest),
+            Place::Folder(drafts, folder) => return folder.complete(drafts, manifest),
             Place::Bucket(store, uploads) => (store, uploads),
         };
         let names: Vec<String> = manifest.files.iter().map(|it| it.name.clone()).collect();
