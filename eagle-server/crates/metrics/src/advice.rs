@@ -57,7 +57,8 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
             "Read the replica's log, and let it synchronise in full before you rely on it."
         }
         Reason::ReplicaBehind => {
-            "Wait while it synchronises. If this lasts, check the replica's load, its log and the network."
+            "Wait while it synchronises. If this lasts, check the replica's load, its log and the network. For an archive or a \
+             standby, read the warnings of `eagledb archive run` and `eagledb standby follow`."
         }
         Reason::Paused => "Wait, or send CLIENT UNPAUSE.",
     }

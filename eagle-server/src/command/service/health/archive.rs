@@ -1,4 +1,5 @@
 //! Checks of the archive that this node writes to or follows. They rest on the reports of `eagledb archive` and `eagledb standby`.
+//! Both are copies like a replica, and share its reason: the released list of reasons cannot grow.
 
 use super::Case;
 use eagle_metrics::health::{Finding, Reason};
@@ -9,53 +10,56 @@ const BEHIND_MS: u64 = 30_000;
 /// For so long a gap is shown after its end.
 const GAP_SHOWN_MS: u64 = 3_600_000;
 
+pub(super) const CHECKS: [fn(&Case<'_>) -> Option<Finding>; 3] = [behind, gap, standby];
+
 fn is_archived(case: &Case<'_>) -> bool {
     case.node.config.added().load().archive.archive_mode && !case.node.is_standby()
 }
 
-pub(super) fn behind(case: &Case<'_>) -> Option<Finding> {
+fn behind(case: &Case<'_>) -> Option<Finding> {
     let report = *case.node.archiving().report.lock();
     let lag_ms = report.archive_lag_ms();
     (is_archived(case) && lag_ms > BEHIND_MS).then(|| {
         let detail = match report.archived_ms {
             0 => "archive-mode is on, but `eagledb archive` has reported no instant that can be restored.".to_owned(),
             _ => format!(
-                "The last {} s cannot be restored. The output of `eagledb archive` has the cause.",
+                "The archive lacks the last {} s. The output of `eagledb archive` has the cause.",
                 lag_ms / 1000
             ),
         };
-        Finding::warning(Reason::ArchiveBehind, detail)
+        Finding::warning(Reason::ReplicaBehind, detail)
     })
 }
 
-pub(super) fn gap(case: &Case<'_>) -> Option<Finding> {
+fn gap(case: &Case<'_>) -> Option<Finding> {
     let ended_ms = case.node.archiving().report.lock().gap_end_ms;
     let age_ms = case.now_ms.saturating_sub(ended_ms);
     (is_archived(case) && age_ms < GAP_SHOWN_MS).then(|| {
         let detail = format!(
-            "It ended {} s ago. `eagledb archive list` shows the times that can be restored.",
+            "The archive has a gap, which ended {} s ago. `eagledb archive list` shows the times that can be restored.",
             age_ms / 1000
         );
-        Finding::warning(Reason::ArchiveGap, detail)
+        Finding::warning(Reason::ReplicaBehind, detail)
     })
 }
 
-pub(super) fn standby(case: &Case<'_>) -> Option<Finding> {
+fn standby(case: &Case<'_>) -> Option<Finding> {
     if !case.node.is_standby() {
         return None;
     }
     let archiving = case.node.archiving();
     if archiving.is_reloading.load(Ordering::Relaxed) {
-        let detail = "Its data are being loaded from the archive. Reads are refused with LOADING.";
-        return Some(Finding::warning(Reason::StandbyBehind, detail).sending_away(true));
+        let detail =
+            "This standby is being loaded from the archive. Reads are refused with LOADING.";
+        return Some(Finding::warning(Reason::ReplicaBehind, detail).sending_away(true));
     }
     let report = *archiving.report.lock();
     let lag_ms = report.standby_lag_ms();
     (lag_ms > report.delay_ms.saturating_add(BEHIND_MS)).then(|| {
         let detail = match report.applied_ms {
             0 => "standby-mode is on, but `eagledb standby` has reported no progress.".to_owned(),
-            _ => format!("Its data are {} s old.", lag_ms / 1000),
+            _ => format!("The data of this standby are {} s old.", lag_ms / 1000),
         };
-        Finding::warning(Reason::StandbyBehind, detail)
+        Finding::warning(Reason::ReplicaBehind, detail)
     })
 }

@@ -49,9 +49,6 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     cluster::failed,
     cluster::silent,
     cluster::bare_shards,
-    archive::behind,
-    archive::gap,
-    archive::standby,
 ];
 
 /// What is wrong with `node` now.
