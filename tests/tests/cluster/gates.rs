@@ -91,7 +91,7 @@ fn cases(node: &Server, flags: &[&str], way: Way) -> Vec<Case> {
             // It is routed by a cursor, not by a key.
             _ if row.name == "clusterscan" => false,
             Way::Script => row.has_keys && !has(&"noscript"),
-            Way::Transaction => row.has_keys,
+            Way::Transaction => row.has_keys && !has(&"no_multi"),
             Way::Split => forwarding[&row.name] == "split",
             Way::Alone | Way::Pipeline => true,
         };

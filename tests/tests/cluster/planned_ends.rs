@@ -56,7 +56,9 @@ fn a_valkey_primary_hands_its_slots_to_the_replica_that_it_has_chosen() {
     };
     let launches = vec![valkey, Launch::eagledb(), Launch::eagledb()];
     let mut cluster = Cluster::create(launches).without_failures();
-    let replicas = [(); 2].map(|()| cluster.add_replica(Launch::eagledb(), 0));
+    // On a slow machine, the spare replica would have time to move to a primary without one.
+    let staying = || Launch::eagledb().option("cluster-allow-replica-migration", "no");
+    let replicas = [(); 2].map(|()| cluster.add_replica(staying(), 0));
     cluster.wait_agreed();
     for replica in replicas {
         wait_linked(&cluster.nodes[replica]);

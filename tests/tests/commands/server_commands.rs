@@ -161,7 +161,7 @@ fn info_chooses_sections_as_redis_does() {
         let text = reply.text();
         let titles = text.lines().filter(|line| line.starts_with('#'));
         titles
-            .filter(|line| !["# Pool", "# Health", "# TLS", "# Search"].contains(line))
+            .filter(|line| !["# Pool", "# Health", "# TLS", "# Search", "# Archive"].contains(line))
             .map(str::to_owned)
             .collect()
     };

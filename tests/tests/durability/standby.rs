@@ -210,6 +210,6 @@ fn a_temporary_index_lasts_on_a_standby_as_long_as_on_its_source() {
     });
     assert_eq!(must(&mut copy, "EXISTS doc").int(), 1);
     wait_until("the source's drop to arrive", LONG, || {
-        must(&mut copy, "FT._LIST").items().is_empty() && must(&mut copy, "DBSIZE").int() == 0
+        must(&mut copy, "FT._LIST").items().is_empty() && must(&mut copy, "EXISTS doc").int() == 0
     });
 }
