@@ -1,6 +1,6 @@
 //! The points and polygons of GEOSHAPE fields, and their relations.
 //!
-//! The stored form of a shape is its [`Bounds`] and its rings. `FORMAT.md` of this crate specifies the bytes.
+//! The stored form of a shape is its `Bounds` and its rings. `FORMAT.md` of this crate specifies the bytes.
 
 mod ring;
 #[cfg(test)]
