@@ -389,7 +389,7 @@ fn the_page_on_clusters_is_followed_and_an_upgrade_loses_nothing() {
     let keys = std::thread::scope(|scope| {
         let writer = scope.spawn(|| write_keys(&ports, &stop));
         let upgraded = scope
-            .spawn(|| reader.follow(&PAGE.block("upgrade a local cluster")))
+            .spawn(|| reader.follow(&Page("upgrading.md").block("upgrade a local cluster")))
             .join();
         stop.store(true, Ordering::Relaxed);
         upgraded.unwrap();
