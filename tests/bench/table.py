@@ -30,7 +30,7 @@ from servers import free_ports, peers
 from workloads import applications, bullmq, cache, costly, sender, setups, specification
 from workloads.measuring import WARM_UP, Bench
 from workloads.model import WORK, Case
-from workloads.report import Report
+from workloads.report import NOT_REACHED, Report
 from workloads.sharing import in_series
 
 # With --minutes, each server is measured for a time between these, in seconds.
@@ -135,7 +135,7 @@ def main() -> None:
     ours, theirs = named(options.binaries), named([] if options.no_peers else options.peer or peers())
     if ours.keys() & theirs.keys():
         raise SystemExit("each server needs a name of its own")
-    report = Report(list(ours), list(theirs), left_out | {case.name: "the run ended before it" for case in cases})
+    report = Report(list(ours), list(theirs), left_out | {case.name: NOT_REACHED for case in cases})
     report.notes["command"] = f"`{shlex.join(sys.argv)}`"
     report.notes["machine"] = f"{os.cpu_count()} cores, load {os.getloadavg()[0]:.1f} at the start"
     options.out.mkdir(parents=True, exist_ok=True)

@@ -22,6 +22,7 @@ GROUPS: dict[str, Callable[[Case], bool]] = {
     "costly commands": lambda case: case.group == COSTLY,
 }
 THRESHOLDS = (1, 0.9, 0.7)
+NOT_REACHED = "the run ended before it"
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
@@ -120,6 +121,8 @@ class Report:
     def write(self, directory: Path) -> None:
         cases = [{"name": result.case.name, "group": result.case.group, "lua": result.case.is_lua, "scale": result.case.scale,
                   "figures": self.figures(result), "microseconds": microseconds(result.samples), "clients": result.clients,
+                  "held_out": result.case.is_held_out,
+                  "rounds": [{name: vars(sample) for name, sample in samples.items()} for samples in result.rounds],
                   "hit_rate": result.hit_rate, "samples": {name: vars(sample) for name, sample in result.samples.items()},
                   "replica_figures": self.ratios(at_replicas(result)), "failures": result.failures, "took": result.took} for result in self.results]
         content = {"notes": self.notes, "means": self.means(), "cases": cases, "memory": [asdict(row) for row in self.memory],

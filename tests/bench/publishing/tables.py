@@ -1,0 +1,190 @@
+"""Makes the manual's tables from saved results. In every ratio, more than 1 is better."""
+
+import json
+import re
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from statistics import geometric_mean, median
+from typing import Any
+
+from workloads.model import APPLICATIONS, CACHE, COSTLY, PACKAGE
+from workloads.report import NOT_REACHED, table
+
+from .parts import JOBS, OURS, PARTS, REDIS, RESTART, RESTART_KEYS, VALKEY
+
+# A case or a shape of data, as in table.json.
+Record = dict[str, Any]
+
+PRIMARY, REPLICA = "cpu", "replica_cpu"
+SETUPS = {"production": "production", "tls": "with TLS", "no-io-uring": "without io_uring"}
+REQUESTS = {"get": "GET", "set-ex": "SET with EX", "hset": "HSET of two fields", "mixed": "GET, SET and EXPIRE"}
+GROUPS: dict[str, Callable[[Record], bool]] = {
+    "**all**": lambda case: True,
+    "held out from tuning": lambda case: case["held_out"],
+    "open to tuning": lambda case: not case["held_out"],
+    "`redis-benchmarks-specification`": lambda case: case["group"] == PACKAGE,
+    "job queues, rate limiters, sessions": lambda case: case["group"] == APPLICATIONS,
+    "large values, costly commands": lambda case: case["group"] == COSTLY,
+    "a plain cache": lambda case: case["group"] == CACHE,
+    "Lua scripts, of any group": lambda case: case["lua"],
+}
+SHAPES = ("strings, 16-byte key, 8-byte value", "strings, 16-byte key, 200-byte value", "hashes of 5 small fields", "members of one zset")
+MARKED = re.compile(r"(<!-- figures: ([\w-]+) -->\n).*?(<!-- end of figures -->)", re.DOTALL)
+
+
+def number(value: float) -> str:
+    return f"{value:,.{0 if value >= 100 or value == 0 else 1 if value >= 10 else 2}f}"
+
+
+def with_spread(value: float, rounds: Sequence[float]) -> str:
+    return number(value) + (f" ({number(min(rounds))}–{number(max(rounds))})" if len(rounds) > 1 else "")
+
+
+def advantage(costs: dict[str, float]) -> float:
+    """The lower cost of the peers over ours."""
+    return min(costs[peer] for peer in (REDIS, VALKEY) if peer in costs) / costs[OURS]
+
+
+def mean_of(cases: Sequence[Record], clock: str = PRIMARY) -> str:
+    """The geometric mean of the cases, and that of each round. A case with fewer rounds counts in each with its whole figure."""
+    def figure(case: Record, turn: int | None) -> float:
+        samples = case["rounds"][turn] if turn is not None and len(case["rounds"]) == rounds else case["samples"]
+        return advantage({name: max(samples[name][clock], 1e-9) / samples[name]["requests"] for name in case["samples"]})
+
+    cases = [case for case in cases if clock == PRIMARY or OURS in case["replica_figures"]]
+    if not cases:
+        return "-"
+    rounds = max(len(case["rounds"]) for case in cases)
+    whole, *each = (geometric_mean(figure(case, turn) for case in cases) for turn in (None, *range(rounds)))
+    return with_spread(whole, each)
+
+
+def ratio_of(title: str, columns: Sequence[Sequence[float]]) -> str:
+    """The first column beside the best of the others. A figure is a cost unless its unit is a rate."""
+    ours, *others = columns
+    is_rate = title.endswith("/s")
+    best = sorted(others, key=median, reverse=is_rate)[0]
+    ratio = median(ours) / median(best) if is_rate else median(best) / median(ours)
+    overlap = min(ours) <= max(best) and min(best) <= max(ours)
+    return number(ratio) + (", within the spread" if overlap else "")
+
+
+class Results:
+    """A method returns an empty text if its part has no results."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.runs = {part: run for part in PARTS if (run := self.read(part, "run.json"))}
+
+    def read(self, part: str, file: str) -> Any:
+        path = self.directory / part / file
+        return json.loads(path.read_text()) if path.exists() else {}
+
+    def cases(self, part: str) -> list[Record]:
+        return [case for case in self.read(part, "table.json").get("cases", []) if OURS in case["figures"]]
+
+    def columns(self, part: str, title: str) -> list[list[float]]:
+        rounds = self.read(part, "rounds.json")
+        return [[found[name][title] for found in rounds] for name in rounds[0]] if rounds else []
+
+    def shapes(self) -> dict[str, dict[str, float]]:
+        rows = self.read("memory", "table.json").get("memory", [])
+        return {row["name"]: {name: cost["used"] for name, cost in row["costs"].items()} for row in rows}
+
+    def facts(self) -> str:
+        """Names the parts beside a fact only if they differ in it, as after one was repeated with another build."""
+        facts: dict[str, dict[str, list[str]]] = {}
+        for part, run in self.runs.items():
+            for subject, fact in run["facts"].items():
+                facts.setdefault(subject, {}).setdefault(fact, []).append(part)
+        rows = [(subject, "; ".join(fact if len(found) == 1 else f"{fact} ({', '.join(parts)})" for fact, parts in found.items()))
+                for subject, found in facts.items()]
+        if failed := [part for part, run in self.runs.items() if run["failure"]]:
+            rows.append(("incomplete parts", ", ".join(failed)))
+        return table(["", ""], rows) if rows else ""
+
+    def production(self) -> str:
+        setups, rows = [self.cases(part) for part in SETUPS], []
+        names = sorted({case["name"] for cases in setups for case in cases})
+        for clock, node in ((PRIMARY, "primary"), (REPLICA, "replica")):
+            rows.append([f"**{node}, geometric mean**", *(mean_of(cases, clock) for cases in setups)])
+            for name in names:
+                request, _, depth = name.removeprefix("cache-").partition("-pipeline-")
+                cells = [mean_of([case for case in cases if case["name"] == name], clock) for cases in setups]
+                if set(cells) != {"-"}:
+                    rows.append([f"{REQUESTS.get(request, request)}, {'no pipeline' if depth == '1' else f'pipeline of {depth}'}", *cells])
+        return table(["ratio of CPU time, 4 rounds", *SETUPS.values()], rows) if names else ""
+
+    def groups(self) -> str:
+        if not (cases := self.cases("cases")):
+            return ""
+        rows = [[title, len(members), mean_of(members), *(sum(case["figures"][OURS] < bound for case in members) for bound in (1, 0.9, 0.7))]
+                for title, belongs in GROUPS.items() if (members := list(filter(belongs, cases)))]
+        text = table(["ratio of CPU time, 2 rounds", "cases", "geometric mean", "below 1", "below 0.9", "below 0.7"], rows)
+        worst = min(cases, key=lambda case: case["figures"][OURS])
+        text += f"\nThe lowest ratio is {mean_of([worst])}, for `{worst['name']}`.\n"
+        content = self.read("cases", "table.json")
+        if failed := len(content["cases"]) - len(cases):
+            text += f"Cases without a ratio, because EagleDB or both peers refused or failed them: {failed}.\n"
+        if missed := list(content["not_run"].values()).count(NOT_REACHED):
+            text += (f"The run ended before {missed} further cases. Those of `redis-benchmarks-specification` run last and in a shuffled\n"
+                     "order, so the table has a random sample of them.\n")
+        return text
+
+    def memory(self) -> str:
+        if not (shapes := self.shapes()):
+            return ""
+        names, worst = (OURS, REDIS, VALKEY), min(shapes, key=lambda shape: advantage(shapes[shape]))
+        rows = [[shape + (" (the lowest ratio)" if shape == worst else ""),
+                 *(number(costs[name]) if name in costs else "-" for name in names), number(advantage(costs))]
+                for shape, costs in shapes.items() if shape in (*SHAPES, worst)]
+        rows.append([f"**median of {len(shapes)} shapes**", "", "", "", number(median(map(advantage, shapes.values())))])
+        return table(["bytes per key or element", *names, "ratio"], rows)
+
+    def archive(self) -> str:
+        path = self.directory / "archive" / "output.md"
+        output = path.read_text() if path.exists() else ""
+        return "\n".join(re.findall(r"(?m)(?:^\|.*\n)+", output))
+
+    def rounds(self, part: str) -> str:
+        if not (rounds := self.read(part, "rounds.json")):
+            return ""
+        names, rows = list(rounds[0]), []
+        for title in rounds[0][names[0]]:
+            columns = self.columns(part, title)
+            ratio = [ratio_of(title, columns)] if names[1:] else []
+            rows.append([title, *(with_spread(median(column), column) for column in columns), *ratio])
+        return table([f"{len(rounds)} rounds" if rounds[1:] else "1 round", *names, *(["ratio"] if names[1:] else [])], rows)
+
+    def headlines(self) -> Iterator[tuple[str, str]]:
+        if cases := self.cases("production"):
+            yield ("CPU time of a cache in production: cluster, replica, append-only file, `maxmemory`, ACL",
+                   f"primary {mean_of(cases)}, replica {mean_of(cases, REPLICA)}")
+        if cases := self.cases("cases"):
+            yield f"CPU time with default settings, mean of {len(cases)} workloads", mean_of(cases)
+        if slower := [case for case in cases if case["figures"][OURS] < 1]:
+            lowest = min(case["figures"][OURS] for case in slower)
+            yield f"the {len(slower)} of these workloads in which **EagleDB loses**", f"{mean_of(slower)}, at worst {number(lowest)}"
+        if shapes := self.shapes():
+            yield f"memory, median of {len(shapes)} shapes of data", number(median(map(advantage, shapes.values())))
+        for part, title, headline in (("tails", f"{JOBS['snapshot']}: worst, ms", "slowest write during a snapshot"),
+                                      ("restart", RESTART, f"first reply after kill -9, {RESTART_KEYS:,} keys")):
+            if columns := self.columns(part, title):
+                ours, *others = map(median, columns)
+                yield headline, f"{ratio_of(title, columns)}: {number(ours)} ms against {number(min(others))} ms"
+
+    def summary(self) -> str:
+        rows = list(self.headlines())
+        return table(["", "ratio"], rows) if rows else ""
+
+    def section(self, name: str) -> str:
+        special = {"facts": self.facts, "summary": self.summary, "production": self.production, "cases": self.groups,
+                   "memory": self.memory, "archive": self.archive}
+        return special[name]() if name in special else self.rounds(name)
+
+    def fill(self, page: str) -> str:
+        """Replaces every marked table, so that a page never mixes these results with older ones."""
+        def replace(marked: re.Match[str]) -> str:
+            return f"{marked[1]}\n{self.section(marked[2]).strip() or 'Not measured for this build.'}\n\n{marked[3]}"
+
+        return MARKED.sub(replace, page)
