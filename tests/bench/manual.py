@@ -33,7 +33,7 @@ from workloads.model import WORK
 
 PAGES = [BENCH.parent.parent / name for name in ("README.md", "eagle-server/docs/figures.md")]
 # A part is ended when it has taken so many seconds more than usual.
-PATIENCE = 75
+PATIENCE = 90
 
 
 def read_options() -> argparse.Namespace:
@@ -43,7 +43,7 @@ def read_options() -> argparse.Namespace:
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS), metavar="PART", help=", ".join(PARTS))
     parser.add_argument("--build", default="release build", help="what the page calls the binary (default: %(default)s)")
     parser.add_argument("--minutes", type=float, default=19.7, help="ends the run after this time (default: %(default)s)")
-    parser.add_argument("--table-minutes", type=float, default=9, help="for the part `cases` (default: %(default)s)")
+    parser.add_argument("--table-minutes", type=float, default=8.5, help="for the part `cases` (default: %(default)s)")
     parser.add_argument("--trial", action="store_true")
     parser.add_argument("--out", type=Path, help="the directory of the results (default: .work/manual, or .work/trial)")
     options = parser.parse_args()
@@ -69,7 +69,8 @@ def describe(programs: dict[str, str], build: str) -> dict[str, str]:
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30
     kernel = ".".join(platform.release().split(".")[:2])
     file_system = output("df", "--output=fstype", tempfile.gettempdir()).split()[-1]
-    versions = {name: re.findall(r"\d+\.\d+\.\d+", output(path, "--version"))[0] for name, path in programs.items()}
+    # EagleDB prints the version of its dialect first, and then its own.
+    versions = {name: re.findall(r"(?:v=|EagleDB )([\d.]+)", output(path, "--version"))[-1] for name, path in programs.items()}
     digest = hashlib.sha256(Path(programs[OURS]).read_bytes()).hexdigest()[:8]
     return {
         "machine": f"{processor.get('Model name', platform.machine())}, {cores}, {memory:.0f} GiB, Linux {kernel}, {file_system}",
@@ -82,7 +83,7 @@ def describe(programs: dict[str, str], build: str) -> dict[str, str]:
 def run_apart(work: Callable[[Run], None], run: Run, seconds: float) -> str | None:
     """Runs a part in a process group and a temporary directory of its own, so that it leaves nothing. Returns why it failed."""
     def child(directory: str) -> None:
-        os.setsid()
+        os.setpgid(0, 0)
         os.environ["TMPDIR"] = tempfile.tempdir = directory
         work(run)
 

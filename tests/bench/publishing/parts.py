@@ -63,7 +63,7 @@ def save(path: Path, content: object) -> None:
 
 
 def cache(setup: str, seconds: float, run: Run) -> None:
-    cases, seconds = ("^cache-set-ex", 0.1) if run.is_trial else ("^cache-", seconds)
+    cases, seconds = ("^cache-(get|set-ex)-pipeline-16", 0.1) if run.is_trial else ("^cache-", seconds)
     run.table("--parts=cpu", f"--setup={setup}", f"--cases={cases}", f"--seconds={seconds}", "--rounds=4")
 
 
@@ -155,16 +155,16 @@ def synchronisation(run: Run) -> None:
 
 # In the order of their importance, each with its usual seconds on two cores. An option gives those of `cases`.
 PARTS: dict[str, tuple[Callable[[Run], None], int | None]] = {
-    "production": (functools.partial(cache, "production", 1.2), 60),
-    "tls": (functools.partial(cache, "tls", 0.6), 45),
-    "no-io-uring": (functools.partial(cache, "no-io-uring", 0.6), 45),
+    "production": (functools.partial(cache, "production", 1.2), 85),
+    "tls": (functools.partial(cache, "tls", 0.6), 70),
+    "no-io-uring": (functools.partial(cache, "no-io-uring", 0.6), 70),
     "cases": (all_cases, None),
     "memory": (memory, 30),
     "tails": (large_jobs, 80),
-    "restart": (restart, 30),
+    "restart": (restart, 25),
     "disk": (disk_writes, 30),
     "archive": (archive, 120),
     "lossless": (lossless_failover, 50),
-    "indexes": (many_indexes, 80),
-    "sync": (synchronisation, 30),
+    "sync": (synchronisation, 25),
+    "indexes": (many_indexes, 75),
 }

@@ -153,7 +153,7 @@ class Results:
         for title in rounds[0][names[0]]:
             columns = self.columns(part, title)
             ratio = [ratio_of(title, columns)] if names[1:] else []
-            rows.append([title, *(with_spread(median(column), column) for column in columns), *ratio])
+            rows.append([title.replace(", us", ", µs"), *(with_spread(median(column), column) for column in columns), *ratio])
         return table([f"{len(rounds)} rounds" if rounds[1:] else "1 round", *names, *(["ratio"] if names[1:] else [])], rows)
 
     def headlines(self) -> Iterator[tuple[str, str]]:
