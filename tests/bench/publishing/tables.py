@@ -16,6 +16,7 @@ from .parts import JOBS, OURS, PARTS, REDIS, RESTART, RESTART_KEYS, VALKEY
 Record = dict[str, Any]
 
 PRIMARY, REPLICA = "cpu", "replica_cpu"
+CLOCK_STEP = 1e-9
 SETUPS = {"production": "production", "tls": "with TLS", "no-io-uring": "without io_uring"}
 REQUESTS = {"get": "GET", "set-ex": "SET with EX", "hset": "HSET of two fields", "mixed": "GET, SET and EXPIRE"}
 GROUPS: dict[str, Callable[[Record], bool]] = {
@@ -49,7 +50,9 @@ def mean_of(cases: Sequence[Record], clock: str = PRIMARY) -> str:
     """The geometric mean of the cases, and that of each round. A case with fewer rounds counts in each with its whole figure."""
     def figure(case: Record, turn: int | None) -> float:
         samples = case["rounds"][turn] if turn is not None and len(case["rounds"]) == rounds else case["samples"]
-        return advantage({name: max(samples[name][clock], 1e-9) / samples[name]["requests"] for name in case["samples"]})
+        # The same peer counts in all rounds, or noise would lower each round's figure. All servers get equally many requests.
+        peer = min(case["samples"].keys() & {REDIS, VALKEY}, key=lambda name: case["samples"][name][clock])
+        return max(samples[peer][clock], CLOCK_STEP) / max(samples[OURS][clock], CLOCK_STEP)
 
     cases = [case for case in cases if clock == PRIMARY or OURS in case["replica_figures"]]
     if not cases:
