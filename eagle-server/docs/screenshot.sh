@@ -42,7 +42,7 @@ use() {
 
 look() {
   chromium --headless "${sandbox[@]}" --disable-gpu --disable-quic --no-first-run --disable-background-networking \
-    --disable-component-update --disable-sync --user-data-dir="$work/browser" --window-size=1280,1130 --hide-scrollbars \
+    --disable-component-update --disable-sync --user-data-dir="$work/browser" --window-size=1280,1195 --hide-scrollbars \
     --virtual-time-budget=1500 "$@" "$page/" 2>"$work/errors"
 }
 
