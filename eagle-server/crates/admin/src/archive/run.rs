@@ -8,7 +8,7 @@ use super::members::Members;
 use super::source::{self, Survey};
 use super::times::{self, Trouble, log, shown};
 use crate::access::{Access, LongHelp};
-use crate::address::Address;
+use crate::backup::Seed;
 use crate::outcome::{EXIT_CODES, Failure, fail, warn};
 use crate::peer::Peer;
 use crate::waiting::{self, POLL};
@@ -45,12 +45,8 @@ const SWEEP_MS_MAX: u64 = 600_000;
 pub struct Run {
     #[command(flatten)]
     location: Location,
-    /// The host of the server, or of any node of the cluster.
-    #[arg(long, short, default_value = "127.0.0.1")]
-    host: String,
-    /// The port of that server.
-    #[arg(long, short, default_value_t = 6379)]
-    port: u16,
+    #[command(flatten)]
+    seed: Seed,
     /// The time between two snapshots of a shard. A restore replays the writes since the last one.
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = times::duration)]
     pub(super) snapshot_every: u64,
@@ -99,7 +95,7 @@ impl Run {
     pub fn run(&self) -> Result<(), Failure> {
         let archive = self.location.archive()?;
         let state = archive.state()?;
-        let seed = Address::new(&self.host, self.port);
+        let seed = self.seed.address();
         let survey = Survey::of(&mut Peer::new(&seed, &self.access))?;
         match &state {
             Some(state) if !self.adopt => self.check_source(&state.catalogue, &survey)?,

@@ -2,10 +2,10 @@
 
 use super::feed::{Feed, Mode, Target};
 use super::instant::{Extras, InstantOptions};
+use super::seed::Seed;
 use super::stored::Stored;
 use super::{fit, indexes};
 use crate::access::{Access, LongHelp};
-use crate::address::Address;
 use crate::layout::Layout;
 use crate::outcome::{EXIT_CODES, Failure, counted, fail, say, warn};
 use crate::peer::{Peer, text_of};
@@ -34,12 +34,8 @@ use tempfile::TempDir;
 pub struct Restore {
     /// A backup or a single RDB file, on a disk or at s3://BUCKET/PATH. With --at, an archive.
     backup: PathBuf,
-    /// The host of the server, or of any node of the cluster.
-    #[arg(long, short, default_value = "127.0.0.1")]
-    host: String,
-    /// The port of that server.
-    #[arg(long, short, default_value_t = 6379)]
-    port: u16,
+    #[command(flatten)]
+    seed: Seed,
     /// DELETE all existing keys and functions first.
     #[arg(long, conflicts_with = "merge")]
     replace: bool,
@@ -107,7 +103,7 @@ impl Restore {
             "Restored {} into {place}{expired}.",
             counted(sent, "key")
         ));
-        let seed = Address::new(&self.host, self.port);
+        let seed = self.seed.address();
         let restored = content.extras.restore(&seed, &self.access);
         restored.map_err(|failure| failure.and("The users and settings are NOT COMPLETE."))
     }
@@ -194,7 +190,7 @@ impl Restore {
 
     /// Finds the servers, and checks that they may be written to.
     fn destination(&self) -> Result<Destination<'_>, Failure> {
-        let mut seed = Peer::new(&Address::new(&self.host, self.port), &self.access);
+        let mut seed = Peer::new(&self.seed.address(), &self.access);
         // Ask for the namespace first: a peer that sends a CLUSTER command leaves its namespace.
         let namespace = match seed.try_call(&["CLIENT", "NAMESPACE"])? {
             Ok(name @ Reply::Bulk(_)) => Some(text_of(&name)),

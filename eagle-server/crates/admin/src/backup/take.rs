@@ -3,10 +3,10 @@
 use super::cut::{self, Cut};
 use super::manifest::{Manifest, ShardSnapshot};
 use super::place::Place;
+use super::seed::Seed;
 use super::sources::{Shard, Sources};
 use super::stored::{Stored, wholeness};
 use crate::access::{Access, LongHelp};
-use crate::address::Address;
 use crate::client::Client;
 use crate::lease::{self, Lease};
 use crate::outcome::{
@@ -42,12 +42,8 @@ pub struct Backup {
     /// A new or empty directory, or s3://BUCKET/PREFIX.
     #[arg(value_name = "DIR")]
     folder: PathBuf,
-    /// The host of the server, or of any node of the cluster.
-    #[arg(long, short, default_value = "127.0.0.1")]
-    host: String,
-    /// The port of that server.
-    #[arg(long, short, default_value_t = 6379)]
-    port: u16,
+    #[command(flatten)]
+    seed: Seed,
     /// Verify the backup in the directory instead of taking one.
     #[arg(long)]
     check: bool,
@@ -114,7 +110,7 @@ impl Backup {
     /// Also returns for how long writers were held, if they were.
     fn take(&self) -> Result<(Manifest, Option<Duration>), Failure> {
         let at_folder = |error: io::Error| format!("{}: {error}", self.folder.display());
-        let mut seed = Peer::new(&Address::new(&self.host, self.port), &self.access);
+        let mut seed = Peer::new(&self.seed.address(), &self.access);
         let mut sources = Sources::find(&mut seed, self.allow_gaps)?;
         let mut place = Place::claim(&self.folder)?;
         let keys_expected = self.count_keys(&sources.shards)?;

@@ -52,7 +52,7 @@ impl Follow {
     pub fn run(&self, classify: Classify) -> Result<(), Failure> {
         let access = &self.options.access;
         let mut archive = self.options.location.log()?;
-        let site = Site::find(&[self.options.seed()], access)?;
+        let site = Site::find(&[self.options.seed.address()], access)?;
         Follower::check_shape(&site, &archive.state)?;
         if let Some(address) = site.without_standby_mode(access).first() {
             return fail(format!(
@@ -113,7 +113,7 @@ impl Follow {
         trouble: &mut Trouble,
     ) -> Result<End, Failure> {
         let options = &self.options;
-        let known = [&[options.seed()][..], &report.lock().nodes].concat();
+        let known = [&[options.seed.address()][..], &report.lock().nodes].concat();
         let site = Site::find(&known, &options.access)?;
         let lacking = site.without_standby_mode(&options.access);
         if site.primaries().all(|primary| lacking.contains(primary)) {

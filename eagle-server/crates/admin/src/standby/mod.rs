@@ -19,10 +19,10 @@ mod round;
 mod site;
 
 use crate::access::{Access, LongHelp};
-use crate::address::Address;
 use crate::archive::{Classify, Location};
+use crate::backup::Seed;
 use crate::outcome::Failure;
-use clap::{Args, Subcommand};
+use clap::{Arg, Args, Subcommand};
 use std::path::PathBuf;
 
 #[derive(Subcommand)]
@@ -42,15 +42,12 @@ impl Action {
 
 // The options of both commands. (Not a doc comment: clap would show it.)
 #[derive(Args)]
+#[command(mut_args(name_the_standby))]
 struct Options {
     #[command(flatten)]
     location: Location,
-    /// The host of the standby, or of any of its nodes.
-    #[arg(long, short, default_value = "127.0.0.1")]
-    host: String,
-    /// The port of that server.
-    #[arg(long, short, default_value_t = 6379)]
-    port: u16,
+    #[command(flatten)]
+    seed: Seed,
     /// Where to rebuild the data when all of them must be loaded. The default is TMPDIR, or /var/tmp.
     #[arg(long, value_name = "DIR")]
     work_dir: Option<PathBuf>,
@@ -60,8 +57,10 @@ struct Options {
     access: Access,
 }
 
-impl Options {
-    fn seed(&self) -> Address {
-        Address::new(&self.host, self.port)
+/// These commands deal with two sites, so the help says which one the host belongs to.
+fn name_the_standby(option: Arg) -> Arg {
+    match option.get_id() == "host" {
+        true => option.help("The host of the standby, or of any of its nodes"),
+        false => option,
     }
 }

@@ -53,7 +53,7 @@ pub struct Promote {
 impl Promote {
     pub fn run(&self, classify: Classify) -> Result<(), Failure> {
         let access = &self.options.access;
-        let site = Site::find(&[self.options.seed()], access)?;
+        let site = Site::find(&[self.options.seed.address()], access)?;
         let instant_ms = match promoted_at(&site, access)? {
             Some(instant_ms) => instant_ms,
             None => self.catch_up(&site, classify)?,
