@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use eagledb_tests::admin::{self, Running};
 use eagledb_tests::archives::{
-    assert_same, facts, now_ms, shown, standby, start_archiver, start_follower, text, time_after,
-    wait_applied, wait_archived,
+    assert_same, facts, now_ms, restore, shown, standby, start_archiver, start_follower, text,
+    time_after, wait_applied, wait_archived,
 };
 use eagledb_tests::buckets::{Bucket, s3_error};
 use eagledb_tests::cluster::NODE_TIMEOUT_MS;
@@ -298,4 +298,82 @@ fn indexes_functions_and_a_flushed_shard_reach_a_standby_cluster() {
     follower.wait_said("a shard has been flushed");
     follower.wait_said("The standby has");
     agree();
+}
+
+/// The commands log in as the user with the namespace, whose keys and CONFIG go to the namespace's node unless it leaves.
+#[test]
+fn a_standby_and_a_restore_work_with_forwarding_lossless_failover_maxmemory_and_a_namespace() {
+    const SETTINGS: &str = "cluster-routing proxy\ncluster-lossless yes\nmaxmemory 20mb\nmaxmemory-policy volatile-lru\n\
+                            user shop on >word ~* &* +@all\nuser-namespaces shop\n";
+    const LOGIN: [&str; 4] = ["--user", "shop", "--pass", "word"];
+    let folder = TempDir::new().unwrap();
+    let archive = text(folder.path());
+    let first = two_shards(Launch::eagledb().config_file(SETTINGS));
+    let mut second = two_shards(standby().config_file(SETTINGS));
+    second.add_replica(node(standby().config_file(SETTINGS)), 0);
+    for (site, index, copies) in [
+        (&first, 0, 1),
+        (&first, 1, 1),
+        (&second, 0, 2),
+        (&second, 1, 1),
+    ] {
+        wait_until("the shard to be lossless", LONG, || {
+            let info = must(&mut site.nodes[index].client(), "CLUSTER INFO").text();
+            info.contains("state:serving") && info.contains(&format!("copies:{copies}"))
+        });
+    }
+    // The namespace is at node 0, so these clients' commands are forwarded.
+    let shop = |site: &Cluster| {
+        let mut client = site.nodes[1].client();
+        must(&mut client, "AUTH shop word");
+        client
+    };
+    must(&mut first.nodes[0].client(), "MSET a 1 b 2 c 3 d 4");
+    let _archiver = start_archiver(&first.nodes[1], archive, &LOGIN);
+    let mut follower = start_follower(&second.nodes[1], archive, &LOGIN);
+    follower.wait_said("The standby has 4 keys");
+    let mut client = shop(&first);
+    for line in ["MULTI", "RPUSH cart tea", "INCR orders", "EXEC"] {
+        must(&mut client, line);
+    }
+    let before = facts(primaries(&first));
+    let before_ms = wait_archived(&mut first.nodes[0].client());
+
+    must(&mut client, "FLUSHALL");
+    // The backlog takes 16 MB of `maxmemory`.
+    let value = "x".repeat(25_000);
+    for key in 0..200 {
+        must(&mut client, &format!("SET {key} {value} EX 9000"));
+    }
+    assert_ne!(first.nodes[0].client().info("evicted_keys"), "0");
+    // With room to spare, no key is evicted between the comparisons.
+    for key in 0..150 {
+        must(&mut client, &format!("DEL {key}"));
+    }
+    assert!(
+        shop(&second)
+            .call(&["SET", "a", "1"])
+            .expect_error()
+            .starts_with("READONLY")
+    );
+    let (port, old) = (second.nodes[1].port().to_string(), first.nodes[1].address());
+    let promote = ["standby", "promote", archive, "-p", &port, "--from", &old];
+    admin::run(&[&promote[..], &LOGIN].concat()).success();
+    for (site, mode) in [(&first, 1), (&second, 0)] {
+        for node in &site.nodes {
+            assert_eq!(
+                node.client().info_number("archive", "standby_mode"),
+                Some(mode)
+            );
+        }
+    }
+    assert_same(&facts(primaries(&first)), &facts(primaries(&second)));
+    let size = |site: &Cluster| must(&mut site.nodes[0].client(), "DBSIZE").int();
+    assert_eq!(size(&second), size(&first), "the positions are deleted");
+
+    let (target, at) = (&second.nodes[1], shown(before_ms));
+    restore(target, archive, &at, &["--match", "{shop}:*", "--merge"]).success();
+    assert_eq!(must(&mut shop(&second), "LPOP cart").text(), "tea");
+    restore(target, archive, &at, &["--replace"]).success();
+    assert_same(&before, &facts(primaries(&second)));
 }

@@ -32,7 +32,7 @@ pub struct Peer<'a> {
     /// The last CLUSTER subcommand that `ask_cluster` sent. Each new connection repeats it, because a proxying node
     /// reports only its own keys after a CLUSTER command.
     cluster_question: Option<&'static str>,
-    /// A CLUSTER command was sent, so connections leave the namespace of their user.
+    /// Connections leave the namespace of their user. The first CLUSTER command sets this.
     is_node: bool,
     /// The server accepted a password.
     has_password: bool,
@@ -51,6 +51,14 @@ impl<'a> Peer<'a> {
             is_node: false,
             has_password: false,
             is_denied: false,
+        }
+    }
+
+    /// A peer whose commands concern this node alone, also if the user has a namespace.
+    pub(crate) fn node(address: &Address, access: &'a Access) -> Peer<'a> {
+        Peer {
+            is_node: true,
+            ..Peer::new(address, access)
         }
     }
 

@@ -96,7 +96,7 @@ impl Run {
         let archive = self.location.archive()?;
         let state = archive.state()?;
         let seed = self.seed.address();
-        let survey = Survey::of(&mut Peer::new(&seed, &self.access))?;
+        let survey = Survey::of(&mut Peer::node(&seed, &self.access))?;
         match &state {
             Some(state) if !self.adopt => self.check_source(&state.catalogue, &survey)?,
             Some(_) => {}

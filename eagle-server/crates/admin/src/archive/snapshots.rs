@@ -87,7 +87,7 @@ fn take(
 ) -> Result<(), Failure> {
     let (archive, name) = (&archiver.archive, snapshot_name(segment, track));
     let mut object = archive.begin_snapshot(&name)?;
-    let (cut_ms, contents) = Peer::new(address, &archiver.options.access).with(|client| {
+    let (cut_ms, contents) = Peer::node(address, &archiver.options.access).with(|client| {
         snapshot::introduce(client)?;
         client.call(&["REPLCONF", "capa", "archive"])?;
         client.send_words(&["SYNC"])?;

@@ -194,7 +194,7 @@ struct Source<'a> {
 
 /// Asks the address that the archiver was started with for its view. All members may have got new addresses at once.
 pub(super) fn hear_seed(archiver: &Archiver<'_>, seed: &Address) {
-    let Ok(survey) = Survey::of(&mut Peer::new(seed, &archiver.options.access)) else {
+    let Ok(survey) = Survey::of(&mut Peer::node(seed, &archiver.options.access)) else {
         return;
     };
     let mut members = archiver.members.lock();
@@ -213,7 +213,7 @@ pub(super) fn follow<'s>(
     let mut source = Source {
         archiver,
         name,
-        peer: Peer::new(address, &archiver.options.access),
+        peer: Peer::node(address, &archiver.options.access),
         reading: None,
         surveys: 0,
     };

@@ -133,7 +133,7 @@ impl Follow {
         }
         if !self.replace && follower.is_new() {
             for primary in site.primaries() {
-                if Peer::new(primary, &options.access).own_keys()? > 0 {
+                if Peer::node(primary, &options.access).own_keys()? > 0 {
                     return Ok(End::Occupied(primary.clone()));
                 }
             }

@@ -86,7 +86,7 @@ impl Promote {
         };
         let old_site = Site::find(std::slice::from_ref(old), access)?;
         for primary in old_site.primaries() {
-            if !Survey::of(&mut Peer::new(primary, access))?.is_in(&log.state.catalogue) {
+            if !Survey::of(&mut Peer::node(primary, access))?.is_in(&log.state.catalogue) {
                 return fail(format!("the archive is not of {primary}"));
             }
         }
@@ -105,7 +105,7 @@ impl Promote {
         waiting::uninterrupted(|| match promoted_at(site, access) {
             Ok(None) => {
                 in_parallel(&writable, |it| {
-                    Peer::new(it, access).set("standby-mode", b"no")
+                    Peer::node(it, access).set("standby-mode", b"no")
                 });
                 applied.map_err(|failure| failure.and("The old site takes writes again."))
             }
@@ -136,7 +136,7 @@ impl Promote {
         wait_for("the standby's follower to stop", WAIT_MAX, || {
             let mut follower = Follower::connect(options, site, log, &report, classify)?;
             for primary in site.primaries().filter(|_| follower.is_new()) {
-                if Peer::new(primary, &options.access).own_keys()? > 0 {
+                if Peer::node(primary, &options.access).own_keys()? > 0 {
                     return Ok(fail(format!(
                         "{primary} has keys of its own, and follows no archive"
                     )));
@@ -185,7 +185,7 @@ impl Promote {
 fn promoted_at(site: &Site, access: &Access) -> Result<Option<u64>, Failure> {
     for shard in &site.shards {
         let key = Applier::key_for(&shard.slots);
-        let reply = Peer::new(&shard.primary, access).try_call(&["GET", &key])?;
+        let reply = Peer::node(&shard.primary, access).try_call(&["GET", &key])?;
         let position = match reply {
             Ok(Reply::Bulk(bytes)) => Position::parse(&bytes),
             Err(refusal) if !refusal.starts_with("LOADING") => {
@@ -204,7 +204,7 @@ fn promoted_at(site: &Site, access: &Access) -> Result<Option<u64>, Failure> {
 fn stop_writes(site: &Site, access: &Access) -> Result<u64, Failure> {
     let mut stopped_ms = 0;
     for address in site.nodes() {
-        let mut peer = Peer::new(&address, access);
+        let mut peer = Peer::node(&address, access);
         // No write follows the reply to CLIENT PAUSE, and the paused ones are then refused.
         let stopped = peer
             .call(&["CLIENT", "PAUSE", "10000", "WRITE"])
@@ -236,10 +236,11 @@ fn await_instant_after(log: &mut Log, time_ms: u64) -> Result<u64, Failure> {
 /// The rest of step 3, and step 4.
 fn open(site: &Site, access: &Access) -> Result<(), Failure> {
     for shard in &site.shards {
-        let info = Peer::new(&shard.primary, access).section("replication")?;
+        let info = Peer::node(&shard.primary, access).section("replication")?;
         for replica in &shard.replicas {
             let offset = info.number("master_repl_offset");
-            if let Err(failure) = wait_for_offset(&mut Peer::new(replica, access), offset, WAIT_MAX)
+            if let Err(failure) =
+                wait_for_offset(&mut Peer::node(replica, access), offset, WAIT_MAX)
             {
                 waiting::go_on()?;
                 warn(&format!("a replica lacks the last writes: {failure}"));
@@ -247,21 +248,21 @@ fn open(site: &Site, access: &Access) -> Result<(), Failure> {
         }
     }
     for address in site.nodes() {
-        match Peer::new(&address, access).set("standby-mode", b"no") {
+        match Peer::node(&address, access).set("standby-mode", b"no") {
             Ok(()) => keep_mode(&address, access, "no"),
             Err(failure) if site.primaries().any(|it| *it == address) => return Err(failure),
             Err(failure) => warn(&format!("{failure}. Set `standby-mode no` there.")),
         }
     }
     for shard in &site.shards {
-        Peer::new(&shard.primary, access).call(&["DEL", &Applier::key_for(&shard.slots)])?;
+        Peer::node(&shard.primary, access).call(&["DEL", &Applier::key_for(&shard.slots)])?;
     }
     Ok(())
 }
 
 /// Writes the new `standby-mode` to a node's configuration file, or warns.
 fn keep_mode(address: &Address, access: &Access, value: &str) {
-    if Peer::new(address, access)
+    if Peer::node(address, access)
         .call(&["CONFIG", "REWRITE"])
         .is_err()
     {

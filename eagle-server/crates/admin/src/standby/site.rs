@@ -30,7 +30,7 @@ impl Site {
     pub fn find(known: &[Address], access: &Access) -> Result<Site, Failure> {
         let mut first_failure = None;
         for address in known {
-            match Site::of(&mut Peer::new(address, access)) {
+            match Site::of(&mut Peer::node(address, access)) {
                 Ok(site) => return Ok(site),
                 Err(failure) => _ = first_failure.get_or_insert(failure),
             }
@@ -46,7 +46,7 @@ impl Site {
         let mut primary = peer.address.clone();
         if !info.is_primary() {
             primary = info.primary();
-            info = Peer::new(&primary, peer.access).section("replication")?;
+            info = Peer::node(&primary, peer.access).section("replication")?;
         }
         let replicas = info.numbered("slave").filter_map(|(_, line)| {
             let port = part(line, "port").parse().ok().filter(|port| *port != 0)?;
@@ -98,7 +98,7 @@ impl Site {
     /// The nodes that answer, and are not in `standby-mode`.
     pub fn without_standby_mode(&self, access: &Access) -> Vec<Address> {
         let lacks_it = |address: Address| {
-            let info = Peer::new(&address, access).section("archive").ok()?;
+            let info = Peer::node(&address, access).section("archive").ok()?;
             (info.number("standby_mode") == 0).then_some(address)
         };
         let lacking = in_parallel(self.nodes(), lacks_it).into_iter();
@@ -150,7 +150,7 @@ impl Reporter {
         ];
         let request = [&["ARCHIVE", "REPORT"][..], &figures].concat();
         in_parallel(&report.nodes, |address| {
-            let _ = Peer::new(address, access).call(&request);
+            let _ = Peer::node(address, access).call(&request);
         });
     }
 
