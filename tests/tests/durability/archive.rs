@@ -166,6 +166,45 @@ fn a_missing_cut_or_altered_object_is_named_before_anything_changes() {
 }
 
 #[test]
+fn ten_times_the_log_takes_no_more_memory_to_restore() {
+    let folder = TempDir::new().unwrap();
+    let server = Launch::eagledb()
+        .option("repl-backlog-size", "128mb")
+        .start();
+    let (archive, port) = (text(folder.path()), server.port().to_string());
+    let _archiver = start_archiver(&server, archive, &[]);
+    let (mut client, value) = (server.client(), "x".repeat(100_000));
+    // This request spans several frames of its segment.
+    client.call(&["SET", "long", &"123".repeat(800_000)]).ok();
+    let instants = [100, 900].map(|writes| {
+        for _ in 0..writes {
+            client.call(&["SET", "key", &value]).ok();
+        }
+        shown(wait_archived(&mut client))
+    });
+    let expected = facts([server.client()]);
+    let [small_kb, large_kb] = instants.map(|at| {
+        let line = ["restore", archive, "-p", &port, "--replace", "--at", &at];
+        let (command, mut peak_kb) = (admin::Running::start(&line), 0u64);
+        let path = format!("/proc/{}/status", command.pid().as_raw_nonzero());
+        wait_until("the restore to end", 2 * LONG, || {
+            let status = fs::read_to_string(&path).unwrap();
+            let mut words = status.split_whitespace().skip_while(|it| *it != "VmHWM:");
+            let figure = words.nth(1);
+            peak_kb = figure.map_or(peak_kb, |kb| kb.parse().unwrap());
+            figure.is_none()
+        });
+        command.finish().success();
+        assert_same(&expected, &facts([server.client()]));
+        peak_kb
+    });
+    assert!(
+        large_kb < small_kb + 25_000,
+        "{small_kb} kB, then {large_kb} kB"
+    );
+}
+
+#[test]
 fn an_archive_has_one_source_one_writer_and_one_key() {
     let folder = TempDir::new().unwrap();
     let (archive, key_file) = (folder.path().join("archive"), folder.path().join("key"));

@@ -78,19 +78,34 @@ impl Cursor {
             return Err(log.at(log.state.head, damaged(why)).into());
         }
         let segment = log.segment(number)?;
-        let (offset, bytes) = segment.part(track.id).unwrap_or((start, &[]));
-        let end = (offset + bytes.len() as u64).min(track.discarded_from(number));
+        let (offset, part) = segment.part(track.id).unwrap_or((start, 0..0));
+        let end = (offset + part.len() as u64).min(track.discarded_from(number));
         if offset > start && end > offset {
             let why = format!("track {} lacks the bytes from {start} on", track.id);
             return Err(log.at(number, damaged(why)).into());
         }
-        let unread = match end > start.max(offset) {
-            true => &bytes[(start - offset) as usize..(end - offset) as usize],
-            false => &[],
+        let mut unread = match end > start.max(offset) {
+            true => part.start + (start - offset) as usize..part.start + (end - offset) as usize,
+            false => 0..0,
         };
-        let mut requests = Requests::new(unread, self.place.db);
+        let mut requests = Requests::new(self.place.db);
         let mut is_attached = false;
-        while let Some((found, after)) = requests.next().map_err(|error| log.at(number, error))? {
+        // About one frame of the part, and the number of bytes that were read before it.
+        let (mut window, mut passed) = (Vec::new(), 0);
+        loop {
+            let used = requests.consumed() - passed;
+            let next = requests.next(&window[used..]);
+            let Some((found, after)) = next.map_err(|error| log.at(number, error))? else {
+                window.drain(..used);
+                passed += used;
+                if unread.is_empty() {
+                    break;
+                }
+                let piece = log.piece(&segment, &unread)?;
+                unread.start += piece.len();
+                window.extend_from_slice(piece);
+                continue;
+            };
             let end = start + after.consumed as u64;
             match found {
                 Found::Mark(Mark::Time(ms)) if ms >= until.instant_ms => {
@@ -117,7 +132,7 @@ impl Cursor {
                 return Ok(Reached::Offset);
             }
         }
-        if self.place.offset != start + unread.len() as u64 {
+        if !window.is_empty() {
             return Err(log.at(number, damaged("a request is cut short")).into());
         }
         self.place.segment += 1;
@@ -135,6 +150,7 @@ pub fn read_together<E: From<io::Error>>(
     let mut open: Vec<usize> = (0..readers.len()).collect();
     while let Some(&index) = open.iter().min_by_key(|at| readers[**at].1.place.segment) {
         let (track, cursor, until) = &mut readers[index];
+        log.forget_before(cursor.place.segment);
         let reached = cursor.advance(log, track, *until, |command| visit(index, command))?;
         if reached != Reached::EndOfSegment {
             open.retain(|other| *other != index);

@@ -3,22 +3,27 @@
 use crate::catalogue::{Catalogue, Snapshot};
 use crate::damaged;
 use crate::sealed::{Key, Opener, Sealer};
-use crate::segment::{Segment, State};
+use crate::segment::{Fetched, Segment, State};
 use crate::store::{Store, Upload};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind, Read};
+use std::ops::Range;
 use std::sync::Arc;
+use std::thread::{self, JoinHandle};
 
 const LOG: &str = "log";
 const SNAPSHOTS: &str = "snapshots";
 /// Segments in a folder. Finding the last one takes two short lists.
 const FOLDER_SEGMENTS: u64 = 4096;
 /// More than the archiver ever puts into a segment, which may have a transaction of the largest backlog.
-const SEGMENT_BYTES_MAX: u64 = 8 << 30;
+const SEGMENT_BYTES_MAX: usize = 8 << 30;
 
-/// A reader fetches about so many bytes ahead, in at most so many segments at once. Its cache has a few times as much.
-const AHEAD_BYTES: usize = 16 << 20;
+/// A reader fetches at most so many compressed bytes and so many segments ahead, or one larger segment.
+const AHEAD_BYTES: usize = 32 << 20;
 const AHEAD_SEGMENTS: usize = 32;
+/// The same limits for the segments that it has read. A standby returns to them.
+const CACHE_BYTES: usize = 32 << 20;
+const CACHE_SEGMENTS: usize = 16;
 
 #[derive(Clone)]
 pub struct Archive {
@@ -69,14 +74,25 @@ impl Archive {
     }
 
     /// Reads and checks a segment, which must be of the archive with this name.
-    fn segment(&self, number: u64, archive: Option<&str>) -> io::Result<Segment> {
+    fn segment(&self, number: u64, archive: Option<&str>) -> io::Result<Fetched> {
+        self.segment_within(number, archive, usize::MAX)
+    }
+
+    /// The same, but it fails at once if the object has more than `room` bytes.
+    fn segment_within(
+        &self,
+        number: u64,
+        archive: Option<&str>,
+        room: usize,
+    ) -> io::Result<Fetched> {
         let name = segment_name(number);
-        let (object, _) = self.store.open_object(&name)?;
+        let (object, bytes) = self.store.open_object(&name)?;
+        if bytes > room as u64 {
+            return Err(ErrorKind::FileTooLarge.into());
+        }
         let read = || {
-            let mut content = Vec::new();
             let opener = Opener::begin(object, &name, self.key.as_ref())?;
-            opener.take(SEGMENT_BYTES_MAX).read_to_end(&mut content)?;
-            let segment = Segment::parse(content)?;
+            let segment = Fetched::parse(opener.into_frames(SEGMENT_BYTES_MAX)?)?;
             if archive.is_some_and(|archive| archive != segment.header.archive) {
                 return Err(damaged("it belongs to another archive"));
             }
@@ -149,7 +165,26 @@ pub struct Log {
     pub archive: Archive,
     pub state: Arc<State>,
     /// The segment that was used last is at the back.
-    cache: VecDeque<Arc<Segment>>,
+    cache: VecDeque<Arc<Fetched>>,
+    /// By the segment's number.
+    ahead: BTreeMap<u64, Fetching>,
+    /// The frame that was decompressed last. It may have the parts of many tracks.
+    frame: Frame,
+}
+
+/// A segment that a thread fetches before it is needed.
+struct Fetching {
+    /// The most bytes that it may take.
+    room: usize,
+    thread: JoinHandle<io::Result<Fetched>>,
+}
+
+#[derive(Default)]
+struct Frame {
+    segment: u64,
+    /// Its position in the segment's content.
+    start: usize,
+    content: Vec<u8>,
 }
 
 impl Log {
@@ -162,6 +197,8 @@ impl Log {
             state: Arc::new(archive.state()?.ok_or_else(absent)?),
             archive,
             cache: VecDeque::new(),
+            ahead: BTreeMap::new(),
+            frame: Frame::default(),
         })
     }
 
@@ -186,53 +223,93 @@ impl Log {
     /// Moves on to the last segment, even if those in between are gone.
     pub fn look_again(&mut self) -> io::Result<()> {
         let fresh = Log::open(self.archive.clone())?;
-        if fresh.state.archive != self.state.archive {
-            self.cache.clear();
+        match fresh.state.archive == self.state.archive {
+            true => self.state = fresh.state,
+            false => *self = fresh,
         }
-        self.state = fresh.state;
         Ok(())
     }
 
-    /// A segment up to the head. Those after it are fetched at the same time.
-    pub fn segment(&mut self, number: u64) -> io::Result<Arc<Segment>> {
+    /// Reads and checks a segment up to the head.
+    pub fn check(&mut self, number: u64) -> io::Result<()> {
+        self.segment(number).map(drop)
+    }
+
+    /// A segment up to the head. Those after it are fetched in the background.
+    pub(crate) fn segment(&mut self, number: u64) -> io::Result<Arc<Fetched>> {
         let is_cached = |number| self.cache.iter().position(|it| it.header.number == number);
         if let Some(segment) = is_cached(number).and_then(|at| self.cache.remove(at)) {
             self.cache.push_back(segment.clone());
             return Ok(segment);
         }
-        let usual_bytes = self.cache.back().map_or(AHEAD_BYTES, |it| it.bytes.len());
-        // The window at most doubles, in case the next segments are far larger.
-        let ahead = (AHEAD_BYTES / usual_bytes.max(1)).min(self.cache.len());
-        let last = (number + ahead.min(AHEAD_SEGMENTS) as u64).min(self.state.head);
-        let fetch = |number| self.archive.segment(number, Some(&self.state.archive));
-        let (wanted, later) = std::thread::scope(|scope| {
-            let threads: Vec<_> = (number + 1..=last)
-                .filter(|next| self.cache.iter().all(|it| it.header.number != *next))
-                .map(|next| scope.spawn(move || fetch(next)))
-                .collect();
-            let wanted = fetch(number);
-            // A later segment fails when it is needed, if it ever is.
-            let later = threads.into_iter().filter_map(|it| it.join().ok()?.ok());
-            (wanted, later.collect::<Vec<_>>())
-        });
-        let wanted = Arc::new(wanted?);
-        for segment in later.into_iter().rev() {
-            self.keep(Arc::new(segment));
-        }
-        self.keep(wanted.clone());
-        Ok(wanted)
+        let segment = Arc::new(
+            match self.ahead.remove(&number).map(|it| it.thread.join()) {
+                Some(Ok(Ok(segment))) => segment,
+                // It may have lacked room, or the store may work again by now.
+                _ => self.archive.segment(number, Some(&self.state.archive))?,
+            },
+        );
+        self.keep(segment.clone());
+        self.fetch_after(number, segment.frames.compressed_bytes());
+        Ok(segment)
     }
 
-    fn keep(&mut self, segment: Arc<Segment>) {
+    /// Starts to fetch the segments after one that has so many bytes.
+    fn fetch_after(&mut self, number: u64, bytes: usize) {
+        let wanted = number + 1..=(number + AHEAD_SEGMENTS as u64).min(self.state.head);
+        let room = (bytes + bytes / 2).max(AHEAD_BYTES / AHEAD_SEGMENTS);
+        // If this segment would not have fitted, the next ones probably do not.
+        self.ahead
+            .retain(|next, it| wanted.contains(next) && it.room >= bytes);
+        for next in wanted {
+            let is_cached = self.cache.iter().any(|it| it.header.number == next);
+            if is_cached || self.ahead.contains_key(&next) {
+                continue;
+            }
+            let taken: usize = self.ahead.values().map(|it| it.room).sum();
+            if taken > 0 && taken + room > AHEAD_BYTES {
+                return;
+            }
+            let (archive, name) = (self.archive.clone(), self.state.archive.clone());
+            let fetch = move || archive.segment_within(next, Some(&name), room);
+            if let Ok(thread) = thread::Builder::new().spawn(fetch) {
+                self.ahead.insert(next, Fetching { room, thread });
+            }
+        }
+    }
+
+    fn keep(&mut self, segment: Arc<Fetched>) {
         self.cache.push_back(segment);
-        let bytes = |cache: &VecDeque<Arc<Segment>>| -> usize {
-            cache.iter().map(|segment| segment.bytes.len()).sum()
+        let bytes = |cache: &VecDeque<Arc<Fetched>>| -> usize {
+            cache.iter().map(|it| it.frames.compressed_bytes()).sum()
         };
-        while self.cache.len() > 2 * AHEAD_SEGMENTS
-            || self.cache.len() > 2 && bytes(&self.cache) > 4 * AHEAD_BYTES
+        while self.cache.len() > CACHE_SEGMENTS
+            || self.cache.len() > 2 && bytes(&self.cache) > CACHE_BYTES
         {
             self.cache.pop_front();
         }
+    }
+
+    /// Frees the segments before this one.
+    pub(crate) fn forget_before(&mut self, number: u64) {
+        self.cache.retain(|it| it.header.number >= number);
+    }
+
+    /// The first bytes of a range of a segment's content, up to the end of their frame.
+    pub(crate) fn piece(&mut self, of: &Fetched, range: &Range<usize>) -> io::Result<&[u8]> {
+        let (segment, last) = (of.header.number, &self.frame);
+        let known = last.start..last.start + last.content.len();
+        if last.segment != segment || !known.contains(&range.start) {
+            let around = of.frames.around(range.start);
+            let (start, content) = around.map_err(|error| self.at(segment, error))?;
+            self.frame = Frame {
+                segment,
+                start,
+                content,
+            };
+        }
+        let rest = &self.frame.content[range.start - self.frame.start..];
+        Ok(&rest[..rest.len().min(range.len())])
     }
 
     /// Makes an error name a segment.

@@ -61,8 +61,8 @@ impl Scanned {
             db,
             marks: Vec::new(),
         };
-        let mut requests = Requests::new(bytes, db);
-        while let Some((found, after)) = requests.next()? {
+        let mut requests = Requests::new(db);
+        while let Some((found, after)) = requests.next(&bytes[requests.consumed()..])? {
             if after.is_in_transaction {
                 continue;
             }

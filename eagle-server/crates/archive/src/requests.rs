@@ -5,9 +5,8 @@ use eagle_cluster::marks::Mark;
 use eagle_core::resp::{Argv, Limits, Parser, Step};
 use std::io;
 
-pub(crate) struct Requests<'b> {
+pub(crate) struct Requests {
     parser: Parser,
-    bytes: &'b [u8],
     state: After,
 }
 
@@ -19,12 +18,11 @@ pub(crate) enum Found<'r> {
     Other,
 }
 
-impl<'b> Requests<'b> {
-    /// `bytes` begin outside any transaction, with `db` selected.
-    pub fn new(bytes: &'b [u8], db: u8) -> Requests<'b> {
+impl Requests {
+    /// The piece begins outside any transaction, with `db` selected.
+    pub fn new(db: u8) -> Requests {
         Requests {
             parser: Parser::new(),
-            bytes,
             state: After {
                 consumed: 0,
                 db,
@@ -33,9 +31,13 @@ impl<'b> Requests<'b> {
         }
     }
 
-    /// The next whole request.
-    pub fn next(&mut self) -> io::Result<Option<(Found<'_>, After)>> {
-        let rest = &self.bytes[self.state.consumed..];
+    /// The bytes of all requests so far.
+    pub fn consumed(&self) -> usize {
+        self.state.consumed
+    }
+
+    /// The next whole request. `rest` begins behind the last one. After `None`, it may be given again with more bytes.
+    pub fn next<'r>(&'r mut self, rest: &'r [u8]) -> io::Result<Option<(Found<'r>, After)>> {
         if rest.first().is_some_and(|first| *first != b'*') {
             return Err(damaged("the stream has something that is no request"));
         }

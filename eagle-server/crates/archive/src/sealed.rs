@@ -7,6 +7,7 @@ use crate::damaged;
 use eagle_core::text::plain::plain;
 use ring::{aead, hkdf};
 use std::io::{self, ErrorKind, Read, Write};
+use std::ops::Range;
 use xxhash_rust::xxh3::Xxh3;
 use zeroize::Zeroizing;
 
@@ -190,7 +191,8 @@ impl<R: Read> Opener<R> {
         Err(damaged(why))
     }
 
-    fn read_frame(&mut self) -> io::Result<()> {
+    /// Reads and checks the next frame, and returns its compressed bytes.
+    fn read_frame(&mut self) -> io::Result<Vec<u8>> {
         let mut word = [0; 4];
         fill(&mut self.input, &mut word)?;
         let word = u32::from_le_bytes(word);
@@ -205,13 +207,30 @@ impl<R: Read> Opener<R> {
         let mut frame = vec![0; len];
         fill(&mut self.input, &mut frame)?;
         let compressed = self.tags.open(&mut frame, is_last);
-        let content = zstd::bulk::decompress(compressed.ok_or_else(|| damaged(why))?, FRAME_BYTES);
-        self.content = io::Cursor::new(content.map_err(damaged)?);
+        let len = compressed.ok_or_else(|| damaged(why))?.len();
+        frame.truncate(len);
         if is_last && self.input.read(&mut [0])? > 0 {
             return Err(damaged("it is damaged: bytes follow its end"));
         }
         self.has_ended = is_last;
-        Ok(())
+        Ok(frame)
+    }
+
+    /// Reads and checks all frames. It fails if their content is longer than `bytes_max`.
+    pub(crate) fn into_frames(mut self, bytes_max: usize) -> io::Result<Frames> {
+        let mut frames = Frames(Vec::new());
+        while !self.has_ended {
+            let (start, frame) = (frames.content_bytes(), self.read_frame()?);
+            let len = match zstd::zstd_safe::get_frame_content_size(&frame) {
+                Ok(Some(len)) if len <= FRAME_BYTES as u64 => len as usize,
+                _ => decompress(&frame)?.len(),
+            };
+            if start + len > bytes_max {
+                return Err(damaged("it is too long"));
+            }
+            frames.0.push((start..start + len, frame));
+        }
+        Ok(frames)
     }
 }
 
@@ -219,11 +238,42 @@ impl<R: Read> Read for Opener<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         loop {
             match self.content.read(into)? {
-                0 if !self.has_ended && !into.is_empty() => self.read_frame()?,
+                0 if !self.has_ended && !into.is_empty() => {
+                    self.content = io::Cursor::new(decompress(&self.read_frame()?)?);
+                }
                 count => return Ok(count),
             }
         }
     }
+}
+
+/// The checked frames of an object, still compressed. Each has its range of the content.
+pub(crate) struct Frames(Vec<(Range<usize>, Vec<u8>)>);
+
+impl Frames {
+    pub fn content_bytes(&self) -> usize {
+        self.0.last().map_or(0, |(range, _)| range.end)
+    }
+
+    pub fn compressed_bytes(&self) -> usize {
+        self.0.iter().map(|(_, frame)| frame.len()).sum()
+    }
+
+    /// The content of the frame that has this position, and the position of its first byte.
+    pub fn around(&self, position: usize) -> io::Result<(usize, Vec<u8>)> {
+        let index = self.0.partition_point(|(range, _)| range.end <= position);
+        let (range, frame) = self.0.get(index).ok_or_else(wrong_lengths)?;
+        let content = zstd::bulk::decompress(frame, range.len()).map_err(damaged)?;
+        Ok((range.start, content))
+    }
+}
+
+pub(crate) fn wrong_lengths() -> io::Error {
+    damaged("it is damaged: its lengths do not add up")
+}
+
+fn decompress(frame: &[u8]) -> io::Result<Vec<u8>> {
+    zstd::bulk::decompress(frame, FRAME_BYTES).map_err(damaged)
 }
 
 fn fill(input: &mut impl Read, into: &mut [u8]) -> io::Result<()> {

@@ -5,9 +5,11 @@
 
 use crate::catalogue::{Catalogue, End};
 use crate::damaged;
+use crate::sealed::{Frames, wrong_lengths};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::ops::Range;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Header {
@@ -44,30 +46,45 @@ impl Segment {
         out.write_all(&header)?;
         out.write_all(&self.bytes)
     }
+}
 
-    pub(crate) fn parse(mut content: Vec<u8>) -> io::Result<Segment> {
-        let wrong = || damaged("it is damaged: its lengths do not add up");
-        let (len, rest) = content.split_first_chunk().ok_or_else(wrong)?;
-        let len = usize::try_from(u64::from_le_bytes(*len)).map_err(|_| wrong())?;
-        let (header, parts) = rest.split_at_checked(len).ok_or_else(wrong)?;
-        let header: Header = serde_json::from_slice(header).map_err(damaged)?;
+/// A segment that was read and checked. Its parts stay compressed until a cursor reaches them.
+pub(crate) struct Fetched {
+    pub header: Header,
+    pub frames: Frames,
+    /// The position of the first part in the content.
+    parts_start: usize,
+}
+
+impl Fetched {
+    pub fn parse(frames: Frames) -> io::Result<Fetched> {
+        let mut content = Vec::new();
+        let (header, parts_start) = loop {
+            content.extend(frames.around(content.len())?.1);
+            if let Some((len, rest)) = content.split_first_chunk()
+                && let Some(json) = rest.get(..u64::from_le_bytes(*len) as usize)
+            {
+                let header: Header = serde_json::from_slice(json).map_err(damaged)?;
+                break (header, len.len() + json.len());
+            }
+        };
         let mut lengths = header.parts.iter().map(|part| part.bytes);
-        if lengths.try_fold(0, usize::checked_add) != Some(parts.len()) {
-            return Err(wrong());
+        if lengths.try_fold(parts_start, usize::checked_add) != Some(frames.content_bytes()) {
+            return Err(wrong_lengths());
         }
-        content.drain(..content.len() - parts.len());
-        Ok(Segment {
+        Ok(Fetched {
             header,
-            bytes: content,
+            frames,
+            parts_start,
         })
     }
 
-    /// The offset and the bytes of a track's part.
-    pub(crate) fn part(&self, track: u32) -> Option<(u64, &[u8])> {
-        let mut start = 0;
+    /// The offset of a track's part, and its range of the content.
+    pub fn part(&self, track: u32) -> Option<(u64, Range<usize>)> {
+        let mut start = self.parts_start;
         for part in &self.header.parts {
             if part.track == track {
-                return Some((part.offset, &self.bytes[start..][..part.bytes]));
+                return Some((part.offset, start..start + part.bytes));
             }
             start += part.bytes;
         }

@@ -284,3 +284,18 @@ fn every_instant_from_the_horizon_on_survives_a_sweep() {
         assert_eq!(before, after);
     }
 }
+
+#[test]
+fn headers_parts_and_requests_may_span_frames() {
+    let mut bench = Bench::new();
+    let (one, other) = (bench.begin("a1", "A", 100), bench.begin("b1", "B", 100));
+    bench.recorder.edit().members.insert("m".repeat(3 << 19));
+    let (long, short) = ("v".repeat(5 << 19), "c_value ".repeat(60_000));
+    bench.append(
+        one,
+        &format!("@0 1:0-99 MULTI a_{long} b EXEC @100 {short} @200"),
+    );
+    bench.append(other, &format!("@0 2:100-16383 x @100 y_{long} z @200"));
+    assert_eq!(bench.at(100).unwrap(), "ab|x");
+    assert!(bench.at(200).unwrap() == format!("ab{}|xyz", "c".repeat(60_000)));
+}

@@ -234,7 +234,7 @@ impl Verify {
         if let Err(fault) = check_tracks(&mut log, &state.catalogue) {
             let mut has_other = false;
             for number in state.catalogue.first_segment..=state.head {
-                let read = log.segment(number).map(drop).map_err(Failure::from);
+                let read = log.check(number).map_err(Failure::from);
                 has_other |= read.is_err();
                 note(read)?;
             }
