@@ -2,7 +2,7 @@
 
 use crate::catalogue::{Catalogue, Snapshot};
 use crate::damaged;
-use crate::sealed::{Key, Opener, Sealer};
+use crate::sealed::{Frames, Key, Opener, Sealer};
 use crate::segment::{Fetched, Segment, State};
 use crate::store::{Store, Upload};
 use std::collections::{BTreeMap, VecDeque};
@@ -75,30 +75,30 @@ impl Archive {
 
     /// Reads and checks a segment, which must be of the archive with this name.
     fn segment(&self, number: u64, archive: Option<&str>) -> io::Result<Fetched> {
-        self.segment_within(number, archive, usize::MAX)
+        self.parse(number, self.frames(number, usize::MAX)?, archive)
     }
 
-    /// The same, but it fails at once if the object has more than `room` bytes.
-    fn segment_within(
-        &self,
-        number: u64,
-        archive: Option<&str>,
-        room: usize,
-    ) -> io::Result<Fetched> {
+    /// Reads and checks the frames of a segment. It fails at once if the object has more than `room` bytes.
+    fn frames(&self, number: u64, room: usize) -> io::Result<Frames> {
         let name = segment_name(number);
         let (object, bytes) = self.store.open_object(&name)?;
         if bytes > room as u64 {
             return Err(ErrorKind::FileTooLarge.into());
         }
+        Opener::begin(object, &name, self.key.as_ref())
+            .and_then(|opener| opener.into_frames(SEGMENT_BYTES_MAX))
+            .map_err(self.store.at(&name))
+    }
+
+    fn parse(&self, number: u64, frames: Frames, archive: Option<&str>) -> io::Result<Fetched> {
         let read = || {
-            let opener = Opener::begin(object, &name, self.key.as_ref())?;
-            let segment = Fetched::parse(opener.into_frames(SEGMENT_BYTES_MAX)?)?;
+            let segment = Fetched::parse(frames)?;
             if archive.is_some_and(|archive| archive != segment.header.archive) {
                 return Err(damaged("it belongs to another archive"));
             }
             Ok(segment)
         };
-        read().map_err(self.store.at(&name))
+        read().map_err(self.store.at(&segment_name(number)))
     }
 
     /// The object for a segment. Each call gives other bytes.
@@ -172,11 +172,11 @@ pub struct Log {
     frame: Frame,
 }
 
-/// A segment that a thread fetches before it is needed.
+/// A segment that a thread fetches before it is needed. The thread decompresses nothing, because its heap would keep that memory.
 struct Fetching {
     /// The most bytes that it may take.
     room: usize,
-    thread: JoinHandle<io::Result<Fetched>>,
+    thread: JoinHandle<io::Result<Frames>>,
 }
 
 #[derive(Default)]
@@ -242,13 +242,13 @@ impl Log {
             self.cache.push_back(segment.clone());
             return Ok(segment);
         }
-        let segment = Arc::new(
-            match self.ahead.remove(&number).map(|it| it.thread.join()) {
-                Some(Ok(Ok(segment))) => segment,
-                // It may have lacked room, or the store may work again by now.
-                _ => self.archive.segment(number, Some(&self.state.archive))?,
-            },
-        );
+        let name = Some(self.state.archive.as_str());
+        let fetched = self.ahead.remove(&number).map(|it| it.thread.join());
+        let segment = Arc::new(match fetched {
+            Some(Ok(Ok(frames))) => self.archive.parse(number, frames, name)?,
+            // It may have lacked room, or the store may work again by now.
+            _ => self.archive.segment(number, name)?,
+        });
         self.keep(segment.clone());
         self.fetch_after(number, segment.frames.compressed_bytes());
         Ok(segment)
@@ -270,8 +270,8 @@ impl Log {
             if taken > 0 && taken + room > AHEAD_BYTES {
                 return;
             }
-            let (archive, name) = (self.archive.clone(), self.state.archive.clone());
-            let fetch = move || archive.segment_within(next, Some(&name), room);
+            let archive = self.archive.clone();
+            let fetch = move || archive.frames(next, room);
             if let Ok(thread) = thread::Builder::new().spawn(fetch) {
                 self.ahead.insert(next, Fetching { room, thread });
             }
