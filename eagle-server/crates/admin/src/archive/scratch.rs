@@ -13,6 +13,7 @@ use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::time::Instant;
 
 /// Tells a server that it is such a child.
 const VARIABLE: &str = "EAGLEDB_ENDS_WITH_PARENT";
@@ -44,10 +45,11 @@ impl Scratch {
     fn spawn(folder: &Path) -> io::Result<Scratch> {
         let address = Address::local(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port());
         let password = format!("{:032x}", rand::random::<u128>());
+        // Without `pool-log no`, the snapshot's replication ID would make the server copy each write to a backlog.
         let settings = format!(
             "bind 127.0.0.1\nport {}\nrequirepass {password}\nstandby-mode yes\ndatabases {DATABASES_MAX}\nsave \"\"\n\
              logfile {LOG_FILE}\nloglevel warning\nworker-threads 1\nrepl-diskless-sync-delay 0\nrepl-timeout 3600\n\
-             proto-max-bulk-len 4gb\nclient-query-buffer-limit 8gb\n",
+             proto-max-bulk-len 4gb\nclient-query-buffer-limit 8gb\npool-log no\nlatency-tracking no\n",
             address.port
         );
         let process = Command::new(std::env::current_exe()?)
@@ -81,7 +83,7 @@ impl Scratch {
 
     /// Waits until the snapshot is loaded.
     pub fn wait_until_loaded(&mut self) -> Result<(), Failure> {
-        let mut attempts = 1;
+        let (mut attempts, began_at) = (1, Instant::now());
         loop {
             if self.process.try_wait()?.is_some() {
                 if attempts == ATTEMPTS {
@@ -98,7 +100,9 @@ impl Scratch {
             if info.is_ok_and(is_loaded) {
                 return Ok(());
             }
-            waiting::pause()?;
+            // A small snapshot is loaded in a few milliseconds.
+            std::thread::sleep((began_at.elapsed() / 8).min(waiting::POLL));
+            waiting::go_on()?;
         }
     }
 
