@@ -2,7 +2,7 @@
 //! top-level folder has only known entries. The layers are those of `eagledb_tests::code::layers`.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use eagledb_tests::binary::workspace;
 use eagledb_tests::code::layers::{CRATES, FLOORS, Floors, Layers};
@@ -153,6 +153,34 @@ fn only_the_tables_tell_dialects_apart() {
         | ([!=]=\s | matches!.* | let\s) (Dialect|Family)::[RV] | (Dialect|Family)::[RV]\w+\)?\s(=>|\||if)";
     let faults = places_in_product(by_name, r"/(dialect|released)\.rs|crates/admin/");
     assert!(faults.is_empty(), "add a row to dialect.rs: {faults:#?}");
+}
+
+/// Tests and replicas can repeat the core's work only if its inputs are arguments.
+#[test]
+fn the_core_reads_no_clock_randomness_or_environment() {
+    let waits = r"sync/waiting|ring/reader|store/locks/|keyspace/(locking|section)";
+    let rules = [
+        (r"Instant::now|\.elapsed\(", waits),
+        ("SystemTime|clock_gettime|rdtsc", "process/usage"),
+        // The index of time series labels is on the heap, and clients choose its keys.
+        ("RandomState|getrandom|rand::", "keyspace/tags"),
+        ("std::env|env::|getenv", "process/title"),
+    ];
+    let core = workspace().join("eagle-core/src");
+    for (pattern, exempt) in rules {
+        let mut faults = places_in_product(pattern, exempt);
+        faults.retain(|place| Path::new(place).starts_with(&core));
+        assert!(faults.is_empty(), "pass it as an argument: {faults:#?}");
+    }
+}
+
+/// A handler that is called elsewhere would miss the statistics and the budget.
+#[test]
+fn one_file_calls_handlers() {
+    let calls = places_in_product(r"(?-u)\.handler\b", "^eagle-core/|/crates/");
+    let is_allowed = |place: &String| place.contains("command/run/invoke.rs");
+    assert!(!calls.is_empty(), "the field has another name now");
+    assert!(calls.iter().all(is_allowed), "{calls:#?}");
 }
 
 #[test]
