@@ -1,29 +1,35 @@
 #!/usr/bin/env python3
 """The cost of an archive, in one run: for the primary beside a replica, for a restore beside Redis 8.8, and the lag of a standby.
 
-usage: archive.py [--rounds 3] [--requests 1000000] EAGLEDB_BINARY
+usage: archive.py [--rounds 3] [--requests 250000] [--parts primary,restore,standby] EAGLEDB_BINARY
 
 The load is SET of 100 bytes to a tenth as many keys as there are requests. The restore is repeated with ten times the writes and keys,
-to show the memory of the commands.
+and with those keys in a snapshot. The table has the median of the rounds and their range. A ratio above 1 is better.
 """
 
 import argparse
 import os
 import shutil
-import signal
 import statistics
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
 
 from servers import Server, free_ports, load, redis_8_8
 
 SET = ["-t", "set", "-d", "100"]
 # Nothing is lost while the archiver shares two cores with the server and its clients.
 BACKLOG = ["--repl-backlog-size", "256mb", "--repl-diskless-sync-delay", "0"]
+LOGGED = ["--appendonly", "yes", "--auto-aof-rewrite-percentage", "0"]
+LAG_SECONDS_MAX = 5.0
 PORTS = free_ports()
+
+# A figure's name and value, and the name and value of its reference. Less is better in both.
+Row = tuple[str, float, str, float]
 
 
 @contextmanager
@@ -46,13 +52,18 @@ def command(binary: str, line: list[str], server: Server) -> Iterator[subprocess
         process.wait()
 
 
+def wait_until(what: str, holds: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + 600
+    while not holds():
+        if time.monotonic() > deadline:
+            raise SystemExit(f"waited in vain for {what}")
+        time.sleep(0.05)
+
+
 def wait_for_instant(server: Server, field: str) -> None:
     """Waits until the archive or the standby has all writes so far."""
-    asked = time.time()
-    while int(server.info("archive").get(field, 0)) <= asked * 1000:
-        if time.time() > asked + 600:
-            raise SystemExit(f"{field} does not advance")
-        time.sleep(0.05)
+    asked_ms = time.time() * 1000
+    wait_until(field, lambda: int(server.info("archive").get(field, 0)) > asked_ms)
 
 
 @contextmanager
@@ -62,99 +73,142 @@ def archived(binary: str, server: Server) -> Iterator[tuple[str, subprocess.Pope
         yield folder, archiver
 
 
-def peak_megabytes(process: subprocess.Popen[bytes]) -> float:
+def finish(archiver: subprocess.Popen[bytes], server: Server) -> float:
+    """Ends the archiver once it has all writes. Returns its peak memory."""
+    wait_for_instant(server, "archive_latest_instant_ms")
+    assert server.info("archive")["archive_gaps"] == "0"
+    peak = megabytes(archiver.pid, "VmHWM")
+    archiver.terminate()
+    archiver.wait()
+    return peak
+
+
+def megabytes(pid: int, field: str) -> float:
     """0 if the process has ended."""
-    with open(f"/proc/{process.pid}/status") as status:
-        return next((int(line.split()[1]) / 1024 for line in status if line.startswith("VmHWM")), 0.0)
+    with suppress(OSError), open(f"/proc/{pid}/status") as status:
+        return next((int(line.split()[1]) / 1024 for line in status if line.startswith(field)), 0.0)
+    return 0.0
 
 
-def primary_cost(binary: str, requests: int, rounds: int) -> float:
-    """Prints the primary's CPU time for each request. Returns its top rate with an archive."""
-    costs: dict[tuple[str, int], list[float]] = {}
-    rates = []
-
-    def measure(name: str, server: Server) -> None:
+def primary_cost(binary: str, requests: int) -> Iterator[Row]:
+    def measure(server: Server) -> dict[int, float]:
         load(server, SET, 16, requests // 2, requests // 10)
-        for pipeline, count in ((1, requests // 10), (16, requests)):
-            rate, micros = load(server, SET, pipeline, count, requests // 10)
-            costs.setdefault((name, pipeline), []).append(micros)
-            if (name, pipeline) == ("an archive", 16):
-                rates.append(rate)
+        return {depth: load(server, SET, depth, count, requests // 10)[1] for depth, count in ((1, requests // 5), (16, requests))}
 
-    for _ in range(rounds):
-        with running(binary, *BACKLOG) as server:
-            measure("nothing", server)
-        with running(binary, *BACKLOG) as server, running(binary, "--replicaof", "127.0.0.1", str(server.port)) as replica:
-            while replica.info("replication")["master_link_status"] != "up":
-                time.sleep(0.05)
-            measure("a replica", server)
-        with running(binary, *BACKLOG) as server, archived(binary, server):
-            measure("an archive", server)
-            wait_for_instant(server, "archive_latest_instant_ms")
-            assert server.info("archive")["archive_gaps"] == "0"
-    for (name, pipeline), runs in costs.items():
-        print(f"primary with {name}, P{pipeline}: {statistics.median(runs):.2f} us a request ({min(runs):.2f} to {max(runs):.2f})")
-    return statistics.median(rates)
+    with running(binary, *BACKLOG) as server, running(binary, "--replicaof", "127.0.0.1", str(server.port)) as replica:
+        wait_until("the replica", lambda: replica.info("replication")["master_link_status"] == "up")
+        replicated = measure(server)
+    with running(binary, *BACKLOG) as server, archived(binary, server) as (_, archiver):
+        for depth, micros in measure(server).items():
+            yield f"primary's CPU per SET with an archive, P{depth}, µs", micros, "with a replica", replicated[depth]
+        finish(archiver, server)
 
 
-def restore_time(binary: str, redis: str, requests: int) -> None:
-    """The append-only file and the archive have the same writes, after an empty snapshot."""
-    logged = ["--appendonly", "yes", "--auto-aof-rewrite-percentage", "0"]
-    with running(binary, *BACKLOG, *logged) as server, archived(binary, server) as (folder, archiver):
-        load(server, SET, 16, requests, requests // 10)
-        wait_for_instant(server, "archive_latest_instant_ms")
-        keys, archiver_peak = server.call("DBSIZE"), peak_megabytes(archiver)
-        archiver.terminate()
-        server.stop(signal.SIGTERM)
-        peer = Server("redis", [redis, *logged], next(PORTS))
+@dataclass
+class Restored:
+    seconds: float = 0.0
+    redis_seconds: float = 0.0
+    megabytes: float = 0.0
+    archiver_megabytes: float = 0.0
+
+
+def restore_beside_redis(binary: str, server: Server, requests: int) -> Restored:
+    """The archive and the append-only files both have a snapshot of the server's present keys, and then so many writes."""
+    result = Restored()
+    server.call("BGREWRITEAOF")
+    busy = ("aof_rewrite_scheduled", "aof_rewrite_in_progress")
+    wait_until("the rewrite", lambda: all(value == "0" for name, value in server.info("persistence").items() if name in busy))
+    with archived(binary, server) as (folder, archiver):
+        if requests:
+            load(server, SET, 64, requests, requests // 10)
+        result.archiver_megabytes, keys = finish(archiver, server), server.call("DBSIZE")
+        peer = Server("redis", [redis_8_8().split("=", 1)[1], *LOGGED], next(PORTS))
         try:
-            shutil.copytree(os.path.join(server.dir, "appendonlydir"), os.path.join(peer.dir, "appendonlydir"))
-            peer_seconds = peer.start("DBSIZE", keys)
+            shutil.copytree(Path(server.dir, "appendonlydir"), Path(peer.dir, "appendonlydir"), copy_function=os.link)
+            result.redis_seconds = load_time(peer)
+            assert peer.call("DBSIZE") == keys
         finally:
             peer.remove()
         with running(binary) as target:
-            began, peak = time.monotonic(), 0.0
+            began = time.monotonic()
             with command(binary, ["restore", folder, "--at", "latest"], target) as restore:
                 while restore.poll() is None:
-                    peak = max(peak, peak_megabytes(restore))
-                    time.sleep(0.02)
-            seconds = time.monotonic() - began
+                    result.megabytes = max(result.megabytes, megabytes(restore.pid, "VmHWM"))
+                    time.sleep(0.005)
+            result.seconds = time.monotonic() - began
+            assert restore.returncode == 0
             assert target.call("DBSIZE") == keys
-    print(
-        f"{requests} writes: restore {seconds:.1f} s, Redis {peer_seconds:.1f} s, ratio {peer_seconds / seconds:.2f}; "
-        f"peak memory of restore {peak:.0f} MB, of the archiver {archiver_peak:.0f} MB"
-    )
+    return result
 
 
-def standby_lag(binary: str, rate: float, requests: int) -> None:
-    """Writes for twenty seconds, in bursts of a fifth of a second's requests."""
-    with (
-        running(binary, *BACKLOG) as server,
-        archived(binary, server) as (folder, _),
-        running(binary, "--standby-mode", "yes") as standby,
-        command(binary, ["standby", "follow", folder], standby),
-    ):
-        wait_for_instant(standby, "standby_latest_instant_ms")
-        began, lags, bursts = time.monotonic(), [], 100
-        for burst in range(bursts):
-            load(server, SET, 16, int(rate / 5), requests // 10)
-            lags.append(int(standby.info("archive")["standby_lag_ms"]) / 1000)
-            time.sleep(max(0.0, began + (burst + 1) / 5 - time.monotonic()))
-        reached = bursts * int(rate / 5) / (time.monotonic() - began)
-    print(f"standby at {reached:.0f} writes a second (wanted {rate:.0f}): lag {statistics.median(lags):.1f} s, at most {max(lags):.1f} s")
+def load_time(redis: Server) -> float:
+    """Redis answers while it loads, so frequent questions would slow it down."""
+    began = time.monotonic()
+    redis.start("SELECT 0", b"+OK")
+    while redis.call("PING").startswith(b"-LOADING"):
+        time.sleep(0.005)
+    return time.monotonic() - began
+
+
+def restore_cost(binary: str, requests: int) -> Iterator[Row]:
+    with running(binary, *BACKLOG, *LOGGED) as server:
+        small = restore_beside_redis(binary, server, requests)
+    with running(binary, *BACKLOG, *LOGGED) as server:
+        large = restore_beside_redis(binary, server, 10 * requests)
+        snapshot = restore_beside_redis(binary, server, 0)
+    many = f"{10 * requests:,} writes"
+    for name, result in ((f"{requests:,} writes", small), (many, large), (f"a snapshot of {requests:,} keys", snapshot)):
+        yield f"restore of {name}, s", result.seconds, "Redis 8.8 loads them", result.redis_seconds
+    yield f"peak memory of `restore`, {many}, MB", large.megabytes, "a tenth of the data", small.megabytes
+    yield f"peak memory of `archive run`, {many}, MB", large.archiver_megabytes, "a tenth of the data", small.archiver_megabytes
+
+
+def standby_lag(binary: str, requests: int) -> Iterator[Row]:
+    """Writes for eight seconds, in bursts of half a second's requests. The top rate is measured before the standby runs."""
+    with running(binary, *BACKLOG) as server, archived(binary, server) as (folder, _), running(binary, "--standby-mode", "yes") as standby:
+        rate = max(load(server, SET, 16, requests, requests // 10)[0] for _ in range(2)) / 2
+        with command(binary, ["standby", "follow", folder], standby):
+            wait_for_instant(standby, "standby_latest_instant_ms")
+            began, lags, bursts = time.monotonic(), [], 16
+
+            def has_reached(time_ms: float) -> bool:
+                info = standby.info("archive")
+                lags.append(int(info["standby_lag_ms"]) / 1000)
+                return int(info["standby_latest_instant_ms"]) > time_ms
+
+            for burst in range(bursts):
+                load(server, SET, 16, int(rate / 2), requests // 10)
+                has_reached(0)
+                time.sleep(max(0.0, began + (burst + 1) / 2 - time.monotonic()))
+            seconds, ended_ms = time.monotonic() - began, time.time() * 1000
+            wait_until("the standby", lambda: has_reached(ended_ms))
+    yield "standby's longest lag at half of the top rate, s", max(lags), "the limit", LAG_SECONDS_MAX
+    yield "time between those writes, µs", seconds / (bursts * rate / 2) * 1e6, "at half of the top rate", 1e6 / rate
+
+
+def spread(values: list[float]) -> str:
+    digits = 2 if max(values) < 20 else 0
+    median, least, most = (f"{value:.{digits}f}" for value in (statistics.median(values), min(values), max(values)))
+    return median if least == most else f"{median} ({least} to {most})"
 
 
 def main() -> None:
+    parts = {"primary": primary_cost, "restore": restore_cost, "standby": standby_lag}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--requests", type=int, default=1_000_000)
+    parser.add_argument("--requests", type=int, default=250_000)
+    parser.add_argument("--parts", default=",".join(parts))
     options = parser.parse_args()
-    binary, redis = os.path.abspath(options.binary), redis_8_8().split("=", 1)[1]
-    top_rate = primary_cost(binary, options.requests, options.rounds)
-    for requests in (options.requests, 10 * options.requests):
-        restore_time(binary, redis, requests)
-    standby_lag(binary, top_rate / 2, options.requests)
+    if not set(options.parts.split(",")) <= set(parts):
+        parser.error(f"the parts are {', '.join(parts)}")
+    print("| figure | measured | reference | its figure | ratio |\n|---|---|---|---|---|")
+    for part in options.parts.split(","):
+        rounds = [list(parts[part](os.path.abspath(options.binary), options.requests)) for _ in range(options.rounds)]
+        for rows in zip(*rounds, strict=True):
+            name, _, reference, _ = rows[0]
+            ours, theirs, ratios = [row[1] for row in rows], [row[3] for row in rows], [row[3] / row[1] for row in rows]
+            print(f"| {name} | {spread(ours)} | {reference} | {spread(theirs)} | {spread(ratios)} |", flush=True)
 
 
 if __name__ == "__main__":
