@@ -1,21 +1,19 @@
 //! The checksum of RDB files and DUMP payloads: CRC-64 with the Jones polynomial.
 
-use crc::{CRC_64_REDIS, Crc, Digest, Table};
-
-/// Processes 16 bytes per step: DUMP and RESTORE of large values spend most of their time here.
-static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
+use crc_fast::CrcAlgorithm::Crc64Redis;
+use crc_fast::Digest;
 
 /// The checksum of `bytes`.
 pub fn checksum(bytes: &[u8]) -> u64 {
-    CRC.checksum(bytes)
+    crc_fast::checksum(Crc64Redis, bytes)
 }
 
 /// A checksum computed piece by piece, for a file that is not in memory.
-pub struct Running(Digest<'static, u64, Table<16>>);
+pub struct Running(Digest);
 
 impl Default for Running {
     fn default() -> Running {
-        Running(CRC.digest())
+        Running(Digest::new(Crc64Redis))
     }
 }
 
