@@ -312,7 +312,20 @@ impl Writer {
 
     /// `value` in decimal, as a byte string.
     pub fn bulk_integer(&mut self, value: i64) {
-        self.bulk(itoa::Buffer::new().format(value));
+        let Ok(short @ 1..100_000_000) = u32::try_from(value) else {
+            return self.bulk(itoa::Buffer::new().format(value));
+        };
+        if self.has_room(HEADER_BYTES_MAX + 10) {
+            // Copies of fixed lengths need no call.
+            let digits = eight_digits(short);
+            let zeros = digits.trailing_zeros() / 8;
+            let text = (digits | u64::from_le_bytes([b'0'; 8])) >> (8 * zeros);
+            self.out
+                .extend_from_slice(&[b'$', b'8' - zeros as u8, b'\r', b'\n']);
+            self.out.extend_from_slice(&text.to_le_bytes());
+            self.out.truncate(self.out.len() - zeros as usize);
+            self.out.extend_from_slice(b"\r\n");
+        }
     }
 
     /// `text`, as formatted by `Display`, as a byte string. It must be short, since the limit is not checked.
@@ -483,12 +496,23 @@ impl Writer {
         }
     }
 
+    #[inline]
     fn header(&mut self, marker: u8, len: usize) {
         if len < 10 {
             self.raw(&[marker, b'0' + len as u8, b'\r', b'\n']);
         } else if len < 100 {
             let (tens, ones) = (b'0' + (len / 10) as u8, b'0' + (len % 10) as u8);
             self.raw(&[marker, tens, ones, b'\r', b'\n']);
+        } else if len < 1000 {
+            let digit = |number: usize| b'0' + (number % 10) as u8;
+            self.raw(&[
+                marker,
+                digit(len / 100),
+                digit(len / 10),
+                digit(len),
+                b'\r',
+                b'\n',
+            ]);
         } else {
             self.raw_line(marker, itoa::Buffer::new().format(len).as_bytes());
         }
@@ -576,6 +600,16 @@ impl Writer {
             Protocol::Resp3 => marker,
         }
     }
+}
+
+/// The decimal digits of a number below 10^8, one in each byte, the first in the lowest. Each step divides all parts at once.
+#[inline]
+fn eight_digits(number: u32) -> u64 {
+    let fours = u64::from(number / 10_000) | u64::from(number % 10_000) << 32;
+    let hundreds = ((fours * 10_486) >> 20) & 0x7f_0000_007f;
+    let twos = hundreds | (fours - 100 * hundreds) << 16;
+    let tens = ((twos * 103) >> 10) & 0x000f_000f_000f_000f;
+    tens | (twos - 10 * tens) << 8
 }
 
 #[cfg(test)]

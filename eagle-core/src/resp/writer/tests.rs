@@ -247,3 +247,16 @@ fn a_header_cut_off_cannot_be_finished() {
     writer.truncate(mark);
     writer.finish_array(header, 0);
 }
+
+#[test]
+fn a_number_in_a_byte_string_has_its_usual_digits() {
+    // Each half of eight digits takes all of its values.
+    for value in (-1_i64..=10_000).flat_map(|half| [half, half * 10_000, half * 10_001]) {
+        let (mut out, text) = (Writer::new(Protocol::Resp2), value.to_string());
+        out.bulk_integer(value);
+        assert_eq!(
+            out.as_bytes(),
+            format!("${}\r\n{text}\r\n", text.len()).as_bytes()
+        );
+    }
+}
