@@ -45,6 +45,40 @@ fn the_pool_is_locked_until_it_must_be_paged() {
     wait_until("the lock", LONG, || client.info("pool_locked") == "1");
 }
 
+#[test]
+fn pages_that_the_system_takes_are_reported() {
+    if !rustix::process::geteuid().is_root() {
+        return skip("only root may have the pages of another process reclaimed");
+    }
+    let Some(server) = filled(Launch::eagledb().under(&["prlimit", "--memlock=0"])) else {
+        return skip("the temporary directory is not on a disk");
+    };
+    if !counts_reclaimed_pages(&server) {
+        return skip("the kernel does not count reclaimed pages here");
+    }
+    let mut client = server.client();
+    client
+        .call(&["DEBUG", "POPULATE", "30000", "more", "1000"])
+        .ok();
+    let pool = std::fs::File::open(server.pool_path().unwrap()).unwrap();
+    wait_until("the warning", LONG, || {
+        pool.sync_all().unwrap();
+        crate::write_errors::reclaim(&server);
+        server.log().contains("of the pool out of memory")
+    });
+    assert!(number(&mut client, "pool_reclaimed_bytes") > 8 << 20);
+}
+
+/// `cachestat` exists from Linux 6.5 on, and does not see through overlayfs.
+fn counts_reclaimed_pages(server: &Server) -> bool {
+    const OVERLAYFS: u32 = 0x794c_7630;
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
+    let version = release
+        .split('.')
+        .map_while(|part| part.parse::<u32>().ok());
+    version.ge([6, 5]) && rustix::fs::statfs(server.dir()).unwrap().f_type as u32 != OVERLAYFS
+}
+
 /// After a reboot no page of the ring is in memory. Its readable part must survive the zeros that are written ahead of the head.
 #[test]
 fn a_ring_that_has_left_the_memory_is_overwritten_without_harm() {
