@@ -190,9 +190,10 @@ impl Tracking {
     pub fn broadcast(&self, changes: &TurnChanges, to: &Delivery<'_>) {
         for (prefix, keys) in changes.by_prefix() {
             let all: Vec<&[u8]> = keys.keys().map(|key| &**key).collect();
+            let mut messages = Messages::default();
             for client in prefix.listeners().values() {
                 if !client.caching.flags().has(CachingFlags::NOLOOP) {
-                    tell(client, Stale::Keys(&all), to);
+                    tell_with(&mut messages, client, Stale::Keys(&all), to);
                     continue;
                 }
                 let others = keys.iter().filter(|(_, by)| **by != Some(client.id));
@@ -288,16 +289,29 @@ fn flags_of(client: &ClientInfo, author: Option<Author>) -> CachingFlags {
 
 /// Sends an invalidation to `client`, or to the client it redirects to.
 fn tell(client: &ClientInfo, stale: Stale<'_>, to: &Delivery<'_>) {
+    tell_with(&mut Messages::default(), client, stale, to);
+}
+
+/// The messages about one list of keys. Each is built when the first client needs it.
+#[derive(Default)]
+struct Messages {
+    resp2: Option<Bytes>,
+    resp3: Option<Bytes>,
+}
+
+/// Like [`tell`], for one of several clients that are told of the same keys.
+fn tell_with(messages: &mut Messages, client: &ClientInfo, stale: Stale<'_>, to: &Delivery<'_>) {
     let own: SmallVec<[&[u8]; 4]>;
-    let stale = match (client.subscriptions.event_scope().namespace, stale) {
+    let mut own_messages = Messages::default();
+    let (stale, messages) = match (client.subscriptions.event_scope().namespace, stale) {
         (Some(namespace), Stale::Keys(keys)) => {
             own = keys.iter().filter_map(|key| namespace.said(key)).collect();
             if own.is_empty() {
                 return;
             }
-            Stale::Keys(&own)
+            (Stale::Keys(&own), &mut own_messages)
         }
-        _ => stale,
+        _ => (stale, messages),
     };
     let redirect = client.caching.redirect();
     let redirected;
@@ -327,17 +341,31 @@ fn tell(client: &ClientInfo, stale: Stale<'_>, to: &Delivery<'_>) {
             }
         }
     }
-    let mut out = Writer::new(target.protocol());
-    if target.protocol() == Protocol::Resp3 {
+    let protocol = target.protocol();
+    let message = match protocol {
+        Protocol::Resp3 => &mut messages.resp3,
+        Protocol::Resp2 if redirect != 0 && target.subscriptions.any() => &mut messages.resp2,
+        // RESP2 has no push messages except those of channels.
+        Protocol::Resp2 => return,
+    };
+    let message = message.get_or_insert_with(|| invalidation(client, protocol, stale));
+    let addressee = Addressee {
+        tracker: client,
+        target,
+    };
+    (to.send)(addressee, message.clone());
+}
+
+/// The message for the cache of `client`, to a connection with this protocol.
+fn invalidation(client: &ClientInfo, protocol: Protocol, stale: Stale<'_>) -> Bytes {
+    let mut out = Writer::new(protocol);
+    if protocol == Protocol::Resp3 {
         out.push(2);
         out.bulk("invalidate");
-    } else if redirect != 0 && target.subscriptions.any() {
+    } else {
         out.push(3);
         out.bulk("message");
         out.bulk(CHANNEL);
-    } else {
-        // RESP2 has no push messages except those of channels.
-        return;
     }
     match stale {
         Stale::Keys(keys) => {
@@ -351,11 +379,7 @@ fn tell(client: &ClientInfo, stale: Stale<'_>, to: &Delivery<'_>) {
             out.null();
         }
     }
-    let addressee = Addressee {
-        tracker: client,
-        target,
-    };
-    (to.send)(addressee, out.take());
+    out.take()
 }
 
 // The name in released versions.
