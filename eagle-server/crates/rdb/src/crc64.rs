@@ -9,11 +9,11 @@ pub fn checksum(bytes: &[u8]) -> u64 {
 }
 
 /// A checksum computed piece by piece, for a file that is not in memory.
-pub struct Running(Digest);
+pub struct Running(Box<Digest>);
 
 impl Default for Running {
     fn default() -> Running {
-        Running(Digest::new(Crc64Redis))
+        Running(Box::new(Digest::new(Crc64Redis)))
     }
 }
 
