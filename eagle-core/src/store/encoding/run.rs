@@ -151,14 +151,18 @@ impl<'a> ElementRun<'a> {
     /// The runs before and after these elements.
     pub(crate) fn around(self, elements: Range<usize>) -> (ElementRun<'a>, ElementRun<'a>) {
         let rest = self.without(elements.start, 0);
+        (self.before(rest), rest.without(elements.len(), 0))
+    }
+
+    /// The elements before `rest`, which is an end of this run.
+    pub(crate) fn before(self, rest: ElementRun<'a>) -> ElementRun<'a> {
         let bytes = &self.bytes[..self.bytes.len() - rest.bytes.len()];
-        let before = ElementRun { bytes, ..self };
-        (before, rest.without(elements.len(), 0))
+        ElementRun { bytes, ..self }
     }
 
     /// Measures the element at the end from which `inwards` reads: the bytes of its frame on either side, and all its
     /// bytes. `None` if the run has not so many.
-    #[inline]
+    #[inline(always)]
     fn outermost(&self, mut inwards: impl Iterator<Item = &'a u8>) -> Option<(usize, usize)> {
         let tag = *inwards.next()?;
         let (frame, len) = match tag {
@@ -173,7 +177,7 @@ impl<'a> ElementRun<'a> {
     }
 
     /// The element that was [measured](ElementRun::outermost), and begins at `start`.
-    #[inline]
+    #[inline(always)]
     fn read(&self, start: usize, (frame, bytes): (usize, usize)) -> Text<'a> {
         let (rest, len) = (&self.bytes[start..], bytes - 2 * frame);
         match rest[0] {

@@ -12,7 +12,7 @@ use crate::store::change::{Change, Contents, FoundEntry, Place};
 use crate::store::dash::WordsMut;
 use crate::store::encoding::number::Sought;
 use crate::store::encoding::run::{self, ElementRun};
-use crate::store::entry::{Text, Ttl};
+use crate::store::entry::Ttl;
 use crate::store::error::StoreError;
 
 impl Change<'_, '_> {
@@ -255,17 +255,19 @@ impl Change<'_, '_> {
         let reader = self.writer.reader();
         let value = Sought::new(value);
         match ListForm::read(&reader, &here.blob)? {
-            ListForm::Packed(Packed { run, .. }) => {
-                let all: Vec<Text<'_>> = run.collect();
-                let mut left = count_max;
-                let kept = without(&all, value, &mut left, from);
-                if kept.len() < all.len() {
-                    let none = ElementRun::new(b"");
-                    let parts = (none, kept.iter().copied(), none);
-                    self.put_joined(place, kept.len(), parts, End::Tail, Ttl::Keep)?;
-                    self.notes.dirty += (all.len() - kept.len()) as u64 - 1;
-                }
-                Ok((all.len() - kept.len()) as u64)
+            ListForm::Packed(Packed { run, len }) => {
+                let Some(kept) = without(run, len, value, count_max, from) else {
+                    return Ok(0);
+                };
+                let parts = (
+                    ElementRun::new(&kept.bytes),
+                    [].into_iter(),
+                    ElementRun::new(b""),
+                );
+                self.put_joined(place, kept.len, parts, End::Tail, Ttl::Keep)?;
+                let removed = (len - kept.len) as u64;
+                self.notes.dirty += removed.saturating_sub(1);
+                Ok(removed)
             }
             ListForm::Large(large) => {
                 let total = large.len(&reader);
@@ -291,15 +293,14 @@ impl Change<'_, '_> {
     ) -> Result<u64, StoreError> {
         let reader = self.writer.reader();
         let limits = self.keyspace.settings().list_limits();
-        let mut left = count_max;
         // What is left of the chunks that lose elements, by the index at which they begin.
-        let mut changed: Vec<(u64, Vec<Text<'_>>)> = Vec::new();
+        let mut changed: Vec<(u64, Piece)> = Vec::new();
         let mut removed = 0;
         let mut index = match from {
             End::Head => 0,
             End::Tail => total,
         };
-        while left > 0 {
+        while removed < count_max {
             let at = match from {
                 End::Head if index < total => index,
                 End::Tail if index > 0 => index - 1,
@@ -309,11 +310,9 @@ impl Change<'_, '_> {
                 break;
             };
             let start = at - spot.offset as u64;
-            if spot.chunk.run(&reader).any(|element| value.is(element)) {
-                let mut all = Vec::with_capacity(spot.chunk.len());
-                all.extend(spot.chunk.run(&reader));
-                let kept = without(&all, value, &mut left, from);
-                removed += (all.len() - kept.len()) as u64;
+            let (run, len) = (spot.chunk.run(&reader), spot.chunk.len());
+            if let Some(kept) = without(run, len, value, count_max - removed, from) {
+                removed += (len - kept.len) as u64;
                 changed.push((start, kept));
             }
             index = match from {
@@ -330,7 +329,10 @@ impl Change<'_, '_> {
         for (start, kept) in changed {
             let reader = self.writer.reader();
             if let Some(spot) = large.locate(&reader, start) {
-                let pieces = Piece::all_of(kept.into_iter(), &limits);
+                let pieces = match kept.len > 0 && limits.allow(kept.len, kept.bytes.len()) {
+                    true => vec![kept],
+                    false => Piece::all_of(ElementRun::new(&kept.bytes), &limits),
+                };
                 large.replace(&mut self.writer, &spot, &pieces)?;
             }
         }
@@ -338,22 +340,39 @@ impl Change<'_, '_> {
     }
 }
 
-/// `all` without the elements equal to `value`, `left` at most, those nearest to `from`.
-fn without<'e>(all: &[Text<'e>], value: Sought<'_>, left: &mut u64, from: End) -> Vec<Text<'e>> {
-    let mut keep = |element: &&Text<'e>| {
-        let goes = *left > 0 && value.is(**element);
-        *left -= u64::from(goes);
-        !goes
-    };
-    let mut kept = Vec::with_capacity(all.len());
-    match from {
-        End::Head => kept.extend(all.iter().filter(|e| keep(e))),
+/// A run of `len` elements without those equal to `value`: `count_max` at most, the nearest to `from`. The others are copied
+/// in whole runs. `None` if no element goes.
+fn without(
+    run: ElementRun<'_>,
+    len: usize,
+    value: Sought<'_>,
+    count_max: u64,
+    from: End,
+) -> Option<Piece> {
+    let mut spared = match from {
+        End::Head => 0,
         End::Tail => {
-            kept.extend(all.iter().rev().filter(|e| keep(e)));
-            kept.reverse();
+            let equal = run.filter(|element| value.is(*element)).count() as u64;
+            (equal > 0).then(|| equal.saturating_sub(count_max))?
         }
+    };
+    let (mut uncopied, mut rest) = (run, run);
+    let (mut kept, mut removed) = (Piece::default(), 0);
+    while removed < count_max && rest.any(|element| value.is(element)) {
+        if spared > 0 {
+            spared -= 1;
+            continue;
+        }
+        kept.bytes.reserve(uncopied.byte_len());
+        kept.bytes
+            .extend_from_slice(&uncopied.before(rest).without(0, 1).to_tagged());
+        (uncopied, removed) = (rest, removed + 1);
     }
-    kept
+    (removed > 0).then(|| {
+        kept.bytes.extend_from_slice(&uncopied.to_tagged());
+        kept.len = len.saturating_sub(removed as usize);
+        kept
+    })
 }
 
 impl Large {

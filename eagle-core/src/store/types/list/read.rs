@@ -199,7 +199,7 @@ impl<'v> ListIter<'v> {
         self.texts().map(move |text| sought.is(text))
     }
 
-    #[inline]
+    #[inline(always)]
     fn next_text(&mut self) -> Option<Text<'v>> {
         loop {
             let element = match self.towards {
