@@ -8,6 +8,7 @@
 //! Changes go to the header; the entry blob that names it may be rewritten at any time (RENAME, EXPIRE). A table in
 //! use has at least one member: removing the last one removes the entry, and the table goes to the trash as it is.
 
+use super::PREFETCH_MAX;
 use super::blocks::{Blob, Draft, PoolWriter, Reader, write_lean};
 use super::dash::hash::Hash;
 use super::dash::layout::{NodeRef, Record};
@@ -152,8 +153,43 @@ impl MemberTable {
         name: &[u8],
         value: &[u8],
     ) -> Result<bool, StoreError> {
+        self.set_hashed(writer, writer.hasher.hash(name), (name, value))
+    }
+
+    /// Sets the values of members, whose look-ups wait for memory together. Returns the number of new ones.
+    pub(super) fn set_all(
+        self,
+        writer: &mut PoolWriter<'_, '_>,
+        pairs: &[Pair<'_>],
+    ) -> Result<usize, StoreError> {
+        /// Fewer members gain less than prefetching costs.
+        const PREFETCHED_MIN: usize = 4;
+        let mut new = 0;
+        let mut hashes = [Hash::from_raw(0); PREFETCH_MAX];
+        for wave in pairs.chunks(PREFETCH_MAX) {
+            let hashes = &mut hashes[..wave.len()];
+            for (hash, (name, _)) in hashes.iter_mut().zip(wave) {
+                *hash = writer.hasher.hash(name);
+            }
+            if wave.len() >= PREFETCHED_MIN {
+                let reader = writer.reader();
+                table::prefetch(&reader, self.root(&reader), hashes.iter().copied());
+            }
+            for (hash, pair) in hashes.iter().zip(wave) {
+                writer.settle();
+                new += usize::from(self.set_hashed(writer, *hash, *pair)?);
+            }
+        }
+        Ok(new)
+    }
+
+    fn set_hashed(
+        self,
+        writer: &mut PoolWriter<'_, '_>,
+        hash: Hash,
+        (name, value): Pair<'_>,
+    ) -> Result<bool, StoreError> {
         let record = write(writer, name, value)?;
-        let hash = writer.hasher.hash(name);
         let reader = writer.reader();
         match self.find(&reader, hash, name) {
             Some(found) => {

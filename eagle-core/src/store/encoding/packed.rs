@@ -61,12 +61,24 @@ impl<'a> Packed<'a> {
 
     /// The number of fields and the packed bytes with `pairs` set. Their fields are distinct; new ones come last.
     pub(crate) fn with(&self, pairs: &[Pair<'_>]) -> (usize, Vec<u8>) {
-        let mut edits = self.locate(pairs.iter().map(|pair| pair.0));
+        self.with_indexed(pairs, |name| {
+            pairs.iter().position(|pair| is_same(name, pair.0))
+        })
+    }
+
+    /// Like [`Packed::with`], where `index_of` finds a field among `pairs`.
+    pub(crate) fn with_indexed(
+        &self,
+        pairs: &[Pair<'_>],
+        index_of: impl Fn(&[u8]) -> Option<usize>,
+    ) -> (usize, Vec<u8>) {
+        let mut edits = self.locate(pairs.len(), index_of);
         let (found, end) = (edits.len(), self.rest.len());
-        for index in 0..pairs.len() {
-            if edits[..found].iter().all(|(_, known)| *known != index) {
-                edits.push((end..end, index));
-            }
+        if found < pairs.len() {
+            let mut is_new = SmallVec::<[bool; 32]>::from_elem(true, pairs.len());
+            edits.iter().for_each(|(_, index)| is_new[*index] = false);
+            let new = (0..pairs.len()).filter(|index| is_new[*index]);
+            edits.extend(new.map(|index| (end..end, index)));
         }
         let len = self.len + edits.len() - found;
         let edits = edits.into_iter();
@@ -77,22 +89,23 @@ impl<'a> Packed<'a> {
 
     /// How many of `fields` there are, and the packed bytes without them. `None` if there is none of them.
     pub(crate) fn without(&self, fields: &[&[u8]]) -> Option<(usize, Vec<u8>)> {
-        let found = self.locate(fields.iter().copied());
+        let index_of = |name: &[u8]| fields.iter().position(|field| is_same(name, field));
+        let found = self.locate(fields.len(), index_of);
         let removed = Some(found.len()).filter(|removed| *removed > 0)?;
         let len = self.len.saturating_sub(removed);
         let edits = found.into_iter().map(|(span, _)| (span, None));
         Some((removed, spliced(b"", len, self.rest, 0, edits, push_pair)))
     }
 
-    /// Where those of `fields` are that exist, in the order of the hash, each with its index in `fields`.
-    fn locate<'f>(
+    /// Where the fields are that have an index, in the order of the hash. There are `count` of them at most.
+    fn locate(
         &self,
-        fields: impl ExactSizeIterator<Item = &'f [u8]> + Clone,
+        count: usize,
+        index_of: impl Fn(&[u8]) -> Option<usize>,
     ) -> SmallVec<[(Span, usize); SPLICED_MAX]> {
-        let found = spans(self.rest, pair).filter_map(|(span, (name, _))| {
-            Some((span, fields.clone().position(|field| is_same(name, field))?))
-        });
-        found.take(fields.len()).collect()
+        let found =
+            spans(self.rest, pair).filter_map(|(span, (name, _))| Some((span, index_of(name)?)));
+        found.take(count).collect()
     }
 }
 

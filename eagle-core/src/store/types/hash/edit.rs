@@ -11,7 +11,7 @@
 
 use std::iter;
 
-use super::merge::{are_few_and_distinct, merged, merged_fields, merged_pairs};
+use super::merge::{merged, merged_fields, merged_pairs, spliced};
 use super::timed_table::{Gone, TimedTable};
 use crate::store::blocks::{Blob, Reader};
 use crate::store::change::{Change, Contents, FoundEntry, Place};
@@ -147,13 +147,12 @@ impl Change<'_, '_> {
                 self.fill_timed(&place, table, pairs, ttl)
             }
             Some(HashForm::Table(table)) => {
-                let new = self.fill_table(table, pairs)?;
+                let new = table.set_all(&mut self.writer, pairs)?;
                 self.note_change(place.db, place.key);
                 Ok(new)
             }
             Some(HashForm::Packed(packed)) if !times => {
-                if are_few_and_distinct(pairs)
-                    && let (len, value) = packed.with(pairs)
+                if let Some((len, value)) = spliced(packed, pairs)
                     && fits(self.keyspace.settings(), len, pairs)
                 {
                     self.put_value(
@@ -260,15 +259,6 @@ impl Change<'_, '_> {
             Encoding::Hashtable
         };
         self.put_value(place, (TypeCode::Hash, encoding), &value, ttl)
-    }
-
-    fn fill_table(&mut self, table: MemberTable, pairs: &[Pair<'_>]) -> Result<usize, StoreError> {
-        let mut new = 0;
-        for (field, value) in pairs {
-            self.writer.settle();
-            new += usize::from(table.set(&mut self.writer, field, value)?);
-        }
-        Ok(new)
     }
 
     fn fill_timed(

@@ -4,14 +4,23 @@ use hashbrown::HashMap;
 use hashbrown::hash_map::Entry as Slot;
 
 use crate::store::encoding::PACKED_LEN_USUAL;
-use crate::store::encoding::packed::SPLICED_MAX;
+use crate::store::encoding::packed::{Packed, SPLICED_MAX};
 use crate::store::entry::{FieldTtl, HashField};
 use crate::store::member_table::Pair;
 
-/// Whether the pairs need no merging, and can be spliced into the packed bytes.
-pub(super) fn are_few_and_distinct(pairs: &[Pair<'_>]) -> bool {
-    let is_new = |at: usize| pairs[..at].iter().all(|pair| pair.0 != pairs[at].0);
-    pairs.len() <= SPLICED_MAX && (1..pairs.len()).all(is_new)
+/// The number of fields and the bytes of `packed` with `pairs` set. `None` if the pairs repeat a field, or are too many to gain by
+/// copying the other fields in runs.
+pub(super) fn spliced(packed: Packed<'_>, pairs: &[Pair<'_>]) -> Option<(usize, Vec<u8>)> {
+    if pairs.len() <= SPLICED_MAX {
+        let is_new = |at: usize| pairs[..at].iter().all(|pair| pair.0 != pairs[at].0);
+        return (1..pairs.len()).all(is_new).then(|| packed.with(pairs));
+    }
+    if pairs.len() > packed.len() {
+        return None;
+    }
+    let places: HashMap<&[u8], usize> = pairs.iter().map(|pair| pair.0).zip(0..).collect();
+    let index_of = |name: &[u8]| places.get(name).copied();
+    (places.len() == pairs.len()).then(|| packed.with_indexed(pairs, index_of))
 }
 
 /// Up to this many pairs, fields are compared one by one instead of hashed.
