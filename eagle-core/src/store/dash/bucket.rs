@@ -170,7 +170,7 @@ impl Group {
     }
 
     /// The same, where `load` loads a word of the group by its index.
-    #[inline]
+    #[inline(always)]
     fn record_by(self, load: impl Fn(u32) -> u64, i: u32) -> Option<Record> {
         let place = self.shape.record_word(i);
         let mut word = load(place);

@@ -27,6 +27,7 @@ use smallvec::SmallVec;
 
 use super::{Guard, Keyspace};
 use crate::store::blocks::{Blob, Reader};
+use crate::store::dash::bucket::{Group, Shape};
 use crate::store::dash::hash::Hash;
 use crate::store::dash::layout::{Form, NodeRef, Record};
 use crate::store::dash::{Words, table};
@@ -38,7 +39,7 @@ use crate::text::same::is_same;
 /// Keys that are prefetched together. More would evict each other from the first-level cache.
 pub const PREFETCH_MAX: usize = 16;
 
-/// Smaller collections are mostly in the cache anyway, and their members are not prefetched.
+/// Members are not prefetched if all keys together would have fewer: those are mostly in the cache anyway.
 const MEMBERS_MIN: u64 = 2048;
 
 /// The most bytes of a blob that are prefetched. The processor notices by itself that a longer one is read in order.
@@ -102,8 +103,7 @@ impl Chain {
                 blob.encoding(),
                 Encoding::Hashtable | Encoding::HashtableEx | Encoding::Skiplist
             );
-            let header = has_table.then(|| blob.value_word(reader))?;
-            (reader.load(header + 8) >= MEMBERS_MIN).then_some(header)
+            has_table.then(|| blob.value_word(reader))
         })
     }
 }
@@ -171,7 +171,7 @@ impl Keyspace {
             chains.iter().for_each(|chain| chain.prefetch_rest(&reader));
         }
         if !members.is_empty() {
-            self.prefetch_members(&reader, &chains, &members, intent);
+            self.prefetch_members(&reader, db, &chains, &members, intent);
         }
     }
 
@@ -236,22 +236,62 @@ impl Keyspace {
     fn prefetch_members(
         &self,
         reader: &Reader<'_>,
+        db: u8,
         keys: &Chains,
         members: &[(usize, &[u8])],
         intent: Intent,
     ) {
-        let mut chains = Chains::new();
+        let mut tables: SmallVec<[(u64, &[u8]); PREFETCH_MAX]> = SmallVec::new();
         let (mut of, mut header) = (usize::MAX, None);
         for (key, member) in members {
             if of != *key {
                 (of, header) = (*key, keys[*key].collection(reader));
             }
             if let Some(header) = header {
-                chains.push(Chain::new(self.hasher().hash(member), header));
+                reader.prefetch(header);
+                tables.push((header, member));
+            }
+        }
+        if tables.is_empty() {
+            return;
+        }
+        let members_min = MEMBERS_MIN / self.len(db).max(1);
+        let mut chains = Chains::new();
+        let mut small: SmallVec<[Group; PREFETCH_MAX]> = SmallVec::new();
+        for (header, member) in tables {
+            let root = NodeRef::from_raw(reader.load(header));
+            match root.form() {
+                _ if reader.load(header + 8) < members_min => {}
+                // A request mostly names several of so few members.
+                Form::Small => {
+                    reader.prefetch(root.at());
+                    let (at, shape) = (root.at(), Shape::Small);
+                    small.push(Group { at, shape });
+                }
+                _ => chains.push(Chain::new(self.hasher().hash(member), header)),
+            }
+        }
+        for group in small {
+            let mut used = group.shape.allocated(group.ctl(reader));
+            while used != 0 {
+                prefetch_blob(reader, group.record_at(used.trailing_zeros()), intent);
+                used &= used - 1;
             }
         }
         follow(reader, &mut chains, intent);
     }
+}
+
+/// Prefetches the header and the name in the blob of the record at `at`. Returns the blob's offset.
+#[inline(always)]
+fn prefetch_blob(reader: &Reader<'_>, at: u64, intent: Intent) -> u64 {
+    let blob = Record::from_raw(reader.load(at)).blob();
+    reader.prefetch(blob);
+    reader.prefetch(blob + CACHE_LINE_BYTES / 2);
+    if intent == Intent::Change {
+        reader.prefetch_state(blob);
+    }
+    blob
 }
 
 /// Advances all chains to their ends. The words that name their nodes have been prefetched.
@@ -281,12 +321,7 @@ fn follow(reader: &Reader<'_>, chains: &mut Chains, intent: Intent) {
     }
     for at in chains.iter().flat_map(|chain| chain.records) {
         if at != 0 {
-            let blob = Record::from_raw(reader.load(at)).blob();
-            reader.prefetch(blob);
-            reader.prefetch_clock(blob);
-            if intent == Intent::Change {
-                reader.prefetch_state(blob);
-            }
+            reader.prefetch_clock(prefetch_blob(reader, at, intent));
         }
     }
 }

@@ -9,6 +9,9 @@ use crate::store::error::StoreError;
 use crate::store::types::extended::Body;
 use crate::store::view::View;
 
+/// About the length of a piece of a large document.
+const PREFETCHED_BYTES: u64 = 2048;
+
 /// The pieces of a JSON document. Unless it [is packed](JsonRef::is_packed), its slot must be locked while it is read, and it
 /// must not change.
 #[derive(Clone, Copy)]
@@ -32,7 +35,12 @@ impl<'a> JsonRef<'a> {
             Body::Apart(header) => {
                 let cursor = tree(header).seek_key(&self.reader, number, |_| false);
                 let entry = cursor.entry(&self.reader).filter(|entry| entry.a == number);
-                entry.map(|entry| read(&self.reader, entry.b))
+                let at = entry?.b;
+                // A search in the piece would miss the cache at each step.
+                (0..PREFETCHED_BYTES)
+                    .step_by(64)
+                    .for_each(|skip| self.reader.prefetch(at + skip));
+                Some(read(&self.reader, at))
             }
         }
     }

@@ -87,7 +87,7 @@ impl SketchRef<'_> {
     }
 
     /// The little-endian word that contains the byte at a position.
-    #[inline]
+    #[inline(always)]
     pub fn word(&self, at: u64) -> u64 {
         let at = at & !7;
         match self.form {
