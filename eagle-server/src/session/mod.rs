@@ -30,6 +30,7 @@ pub use lock_wait::LockWait;
 pub use memory::ClientMemory;
 pub use monitors::Monitors;
 pub(crate) use monitors::Observer;
+pub(crate) use multi::Queue;
 pub use multi::{Multi, Queued};
 pub use offer::{ADDRESS_BYTES_MAX, ReplicaOffer};
 pub(crate) use outbox::SHARED_BYTES_MIN;

@@ -5,12 +5,12 @@ use crate::command::request::context::Flow;
 use crate::command::request::errors::CommandError;
 use crate::command::request::keys;
 use crate::command::request::spec::Flags;
-use crate::command::request::table::queued_entry;
+use crate::command::request::table::table;
 use crate::command::route::forward;
 use crate::command::run::batch::{Batch, refuse};
 use crate::command::run::{redirect, routing};
 use crate::node::Node;
-use crate::session::{Queued, Session};
+use crate::session::{Queue, Session};
 use eagle_cluster::Cluster;
 use eagle_cluster::route::Route;
 use eagle_core::resp::Writer;
@@ -35,11 +35,7 @@ pub(super) fn queue(
     let is_lost = session.watched.is_touched();
     let multi = session.multi.as_mut();
     if let Some(multi) = multi.filter(|multi| !multi.aborted && !is_lost) {
-        multi.push(Queued::new(
-            entry.id,
-            request.argv,
-            entry.has(Flags::SECRETIVE),
-        ));
+        multi.add(entry.id, request.argv, entry.has(Flags::SECRETIVE));
         session.info.set_multi(Some((multi.len(), multi.bytes())));
         if multi.bytes() as u64 > batch.config.clients.client_query_buffer_limit
             && !session.is_primary
@@ -92,25 +88,13 @@ fn fits_cluster(
     }
 }
 
-/// The words of all queued commands, one command after the other.
-pub(super) fn words(queue: &[Queued]) -> Vec<&[u8]> {
-    let words = queue.iter().flat_map(|queued| queued.argv.iter());
-    words.map(|word| &**word).collect()
-}
-
-/// The requests of a queue, made of its [`words`]. Scripts are looked up now: they may have changed since they were
+/// The requests of a queue, made of its [words](Queue::words). Scripts are looked up now: they may have changed since they were
 /// queued.
-pub(super) fn requests<'r>(
-    node: &Node,
-    queue: &[Queued],
-    mut words: &'r [&'r [u8]],
-) -> Vec<Request<'r>> {
-    let read = |queued: &Queued| {
-        let (argv, rest) = words.split_at(queued.argv.len());
-        words = rest;
-        let entry = queued_entry(queued);
+pub(super) fn requests<'r>(node: &Node, queue: &Queue, words: &'r [&'r [u8]]) -> Vec<Request<'r>> {
+    let read = |(id, argv)| {
+        let entry = &table().entries()[id];
         let key = keys::only(entry, argv).map(|key| node.keyspace.know(key));
         Request::with_key(entry, argv, key).with_script_flags(node)
     };
-    queue.iter().map(read).collect()
+    queue.commands(words).map(read).collect()
 }

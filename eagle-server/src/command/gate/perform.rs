@@ -158,8 +158,8 @@ fn run_kept(
     let (queued, words, queue);
     let request = match &session.multi {
         Some(open) if entry.is(Traits::RUNS_QUEUE) => {
-            queued = open.shared_queue();
-            words = multi::words(&queued);
+            queued = open.commands().clone();
+            words = queued.words();
             queue = multi::requests(node, &queued, &words);
             Request::transaction(entry, argv, &queue)
         }

@@ -10,7 +10,7 @@ use crate::command::run::transaction::run_queue;
 use crate::command::service::ending::wants_snapshot;
 use crate::node::Node;
 use crate::node::shutdown::ShutdownRequest;
-use crate::session::{Queued, Session};
+use crate::session::{Queue, Queued, Session};
 
 /// Starts counting a request, if that is enabled and this node serves the request's slot. EXEC counts for the slot of
 /// its queue.
@@ -28,8 +28,8 @@ pub fn counted(
     let (queued, words, queue);
     let request = match &session.multi {
         Some(open) if entry.is(Traits::RUNS_QUEUE) => {
-            queued = open.shared_queue();
-            words = multi::words(&queued);
+            queued = open.commands().clone();
+            words = queued.words();
             queue = multi::requests(&batch.thread.node, &queued, &words);
             Request::transaction(entry, argv, &queue)
         }
@@ -42,7 +42,8 @@ pub fn counted(
 /// Runs the queue of a transaction inside the view of EXEC.
 #[doc(hidden)]
 pub fn run_queued(cx: &mut Context<'_>, queue: &[Queued]) {
-    let words = multi::words(queue);
+    let queue = &Queue::of(queue);
+    let words = queue.words();
     // The keys do not live as long as the view, so the view hashes them again.
     run_queue(cx, &multi::requests(cx.node, queue, &words), |_, _| {});
 }

@@ -7,7 +7,6 @@ use super::names::Names;
 use super::spec::{BeginSearch, Categories, Command, FindKeys, Flags, KeyFlags, KeySpec, Traits};
 use super::types;
 use crate::command::family::FAMILIES;
-use crate::session::Queued;
 use hashbrown::HashMap;
 use std::sync::OnceLock;
 
@@ -156,11 +155,6 @@ pub struct Table {
 }
 
 static TABLE: OnceLock<Table> = OnceLock::new();
-
-/// The entry of a queued command.
-pub fn queued_entry(queued: &Queued) -> &'static Entry {
-    &table().entries[queued.command_id]
-}
 
 /// The table of this server.
 #[inline]

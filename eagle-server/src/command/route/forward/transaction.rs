@@ -21,7 +21,7 @@ use crate::command::request::forwarding::Forwarding;
 use crate::command::request::namespace;
 use crate::command::request::permission;
 use crate::command::request::spec::{Flags, Traits};
-use crate::command::request::table::{Entry, queued_entry};
+use crate::command::request::table::{Entry, table};
 use crate::command::run::batch::Batch;
 use crate::command::run::routing::{dialect, watched_elsewhere};
 use crate::node::Node;
@@ -86,14 +86,12 @@ pub(in crate::command) fn queue(
     if let Some(target) = &target {
         travels(session, request, target)?;
         // The first command for another node also checks those queued before it. EXEC checks all again.
-        let unchecked = multi.queue().iter().filter(|_| multi.elsewhere.is_none());
-        for queued in unchecked {
-            let words = queued.words();
-            travels(
-                session,
-                &Request::with_key(queued_entry(queued), &words, None),
-                target,
-            )?;
+        if multi.elsewhere.is_none() {
+            let queue = multi.commands();
+            for (id, argv) in queue.commands(&queue.words()) {
+                let earlier = Request::with_key(&table().entries()[id], argv, None);
+                travels(session, &earlier, target)?;
+            }
         }
     } else if slot.is_none()
         && let Some(at) = multi
