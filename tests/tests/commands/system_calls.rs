@@ -12,8 +12,7 @@ const ROUNDS: usize = 5;
 /// The most calls for a request, if sockets are read and written in batches. A lost batch costs at least 1.
 const CALLS_MAX: f64 = 0.6;
 
-const SENDS: &str = "sendto,sendmsg,writev,io_uring_enter,epoll_ctl";
-const ALL: &str = "sendto,sendmsg,writev,io_uring_enter,epoll_ctl,recvfrom,recvmsg";
+const CALLS: &str = "sendto,sendmsg,writev,io_uring_enter,epoll_ctl,recvfrom,recvmsg";
 
 const CACHE: [&str; 2] = ["GET app:key", "SET app:key value EX 100"];
 const QUEUE: [&str; 2] = ["BRPOP app:jobs 1000", "LPUSH app:jobs job"];
@@ -25,10 +24,10 @@ struct Traced {
 }
 
 impl Traced {
-    fn start(launch: Launch, calls: &str) -> Traced {
+    fn start(launch: Launch) -> Traced {
         let trace = NamedTempFile::new().unwrap();
         let output = format!("--output={}", trace.path().display());
-        let calls = format!("--trace={calls}");
+        let calls = format!("--trace={CALLS}");
         // Other calls must not stop the server: a reply waits for its batch only for a moment.
         let strace = [
             "strace",
@@ -88,10 +87,7 @@ impl Traced {
 
 #[test]
 fn sockets_are_served_in_batches_under_each_ordinary_setting() {
-    let plain = Traced::start(
-        Launch::eagledb().option("repl-diskless-sync-delay", "0"),
-        ALL,
-    );
+    let plain = Traced::start(Launch::eagledb().option("repl-diskless-sync-delay", "0"));
     plain.calls_per_request(CACHE);
     if !plain.calls().iter().any(|call| call.contains("io_uring")) {
         return skip("io_uring is not allowed here");
@@ -121,7 +117,7 @@ fn sockets_are_served_in_batches_under_each_ordinary_setting() {
     let launch = Launch::eagledb()
         .cluster_node(60_000)
         .option("cluster-lossless", "yes");
-    let node = Traced::start(launch.option("cluster-slot-stats-enabled", "yes"), ALL);
+    let node = Traced::start(launch.option("cluster-slot-stats-enabled", "yes"));
     let mut admin = node.server.client();
     admin.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).ok();
     wait_until("the node to serve", LONG, || {
@@ -129,7 +125,6 @@ fn sockets_are_served_in_batches_under_each_ordinary_setting() {
     });
     node.assert_batched("a lossless cluster node with statistics of slots");
 
-    // Each TLS client is read by itself.
-    let encrypted = Traced::start(Launch::eagledb().tls(&Certificates::make()), SENDS);
+    let encrypted = Traced::start(Launch::eagledb().tls(&Certificates::make()));
     encrypted.assert_batched("TLS");
 }

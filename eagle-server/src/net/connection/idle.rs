@@ -80,8 +80,19 @@ impl Idle {
         self.session.db
     }
 
-    pub(in crate::net) fn is_encrypted(&self) -> bool {
-        self.tls.is_some()
+    /// For a TLS client, replaces the bytes that a read has added to the first `len` of the read buffer by their plain text.
+    /// `spare` is room for a copy. Returns false if the stream has ended, which the next read reports.
+    #[inline]
+    pub(in crate::net) fn decrypt_from(&mut self, len: usize, spare: &mut Vec<u8>) -> bool {
+        let Some(records) = &self.tls else {
+            return true;
+        };
+        spare.clear();
+        spare.extend_from_slice(self.input.get(len..).unwrap_or_default());
+        self.input.truncate(len);
+        let is_open = records.decrypt(spare, |plain| self.input.extend_from_slice(plain));
+        self.input_size = self.input_size.max(self.input.capacity());
+        is_open
     }
 
     /// The read buffer.

@@ -23,7 +23,7 @@
 //! 4. While `ready` has entries, the bell has rung or the worker is working through them (`is_attended`).
 //! 5. The locks of places and lists are held only briefly, and no other lock is taken under them.
 
-use crate::net::connection::idle::{Detached, Idle};
+use crate::net::connection::idle::Detached;
 use parking_lot::Mutex;
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
@@ -106,14 +106,10 @@ impl Place {
         state.connection.take()
     }
 
-    /// Takes the connection out if it is there and `is_wanted`. Unlike [`Place::take`], a failure causes no visit.
+    /// Takes the connection out if it is there. Unlike [`Place::take`], a failure causes no visit.
     #[inline]
-    pub(in crate::net) fn take_if(
-        &self,
-        is_wanted: impl FnOnce(&Idle) -> bool,
-    ) -> Option<Detached> {
-        let connection = &mut self.0.lock().connection;
-        connection.take_if(|connection| is_wanted(&connection.idle))
+    pub(in crate::net) fn try_take(&self) -> Option<Detached> {
+        self.0.lock().connection.take()
     }
 
     /// Puts the connection back.

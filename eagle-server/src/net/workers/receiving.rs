@@ -8,6 +8,7 @@ use crate::command::{self, Batch};
 use crate::net::connection::idle::Detached;
 use crate::net::workers::group::{Cause, Visit};
 use crate::net::workers::reactor::{READ_BYTES_MAX, Reactor};
+use crate::node::Thread;
 use eagle_core::process::{MESSAGES_MAX, Receiver, receive};
 use eagle_core::store::{Intent, PREFETCH_MAX};
 use std::cell::RefCell;
@@ -24,6 +25,8 @@ struct Buffers {
     receiver: Option<Receiver>,
     visits: Vec<Visit>,
     taken: Vec<Taken>,
+    /// The bytes of one TLS client, while they are decrypted.
+    records: Vec<u8>,
 }
 
 /// A connection whose socket is being read.
@@ -54,21 +57,12 @@ impl Reactor {
         if count > 1 {
             buffers.take_connections();
             buffers.read();
+            buffers.note_received(&self.thread);
             for wave in buffers.taken.chunks_mut(PREFETCH_MAX) {
                 prefetch(batch, wave);
             }
             for taken in buffers.taken.drain(..) {
-                let (visit, idle) = (&mut buffers.visits[taken.visit], &taken.connection.idle);
-                let count = idle.input().len().saturating_sub(taken.len);
-                // After a full read the socket may have more. After an empty one it may have ended.
-                visit.cause = match count > 0 && count < taken.room {
-                    true => Cause::Received,
-                    false => Cause::Unknown,
-                };
-                if count > 0 {
-                    idle.count_read(&self.thread, count);
-                }
-                visit.place.put(taken.connection);
+                buffers.visits[taken.visit].place.put(taken.connection);
             }
         }
         self.group().put_next(&mut buffers.visits);
@@ -77,11 +71,11 @@ impl Reactor {
 }
 
 impl Buffers {
-    /// Takes the connections at which bytes have arrived. A TLS client's bytes are read during its visit.
+    /// Takes the connections at which bytes have arrived.
     fn take_connections(&mut self) {
         for (index, visit) in self.visits.iter().enumerate() {
             if visit.cause == Cause::Bytes
-                && let Some(mut connection) = visit.place.take_if(|idle| !idle.is_encrypted())
+                && let Some(mut connection) = visit.place.try_take()
             {
                 let room = connection.idle.make_room().min(READ_BYTES_MAX);
                 self.taken.push(Taken {
@@ -90,6 +84,24 @@ impl Buffers {
                     room,
                     connection,
                 });
+            }
+        }
+    }
+
+    /// Decrypts and counts the bytes that were read, and tells the visits whether they must read again.
+    fn note_received(&mut self, thread: &Thread) {
+        for taken in &mut self.taken {
+            let idle = &mut taken.connection.idle;
+            let received = idle.input().len().saturating_sub(taken.len);
+            let is_open = idle.decrypt_from(taken.len, &mut self.records);
+            let count = idle.input().len().saturating_sub(taken.len);
+            // After a full read the socket may have more. After an empty one it may have ended.
+            self.visits[taken.visit].cause = match is_open && count > 0 && received < taken.room {
+                true => Cause::Received,
+                false => Cause::Unknown,
+            };
+            if count > 0 {
+                idle.count_read(thread, count);
             }
         }
     }

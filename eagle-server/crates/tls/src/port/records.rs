@@ -65,6 +65,19 @@ impl Records {
         opener.read(keys, socket, room, sink)
     }
 
+    /// Takes bytes that the caller has read from the socket, and gives `sink` the plain text of all whole records. Returns false if
+    /// the stream has ended.
+    #[doc(hidden)]
+    pub fn decrypt(&self, mut received: &[u8], mut sink: impl FnMut(&[u8])) -> bool {
+        let Directions { keys, opener, .. } = &mut *self.0.lock();
+        let mut source = |into: &mut [u8]| match received {
+            [] => Err(io::ErrorKind::WouldBlock.into()),
+            _ => received.read(into),
+        };
+        while let Ok(1..) = opener.read(keys, &mut source, usize::MAX, &mut sink) {}
+        opener.end.is_none()
+    }
+
     /// Whether a read would return without reading from the socket. If so, the caller must not wait for the socket.
     pub fn has_unread(&self) -> bool {
         self.0.lock().opener.has_unread()
