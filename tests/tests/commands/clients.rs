@@ -114,3 +114,32 @@ fn ten_thousand_commands_in_one_pipeline_are_answered_in_order() {
         }
     }
 }
+
+/// Most connections inherit their options from the listener.
+#[test]
+fn each_connection_has_the_keepalive_of_its_time() {
+    const KEEPALIVE_TIMER: &str = "02:";
+    let server = Launch::eagledb().start();
+    let mut admin = server.client();
+    for seconds in [300, 300, 0, 50, 300] {
+        admin
+            .call(&["CONFIG", "SET", "tcp-keepalive", &seconds.to_string()])
+            .ok();
+        let client = std::net::TcpStream::connect(server.address()).unwrap();
+        let ends = format!(
+            ":{:04X} 0100007F:{:04X} ",
+            server.port(),
+            client.local_addr().unwrap().port()
+        );
+        eagledb_tests::wait_until("the timer", eagledb_tests::replicas::LONG, || {
+            let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
+            let line = sockets.lines().find(|line| line.contains(&ends));
+            line.and_then(|line| line.split_whitespace().nth(5))
+                .is_some_and(|timer| {
+                    let ticks = timer.strip_prefix(KEEPALIVE_TIMER).unwrap_or("0");
+                    let left_s = u64::from_str_radix(ticks, 16).unwrap() / 100;
+                    (seconds / 2..=seconds).contains(&left_s)
+                })
+        });
+    }
+}

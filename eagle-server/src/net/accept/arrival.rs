@@ -1,4 +1,4 @@
-//! Sets up a new connection: its socket options, the checks that may reject it, and its registration as a client.
+//! Sets up a new connection: the checks that may reject it, and its registration as a client.
 
 use crate::net::accept::admitted::Admitted;
 use crate::net::connection::encrypted::EncryptedStream;
@@ -12,14 +12,13 @@ use crate::net::workers::worker::Incoming;
 use crate::node::{Node, Thread};
 use crate::session::{ClientInfo, Session};
 use eagle_base::clock::unix_ms;
-use socket2::{SockRef, Socket, TcpKeepalive};
+use socket2::Socket;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
@@ -113,19 +112,9 @@ async fn serve_tls(reactor: &Reactor, stream: std::net::TcpStream) {
     task::run_new(socket, reactor, connection).await;
 }
 
-/// Sets the options of a client's socket. Returns the client's `ClientInfo`, not yet registered, and its address.
+/// Makes a client's socket non-blocking. Returns the client's `ClientInfo`, not yet registered, and its address.
 fn set_up(node: &Node, stream: &std::net::TcpStream) -> io::Result<(ClientInfo, SocketAddr)> {
-    let _ = stream.set_nodelay(true);
     let peer = stream.peer_addr()?;
-    let keepalive = node.config.load().network.tcp_keepalive;
-    if keepalive > 0 {
-        let every = Duration::from_secs(keepalive as u64);
-        let probes = TcpKeepalive::new()
-            .with_time(every)
-            .with_interval(every / 3)
-            .with_retries(3);
-        let _ = SockRef::from(stream).set_tcp_keepalive(&probes);
-    }
     stream.set_nonblocking(true)?;
     let local = stream.local_addr()?;
     let info = ClientInfo::new(

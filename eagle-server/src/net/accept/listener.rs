@@ -4,12 +4,13 @@ use crate::net::workers::worker::{Incoming, Pool};
 use crate::node::Node;
 use eagle_base::config::Config;
 use eagle_base::config::special::BindAddress;
-use socket2::Socket;
+use socket2::{Socket, TcpKeepalive};
 use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::net::{TcpListener, UnixListener};
@@ -157,6 +158,19 @@ impl Listener {
     }
 }
 
+/// Sets the options of TCP for clients, with the seconds of `tcp-keepalive`. A Unix socket refuses them.
+fn set_options(socket: &Socket, keepalive_s: u64) {
+    let _ = socket.set_tcp_nodelay(true);
+    let probes = TcpKeepalive::new()
+        .with_time(Duration::from_secs(keepalive_s))
+        .with_interval(Duration::from_secs((keepalive_s / 3).max(1)))
+        .with_retries(3);
+    let _ = match keepalive_s {
+        0 => socket.set_keepalive(false),
+        _ => socket.set_tcp_keepalive(&probes),
+    };
+}
+
 /// Tokio's own `accept` would register each socket with this thread's runtime, which never serves it.
 async fn accept_from(
     listener: io::Result<impl Into<Socket>>,
@@ -166,20 +180,33 @@ async fn accept_from(
 ) -> io::Result<()> {
     #[expect(deprecated, reason = "the descriptor of a `Socket` never changes")]
     let listener = AsyncFd::with_interest(listener?.into(), Interest::READABLE)?;
+    // Connections inherit the listener's options, except those that wait already.
+    let keepalive = || node.config.load().network.tcp_keepalive as u64;
+    let (inherited, mut was_empty) = (keepalive(), false);
+    set_options(listener.get_ref(), inherited);
     loop {
+        let accept = |listener: &Socket| {
+            let accepted = listener.accept();
+            accepted.inspect_err(|error| was_empty |= error.kind() == io::ErrorKind::WouldBlock)
+        };
         let accepted = tokio::select! {
             biased;
             () = node.shutdown.requested() => return Ok(()),
-            accepted = listener.async_io(Interest::READABLE, Socket::accept) => accepted,
+            accepted = listener.async_io(Interest::READABLE, accept) => accepted,
         };
         match accepted {
-            Ok((socket, _)) => pool.assign(incoming(socket)),
+            Ok((socket, _)) => {
+                if !was_empty || keepalive() != inherited {
+                    set_options(&socket, keepalive());
+                }
+                pool.assign(incoming(socket));
+            }
             // CONFIG SET of a port or of `bind` has shut the socket down.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => return Ok(()),
             Err(error) => {
                 // Out of descriptors: the connection stays in the backlog, so do not spin on it.
                 tracing::warn!("Accepting client connection: {error}");
-                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+                tokio::time::sleep(Duration::from_millis(10)).await;
             }
         }
     }
