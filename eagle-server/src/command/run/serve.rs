@@ -118,12 +118,6 @@ fn serve_key(
         let Some(claim) = waiter.claim() else {
             continue;
         };
-        // The client may have hung up before its thread noticed, and the popped element would be lost. The socket is
-        // not closed or reused while the claim is held.
-        if has_hung_up(&waiter.client) {
-            claim.leave(&node.blocked, keyspace.awaited());
-            continue;
-        }
         let mut out = Writer::new(waiter.protocol);
         let limits = &batch.config.clients.client_output_buffer_limit;
         out.set_bytes_max(waiter.client.output_bytes_max(limits));
@@ -152,7 +146,7 @@ fn serve_key(
             node.clients.end_unbuilt(&waiter.client, bytes);
         }
         match served {
-            Served::Done => {
+            Some(Served::Done) => {
                 let answer = Answer {
                     reply: out.take().into(),
                     closing: bytes.is_some(),
@@ -160,24 +154,25 @@ fn serve_key(
                 let client = claim.leave(&node.blocked, node.keyspace.awaited());
                 answers.0.extend(client.map(|client| (client, answer)));
             }
-            Served::Waits => drop(claim),
+            Some(Served::Waits) => drop(claim),
+            None => drop(claim.leave(&node.blocked, node.keyspace.awaited())),
         }
     }
     ServeOutcome::Done
 }
 
-/// Runs one client's `serve`; an error is its reply.
+/// Runs one client's `serve`; an error is its reply. `None` if the client has hung up, and so gets nothing.
 fn run_task(
     cx: &mut Context<'_>,
     waiter: &Waiter,
     task: &Task,
     argv: &[&[u8]],
     key: &[u8],
-) -> Served {
+) -> Option<Served> {
     // Serving takes elements out of a key, and cannot wait for room.
     cx.view.use_reserve(true);
     let savepoint = cx.view.savepoint();
-    let mark = cx.out.mark();
+    let (mark, stream) = (cx.out.mark(), cx.stream.mark());
     let events = cx.events.begin(mark);
     // The user may have lost the permission while the client waited.
     let outcome = permission::require(cx, task.entry, argv).and_then(|()| {
@@ -189,11 +184,20 @@ fn run_task(
         Ok(served)
     });
     let failed = outcome.is_err();
-    let served = outcome.unwrap_or_else(|error| {
+    // The client may have hung up before its thread noticed, and the popped element would be lost. The socket is not closed
+    // or reused while the claim is held. To ask only now spares a system call for each client that goes on waiting.
+    let is_gone = !matches!(outcome, Ok(Served::Waits)) && has_hung_up(&waiter.client);
+    if failed || is_gone {
+        cx.stream.rewind(&stream);
         cx.view.rollback_to(savepoint);
         cx.events.rewind(&events);
         *cx.effects = Effects::new(cx.stream.is_wanted());
         cx.out.truncate(mark);
+    }
+    if is_gone {
+        return None;
+    }
+    let served = outcome.unwrap_or_else(|error| {
         reply_error(cx.thread, cx.out, &cx.error_said(error));
         Served::Done
     });
@@ -203,7 +207,7 @@ fn run_task(
         // The client still waits, so replicate nothing: replicas must never get a verbatim BLPOP.
         Served::Waits => cx.effects.none(),
     }
-    served
+    Some(served)
 }
 
 /// The gate of lossless failover, for a waiter that is about to be served.
