@@ -11,6 +11,9 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::Flags;
 use crate::command::request::table::{Lookup, table};
 use eagle_base::propagation::parse_request;
+use eagle_core::resp::{Ahead, Limits};
+use eagle_core::store::{HashedKeys, Intent, PREFETCH_MAX};
+use smallvec::SmallVec;
 use std::sync::atomic::Ordering;
 
 /// Calls `work` in the state that [`run_request`] needs. If it fails or must run again, it leaves nothing in the stream.
@@ -43,10 +46,24 @@ pub(in crate::command) fn run_stream(
     cx: &mut Context<'_>,
     mut stream: &[u8],
 ) -> Result<(), CommandError> {
+    let mut ahead = Ahead::default();
     while !stream.is_empty() && cx.again.is_none() {
-        let (argv, len) = parse_request(stream)
-            .filter(|(argv, _)| !argv.is_empty())
-            .ok_or(CommandError::new("ERR The requests are damaged"))?;
+        if ahead.is_empty() && ahead.find(stream, PREFETCH_MAX, &Limits::REPLICATION) > 1 {
+            let (keyspace, known) = (&cx.node.keyspace, &mut HashedKeys::default());
+            // Nearly all writes name their key first.
+            let keys = ahead.keys(stream, |_| (1, None));
+            keyspace.prefetch_for(Intent::Change, &keyspace.pin(), cx.db(), keys, known);
+        }
+        let (argv, len): (SmallVec<[&[u8]; 16]>, usize) = match ahead.take() {
+            Some(len) => (ahead.argv(stream).iter().collect(), len),
+            // Long requests are not found ahead.
+            None => {
+                parse_request(stream).map_or((SmallVec::new(), 0), |(argv, len)| (argv.into(), len))
+            }
+        };
+        if argv.is_empty() {
+            return Err(CommandError::new("ERR The requests are damaged"));
+        }
         run_request(cx, &argv)?;
         stream = &stream[len..];
     }
