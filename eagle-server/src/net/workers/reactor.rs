@@ -64,6 +64,8 @@ const VISITS_MAX: usize = 2 * EVENTS_MAX;
 /// How long a reply waits for those of other connections. If all replies of deep pipelines left at the end, the clients
 /// and the thread would work in turns, and the thread would never look busy enough to be given help.
 const REPLY_WAIT_NS_MAX: u64 = 200_000;
+/// The same with replicas, where each sending of replies also costs a packet to each replica, and wakes its thread.
+const REPLY_WAIT_REPLICATED_NS_MAX: u64 = 500_000;
 
 /// The bytes that a read buffer has room for at first.
 pub(in crate::net) const READ_BYTES: usize = 16 * 1024;
@@ -156,6 +158,10 @@ impl Reactor {
         let (mut visits, mut looked_at) = (0, 0);
         // When the first of the replies that wait was complete.
         let mut answered_at = None;
+        let wait_ns_max = match node.replicas.follow() {
+            true => REPLY_WAIT_REPLICATED_NS_MAX,
+            false => REPLY_WAIT_NS_MAX,
+        };
         while visits < VISITS_MAX {
             if are_several && visits == looked_at {
                 batch.end_passed_on();
@@ -178,7 +184,7 @@ impl Reactor {
             let waited_ns = batch
                 .clock
                 .nanos_since(*answered_at.get_or_insert(batch.clock));
-            if group.note_answered(visit.place) >= MESSAGES_MAX || waited_ns >= REPLY_WAIT_NS_MAX {
+            if group.note_answered(visit.place) >= MESSAGES_MAX || waited_ns >= wait_ns_max {
                 batch.end_passed_on();
                 self.send_replies();
                 answered_at = None;
