@@ -468,9 +468,11 @@ impl Medium {
         }
         let skip = (at.raw() & 7) as usize;
         let cell = self.word(Offset::from_raw(at.raw() & !7));
-        let mut value = cell.load(Ordering::Relaxed).to_le_bytes();
-        value[skip..skip + bytes.len()].copy_from_slice(bytes);
-        cell.store(u64::from_le_bytes(value), Ordering::Release);
+        // In registers: a word that is loaded right after a store of some of its bytes waits for that store.
+        let new = (bytes.iter().rev()).fold(0, |word, byte| word << 8 | u64::from(*byte));
+        let mask = u64::MAX >> (64 - 8 * bytes.len());
+        let kept = cell.load(Ordering::Relaxed) & !(mask << (8 * skip));
+        cell.store(kept | new << (8 * skip), Ordering::Release);
     }
 
     /// Copies bytes that others may be writing, word by word.

@@ -169,13 +169,6 @@ impl Place {
         self.data.plus(self.bytes + index * 8)
     }
 
-    /// The word that belongs at [`Place::check_at`].
-    fn checksum(self, medium: &Medium, piece: u64) -> u64 {
-        let mut bytes = [0; PIECE_BYTES as usize];
-        self.read(medium, piece * PIECE_BYTES, &mut bytes);
-        u64::from(crc32c::crc32c(&bytes)) << 32 | piece & 0xffff_ffff
-    }
-
     /// The part of the ring that starts at stream position `at`: at most `len` bytes, up to the end of the block.
     fn stretch(self, at: u64, len: u64) -> (Offset, u64) {
         let skip = at % self.bytes;
@@ -327,12 +320,20 @@ impl Producer {
         self.wakers.drain(..).for_each(Waker::wake);
     }
 
+    /// The word that belongs at [`Place::check_at`].
+    fn checksum(&self, medium: &Medium, piece: u64) -> u64 {
+        let (at, len) = self.place.stretch(piece * PIECE_BYTES, PIECE_BYTES);
+        // SAFETY: only the thread that has locked the producer writes to the ring, and that is this thread.
+        let bytes = unsafe { medium.slice(at, len as usize) };
+        u64::from(crc32c::crc32c(bytes)) << 32 | piece & 0xffff_ffff
+    }
+
     /// Stores the checksum of a piece that was just completed. One pass over it costs less than one for each record.
     #[inline(never)]
     fn seal_piece(&self, medium: &Medium, number: u64) {
         let is_whole = number * PIECE_BYTES >= self.floor;
         let word = if is_whole {
-            self.place.checksum(medium, number)
+            self.checksum(medium, number)
         } else {
             0
         };
@@ -656,7 +657,7 @@ pub fn check(pool: &Pool) -> Vec<String> {
     for number in producer.floor.div_ceil(PIECE_BYTES)..producer.head / PIECE_BYTES {
         let word = pool.load_u64(place.check_at(number), Ordering::Relaxed);
         // Zero means no checksum: the piece came into this ring in parts.
-        if word != 0 && word != place.checksum(pool.medium(), number) {
+        if word != 0 && word != producer.checksum(pool.medium(), number) {
             faults.push(format!(
                 "log ring: bytes from {} do not match their checksum",
                 number * PIECE_BYTES

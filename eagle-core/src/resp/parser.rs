@@ -328,7 +328,7 @@ impl Parser {
 
 /// Whether all lines end with CR LF in the array at the start of `buf`, whose arguments are at `words`.
 pub(super) fn has_line_ends(buf: &[u8], words: &[Span]) -> bool {
-    let ends_line = |at: usize| buf[at..].starts_with(b"\r\n");
+    let ends_line = |at: usize| buf[at..].first_chunk() == Some(b"\r\n");
     let count_end = buf.iter().position(|byte| *byte == b'\r');
     count_end.is_some_and(ends_line)
         && words
@@ -387,7 +387,7 @@ pub(super) fn short_array_head(bytes: &[u8]) -> Option<(usize, usize)> {
 }
 
 /// The length of the line `$<length>`, and that length, if it has up to six digits.
-#[inline]
+#[inline(always)]
 pub(super) fn short_bulk_head(bytes: &[u8]) -> Option<(usize, usize)> {
     let digit = |byte: u8| usize::from(byte - b'0');
     match bytes {
@@ -410,6 +410,7 @@ pub(super) fn short_bulk_head(bytes: &[u8]) -> Option<(usize, usize)> {
 }
 
 /// The same for a line that begins with `$` and a digit other than zero, and has no short form.
+#[inline(never)]
 fn longer_bulk_head(bytes: &[u8]) -> Option<(usize, usize)> {
     const DIGITS_MAX: usize = 6;
     let digits = bytes[1..].iter().take(DIGITS_MAX);

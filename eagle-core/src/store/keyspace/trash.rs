@@ -1,18 +1,18 @@
 //! The locks of the trash lists, and the count of flushed keys that are still to be freed.
 
 use parking_lot::MutexGuard;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
 use super::{Keyspace, Worker};
-use crate::store::dash::Words;
+use crate::pmem::Offset;
 use crate::store::root::{self, TRASH_LISTS};
 
 impl Keyspace {
     /// Whether any large removal is still to be freed.
     pub fn has_trash(&self) -> bool {
-        let guard = self.pin();
-        let reader = self.reader(&guard);
-        (0..TRASH_LISTS).any(|list| reader.load(root::trash_at(self.root(), list)) != 0)
+        let first = Offset::from_raw(root::trash_at(self.root(), 0));
+        let heads = self.pool().words(first, TRASH_LISTS);
+        heads.iter().any(|head| head.load(Acquire) != 0)
     }
 
     /// Frees the first blocks of the values that `worker` has removed since the last call. Call it with no view open.

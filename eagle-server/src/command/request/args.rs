@@ -59,6 +59,7 @@ impl<'a> Args<'a> {
     }
 
     /// Takes the next word when it is `keyword`, in any case.
+    #[inline(always)]
     pub fn accept(&mut self, keyword: &str) -> bool {
         self.0.accept(keyword)
     }

@@ -114,8 +114,13 @@ impl Default for SetOptions<'_> {
 
 impl<'a> SetOptions<'a> {
     /// Parses the options of SET.
+    #[inline]
     pub fn parse(mut args: Args<'a>) -> Result<SetOptions<'a>, CommandError> {
         let mut options = SetOptions::default();
+        // An expiry is the most common option.
+        if !args.is_empty() {
+            options.lifetime.accept_until(&mut args)?;
+        }
         while !args.is_empty() {
             if args.accept("GET") {
                 options.get = true;
