@@ -191,8 +191,10 @@ pub(super) fn ring(scale: u64) {
     let keys = 500_000 / scale;
     let keyspace = open(2 << 30);
     fill(&keyspace, &mut keyspace.worker(), keys, 200);
-    let record = RingRecord::as_it_is(&[b'r'; 271]);
-    let rate = |threads| {
+    const WRITE_BYTES: usize = 271;
+    let record =
+        |writes: usize| RingRecord::as_it_is(&[b'r'; 16 * WRITE_BYTES][..writes * WRITE_BYTES]);
+    let rate = |threads, writes_max: usize| {
         per_second(threads, |thread, done| {
             let mut worker = keyspace.worker();
             let mut random = Random(thread << 32);
@@ -201,36 +203,57 @@ pub(super) fn ring(scale: u64) {
                 let guard = keyspace.pin();
                 let names = [(); 16].map(|()| name(random.below(keys)));
                 keyspace.prefetch(&guard, 0, &names.each_ref().map(|key| &key[..]));
-                for key in names {
-                    let slots = [key_slot(&key)];
+                let mut names = names.iter().map(|name| keyspace.know(name)).peekable();
+                while let Some(first) = names.next() {
+                    let slots = [first.slot()];
                     let mut view = keyspace.view(&mut worker, &guard, Access::Slots(&slots), 0);
-                    view.set_string(0, &key, &[b'v'; 200], StringForm::Auto, Ttl::Clear)
-                        .expect("room");
-                    view.commit_logged(&record);
+                    let (mut next, mut writes) = (Some(first), 0);
+                    while let Some(key) = next {
+                        view.know(key);
+                        view.set_string(0, key.key(), &[b'v'; 200], StringForm::Auto, Ttl::Clear)
+                            .expect("room");
+                        writes += 1;
+                        next =
+                            names.next_if(|key| writes < writes_max && view.try_join(key.slot()));
+                    }
+                    view.commit_logged(&record(writes));
                 }
                 count += 16;
             }
             count
         })
     };
-    for (with, kept_bytes) in [("without", None), ("with", Some(16 << 20))] {
-        keyspace
-            .resize_ring(&keyspace.pin(), kept_bytes)
-            .expect("room");
-        let (one, two): (Vec<f64>, Vec<f64>) = (0..RUNS).map(|_| (rate(1), rate(2))).unzip();
-        let one = median(one);
-        figure("ring", &format!("a write {with} the ring, us"), 1e6 / one);
-        figure(
-            "ring",
-            &format!("2 threads / 1, {with} the ring"),
-            median(two) / one,
-        );
+    let ways = [
+        ("without the ring", None, 1),
+        ("one by one", Some(16 << 20), 1),
+        ("in groups of 16", Some(16 << 20), 16),
+    ];
+    let mut rates = ways.map(|_| (Vec::new(), Vec::new()));
+    for _ in 0..RUNS {
+        for ((_, kept_bytes, writes), (one, two)) in ways.into_iter().zip(&mut rates) {
+            keyspace
+                .resize_ring(&keyspace.pin(), kept_bytes)
+                .expect("room");
+            one.push(rate(1, writes));
+            two.push(rate(2, writes));
+        }
     }
-    // A transaction also writes three entries of its own log under the lock.
-    let held = micros_per_call(|| {
-        black_box(keyspace.append_to_ring(&record));
-    });
-    figure("ring", "a record under the ring's lock, us", held);
+    for ((way, kept_bytes, writes), (one, two)) in ways.into_iter().zip(rates) {
+        let one = median(one);
+        figure("ring", &format!("a write {way}, us"), 1e6 / one);
+        figure("ring", &format!("2 threads / 1, {way}"), median(two) / one);
+        if kept_bytes.is_some() {
+            // A transaction also writes three entries of its own log under the lock.
+            let held = micros_per_call(|| {
+                black_box(keyspace.append_to_ring(&record(writes)));
+            });
+            figure(
+                "ring",
+                &format!("under the ring's lock, a write {way}, us"),
+                held / writes as f64,
+            );
+        }
+    }
 }
 
 /// Random numbers per second of all threads together.

@@ -117,7 +117,9 @@ pub(super) struct LaneState {
     pub stores: Vec<Undo>,
     /// The blocks it has allocated and freed.
     pub changes: Changes,
-    /// The names of those that are in slabs, and how many of them are in the log already.
+    /// The bytes of the blocks that it has allocated, even before a rollback to a savepoint.
+    pub allocated_bytes: u64,
+    /// The names of the changed blocks that are in slabs, and how many of them are in the log already.
     pub names: Vec<u64>,
     pub names_logged: usize,
     /// Blocks claimed for the next allocations.
@@ -139,6 +141,7 @@ impl LaneState {
             chunks: Vec::new(),
             stores: Vec::new(),
             changes: Changes::default(),
+            allocated_bytes: 0,
             names: Vec::new(),
             names_logged: 0,
             claims: Claims::new(),
@@ -156,6 +159,7 @@ impl LaneState {
         self.position = self.header.plus(LANE_HEADER_BYTES);
         self.chunk_end = self.header.plus(LANE_BYTES);
         self.seq = 0;
+        self.allocated_bytes = 0;
     }
 
     /// Adds a freed block, which the caller counts. Returns `true` when it is time to hand the batch to the epochs.

@@ -128,7 +128,14 @@ impl<'p> Tx<'p> {
             block,
             freed: false,
         });
+        self.lane.allocated_bytes += block.bytes();
         Ok(block.at)
+    }
+
+    /// An upper bound for the bytes that the commit adds to the pool.
+    #[inline]
+    pub(crate) fn allocated_bytes(&self) -> u64 {
+        self.lane.allocated_bytes
     }
 
     /// Logs a run, and writes its word at once, since that is where the size of the block is stored.

@@ -121,6 +121,12 @@ impl HashedKeys {
         self.has_run
     }
 
+    /// Treats the requests as if no two neighbours were about the same slot.
+    #[doc(hidden)]
+    pub fn ignore_runs(&mut self) {
+        self.has_run = false;
+    }
+
     /// Notes which requests only read their keys, and lock nothing.
     pub fn note_reads(&mut self, only_read: impl Iterator<Item = bool>) {
         for (key, only_reads) in self.keys.iter_mut().zip(only_read) {

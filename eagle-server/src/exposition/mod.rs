@@ -320,6 +320,19 @@ fn keyspace(page: &mut Exposition, node: &Node) {
         "Hash fields removed because they expired.",
         node.keyspace.counters().expired_fields as f64,
     );
+    let series = &node.services().series_counts;
+    page.value(
+        MetricKind::Counter,
+        "eagledb_series_requests_total",
+        "Requests of pipelines that ran in the context of an earlier one, which takes less time.",
+        series.requests() as f64,
+    );
+    page.value(
+        MetricKind::Counter,
+        "eagledb_grouped_writes_total",
+        "Of these, the writes that also shared the commit of an earlier one.",
+        series.joined() as f64,
+    );
     totals(page, node, SHARING);
     page.value(
         MetricKind::Counter,

@@ -5,6 +5,7 @@ pub(crate) mod cursors;
 pub(crate) mod debug_sleep;
 pub(crate) mod paging;
 pub(crate) mod search_threads;
+pub(crate) mod series_counts;
 pub(crate) mod services;
 pub(crate) mod shutdown;
 pub(crate) mod spare_time;

@@ -4,6 +4,7 @@ use super::Node;
 use super::archiving::Archiving;
 use super::cursors::Cursors;
 use super::search_threads::SearchThreads;
+use super::series_counts::SeriesCounts;
 use crate::indexing::Indexes;
 use eagle_cluster::sharing::{Spread, Subject, file::Log};
 use eagle_persist::shm_pool::ShmPool;
@@ -20,6 +21,7 @@ pub(crate) struct Services {
     pub indexes: Indexes,
     pub cursors: Cursors,
     pub search_threads: SearchThreads,
+    pub series_counts: SeriesCounts,
     /// Slots are locked before this lock, never after it.
     pub definitions: RwLock<Shared>,
     /// The file, and the digest of the catalogue in it. Queries never wait for this lock.

@@ -119,7 +119,7 @@ fn is_refused(command: &[String], reply: &Reply) -> bool {
 /// Everything that a group of clients did.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// The operations of each client, in order. Each starts after the one before has ended.
+    /// The operations of each client, in order. Each starts after the one before has ended, or is sent with it.
     pub clients: Vec<Vec<Op>>,
     /// What each subscriber received (channel and text). All subscribed to all channels from beginning to end.
     pub heard: Vec<Vec<[String; 2]>>,

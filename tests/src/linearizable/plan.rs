@@ -14,6 +14,18 @@ pub(super) struct Step {
     pub(super) action: Action,
     /// The client disconnects if it is blocked.
     pub(super) closes: bool,
+    /// The action is a packet for several slots, so each of its requests is an operation by itself.
+    pub(super) is_apart: bool,
+}
+
+impl Step {
+    fn of(action: Action) -> Step {
+        Step {
+            action,
+            closes: false,
+            is_apart: false,
+        }
+    }
 }
 
 /// The actions of all clients.
@@ -174,7 +186,10 @@ impl Chooser {
                 if let Some(command) = self.blocking() {
                     let closes = self.rng.random_ratio(1, 3);
                     let action = Action::Blocking(command);
-                    return Step { action, closes };
+                    return Step {
+                        closes,
+                        ..Step::of(action)
+                    };
                 }
                 Action::One(self.command(None))
             }
@@ -184,10 +199,17 @@ impl Chooser {
             }
             6 | 7 if self.flavour.transactions => Action::Transaction(self.several(None)),
             8 | 9 if self.flavour.scripts => Action::Script(self.several(None)),
+            10..=12 if self.flavour.packets && self.tags > 1 => {
+                let tags = TAGS.into_iter().cycle().take(self.rng.random_range(2..=5));
+                let action = Action::Packet(tags.map(|tag| self.command(Some(tag))).collect());
+                return Step {
+                    is_apart: true,
+                    ..Step::of(action)
+                };
+            }
             _ => Action::One(self.command(None)),
         };
-        let closes = false;
-        Step { action, closes }
+        Step::of(action)
     }
 
     fn tag(&mut self) -> &'static str {

@@ -132,13 +132,24 @@ impl Recorder {
             }
             Outcome::Told(told)
         };
-        self.ops.push(Op {
-            start,
-            end: self.now(),
-            action: step.action.clone(),
-            outcome,
-            is_left_out: false,
-        });
+        let end = self.now();
+        let mut note = |action, outcome| {
+            self.ops.push(Op {
+                start,
+                end,
+                action,
+                outcome,
+                is_left_out: false,
+            });
+        };
+        match outcome {
+            Outcome::Told(told) if step.is_apart => {
+                for (command, reply) in step.action.commands().iter().zip(told) {
+                    note(Action::One(command.clone()), Outcome::Told(vec![reply]));
+                }
+            }
+            outcome => note(step.action.clone(), outcome),
+        }
         Ok(())
     }
 }

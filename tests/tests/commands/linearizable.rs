@@ -16,12 +16,15 @@ const STATES_MAX: usize = 3_000_000;
 const ROUNDS: u64 = 40;
 /// The operations that must be explained for each round, on average. A round has about 300.
 const ROUND_OPS_MIN: usize = 200;
-/// `worker-threads` and `worker-assignment` of the servers.
-const THREADS: [[&str; 2]; 4] = [
-    ["2", "fixed"],
-    ["4", "fixed"],
-    ["8", "fixed"],
-    ["4", "on-demand"],
+/// `worker-threads`, `worker-assignment` and `pool-log` of the servers. With the log, writes of a pipeline share commits.
+const THREADS: [[&str; 3]; 7] = [
+    ["2", "fixed", "no"],
+    ["2", "fixed", "yes"],
+    ["4", "fixed", "no"],
+    ["4", "fixed", "yes"],
+    ["8", "fixed", "no"],
+    ["8", "fixed", "yes"],
+    ["4", "on-demand", "no"],
 ];
 
 /// A server that checks often whether a blocked client has reached its timeout: redis-server does so `hz` times per
@@ -98,11 +101,12 @@ fn redis_server_has_one_order() {
 
 #[test]
 fn eagledb_has_one_order() {
-    for [threads, assignment] in THREADS {
+    for [threads, assignment, log] in THREADS {
         let launch = Launch::eagledb()
+            .option("pool-log", log)
             .option("worker-threads", threads)
             .option("worker-assignment", assignment);
-        let what = format!("EagleDB with {threads} threads, {assignment}");
+        let what = format!("EagleDB with {threads} threads, {assignment}, pool-log {log}");
         try_rounds(&start(launch), &what, THREADS.len() as u32);
     }
 }

@@ -243,3 +243,51 @@ fn nobody_is_refused_memory_that_was_deleted() {
     assert!(replies.last().unwrap().error().is_some());
     assert!(figure(&mut client, "memory", "used_memory") < bytes_max + (1 << 20));
 }
+
+/// A command with one key sets the LRU clock after it has run, in whichever block the key is then.
+#[test]
+fn each_use_of_a_value_sets_its_lru_clock() {
+    let server = Launch::eagledb()
+        .option("maxmemory-policy", "allkeys-lru")
+        .start();
+    let mut client = server.client();
+    let long = format!("HSET key field {}", "v".repeat(100));
+    for fill in ["SET key 1", "HSET key field 1", &long, "RPUSH key a b"] {
+        client.call(&["DEL", "key"]);
+        client.call(&Vec::from_iter(fill.split(' ')));
+        let payload = client.call(&["DUMP", "key"]).bytes().unwrap().to_vec();
+        // Reads, changes in place, new blocks, writes without a change, and errors.
+        for line in [
+            "GET key",
+            "INCR key",
+            "SET key 2",
+            "SET key 2 NX",
+            "GETEX key EX 100",
+            "HGET key field",
+            "HSET key field 2",
+            "HINCRBY key field x",
+            "LPOP key",
+            "EXPIRE key 100",
+            "TTL key",
+            "TYPE key",
+        ] {
+            let restore: [&[u8]; 7] = [
+                b"RESTORE",
+                b"key",
+                b"0",
+                &payload,
+                b"REPLACE",
+                b"IDLETIME",
+                b"9000",
+            ];
+            client.call(&restore).ok();
+            client.pipeline(&[vec!["GET", "other"], line.split(' ').collect()]);
+            let is_idle = client.call(&["OBJECT", "IDLETIME", "key"]).int() >= 9000;
+            assert_eq!(
+                is_idle,
+                ["TTL key", "TYPE key"].contains(&line),
+                "{fill}: {line}"
+            );
+        }
+    }
+}

@@ -21,6 +21,7 @@ mod following;
 mod full_disk;
 mod full_pool;
 mod generated_copies;
+mod group_commit;
 mod handover;
 mod health;
 mod histories;

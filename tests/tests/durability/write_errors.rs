@@ -99,13 +99,13 @@ fn wait_refused(client: &mut Client) {
 }
 
 /// Asks the kernel to reclaim the pages of a server's pool, as it does when memory is short.
-fn reclaim(server: &Server) {
+pub fn reclaim(server: &Server) {
     const SCRIPT: &str = "
 import ctypes, os, sys
 PROCESS_MADVISE, MADV_PAGEOUT = 440, 21
 process = os.pidfd_open(int(sys.argv[1]))
 for line in open(f'/proc/{sys.argv[1]}/maps').readlines():
-    if line.endswith('/pool\\n'):
+    if line.endswith('pool\\n'):
         start, end = (int(word, 16) for word in line.split()[0].split('-'))
         span = (ctypes.c_size_t * 2)(start, end - start)
         ctypes.CDLL(None).syscall(PROCESS_MADVISE, process, span, ctypes.c_size_t(1), MADV_PAGEOUT, 0)

@@ -25,7 +25,7 @@ use super::keyspace::totals::Delta;
 use super::keyspace::{FreshClock, Keyspace};
 use super::root::{self, Counts};
 use super::{field_index, key_slot, trash};
-use notes::Notes;
+use notes::{MainKey, Notes};
 pub(super) use place::{FoundEntry, Place};
 
 /// What becomes of a large collection's table when its entry goes.
@@ -81,6 +81,7 @@ impl<'a> Change<'_, 'a> {
             .array(&reader, db)
             .map(|array| root::slot_at(array, slot));
         let here = slot_at.and_then(|slot_at| FoundEntry::find(&reader, slot_at, hash, key));
+        self.note_sight(key, MainKey::of(here.as_ref()));
         if self.keyspace.snapshot_is_on()
             && let Some(array) = self.keyspace.array(&reader, db)
         {
@@ -150,6 +151,7 @@ impl<'a> Change<'_, 'a> {
             self.journal_new(place, draft);
         }
         let record = draft.write(&mut self.writer)?;
+        self.note_sight(place.key, MainKey::At(record.blob()));
         let due = field_index::due_of_draft(&self.writer, draft);
         if draft.code == TypeCode::Extended {
             self.note_tags(draft);
@@ -332,6 +334,14 @@ impl<'a> Change<'_, 'a> {
         self.writer.exclude_readers();
         let head_at = root::trash_at(self.keyspace.root(), self.trash_list);
         trash::push(&mut self.writer, head_at, kind, node)
+    }
+
+    /// Notes where `key` is, if it is the main key. Any other key may be a copy of that one's name, and get a new blob.
+    #[inline]
+    fn note_sight(&self, key: &[u8], sight: MainKey) {
+        let is_main = self.known.is_some_and(|known| known.is(key));
+        let sight = if is_main { sight } else { MainKey::Unseen };
+        self.notes.main_key.set(sight);
     }
 
     /// Notes that a key was changed.

@@ -1,8 +1,9 @@
 //! What a view notes of its changes for its caller and for the volatile counts: keys touched, created, expired.
 
 use smallvec::SmallVec;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
+use super::FoundEntry;
 use crate::store::DATABASES_MAX;
 use crate::store::entry::Kind;
 use crate::store::keyspace::totals::Delta;
@@ -19,8 +20,26 @@ pub type Readied = (KeyName, Kind);
 pub(in crate::store) struct Notes {
     pub(in crate::store) deltas: SmallVec<[Delta; 2]>,
     pub(in crate::store) dirty: u64,
+    pub(in crate::store) main_key: Cell<MainKey>,
     rare: Option<Box<RareNotes>>,
     sums: RefCell<Option<Box<Sums>>>,
+}
+
+/// The last sight of the command's main key. It spares the access clock a look-up of its own.
+#[derive(Clone, Copy, Default)]
+pub(in crate::store) enum MainKey {
+    #[default]
+    Unseen,
+    Missing,
+    /// The offset of its blob.
+    At(u64),
+}
+
+impl MainKey {
+    #[inline]
+    pub(in crate::store) fn of(found: Option<&FoundEntry>) -> MainKey {
+        found.map_or(MainKey::Missing, |here| MainKey::At(here.blob.at()))
+    }
 }
 
 /// The keys that each database has gained by the first `deltas`; summed up when [`Notes::gained`] is first called.
@@ -154,6 +173,7 @@ impl Notes {
             *sums = None;
         }
         self.dirty = mark.dirty;
+        self.main_key.take();
         if let Some(rare) = &mut self.rare {
             let mark = mark.rare.unwrap_or_default();
             rare.cut_touched(mark.touched);

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use crate::store::blocks::Blob;
+use crate::store::change::notes::MainKey;
 use crate::store::dash::layout::NodeRef;
 use crate::store::dash::{Words, table};
 use crate::store::hashed_key::next_of;
@@ -12,6 +13,20 @@ use crate::store::root;
 use crate::store::view::View;
 
 impl View<'_> {
+    /// Like [`View::note_uses`] for one key, after a command that has used no other database. The main key needs no new look-up.
+    #[doc(hidden)]
+    #[inline]
+    pub fn note_used_at(&self, db: u8, key: &[u8], clock: u32) {
+        match self.notes.main_key.take() {
+            MainKey::Missing if self.knows(key) => {}
+            MainKey::At(at) if self.knows(key) => {
+                let reader = self.reader();
+                Blob::read(&reader, at).note_use(&reader, |_| clock);
+            }
+            _ => self.note_uses(db, [key], |_| clock),
+        }
+    }
+
     /// Gives each of `keys` that exists the 24-bit access clock that `next` makes of its present one. That is no change of the
     /// pool: it needs no lock, is not undone, and is forgotten at a restart unless a write has stored the clock with the key.
     #[inline]

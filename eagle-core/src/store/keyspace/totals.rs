@@ -49,6 +49,13 @@ pub(in crate::store) struct Delta {
     pub(in crate::store) expires: i64,
 }
 
+#[inline]
+fn add(sum: &AtomicU64, change: i64) {
+    if change != 0 {
+        sum.fetch_add(change as u64, Relaxed);
+    }
+}
+
 impl Totals {
     /// An empty database.
     pub(in crate::store) fn new() -> Totals {
@@ -70,18 +77,36 @@ impl Totals {
     /// Applies a change of a slot.
     #[inline]
     pub(in crate::store) fn change(&self, slot: u16, keys: i64, expires: i64) {
+        self.change_group(slot, keys, expires);
+        self.change_sums(keys, expires);
+    }
+
+    /// Applies the changes of one commit. The sums of the database, which all threads write, change only once.
+    #[inline]
+    pub(in crate::store) fn apply(&self, deltas: &[Delta]) {
+        let (mut keys, mut expires) = (0, 0);
+        for delta in deltas {
+            self.change_group(delta.slot, delta.keys, delta.expires);
+            keys += delta.keys;
+            expires += delta.expires;
+        }
+        self.change_sums(keys, expires);
+    }
+
+    #[inline]
+    fn change_group(&self, slot: u16, keys: i64, expires: i64) {
         let group = usize::from(slot) / GROUP_SLOTS;
         if keys > 0 {
             self.mark_filled(slot);
         }
-        if keys != 0 {
-            self.keys.fetch_add(keys as u64, Relaxed);
-            self.group_keys[group].fetch_add(keys as u64, Relaxed);
-        }
-        if expires != 0 {
-            self.expiring.keys.fetch_add(expires as u64, Relaxed);
-            self.group_expires[group].fetch_add(expires as u64, Relaxed);
-        }
+        add(&self.group_keys[group], keys);
+        add(&self.group_expires[group], expires);
+    }
+
+    #[inline]
+    fn change_sums(&self, keys: i64, expires: i64) {
+        add(&self.keys, keys);
+        add(&self.expiring.keys, expires);
     }
 
     /// Notes that a slot has keys, or is about to get one.

@@ -7,7 +7,7 @@ pub(super) mod slot;
 use parking_lot::{MutexGuard, RwLockReadGuard};
 use smallvec::SmallVec;
 
-use super::SLOTS;
+use super::{PREFETCH_MAX, SLOTS};
 use crate::sync::WriteGuard;
 use several::Grown;
 use slot::{ExclusiveGuard, Slots};
@@ -24,6 +24,8 @@ pub enum Access<'s> {
 }
 
 /// The locks behind a [`Locks`].
+// With a shorter tag, each move copies unaligned bytes, and waits for the stores before it.
+#[repr(u64)]
 pub(super) enum Held<'a> {
     None,
     /// The slot is locked by a writer, or by a snapshot's walk, which lends it to a view that only reads.
@@ -45,6 +47,8 @@ pub(super) enum Held<'a> {
     Some(Vec<(u16, ExclusiveGuard<'a>)>),
     /// Slots were added after the first ones.
     Grown(Box<Grown<'a>>),
+    /// The few slots of a group commit, in the order of its writes.
+    Group(Vec<(u16, ExclusiveGuard<'a>)>),
     All {
         _locks: Vec<ExclusiveGuard<'a>>,
     },
@@ -132,6 +136,7 @@ impl<'a> Locks<'a> {
                 .binary_search_by_key(&slot, |(number, _)| *number)
                 .is_ok(),
             Held::Grown(grown) => grown.covers(slot),
+            Held::Group(held) => held.iter().rev().any(|(number, _)| *number == slot),
             Held::All { .. } => true,
         }
     }
@@ -146,14 +151,16 @@ impl<'a> Locks<'a> {
             | Held::Reading(only, _)
             | Held::Shared(only, _) => *only,
             Held::Section(lent) => lent.first,
-            Held::Some(_) | Held::Grown(_) => self.listed().next().unwrap_or(u16::MAX),
+            Held::Some(_) | Held::Grown(_) | Held::Group(_) => {
+                self.listed().next().unwrap_or(u16::MAX)
+            }
         }
     }
 
     /// The slots, if the locks are kept in a list.
     fn listed(&self) -> impl ExactSizeIterator<Item = u16> {
         let locks = match &self.held {
-            Held::Some(locks) => &locks[..],
+            Held::Some(locks) | Held::Group(locks) => &locks[..],
             Held::Grown(grown) => grown.locks(),
             _ => &[],
         };
@@ -165,7 +172,7 @@ impl<'a> Locks<'a> {
     pub(super) fn try_extend(&mut self, slot: Option<u16>, added: &mut SmallVec<[u16; 2]>) -> bool {
         self.held = match std::mem::replace(&mut self.held, Held::None) {
             Held::One(slot, lock) => Held::Grown(Grown::new(vec![(slot, lock)])),
-            Held::Some(locks) => Held::Grown(Grown::new(locks)),
+            Held::Some(locks) | Held::Group(locks) => Held::Grown(Grown::new(locks)),
             other => other,
         };
         let grown = match &mut self.held {
@@ -182,6 +189,26 @@ impl<'a> Locks<'a> {
         let is_covered = grown.try_add(self.slots, wanted);
         added.extend(grown.locks()[before..].iter().map(|(slot, _)| *slot));
         is_covered
+    }
+
+    /// Whether these are the locks of one write, or of a group commit.
+    #[inline]
+    pub(super) fn may_group(&self) -> bool {
+        matches!(self.held, Held::One(..) | Held::Group(_))
+    }
+
+    /// Adds the lock of another slot to locks that [may group](Locks::may_group).
+    #[inline]
+    pub(super) fn add_to_group(&mut self, slot: u16, lock: ExclusiveGuard<'a>) {
+        if let Held::Group(held) = &mut self.held {
+            return held.push((slot, lock));
+        }
+        let Held::One(first, first_lock) = std::mem::replace(&mut self.held, Held::None) else {
+            unreachable!("a group begins with one slot")
+        };
+        let mut held = Vec::with_capacity(PREFETCH_MAX);
+        held.extend([(first, first_lock), (slot, lock)]);
+        self.held = Held::Group(held);
     }
 
     /// Keeps lock-free readers out of these slots until `odd` is dropped.
@@ -201,7 +228,7 @@ impl<'a> Locks<'a> {
                 unreachable!("the writer asks first whether it is alone")
             }
             Held::One(slot, _) => self.write_each(&[*slot], odd),
-            Held::Some(_) | Held::Grown(_) => {
+            Held::Some(_) | Held::Grown(_) | Held::Group(_) => {
                 odd.extend(self.listed().map(|slot| self.slots.at(slot).seq.write()));
             }
             Held::All { .. } => odd.extend(self.slots.iter().map(|slot| slot.seq.write())),
@@ -217,7 +244,7 @@ impl<'a> Locks<'a> {
             // Other clients see a section as one step, so readers stay out until it ends.
             Held::Section(lent) => lent.holder.close(),
             Held::One(slot, _) => self.slots.at(*slot).seq.begin_change(),
-            Held::Some(_) | Held::Grown(_) => self
+            Held::Some(_) | Held::Grown(_) | Held::Group(_) => self
                 .listed()
                 .for_each(|slot| self.slots.at(slot).seq.begin_change()),
             Held::All { .. } => self.slots.iter().for_each(|slot| slot.seq.begin_change()),
@@ -234,7 +261,7 @@ impl<'a> Locks<'a> {
             | Held::Shared(..)
             | Held::Section(_) => {}
             Held::One(slot, _) => self.slots.at(*slot).seq.end_change(),
-            Held::Some(_) | Held::Grown(_) => self
+            Held::Some(_) | Held::Grown(_) | Held::Group(_) => self
                 .listed()
                 .for_each(|slot| self.slots.at(slot).seq.end_change()),
             Held::All { .. } => self.slots.iter().for_each(|slot| slot.seq.end_change()),

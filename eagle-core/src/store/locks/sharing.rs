@@ -22,7 +22,7 @@
 //! is used only where it pays.
 
 use parking_lot::Mutex;
-use std::sync::atomic::{AtomicI16, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI16, AtomicU8, Ordering::Relaxed};
 
 use crate::store::hashed_key::HashedKey;
 use crate::sync::{Bias, waiting};
@@ -36,6 +36,9 @@ const END_COSTS: i16 = 512;
 /// The same if sharing ended because a change needed the slot exclusively.
 const REFUSAL_COSTS: i16 = 8192;
 
+/// Group commits that a shared slot turns away before one of them ends the sharing.
+pub(in crate::store) const GROUPS_REFUSED_MAX: u8 = 32;
+
 /// A change in a shared slot unwinds with this if it needs the slot exclusively. It has stored nothing that others
 /// see.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +50,8 @@ pub(in crate::store) struct Sharing {
     pub(in crate::store) bias: Bias,
     /// Meetings of writers before the slot may be shared. Approximate: updates may be lost.
     debt: AtomicI16,
+    /// The group commits that were turned away. Approximate too.
+    groups_refused: AtomicU8,
 }
 
 impl Sharing {
@@ -62,6 +67,22 @@ impl Sharing {
     /// Notes that a change in the shared slot needed it exclusively.
     pub(in crate::store) fn note_refusal(&self) {
         self.debt.store(REFUSAL_COSTS, Relaxed);
+    }
+
+    /// Notes that a group commit would like the shared slot; whether it may end the sharing.
+    ///
+    /// A hot slot stays out of groups, which would hold it for long. But sooner or later two writers meet by chance in each slot.
+    pub(in crate::store) fn yields_to_group(&self) -> bool {
+        let refused = self.groups_refused.load(Relaxed);
+        let yields = refused >= GROUPS_REFUSED_MAX;
+        self.groups_refused
+            .store(if yields { 0 } else { refused + 1 }, Relaxed);
+        yields
+    }
+
+    /// Lets the next meeting share the slot again, as no writer has needed it exclusively.
+    pub(in crate::store) fn forgive(&self) {
+        self.debt.store(0, Relaxed);
     }
 
     /// Ends sharing, once all writers of single keys are done. The caller has the slot's lock.

@@ -23,7 +23,9 @@ const SPINS_MAX: u32 = 64;
 /// A slot's lock, taken for writing.
 pub(in crate::store) type ExclusiveGuard<'a> = RwLockWriteGuard<'a, ()>;
 
+/// Aligned, so that one prefetch brings all of it.
 #[derive(Default)]
+#[repr(align(32))]
 pub(in crate::store) struct Slot {
     lock: RwLock<()>,
     pub(in crate::store) sharing: Sharing,
@@ -107,6 +109,35 @@ impl Slot {
     #[inline]
     pub(in crate::store) fn try_still(&self) -> Option<ExclusiveGuard<'_>> {
         self.lock.try_write()
+    }
+
+    /// Locks the slot exclusively if it is free and not shared. Waits for nothing.
+    #[inline]
+    fn try_lock_unshared(&self) -> Option<ExclusiveGuard<'_>> {
+        // The first test keeps writers of a shared slot from its lock's cache line.
+        let is_shared = || self.sharing.bias.is_on();
+        if is_shared() {
+            return None;
+        }
+        self.lock.try_write().filter(|_| !is_shared())
+    }
+
+    /// Locks the slot exclusively for a group commit, if it is free and has no other writers.
+    #[inline]
+    pub(in crate::store) fn try_lock_for_group(
+        &self,
+        stripes: &Stripes,
+    ) -> Option<ExclusiveGuard<'_>> {
+        self.try_lock_unshared()
+            .or_else(|| self.take_from_sharing(stripes))
+    }
+
+    #[cold]
+    fn take_from_sharing(&self, stripes: &Stripes) -> Option<ExclusiveGuard<'_>> {
+        if !self.sharing.bias.is_on() || !self.sharing.yields_to_group() {
+            return None;
+        }
+        self.try_lock(stripes).inspect(|_| self.sharing.forgive())
     }
 
     /// Makes the slot shared; `None` if another writer keeps it locked for longer than `wait_max`.
@@ -235,12 +266,20 @@ impl Slots {
 
     /// Locks the slot of one key for a change of this key only: its stripe if the slot is shared, else the slot
     /// exclusively.
-    #[inline]
+    #[inline(always)]
     pub(in crate::store) fn lock_key_within(
         &self,
         key: &HashedKey<'_>,
         wait_max: Duration,
     ) -> Option<Locks<'_>> {
+        match self.at(key.slot()).try_lock_unshared() {
+            Some(held) => Some(Locks::new(self, Held::One(key.slot(), held))),
+            None => self.lock_contended_key(key, wait_max),
+        }
+    }
+
+    #[inline(never)]
+    fn lock_contended_key(&self, key: &HashedKey<'_>, wait_max: Duration) -> Option<Locks<'_>> {
         let slot = self.at(key.slot());
         if !slot.sharing.bias.is_on() {
             if let Some(held) = slot.try_lock(&self.stripes) {
@@ -309,6 +348,23 @@ mod tests {
         assert!(slots.at(5).try_lock(&slots.stripes).is_none());
         drop((first, second));
         assert!(slots.at(5).try_lock(&slots.stripes).is_some());
+    }
+
+    #[test]
+    fn a_slot_that_was_shared_by_chance_returns_to_the_groups() {
+        let slots = Slots::new();
+        slots.share(5);
+        let is_refused = |_: &u8| slots.at(5).try_lock_for_group(&slots.stripes).is_none();
+        let refused = (0..u8::MAX).take_while(is_refused).count();
+        assert_eq!(
+            refused,
+            usize::from(super::super::sharing::GROUPS_REFUSED_MAX)
+        );
+        assert!(!slots.is_shared(5));
+        assert!(
+            slots.at(5).sharing.meet(),
+            "a hot slot is shared again at once"
+        );
     }
 
     #[test]

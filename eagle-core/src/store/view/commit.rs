@@ -114,11 +114,9 @@ impl<'a> View<'a> {
 
     /// Updates the volatile sums after the commit.
     fn settle_books(&mut self) {
-        for delta in &self.notes.deltas {
-            self.keyspace
-                .totals(delta.db)
-                .change(delta.slot, delta.keys, delta.expires);
-            if delta.keys < 0 {
+        for deltas in self.notes.deltas.chunk_by(|one, next| one.db == next.db) {
+            self.keyspace.totals(deltas[0].db).apply(deltas);
+            for delta in deltas.iter().filter(|delta| delta.keys < 0) {
                 self.unmark_if_empty(delta.db, delta.slot);
             }
         }

@@ -34,6 +34,7 @@ impl<'a> View<'a> {
     #[inline]
     pub fn know(&mut self, key: HashedKey<'a>) {
         self.known = Some(key);
+        self.notes.main_key.take();
     }
 
     /// The main key, with its slot and hash.
@@ -43,6 +44,7 @@ impl<'a> View<'a> {
     }
 
     /// Whether `key` is the main key.
+    #[inline]
     pub(in crate::store) fn knows(&self, key: &[u8]) -> bool {
         self.known.is_some_and(|known| known.is(key))
     }

@@ -3,6 +3,7 @@
 mod begin;
 pub(super) mod commit;
 pub(super) mod found_expired;
+mod group;
 mod hashed_keys;
 pub(super) mod key_ref;
 mod notes;
@@ -15,7 +16,7 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use super::blocks::{Pending, PoolWriter, Reader, WriterState, entry_of};
-use super::change::notes::{Notes, NotesMark};
+use super::change::notes::{MainKey, Notes, NotesMark};
 use super::change::{Change, Contents, FoundEntry, Place, snapshots};
 use super::entry::KeyInfo;
 use super::error::StoreError;
@@ -257,7 +258,11 @@ impl<'a> View<'a> {
             Some(cut) => Some(cut.arrays[usize::from(db)]).filter(|array| *array != 0)?,
         };
         let hash = self.hash_of(reader.hasher, db, key);
-        let here = FoundEntry::find(reader, root::slot_at(array, slot), hash, key)?;
+        let here = FoundEntry::find(reader, root::slot_at(array, slot), hash, key);
+        if self.knows(key) {
+            self.notes.main_key.set(MainKey::of(here.as_ref()));
+        }
+        let here = here?;
         if here.expired(self.now_ms) {
             self.met_expired.set(true);
             self.saw_expired.set(true);

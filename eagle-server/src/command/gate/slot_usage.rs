@@ -3,18 +3,17 @@
 //! Counted are the bytes of the request, the time of its command, the bytes of its reply, even if the client was blocked
 //! before, and the bytes that it sends to each replica. A replica counts the requests of its primary too. A script that
 //! declares no keys counts for the slot that it uses, unless it may use several. `notify/deliver.rs` counts the messages of
-//! shard channels.
+//! shard channels, and `run/series.rs` the requests of a series.
 //!
 //! The status page's hot keys are sampled here too, so that a request pays one check for both: the node's tap.
 
+use crate::command::notify::hot_keys;
 use crate::command::request::Request;
 use crate::command::request::spec::{Categories, Flags, Traits};
 use crate::command::run::batch::{Batch, Counted};
 use crate::node::Node;
-use crate::session::{SAMPLED_ONE_IN, Session};
+use crate::session::Session;
 use eagle_metrics::SlotUsage;
-use eagle_metrics::tap::KeyName;
-use rand::seq::IteratorRandom;
 use std::sync::Arc;
 
 /// Keeps the node's tap open whenever `cluster-slot-stats-enabled` is set.
@@ -44,10 +43,7 @@ pub(super) fn counted(
     if session.is_file {
         return None;
     }
-    let node = &batch.thread.node;
-    if !session.is_primary && node.tap.pass() && rand::random_ratio(1, SAMPLED_ONE_IN) {
-        sample(node, session, request);
-    }
+    hot_keys::sample(&batch.thread.node, session, request);
     session.script_slot.set(None);
     session.streamed_bytes.set(0);
     session.ends_multi.set(request.is(Traits::RUNS_QUEUE));
@@ -105,13 +101,4 @@ pub(super) fn counted_for_slot(
         since: batch.clock,
         out_bytes,
     })
-}
-
-/// Records a random key of the request as a hot-key sample.
-#[cold]
-fn sample(node: &Node, session: &Session, request: &Request<'_>) {
-    let is_known = session.authenticated || node.acl.default_user().is_open();
-    if is_known && let Some(key) = request.keys().choose(&mut rand::rng()) {
-        node.tap.add(KeyName::new(session.db, key.name));
-    }
 }

@@ -74,21 +74,41 @@ fn is_use(entry: &Entry) -> bool {
 impl Context<'_> {
     /// Updates the clocks of the keys that the command is about to use, if the eviction policy needs them. With CLIENT
     /// NO-TOUCH, only the command TOUCH does.
+    ///
+    /// Returns whether that is left to [`Context::count_last_use`], after the command has looked up its key anyway.
     #[inline]
-    pub(in crate::command) fn count_uses(&mut self, request: &Request<'_>) {
-        if counts_uses(self.config.memory.maxmemory_policy) {
+    pub(in crate::command) fn count_uses(&mut self, request: &Request<'_>, is_again: bool) -> bool {
+        let policy = self.config.memory.maxmemory_policy;
+        if !counts_uses(policy)
+            || self.session.info.no_touch.load(Relaxed) && !request.is(Traits::TOUCHES)
+        {
+            return false;
+        }
+        // An LFU counter must grow only once for all attempts, and not for a new key.
+        let is_left = !policy.is_lfu()
+            && request.only_key().is_some()
+            && request.entry.is(Traits::OF_VALUES)
+            && !request.entry.is(Traits::ONLY_LOOKS);
+        if !is_left && !is_again {
             self.move_clocks(request);
         }
+        is_left
     }
 
     #[inline(never)]
     fn move_clocks(&mut self, request: &Request<'_>) {
-        if !is_use(request.entry)
-            || (self.session.info.no_touch.load(Relaxed) && !request.is(Traits::TOUCHES))
-        {
-            return;
+        if is_use(request.entry) {
+            self.note_uses(request.keys().map(|key| key.name));
         }
-        self.note_uses(request.keys().map(|key| key.name));
+    }
+
+    /// Updates the LRU clock of the only key of a command that has just run.
+    #[inline(never)]
+    pub(in crate::command) fn count_last_use(&self, request: &Request<'_>) {
+        if let Some(key) = request.only_key() {
+            let clock = lru_clock(self.now_ms);
+            self.view.note_used_at(self.db(), key.key(), clock);
+        }
     }
 
     /// Updates the clocks of the keys that a write has changed, for the LRM policies.

@@ -6,6 +6,7 @@ pub(in crate::command) mod clock;
 pub(in crate::command) mod deliver;
 pub(in crate::command) mod end;
 pub(in crate::command) mod expired;
+pub(in crate::command) mod hot_keys;
 pub(in crate::command) mod lock_wait;
 pub(in crate::command) mod lost_slots;
 pub(in crate::command) mod monitor;

@@ -5,14 +5,14 @@
 //! clock, on chance or on the data is made explicit: `EXPIRE` becomes `PEXPIREAT`, `SPOP` becomes `SREM`. A command
 //! that changed nothing has no effect. A command that runs others (EXEC, EVAL) has their effects.
 
-use eagle_base::propagation::Stream;
+use eagle_base::propagation::{Stream, request};
 use smallvec::SmallVec;
 
-/// A command of the stream: its database, and the number of its words.
+/// A command of the stream: its database, and the end of its bytes.
 #[derive(Debug)]
 struct Effect {
     db: u8,
-    words: usize,
+    end: usize,
 }
 
 /// The effects of the command being run.
@@ -23,9 +23,8 @@ pub struct Effects {
     replaced: bool,
     forced: bool,
     list: SmallVec<[Effect; 1]>,
-    /// The words of all effects, and the length of each. The next command reuses the memory.
+    /// All effects in the form of the stream. The next command reuses the memory.
     bytes: Vec<u8>,
-    lengths: Vec<usize>,
 }
 
 impl Effects {
@@ -44,7 +43,6 @@ impl Effects {
         if !self.list.is_empty() {
             self.list.clear();
             self.bytes.clear();
-            self.lengths.clear();
         }
     }
 
@@ -74,14 +72,9 @@ impl Effects {
     /// Adds a command that follows the one being run.
     pub fn also(&mut self, db: u8, words: &[&[u8]]) {
         if !self.idle {
-            self.bytes
-                .reserve(words.iter().map(|word| word.len()).sum());
-            for word in words {
-                self.bytes.extend_from_slice(word);
-                self.lengths.push(word.len());
-            }
-            let words = words.len();
-            self.list.push(Effect { db, words });
+            request(&mut self.bytes, words);
+            let end = self.bytes.len();
+            self.list.push(Effect { db, end });
         }
     }
 
@@ -116,15 +109,10 @@ impl Effects {
     fn flow_added(&mut self, stream: &mut Stream) {
         /// A larger buffer is freed, as the stream has a second copy of its bytes.
         const KEPT_BYTES_MAX: usize = 64 << 10;
-        let mut bytes = &self.bytes[..];
-        let mut lengths = self.lengths.iter();
+        let mut start = 0;
         for effect in &self.list {
-            let mut words = SmallVec::<[&[u8]; 8]>::new();
-            for len in lengths.by_ref().take(effect.words) {
-                words.push(&bytes[..*len]);
-                bytes = &bytes[*len..];
-            }
-            stream.push(effect.db, &words);
+            stream.push_encoded(effect.db, &self.bytes[start..effect.end]);
+            start = effect.end;
         }
         if self.bytes.capacity() > KEPT_BYTES_MAX {
             *self = Effects::default();

@@ -1,5 +1,6 @@
 //! The requests behind the present one in a read buffer. `run/series.rs` runs them.
 
+use eagle_base::clock::Moment;
 use eagle_core::resp::{Ahead, Argv};
 use eagle_core::store::HashedKeys;
 use std::cell::{Cell, RefCell};
@@ -9,6 +10,8 @@ pub(crate) struct Series<'r> {
     ahead: &'r Ahead,
     /// The read buffer, from the end of the present request on.
     input: &'r [u8],
+    /// The length of the present request.
+    pub(in crate::command) first_bytes: usize,
     ran: Cell<usize>,
     /// Where in `input` the last request that has run begins, and where it ends.
     last: Cell<(usize, usize)>,
@@ -17,17 +20,25 @@ pub(crate) struct Series<'r> {
     pub(in crate::command) config_version: Cell<u64>,
     /// In a cluster: the version of the topology before the first request was routed.
     pub(in crate::command) topology_version: Cell<Option<u64>>,
+    /// The client's requests for other nodes are forwarded.
+    pub(in crate::command) is_forwarded: Cell<bool>,
+    /// When the first request began, until the series has counted it for its slot. `None` without such statistics.
+    pub(in crate::command) counted_since: Cell<Option<Moment>>,
     /// The time at which the last request has run.
     pub(in crate::command) now_ms: Cell<u64>,
 }
 
 impl<'r> Series<'r> {
-    /// The series that the present request of `ahead` begins, if another request follows.
+    /// The series that the present request of `ahead` begins, if another request follows. That request has the
+    /// first `bytes` of `input`.
     #[inline]
-    pub(crate) fn behind(ahead: &'r Ahead, input: &'r [u8]) -> Option<Series<'r>> {
+    pub(crate) fn behind(ahead: &'r Ahead, input: &'r [u8], bytes: usize) -> Option<Series<'r>> {
         (!ahead.is_empty()).then(|| Series {
             ahead,
-            input,
+            input: &input[bytes..],
+            first_bytes: bytes,
+            is_forwarded: Cell::new(false),
+            counted_since: Cell::new(None),
             ran: Cell::new(0),
             last: Cell::new((0, 0)),
             known: RefCell::default(),
@@ -50,12 +61,13 @@ impl<'r> Series<'r> {
         self.ahead.waiting(self.ran(), &self.input[start..])
     }
 
-    /// Notes that this request, of `bytes`, has run.
+    /// Notes that this request, of `bytes`, has run. Returns its bytes.
     #[inline]
-    pub(in crate::command) fn note_ran(&self, bytes: usize) {
+    pub(in crate::command) fn note_ran(&self, bytes: usize) -> &'r [u8] {
         let (_, start) = self.last.get();
         self.last.set((start, start + bytes));
         self.ran.set(self.ran() + 1);
+        &self.input[start..start + bytes]
     }
 
     /// The last word of the last request that has run after the first one.

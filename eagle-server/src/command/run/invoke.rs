@@ -40,19 +40,35 @@ pub(super) fn invoke_first(
     may_unwind: bool,
 ) -> Result<Flow, Unwound> {
     if !may_unwind {
-        return Ok(invoke(cx, request, None));
+        return Ok(invoke(cx, request, Start::OfView));
     }
+    attempt(cx, request, Start::OfView)
+}
+
+/// Runs a write that has joined a [group commit](super::group). If it fails, it is undone and asks to run again, alone.
+#[inline(always)]
+pub(super) fn invoke_joined(cx: &mut Context<'_>, request: &Request<'_>) -> Result<Flow, Unwound> {
+    let savepoint = cx.view.savepoint();
+    attempt(cx, request, Start::InGroup(&savepoint))
+}
+
+#[inline(always)]
+fn attempt(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Result<Flow, Unwound> {
     let stats = &cx.thread.stats;
     let lookups = [&stats.keyspace_hits, &stats.keyspace_misses];
     let counted = lookups.map(Counter::value);
-    let ended = catch_unwind(AssertUnwindSafe(|| invoke(cx, request, None)));
+    let ended = catch_unwind(AssertUnwindSafe(|| invoke(cx, request, start)));
     if ended.is_err() || cx.again.is_some() {
         // The next attempt counts them again.
         for (lookups, counted) in lookups.iter().zip(counted) {
             lookups.add(counted.wrapping_sub(lookups.value()));
         }
     }
-    ended.map_err(|payload| unwound(cx, payload))
+    ended.map_err(|payload| match start {
+        Start::OfView => unwound(cx, payload),
+        // Under exclusive locks only a panic unwinds.
+        Start::Within(_) | Start::InGroup(_) => resume_unwind(payload),
+    })
 }
 
 #[cold]
@@ -76,11 +92,11 @@ pub(super) fn invoke_within(cx: &mut Context<'_>, request: &Request<'_>) -> Flow
     let savepoint = cx.view.savepoint();
     // Without a replication stream, effects are not kept, so this command needs no list of its own.
     if !cx.stream.is_wanted() {
-        return invoke(cx, request, Some(&savepoint));
+        return invoke(cx, request, Start::Within(&savepoint));
     }
     let outer = (!cx.effects.is_empty()).then(|| std::mem::take(cx.effects));
     cx.effects.begin(true);
-    let flow = invoke(cx, request, Some(&savepoint));
+    let flow = invoke(cx, request, Start::Within(&savepoint));
     if let Some(outer) = outer {
         *cx.effects = outer;
     }
@@ -89,26 +105,33 @@ pub(super) fn invoke_within(cx: &mut Context<'_>, request: &Request<'_>) -> Flow
     flow
 }
 
+/// Where in its view a command starts.
+#[derive(Clone, Copy)]
+enum Start<'s> {
+    OfView,
+    /// Within a transaction or a script.
+    Within(&'s Savepoint),
+    /// After other requests of a group commit.
+    InGroup(&'s Savepoint),
+}
+
 /// The state before a command, to which it returns if it fails.
 struct Before<'s> {
     reply: Mark,
-    /// `None` at the beginning of the view.
-    view: Option<&'s Savepoint>,
+    view: Start<'s>,
     events: EventsMark,
 }
 
 /// Runs the handler, replies its error if it fails, and updates the statistics. The changes are kept only if it
 /// succeeds.
-fn invoke(cx: &mut Context<'_>, request: &Request<'_>, savepoint: Option<&Savepoint>) -> Flow {
+fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow {
     let (entry, argv) = (request.entry, request.argv);
     let started = cx.clock;
     let is_again = std::mem::take(&mut cx.is_again);
-    if !is_again {
-        cx.count_uses(request);
-    }
+    let counts_use = cx.count_uses(request, is_again);
     let before = Before {
         reply: cx.out.mark(),
-        view: savepoint,
+        view: start,
         events: cx.events.begin(cx.out.mark()),
     };
     let dirty = cx.view.dirty();
@@ -133,12 +156,20 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, savepoint: Option<&Savepo
     if !cx.view.may_write() && cx.again.is_none() && must_lock(cx, entry) {
         cx.again = Some(Again::WithKeys);
     }
+    if matches!(start, Start::InGroup(_)) && (outcome.is_err() || cx.again.is_some()) {
+        undo(cx, &before);
+        cx.again = Some(Again::Alone);
+        return Flow::Done;
+    }
     if cx.again.is_some() {
         undo(cx, &before);
         cx.stream.put_off();
         return Flow::Done;
     }
     let flow = outcome.unwrap_or_else(|error| fail(cx, entry, &before, error));
+    if counts_use {
+        cx.count_last_use(request);
+    }
     if caches && cx.view.may_write() {
         cx.remember_reads(request);
     }
@@ -231,8 +262,10 @@ fn must_lock(cx: &Context<'_>, entry: &Entry) -> bool {
 /// Takes back the changes, events, effects and reply of a command.
 #[cold]
 fn undo(cx: &mut Context<'_>, before: &Before<'_>) {
-    cx.view
-        .rollback_to(before.view.cloned().unwrap_or_default());
+    cx.view.rollback_to(match before.view {
+        Start::OfView => Savepoint::default(),
+        Start::Within(savepoint) | Start::InGroup(savepoint) => savepoint.clone(),
+    });
     cx.events.rewind(&before.events);
     *cx.effects = Effects::new(cx.stream.is_wanted());
     cx.out.truncate(before.reply);

@@ -7,6 +7,7 @@ pub(in crate::command) mod batch;
 pub mod bulk;
 pub(in crate::command) mod execute;
 pub(in crate::command) mod full_pool;
+mod group;
 mod invoke;
 pub(in crate::command) mod large_keys;
 mod late_slots;

@@ -2,14 +2,17 @@
 //!
 //! The first request takes the whole way through gates, route and locks. The gates would say the same of the others, so
 //! these run at once in the first one's context, and only what can differ from request to request is checked again.
-//! Reads also share the view. Each write has its own lock and its own commit, as if it had come alone.
+//! Reads also share the view. A write has its own lock and commit, unless it joins a [group](super::group). In the stream of
+//! a primary, a series is one group.
 //!
 //! A series never waits, redirects or repeats. It ends before the first request that would need any of this, and that
 //! request takes the whole way.
 
-use super::invoke::invoke_first;
+use super::group;
+use super::invoke::{invoke_first, invoke_joined};
 use super::pause::are_indexes_behind;
 use crate::command::notify::end::end;
+use crate::command::notify::hot_keys;
 use crate::command::request::Request;
 use crate::command::request::context::{Context, Flow};
 use crate::command::request::forwarding::Forwarding;
@@ -23,9 +26,11 @@ use crate::command::service::headroom;
 use crate::command::service::replication::lacks_replicas;
 use crate::node::{Node, unix_ms};
 use crate::session::{CachingFlags, ReplyMode, Session};
+use eagle_base::clock::Moment;
 use eagle_cluster::lossless::Admission;
 use eagle_core::resp::Mark;
 use eagle_core::store::{Access, HashedKey, Locks, Section};
+use eagle_metrics::SlotUsage;
 use std::time::Duration;
 
 /// A request with more words ends a series.
@@ -48,6 +53,9 @@ pub(super) struct Held<'a, 'b> {
 pub(super) fn lend(series: &Series<'_>, batch: &mut Batch<'_>) {
     std::mem::swap(&mut *series.known.borrow_mut(), &mut batch.known);
     series.config_version.set(batch.config_version);
+    series
+        .counted_since
+        .set(batch.counted.map(|counted| counted.since));
 }
 
 /// Returns them. Later requests must not run at an earlier time than those of the series.
@@ -55,6 +63,9 @@ pub(super) fn lend(series: &Series<'_>, batch: &mut Batch<'_>) {
 pub(super) fn give_back(series: &Series<'_>, batch: &mut Batch<'_>) {
     std::mem::swap(&mut *series.known.borrow_mut(), &mut batch.known);
     batch.now_ms = batch.now_ms.max(series.now_ms.get());
+    if series.counted_since.get().is_none() {
+        batch.counted = None;
+    }
 }
 
 /// Whether the gates and the route of a command depend on nothing but its key, and on whether it writes.
@@ -65,7 +76,7 @@ fn is_plain(entry: &Entry) -> bool {
         Scope::Keys => entry.has(Flags::WRITE) && !entry.has(Flags::BLOCKING),
         Scope::Patterns | Scope::All => false,
     };
-    fits && (entry.is(Traits::OF_VALUES) || entry.has(Flags::FAST))
+    fits && (entry.is(Traits::OF_VALUES) || entry.has(Flags::FAST) || group::is_removal(entry))
         && entry.parent.is_none()
         && entry.subcommands.is_empty()
 }
@@ -81,14 +92,15 @@ pub(in crate::command) fn may_begin(
     let node = &*batch.thread.node;
     series.topology_version.set(topology_version(node));
     let is_forwarded = node.cluster.is_some() && routing::is_on(&batch.config, session);
+    series.is_forwarded.set(is_forwarded);
     request.only_key().is_some()
         && is_plain(request.entry)
         && session.reply == ReplyMode::On
-        && !(session.asking || session.caching_said || session.imports || session.is_primary)
+        && !(session.asking || session.caching_said || session.imports)
+        && (!session.is_primary || group::is_short_write(request.entry))
         && session.demand.is_none()
         && session.order.under_way() == 0
         && !node.monitors.any()
-        && !node.tap.is_open()
         && !node.paging.is_on()
         && !(is_forwarded
             && (session.info.caching.flags().has(CachingFlags::ON)
@@ -113,6 +125,10 @@ pub(super) fn go_on<'a>(
     let known = &mut *series.known.borrow_mut();
     let mut words = [&[][..]; WORDS_MAX];
     let mut flow = Flow::Done;
+    let (mut group_bytes, mut joined) = (series.first_bytes, 0);
+    if let (Some(since), Some(slot)) = (series.counted_since.take(), first.only_slot()) {
+        count_for_slot(cx, slot, since, series.first_bytes, *reply_at);
+    }
     while let Some((next, bytes)) = series.next() {
         let Some(argv) = words.get_mut(..next.len()) else {
             break;
@@ -121,7 +137,7 @@ pub(super) fn go_on<'a>(
             *place = word;
         }
         if !is_named(argv[0], name) {
-            let Some(other) = other_command(cx, argv[0], held) else {
+            let Some(other) = other_command(cx, series, argv[0], held) else {
                 break;
             };
             (entry, name) = (other, argv[0]);
@@ -144,18 +160,32 @@ pub(super) fn go_on<'a>(
             None => !known.goes_on(key.slot(), argv[argv.len() - 1]),
         };
         let writes = entry.has(Flags::WRITE);
-        let is_ready = fits_run
-            && if writes {
-                begin_write(cx, &key, held, *reply_at)
-            } else {
-                begin_read(cx, *reply_at)
-            };
+        if !fits_run {
+            break;
+        }
+        let joins = writes
+            && group::admits(cx, entry, group_bytes + bytes, *reply_at)
+            && has_room(cx)
+            && cx.view.try_join(key.slot());
+        group_bytes = bytes + if joins { group_bytes } else { 0 };
+        let is_ready = match joins {
+            true => begin_joined(cx, &key),
+            false if cx.session.is_primary => false,
+            false if writes => begin_write(cx, &key, held, *reply_at),
+            false => begin_read(cx, *reply_at),
+        };
         // A write has its lock by now, so a slot that is settled stays so. A read checks again afterwards.
         if !is_ready || !is_undisturbed(cx, series) || !is_settled(cx, key.slot()) {
             break;
         }
-        cx.now_ms = cx.node.expiry_clock.not_before(cx.now_ms);
-        cx.view.set_now_ms(cx.now_ms);
+        // No key expires by itself for the requests of a primary.
+        if !cx.session.is_primary {
+            if writes && held.section.is_none() && cx.node.keyspace.may_expire(cx.db()) {
+                cx.now_ms = unix_ms();
+            }
+            cx.now_ms = cx.node.expiry_clock.not_before(cx.now_ms);
+            cx.view.set_now_ms(cx.now_ms);
+        }
         cx.view.know(key);
         if !std::ptr::eq(cx.entry, entry) {
             cx.entry = entry;
@@ -163,29 +193,72 @@ pub(super) fn go_on<'a>(
         }
         *reply_at = cx.out.mark();
         let request = Request::with_key(entry, argv, Some(key));
-        let ended = invoke_first(cx, &request, true);
+        let since = cx.clock;
+        let ended = match joins {
+            true => invoke_joined(cx, &request),
+            false => invoke_first(cx, &request, true),
+        };
         let holds = cx.again.take().is_none() && (writes || has_same_topology(cx, series));
-        let (Ok(ended), true) = (ended, holds) else {
+        if ended.is_err() || !holds {
             forget_attempt(cx, *reply_at);
             break;
-        };
-        series.note_ran(bytes);
-        if !matches!(ended, Flow::Done) {
-            flow = ended;
-            break;
+        }
+        joined += u64::from(joins);
+        let sent = series.note_ran(bytes);
+        if let Some(carried) = cx.stream.carried() {
+            carried.join(sent);
+        }
+        if cx.node.tap.is_open() {
+            hot_keys::sample(cx.node, cx.session, &request);
+            count_for_slot(cx, key.slot(), since, bytes, *reply_at);
+        }
+        match ended {
+            Ok(Flow::Done) | Err(_) => {}
+            Ok(other) => {
+                flow = other;
+                break;
+            }
         }
     }
     series.now_ms.set(cx.now_ms);
+    let counts = &cx.node.services().series_counts;
+    counts.add(cx.session.info.id, series.ran() as u64, joined);
     flow
+}
+
+/// Adds the last request, of `bytes`, to the statistics of its slot, if they are on. Its reply starts at `reply_at`.
+#[inline(never)]
+fn count_for_slot(cx: &mut Context<'_>, slot: u16, since: Moment, bytes: usize, reply_at: Mark) {
+    let is_on = cx.config.cluster.cluster_slot_stats_enabled;
+    let Some(cluster) = cx.node.cluster.as_deref().filter(|_| is_on) else {
+        return;
+    };
+    let bytes_out = match cx.session.is_primary {
+        // The primary is still importing the slot.
+        true if !cx.thread.topology(cluster).is_my_primarys(slot) => return,
+        true => 0,
+        false => cx.out.since(reply_at).len() + cx.stream.end_request() * cx.node.replicas.len(),
+    };
+    let usage = SlotUsage {
+        cpu_ns: cx.clock.nanos_since(since),
+        bytes_in: bytes as u64,
+        bytes_out: bytes_out as u64,
+    };
+    cx.node.slot_stats.add(slot, usage);
 }
 
 /// The command with this name, if it may follow that of `cx`.
 #[inline(never)]
-fn other_command(cx: &Context<'_>, name: &[u8], held: Held<'_, '_>) -> Option<&'static Entry> {
+fn other_command(
+    cx: &Context<'_>,
+    series: &Series<'_>,
+    name: &[u8],
+    held: Held<'_, '_>,
+) -> Option<&'static Entry> {
     let node = cx.node;
     let entry = table()
         .command(name)
-        .filter(|entry| is_plain(entry) && goes_to_owner(entry))?;
+        .filter(|entry| is_plain(entry) && (!series.is_forwarded.get() || goes_to_owner(entry)))?;
     let writes = entry.has(Flags::WRITE);
     // The section of a run was locked for the kind of its first request.
     let fits_run = held.slot.is_none() || writes == cx.entry.has(Flags::WRITE);
@@ -217,7 +290,7 @@ fn begin_write<'a>(
     held: Held<'a, '_>,
     reply_at: Mark,
 ) -> bool {
-    let (node, keyspace) = (cx.node, &cx.node.keyspace);
+    let keyspace = &cx.node.keyspace;
     // Blocked clients are served before the next request runs, and only the caller can do that.
     if held.section.is_some() && keyspace.awaited().covers(key.key()) {
         return false;
@@ -237,15 +310,24 @@ fn begin_write<'a>(
         cx.thread.stats.shared_changes.add(1);
     }
     renew(cx, locks);
-    if held.section.is_none() && keyspace.may_expire(cx.db()) {
-        cx.now_ms = unix_ms();
-    }
-    is_locked
-        && !keyspace.awaited().covers(key.key())
+    is_locked && may_change(cx, key)
+}
+
+/// Ends the last request without a commit, as the next one has joined its group. Returns whether that one may run.
+#[inline]
+fn begin_joined(cx: &mut Context<'_>, key: &HashedKey<'_>) -> bool {
+    cx.stream.end_request();
+    may_change(cx, key)
+}
+
+/// Whether a write may run that has just locked `key`.
+#[inline]
+fn may_change(cx: &Context<'_>, key: &HashedKey<'_>) -> bool {
+    let (node, keyspace) = (cx.node, &cx.node.keyspace);
+    !keyspace.awaited().covers(key.key())
         && !keyspace.snapshot_is_on()
         && !node.slots_in_transfer.any()
-        && !node.following.is_replica()
-        && !node.is_standby()
+        && (cx.session.is_primary || !node.following.is_replica() && !node.is_standby())
         && !node.saving.is_troubled()
         && !(are_indexes_behind(node, &cx.config) && keyspace.journal_covers(key.key()))
 }
@@ -279,7 +361,8 @@ fn renew<'a>(cx: &mut Context<'a>, locks: Option<Locks<'a>>) {
 fn has_room(cx: &Context<'_>) -> bool {
     let (node, bytes_max) = (cx.node, cx.config.memory.maxmemory);
     bytes_max == 0
-        || node.bounded_bytes() <= bytes_max
+        || cx.session.is_primary
+        || node.bounded_bytes() + cx.view.uncommitted_bytes() <= bytes_max
             && node.keyspace.headroom().free >= headroom::target(node)
 }
 
@@ -314,7 +397,11 @@ fn is_settled(cx: &Context<'_>, slot: u16) -> bool {
     let cluster = cx.node.cluster.as_deref();
     cluster.is_none_or(|cluster| {
         let gate = &cx.thread.lossless;
-        cx.thread.topology(cluster).is_settled(slot)
+        let topology = cx.thread.topology(cluster);
+        if cx.session.is_primary {
+            return !topology.is_open_in_shard(slot);
+        }
+        topology.is_settled(slot)
             && (!gate.is_on() || matches!(gate.admit(|| Some(slot)), Admission::Run))
     })
 }

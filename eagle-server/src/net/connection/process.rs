@@ -138,7 +138,7 @@ impl Connection {
         self.out.set_bytes_max(self.output_bytes_left(batch));
         self.session.handover.offer();
         batch.take_over_section(argv.last().copied().unwrap_or_default());
-        let series = self.requests.series(&self.input[start + bytes..]);
+        let series = self.requests.series(&self.input[start..], bytes);
         let (session, out) = (&mut self.session, &mut self.out);
         let flow = command::run_with(batch, session, out, argv, series.as_ref());
         (flow, series.map_or(0, |series| series.ran()))

@@ -123,10 +123,14 @@ impl Requests {
         }
     }
 
-    /// The series that the present request begins. `input` begins where that request ends.
+    /// The series that the present request begins, which has the first `bytes` of `input`.
     #[inline]
-    pub(in crate::net) fn series<'a>(&'a self, input: &'a [u8]) -> Option<Series<'a>> {
-        Series::behind(&self.ahead, input)
+    pub(in crate::net) fn series<'a>(
+        &'a self,
+        input: &'a [u8],
+        bytes: usize,
+    ) -> Option<Series<'a>> {
+        Series::behind(&self.ahead, input, bytes)
     }
 
     /// Makes the next request, which has run in a series, the present one. Returns its length.

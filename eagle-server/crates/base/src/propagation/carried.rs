@@ -64,6 +64,14 @@ impl Carried {
         self.has_failed = false;
     }
 
+    /// Adds the bytes of the next request, which has run in the same transaction.
+    #[doc(hidden)]
+    #[inline]
+    pub fn join(&mut self, bytes: &[u8]) {
+        debug_assert!(self.fate == Fate::Waiting && !self.is_put_off);
+        self.bytes.extend_from_slice(bytes);
+    }
+
     /// From now on, a write that fails does not roll back the rest of its transaction.
     pub fn skip_failures(&mut self) {
         self.skips_failures = true;

@@ -29,6 +29,9 @@ pub struct Stream {
     expired: usize,
     lapsed: usize,
     is_apart: bool,
+    /// In a group commit: the commands of the requests that have ended, and the length of `bytes` after them.
+    ended_commands: usize,
+    ended_len: usize,
     /// On a replica: the request that came from the primary.
     carried: Option<Box<Carried>>,
 }
@@ -58,6 +61,7 @@ impl Stream {
     pub fn begin(&mut self, wanted: bool) {
         (self.wanted, self.commands) = (wanted, 0);
         (self.expired, self.lapsed, self.is_apart) = (0, 0, false);
+        (self.ended_commands, self.ended_len) = (0, 0);
         if !self.bytes.is_empty() {
             self.bytes.clear();
         }
@@ -77,6 +81,24 @@ impl Stream {
             true => self.bytes.len(),
             false => self.bytes.len().saturating_sub(MULTI.len()),
         }
+    }
+
+    /// Ends the commands of one request, and returns their length. Further requests may share the commit, but no MULTI and EXEC.
+    #[doc(hidden)]
+    #[inline]
+    pub fn end_request(&mut self) -> usize {
+        let start = self.ended_len.max(MULTI.len());
+        if self.commands - self.ended_commands > 1 && !self.is_apart {
+            self.frame_from(start);
+        }
+        (self.ended_commands, self.ended_len) = (self.commands, self.bytes.len());
+        self.ended_len.saturating_sub(start)
+    }
+
+    #[cold]
+    fn frame_from(&mut self, start: usize) {
+        self.bytes.splice(start..start, MULTI.iter().copied());
+        self.bytes.extend_from_slice(EXEC);
     }
 
     /// The request from the primary, on a replica.
@@ -135,9 +157,24 @@ impl Stream {
 
     /// Adds a command that runs in `db`.
     pub fn push(&mut self, db: u8, words: &[&[u8]]) {
-        if !self.wanted {
-            return;
+        if self.wanted {
+            self.begin_command(db);
+            request(&mut self.bytes, words);
         }
+    }
+
+    /// Like [`Stream::push`], for a command that [`request`] has written.
+    #[doc(hidden)]
+    #[inline]
+    pub fn push_encoded(&mut self, db: u8, command: &[u8]) {
+        if self.wanted {
+            self.begin_command(db);
+            self.bytes.extend_from_slice(command);
+        }
+    }
+
+    #[inline]
+    fn begin_command(&mut self, db: u8) {
         if self.commands == 0 {
             self.bytes.extend_from_slice(MULTI);
             self.first_db = db;
@@ -146,7 +183,6 @@ impl Stream {
         }
         self.db = db;
         self.commands += 1;
-        request(&mut self.bytes, words);
     }
 
     /// The commands are independent, so no MULTI and EXEC are needed around them.
@@ -205,7 +241,10 @@ impl Stream {
     }
 
     fn commit_logged<'a>(&mut self, view: &mut View<'a>, framed: bool) -> Committed<'a> {
-        let skip = if framed && self.commands > 1 {
+        let skip = if self.ended_commands > 0 {
+            self.end_request();
+            MULTI.len()
+        } else if framed && self.commands > 1 {
             self.bytes.extend_from_slice(EXEC);
             0
         } else {
@@ -276,13 +315,17 @@ impl Selection {
 /// Writes a request as clients send it.
 pub fn request(bytes: &mut Vec<u8>, words: &[&[u8]]) {
     /// Writes a line with `sign` and a number, which is mostly small.
-    #[inline]
+    #[inline(always)]
     fn head(bytes: &mut Vec<u8>, sign: u8, number: usize) {
         let digit = |number: usize| b'0' + (number % 10) as u8;
         match number {
             0..10 => bytes.extend_from_slice(&[sign, digit(number), b'\r', b'\n']),
             10..100 => {
                 bytes.extend_from_slice(&[sign, digit(number / 10), digit(number), b'\r', b'\n']);
+            }
+            100..1000 => {
+                let (hundreds, tens) = (digit(number / 100), digit(number / 10));
+                bytes.extend_from_slice(&[sign, hundreds, tens, digit(number), b'\r', b'\n']);
             }
             _ => {
                 bytes.push(sign);

@@ -8,9 +8,10 @@
 //! the connection ends with [`ErrorKind::InvalidData`], and the replication ID is discarded. A write that replies an
 //! error ends the connection with [`FailedWrite`].
 
-use crate::command::gate::{disk, named_at, run, take_usage};
+use crate::command::gate::{disk, named_at, run_with, take_usage};
 use crate::command::request::args::parse_integer;
 use crate::command::request::context::Flow;
+use crate::command::request::series::Series;
 use crate::command::run::batch::Batch;
 use crate::command::source::failure;
 use crate::command::source::primary::framing::{Framing, OutOfStep, Piece};
@@ -33,8 +34,9 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-/// Requests that run under one pin of the epoch.
+/// The most requests, or series of requests, that run under one pin of the epoch. A batch also ends after so many bytes.
 const BATCH_MAX: usize = 256;
+const BATCH_BYTES_MAX: usize = 64 << 10;
 
 /// The longest pause before a paused request is tried again, e.g. when other threads hold its slots.
 const HOLD_MAX: Duration = Duration::from_millis(10);
@@ -244,6 +246,10 @@ impl<'t> Applier<'t> {
         let mut outcome = Ok(false);
         let mut framing = std::mem::take(&mut self.framing);
         for index in 0..BATCH_MAX {
+            // The pages for the rest of a batch may have been read already.
+            if done > BATCH_BYTES_MAX && !node.paging.is_on() {
+                break;
+            }
             let input = &wire.bytes()[done..];
             if index % disk::STREAM_AHEAD == 0 && node.paging.is_on() {
                 disk::read_for_stream(&batch, self.session.db, input);
@@ -270,7 +276,7 @@ impl<'t> Applier<'t> {
         outcome
     }
 
-    /// Runs the next request. Returns its length, or `None` if it has not arrived completely.
+    /// Runs the next request and its series. Returns their length, or `None` if the request has not arrived completely.
     fn next(
         &mut self,
         batch: &mut Batch<'_>,
@@ -304,8 +310,13 @@ impl<'t> Applier<'t> {
         }
         let argv: SmallVec<[&[u8]; 16]> = framing.argv(input).iter().collect();
         self.check(batch, &argv)?;
-        self.request(batch, &bytes, &argv)?;
-        Ok(Some(std::mem::take(&mut self.padding) + consumed))
+        let series = framing.series(input, consumed);
+        self.request(batch, &bytes, &argv, series.as_ref())?;
+        let joined = series.map_or(0, |series| series.ran());
+        drop(argv);
+        Ok(Some(
+            std::mem::take(&mut self.padding) + consumed + framing.skip(joined),
+        ))
     }
 
     /// Fails with [`ErrorKind::Unsupported`] if the request is an [obstacle]. If it is to be left out instead, fails with
@@ -333,8 +344,14 @@ impl<'t> Applier<'t> {
         io::Error::new(ErrorKind::InvalidData, text)
     }
 
-    /// Runs a request. `bytes` are its bytes in the stream.
-    fn request(&mut self, batch: &mut Batch<'_>, bytes: &[u8], argv: &[&[u8]]) -> io::Result<()> {
+    /// Runs a request. `bytes` are its bytes in the stream. Those of `series` that run share its transaction and its fate.
+    fn request(
+        &mut self,
+        batch: &mut Batch<'_>,
+        bytes: &[u8],
+        argv: &[&[u8]],
+        series: Option<&Series<'_>>,
+    ) -> io::Result<()> {
         let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
         let was_in_multi = self.session.in_multi();
         let ends = was_in_multi && (is(argv[0], "exec") || is(argv[0], "discard"));
@@ -361,7 +378,7 @@ impl<'t> Applier<'t> {
             }
             (true, false) => {}
         }
-        let ran = self.run(batch, argv).inspect_err(|_| {
+        let ran = self.run(batch, argv, series).inspect_err(|_| {
             if was_in_multi {
                 self.group
                     .truncate(self.group.len().saturating_sub(bytes.len()));
@@ -427,10 +444,15 @@ impl<'t> Applier<'t> {
 
     /// Runs a request like a client's, and retries it for as long as it is paused.
     /// Fails with [`ErrorKind::WouldBlock`] if it waits for room: then it must be run again in another batch.
-    fn run(&mut self, batch: &mut Batch<'_>, argv: &[&[u8]]) -> io::Result<Ran> {
+    fn run(
+        &mut self,
+        batch: &mut Batch<'_>,
+        argv: &[&[u8]],
+        series: Option<&Series<'_>>,
+    ) -> io::Result<Ran> {
         let mut ran = Ran::Done;
         loop {
-            match run(batch, &mut self.session, &mut self.out, argv) {
+            match run_with(batch, &mut self.session, &mut self.out, argv, series) {
                 Flow::Done => break,
                 Flow::Paused(hold) => {
                     if self.link.has_ended() || self.session.info.is_killed() {
@@ -513,9 +535,7 @@ fn prefetch(batch: &mut Batch<'_>, db: u8, ahead: &Ahead, input: &[u8]) {
     batch.known.clear();
     keyspace.prefetch_for(Intent::Change, batch.guard, db, keys, &mut batch.known);
     // A run would keep its slot locked between two requests, where this thread may sleep or lock another slot.
-    if batch.known.has_run() {
-        batch.known.clear();
-    }
+    batch.known.ignore_runs();
 }
 
 fn shown(argv: &[&[u8]]) -> String {

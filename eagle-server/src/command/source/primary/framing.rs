@@ -3,6 +3,7 @@
 //! The parser accepts inline commands and does not check every line end, but a primary sends only well-formed arrays.
 //! So if anything else arrives, this node is out of step: it is reading the inside of a value as requests.
 
+use crate::command::request::series::Series;
 use eagle_core::resp::{Ahead, Argv, Limits, Parser, Step, Syntax};
 use eagle_core::store::PREFETCH_MAX;
 
@@ -75,6 +76,16 @@ impl Framing {
             }
             _ => Err(OutOfStep),
         }
+    }
+
+    /// The series that the request just found begins, which has the first `bytes` of `input`.
+    pub fn series<'a>(&'a self, input: &'a [u8], bytes: usize) -> Option<Series<'a>> {
+        Series::behind(&self.ahead, input, bytes)
+    }
+
+    /// Passes the requests that have run in that series. Returns their length.
+    pub fn skip(&mut self, count: usize) -> usize {
+        (0..count).filter_map(|_| self.ahead.take()).sum()
     }
 
     /// The arguments of the request just found at the start of `input`.
