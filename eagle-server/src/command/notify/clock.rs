@@ -86,6 +86,7 @@ impl Context<'_> {
         }
         // An LFU counter must grow only once for all attempts, and not for a new key.
         let is_left = !policy.is_lfu()
+            && !self.node.monitors.is_on(Observer::Modifications)
             && request.only_key().is_some()
             && request.entry.is(Traits::OF_VALUES)
             && !request.entry.is(Traits::ONLY_LOOKS);
