@@ -156,25 +156,16 @@ impl MemberTable {
         self.set_hashed(writer, writer.hasher.hash(name), (name, value))
     }
 
-    /// Sets the values of members, whose look-ups wait for memory together. Returns the number of new ones.
+    /// Sets the values of members. Returns the number of new ones.
     pub(super) fn set_all(
         self,
         writer: &mut PoolWriter<'_, '_>,
         pairs: &[Pair<'_>],
     ) -> Result<usize, StoreError> {
-        /// Fewer members gain less than prefetching costs.
-        const PREFETCHED_MIN: usize = 4;
         let mut new = 0;
-        let mut hashes = [Hash::from_raw(0); PREFETCH_MAX];
         for wave in pairs.chunks(PREFETCH_MAX) {
-            let hashes = &mut hashes[..wave.len()];
-            for (hash, (name, _)) in hashes.iter_mut().zip(wave) {
-                *hash = writer.hasher.hash(name);
-            }
-            if wave.len() >= PREFETCHED_MIN {
-                let reader = writer.reader();
-                table::prefetch(&reader, self.root(&reader), hashes.iter().copied());
-            }
+            let reader = writer.reader();
+            let hashes = hash_and_prefetch(&reader, self.root(&reader), wave);
             for (hash, pair) in hashes.iter().zip(wave) {
                 writer.settle();
                 new += usize::from(self.set_hashed(writer, *hash, *pair)?);
@@ -326,4 +317,23 @@ pub(super) fn write(
         value,
     };
     draft.write(writer)
+}
+
+/// The hashes of up to [`PREFETCH_MAX`] members, whose look-ups in the table at `root` then wait for memory together.
+#[inline]
+pub(super) fn hash_and_prefetch<V>(
+    reader: &Reader<'_>,
+    root: NodeRef,
+    members: &[(&[u8], V)],
+) -> [Hash; PREFETCH_MAX] {
+    /// Fewer members gain less than prefetching costs.
+    const PREFETCHED_MIN: usize = 4;
+    let mut hashes = [Hash::from_raw(0); PREFETCH_MAX];
+    for (hash, (name, _)) in hashes.iter_mut().zip(members) {
+        *hash = reader.hasher.hash(name);
+    }
+    if members.len() >= PREFETCHED_MIN {
+        table::prefetch(reader, root, hashes[..members.len()].iter().copied());
+    }
+    hashes
 }

@@ -53,21 +53,25 @@ fn parse(text: &[u8], out_of_range: OutOfRange) -> Option<f64> {
     }
 }
 
-/// Parses a whole number with so few digits that a double holds it exactly, like most scores.
+/// Parses a short number without sign or exponent, like most scores. A double holds its digits and its power of ten exactly, so
+/// their quotient is rounded only once.
 fn parse_digits(text: &[u8]) -> Option<f64> {
     const DIGITS_MAX: usize = f64::DIGITS as usize;
     if !(1..=DIGITS_MAX).contains(&text.len()) {
         return None;
     }
-    let mut value = 0u64;
-    for byte in text {
-        let digit = byte.wrapping_sub(b'0');
-        if digit > 9 {
-            return None;
+    let (mut value, mut decimals) = (0u64, None);
+    for (at, byte) in text.iter().enumerate() {
+        match byte {
+            b'0'..=b'9' => value = 10 * value + u64::from(byte - b'0'),
+            b'.' if at > 0 && decimals.is_none() => decimals = Some(text.len() - at - 1),
+            _ => return None,
         }
-        value = 10 * value + u64::from(digit);
     }
-    Some(value as f64)
+    Some(match decimals {
+        None => value as f64,
+        Some(decimals) => value as f64 / 10u64.pow(decimals as u32) as f64,
+    })
 }
 
 /// Whether the significand of a decimal number is not 0.
@@ -355,6 +359,11 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn short_numbers_are_rounded_like_long_ones(text in "[0-9.]{1,17}") {
+            prop_assert_eq!(parse_f64(text.as_bytes()), text.parse().ok());
+        }
+
         #[test]
         fn printed_doubles_read_back(bits: u64) {
             let value = f64::from_bits(bits);

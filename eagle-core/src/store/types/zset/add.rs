@@ -5,11 +5,14 @@ use hashbrown::hash_map::Entry as Slot;
 
 use super::edit::{ZsetForm, fits, sort};
 use super::sorted::Sorted;
+use crate::store::PREFETCH_MAX;
 use crate::store::change::{Change, Place};
+use crate::store::dash::hash::Hash;
 use crate::store::encoding::PACKED_LEN_USUAL;
 use crate::store::encoding::packed_zset::{PackedZset, Scored};
 use crate::store::entry::{Encoding, Ttl, TypeCode};
 use crate::store::error::StoreError;
+use crate::store::member_table::hash_and_prefetch;
 
 /// Which members an addition may change, and how (ZADD NX, XX, GT, LT, INCR).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -97,8 +100,9 @@ impl<'p> Draftset<'p> {
         members.extend(known);
         let many = members.len() + more > COMPARED_MAX;
         let places = many.then(|| {
-            let names = members.iter().enumerate();
-            names.map(|(i, (name, _))| (*name, i)).collect()
+            let mut places = HashMap::with_capacity(members.len() + more);
+            places.extend(members.iter().map(|(name, _)| *name).zip(0..));
+            places
         });
         Draftset {
             members,
@@ -175,10 +179,15 @@ impl Change<'_, '_> {
         rule: AddRule,
     ) -> Result<Added, StoreError> {
         let mut done = Added::default();
-        for &(name, score) in members {
+        let mut hashes = [Hash::from_raw(0); PREFETCH_MAX];
+        for (index, &(name, score)) in members.iter().enumerate() {
             self.writer.settle();
             let reader = self.writer.reader();
-            let hash = reader.hasher.hash(name);
+            if index % PREFETCH_MAX == 0 {
+                let wave = &members[index..members.len().min(index + PREFETCH_MAX)];
+                hashes = hash_and_prefetch(&reader, sorted.root(&reader), wave);
+            }
+            let hash = hashes[index % PREFETCH_MAX];
             let here = sorted.find_hashed(&reader, hash, name);
             let current = here.map(|(_, member)| member.score(&reader));
             done.score = None;
