@@ -5,7 +5,7 @@ use crate::command::blocking::Blocked;
 use crate::net::connection::state::{Connection, Event, Progress};
 use crate::net::connection::stream::ClientStream;
 use crate::net::workers::reactor::READ_BYTES;
-use crate::session::{Alert, Answer};
+use crate::session::{Alert, Answer, has_hung_up};
 use eagle_base::clock::unix_ms;
 use eagle_metrics::SlotUsage;
 use socket2::SockRef;
@@ -70,6 +70,10 @@ impl Connection {
                 Event::Sent(count) => break self.count_sent(count),
                 Event::Alert(_) | Event::Other(()) => break,
             }
+        }
+        // The pause may have ended before this thread has seen the end of the stream.
+        if is_paused && hold.ends_with_client && has_hung_up(&info) {
+            return Next::End;
         }
         info.blocked.store(false, Ordering::Relaxed);
         Next::Turn
