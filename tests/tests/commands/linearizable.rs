@@ -8,7 +8,8 @@
 //! `Plan::new`.
 
 use eagledb_tests::linearizable::{Plan, Verdict, explain, furthest, record, smallest};
-use eagledb_tests::{Launch, Seeds, Server, number_from_env};
+use eagledb_tests::replicas::LONG;
+use eagledb_tests::{Launch, Seeds, Server, number_from_env, wait_until};
 
 /// More states than a round of this size ever needs. Below this limit, the search is exact.
 const STATES_MAX: usize = 3_000_000;
@@ -109,4 +110,34 @@ fn eagledb_has_one_order() {
         let what = format!("EagleDB with {threads} threads, {assignment}, pool-log {log}");
         try_rounds(&start(launch), &what, THREADS.len() as u32);
     }
+}
+
+/// A series stops before a write to an awaited key. The slot must stay locked, even if that write is the last of its packet.
+#[test]
+fn a_packet_is_whole_if_its_last_key_is_awaited() {
+    let server = start(
+        Launch::eagledb()
+            .option("worker-threads", "4")
+            .on_all_threads(),
+    );
+    let [mut waiter, mut writer, mut reader] = [(); 3].map(|()| server.client());
+    waiter.send(&["BLPOP", "{a}last", "0"]).unwrap();
+    waiter.flush().unwrap();
+    wait_until("the waiter to block", LONG, || {
+        reader.info("blocked_clients") == "1"
+    });
+    // The slow write lets the reader queue up for the slot.
+    let packet = [
+        vec!["SETRANGE", "{a}large", "1000000", "x"],
+        vec!["DEL", "{a}large"],
+        vec!["INCR", "{a}first"],
+        vec!["INCR", "{a}last"],
+    ];
+    std::thread::scope(|scope| {
+        let writing = scope.spawn(|| (0..500).for_each(|_| drop(writer.pipeline(&packet))));
+        while !writing.is_finished() {
+            let both = reader.call(&["MGET", "{a}first", "{a}last"]);
+            assert_eq!(both.items()[0], both.items()[1]);
+        }
+    });
 }

@@ -20,6 +20,8 @@ pub(crate) struct Series<'r> {
     pub(in crate::command) config_version: Cell<u64>,
     /// In a cluster: the version of the topology before the first request was routed.
     pub(in crate::command) topology_version: Cell<Option<u64>>,
+    /// The next request continues a run, but has not run yet. Its key is no longer among the `known` ones.
+    pub(in crate::command) is_next_in_run: Cell<bool>,
     /// The client's requests for other nodes are forwarded.
     pub(in crate::command) is_forwarded: Cell<bool>,
     /// When the first request began, until the series has counted it for its slot. `None` without such statistics.
@@ -37,6 +39,7 @@ impl<'r> Series<'r> {
             ahead,
             input: &input[bytes..],
             first_bytes: bytes,
+            is_next_in_run: Cell::new(false),
             is_forwarded: Cell::new(false),
             counted_since: Cell::new(None),
             ran: Cell::new(0),
@@ -67,6 +70,7 @@ impl<'r> Series<'r> {
         let (_, start) = self.last.get();
         self.last.set((start, start + bytes));
         self.ran.set(self.ran() + 1);
+        self.is_next_in_run.set(false);
         &self.input[start..start + bytes]
     }
 

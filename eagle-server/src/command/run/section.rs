@@ -42,6 +42,12 @@ fn only_slot(request: &Request<'_>, plan: &Plan) -> Option<u16> {
 #[inline]
 pub(super) fn goes_on(batch: &Batch<'_>, slot: Option<u16>, request: &Request<'_>) -> bool {
     slot.is_some_and(|slot| {
+        if request
+            .series
+            .is_some_and(|series| series.is_next_in_run.get())
+        {
+            return true;
+        }
         let of_series = request.series.and_then(Series::last_word);
         batch
             .known

@@ -163,6 +163,7 @@ pub(super) fn go_on<'a>(
         if !fits_run {
             break;
         }
+        series.is_next_in_run.set(held.slot.is_some());
         let joins = writes
             && group::admits(cx, entry, group_bytes + bytes, *reply_at)
             && has_room(cx)
