@@ -3,7 +3,8 @@
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 
-/// Only the runtime's pool for blocking work is used. Its queue has at most one job for each connection.
+/// Only the runtime's pool for blocking work is used. Its queue has at most one job for each connection, and one
+/// for each core that helps with VADD.
 pub(crate) struct SearchThreads(Option<Runtime>);
 
 impl Default for SearchThreads {

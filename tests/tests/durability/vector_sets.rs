@@ -86,6 +86,64 @@ fn a_replica_builds_the_same_graph() {
     assert_eq!(graph(&mut replica.client(), "k"), graph(&mut client, "k"));
 }
 
+/// The searches of CAS run without a lock, while other clients renumber elements and swap the set with another.
+#[test]
+fn additions_with_cas_keep_the_graph_whole_amid_other_changes() {
+    let launch = Launch::eagledb().option("repl-diskless-sync-delay", "0");
+    let [mut primary, replica] = [launch.clone(), launch].map(|launch| launch.start());
+    follow(&replica, &primary);
+    fill(&mut primary.client(), "k", 0..600);
+    fill(&mut primary.client(), "other", 9000..9300);
+    let with_cas = |line: String| line.replace(" M ", " CAS M ");
+    let added =
+        |names: std::ops::Range<usize>| Vec::from_iter(names.map(|name| addition("k", name, name)));
+    let swap = [
+        "MULTI",
+        "RENAME k t",
+        "RENAME other k",
+        "RENAME t other",
+        "EXEC",
+    ];
+    let swaps = Vec::from_iter(swap.repeat(200).into_iter().map(str::to_owned));
+    let rounds = [
+        [
+            (added(1000..1600), 1),
+            (added(2000..2600), 40),
+            (changes("k", 0..600).collect(), 3),
+        ],
+        [
+            (added(3000..3600), 1),
+            (added(4000..4600), 40),
+            (swaps, swap.len()),
+        ],
+    ];
+    for clients in &rounds {
+        std::thread::scope(|scope| {
+            for (lines, at_once) in clients {
+                let mut client = primary.client();
+                scope.spawn(move || {
+                    for some in lines.chunks(*at_once) {
+                        run(&mut client, some.iter().cloned().map(with_cas));
+                    }
+                });
+            }
+        });
+    }
+    assert_same(&primary, &replica);
+    let pool = primary.pool_path().expect("a pool");
+    primary.kill9();
+    check_pool(&pool);
+    primary.start();
+    for client in [&mut primary.client(), &mut replica.client()] {
+        assert_eq!(
+            graph(client, "k").len() + graph(client, "other").len(),
+            3300
+        );
+        assert_searchable(client, "k");
+        assert_searchable(client, "other");
+    }
+}
+
 #[test]
 fn redis_is_a_primary_and_a_replica() {
     let (Some(first), Some(last)) = (Peer::Redis88.launch(), Peer::Redis80.launch()) else {

@@ -1,12 +1,12 @@
 //! Changes of a vector set. The new links are worked out in the heap and then stored at once, so readers wait only for the stores.
 //!
-//! A change depends on nothing but the set and the request, so a replica gets the same graph.
+//! Without a [`Survey`], a change depends on nothing but the set and the request, so a replica gets the same graph.
 
 use std::collections::BTreeMap;
 
 use eagle_core::store::types::vector_set::{NewElement, VectorSetRef, VectorStep};
 use eagle_core::store::{StoreError, View};
-use eagle_vector::hnsw::{self, Graph, GraphMut, Space};
+use eagle_vector::hnsw::{self, Graph, GraphMut, Space, Survey};
 
 use crate::Form;
 
@@ -27,6 +27,8 @@ pub struct Addition<'a> {
 pub enum Placement<'a> {
     /// A search finds this many candidates.
     Search(usize),
+    /// The same search has run already, on an earlier state of the set.
+    Surveyed(usize, &'a Survey),
     /// The names of its neighbours are known for each of its levels. Names that the set lacks are ignored.
     Beside(&'a [&'a [&'a [u8]]]),
 }
@@ -51,11 +53,7 @@ pub fn add(
     let level = match (old, placement) {
         (Some(old), _) => old.level,
         (None, Placement::Beside(levels)) => levels.len() - 1,
-        (None, Placement::Search(_)) => hnsw::draw_level(
-            name.iter()
-                .fold(0, |seed, &byte| hnsw::random(seed ^ u64::from(byte))),
-            form.m,
-        ),
+        (None, Placement::Search(_) | Placement::Surveyed(..)) => level_of(name, form),
     };
     let attributes = attributes
         .or(old.map(|old| old.attributes))
@@ -84,6 +82,7 @@ pub fn add(
             }
             match placement {
                 Placement::Search(ef) => hnsw::insert(&mut draft, &space, node, ef),
+                Placement::Surveyed(ef, survey) => survey.insert(&mut draft, &space, node, ef),
                 Placement::Beside(levels) => draft.place(&space, levels),
             }
             draft
@@ -95,6 +94,24 @@ pub fn add(
         put.into_iter().chain(draft.iter().flat_map(Draft::steps)),
     )?;
     Ok(old.is_none())
+}
+
+/// Searches for the neighbours of an element that will be added. Needs no lock.
+pub fn survey(set: VectorSetRef<'_>, level: usize, vector: &[u8], ef: usize) -> Survey {
+    let (form, node) = (Form::of(&set), set.count());
+    let space = Vectors {
+        set,
+        form,
+        node,
+        vector,
+    };
+    Survey::new(&Draft::new(set, node, level), &space, node, ef)
+}
+
+/// The highest level of a new element.
+pub fn level_of(name: &[u8], form: Form) -> usize {
+    let mix = |seed, &byte| hnsw::random(seed ^ u64::from(byte));
+    hnsw::draw_level(name.iter().fold(0, mix), form.m)
 }
 
 /// Removes an element, and returns whether it was there.

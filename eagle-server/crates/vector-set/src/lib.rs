@@ -8,8 +8,8 @@ mod form;
 mod import;
 mod search;
 
-pub use eagle_vector::hnsw::{MAX_LEVEL, capacity};
-pub use edit::{Addition, Placement, add, remove, set_attributes};
+pub use eagle_vector::hnsw::{MAX_LEVEL, Survey, capacity};
+pub use edit::{Addition, Placement, add, level_of, remove, set_attributes, survey};
 pub use filter::{Filter, FilterError};
 pub use form::{Form, Quantisation, Vector};
 pub use import::{Import, Linked};

@@ -1,5 +1,6 @@
 //! Kernels against plain sums, and graphs against a scan of all points.
 
+use std::cell::Cell;
 use std::sync::atomic::AtomicBool;
 
 use crate::distance::portable;
@@ -203,7 +204,7 @@ impl GraphMut for Lists {
     }
 
     fn level(&self, node: u32) -> usize {
-        self.links[node as usize].len() - 1
+        hnsw::draw_level(node.into(), 6)
     }
 
     fn set_entry(&mut self, node: Option<u32>) {
@@ -241,4 +242,53 @@ fn a_mutual_graph_stays_searchable_while_it_is_emptied() {
         hnsw::remove(&mut graph, &points, node);
     }
     assert!(graph.entry.is_none() && graph.links.iter().flatten().all(Vec::is_empty));
+}
+
+/// Counts the distances that are measured.
+struct Counting<'a>(&'a Points, Cell<usize>);
+
+impl Space for Counting<'_> {
+    fn between(&self, a: u32, b: u32) -> f32 {
+        self.1.update(|count| count + 1);
+        self.0.between(a, b)
+    }
+}
+
+/// Inserts all points in rounds, each surveyed in `seen` before the first of its round is linked. Also returns the number of distances
+/// that the linking has measured.
+fn built_from_surveys(points: &Points, seen: &Points) -> (Lists, usize) {
+    let (mut graph, counting) = (
+        Lists {
+            entry: None,
+            links: Vec::new(),
+        },
+        Counting(points, Cell::new(0)),
+    );
+    for round in Vec::from_iter(0..points.0.len() as u32).chunks(16) {
+        let surveys = Vec::from_iter(
+            round
+                .iter()
+                .map(|&node| hnsw::Survey::new(&graph, seen, node, 24)),
+        );
+        for (&node, survey) in round.iter().zip(surveys) {
+            graph.links.push(vec![Vec::new(); graph.level(node) + 1]);
+            survey.insert(&mut graph, &counting, node, 24);
+        }
+    }
+    (graph, counting.1.get())
+}
+
+#[test]
+fn a_survey_saves_the_search_unless_it_is_of_other_vectors() {
+    // The two points of a pair are inserted in one round, so no survey has the nearest neighbour.
+    let of_pair = |seed: u64| point(seed / 2).map(|axis| axis + (seed % 2) as f32 * 1e-3);
+    let points = Points((0..800).map(of_pair).collect());
+    let others = Points((5000..5800).map(point).collect());
+    let [right, wrong] = [&points, &others].map(|seen| {
+        let (graph, distances) = built_from_surveys(&points, seen);
+        assert_finds(&graph, &points, &Vec::from_iter(0..800));
+        assert!((0..800).all(|node| graph.links[node][0].contains(&(node as u32 ^ 1))));
+        distances
+    });
+    assert!(right < wrong * 3 / 4, "{right} and {wrong}");
 }

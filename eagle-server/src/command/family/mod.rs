@@ -55,7 +55,7 @@ mod tracking;
 #[cfg(test)]
 mod trial;
 mod trim_slots;
-mod vector_set;
+pub(in crate::command) mod vector_set;
 mod wait;
 mod within;
 mod zset;

@@ -49,6 +49,7 @@ pub(crate) fn run_with(
         };
     }
     let mut request = Request::read(&batch.thread.node, &mut batch.known, entry, argv);
+    request.behind = series;
     request.series = series.filter(|series| series::may_begin(batch, session, &request, series));
     perform(batch, session, out, &request)
 }

@@ -24,6 +24,8 @@ pub(in crate::command) struct Request<'r> {
     pub argv: &'r [&'r [u8]],
     /// The requests behind it, which may run with it.
     pub series: Option<&'r Series<'r>>,
+    /// The same requests, even if they may not.
+    pub behind: Option<&'r Series<'r>>,
     flags: Flags,
     traits: Traits,
     keys: Keys<'r>,
@@ -108,6 +110,7 @@ impl<'r> Request<'r> {
             entry,
             argv,
             series: None,
+            behind: None,
             flags,
             traits,
             keys: Keys::Queue(queue),
@@ -120,6 +123,7 @@ impl<'r> Request<'r> {
             entry,
             argv,
             series: None,
+            behind: None,
             flags: entry.command.flags,
             traits: entry.traits,
             keys,

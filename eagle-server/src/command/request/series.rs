@@ -64,6 +64,15 @@ impl<'r> Series<'r> {
         self.ahead.waiting(self.ran(), &self.input[start..])
     }
 
+    /// The words of all requests behind the present one.
+    pub(in crate::command) fn all(&self) -> impl Iterator<Item = Argv<'r>> {
+        (0..).scan(0, |start, nth| {
+            let (argv, bytes) = self.ahead.waiting(nth, &self.input[*start..])?;
+            *start += bytes;
+            Some(argv)
+        })
+    }
+
     /// Notes that this request, of `bytes`, has run. Returns its bytes.
     #[inline]
     pub(in crate::command) fn note_ran(&self, bytes: usize) -> &'r [u8] {

@@ -5,7 +5,7 @@
 
 /// A set of traits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Traits(u32);
+pub struct Traits(u64);
 
 impl Traits {
     pub const NONE: Traits = Traits(0);
@@ -74,6 +74,8 @@ impl Traits {
     pub(in crate::command) const LOCKS_LATE: Traits = Traits(1 << 27);
     /// Selects time series by label. In a cluster all primaries are asked, in either routing mode.
     pub(in crate::command) const ASKS_ALL_SHARDS: Traits = Traits(1 << 28);
+    /// May search a vector set before it locks its slot (VADD).
+    pub(in crate::command) const SURVEYS: Traits = Traits(1 << 32);
 
     /// Works on the values of a data type. No row says it: it follows from the ACL categories.
     pub(in crate::command) const OF_VALUES: Traits = Traits(1 << 29);

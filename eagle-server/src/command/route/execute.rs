@@ -15,6 +15,7 @@
 use super::in_cluster::{self, Place, UnlockedRead};
 use super::proxy;
 use crate::command::family::series::by_label::needs_others;
+use crate::command::family::vector_set::surveys;
 use crate::command::notify::lock_wait;
 use crate::command::request::Request;
 use crate::command::request::context::{Again, Flow};
@@ -73,6 +74,9 @@ pub(super) fn run_or_send(
     let has_waited = session.demand.is_some();
     if has_waited && !full_pool::resume(batch, session, &plan) {
         return WAIT_FOR_ROOM;
+    }
+    if request.is(Traits::SURVEYS) {
+        surveys::prepare(batch, session.db, request);
     }
     let mut is_again = false;
     let flow = loop {

@@ -77,6 +77,7 @@ fn is_plain(entry: &Entry) -> bool {
         Scope::Patterns | Scope::All => false,
     };
     fits && (entry.is(Traits::OF_VALUES) || entry.has(Flags::FAST) || group::is_removal(entry))
+        && !entry.is(Traits::SURVEYS)
         && entry.parent.is_none()
         && entry.subcommands.is_empty()
 }

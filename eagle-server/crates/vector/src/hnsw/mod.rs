@@ -4,10 +4,12 @@
 
 mod mutual;
 mod search;
+mod survey;
 
 pub use mutual::{GraphMut, insert, link, remove};
 pub use search::search;
 pub(crate) use search::{measure, surroundings};
+pub use survey::Survey;
 
 /// The number of no node.
 pub const NONE: u32 = u32::MAX;

@@ -204,8 +204,17 @@ impl Groups {
 
 /// Links a node that has no links yet, considering the `ef` nearest nodes of each of its levels.
 pub fn insert(graph: &mut impl GraphMut, space: &impl Space, node: u32, ef: usize) {
-    let top = graph.level(node);
-    let levels = surroundings(graph, space, node, top, ef.max(graph.m()));
+    let levels = surroundings(graph, space, node, graph.level(node), ef.max(graph.m()));
+    insert_among(graph, space, node, &levels);
+}
+
+/// Links a node that has no links yet, given the ranked candidates on each of its levels that the graph has.
+pub(super) fn insert_among(
+    graph: &mut impl GraphMut,
+    space: &impl Space,
+    node: u32,
+    levels: &[Vec<Near>],
+) {
     for (level, candidates) in levels.iter().enumerate() {
         Level {
             graph,
@@ -214,7 +223,7 @@ pub fn insert(graph: &mut impl GraphMut, space: &impl Space, node: u32, ef: usiz
         }
         .attach(node, candidates);
     }
-    if levels.len() <= top {
+    if levels.len() <= graph.level(node) {
         graph.set_entry(Some(node));
     }
 }

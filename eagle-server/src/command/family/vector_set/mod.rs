@@ -5,13 +5,14 @@ mod files;
 mod moving;
 mod read;
 mod similar;
+pub(in crate::command) mod surveys;
 mod words;
 mod write;
 
 pub(super) use entry::TYPE;
 
 use crate::command::request::spec::{
-    Command, Docs, Family, Flags, Handler, KeyFlags, KeySpec, Scope,
+    Command, Docs, Family, Flags, Handler, KeyFlags, KeySpec, Scope, Traits,
 };
 
 const READ: &[KeySpec] = &[KeySpec::index(1, &[KeyFlags::RO, KeyFlags::ACCESS])];
@@ -86,7 +87,7 @@ const PIECE: Docs = docs(
 const FAMILY: Family = Family {
     name: "vectorset",
     commands: &[
-        &row("vadd", -5, GROWS, write::vadd, VADD),
+        &row("vadd", -5, GROWS, write::vadd, VADD).is(Traits::SURVEYS),
         &row("vcard", 2, READS_HEADER, read::vcard, VCARD),
         &row("vdim", 2, READS_HEADER, read::vdim, VDIM),
         &row("vemb", -3, READS_FAST, read::vemb, VEMB),
