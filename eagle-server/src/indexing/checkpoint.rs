@@ -122,7 +122,7 @@ impl SavedIndex {
 #[derive(Default)]
 pub(super) struct Checkpoint {
     pub position: u64,
-    indexes: HashMap<u64, SavedIndex>,
+    indexes: Arc<HashMap<u64, SavedIndex>>,
     list: Option<IndexPart>,
     /// The indexes that have not changed since this tick are sealed and stored.
     pub tick: Tick,
@@ -138,13 +138,15 @@ impl Checkpoint {
         }
         let (words, _) = list.as_ref().map_or(&[][..], IndexPart::as_ref).as_chunks();
         let words: Vec<_> = words.iter().copied().map(u64::from_le_bytes).collect();
-        let (mut words, mut indexes) = (&words[..], HashMap::new());
+        // Most indexes have a manifest, a segment and its marks.
+        let (mut words, mut indexes) = (&words[..], HashMap::with_capacity(all.len() / 3));
         let position = words
             .split_off_first()
             .map_or_else(|| keyspace.journal_skip(), |word| *word);
         while let Some(id) = words.split_off_first() {
             indexes.extend(SavedIndex::read(*id, &mut words, &all).map(|saved| (*id, saved)));
         }
+        let indexes = Arc::new(indexes);
         let state = State::from_checkpoint(position, indexes.clone());
         (
             Checkpoint {
@@ -227,7 +229,7 @@ impl Checkpoint {
             true => None,
             false => Some(store(keyspace, worker, LIST, &bytes)?),
         };
-        (self.position, self.indexes) = (state.position, indexes);
+        (self.position, self.indexes) = (state.position, Arc::new(indexes));
         self.tick = state.indexes.tick();
         Ok(())
     }
@@ -248,7 +250,7 @@ impl Checkpoint {
 
     /// Lets the parts be freed that only this checkpoint needs. After a crash, an index that lacks one is built anew.
     pub fn give_up(&mut self) {
-        self.indexes.clear();
+        self.indexes = Arc::default();
     }
 }
 

@@ -21,6 +21,7 @@ mod redefining;
 mod registry;
 mod shared_map;
 mod source;
+mod starting;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -120,6 +121,10 @@ impl Indexes {
         }
         let goal = state::Goal::present(keyspace);
         let mut state = self.state(keyspace);
+        source.limit = self.memory.limit();
+        if let Some(private) = state.with_only(source, need) {
+            return (Arc::new(private), true);
+        }
         if let Some(live) = state.find(need) {
             live.note_use();
         }

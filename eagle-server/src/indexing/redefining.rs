@@ -98,7 +98,7 @@ impl State {
     }
 
     /// Adds the index of a definition, or gives it the new schema.
-    fn follow(
+    pub(super) fn follow(
         &mut self,
         keyspace: &Keyspace,
         (db, scope): (u8, u64),

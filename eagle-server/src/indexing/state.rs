@@ -87,10 +87,10 @@ pub(super) struct State {
 }
 
 impl State {
-    pub fn from_checkpoint(position: u64, saved: HashMap<u64, SavedIndex>) -> State {
+    pub fn from_checkpoint(position: u64, saved: Arc<HashMap<u64, SavedIndex>>) -> State {
         State {
             position,
-            saved: Arc::new(saved),
+            saved,
             ..State::default()
         }
     }

@@ -167,6 +167,36 @@ fn a_definition_or_a_write_touches_only_its_own_index_and_new_indexes_share_a_wa
 }
 
 #[test]
+fn after_a_start_a_query_opens_only_its_own_index_and_finds_all_writes() {
+    let mut f = Fixture::new(None);
+    (0..starting::INDEXES_MIN).for_each(|n| f.define(n.to_string().as_bytes()));
+    assert_eq!(f.count(), Ok(1));
+    let stop = &AtomicBool::new(true);
+    Jobs { stop, ..f.jobs() }.run();
+    f.put(b"before the start");
+    f.indexes = Indexes::default();
+    assert_eq!(f.count(), Ok(2));
+    f.put(b"after it");
+    assert_eq!(f.count(), Ok(3));
+    assert!(f.indexes.state(&f.keyspace).indexes.is_empty());
+    // An index that must be built takes the usual way.
+    f.write(|view| assert!(undefine(view, 0, b"i").is_ok()));
+    f.define(b"i");
+    assert_eq!(f.count(), Ok(3));
+    let state = f.indexes.state(&f.keyspace);
+    assert_eq!(
+        state
+            .indexes
+            .named(0, b"7")
+            .unwrap()
+            .index
+            .stats()
+            .documents,
+        3
+    );
+}
+
+#[test]
 fn only_one_query_at_a_time_builds_an_index() {
     let f = Fixture::new(None);
     assert!(f.jobs().update(State::catch_up).is_ok());
