@@ -61,15 +61,20 @@ fn documents_are_written_and_read_as_hashes() {
 }
 
 #[test]
-fn a_first_score_keeps_the_documents_of_an_index_that_skipped_its_scan() {
+fn a_first_score_adds_no_key_that_an_index_has_skipped() {
     let server = Launch::eagledb().start();
     expect(
         &mut server.client(),
         "
+        HSET old t hello => :1
         FT.CREATE i SKIPINITIALSCAN SCHEMA t TEXT => OK
+        FT.CREATE j SKIPINITIALSCAN SCORE_FIELD __score SCHEMA t TEXT => OK
         FT.ADD i d1 1 FIELDS t hello => OK
-        FT.ADD i d2 0.5 FIELDS t hello => OK
-        FT.SEARCH i hello WITHSCORES SCORER DOCSCORE NOCONTENT => [:2, d1, 1, d2, 0.5]",
+        FT.ADD i d2 0.5 FIELDS t hello => must name the fields
+        FT.ADD j d2 0.5 FIELDS t hello => OK
+        FT.SEARCH j hello WITHSCORES SCORER DOCSCORE NOCONTENT => [:2, d1, 1, d2, 0.5]
+        FT.DROPINDEX i DD => OK
+        KEYS * => [old]",
     );
 }
 

@@ -118,8 +118,6 @@ impl<'a> Addition<'a> {
         let payload = needed(self.payload, &schema.payload_field, PAYLOAD);
         (score.is_some() || language.is_some() || payload.is_some()).then(|| {
             let mut adapted = schema.clone();
-            // The index is built anew, and would lose its documents without a scan.
-            adapted.skips_scan = false;
             adapted.score_field = adapted.score_field.or(score);
             adapted.language_field = adapted.language_field.or(language);
             adapted.payload_field = adapted.payload_field.or(payload);

@@ -75,6 +75,13 @@ pub(super) fn add(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             _ => {}
         }
         let adapted = addition.adapted(schema);
+        // The index would be built anew from all keys, and DD would then delete those that it had left out.
+        if adapted.is_some() && schema.skips_scan {
+            return Err(CommandError::new(
+                "ERR With SKIPINITIALSCAN, FT.CREATE must name the fields for the options of FT.ADD: SCORE_FIELD __score, \
+                 LANGUAGE_FIELD __language, PAYLOAD_FIELD __payload",
+            ));
+        }
         if adapted.is_some() && !cx.view.try_extend(None) {
             cx.again = cx.session.may_repeat_request().then_some(Again::WithAll);
             return Err(CommandError::new(
