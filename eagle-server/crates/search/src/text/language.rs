@@ -1,8 +1,8 @@
 //! Languages and their stems.
 
-use super::tables::{CHINESE_WORDS, FIRST_STEMMERS, MORE_STEMMERS};
+use super::tables::{CHINESE_WORDS, FIRST_STEMMERS, MORE_STEMMERS, TAGALOG_STEMS};
 use crate::document::STEM_MARK;
-use Rules::{Chinese, First, More};
+use Rules::{Chinese, First, More, Tagalog};
 use rust_stemmers::{Algorithm, Stemmer};
 use snowball_stemmers_rs as more;
 use std::cell::{Cell, RefCell};
@@ -15,9 +15,10 @@ enum Rules {
     More(more::Algorithm),
     /// A dictionary splits the text, and words have no stems.
     Chinese,
+    Tagalog,
 }
 
-const LANGUAGES: [(&str, Rules); 30] = [
+const LANGUAGES: [(&str, Rules); 31] = [
     ("english", First(Algorithm::English)),
     ("arabic", First(Algorithm::Arabic)),
     ("danish", First(Algorithm::Danish)),
@@ -48,6 +49,7 @@ const LANGUAGES: [(&str, Rules); 30] = [
     ("serbian", More(more::Algorithm::Serbian)),
     ("yiddish", More(more::Algorithm::Yiddish)),
     ("chinese", Chinese),
+    ("tagalog", Tagalog),
 ];
 
 /// Longer words are their own stems. The time of a stemmer can grow with the square of the length.
@@ -92,6 +94,7 @@ impl Language {
             First(_) => FIRST_STEMMERS,
             More(_) => MORE_STEMMERS,
             Chinese => CHINESE_WORDS,
+            Tagalog => TAGALOG_STEMS,
         }
     }
 
@@ -106,6 +109,7 @@ impl Language {
             First(algorithm) => Stemmer::create(algorithm).stem(word),
             More(algorithm) => more::Stemmer::create(algorithm).stem(word),
             Chinese => word.into(),
+            Tagalog => super::tagalog::stem(word).into(),
         });
         IS_STEMMING.set(false);
         let stem = stem.ok()?;

@@ -4,6 +4,7 @@ pub(crate) mod chinese;
 mod language;
 mod sound;
 mod tables;
+mod tagalog;
 #[cfg(test)]
 mod tests;
 

@@ -1,10 +1,12 @@
-//! The versions of the outside tables that turn a text into terms. An index that was made with others is built anew.
+//! The versions of the tables that turn a text into terms. An index that was made with others is built anew.
 
 use crate::schema::Schema;
 
 pub(super) const FIRST_STEMMERS: &str = "rust-stemmers 1.2.0";
 pub(super) const MORE_STEMMERS: &str = "snowball_stemmers_rs 1.0.1";
 pub(super) const CHINESE_WORDS: &str = "jieba-rs 0.12.1";
+/// Raise the number when `tagalog.rs` gives other stems.
+pub(super) const TAGALOG_STEMS: &str = "tagalog 1";
 
 /// The tables of an index whose manifest names none.
 const IMPLIED: &str = "Unicode 17.0.0, rust-stemmers 1.2.0\n";
@@ -13,7 +15,7 @@ const IMPLIED: &str = "Unicode 17.0.0, rust-stemmers 1.2.0\n";
 pub(crate) fn tables(schema: &Schema) -> String {
     let (major, minor, patch) = char::UNICODE_VERSION;
     let of_words = match schema.language_field {
-        Some(_) => [FIRST_STEMMERS, MORE_STEMMERS, CHINESE_WORDS].join(", "),
+        Some(_) => [FIRST_STEMMERS, MORE_STEMMERS, CHINESE_WORDS, TAGALOG_STEMS].join(", "),
         None => schema.language.table().into(),
     };
     let line = format!("Unicode {major}.{minor}.{patch}, {of_words}\n");

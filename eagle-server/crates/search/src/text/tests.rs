@@ -46,6 +46,26 @@ fn the_later_languages_have_stems() {
 }
 
 #[test]
+fn the_forms_of_a_tagalog_word_have_its_root() {
+    for forms in [
+        "sulat sumulat sumusulat susulat sinulat isinulat isusulat sulatan sinusulatan nagsusulat nakapagsulat",
+        "basa bumasa binabasa basahin nagbabasa pagbabasa",
+        "kain kumain kumakain kakain pagkain kainin kakainin",
+        "luto nagluluto niluto lutuin",
+        "bayad bayaran binayaran nagbabayad",
+        "ganda maganda pinakamaganda kagandahan",
+        "alis umalis aalis umaalis inalis",
+        "kanta kumanta kantahan",
+        "niño",
+    ] {
+        let root = forms.split(' ').next().unwrap();
+        forms
+            .split(' ')
+            .for_each(|form| assert_eq!(tagalog::stem(form), root, "{form}"));
+    }
+}
+
+#[test]
 fn the_tables_have_the_versions_that_indexes_record() {
     let lock = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../Cargo.lock");
     let lock = std::fs::read_to_string(lock).unwrap();
