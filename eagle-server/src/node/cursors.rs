@@ -98,6 +98,28 @@ impl Cursors {
         cursor: Cursor,
         resp3: bool,
     ) -> Result<Vec<u8>, Error> {
+        let id = self.enter(node, opener, &cursor)?;
+        Ok(self.next_rows(id, cursor, None, resp3))
+    }
+
+    /// Keeps both cursors unread, or neither. Returns their IDs.
+    pub fn open_both(
+        &self,
+        node: &Node,
+        opener: &Opener,
+        [first, second]: [Cursor; 2],
+    ) -> Result<[u64; 2], Error> {
+        let first_id = self.enter(node, opener.clone(), &first)?;
+        let second_id = self
+            .enter(node, opener.clone(), &second)
+            .inspect_err(|_| drop(self.0.lock().remove(&first_id)))?;
+        self.put_back(first_id, first);
+        self.put_back(second_id, second);
+        Ok([first_id, second_id])
+    }
+
+    /// Gives a cursor its ID, within the limits. It counts as being read.
+    fn enter(&self, node: &Node, opener: Opener, cursor: &Cursor) -> Result<u64, Error> {
         let topology = node.cluster.as_ref().map(|cluster| cluster.topology());
         let tag = topology.map_or(0, |topology| tag_of(&topology.node(topology.myself()).id));
         let limits = node.config.added().load().search.clone();
@@ -137,8 +159,7 @@ impl Cursors {
             );
         }
         open.insert(id, entry);
-        drop(open);
-        Ok(self.next_rows(id, cursor, None, resp3))
+        Ok(id)
     }
 
     /// Returns the reply with the next rows; `None` if this owner has no such cursor here.
@@ -159,13 +180,17 @@ impl Cursors {
     fn next_rows(&self, id: u64, mut cursor: Cursor, count: Option<usize>, resp3: bool) -> Vec<u8> {
         let (reply, is_done) = cursor.read(count, id, resp3);
         let bytes = eagle_search::written(reply, resp3);
-        let mut open = self.0.lock();
-        if is_done {
-            open.remove(&id);
-        } else if let Some(open) = open.get_mut(&id) {
-            (open.cursor, open.read_at) = (Some(cursor), Instant::now());
+        match is_done {
+            true => drop(self.0.lock().remove(&id)),
+            false => self.put_back(id, cursor),
         }
         bytes
+    }
+
+    fn put_back(&self, id: u64, cursor: Cursor) {
+        if let Some(open) = self.0.lock().get_mut(&id) {
+            (open.cursor, open.read_at) = (Some(cursor), Instant::now());
+        }
     }
 
     /// Returns whether this owner had such a cursor here.

@@ -1,6 +1,8 @@
 //! Merging the shards' parts, and the steps that follow.
 
 use super::group::Groups;
+use super::hybrid::Hybrid;
+use super::output::Paging;
 use super::plan::{Step, map_row};
 use super::profile::milliseconds;
 use super::row::{Budget, Order, Row};
@@ -134,22 +136,21 @@ impl Request {
                     }
                 }
             }
-            Command::Hybrid(_) => {
+            Command::Hybrid(hybrid) => {
+                let warned = warnings.reply("Timeout limit was reached (SEARCH)");
+                if let Some(paging) = hybrid.paging {
+                    let cursors =
+                        self.cursors(hybrid, paging, self.join(parts, budget)?, budget)?;
+                    return Ok(Outcome::Rankings(cursors.into(), warned));
+                }
                 let Table { rows, total } = self.table(parts, budget)?;
+                let results = rows
+                    .into_iter()
+                    .map(|row| self.layout.hybrid_row(row, hybrid.combined_score));
                 Reply::map([
                     ("total_results", Reply::count(total)),
-                    (
-                        "results",
-                        Reply::Array(
-                            rows.into_iter()
-                                .map(|row| self.layout.content(row))
-                                .collect(),
-                        ),
-                    ),
-                    (
-                        "warnings",
-                        warnings.reply("Timeout limit was reached (SEARCH)"),
-                    ),
+                    ("results", Reply::Array(results.collect())),
+                    ("warnings", warned),
                     ("execution_time", milliseconds(self.started.elapsed())),
                 ])
             }
@@ -171,6 +172,7 @@ impl Request {
                 budget.hold(row.bytes())?;
             }
             all.total = all.total.saturating_add(part.total);
+            all.warnings.add(part.warnings);
             all.rows.extend(part.rows);
             all.nearest.extend(part.nearest);
             all.groups.extend(part.groups);
@@ -185,33 +187,63 @@ impl Request {
         for step in &self.plan.steps[self.shard_steps().len()..] {
             table = table.run(step, budget)?;
         }
-        // The reply takes the place of the rows.
-        let growth = table
-            .rows
+        self.hold_reply(&table.rows, budget).map(|()| table)
+    }
+
+    /// The reply takes the place of the rows, so only its growth counts.
+    fn hold_reply(&self, rows: &[Row], budget: &mut Budget) -> Result<(), Error> {
+        let growth = rows
             .iter()
             .map(|row| self.layout.bytes(row).saturating_sub(row.bytes()));
-        budget.hold(growth.sum())?;
-        Ok(table)
+        budget.hold(growth.sum())
+    }
+
+    /// The best rows by text and by vector.
+    fn rankings(&self, hybrid: &Hybrid, all: Partial, budget: &mut Budget) -> [Vec<Row>; 2] {
+        let (mut rows, mut nearest) = (all.rows, all.nearest);
+        Order::by_score(hybrid.text_score).keep(&mut rows, hybrid.window, budget);
+        Order::by_distance(hybrid.vector_score).keep(&mut nearest, hybrid.nearest_count(), budget);
+        self.normalize(&mut rows);
+        hybrid.score_vectors(&mut nearest);
+        [rows, nearest]
+    }
+
+    /// A cursor for each of the rankings, whose rows have the score of that ranking alone.
+    fn cursors(
+        &self,
+        hybrid: &Hybrid,
+        paging: Paging,
+        all: Partial,
+        budget: &mut Budget,
+    ) -> Result<[Cursor; 2], Error> {
+        let warnings = all.warnings;
+        let [by_text, by_vector] = self.rankings(hybrid, all, budget);
+        let mut open = |mut rows: Vec<Row>, score: usize| {
+            for row in &mut rows {
+                row.values[hybrid.combined_score] = row.values[score].clone();
+            }
+            self.hold_reply(&rows, budget).map(|()| {
+                Cursor::new(
+                    self.layout.clone(),
+                    paging,
+                    rows.len() as u64,
+                    rows,
+                    warnings,
+                )
+            })
+        };
+        Ok([
+            open(by_text, hybrid.text_score)?,
+            open(by_vector, hybrid.vector_score)?,
+        ])
     }
 
     /// The rows after the shards' steps.
     fn merge(&self, all: Partial, budget: &mut Budget) -> Result<Table, Error> {
-        let Partial {
-            total,
-            mut rows,
-            mut nearest,
-            ..
-        } = all;
         if let Command::Hybrid(hybrid) = &self.command {
-            Order::by_score(hybrid.text_score).keep(&mut rows, hybrid.window, budget);
-            Order::by_distance(hybrid.vector_score).keep(
-                &mut nearest,
-                hybrid.nearest_count(),
-                budget,
-            );
-            self.normalize(&mut rows);
-            return Ok(hybrid.fuse(rows, nearest).into());
+            return Ok(hybrid.fuse(self.rankings(hybrid, all, budget)).into());
         }
+        let (total, mut rows) = (all.total, all.rows);
         if let Some((order, k)) = self.nearest() {
             order.keep(&mut rows, k, budget);
             self.normalize(&mut rows);

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use super::MISMATCH;
+use super::collect::Collection;
 use super::reducer::{Reducer, State};
 use super::row::{Budget, Row};
 use crate::Error;
@@ -24,6 +25,10 @@ impl Grouping {
             .iter()
             .copied()
             .chain(self.reducers.iter().flat_map(Reducer::inputs))
+    }
+
+    pub fn collections(&self) -> impl Iterator<Item = &Collection> {
+        self.reducers.iter().filter_map(Reducer::collection)
     }
 }
 
@@ -56,6 +61,15 @@ impl<'a> Groups<'a> {
             .map(<[Value]>::len)
             .fold(1, usize::saturating_mul);
         budget.allow(combinations.saturating_mul(size_of::<Group>()))?;
+        // An entry may have one large value under many names.
+        for collection in self.grouping.collections() {
+            budget.allow(
+                collection
+                    .inputs()
+                    .map(|column| row.values[column].bytes())
+                    .sum(),
+            )?;
+        }
         for combination in 0..combinations {
             let key = lists.clone().scan(combination, |rest, items| {
                 let item = &items[*rest % items.len()];

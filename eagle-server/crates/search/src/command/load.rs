@@ -66,7 +66,7 @@ impl<'a> Loader<'a> {
     pub fn of_everything(request: &'a Request) -> Loader<'a> {
         let plan = &request.plan;
         Loader {
-            loads_all: plan.loads_all && !plan.is_grouped(),
+            loads_all: plan.uses_all_fields(),
             ..Loader::of_columns(request, 0..plan.columns.len())
         }
     }

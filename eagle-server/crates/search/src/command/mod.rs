@@ -3,6 +3,7 @@
 //! A request is a plan of steps over rows. Each shard runs the steps up to the first sorting or grouping, and returns its best
 //! rows or the states of its groups. The node that was asked merges these parts, and runs the other steps.
 
+mod collect;
 pub mod document;
 mod fields_used;
 mod finish;
@@ -182,6 +183,8 @@ pub enum Outcome {
     Reply(Reply),
     /// Its first [`Cursor::read`] gives the reply.
     Cursor(Cursor),
+    /// FT.HYBRID with WITHCURSOR: the rankings by text and by vector. The reply has only their IDs, and the warnings.
+    Rankings(Box<[Cursor; 2]>, Reply),
 }
 
 enum Scoring {
@@ -197,6 +200,16 @@ enum Command {
     Explain { as_lines: bool },
     TagValues(FieldId),
     Spellcheck(spelling::Spellcheck),
+}
+
+impl Command {
+    fn has_cursor(&self) -> bool {
+        match self {
+            Command::Aggregate(paging) => paging.is_some(),
+            Command::Hybrid(hybrid) => hybrid.paging.is_some(),
+            _ => false,
+        }
+    }
 }
 
 /// FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.PROFILE, FT.EXPLAIN, FT.EXPLAINCLI, FT.TAGVALS or FT.SPELLCHECK, ready to run.
@@ -234,7 +247,7 @@ impl Request {
     }
 
     pub fn has_cursor(&self) -> bool {
-        matches!(self.command, Command::Aggregate(Some(_)))
+        self.command.has_cursor()
     }
 
     /// Whether scores would depend on the sharding without the sum of all shards' [`Request::frequencies`].

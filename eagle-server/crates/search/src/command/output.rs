@@ -74,7 +74,7 @@ impl Layout {
                 .map(|column| ("sortkey", sort_key(&row.values[column]))),
             self.properties
                 .is_some()
-                .then(|| ("extra_attributes", self.content(row))),
+                .then(|| ("extra_attributes", Reply::Map(self.content(row)))),
         ];
         parts.into_iter().flatten()
     }
@@ -90,8 +90,16 @@ impl Layout {
         }
     }
 
+    /// A row of FT.HYBRID, whose score is in this column.
+    pub fn hybrid_row(&self, row: Row, score: usize) -> Reply {
+        let explained = self
+            .explanation
+            .map(|_| (Reply::bulk("score"), self.score(&row, score)));
+        Reply::Map(explained.into_iter().chain(self.content(row)).collect())
+    }
+
     /// The properties of a row, and then the other fields of its hash.
-    pub fn content(&self, mut row: Row) -> Reply {
+    fn content(&self, mut row: Row) -> Vec<(Reply, Reply)> {
         let properties = self
             .properties
             .iter()
@@ -107,7 +115,7 @@ impl Layout {
             .fields
             .into_iter()
             .map(|(name, value)| (Reply::Bulk(name), Reply::Bulk(value)));
-        Reply::Map(properties.chain(fields).collect())
+        properties.chain(fields).collect()
     }
 
     fn value(&self, value: &Value) -> Reply {
@@ -119,6 +127,11 @@ impl Layout {
             },
             Value::Number(_) | Value::Text(_) => Reply::Bulk(value.to_text().into()),
             Value::List(items) => Reply::Array(items.iter().map(|item| self.value(item)).collect()),
+            Value::Map(map) => Reply::Map(
+                map.iter()
+                    .map(|(name, value)| (Reply::bulk(name), self.value(value)))
+                    .collect(),
+            ),
             Value::Selection(selection) => {
                 match self.is_expanded.then(|| Parsed::stored(&selection.all)) {
                     Some(Ok(parsed)) => expanded(Node::root(&parsed)),

@@ -135,6 +135,12 @@ impl Plan {
         self.steps.iter().any(|step| matches!(step, Step::Group(_)))
     }
 
+    /// Whether the fields of `LOAD *` reach the reply, or a reducer.
+    pub fn uses_all_fields(&self) -> bool {
+        let collects = |step: &Step| matches!(step, Step::Group(grouping) if grouping.collections().any(|one| one.has_fields));
+        self.loads_all && (!self.is_grouped() || self.steps.iter().any(collects))
+    }
+
     pub fn find(&self, name: &[u8]) -> Option<usize> {
         self.properties
             .iter()

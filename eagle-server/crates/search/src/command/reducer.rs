@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::MISMATCH;
+use super::collect::{Collection, Entry};
 use super::row::{Row, SortKey};
 use crate::Error;
 use crate::expression::Value;
@@ -18,11 +19,10 @@ const NUMBER_BYTES: usize = 16;
 
 pub(super) struct Reducer {
     pub function: Function,
-    /// COUNT has none.
+    /// COUNT and COLLECT have none.
     pub input: Option<usize>,
 }
 
-#[derive(Clone, Copy, PartialEq)]
 pub(super) enum Function {
     Count,
     Sum,
@@ -36,6 +36,7 @@ pub(super) enum Function {
     List,
     First(Option<SortKey>),
     Sample(usize),
+    Collect(Collection),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -50,6 +51,7 @@ pub(super) enum State {
     First(Box<First>),
     /// The values with the smallest random numbers.
     Sample(BTreeMap<u64, Value>),
+    Entries(Vec<Entry>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -115,6 +117,7 @@ impl State {
             State::Hashes(hashes) => hashes.len() * NUMBER_BYTES,
             State::Values(values) => values.iter().map(Value::bytes).sum(),
             State::First(first) => first.bytes(),
+            State::Entries(entries) => entries.iter().map(Entry::bytes).sum(),
             State::Sample(sample) => sample.values().map(Value::bytes).sum(),
         }
     }
@@ -132,7 +135,15 @@ impl Reducer {
             Function::First(Some(key)) => Some(key.column),
             _ => None,
         };
-        self.input.into_iter().chain(by)
+        let collected = self.collection().into_iter().flat_map(Collection::inputs);
+        self.input.into_iter().chain(by).chain(collected)
+    }
+
+    pub fn collection(&self) -> Option<&Collection> {
+        match &self.function {
+            Function::Collect(collection) => Some(collection),
+            _ => None,
+        }
     }
 
     /// The state of a group with this row alone.
@@ -141,8 +152,9 @@ impl Reducer {
             .input
             .map_or(&Value::Missing, |column| &row.values[column]);
         let numbers = value.items().iter().filter_map(Value::to_number);
-        match self.function {
+        match &self.function {
             Function::Count => State::Count(1),
+            Function::Collect(collection) => State::Entries(vec![collection.entry(row)]),
             Function::Sum
             | Function::Average
             | Function::Min
@@ -174,7 +186,7 @@ impl Reducer {
     /// Merges two states. Returns the bytes that `state` has gained, and those that it has lost.
     pub fn merge(&self, state: &mut State, other: State) -> Result<(usize, usize), Error> {
         let (gained, mut lost) = (other.heap_bytes(), 0);
-        match (state, other, self.function) {
+        match (state, other, &self.function) {
             (_, State::Empty, _) => {}
             (state @ State::Empty, other, _) => *state = other,
             (State::Count(count), State::Count(more), _) => *count = count.saturating_add(more),
@@ -183,7 +195,8 @@ impl Reducer {
             (State::Hashes(hashes), State::Hashes(more), function) => {
                 let both = hashes.len() + more.len();
                 hashes.extend(more);
-                while function == Function::DistinctEstimate && hashes.len() > SKETCH_HASHES {
+                while matches!(function, Function::DistinctEstimate) && hashes.len() > SKETCH_HASHES
+                {
                     hashes.pop_last();
                 }
                 lost = (both - hashes.len()) * NUMBER_BYTES;
@@ -207,11 +220,14 @@ impl Reducer {
             }
             (State::Sample(sample), State::Sample(more), Function::Sample(size)) => {
                 sample.extend(more);
-                while sample.len() > size
+                while sample.len() > *size
                     && let Some((_, value)) = sample.pop_last()
                 {
                     lost += value.bytes();
                 }
+            }
+            (State::Entries(entries), State::Entries(more), Function::Collect(collection)) => {
+                lost = collection.merge(entries, more)
             }
             _ => return Err(MISMATCH.into()),
         }
@@ -219,14 +235,19 @@ impl Reducer {
     }
 
     pub fn value(&self, state: State) -> Value {
-        Value::Number(match (self.function, state) {
+        Value::Number(match (&self.function, state) {
+            (Function::Collect(collection), State::Entries(entries)) => {
+                return collection.value(entries);
+            }
             (Function::List, State::Values(values)) => {
                 return Value::List(values.into_iter().collect());
             }
             (Function::Sample(size), State::Sample(sample)) => {
-                return Value::List(sample.into_values().take(size).collect());
+                return Value::List(sample.into_values().take(*size).collect());
             }
-            (Function::List | Function::Sample(_), _) => return Value::List(Vec::new()),
+            (Function::List | Function::Sample(_) | Function::Collect(_), _) => {
+                return Value::List(Vec::new());
+            }
             (Function::First(_), State::First(first)) if !first.value.is_missing() => {
                 return first.value;
             }
@@ -273,6 +294,9 @@ fn hash(seed: u64, value: &Value) -> u64 {
     match value.plain() {
         Value::Number(number) => xxh3_64_with_seed(&(number + 0.0).to_le_bytes(), !seed),
         Value::List(items) => items.iter().fold(seed ^ 1, hash),
+        Value::Map(map) => map.iter().fold(seed ^ 2, |seed, (name, value)| {
+            hash(xxh3_64_with_seed(name, seed), value)
+        }),
         other => xxh3_64_with_seed(&other.to_text(), seed),
     }
 }

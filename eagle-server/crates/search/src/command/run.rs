@@ -139,9 +139,11 @@ impl<'a> Run<'a> {
             }
             (.., Some(Step::Group(grouping))) => {
                 let mut groups = Groups::new(grouping);
-                self.each(scan, &self.loader_of_inputs(), |row, budget| {
-                    groups.add(row, budget)
-                })?;
+                let loader = match request.plan.uses_all_fields() {
+                    true => Loader::of_everything(request),
+                    false => self.loader_of_inputs(),
+                };
+                self.each(scan, &loader, |row, budget| groups.add(row, budget))?;
                 self.part.groups = groups.into_states();
             }
             _ => {

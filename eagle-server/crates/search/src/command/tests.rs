@@ -33,13 +33,15 @@ fn reply_with(shards: &[Memory], line: &str, settings: &Settings) -> String {
     match ask(shards, &split(line), settings, Deadline(None)) {
         Err(error) => format!("!{error}"),
         Ok((Outcome::Reply(reply), _)) => text(&reply),
-        Ok((Outcome::Cursor(mut cursor), _)) => {
-            let pages = std::iter::from_fn(|| {
-                (cursor.bytes() > 0).then(|| text(&cursor.read(None, 7, false).0))
-            });
-            pages.collect::<Vec<_>>().join(" ")
-        }
+        Ok((Outcome::Cursor(cursor), _)) => pages(cursor),
+        Ok((Outcome::Rankings(cursors, _), _)) => (*cursors).map(pages).join(" | "),
     }
+}
+
+fn pages(mut cursor: super::Cursor) -> String {
+    let pages =
+        std::iter::from_fn(|| (cursor.bytes() > 0).then(|| text(&cursor.read(None, 7, false).0)));
+    pages.collect::<Vec<_>>().join(" ")
 }
 
 fn reply(shards: &[Memory], line: &str) -> String {
@@ -418,5 +420,27 @@ proptest! {
         input in r"[-!(]?(substr|format|split|timefmt|parsetime|month|contains|geodistance|case)\(((@a|-?9e[0-9]{1,2}|''|NULL)[,,,^<]){0,2}@a\)\x00(%[ -~]|[0-9é,]){0,6}",
     ) {
         fuzzing::expression(input.as_bytes());
+    }
+}
+
+#[test]
+fn collect_needs_memory_only_for_its_result() {
+    let mut shards = [Memory::new(Memory::SCHEMA)];
+    (0..1000).for_each(|n| shards[0].put(&n.to_string(), &format!("kind {} price {n}", n % 2)));
+    let settings = Settings {
+        memory_max: 10_000,
+        ..Settings::default()
+    };
+    for (arguments, due) in [
+        ("4 FIELDS 1 @kind DISTINCT", "[{kind:0} {kind:1}]"),
+        (
+            "10 FIELDS 1 @price SORTBY 2 @price DESC LIMIT 1 2",
+            "[{price:998} {price:997}]",
+        ),
+        ("3 FIELDS 1 @kind", "SEARCH_OOM"),
+    ] {
+        let line = format!("FT.AGGREGATE idx * GROUPBY 0 REDUCE COLLECT {arguments} AS c");
+        let found = reply_with(&shards, &line, &settings);
+        assert!(found.contains(due), "{line}: {found}");
     }
 }

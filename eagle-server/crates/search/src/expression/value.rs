@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 /// The value of a property, or of an expression.
 ///
-/// Values have a total order: null, numbers, texts, lists.
+/// Values have a total order: null, numbers, texts, lists, maps.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub enum Value {
     /// The row lacks the property.
@@ -20,6 +20,9 @@ pub enum Value {
     List(#[serde(deserialize_with = "scalars")] Vec<Value>),
     /// The values of a JSON path. Calculations use the first one, and replies show all.
     Selection(Box<Selection>),
+    /// An item of the result of COLLECT. Only the node that merges the shards' parts makes one.
+    #[serde(skip)]
+    Map(Vec<(Vec<u8>, Value)>),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -132,8 +135,15 @@ impl Value {
                 Value::Text(text) => text.len(),
                 Value::List(items) => items.iter().map(Value::bytes).sum(),
                 Value::Selection(selection) => selection.first.bytes() + selection.all.len(),
+                Value::Map(map) => Value::map_bytes(map),
                 _ => 0,
             }
+    }
+
+    pub(crate) fn map_bytes(map: &[(Vec<u8>, Value)]) -> usize {
+        map.iter()
+            .map(|(name, value)| size_of_val(name) + name.len() + value.bytes())
+            .sum()
     }
 
     fn rank(&self) -> u8 {
@@ -142,6 +152,7 @@ impl Value {
             Value::Number(_) => 1,
             Value::Text(_) => 2,
             Value::List(_) => 3,
+            Value::Map(_) => 4,
             Value::Selection(selection) => selection.first.rank(),
         }
     }
@@ -168,6 +179,7 @@ impl Ord for Value {
             (Value::Number(a), Value::Number(b)) => canonical(*a).total_cmp(&canonical(*b)),
             (Value::Text(a), Value::Text(b)) => a.cmp(b),
             (Value::List(a), Value::List(b)) => a.cmp(b),
+            (Value::Map(a), Value::Map(b)) => a.cmp(b),
             (a, b) => a.rank().cmp(&b.rank()),
         }
     }
@@ -193,6 +205,7 @@ impl Hash for Value {
             Value::Number(number) => canonical(*number).to_bits().hash(state),
             Value::Text(text) => text.hash(state),
             Value::List(items) => items.hash(state),
+            Value::Map(map) => map.hash(state),
             _ => state.write_u8(0),
         }
     }

@@ -170,6 +170,15 @@ fn finish(
             let opened = cursors.open(node, opener.clone(), cursor, search.order.settings.resp3);
             opened.map_err(error)
         }
+        Finished::Rankings(cursors, warnings) => {
+            let opener = opener.expect("the request has a cursor");
+            let ids = node.services().cursors.open_both(node, opener, *cursors);
+            let [text, vector] = ids.map_err(error)?.map(Reply::count);
+            Ok(written(
+                search,
+                Reply::map([("SEARCH", text), ("VSIM", vector), ("warnings", warnings)]),
+            ))
+        }
     }
 }
 

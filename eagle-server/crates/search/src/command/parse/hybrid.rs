@@ -4,10 +4,10 @@ use super::Parser;
 use super::steps::Clauses;
 use crate::Error;
 use crate::arguments::{Arguments, invalid, keyword, unknown};
-use crate::command::Command;
-use crate::command::hybrid::{Fusion, Hybrid};
+use crate::command::hybrid::{Explaining, Fusion, Hybrid};
 use crate::command::plan::{Origin, Step};
 use crate::command::row::Order;
+use crate::command::{Command, Scoring};
 use crate::query::{Knn, Node, Policy, Query, VectorRange};
 use crate::schema::{FieldKind, Metric};
 use crate::text::shown;
@@ -171,11 +171,14 @@ impl<'a> Parser<'a> {
         let similarity = Similarity::read(&mut self.words)?;
         let (mut clauses, mut combination, mut is_sorted) =
             (Clauses::default(), Combination::DEFAULT, true);
+        let (mut paging, mut explains) = (None, false);
         while let Some(word) = self.words.next() {
             match keyword(word).as_str() {
                 "COMBINE" => combination = Combination::read(&mut self.words)?,
                 "NOSORT" => is_sorted = false,
-                name @ ("DIALECT" | "WITHCURSOR" | "WITHSCORES") => {
+                "WITHCURSOR" => paging = Some(self.paging()?),
+                "EXPLAINSCORE" => explains = true,
+                name @ ("DIALECT" | "WITHSCORES") => {
                     return Err(invalid(format!("{name} is not supported in FT.HYBRID")));
                 }
                 name if clauses.read(
@@ -185,6 +188,11 @@ impl<'a> Parser<'a> {
                 )? || self.general_option(name)? => {}
                 _ => return Err(unknown(word, "FT.HYBRID")),
             }
+        }
+        if paging.is_some() && (explains || !clauses.only_load()) {
+            return Err(invalid(
+                "WITHCURSOR in FT.HYBRID allows no EXPLAINSCORE, and no step but LOAD",
+            ));
         }
         self.options.dialect =
             Some(
@@ -202,9 +210,31 @@ impl<'a> Parser<'a> {
             text_score: self.score_column(text_name, Origin::Score)?,
             vector_score: self.score_column(similarity.name, Origin::Distance(0))?,
             combined_score: self.score_column(combination.name, Origin::Computed)?,
+            paging,
+            explaining: explains
+                .then(|| self.explaining(similarity.radius))
+                .transpose()?,
         };
         self.plan_tail(clauses, hybrid.combined_score, is_sorted)?;
+        if explains && self.plan.is_grouped() {
+            return Err(invalid("EXPLAINSCORE is not supported with GROUPBY"));
+        }
         Ok((Command::Hybrid(hybrid.into()), query))
+    }
+
+    fn explaining(&mut self, radius: Option<f64>) -> Result<Explaining, Error> {
+        let tuning = &self.settings.tuning;
+        if let Scoring::Hamming(_) = self.options.scoring(tuning)? {
+            return Err(invalid("EXPLAINSCORE is not supported with HAMMING"));
+        }
+        Ok(Explaining {
+            column: *self
+                .layout
+                .explanation
+                .insert(self.plan.column(Origin::Computed)?),
+            scorer: keyword(self.options.scorer.unwrap_or(&tuning.scorer)),
+            radius,
+        })
     }
 
     /// Reads SEARCH, up to and with the word VSIM. Returns the query, and the name of its score.

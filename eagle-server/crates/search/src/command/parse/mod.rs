@@ -1,5 +1,6 @@
 //! From the arguments of a command to a request.
 
+mod collect;
 mod hybrid;
 mod options;
 mod search;
@@ -70,7 +71,7 @@ impl Request {
             }
             _ => return Err("ERR unknown command".into()),
         };
-        if is_limited.is_some() && matches!(command, Command::Aggregate(Some(_))) {
+        if is_limited.is_some() && command.has_cursor() {
             return Err(invalid("FT.PROFILE does not support cursor"));
         }
         parser.check_format()?;

@@ -67,7 +67,11 @@ impl Parser<'_> {
                     }
                 }
             }
-            "EXPLAINSCORE" => return Err(invalid("EXPLAINSCORE is supported only on FT.SEARCH")),
+            "EXPLAINSCORE" => {
+                return Err(invalid(
+                    "EXPLAINSCORE is supported only on FT.SEARCH and FT.HYBRID",
+                ));
+            }
             "WITHRAWIDS" => return Err(invalid("WITHRAWIDS is not supported")),
             _ => return Ok(false),
         }

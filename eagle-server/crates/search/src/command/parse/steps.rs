@@ -1,5 +1,6 @@
 //! The steps of FT.AGGREGATE and FT.HYBRID.
 
+use super::collect::collection;
 use super::options::limit;
 use crate::Error;
 use crate::arguments::{Arguments, bad_arguments, invalid, keyword, without_at};
@@ -118,6 +119,12 @@ impl<'a> Clauses<'a> {
             .any(|clause| matches!(clause, Clause::Sort(..)))
     }
 
+    pub fn only_load(&self) -> bool {
+        self.0
+            .iter()
+            .all(|clause| matches!(clause, Clause::Load(_)))
+    }
+
     /// Moves all LOAD steps to the front. Returns whether there is one.
     pub fn load_first(&mut self) -> bool {
         self.0
@@ -166,7 +173,11 @@ impl<'a> Clauses<'a> {
     }
 }
 
-fn sort(mut words: Arguments, max: usize, plan: &mut Plan, schema: &Schema) -> Result<(), Error> {
+pub(super) fn sort_keys(
+    mut words: Arguments,
+    plan: &mut Plan,
+    schema: &Schema,
+) -> Result<Vec<SortKey>, Error> {
     let mut keys = Vec::new();
     while let Some(word) = words.next() {
         let name = word.strip_prefix(b"@").ok_or_else(|| {
@@ -186,6 +197,11 @@ fn sort(mut words: Arguments, max: usize, plan: &mut Plan, schema: &Schema) -> R
             .into());
         }
     }
+    Ok(keys)
+}
+
+fn sort(words: Arguments, max: usize, plan: &mut Plan, schema: &Schema) -> Result<(), Error> {
+    let keys = sort_keys(words, plan, schema)?;
     if max > 0 {
         plan.page().count = max;
     }
@@ -261,7 +277,7 @@ impl Reduce<'_> {
 
     fn resolve(&self, plan: &mut Plan, schema: &Schema) -> Result<Reducer, Error> {
         let (name, mut words) = (keyword(self.function), self.arguments.clone());
-        let input = (name != "COUNT").then(|| words.word(&name));
+        let input = (name != "COUNT" && name != "COLLECT").then(|| words.word(&name));
         let function = match name.as_str() {
             "COUNT" => Function::Count,
             "SUM" => Function::Sum,
@@ -291,7 +307,8 @@ impl Reduce<'_> {
                     is_descending: words.is_descending(),
                 }))
             }
-            "COLLECT" | "HLL" | "HLL_SUM" => {
+            "COLLECT" => Function::Collect(collection(&mut words, plan, schema)?),
+            "HLL" | "HLL_SUM" => {
                 return Err(invalid(format!("The reducer {name} is not supported")));
             }
             _ => {
