@@ -5,10 +5,12 @@ use crate::node::Node;
 use crate::session::Observer;
 use eagle_base::config::special::EventClasses;
 use eagle_base::config::topic::Policy;
+use eagle_base::config::topic::search::Search;
 use eagle_base::config::{Config, Settings};
 use eagle_base::log;
 use eagle_cluster as cluster;
 use eagle_core::store::Keyspace;
+use eagle_search::schema::TermRules;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
@@ -95,6 +97,23 @@ fn follow_modules_at_replicas(node: &Node) {
     });
 }
 
+/// Tells the readers of index definitions which rules a new index gets.
+fn follow_term_rules(node: &Node) {
+    fn apply(search: &Search) {
+        TermRules::configure(TermRules {
+            stem_bytes_min: search.search_min_stem_len,
+            sound_bytes_min: search.search_min_phonetic_term_len,
+            value_distance: search.search_multi_text_slop,
+        });
+    }
+    apply(&node.config.added().load().search);
+    let names = &["search-min-stem-len", "search-min-phonetic-term-len"];
+    node.config.on_apply_added(names, |change| {
+        apply(&change.new.added.search);
+        Ok(())
+    });
+}
+
 /// Switches the observers of commands that directives ask for.
 fn switch_observers(node: &Node, settings: &Settings) {
     let events = settings.config.monitoring.notify_keyspace_events;
@@ -143,6 +162,7 @@ pub(super) fn follow_config(node: &Arc<Node>) {
     );
     command::follow_slot_stats(node);
     follow_modules_at_replicas(node);
+    follow_term_rules(node);
     let acl = node.acl.clone();
     node.config.on_apply(&["requirepass"], move |change| {
         acl.set_default_password(change.new.security.requirepass.as_bytes());

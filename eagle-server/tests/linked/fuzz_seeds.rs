@@ -195,8 +195,13 @@ fn add_search(seeds: &mut Seeds) {
         "GEO",
         "GEOSHAPE",
         vector,
+        "VECTOR HNSW 8 TYPE FLOAT16 DIM 3 DISTANCE_METRIC L2 COMPRESSION SQ8",
     ] {
-        for rule in ["FILTER @a!=1 LANGUAGE_FIELD b", "ON JSON"] {
+        for rule in [
+            "FILTER @a!=1 LANGUAGE_FIELD b",
+            "ON JSON",
+            "LANGUAGE tagalog MINSTEMSIZE 1 MULTITEXTSLOP 9",
+        ] {
             let seed = format!("i {rule} SCHEMA a {kind}\na=1,2&b=german\n{{\"a\":[1,2,3]}}");
             seeds.add("search_schema", seed.into_bytes());
         }

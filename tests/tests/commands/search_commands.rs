@@ -55,6 +55,8 @@ fn indexes_are_changed_and_dropped() {
         FT.ALIASADD n i => OK
         FT.ALIASADD n i => Alias already exists
         FT.ALIASADD m n => name is an alias
+        FT.ALIASLIST i => [n]
+        FT.ALIASLIST n => index
         FT.ALTER n SCHEMA ADD u TAG => OK
         FT.ALTER i SCHEMA ADD u TAG => Duplicate field
         FT._ALTERIFNX i SCHEMA ADD u TAG => OK
@@ -378,4 +380,31 @@ fn last_pages_sort_keys_and_figures_are_those_of_redis() {
         FT.SEARCH j * SORTBY m WITHSORTKEYS => d, #2.5,"
         ),
     );
+}
+
+#[test]
+fn a_hybrid_query_opens_a_cursor_for_each_ranking_or_none() {
+    let server = Launch::eagledb()
+        .option("search-index-cursor-limit", "3")
+        .start();
+    let client = &mut server.client();
+    expect(
+        client,
+        "
+        FT.CREATE i SCHEMA t TEXT v VECTOR HNSW 8 TYPE FLOAT16 DIM 1 DISTANCE_METRIC L2 COMPRESSION SQ8 => OK
+        HSET a t tea => :1
+        HSET b v aa => :1
+        DEBUG RELOAD => OK
+        FT.INFO i => compression, +SQ8, +training_threshold, :10240",
+    );
+    let query = "FT.HYBRID i SEARCH tea VSIM @v $q WITHCURSOR PARAMS 2 q aa";
+    let opened = call(client, query);
+    let [by_text, by_vector] = [1, 3].map(|at| opened.items()[at].int());
+    let lines = format!(
+        "{query} => INDEX_CURSOR_LIMIT
+        FT.CURSOR READ i {by_text} => [:1, [__key, a, __score,
+        {query} => VSIM
+        FT.CURSOR READ i {by_vector} => [:1, [__key, b, __score, 1]]"
+    );
+    expect(client, &lines);
 }

@@ -2,7 +2,7 @@
 
 use crate::Reply;
 use crate::index::Stats;
-use crate::schema::{Algorithm, Field, FieldKind, Schema, Source, Vamana};
+use crate::schema::{Algorithm, Field, FieldKind, Hnsw, Schema, Source};
 use crate::text::Language;
 
 type Entries = Vec<(&'static str, Reply)>;
@@ -161,13 +161,7 @@ fn attribute(field: &Field, resp3: bool) -> Reply {
                 ("distance_metric", Reply::Simple(vector.metric.name())),
             ]);
             if let Algorithm::Hnsw(hnsw) = vector.algorithm {
-                entries.extend(match hnsw.vamana {
-                    Some(own) => vamana(own, hnsw.ef_construction, vector.dimension),
-                    None => vec![
-                        ("M", Reply::count(hnsw.m)),
-                        ("ef_construction", Reply::count(hnsw.ef_construction)),
-                    ],
-                });
+                entries.extend(graph(hnsw, vector.dimension));
             }
         }
         FieldKind::Shape(coordinates) => {
@@ -204,19 +198,23 @@ fn attribute(field: &Field, resp3: bool) -> Reply {
     Reply::Array(pairs.chain(flags).collect())
 }
 
-fn vamana(options: Vamana, window: usize, dimension: usize) -> Entries {
-    let compression = options.compression.unwrap_or("NO_COMPRESSION");
-    let mut entries = vec![
-        ("graph_max_degree", Reply::count(options.degree)),
-        ("construction_window_size", Reply::count(window)),
-        ("compression", Reply::Simple(compression)),
-    ];
-    if options.compression.is_some() {
-        let threshold = options.training_threshold.unwrap_or(10 << 10);
+fn graph(hnsw: Hnsw, dimension: usize) -> Entries {
+    let (compression, window) = (hnsw.compression, Reply::count(hnsw.ef_construction));
+    let mut entries = match hnsw.vamana {
+        Some(vamana) => vec![
+            ("graph_max_degree", Reply::count(vamana.degree)),
+            ("construction_window_size", window),
+        ],
+        None => vec![("M", Reply::count(hnsw.m)), ("ef_construction", window)],
+    };
+    let name = compression.name.or(hnsw.vamana.map(|_| "NO_COMPRESSION"));
+    entries.extend(name.map(|name| ("compression", Reply::Simple(name))));
+    if compression.name.is_some() {
+        let threshold = compression.training_threshold.unwrap_or(10 << 10);
         entries.push(("training_threshold", Reply::count(threshold)));
     }
-    if options.reduces() {
-        let reduced = options.reduced_dimension.unwrap_or(dimension / 2);
+    if let Some(vamana) = hnsw.vamana.filter(|_| compression.reduces()) {
+        let reduced = vamana.reduced_dimension.unwrap_or(dimension / 2);
         entries.push(("reduced_dim", Reply::count(reduced)));
     }
     entries

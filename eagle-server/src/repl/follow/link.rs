@@ -238,6 +238,7 @@ pub struct Following {
     recast: Mutex<Option<Recast>>,
     is_recast: AtomicBool,
     is_from_before_redis_8: AtomicBool,
+    is_from_eagledb: AtomicBool,
     /// The thread that follows the primary, or did last.
     thread: Mutex<Option<JoinHandle<()>>>,
 }
@@ -251,6 +252,12 @@ impl Following {
         let is_eagledb = notes.iter().any(|(name, _)| name.starts_with(b"eagledb"));
         self.is_from_before_redis_8
             .store(notes.iter().any(is_old) && !is_eagledb, Relaxed);
+        self.is_from_eagledb.store(is_eagledb, Relaxed);
+    }
+
+    /// Whether EagleDB has written that snapshot. False if this process has loaded none.
+    pub(crate) fn is_from_eagledb(&self) -> bool {
+        self.is_from_eagledb.load(Relaxed)
     }
 
     /// Whether a Redis before 8.0 has written that snapshot. False if this process has loaded none.

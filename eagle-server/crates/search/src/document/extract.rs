@@ -10,12 +10,6 @@ use eagle_json::read::{Node, Typed};
 use smallvec::SmallVec;
 use std::ops::Range;
 
-/// Shorter words are indexed without their stems.
-const STEM_BYTES_MIN: usize = 4;
-/// The same for sounds.
-const SOUND_BYTES_MIN: usize = 3;
-/// The distance between the last word of one value of a field, and the first word of the next value.
-const VALUE_DISTANCE: u32 = 100;
 /// The last position at which a value may begin. The words of one key cannot take it beyond 32 bits.
 const POSITION_MAX: u32 = 1 << 30;
 
@@ -194,7 +188,7 @@ impl Builder<'_> {
         let mut tokens = Vec::with_capacity(texts.iter().map(|text| text.len() / 5 + 1).sum());
         for (at, text) in texts.iter().enumerate() {
             if at > 0 {
-                self.position += VALUE_DISTANCE - 1;
+                self.position += self.schema.term_rules.value_distance - 1;
             }
             let before = self.position;
             if before > POSITION_MAX {
@@ -243,7 +237,7 @@ impl Builder<'_> {
         mut stems: Option<&mut Stems>,
         tokens: &mut Vec<Token>,
     ) -> Result<(), Error> {
-        let (mut at, mut start) = (0, self.bytes.len());
+        let (mut at, mut start, rules) = (0, self.bytes.len(), self.schema.term_rules);
         while let Some(range) = next_word(text, at, &mut self.bytes) {
             at = range.end;
             if self.schema.stop_words.contains(&self.bytes[start..]) {
@@ -255,7 +249,7 @@ impl Builder<'_> {
             tokens.push(self.token_from(start));
             let end = self.bytes.len();
             if let Some(stems) = &mut stems
-                && end - start >= STEM_BYTES_MIN
+                && end - start >= rules.stem_bytes_min as usize
             {
                 stems.append(self.language, &mut self.bytes, start);
                 if self.bytes.len() > end {
@@ -263,7 +257,7 @@ impl Builder<'_> {
                     tokens.push(self.token_from(end));
                 }
             }
-            if field.is_phonetic && end - start >= SOUND_BYTES_MIN {
+            if field.is_phonetic && end - start >= rules.sound_bytes_min as usize {
                 self.add_sound(start..end, tokens)?;
             }
             start = self.bytes.len();

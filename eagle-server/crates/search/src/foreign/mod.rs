@@ -10,13 +10,17 @@ pub use redis::{Item, redis_dictionaries, redis_indexes};
 pub use valkey::{Update, ValkeyRecord, internal_update};
 
 use crate::Error;
-use crate::schema::{Schema, Words};
+use crate::schema::{Schema, TermRules, Words};
 use crate::text::shown;
 
 const DAMAGED: &str = "the definition is damaged";
 
 fn parse(words: &Words) -> Result<Schema, Error> {
-    Schema::parse(&words.0.iter().map(Vec::as_slice).collect::<Vec<_>>())
+    // The files of Redis do not have the rules for terms.
+    Schema::parse_with(
+        &Vec::from_iter(words.0.iter().map(Vec::as_slice)),
+        TermRules::configured(),
+    )
 }
 
 /// Puts the name of an index before the reason, in place of the error's code.

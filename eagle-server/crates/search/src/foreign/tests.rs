@@ -180,7 +180,7 @@ fn an_update_of_valkey_creates_or_drops() {
     );
     assert_eq!(internal_update(b"i", b"\x08\x02"), update(0, None));
     for (more, reason) in [
-        (&b"\x60\x06"[..], "MINSTEMSIZE"),
+        (&b"\x60\xff\xff\x7f"[..], "MINSTEMSIZE"),
         (b"\x4a\x01,", "PUNCTUATION"),
         (b"\x78\x01", "option 15"),
     ] {

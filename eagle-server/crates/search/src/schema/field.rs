@@ -1,6 +1,6 @@
 //! The fields of a schema.
 
-use super::{Source, Vamana};
+use super::{Compression, Source, Vamana};
 use crate::shape::Coordinates;
 
 /// The position of a field in its schema. It is below 1,024.
@@ -118,6 +118,7 @@ pub struct Hnsw {
     pub ef_construction: usize,
     pub ef_runtime: usize,
     pub epsilon: f64,
+    pub compression: Compression,
     /// Present if the field was defined as SVS-VAMANA.
     pub vamana: Option<Vamana>,
 }

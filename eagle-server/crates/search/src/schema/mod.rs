@@ -6,6 +6,7 @@ mod field;
 mod parse;
 mod stored;
 mod synonyms;
+mod term_rules;
 #[cfg(test)]
 mod tests;
 mod vamana;
@@ -18,8 +19,9 @@ pub use field::{
 };
 pub(crate) use stored::Words;
 pub use synonyms::Synonyms;
+pub use term_rules::TermRules;
 pub(crate) use vamana::COMPRESSIONS;
-pub use vamana::Vamana;
+pub use vamana::{Compression, Vamana};
 
 use crate::Error;
 use crate::expression::Expression;
@@ -97,6 +99,7 @@ pub struct Schema {
     pub score_field: Option<Source>,
     pub payload_field: Option<Source>,
     pub stop_words: StopWords,
+    pub term_rules: TermRules,
     /// NOOFFSETS: queries use no positions.
     pub no_offsets: bool,
     /// NOHL

@@ -1,8 +1,8 @@
 //! The arguments of FT.CREATE and FT.ALTER.
 
 use super::{
-    Algorithm, Element, Field, FieldKind, Filter, Hnsw, KeyType, Metric, Property, Schema, Source,
-    Synonyms, TagField, TextField, TextFields, Vamana, VectorField,
+    Algorithm, Compression, Element, Field, FieldKind, Filter, Hnsw, KeyType, Metric, Property,
+    Schema, Source, Synonyms, TagField, TermRules, TextField, TextFields, Vamana, VectorField,
 };
 use crate::Error;
 use crate::arguments::{Arguments, bad_arguments};
@@ -43,9 +43,24 @@ fn check_size(words: &[impl AsRef<[u8]>]) -> Result<(), Error> {
 impl Schema {
     /// Reads the arguments after `FT.CREATE`. The first is the name.
     pub fn parse(args: &[&[u8]]) -> Result<Schema, Error> {
+        Schema::parse_with(args, TermRules::DEFAULT)
+    }
+
+    /// The same, with the rules that hold unless the arguments name others.
+    pub fn parse_with(args: &[&[u8]], term_rules: TermRules) -> Result<Schema, Error> {
+        Schema::read(args, term_rules)?.within_size()
+    }
+
+    /// The stored form must pass this parser again.
+    fn within_size(self) -> Result<Schema, Error> {
+        check_size(&self.words()).map(|()| self)
+    }
+
+    pub(super) fn read(args: &[&[u8]], term_rules: TermRules) -> Result<Schema, Error> {
         check_size(args)?;
         let mut args = Arguments::new(args);
         let mut schema = Schema::named(args.word("the index name")?);
+        schema.term_rules = term_rules;
         let (mut language_field, mut score_field, mut payload_field) = (None, None, None);
         let mut no_stem = false;
         loop {
@@ -109,14 +124,14 @@ impl Schema {
                 }
                 // They have no effect in Redis either.
                 b"ASYNC" | b"NOSCOREIDX" => {}
-                // These five are Valkey's.
+                // These four are Valkey's.
                 b"NOSTEM" => no_stem = true,
                 b"NOSTOPWORDS" => schema.stop_words = StopWords::new(&[]),
                 b"WITHOFFSETS" => (schema.no_offsets, schema.no_highlights) = (false, false),
-                b"MINSTEMSIZE" => take_default(&mut args, "MINSTEMSIZE", "4")?,
                 b"PUNCTUATION" => take_default(&mut args, "PUNCTUATION", VALKEY_PUNCTUATION)?,
                 b"TEMPORARY" if args.accept("-1") => schema.idle_seconds_max = None,
                 b"TEMPORARY" => schema.idle_seconds_max = Some(args.number("TEMPORARY")?),
+                option if schema.term_rules.read(option, &mut args)? => {}
                 _ => {
                     return Err(format!(
                         "SEARCH_ARG_UNRECOGNIZED Unknown argument `{}`",
@@ -160,7 +175,8 @@ impl Schema {
             skips_scan,
             ..self.clone()
         }
-        .with_fields(args, false)
+        .with_fields(args, false)?
+        .within_size()
     }
 
     pub(super) fn named(name: &[u8]) -> Schema {
@@ -179,6 +195,7 @@ impl Schema {
             score_field: None,
             payload_field: None,
             stop_words: StopWords::default(),
+            term_rules: TermRules::DEFAULT,
             no_offsets: false,
             no_highlights: false,
             no_fields: false,
@@ -234,8 +251,6 @@ impl Schema {
                 .collect::<Result<_, _>>()?;
             self.filter = Some(filter);
         }
-        // The stored form must pass this parser again.
-        check_size(&self.words())?;
         Ok(self)
     }
 
@@ -394,6 +409,7 @@ fn parse_vector(args: &mut Arguments<'_>) -> Result<VectorField, Error> {
         ef_construction: 200,
         ef_runtime: 10,
         epsilon: 0.01,
+        compression: Compression::NONE,
         vamana: None,
     };
     let mut algorithm = match &args.word(OPTION)?.to_ascii_uppercase()[..] {
@@ -435,6 +451,12 @@ fn parse_vector(args: &mut Arguments<'_>) -> Result<VectorField, Error> {
             ("EF_RUNTIME", Algorithm::Hnsw(hnsw)) if name == "HNSW" => {
                 hnsw.ef_runtime = args.within(option, 1..=EF_RUNTIME_MAX)?
             }
+            ("COMPRESSION", Algorithm::Hnsw(hnsw)) => {
+                hnsw.compression.name = Some(args.choice(option, &["SQ8"], |name| name)?)
+            }
+            ("TRAINING_THRESHOLD", Algorithm::Hnsw(hnsw)) => {
+                hnsw.compression.training_threshold = Some(args.number(option)?)
+            }
             ("EPSILON", Algorithm::Hnsw(hnsw)) => {
                 hnsw.epsilon = args.within(option, 0.0..=f64::MAX)?
             }
@@ -447,10 +469,8 @@ fn parse_vector(args: &mut Arguments<'_>) -> Result<VectorField, Error> {
         )
     };
     let element = element.ok_or_else(|| missing("TYPE"))?;
-    if let Algorithm::Hnsw(hnsw) = algorithm
-        && let Some(vamana) = hnsw.vamana
-    {
-        vamana.check(element)?;
+    if let Algorithm::Hnsw(hnsw) = algorithm {
+        hnsw.check(element)?;
     }
     Ok(VectorField {
         algorithm,

@@ -3,7 +3,7 @@
 //! The stored form is a version byte and three lists: those arguments, the aliases, and pairs of a synonym group and a term.
 //! A list is a count and its strings, and a string is a length and its bytes. Both numbers have 32 bits, little-endian.
 
-use super::{Algorithm, Field, FieldKind, Schema, Synonyms};
+use super::{Algorithm, Field, FieldKind, Schema, Synonyms, TermRules};
 use crate::Error;
 
 const VERSION: u8 = 1;
@@ -83,6 +83,7 @@ impl Schema {
     pub fn words(&self) -> Vec<Vec<u8>> {
         let mut words = Words::default();
         words.word(&self.name);
+        self.term_rules.write(&mut words);
         words.pair("ON", self.on.name());
         words.list("PREFIX", &self.prefixes);
         words.optional("FILTER", self.filter.as_ref().map(|filter| &filter.text));
@@ -152,7 +153,7 @@ impl Schema {
         let ([Some(words), Some(aliases), Some(synonyms)], []) = (lists, rest) else {
             return Err(DAMAGED.into());
         };
-        let mut schema = Schema::parse(&words)?;
+        let mut schema = Schema::read(&words, TermRules::DEFAULT)?;
         schema.aliases = aliases.into_iter().map(<[u8]>::to_vec).collect();
         schema.synonyms = Synonyms::from_pairs(synonyms.as_chunks().0).ok_or(DAMAGED)?;
         Ok(schema)

@@ -1,4 +1,4 @@
-//! The options of SVS-VAMANA. Such a field has the same graph as an HNSW field, and keeps exact vectors.
+//! The options of SVS-VAMANA, and those of compression. All such fields have the graph of a plain HNSW field, and exact distances.
 
 use super::parse::{EF_CONSTRUCTION_MAX, EF_RUNTIME_MAX, M_MAX};
 use super::{Element, Hnsw, Words};
@@ -15,43 +15,68 @@ pub(crate) const COMPRESSIONS: [(u64, &str); 6] = [
     (0x1_0808, "LeanVec8x8"),
 ];
 
-/// The options that only FT.INFO shows.
+/// Only FT.INFO shows these options.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Compression {
+    pub name: Option<&'static str>,
+    pub training_threshold: Option<usize>,
+}
+
+impl Compression {
+    pub(super) const NONE: Compression = Compression {
+        name: None,
+        training_threshold: None,
+    };
+
+    pub(crate) fn reduces(&self) -> bool {
+        self.name.is_some_and(|name| name.starts_with("LeanVec"))
+    }
+
+    fn write(&self, options: &mut Words) {
+        options.optional("COMPRESSION", self.name);
+        options.optional(
+            "TRAINING_THRESHOLD",
+            self.training_threshold.map(|count| count.to_string()),
+        );
+    }
+}
+
+/// The options of SVS-VAMANA that only FT.INFO shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Vamana {
     pub degree: usize,
-    pub compression: Option<&'static str>,
-    pub training_threshold: Option<usize>,
     pub reduced_dimension: Option<usize>,
 }
 
 impl Vamana {
     pub(super) const DEFAULT: Vamana = Vamana {
         degree: 32,
-        compression: None,
-        training_threshold: None,
         reduced_dimension: None,
     };
-
-    pub(crate) fn reduces(&self) -> bool {
-        self.compression
-            .is_some_and(|name| name.starts_with("LeanVec"))
-    }
-
-    pub(super) fn check(&self, element: Element) -> Result<(), Error> {
-        Err(invalid(match element {
-            _ if self.training_threshold.is_some() && self.compression.is_none() => {
-                "TRAINING_THRESHOLD is irrelevant when compression was not requested"
-            }
-            _ if self.reduced_dimension.is_some() && !self.reduces() => {
-                "REDUCE is irrelevant when compression is not of type LeanVec"
-            }
-            Element::Float16 | Element::Float32 => return Ok(()),
-            _ => "Not supported data type is given. Expected: FLOAT16, FLOAT32",
-        }))
-    }
 }
 
 impl Hnsw {
+    pub(super) fn check(&self, element: Element) -> Result<(), Error> {
+        let (compression, reduced) = (
+            self.compression,
+            self.vamana.and_then(|own| own.reduced_dimension),
+        );
+        Err(invalid(match element {
+            _ if compression.training_threshold.is_some() && compression.name.is_none() => {
+                "TRAINING_THRESHOLD is irrelevant when compression was not requested"
+            }
+            _ if reduced.is_some() && !compression.reduces() => {
+                "REDUCE is irrelevant when compression is not of type LeanVec"
+            }
+            Element::Float16 | Element::Float32 => return Ok(()),
+            _ if self.vamana.is_some() => {
+                "Not supported data type is given. Expected: FLOAT16, FLOAT32"
+            }
+            _ if compression.name.is_some() => "COMPRESSION is only for FLOAT32 and FLOAT16",
+            _ => return Ok(()),
+        }))
+    }
+
     /// Reads the value of an option of SVS-VAMANA. Returns false for another keyword or algorithm.
     pub(super) fn read_vamana(
         &mut self,
@@ -73,9 +98,11 @@ impl Hnsw {
             }
             "SEARCH_WINDOW_SIZE" => self.ef_runtime = args.within(option, 1..=EF_RUNTIME_MAX)?,
             "COMPRESSION" => {
-                vamana.compression = Some(args.choice(option, &COMPRESSIONS, |one| one.1)?.1)
+                self.compression.name = Some(args.choice(option, &COMPRESSIONS, |one| one.1)?.1)
             }
-            "TRAINING_THRESHOLD" => vamana.training_threshold = Some(args.within(option, 1024..)?),
+            "TRAINING_THRESHOLD" => {
+                self.compression.training_threshold = Some(args.within(option, 1024..)?)
+            }
             "REDUCE" => vamana.reduced_dimension = Some(args.within(option, 1..)?),
             _ => return Ok(false),
         }
@@ -89,13 +116,13 @@ impl Hnsw {
             options.number("GRAPH_MAX_DEGREE", vamana.degree);
             options.number("CONSTRUCTION_WINDOW_SIZE", self.ef_construction);
             options.number("SEARCH_WINDOW_SIZE", self.ef_runtime);
-            options.optional("COMPRESSION", vamana.compression);
-            options.optional("TRAINING_THRESHOLD", text(vamana.training_threshold));
+            self.compression.write(options);
             options.optional("REDUCE", text(vamana.reduced_dimension));
         } else {
             options.number("M", self.m);
             options.number("EF_CONSTRUCTION", self.ef_construction);
             options.number("EF_RUNTIME", self.ef_runtime);
+            self.compression.write(options);
         }
         options.number("EPSILON", self.epsilon);
     }

@@ -14,7 +14,7 @@ use crate::node::Thread;
 use eagle_cluster::route::DOWN;
 use eagle_core::resp::Protocol;
 use eagle_persist::index_notes::redis_definition;
-use eagle_search::schema::Schema;
+use eagle_search::schema::{Schema, TermRules};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -73,7 +73,16 @@ pub(super) fn change(cx: &mut Context<'_>, args: &Args<'_>, edits: &[Edit]) -> O
 }
 
 pub(super) fn create(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
-    create_from(cx, args, Schema::parse(args.rest()).map_err(error)?)
+    // EagleDB names all rules that differ from the defaults.
+    let rules = match cx.session.is_primary && cx.node.following.is_from_eagledb() {
+        true => TermRules::DEFAULT,
+        false => TermRules::configured(),
+    };
+    create_from(
+        cx,
+        args,
+        Schema::parse_with(args.rest(), rules).map_err(error)?,
+    )
 }
 
 /// FT._RESTOREIFNX SCHEMA version definition: a Redis primary has got an index with slots that it imports.
@@ -253,6 +262,22 @@ pub(super) fn delete_alias(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome 
         [] => redundant(cx, CommandError::new("Alias does not exist")),
         edits => change(cx, &args, edits),
     }
+}
+
+pub(super) fn aliases(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    let name = args.word()?;
+    let named = names::find(cx, name).filter(|schema| cx.said(&schema.name) == name);
+    let schema = named.ok_or(names::NOT_FOUND)?;
+    // A client outside the namespace may have added others.
+    let aliases = Vec::from_iter(
+        schema
+            .aliases
+            .iter()
+            .filter_map(|alias| alias.strip_prefix(names::prefix(cx))),
+    );
+    cx.out.set(aliases.len());
+    aliases.into_iter().for_each(|alias| cx.out.bulk(alias));
+    Ok(Flow::Done)
 }
 
 pub(super) fn add_synonyms(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {

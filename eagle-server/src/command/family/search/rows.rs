@@ -16,6 +16,12 @@ pub(in crate::command::family) const FAMILY: Family = Family {
         &ALIASADD,
         &ALIASUPDATE,
         &ALIASDEL,
+        &describer(
+            "ft.aliaslist",
+            2,
+            define::aliases,
+            docs("List the aliases of an index", "index:string"),
+        ),
         &SYNUPDATE,
         &describer(
             "ft.syndump",

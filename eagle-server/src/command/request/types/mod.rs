@@ -110,8 +110,8 @@ pub(crate) fn register() {
 /// The commands that a replica which reads `format` does not get as they are, under all their names.
 fn rules_for(format: Format) -> Rules {
     let rule = |(name, command): (&'static [u8], &Command)| {
-        if modules::is_search(command) && !modules::replica_has_search(format.version) {
-            return Some((name, Rule::LeaveOut(None)));
+        if let Some(rule) = modules::search_rule(command, format.version) {
+            return Some((name, rule));
         }
         // Of two types with the same commands, the one that the replica has decides.
         let types = TYPES.iter().filter(|of| of.has_command(command.name));

@@ -2,9 +2,11 @@
 
 use crate::command::request::spec::Command;
 use crate::command::request::table::TYPES;
+use crate::repl::{Replacement, Rule};
 use eagle_base::config::{Config, Differences};
 use eagle_protocol::Family;
 use eagle_rdb::module_type::{Coding, Module};
+use eagle_search::schema::TermRules;
 
 /// The modules that the dialect imitates.
 pub(in crate::command) fn family(config: &Config) -> Family {
@@ -57,6 +59,20 @@ pub(in crate::command) fn search_original(name: &str) -> Option<String> {
 /// Whether only nodes send this command of a module.
 pub(in crate::command) fn is_for_nodes(row: &Command) -> bool {
     row.docs.is_internal && (is_search(row) || row.docs.group == "module")
+}
+
+/// The rule for a command of search that a Redis or Valkey replica with this RDB version does not get as it is.
+pub(super) fn search_rule(row: &Command, version: u16) -> Option<Rule> {
+    match row.name {
+        _ if is_search(row) && !replica_has_search(version) => Some(Rule::LeaveOut(None)),
+        // Redis takes these rules from its directives.
+        "ft._createifnx" => Some(Rule::Replace(|words| {
+            let mut words = words.to_vec();
+            TermRules::remove_from(&mut words);
+            Some(Replacement { words, lack: None })
+        })),
+        _ => None,
+    }
 }
 
 /// Whether a Redis or Valkey replica that reads this RDB version takes definitions of indexes. Valkey lacks their commands.

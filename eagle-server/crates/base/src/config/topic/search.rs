@@ -37,6 +37,8 @@ choices! {
 }
 
 const U32_MAX: i128 = u32::MAX as i128;
+/// FT.CREATE has the same limit for the options that stand for these directives.
+const TERM_RULE_MAX: i128 = 1_000_000;
 
 /// For a file that would change results.
 const NO_FILE: Text = Text {
@@ -77,11 +79,13 @@ topic! {
     search_bm25std_tanh_factor: u32 = 4, "search-bm25std-tanh-factor", int(1, 10_000), LATER;
     /// The most open cursors of one index on one node.
     search_index_cursor_limit: u64 = LONG_MAX as u64, "search-index-cursor-limit", int(0, LONG_MAX), LATER;
+    /// A new index has no stems of shorter words.
+    search_min_stem_len: u32 = 4, "search-min-stem-len", int(2, TERM_RULE_MAX), LATER;
+    /// A new index has no sounds of shorter words.
+    search_min_phonetic_term_len: u32 = 3, "search-min-phonetic-term-len", int(1, TERM_RULE_MAX), LATER;
+    /// The distance between the texts of a JSON array in a new index.
+    search_multi_text_slop: u32 = 100, "search-multi-text-slop", int(1, TERM_RULE_MAX), IMMUTABLE, LATER;
 
-    // These decide which terms an index stores, so all nodes and restarts must agree on them. Only Redis's defaults are accepted.
-    search_min_stem_len: u32 = 4, "search-min-stem-len", int(4, 4), LATER;
-    search_min_phonetic_term_len: u32 = 3, "search-min-phonetic-term-len", int(3, 3), LATER;
-    search_multi_text_slop: u32 = 100, "search-multi-text-slop", int(100, 100), IMMUTABLE, LATER;
     search_ext_load: String = String::new(), "search-ext-load", NO_FILE, IMMUTABLE, LATER;
     search_friso_ini: String = String::new(), "search-friso-ini", NO_FILE, IMMUTABLE, LATER;
 
