@@ -67,10 +67,15 @@ def passes(part: str, command: list[str], python: pathlib.Path, redis_py: str, s
             return suite(part, REDIS_OM, ["tests_sync"], common, variables)
         if part == "redisvl":
             subprocess.run([python, HERE / "embeddings.py"], check=True)
-            return suite(part, REDISVL, ["tests/integration"], [*common, "--run-cluster-tests"], variables)
+            return suite(part, REDISVL, ["tests/integration"], [*common, "--run-cluster-tests"], variables | {"REDISVL_TEST_SVS": "1"})
         files = ["tests/test_search.py", "tests/test_asyncio/test_search.py"]
         common += [f"--redis-url={url}", f"--redis-mod-url={url}"]
         runs = {f"in RESP{protocol}": [f"--protocol={protocol}", "-m", "not fixed_client"] for protocol in (2, 3)}
         runs["with tests that choose their protocol"] = ["-m", "fixed_client"]
-        results = [suite(f"{part} {title}", redis_py, files, [*common, *arguments], variables) for title, arguments in runs.items()]
+        # redis-py chooses its tests by the version. The later one has more features, but has lost the cursors of FT.HYBRID.
+        results = [
+            suite(f"{part} as {version} {title}", redis_py, files, [*common, *arguments], variables | {"EAGLEDB_REDIS_VERSION": version})
+            for version in ("8.8.0", "8.11.0")
+            for title, arguments in runs.items()
+        ]
         return all(results)

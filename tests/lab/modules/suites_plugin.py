@@ -12,7 +12,7 @@ import redis
 # The tests of fakeredis have this port in their code.
 FAKEREDIS_PORT = 6390
 # Every dialect has the commands of this version, but reports an older one. The suites skip tests by it.
-VERSION = "8.8.0"
+VERSION = os.environ.get("EAGLEDB_REDIS_VERSION", "8.8.0")
 
 
 def pytest_configure() -> None:
