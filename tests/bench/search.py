@@ -1,17 +1,16 @@
 #!/usr/bin/env python3
-"""FT.SEARCH beside tantivy for text, and beside hnswlib and the vector sets of EagleDB and Redis 8.8 for KNN, each at two sizes.
+"""FT.SEARCH beside tantivy for text, at two sizes.
 
-    pip install numpy redis hiredis tantivy chroma-hnswlib
-    tests/bench/search.py target/release/eagledb /tmp/embeddings [--only text|vectors|definitions]
+    pip install numpy redis hiredis tantivy hnswlib
+    tests/bench/search.py target/release/eagledb /tmp/embeddings [--only text|definitions]
 
-embeddings.py writes PREFIX.txt and PREFIX.f32. A text document is six random lines of the first. Queries draw their words from those
+embeddings.py writes PREFIX.txt. A text document is six random lines of it. Queries draw their words from those
 lines, so common words are common in them too. Each asks for the best ten by BM25 and the number of all matches. Neither side has stems
-or stop words, so both must count the same. The target is at most twice the time. KNN is measured as in vector_sets.py.
-If the file has too few vectors, the rest are blends of two. search_definitions.py measures many indexes.
+or stop words, so both must count the same. The target is at most twice the time.
+search_vectors.py measures KNN, and search_definitions.py many indexes.
 
 Times are processor time, except after kill -9. Those of EagleDB include the protocol, and for inserts the keys and all merges. The
-libraries run in this process. The contenders take turns. The run takes some hours, most of it for the
-largest number of vectors.
+library runs in this process. The contenders take turns.
 """
 
 import argparse
@@ -28,25 +27,10 @@ from pathlib import Path
 import numpy as np
 import tantivy
 from search_definitions import measure_definitions
-from servers import Server, free_ports, redis_8_8
-from vector_sets import (
-    BATCH,
-    DIMENSIONS,
-    NEAREST,
-    QUERIES,
-    ROUNDS,
-    Contender,
-    Library,
-    VectorSet,
-    insert,
-    measure_searches,
-    nearest,
-    restart,
-    show,
-)
+from servers import Server, free_ports
+from vector_sets import BATCH, NEAREST, ROUNDS, VectorSet, show
 
 LINES, TEXT_QUERIES = 6, 200
-BESIDE = ["set", "redis", "hnswlib"]
 
 # Each kind of query, as EagleDB and tantivy spell it. `a` and `b` are neighbours in a line; `c` and `long` come from other lines.
 KINDS = {
@@ -65,7 +49,7 @@ class Index(VectorSet):
 
     def __init__(self, server: Server, definition: str) -> None:
         super().__init__(server, "")
-        self.run([["FT.CREATE", "i", *definition.split()]])
+        self.run([["FT._CREATEIFNX", "i", *definition.split()]])
         self.began = server.cpu_seconds()
 
     def add(self, first: int, vectors: np.ndarray) -> float:
@@ -185,41 +169,6 @@ def measure_text(server: Server, folder: str, texts: list[str], drawn: list[dict
     ours.restart(["HSET", b"last", "t", f"{drawn[0]['long']} " * 20], [drawn[0]["long"], "VERBATIM"])
 
 
-def enlarged(rows: np.ndarray, count: int) -> np.ndarray:
-    """Returns `count` vectors: the rows, and then normalised sums of two random rows each."""
-    chance, parts = np.random.default_rng(1), [rows]
-    while len(parts) * len(rows) < count:
-        sums = rows + chance.permutation(rows)
-        parts.append(sums / np.linalg.norm(sums, axis=1, keepdims=True))
-    return np.vstack(parts)[:count]
-
-
-def filtered_recall(ours: Index, vectors: np.ndarray, queries: np.ndarray) -> None:
-    """KNN with the default EF_RUNTIME, among the three tenths of the keys that pass a filter."""
-    passing = np.flatnonzero([price(number) < 300 for number in range(len(vectors))])
-    truth = passing[nearest(vectors[passing], queries)]
-    seconds, replies = ours.ask([[f"@n:[0 299]=>[KNN {NEAREST} @v $v]", "PARAMS", 2, "v", row.tobytes()] for row in queries])
-    found = sum(len({*map(int, reply[1:])} & {*due}) for reply, due in zip(replies, truth, strict=True))
-    show("with a filter, microseconds", [seconds / len(queries) * 1e6])
-    show("  recall", [found / truth.size], ".4f")
-
-
-def measure_vectors(server: Server, others: list[Contender], vectors: np.ndarray, queries: np.ndarray) -> None:
-    count, truth = len(vectors), nearest(vectors, queries)
-    graph = f"HNSW 10 TYPE FLOAT32 DIM {DIMENSIONS} DISTANCE_METRIC COSINE M 16 EF_CONSTRUCTION 200"
-    ours = Index(server, f"SCHEMA v VECTOR {graph} n NUMERIC")
-    contenders = [ours, *others]
-    show(f"{count} vectors", [one.name for one in contenders], "")
-    # An index links vectors in the background, so it gets them all at its own pace.
-    insert([ours], vectors)
-    show("insert, microseconds", [ours.settle() / count * 1e6, *insert(others, vectors)])
-    show("bytes for a vector", [one.used_bytes() / count for one in contenders])
-    show("  without its hash", [ours.index_bytes() / count])
-    measure_searches(contenders, queries, truth)
-    filtered_recall(ours, vectors, queries)
-    ours.restart(["HSET", b"last", "v", queries[0].tobytes()], knn(queries[0], 100))
-
-
 @contextlib.contextmanager
 def running(name: str, program: str) -> Iterator[Server]:
     server = Server(name, [program], next(free_ports()))
@@ -234,12 +183,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("eagledb")
     parser.add_argument("prefix")
-    parser.add_argument("--redis", help="by default Redis 8.8")
-    parser.add_argument("--only", choices=["text", "vectors", "definitions"])
+    parser.add_argument("--only", choices=["text", "definitions"])
     parser.add_argument("--texts", type=int, nargs="+", default=[100_000, 1_000_000])
-    parser.add_argument("--vectors", type=int, nargs="+", default=[10_000, 100_000, 1_000_000])
     parser.add_argument("--indexes", type=int, nargs="+", default=[10, 10_000])
-    parser.add_argument("--beside", nargs="*", choices=BESIDE, default=BESIDE, help="for KNN; `set` is a vector set of EagleDB")
     options = parser.parse_args()
     if options.only in (None, "definitions"):
         measure_definitions(options.eagledb, options.indexes)
@@ -247,18 +193,6 @@ def main() -> None:
         for count in options.texts:
             with running("eagledb", options.eagledb) as server, tempfile.TemporaryDirectory() as folder:
                 measure_text(server, folder, *corpus(f"{options.prefix}.txt", count))
-    if options.only in (None, "vectors"):
-        rows = np.fromfile(f"{options.prefix}.f32", "<f4").reshape(-1, DIMENSIONS)
-        programs = {"set": options.eagledb, "redis": options.redis or redis_8_8().split("=", 1)[1]}
-        for count in options.vectors:
-            with running("index", options.eagledb) as server, contextlib.ExitStack() as stack:
-                others = {
-                    name: VectorSet(stack.enter_context(running(name, programs[name])), "Q8") if name in programs else Library(count)
-                    for name in options.beside
-                }
-                measure_vectors(server, [*others.values()], enlarged(rows[:-QUERIES], count), rows[-QUERIES:])
-                if "set" in others:
-                    restart(others["set"], rows[-QUERIES:])
 
 
 if __name__ == "__main__":

@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """VADD and VSIM beside Redis 8.8 and hnswlib: processor time at equal recall, and bytes for an element.
 
-    pip install numpy redis chroma-hnswlib
+    pip install numpy redis hnswlib
     tests/bench/vector_sets.py target/release/eagledb /tmp/embeddings.f32 [NAME=SERVER...]
 
-embeddings.py writes the vectors. The last 1,000 are the queries. All graphs have M 16 and a build EF of 200. Recall is the share of
-the ten nearest vectors, by the exact floats, that a search finds. The contenders take turns. The run takes about fifteen minutes.
+pip compiles hnswlib for this processor. embeddings.py writes the vectors. The last 1,000 are the queries. All graphs have M 16 and a
+build EF of 200. Recall is the share of the ten nearest vectors, by the exact floats, that a search finds. The contenders take turns.
+The run takes about fifteen minutes.
 """
 
 import argparse
@@ -77,12 +78,15 @@ def nearest(vectors: np.ndarray, queries: np.ndarray) -> np.ndarray:
     return np.vstack([np.argpartition(some @ vectors.T, -NEAREST)[:, -NEAREST:].copy() for some in np.split(queries, 10)])
 
 
+def share_found(found: list, truth: np.ndarray) -> float:
+    return sum(len({*map(int, names)} & {*due}) for names, due in zip(found, truth, strict=True)) / truth.size
+
+
 def least_ef(contender: Contender, queries: np.ndarray, truth: np.ndarray, wanted: float) -> tuple[int, float]:
     """Bisects for the least EF up to 1,000 that reaches a recall, to within 5 %. Returns it with its recall."""
 
     def recall(ef: int) -> float:
-        found = contender.search(queries, ef)[1]
-        return sum(len({*map(int, names)} & {*due}) for names, due in zip(found, truth, strict=True)) / truth.size
+        return share_found(contender.search(queries, ef)[1], truth)
 
     low, high = NEAREST, 1000
     while high > max(low * 1.05, low + 1):
@@ -105,12 +109,13 @@ def measure(contenders: list[Contender], vectors: np.ndarray, queries: np.ndarra
     show(f"{len(vectors)} vectors", [one.name for one in contenders], "")
     show("insert, microseconds", insert(contenders, vectors))
     show("bytes for an element", [one.used_bytes() / len(vectors) for one in contenders])
-    measure_searches(contenders, queries, nearest(vectors, queries))
+    measure_searches(contenders, queries, [nearest(vectors, queries)] * len(contenders))
 
 
-def measure_searches(contenders: list[Contender], queries: np.ndarray, truth: np.ndarray) -> None:
+def measure_searches(contenders: list[Contender], queries: np.ndarray, truths: list[np.ndarray]) -> None:
+    """Each contender has its own right results."""
     for wanted in RECALLS:
-        efs, recalls = zip(*(least_ef(one, queries, truth, wanted) for one in contenders), strict=True)
+        efs, recalls = zip(*(least_ef(one, queries, truth, wanted) for one, truth in zip(contenders, truths, strict=True)), strict=True)
         turns = [[one.search(queries, ef)[0] for one, ef in zip(contenders, efs, strict=True)] for _ in range(ROUNDS)]
         show(f"search for {wanted}, microseconds", np.min(turns, axis=0) / len(queries) * 1e6)
         show("  EF", efs)
