@@ -221,6 +221,7 @@ fn messages_move_with_their_slot() {
     });
     cluster.wait_agreed();
     assert_eq!(produce(&mut second, "{b}s", 0..20), ids);
+    moves::wait_state(&cluster.nodes[0], "success");
     cluster.move_slot(3300, 1, 0);
     assert_eq!(produce(&mut first, "{b}s", 0..20), ids);
 }
