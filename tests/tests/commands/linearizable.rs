@@ -9,6 +9,7 @@
 
 use eagledb_tests::linearizable::{Plan, Verdict, explain, furthest, record, smallest};
 use eagledb_tests::replicas::LONG;
+use eagledb_tests::sketches::must;
 use eagledb_tests::{Launch, Seeds, Server, number_from_env, wait_until};
 
 /// More states than a round of this size ever needs. Below this limit, the search is exact.
@@ -140,4 +141,45 @@ fn a_packet_is_whole_if_its_last_key_is_awaited() {
             assert_eq!(both.items()[0], both.items()[1]);
         }
     });
+}
+
+/// These reads run again with the slot locked exclusively. Several clients need that at once, while others write.
+#[test]
+fn a_packet_of_reads_is_whole_if_one_needs_the_lock() {
+    const READERS: usize = 3;
+    const KEYS: usize = 900;
+    let launch = Launch::eagledb().option("worker-threads", "4");
+    let server = start(launch.on_all_threads());
+    let mut client = server.client();
+    must(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0");
+    let document = format!("{:?}", Vec::from_iter(0..20_000)).replace(' ', "");
+    must(&mut client, &format!("JSON.SET {{a}}large $ {document}"));
+    for key in 0..KEYS {
+        must(&mut client, &format!("SET {{a}}key{key} x PX 1"));
+        must(&mut client, &format!("HSET {{a}}hash {key} x kept x"));
+        must(&mut client, &format!("HPEXPIRE {{a}}hash 5 FIELDS 1 {key}"));
+    }
+    let read = |line: &str, first: usize| {
+        let mut reader = server.client();
+        let is_torn = |key: &usize| {
+            let (count, line) = (vec!["GET", "{a}count"], line.replace('#', &key.to_string()));
+            let replies = reader.pipeline(&[count.clone(), line.split(' ').collect(), count]);
+            assert_eq!(replies[1].error(), None);
+            replies[0] != replies[2]
+        };
+        (first..KEYS).step_by(READERS).filter(is_torn).count()
+    };
+    let lines = ["GET {a}key#", "HGET {a}hash #", "JSON.GET {a}large $[#]"];
+    let torn = lines.map(|line| {
+        std::thread::scope(|scope| {
+            let readers: [_; READERS] =
+                std::array::from_fn(|first| scope.spawn(move || read(line, first)));
+            while !readers.iter().all(|reader| reader.is_finished()) {
+                let writes = [vec!["INCR", "{a}count"], vec!["INCR", "{b}other"]];
+                client.pipeline(&Vec::from_iter(writes.into_iter().cycle().take(200)));
+            }
+            readers.map(|reader| reader.join().unwrap())
+        })
+    });
+    assert_eq!(torn, [[0; READERS]; 3], "{lines:?}");
 }

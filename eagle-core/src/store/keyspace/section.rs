@@ -11,7 +11,7 @@
 //! ```
 //!
 //! Lock-free readers are kept out from the first commit on. A section for reading only keeps writers out, and many
-//! threads may have one of the same slot at a time.
+//! threads may have one of the same slot at a time. If one of its reads needs the slot exclusively, the section is upgraded.
 //!
 //! A thread that has a section must not wait for another slot without a limit: the thread that has that slot may wait
 //! for one of this section.
@@ -37,6 +37,7 @@ pub struct Section<'a> {
     locks: RefCell<Locks<'a>>,
     is_closed: Cell<bool>,
     may_write: bool,
+    is_upgraded: bool,
     /// One of the slots, mostly the only one.
     first: u16,
     slots: &'a Slots,
@@ -61,6 +62,7 @@ impl Keyspace {
         worker: &Worker,
         wait_max: Duration,
     ) -> Option<Section<'_>> {
+        self.slots().at(slot).yield_to_upgrade(wait_max)?;
         let locks = self.slots().read_within(slot, wait_max)?;
         Some(self.section_of(locks, worker, false))
     }
@@ -74,6 +76,7 @@ impl Keyspace {
             locks: RefCell::new(locks),
             is_closed: Cell::new(false),
             may_write,
+            is_upgraded: false,
             slots: self.slots(),
             all_uncounted: self.uncounted_commits(),
             number: worker.trash_list,
@@ -97,6 +100,23 @@ impl Section<'_> {
     #[inline]
     pub fn may_write(&self) -> bool {
         self.may_write
+    }
+
+    /// Makes a section for reading exclusive, and lets no writer in between; `None` if other readers stay for longer than `wait_max`.
+    ///
+    /// Other sections may be amid their reads, and wait for an upgrade too. So this one may only delete expired keys and fields.
+    #[doc(hidden)]
+    pub fn upgrade(mut self: Box<Self>, wait_max: Duration) -> Option<Box<Self>> {
+        (self.may_write, self.is_upgraded) = (true, true);
+        let is_locked = self.locks.get_mut().upgrade(Instant::now() + wait_max);
+        is_locked.then_some(self)
+    }
+
+    /// Whether the section has begun as one for reading. No write command may run in it.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_for_reads(&self) -> bool {
+        !self.may_write || self.is_upgraded
     }
 
     /// Whether the section has all of these slots.

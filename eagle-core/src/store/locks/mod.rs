@@ -3,9 +3,11 @@
 pub(super) mod several;
 pub(super) mod sharing;
 pub(super) mod slot;
+mod upgradable;
 
 use parking_lot::{MutexGuard, RwLockReadGuard};
 use smallvec::SmallVec;
+use std::time::Instant;
 
 use super::{PREFETCH_MAX, SLOTS};
 use crate::sync::WriteGuard;
@@ -34,10 +36,7 @@ pub(super) enum Held<'a> {
     Section(Lent<'a>),
     One(u16, ExclusiveGuard<'a>),
     /// Locked for reading: others may read the slot, and nobody writes.
-    Reading(
-        u16,
-        #[expect(dead_code, reason = "held")] RwLockReadGuard<'a, ()>,
-    ),
+    Reading(u16, RwLockReadGuard<'a, ()>),
     /// The stripe of one key is locked: others may change other keys of the slot.
     Shared(
         u16,
@@ -189,6 +188,17 @@ impl<'a> Locks<'a> {
         let is_covered = grown.try_add(self.slots, wanted);
         added.extend(grown.locks()[before..].iter().map(|(slot, _)| *slot));
         is_covered
+    }
+
+    /// [Upgrades](upgradable) a lock for reading. Returns false, with nothing locked, if other readers stay for too long.
+    pub(super) fn upgrade(&mut self, until: Instant) -> bool {
+        let Held::Reading(slot, reading) = std::mem::replace(&mut self.held, Held::None) else {
+            unreachable!("only a lock for reading is upgraded")
+        };
+        if let Some(lock) = self.slots.at(slot).upgrade(reading, until) {
+            self.held = Held::One(slot, lock);
+        }
+        self.any()
     }
 
     /// Whether these are the locks of one write, or of a group commit.

@@ -7,10 +7,11 @@
 //! Single keys are read without a lock. Only a run of reads of one slot takes one for reading
 //! ([`Section`](crate::store::Section)), which many threads can have at a time.
 
-use parking_lot::{ReentrantMutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{ReentrantMutex, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
 use super::sharing::{Sharing, Stripes};
+use super::upgradable::UpgradableLock;
 use super::{Access, Held, Locks};
 use crate::store::SLOTS;
 use crate::store::hashed_key::HashedKey;
@@ -27,10 +28,13 @@ pub(in crate::store) type ExclusiveGuard<'a> = RwLockWriteGuard<'a, ()>;
 #[derive(Default)]
 #[repr(align(32))]
 pub(in crate::store) struct Slot {
-    lock: RwLock<()>,
+    lock: UpgradableLock,
     pub(in crate::store) sharing: Sharing,
     pub(in crate::store) seq: SlotSeq,
 }
+
+#[cfg(not(loom))]
+const _: () = assert!(size_of::<Slot>() == 32);
 
 impl Slot {
     /// Locks the slot exclusively.
@@ -104,6 +108,24 @@ impl Slot {
         Some(RwLockWriteGuard::downgrade(alone))
     }
 
+    /// Upgrades a lock for reading. Only a writer can begin sharing, so the slot is not shared.
+    pub(super) fn upgrade(
+        &self,
+        reading: RwLockReadGuard<'_, ()>,
+        until: Instant,
+    ) -> Option<ExclusiveGuard<'_>> {
+        waiting::counted(|| self.lock.upgrade(reading, until))
+    }
+
+    /// Lets a pending upgrade go first, which new readers could else delay for ever; `None` if it takes longer than `wait_max`.
+    #[inline]
+    pub(in crate::store) fn yield_to_upgrade(&self, wait_max: Duration) -> Option<()> {
+        if !self.lock.has_upgrades() {
+            return Some(());
+        }
+        waiting::counted(|| self.lock.try_read_until(Instant::now() + wait_max)).map(drop)
+    }
+
     /// Locks the slot exclusively but leaves it shared, for a short look at what writers of single keys do not
     /// change; `None` if it is locked.
     #[inline]
@@ -143,7 +165,7 @@ impl Slot {
     /// Makes the slot shared; `None` if another writer keeps it locked for longer than `wait_max`.
     #[cold]
     pub(in crate::store) fn begin_sharing(&self, wait_max: Duration) -> Option<()> {
-        let _alone = waiting::counted(|| self.lock.try_write_for(wait_max))?;
+        let _alone = waiting::counted(|| self.lock.try_write_until(Instant::now() + wait_max))?;
         // The sequence word does not count changes in a shared slot: count one now for all of them.
         self.seq.begin_change();
         self.seq.end_change();

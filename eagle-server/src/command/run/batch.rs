@@ -124,7 +124,7 @@ impl<'a> Batch<'a> {
         let section = self.section.take();
         let since = *self.passed_since.get_or_insert(self.clock);
         if self.has_several && self.clock.nanos_since(since) < PASSED_ON_NS_MAX {
-            self.passed_on = section.filter(|section| section.may_write());
+            self.passed_on = section.filter(|section| !section.is_for_reads());
         } else {
             self.passed_since = None;
         }

@@ -5,7 +5,8 @@
 //!
 //! - *A run*: requests of one packet that follow each other and concern the same slot, such as `SET k 1`, `GET k`,
 //!   `DEL k`. One lock for all of them is also cheaper than one for each. If they only read, the section only keeps
-//!   writers out: the requests read without locks of their own, as always, and so may others.
+//!   writers out: the requests read without locks of their own, as always, and so may others. A read that must run again with
+//!   the lock, as for an expired key, upgrades the section.
 //! - *A change and the blocked clients that it serves*: a client that pushes to a list for which another client waits
 //!   never sees the element in the list.
 //!
@@ -17,8 +18,12 @@ use super::batch::Batch;
 use super::lock::{Plan, SlotLocks};
 use crate::command::request::Request;
 use crate::command::request::series::Series;
+use crate::command::request::spec::{Flags, Scope};
 use eagle_core::store::{Access, Worker};
 use std::time::Duration;
+
+/// How long an upgrade waits for other runs of reads. They wait for nothing, but their threads may have been preempted.
+const UPGRADE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The slot of a request, if it has only one and may be part of a run.
 #[inline]
@@ -60,6 +65,11 @@ fn last_word<'r>(request: &Request<'r>) -> &'r [u8] {
     request.argv.last().copied().unwrap_or_default()
 }
 
+/// Whether a request changes nothing but expired keys and fields, even if it has the lock.
+fn is_plain_read(request: &Request<'_>) -> bool {
+    request.entry.command.scope == Scope::LockFree && request.entry.has(Flags::READONLY)
+}
+
 /// Whether a request is part of a run.
 pub(super) enum InRun<'b> {
     No,
@@ -88,6 +98,7 @@ pub(super) fn lock<'b>(
     };
     if let Some(section) = batch.section.take()
         && section.covers(&[slot])
+        && (!section.is_for_reads() || only_looks || is_plain_read(request))
     {
         if section.may_write() {
             return InRun::Locked(SlotLocks::Section(section));
@@ -96,6 +107,11 @@ pub(super) fn lock<'b>(
             batch.section = Some(section);
             return look();
         }
+        let Some(section) = section.upgrade(UPGRADE_WAIT_MAX) else {
+            return InRun::Held;
+        };
+        batch.look_at_clock(db);
+        return InRun::Locked(SlotLocks::Section(section));
     }
     let end = last_word(request);
     if !batch.known.goes_on(slot, end) {
