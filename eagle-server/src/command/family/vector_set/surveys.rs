@@ -12,7 +12,7 @@ use crate::command::run::batch::Batch;
 use crate::node::Node;
 use eagle_budget::Limits;
 use eagle_core::store::types::vector_set::VectorSetRef;
-use eagle_core::store::{Access, SlotHeld};
+use eagle_core::store::{Access, PREFETCH_MAX, SlotHeld};
 use eagle_vector_set::{Form, Survey, level_of};
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -27,19 +27,23 @@ const ELEMENTS_MIN: u32 = 256;
 /// A larger search could hold a thread for long, and then be repeated under the lock.
 const EF_MAX: usize = 4096;
 
+/// The most keys that have several requests among those that are read ahead.
+const ROUNDS_MAX: usize = PREFETCH_MAX / 2;
+
 /// One permit for each search thread that may help. The client's thread has a core too.
 static HELPERS: LazyLock<Semaphore> = LazyLock::new(|| {
     Semaphore::new(std::thread::available_parallelism().map_or(0, |cores| cores.get() - 1))
 });
 
 thread_local! {
-    static LAST_ROUND: RefCell<Option<Arc<Round>>> = const { RefCell::new(None) };
+    /// The last round of each of a few keys, the newest first: a pipeline may alternate between sets.
+    static ROUNDS: RefCell<Vec<Arc<Round>>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Makes the survey for a VADD that has passed the gates.
 #[inline(never)]
 pub(in crate::command) fn prepare(batch: &mut Batch<'_>, db: u8, request: &Request<'_>) {
-    let (thread, key) = (batch.thread, request.argv[1]);
+    let thread = batch.thread;
     // The search must not wait for the disk, or again for a slot that this thread has found held.
     if !request.argv[2..]
         .iter()
@@ -49,35 +53,35 @@ pub(in crate::command) fn prepare(batch: &mut Batch<'_>, db: u8, request: &Reque
     {
         return;
     }
-    let Some(search) = Search::of(request.argv) else {
-        return;
-    };
-    // A section keeps readers out. In Redis too, other clients may run before a VADD with CAS.
-    batch.end_section();
-    let begin = || Some((Round::begin(batch, db, request, search)?, 0));
-    let Some((round, at)) = in_last_round(request.argv).or_else(begin) else {
+    let known = in_rounds(request.argv);
+    let search = known.is_none().then(|| Search::of(request.argv)).flatten();
+    if known.is_some() || search.is_some() {
+        // A section keeps readers out. In Redis too, other clients may run before a VADD with CAS.
+        batch.end_section();
+    }
+    let begin = || Some((Round::begin(batch, db, request, search?)?, 0));
+    let Some((round, at)) = known.or_else(begin) else {
         return;
     };
     // While a helper is at this request, a later one is of more use than waiting.
     while round.searches[at].survey.get().is_none() {
-        if !round.run_next(&thread.node, key) {
-            round.run(at, &thread.node, key);
+        if !round.run_next(&thread.node) {
+            round.run(at, &thread.node);
         }
     }
 }
 
 pub(super) fn find(argv: &[&[u8]]) -> Option<Arc<Survey>> {
-    let (round, at) = in_last_round(argv)?;
+    let (round, at) = in_rounds(argv)?;
     round.searches[at].survey.get()?.clone()
 }
 
-/// The thread's last round, and the position of a request in it.
-fn in_last_round(argv: &[&[u8]]) -> Option<(Arc<Round>, usize)> {
-    let (round, wanted) = (LAST_ROUND.with_borrow(Clone::clone)?, hash(argv));
-    let at = round
-        .searches
-        .iter()
-        .position(|search| search.hash == wanted)?;
+/// The thread's round that has a request, and the request's position in it.
+fn in_rounds(argv: &[&[u8]]) -> Option<(Arc<Round>, usize)> {
+    let has_key = |round: &&Arc<Round>| round.key == argv[1];
+    let round = ROUNDS.with_borrow(|rounds| rounds.iter().find(has_key).cloned())?;
+    let wanted = hash(argv);
+    let at = round.searches.iter().position(|it| it.hash == wanted)?;
     Some((round, at))
 }
 
@@ -122,6 +126,7 @@ impl Search {
 /// The searches for some requests of one key.
 struct Round {
     db: u8,
+    key: Vec<u8>,
     limits: Limits,
     searches: Vec<Search>,
     /// The first search that no thread has taken.
@@ -144,6 +149,7 @@ impl Round {
         let alike = behind.filter(|argv| argv.starts_with(&request.argv[..2]));
         let round = Arc::new(Round {
             db,
+            key: key.to_vec(),
             limits: budget::limits(batch.thread, &batch.config),
             searches: [first]
                 .into_iter()
@@ -152,33 +158,37 @@ impl Round {
             next: AtomicUsize::new(0),
         });
         for permit in (1..round.searches.len()).map_while(|_| HELPERS.try_acquire().ok()) {
-            let (round, own, key) = (round.clone(), node.clone(), key.to_vec());
+            let (round, own) = (round.clone(), node.clone());
             node.services().search_threads.spawn(move || {
-                while round.run_next(&own, &key) {}
+                while round.run_next(&own) {}
                 drop(permit);
             });
         }
-        LAST_ROUND.set(Some(round.clone()));
+        ROUNDS.with_borrow_mut(|rounds| {
+            rounds.retain(|other| other.key != key);
+            rounds.insert(0, round.clone());
+            rounds.truncate(ROUNDS_MAX);
+        });
         Some(round)
     }
 
     /// Returns false if all searches are taken.
-    fn run_next(&self, node: &Node, key: &[u8]) -> bool {
+    fn run_next(&self, node: &Node) -> bool {
         let at = self.next.fetch_add(1, Relaxed);
         if at < self.searches.len() {
-            self.run(at, node, key);
+            self.run(at, node);
         }
         at < self.searches.len()
     }
 
     /// Runs a search, or waits for the thread that is running it.
-    fn run(&self, at: usize, node: &Node, key: &[u8]) {
+    fn run(&self, at: usize, node: &Node) {
         let search = &self.searches[at];
         let within_budget =
             |set: VectorSetRef<'_>| eagle_budget::run(self.limits, || search.run(set)).ok()?;
         search
             .survey
-            .get_or_init(|| with_set(node, self.db, key, within_budget));
+            .get_or_init(|| with_set(node, self.db, &self.key, within_budget));
     }
 }
 
