@@ -2,9 +2,11 @@
 
 use super::{Node, unix_ms};
 use eagle_cluster::marks::Marks;
+use eagle_core::store::Access;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 #[derive(Default)]
 pub(crate) struct Archiving {
@@ -69,5 +71,19 @@ impl Node {
     pub(crate) fn mark_stream(&self) {
         let marks = &self.archiving().marks;
         marks.before_write(&self.keyspace, self.cluster.as_deref());
+    }
+
+    /// Adds the marks that are due though no write has come. Does nothing if slot 0 is held for longer than `wait_max`.
+    pub(crate) fn mark_idle_stream(&self, wait_max: Duration) {
+        // The role does not change while a slot is locked, and no handover begins.
+        let Some(_locks) = self.keyspace.try_lock(Access::Slots(&[0]), wait_max) else {
+            return;
+        };
+        let cluster = self.cluster.as_deref();
+        // A primary that may have been replaced must not get ahead of its successor's offset.
+        let is_served = cluster.is_none_or(|cluster| cluster.topology().is_ok());
+        if is_served && self.keeps_stream() && !self.holds_own_writes(unix_ms()) {
+            self.archiving().marks.while_idle(&self.keyspace, cluster);
+        }
     }
 }

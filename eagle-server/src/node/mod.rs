@@ -255,12 +255,26 @@ impl Node {
         self.keyspace.ring_is_on() && !self.following.is_replica()
     }
 
+    /// Whether the cluster has made this primary a replica, and the node has not taken that role yet. Its stream must not grow: the
+    /// successor would either take the bytes for its own, or need to send a full copy.
+    pub(crate) fn is_demoted(&self) -> bool {
+        let cluster = self.cluster.as_deref();
+        cluster.is_some_and(|cluster| cluster.topology().my_primary().is_some())
+            && !self.following.is_replica()
+    }
+
+    /// Whether the writes that no client asks for must wait, such as expiry and eviction.
+    pub(crate) fn holds_own_writes(&self, now_ms: u64) -> bool {
+        // In this order, since the pause of a failover ends after the demotion.
+        self.pause.current(now_ms).is_some() || self.is_demoted()
+    }
+
     /// Whether expired keys stay in the keyspace for now, though no client sees them: while clients are paused, on
     /// a replica, whose primary sends the deletions, and in `import-mode` and `standby-mode`, where a client does; and
     /// while the disk has no room for changes.
     pub fn keeps_expired(&self, now_ms: u64) -> bool {
         self.following.is_replica()
-            || self.pause.current(now_ms).is_some()
+            || self.holds_own_writes(now_ms)
             || self.config.load().memory.import_mode
             || self.is_standby()
             || self.keyspace.disk().lacks_room()

@@ -238,6 +238,46 @@ fn random_instants_equal_the_record_and_a_standby_ends_equal() {
     second.client().call(&["SET", "key", "1"]).unwrap().ok();
 }
 
+/// A node's stream from an offset on, with the marks that are due; `None` if the node has no stream of its own.
+fn stream_from(client: &mut eagledb_tests::Client, offset: &str) -> Option<String> {
+    let reply = client.call(&["ARCHIVE", "READ", offset, "100000"]);
+    reply.error().is_none().then(|| reply.items()[2].text())
+}
+
+/// A node takes its new role some time after the cluster has changed it. A low `hz` makes that time long.
+#[test]
+fn a_primary_adds_no_mark_after_it_has_handed_over() {
+    const SHARD: [usize; 2] = [0, 2];
+    let launch = Launch::eagledb()
+        .option("archive-mode", "yes")
+        .option("hz", "4");
+    let mut cluster = two_shards(launch.clone());
+    cluster.add_replica(node(launch), 0);
+    let full_syncs = || SHARD.map(|index| cluster.nodes[index].client().info("sync_full"));
+    wait_linked(&cluster.nodes[2]);
+    let before = full_syncs();
+    let mut primary = cluster.nodes[0].client();
+    must(&mut cluster.nodes[2].client(), "CLUSTER FAILOVER");
+    wait_until("the primary to follow", LONG, || {
+        let marks = stream_from(&mut primary, "START");
+        marks
+            .inspect(|marks| assert!(!marks.contains("owned= "), "{marks}"))
+            .is_none()
+    });
+    wait_linked(&cluster.nodes[0]);
+    assert_eq!(full_syncs(), before);
+}
+
+#[test]
+fn the_stream_shows_a_migration_of_empty_slots() {
+    let cluster = two_shards(Launch::eagledb().option("archive-mode", "yes"));
+    let mut target = cluster.nodes[1].client();
+    let start = must(&mut target, "ARCHIVE READ START 0").items()[1].int();
+    move_slots(&cluster, (0, 99), 0, 1);
+    let marks = stream_from(&mut target, &start.to_string()).unwrap();
+    assert!(marks.contains("owned=8000-16383 arriving=0-99 "), "{marks}");
+}
+
 #[test]
 fn indexes_functions_and_a_flushed_shard_reach_a_standby_cluster() {
     let folder = TempDir::new().unwrap();

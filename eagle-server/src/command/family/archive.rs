@@ -10,8 +10,7 @@ use crate::command::request::spec::{
     Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits, help_row,
 };
 use crate::command::run::archived::{run_request, run_stream, timeless};
-use crate::node::{Node, unix_ms};
-use eagle_core::store::Access;
+use crate::node::Node;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -69,7 +68,7 @@ fn read(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         node.archiving().marks.repeat();
     }
     if count > 0 {
-        mark_idle_time(node);
+        node.mark_idle_stream(Duration::ZERO);
     }
     let bytes = backlog(node, offset, count);
     if node.history.identity() != identity || !node.keeps_stream() {
@@ -86,20 +85,6 @@ fn read(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     match bytes {
         Some(bytes) => cx.reply_bulk(&bytes),
         None => cx.reply_null(),
-    }
-}
-
-/// Tells the archiver that no write has come meanwhile.
-fn mark_idle_time(node: &Node) {
-    // The role does not change while a slot is locked, and no handover begins.
-    let Some(_locks) = node.keyspace.try_lock(Access::Slots(&[0]), Duration::ZERO) else {
-        return;
-    };
-    let cluster = node.cluster.as_deref();
-    // A primary that may have been replaced must not get ahead of its successor's offset.
-    let is_served = cluster.is_none_or(|cluster| cluster.topology().is_ok());
-    if is_served && node.keeps_stream() && node.pause.current(unix_ms()).is_none() {
-        node.archiving().marks.while_idle(&node.keyspace, cluster);
     }
 }
 

@@ -63,7 +63,7 @@ impl Evictor<'_> {
         // Nothing is evicted while clients are paused: they rely on the data not changing.
         // Nor while a file is loaded: a large key may have only some of its pieces.
         if self.fits(bytes_max)
-            || self.node.pause.current(now_ms).is_some()
+            || self.node.holds_own_writes(now_ms)
             || self.node.loading.is_shown()
         {
             return Room::Enough;
@@ -180,7 +180,7 @@ impl Evictor<'_> {
         view.know(known);
         // Checked with the slot locked: data written after new limits were confirmed must not be evicted by the old
         // ones.
-        if self.node.pause.current(now_ms).is_some() || !is_in_force(self.node, config) {
+        if self.node.holds_own_writes(now_ms) || !is_in_force(self.node, config) {
             return Some(false);
         }
         let entry = view.find(db, &key);

@@ -205,9 +205,8 @@ impl Evictor<'_> {
         /// Large values free pages by themselves: one may be enough.
         const BYTES_MAX: u64 = 64 << 10;
         let (node, now_ms) = (self.node, unix_ms());
-        let is_busy = node.loading.is_shown()
-            || node.loading.is_quiet()
-            || node.pause.current(now_ms).is_some();
+        let is_busy =
+            node.loading.is_shown() || node.loading.is_quiet() || node.holds_own_writes(now_ms);
         if is_busy || !can_evict(node, config) {
             return false;
         }

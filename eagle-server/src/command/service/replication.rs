@@ -45,8 +45,9 @@ impl Rounds {
         let is_due = now_s.saturating_sub(self.pinged_at_s) >= period_s;
         // A replica's stream is that of its primary, which has pings already. And during a FAILOVER the stream must
         // not grow, as its length has been announced.
-        let is_quiet =
-            node.following.is_replica() || node.pause.is_asked_by(PausedBy::Failover, unix_ms());
+        let is_quiet = node.pause.is_asked_by(PausedBy::Failover, unix_ms())
+            || node.is_demoted()
+            || node.following.is_replica();
         if node.replicas.follow() && is_due && !is_quiet {
             self.pinged_at_s = now_s;
             let mut ping = Vec::new();

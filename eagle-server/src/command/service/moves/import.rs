@@ -12,6 +12,9 @@ use eagle_cluster::moves::{Job, Phase};
 use eagle_cluster::state::Handover;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+const MARK_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Works on the job until it has ended, or the server shuts down.
 pub(super) fn run(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) {
@@ -49,6 +52,10 @@ pub(super) fn run(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) {
 
 /// Asks the source to pause and then to grant the slots, and begins to claim them. Their writers wait from then on.
 fn claim(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) -> Result<(), Failure> {
+    // Empty slots arrive without a write. Unless the stream shows their migration, a standby is loaded anew.
+    if node.config.added().load().archive.archive_mode {
+        node.mark_idle_stream(MARK_WAIT_MAX);
+    }
     safety::secure(node, cluster, job, Part::Keys)?;
     say(node, job, "REQUEST-PAUSE");
     wait_until(node, job, || Ok(job.phase() == Phase::Paused))?;
