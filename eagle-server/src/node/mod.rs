@@ -269,6 +269,12 @@ impl Node {
         self.pause.current(now_ms).is_some() || self.is_demoted()
     }
 
+    /// Whether the last snapshot has failed, or the append-only file or the pool cannot be written.
+    #[inline]
+    pub(crate) fn has_disk_trouble(&self) -> bool {
+        self.saving.is_troubled() || self.append_log.is_failing()
+    }
+
     /// Whether expired keys stay in the keyspace for now, though no client sees them: while clients are paused, on
     /// a replica, whose primary sends the deletions, and in `import-mode` and `standby-mode`, where a client does; and
     /// while the disk has no room for changes.

@@ -434,10 +434,6 @@ fn while_the_append_only_file_fails_no_write_runs() {
     wait_until("the file to fail", LONG, || {
         gated.client().info("aof_last_write_status") == "err"
     });
-    // The gate closes at the next periodic check.
-    wait_until("PING to be refused", LONG, || {
-        call(gated, "PING").error().is_some()
-    });
     assert_refused(&cluster, &["write"], "MISCONF");
 }
 

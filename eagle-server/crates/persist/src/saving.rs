@@ -199,13 +199,13 @@ impl Saving {
         self.trouble.load(Relaxed) & SNAPSHOT != 0
     }
 
-    /// Whether the last snapshot failed, or the append-only file or the pool cannot be written.
+    /// Whether the last snapshot failed, or another failure is recorded.
     #[inline]
     pub fn is_troubled(&self) -> bool {
         self.trouble.load(Relaxed) != 0
     }
 
-    /// Records whether the append-only file can be written.
+    /// Records whether the append-only file can be written. Kept for earlier releases: the server asks the file itself.
     pub fn note_log(&self, is_failing: bool) {
         self.set_trouble(LOG, is_failing);
     }

@@ -45,7 +45,7 @@ pub(super) fn admit(
         {
             return Err(Stop::Wait(flow));
         }
-    } else if batch.thread.node.saving.is_troubled()
+    } else if batch.thread.node.has_disk_trouble()
         && let Some(flow) = disk::wait_for_room(batch, session, request)
     {
         return Err(Stop::Wait(flow));
@@ -118,7 +118,7 @@ fn pass_gates_here(
     if config.memory.maxmemory != 0 {
         checks::memory_within_limit(batch, session, request)?;
     }
-    if node.saving.is_troubled() {
+    if node.has_disk_trouble() {
         checks::on_failing_disk(batch, request)?;
     }
     if config.replication.min_replicas_to_write != 0 {

@@ -342,7 +342,7 @@ impl ScriptHost<'_, '_> {
         }
         // A script that has written goes on, so that it is not cut in two.
         if entry.has(Flags::WRITE)
-            && cx.node.saving.is_troubled()
+            && cx.node.has_disk_trouble()
             && !(self.wrote || cx.session.is_primary)
             && let Some(error) = saving::write_refusal(cx.node, &cx.config)
         {

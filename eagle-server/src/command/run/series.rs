@@ -330,7 +330,7 @@ fn may_change(cx: &Context<'_>, key: &HashedKey<'_>) -> bool {
         && !keyspace.snapshot_is_on()
         && !node.slots_in_transfer.any()
         && (cx.session.is_primary || !node.following.is_replica() && !node.is_standby())
-        && !node.saving.is_troubled()
+        && !node.has_disk_trouble()
         && !(are_indexes_behind(node, &cx.config) && keyspace.journal_covers(key.key()))
 }
 

@@ -154,7 +154,6 @@ pub fn follow(node: &Arc<Node>) {
     let config = node.config.load();
     let log = &node.append_log;
     log.set_terms(terms(node, &config));
-    node.saving.note_log(log.is_failing());
     if node.loading.current().is_some() || node.saving.in_background() {
         return;
     }
