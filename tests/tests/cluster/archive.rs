@@ -278,6 +278,55 @@ fn the_stream_shows_a_migration_of_empty_slots() {
     assert!(marks.contains("owned=8000-16383 arriving=0-99 "), "{marks}");
 }
 
+/// Amid a MIGRATE both nodes have the key. COPY makes that moment last.
+#[test]
+fn a_key_in_transit_is_restored_once_as_its_owner_has_it() {
+    let folder = TempDir::new().unwrap();
+    let archive = text(folder.path());
+    let cluster = two_shards(Launch::eagledb());
+    let _archiver = start_archiver(&cluster.nodes[0], archive, &[]);
+    let [mut source, mut target] = [0, 1].map(|index| cluster.nodes[index].client());
+    must(
+        &mut source,
+        "MSET {b}stays 1 {b}both 2 {b}moved 3 {b}expires 4",
+    );
+    let slot = must(&mut source, "CLUSTER KEYSLOT b").int();
+    must(
+        &mut target,
+        &format!("CLUSTER SETSLOT {slot} IMPORTING {}", cluster.id(0)),
+    );
+    must(
+        &mut source,
+        &format!("CLUSTER SETSLOT {slot} MIGRATING {}", cluster.id(1)),
+    );
+    let port = cluster.nodes[1].port();
+    for rest in [
+        "{b}moved 0 60000",
+        "{b}both 0 60000 COPY",
+        "{b}expires 0 60000 COPY",
+    ] {
+        must(&mut source, &format!("MIGRATE 127.0.0.1 {port} {rest}"));
+    }
+    for line in [
+        "SET {b}both newer",
+        "DEBUG SET-ACTIVE-EXPIRE 0",
+        "PEXPIRE {b}expires 1",
+    ] {
+        must(&mut source, line);
+    }
+    let at = shown(wait_archived(&mut source));
+
+    let single = Launch::eagledb().start_alone();
+    let said = restore(&single, archive, &at, &["--match", "*both"]).success();
+    assert!(said.contains("Restored 1 key "), "{said}");
+    let said = restore(&single, archive, &at, &["--replace"]).success();
+    assert!(said.contains("Restored 3 keys"), "{said}");
+    let values = must(&mut single.client(), "MGET {b}stays {b}both {b}moved");
+    let values = Vec::from_iter(values.items().iter().map(|value| value.text()));
+    assert_eq!(values, ["1", "newer", "3"]);
+    assert_eq!(must(&mut single.client(), "DBSIZE").int(), 3);
+}
+
 #[test]
 fn indexes_functions_and_a_flushed_shard_reach_a_standby_cluster() {
     let folder = TempDir::new().unwrap();

@@ -106,7 +106,7 @@ pub fn replay(
         imports.extend(imported);
     }
     Ok(Replayed {
-        stored: Stored::of_instant(imports, files, pattern),
+        stored: Stored::of_instant(imports, files, pattern)?,
         places,
         folder,
     })
@@ -183,10 +183,6 @@ fn extract(
     };
     let imported =
         (!share.importing.is_empty()).then(|| StoredFile::survey(origin.clone(), wanted));
-    let owned = StoredFile {
-        origin,
-        slots: share.slots.clone(),
-        contents,
-    };
+    let owned = StoredFile::new(origin, share.slots.clone(), contents);
     Ok((owned, imported.transpose()?))
 }

@@ -83,7 +83,7 @@ impl InstantOptions {
         ));
         if plan.shares.iter().any(|share| !share.importing.is_empty()) {
             warn(
-                "slots were moving key by key then. A key in transit may be missing or counted twice if the nodes' clocks differed.",
+                "slots were moving key by key then. A key in transit may be missing if the nodes' clocks differed.",
             );
         }
         Ok(Some((replayed, extras)))

@@ -301,7 +301,7 @@ impl Restore {
             }
         }
         let evicted_before = evicted(targets)?;
-        let mode = if self.merge || stored.has_repetitions {
+        let mode = if self.merge {
             Mode::Overwrite
         } else {
             Mode::Add

@@ -10,7 +10,8 @@ use crate::waiting;
 use eagle_cluster::SlotSet;
 use eagle_core::text::human_bytes::human_bytes;
 use eagle_core::text::plain::plain;
-use eagle_rdb::reader::{AnyRecord, Reader};
+use eagle_rdb::reader::{AnyKey, AnyRecord, Reader};
+use std::collections::HashSet;
 use std::io::{self, Read};
 use std::path::Path;
 
@@ -27,8 +28,6 @@ pub struct Stored {
     is_of_one_instant: bool,
     /// Only the keys that match count.
     pub pattern: Option<Vec<u8>>,
-    /// A key may be in two files. The later one counts.
-    pub has_repetitions: bool,
 }
 
 pub struct StoredFile {
@@ -36,7 +35,12 @@ pub struct StoredFile {
     /// Keys of other slots in the file are not part of the backup.
     pub slots: SlotSet,
     pub contents: Contents,
+    /// The keys that count from another file instead.
+    superseded: HashSet<KeyName>,
 }
+
+/// A database and a key.
+type KeyName = (u64, Vec<u8>);
 
 impl Stored {
     /// Checks the backup in a folder, or a single RDB file. A backup that lacks slots is rejected, unless
@@ -59,7 +63,7 @@ impl Stored {
             }
             let slots = &SlotSet::full();
             let file = StoredFile::survey(origin, Wanted { slots, pattern })?;
-            return Ok(Stored::of_instant(Vec::new(), vec![file], pattern));
+            return Stored::of_instant(Vec::new(), vec![file], pattern);
         }
         let manifest = read_manifest(&named, path)?;
         let gaps = manifest.gaps();
@@ -80,26 +84,26 @@ impl Stored {
             gaps,
             is_of_one_instant: manifest.is_of_one_instant == Some(true),
             pattern: pattern.map(<[u8]>::to_vec),
-            has_repetitions: false,
         })
     }
 
     /// Files of one instant that have all slots. `imports` have keys of those slots too, which count unless `files` have them.
     pub fn of_instant(
-        mut imports: Vec<StoredFile>,
-        files: Vec<StoredFile>,
+        imports: Vec<StoredFile>,
+        mut files: Vec<StoredFile>,
         pattern: Option<&[u8]>,
-    ) -> Stored {
-        let has_repetitions = !imports.is_empty();
-        imports.extend(files);
-        Stored {
+    ) -> Result<Stored, Failure> {
+        for mut import in imports {
+            import.yield_to(&files, pattern)?;
+            files.push(import);
+        }
+        Ok(Stored {
             taken: None,
-            files: imports,
+            files,
             gaps: SlotSet::new(),
             is_of_one_instant: true,
             pattern: pattern.map(<[u8]>::to_vec),
-            has_repetitions,
-        }
+        })
     }
 
     pub fn contents(&self) -> impl Iterator<Item = &Contents> {
@@ -194,6 +198,15 @@ fn check_file(
 }
 
 impl StoredFile {
+    pub fn new(origin: Origin, slots: SlotSet, contents: Contents) -> StoredFile {
+        StoredFile {
+            origin,
+            slots,
+            contents,
+            superseded: HashSet::new(),
+        }
+    }
+
     /// Reads a file through, and checks it.
     pub fn survey(origin: Origin, wanted: Wanted<'_>) -> Result<StoredFile, Failure> {
         let (file, bytes) = origin.open()?;
@@ -203,14 +216,49 @@ impl StoredFile {
             || snapshot::survey(file, bytes, wanted, io::sink(), &tally),
         );
         waiting::go_on()?;
-        Ok(StoredFile {
-            contents: contents.map_err(|error| format!("{origin}: {error}"))?,
-            slots: wanted.slots.clone(),
-            origin,
+        let contents = contents.map_err(|error| format!("{origin}: {error}"))?;
+        Ok(StoredFile::new(origin, wanted.slots.clone(), contents))
+    }
+
+    /// Leaves out the keys that `others` have too. MIGRATE deletes a key only after the target has stored it.
+    fn yield_to(&mut self, others: &[StoredFile], pattern: Option<&[u8]>) -> Result<(), Failure> {
+        if self.contents.keys == 0 {
+            return Ok(());
+        }
+        let mut own = HashSet::new();
+        self.read_names(pattern, |name| own.extend([name]))?;
+        for other in others {
+            if self.slots.iter().any(|slot| other.slots.contains(slot)) {
+                other.read_names(pattern, |name| self.superseded.extend(own.take(&name)))?;
+            }
+        }
+        self.contents.keys -= self.superseded.len() as u64;
+        Ok(())
+    }
+
+    /// Visits the keys that count.
+    fn read_names(
+        &self,
+        pattern: Option<&[u8]>,
+        mut visit: impl FnMut(KeyName),
+    ) -> Result<(), Failure> {
+        let slots = &self.slots;
+        let wanted = Wanted { slots, pattern };
+        self.read(|record| {
+            if let AnyRecord::Key(key) = record
+                && wanted.has(&key.key)
+            {
+                visit((key.db, key.key.into_owned()));
+            }
+            waiting::go_on()
         })
     }
 
-    /// Visits all records, including the keys of other slots.
+    fn is_superseded(&self, key: &AnyKey<'_>) -> bool {
+        !self.superseded.is_empty() && self.superseded.contains(&(key.db, key.key.to_vec()))
+    }
+
+    /// Visits all records but superseded keys. That includes the keys of other slots.
     pub fn read<E: From<Failure>>(
         &self,
         mut visit: impl FnMut(AnyRecord<'_>) -> Result<(), E>,
@@ -218,6 +266,10 @@ impl StoredFile {
         let unreadable = |error| Failure::from(format!("{}: {error}", self.origin));
         let (input, _) = self.origin.open().map_err(Failure::from)?;
         let mut reader = Reader::begin(input, self.contents.bytes, true).map_err(unreadable)?;
+        let mut visit = |record: AnyRecord<'_>| match record {
+            AnyRecord::Key(key) if self.is_superseded(&key) => Ok(()),
+            record => visit(record),
+        };
         while let Some(visited) = reader.next_any(&mut visit).map_err(unreadable)? {
             visited?;
         }
