@@ -183,3 +183,32 @@ fn a_packet_of_reads_is_whole_if_one_needs_the_lock() {
     });
     assert_eq!(torn, [[0; READERS]; 3], "{lines:?}");
 }
+
+/// The writer finds no blocked client, and then waits for the slot while one blocks. That wait makes the slot shared.
+#[test]
+fn a_write_serves_a_client_that_blocked_while_it_waited_for_the_slot() {
+    let launch = Launch::eagledb().option("worker-threads", "2");
+    let server = start(launch.on_all_threads());
+    let (mut reader, mut writer) = (server.client(), server.client());
+    for round in 0..400 {
+        // A slot is soon shared only the first time.
+        let [list, large, target] =
+            ["list", "large", "target"].map(|key| format!("{{{round}}}{key}"));
+        let push = vec!["RPUSH", &list, "element"];
+        assert_eq!(writer.call(&push).int(), 1);
+        // The slow write keeps the slot locked until the reader blocks.
+        reader.send(&["SETRANGE", &large, "1000000", "x"]).unwrap();
+        reader.send(&["DEL", &large]).unwrap();
+        reader
+            .send(&[
+                "BLMOVEM", &list, &target, "LEFT", "RIGHT", "0", "EXACTLY", "2", "BULK",
+            ])
+            .unwrap();
+        reader.flush().unwrap();
+        (0..round % 5).for_each(|_| drop(writer.call(&["PING"])));
+        let info = writer.pipeline(&[push, vec!["INFO", "clients"]])[1].text();
+        assert!(info.contains("\nblocked_clients:0"), "{round}: {info}");
+        let [_, _, moved] = [(); 3].map(|()| reader.receive().unwrap());
+        assert_eq!(moved.items().len(), 2);
+    }
+}

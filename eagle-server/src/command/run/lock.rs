@@ -220,7 +220,14 @@ fn lock_alone<'b>(
         (Plan::Slot(_), Some(key))
             if may_share(node, request) && !keyspace.awaited().covers(key.key()) =>
         {
-            keyspace.try_lock_key(key, wait_max)?
+            let locks = keyspace.try_lock_key(key, wait_max)?;
+            // A client may have blocked meanwhile, and can only be served with the whole slot.
+            if locks.are_shared() && keyspace.awaited().covers(key.key()) {
+                drop(locks);
+                keyspace.try_lock(Access::Slots(&[key.slot()]), wait_max)?
+            } else {
+                locks
+            }
         }
         (Plan::Slots(slots), _)
             if slots.is_empty() && request.is(Traits::MAY_WRITE.with(Traits::LOCKS_LATE)) =>

@@ -37,8 +37,7 @@
 //!   unserved. Whoever comes with another of its keys waits for the claim, so a waiter is neither served twice nor
 //!   passed by. No slot is locked while a claim is held, and claims are taken one at a time.
 //! - *Timeout, CLIENT UNBLOCK or a lost connection against a served key.* All take the claim; the first one wins.
-//! - *Between commit and serving* other threads may take what was pushed; the waiters keep their places. In what
-//!   clients can tell apart this is the same as if they had come just before the push.
+//! - *Between commit and serving* the writer keeps its slots locked exclusively, so no other client sees the pushed element.
 //! - *Slots that leave.* Cron has all waiters looked at after the cluster's shape has changed, twice, as a command
 //!   that was admitted before the change may queue its client after the first look.
 //!
