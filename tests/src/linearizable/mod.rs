@@ -10,7 +10,7 @@
 //!
 //! - Transactions, scripts, and requests for one slot in one packet run without interruption.
 //! - A blocked client is served as part of the command that adds its element. The client that has waited longest
-//!   comes first.
+//!   comes first. Keys may expire before each client is served, as in Redis.
 //! - A client gets nothing after the server has closed its connection.
 //! - A key expires once, for all clients, at a moment allowed by its TTL and the clock.
 //! - All subscribers receive messages in the order in which they were published.

@@ -23,6 +23,8 @@ pub struct Model {
     pub(super) waiting: Vec<Waiting>,
     /// Keys that may serve blocked clients, because they have got something, in order.
     pub(super) ready: Vec<String>,
+    /// Those whose clients are being served. Keys that get something meanwhile (BLMOVE) come in the next round.
+    pub(super) round: Vec<String>,
     /// How many messages each subscriber has received.
     heard: Vec<usize>,
 }

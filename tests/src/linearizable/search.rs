@@ -61,6 +61,7 @@ pub(super) fn search(
     let mut first = State {
         done: vec![0; history.clients.len()],
         packet: None,
+        serving: None,
         model: Model::new(history.heard.len()),
     };
     first.pass_idle(history);
@@ -105,6 +106,8 @@ enum Step {
     End(usize),
     /// A key expires.
     Expire(String),
+    /// The next blocked client is served, by this moment.
+    Serve(Nanos),
 }
 
 impl Open {
@@ -112,10 +115,14 @@ impl Open {
         let (now, mut open) = state.open(history);
         let mut steps: Vec<Step> = state
             .model
-            .expiring(now)
+            .expiring(state.serving.unwrap_or(now))
             .cloned()
             .map(Step::Expire)
             .collect();
+        if let Some(until) = state.serving {
+            steps.push(Step::Serve(until));
+            return Open { state, steps };
+        }
         if let Some((client, _)) = state.packet {
             steps.push(Step::Run(client));
             return Open { state, steps };
@@ -142,6 +149,8 @@ pub(super) struct State {
     /// The client whose packet is running, and how many of its requests have run. Until the next one, only the expiry
     /// of a key may happen.
     packet: Option<(usize, usize)>,
+    /// While blocked clients are being served: the end of the operation that serves them. Then too, keys may only expire.
+    serving: Option<Nanos>,
     model: Model,
 }
 
@@ -167,7 +176,7 @@ impl State {
 
     /// Runs operations that change nothing as soon as their replies are possible. No other order is better.
     fn pass_idle(&mut self, history: &History) {
-        while self.packet.is_none() {
+        while self.packet.is_none() && self.serving.is_none() {
             let (_, open) = self.open(history);
             let mut idle = open.into_iter().filter(|(_, op)| op.is_idle());
             let passed = idle.find(|(_, op)| match op.action.is_read() {
@@ -186,7 +195,7 @@ impl State {
     /// practically never have the same hash.
     fn digest(&self) -> (Vec<usize>, u64) {
         let mut hasher = DefaultHasher::new();
-        (self.packet, &self.model).hash(&mut hasher);
+        (self.packet, self.serving, &self.model).hash(&mut hasher);
         (self.done.clone(), hasher.finish())
     }
 
@@ -200,6 +209,18 @@ impl State {
             Step::End(client) => {
                 let op = &history.clients[*client][self.done[*client]];
                 self.without(*client, op)
+            }
+            Step::Serve(until) => {
+                let mut state = self.clone();
+                if let Some((client, reply)) = state.model.serve_next() {
+                    let op = &history.clients[client][state.done[client]];
+                    if !is_told(op, &reply) {
+                        return None;
+                    }
+                    state.done[client] += 1;
+                }
+                state.look_for_waiters(*until);
+                Some(state)
             }
             Step::Expire(key) => {
                 let mut state = self.clone();
@@ -236,7 +257,6 @@ impl State {
                         return None;
                     }
                     state.done[client] += 1;
-                    state.serve(history)?;
                 }
                 // It blocks, so nothing has happened yet.
                 None => return Some(state),
@@ -250,29 +270,25 @@ impl State {
                 let is_last = at + 1 == op.action.commands().len();
                 state.packet = (!is_last).then_some((client, at + 1));
                 state.done[client] += usize::from(is_last);
-                state.serve(history)?;
             }
             Action::Transaction(_) | Action::Script(_) => {
                 if !state.model.run_all(op, &history.heard) {
                     return None;
                 }
-                state.serve(history)?;
                 state.done[client] += 1;
             }
         }
+        state.look_for_waiters(op.end);
         Some(state)
     }
 
-    /// Serves blocked clients; `None` if that contradicts a reply.
-    fn serve(&mut self, history: &History) -> Option<()> {
-        for (client, reply) in self.model.serve() {
-            let op = &history.clients[client][self.done[client]];
-            if !is_told(op, &reply) {
-                return None;
-            }
-            self.done[client] += 1;
+    /// Decides whether the next step serves a blocked client.
+    fn look_for_waiters(&mut self, until: Nanos) {
+        self.serving = self.model.may_serve().then_some(until);
+        if self.serving.is_none() {
+            self.model.round.clear();
+            self.model.ready.clear();
         }
-        Some(())
     }
 }
 

@@ -92,26 +92,28 @@ impl Model {
         reply
     }
 
-    /// Serves the clients blocked on keys that have got something. Returns the replies.
-    pub(super) fn serve(&mut self) -> Vec<(usize, Reply)> {
-        let mut served = Vec::new();
-        while !self.ready.is_empty() {
-            // Keys that get something by serving a client (BLMOVE) come in the next round.
-            for key in std::mem::take(&mut self.ready) {
-                let mut at = 0;
-                while at < self.waiting.len() {
-                    let waiting = self.waiting[at].clone();
-                    let is_for_key = waiting.wish.keys().contains(&key);
-                    match is_for_key.then(|| waiting.wish.take(self, &key)).flatten() {
-                        Some(reply) => {
-                            self.waiting.remove(at);
-                            served.push((waiting.client, reply));
-                        }
-                        None => at += 1,
-                    }
+    /// Whether a client is blocked on a key that has got something.
+    pub(super) fn may_serve(&self) -> bool {
+        let mut awaited = self.waiting.iter().flat_map(|waiting| waiting.wish.keys());
+        awaited.any(|key| self.round.contains(key) || self.ready.contains(key))
+    }
+
+    /// Serves the next such client. Returns it with its reply.
+    pub(super) fn serve_next(&mut self) -> Option<(usize, Reply)> {
+        loop {
+            if self.round.is_empty() {
+                self.round = std::mem::take(&mut self.ready);
+            }
+            let key = self.round.first()?.clone();
+            for at in 0..self.waiting.len() {
+                let wish = self.waiting[at].wish.clone();
+                if wish.keys().contains(&key)
+                    && let Some(reply) = wish.take(self, &key)
+                {
+                    return Some((self.waiting.remove(at).client, reply));
                 }
             }
+            self.round.remove(0);
         }
-        served
     }
 }

@@ -180,6 +180,15 @@ fn a_packet_a_transaction_or_a_script_with_another_client_in_between() {
 }
 
 #[test]
+fn a_key_that_expires_between_a_push_and_the_pop_of_a_blocked_client() {
+    let set = |ttl| format!("0, 0, 1: multi|RPUSH b x; RPUSH b y; PEXPIRE b {ttl} -> :1; :2; :1");
+    let waits = "1, 0, 20: wait|BLMOVE a b LEFT RIGHT 0 -> x";
+    let pushes = "2, 9, 11: packet|LMOVE b a LEFT RIGHT; LRANGE b 0 -1 -> x; [x]";
+    right(&[&set(10), waits, pushes]);
+    faulty(&[&set(16), waits, pushes]);
+}
+
+#[test]
 fn an_expired_key_that_comes_back() {
     let set = "0, 0, 1: SET k v PX 10 -> OK";
     right(&[set, "1, 5, 20: PERSIST k -> :1", "2, 40, 41: GET k -> v"]);
