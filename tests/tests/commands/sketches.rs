@@ -56,6 +56,8 @@ fn valkeys_dialect_creates_filters_of_its_own_family() {
             .contains("module:name=bf,ver=10000,")
     );
     must(&mut client, "HELLO 3");
+    // The filter for one item has 24 bits. One of 40 random seeds would make its second item a false positive.
+    must(&mut client, "CONFIG SET bf.bloom-use-random-seed no");
     assert_replies(
         &mut client,
         &[
