@@ -141,10 +141,11 @@ impl Bucket {
         // Each service also takes its port plus 10000, as a cluster node does.
         let ports: Vec<Port> = (0..4).map(|_| Port::claim()).collect();
         let [master, volume, filer, store] = [0, 1, 2, 3].map(|at| ports[at].number());
+        // With an idle timeout, SeaweedFS sometimes closes a connection only after that time, and the proxy waits for the close.
         let options = format!(
             "server -dir=. -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -master.port={master} -volume.port={volume} \
              -filer.port={filer} -s3 -s3.port={store} -s3.port.iceberg=0 -s3.config=s3.json -master.volumeSizeLimitMB=1024 \
-             -volume.max=20 -volume.minFreeSpace=0 -filer.localSocket=filer.sock -s3.localSocket=s3.sock"
+             -volume.max=20 -volume.minFreeSpace=0 -filer.localSocket=filer.sock -s3.localSocket=s3.sock -s3.idleTimeout=0"
         );
         let process = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "--"])
