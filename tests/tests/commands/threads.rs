@@ -103,6 +103,28 @@ fn a_script_that_never_ends_holds_up_no_other_client() {
     }
 }
 
+#[test]
+fn a_blocked_move_is_served_when_a_script_releases_its_destination() {
+    let server = launch().start();
+    let [mut runs, mut writes, mut moves] = clients(&server);
+    send(&mut moves, &["BLMOVE", "from", "to", "LEFT", "LEFT", "0"]);
+    wait_until("the client to block", PATIENCE, || {
+        writes.info("blocked_clients") == "1"
+    });
+    let until_told = "redis.log(redis.LOG_WARNING, 'has begun') while redis.call('PUBSUB', 'NUMPAT') == 0 do end";
+    send(&mut runs, &["EVAL", until_told, "1", "to"]);
+    wait_until("the script to begin", PATIENCE, || {
+        server.log().contains("has begun")
+    });
+    writes.call(&["RPUSH", "from", "first", "second"]);
+    assert_eq!(writes.call(&["LPOP", "from"]).text(), "first");
+    writes.call(&["PSUBSCRIBE", "end"]);
+    assert!(runs.receive().unwrap().is_nil());
+    assert_eq!(moves.receive().unwrap().text(), "second");
+    assert_eq!(moves.call(&["LPOP", "to"]).text(), "second");
+    assert_eq!(moves.call(&["DBSIZE"]).int(), 0);
+}
+
 /// The thread finds three clients ready at once. When the script begins, the reply to the first is not sent yet, and the
 /// request of the last is not read yet.
 #[test]

@@ -38,6 +38,7 @@
 //!   passed by. No slot is locked while a claim is held, and claims are taken one at a time.
 //! - *Timeout, CLIENT UNBLOCK or a lost connection against a served key.* All take the claim; the first one wins.
 //! - *Between commit and serving* the writer keeps its slots locked exclusively, so no other client sees the pushed element.
+//!   The wait for a waiter's second slot has a limit, as that slot's holder may wait for the writer. After it the key is posted.
 //! - *Slots that leave.* Cron has all waiters looked at after the cluster's shape has changed, twice, as a command
 //!   that was admitted before the change may queue its client after the first look.
 //!
