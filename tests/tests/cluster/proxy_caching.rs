@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use eagledb_tests::{Client, Cluster, KEYS_OF_ALL, Launch, Reply};
+use eagledb_tests::{Client, Cluster, KEYS_OF_ALL, Launch, Reply, wait_until};
 
 const WAIT: Duration = Duration::from_secs(15);
 
@@ -108,6 +108,46 @@ fn copies_of_keys_of_any_node_are_invalidated() {
                 others[0].call(&["DEL", key]);
                 caching.wait_until_told();
             }
+        }
+    }
+}
+
+/// Each node listens to the others, and must not pass their invalidations back to them.
+#[test]
+fn clients_at_all_nodes_are_told_once_of_each_change() {
+    const ALL_ON: &str =
+        "cluster-lossless yes\nappendonly yes\nmaxmemory 100mb\nnotify-keyspace-events KEA\n";
+    for settings in ["", ALL_ON] {
+        let launch = Launch::eagledb().config_file(settings);
+        let cluster =
+            Cluster::create(vec![launch.option("cluster-routing", "proxy"); 3]).without_failures();
+        let mut writer = cluster.nodes[0].client();
+        let read_all = [&["MGET"], &KEYS_OF_ALL[..]].concat();
+        wait_until("all shards to serve", WAIT, || {
+            writer.call(&read_all).error().is_none()
+        });
+        let mut clients = Vec::from_iter(cluster.nodes.iter().map(|node| {
+            let mut caching = Caching::new(node.client(), &["BCAST"], "");
+            assert_eq!(caching.call(&read_all).items().len(), 3);
+            caching.client
+        }));
+        let mut assert_told = |key: Option<&str>| {
+            for client in &mut clients {
+                let message = client.receive_within(WAIT).expect("it is told");
+                let keys = &message.items()[1];
+                let told =
+                    (!keys.is_nil()).then(|| Vec::from_iter(keys.items().iter().map(Reply::text)));
+                assert_eq!(told, key.map(|key| vec![key.to_owned()]));
+            }
+        };
+        for number in 0..60 {
+            if number == 30 {
+                writer.call(&["FLUSHALL"]).ok();
+                cluster.nodes.iter().for_each(|_| assert_told(None));
+            }
+            let key = number.to_string();
+            writer.call(&["SET", &key, "new"]).ok();
+            assert_told(Some(&key));
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::command::request::event::{CacheNote, Events};
 use crate::command::request::spec::Flags;
 use crate::node::{Node, OwnInvalidations, Thread};
 use crate::session::{CachingFlags, ClientInfo, Session};
-use crate::tracking::{Author, Maker, PrefixList, TurnChanges};
+use crate::tracking::{Author, Delivery, Maker, PrefixList, TurnChanges};
 use eagle_core::store::Committed;
 use std::cell::RefCell;
 
@@ -105,8 +105,22 @@ pub(in crate::command) fn tell_caches(
 }
 
 /// Tells clients that keys of another node have changed; `None` if any may have.
+///
+/// In broadcast mode only clients that use forwarding are told. The relays of other nodes use that mode without forwarding, and two
+/// relays would pass an invalidation back and forth for ever.
 pub(in crate::command) fn tell_of_elsewhere(node: &Node, keys: Option<&[&[u8]]>) {
-    node.tell_caches(|tracking, to| {
+    let is_told = |client: &ClientInfo| {
+        !client.caching.flags().has(CachingFlags::BCAST) || node.caching_clients.has(client)
+    };
+    node.tell_caches(|tracking, to_all| {
+        let to = &Delivery {
+            clients: to_all.clients,
+            send: &|addressee, message| {
+                if is_told(addressee.tracker) {
+                    (to_all.send)(addressee, message);
+                }
+            },
+        };
         let Some(keys) = keys else {
             return tracking.invalidate_all(None, to);
         };
