@@ -218,6 +218,9 @@ impl Background {
     /// Starts the threads of [`memory_bound`] and [`pool_disk`], and that of the search indexes,
     /// which must already run while a file is being loaded.
     pub fn keep_memory(node: &Arc<Node>) -> std::io::Result<Background> {
+        // A query may come before the thread of the indexes has run.
+        let limit = node.search_limit();
+        node.indexes().memory.set_limit(&node.keyspace, limit);
         let jobs: [(&str, Job); 3] = [
             ("memory", |node, stop| memory_bound::run(node, stop)),
             ("disk", |node, stop| pool_disk::run(node, stop)),

@@ -82,7 +82,6 @@ pub(crate) struct Jobs<'n> {
 impl Jobs<'_> {
     /// Runs until `stop` is set, and the thread is unparked. A server that never has an index starts no further thread.
     pub(crate) fn run(self) {
-        self.follow_limit();
         while !self.keyspace.journal_is_on() && self.keyspace.index_parts().is_empty() {
             if self.stop.load(Relaxed) {
                 return;

@@ -17,7 +17,7 @@ const MIB: u64 = 1 << 20;
 pub(crate) struct Limit {
     /// 0 sets no limit.
     pub maxmemory: u64,
-    /// False on a replica that keeps all data of its primary. The sizes of its work are bounded all the same.
+    /// False on a replica or standby that keeps all data of its source. The sizes of its work are bounded all the same.
     pub bounds_data: bool,
 }
 
@@ -122,7 +122,7 @@ impl Memory {
         self.counts.lock().limit
     }
 
-    pub(super) fn set_limit(&self, keyspace: &Keyspace, limit: Limit) {
+    pub(crate) fn set_limit(&self, keyspace: &Keyspace, limit: Limit) {
         self.change(|counts| counts.limit = limit);
         let room = limit.share(1, 0).saturating_sub(keyspace.used_bytes());
         eagle_budget::limit_queries(room, limit.share(16, 16 * MIB));
