@@ -204,13 +204,19 @@ impl Node {
         &self.services().indexes
     }
 
+    /// Whether the node keeps all data of its source, even above `maxmemory`.
+    #[inline]
+    pub(crate) fn ignores_maxmemory(&self, config: &Config) -> bool {
+        self.following.is_replica() && config.replication.replica_ignore_maxmemory
+            || self.is_standby()
+    }
+
     /// `maxmemory`, as it applies to search.
     pub(crate) fn search_limit(&self) -> crate::indexing::Limit {
         let config = self.config.load();
         crate::indexing::Limit {
             maxmemory: config.memory.maxmemory,
-            bounds_data: !(self.following.is_replica()
-                && config.replication.replica_ignore_maxmemory),
+            bounds_data: !self.ignores_maxmemory(&config),
         }
     }
 

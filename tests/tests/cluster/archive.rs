@@ -439,11 +439,10 @@ fn a_standby_and_a_restore_work_with_forwarding_lossless_failover_maxmemory_and_
     for key in 0..150 {
         must(&mut client, &format!("DEL {key}"));
     }
+    let refused = shop(&second).call(&["SET", "a", "1"]);
     assert!(
-        shop(&second)
-            .call(&["SET", "a", "1"])
-            .expect_error()
-            .starts_with("READONLY")
+        refused.expect_error().starts_with("READONLY"),
+        "{refused:?}"
     );
     let (port, old) = (second.nodes[1].port().to_string(), first.nodes[1].address());
     let promote = ["standby", "promote", archive, "-p", &port, "--from", &old];

@@ -1,7 +1,8 @@
-//! Clients that wait while their node becomes a replica: what they are told, as by redis-server 7.0.15.
+//! The replies to clients whose node changes its role, as of redis-server 7.0.15.
 
 use std::time::Duration;
 
+use eagledb_tests::replicas::follow;
 use eagledb_tests::{Client, Cluster, KEYS_OF_ALL, Kind, Launch, Server, wait_until};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -122,5 +123,32 @@ fn wait_for_replicas_of_other_nodes_can_be_ended() {
             _ => assert!(reply.expect_error().starts_with("UNBLOCKED")),
         }
         assert_eq!(client.call(&["PING"]).text(), "PONG");
+    }
+}
+
+#[test]
+fn scripts_of_a_replica_ignore_maxmemory_as_its_commands_do() {
+    let writes = [
+        vec!["SET", "key", "1"],
+        vec!["EVAL", "return redis.call('SET', 'key', 1)", "0"],
+        vec!["EVAL", "#!lua\nreturn redis.call('SET', 'key', 1)", "0"],
+    ];
+    for kind in [Kind::EagleDb, Kind::Redis] {
+        let launch = Launch::of(kind).option("repl-diskless-sync-delay", "0");
+        let primary = launch.clone().start();
+        let replica = launch.option("replica-read-only", "no").start();
+        follow(&replica, &primary);
+        let mut client = replica.client();
+        client.call(&["CONFIG", "SET", "maxmemory", "1"]).ok();
+        for reply in client.pipeline(&writes) {
+            assert_eq!(reply.error(), None, "{kind:?}");
+        }
+        client.call(&["REPLICAOF", "NO", "ONE"]).ok();
+        for reply in client.pipeline(&writes) {
+            assert!(
+                reply.expect_error().starts_with("OOM"),
+                "{kind:?}: {reply:?}"
+            );
+        }
     }
 }

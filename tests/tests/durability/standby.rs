@@ -85,6 +85,46 @@ fn a_standby_refuses_every_way_to_write() {
 }
 
 #[test]
+fn maxmemory_applies_to_a_standby_only_after_its_promotion() {
+    let folder = TempDir::new().unwrap();
+    let (server, archive) = (Launch::eagledb().start(), text(folder.path()));
+    let mut client = server.client();
+    // A new index may exceed `maxmemory` by 16 MiB.
+    let value = "x".repeat(1 << 20);
+    for key in 0..20 {
+        client.call(&["SET", &key.to_string(), &value]).ok();
+    }
+    must(&mut client, "HSET doc t word");
+    must(&mut client, "FT.CREATE early SCHEMA t TEXT");
+    let _archiver = start_archiver(&server, archive, &[]);
+    let second = standby().option("maxmemory", "1mb").start();
+    let mut follower = start_follower(&second, archive, &[]);
+    follower.wait_said("The standby has");
+    let mut copy = second.client();
+    must(&mut client, "FT.CREATE late SCHEMA t TEXT");
+    wait_applied(&mut copy);
+
+    let search = "FT.SEARCH late word";
+    assert_eq!(must(&mut copy, search), must(&mut client, search));
+    for line in ["MULTI", "HGET doc t", "EXEC"] {
+        assert_eq!(must(&mut copy, line), must(&mut client, line));
+    }
+    let script = "#!lua\nreturn redis.call('SET', 'key', 1)";
+    let writes = [vec!["SET", "key", "1"], vec!["EVAL", script, "0"]];
+    for reply in copy.pipeline(&writes) {
+        assert!(reply.expect_error().starts_with("READONLY"), "{reply:?}");
+    }
+    let health = must(&mut copy, "INFO health").text();
+    assert!(!health.contains("maxmemory"), "{health}");
+
+    promote(&second, archive, &["--from", &server.address()]).success();
+    for reply in copy.pipeline(&writes) {
+        assert!(reply.expect_error().starts_with("OOM"), "{reply:?}");
+    }
+    assert_same(&facts([client]), &facts([copy]));
+}
+
+#[test]
 fn a_server_that_is_no_standby_is_not_overwritten() {
     let folder = TempDir::new().unwrap();
     let (server, archive) = (Launch::eagledb().start(), text(folder.path()));

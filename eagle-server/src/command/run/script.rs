@@ -206,6 +206,7 @@ fn is_out_of_memory(cx: &Context<'_>) -> bool {
     max != 0
         && !cx.session.is_primary
         && cx.node.bounded_bytes() > max
+        && !cx.node.ignores_maxmemory(&cx.config)
         && !crate::command::service::evict::can_evict(cx.node, &cx.config)
 }
 

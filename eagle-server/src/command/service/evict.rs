@@ -53,7 +53,7 @@ impl Evictor<'_> {
         if memory.maxmemory == 0 {
             return Room::Enough;
         }
-        if self.node.following.is_replica() && config.replication.replica_ignore_maxmemory {
+        if self.node.ignores_maxmemory(config) {
             return Room::Enough;
         }
         // Client memory is measured only once: clients are sent invalidations for evicted keys, so it grows with each.
@@ -68,8 +68,7 @@ impl Evictor<'_> {
         {
             return Room::Enough;
         }
-        let is_copy = memory.import_mode || self.node.is_standby();
-        if memory.maxmemory_policy == EvictionPolicy::NoEviction || is_copy {
+        if memory.maxmemory_policy == EvictionPolicy::NoEviction || memory.import_mode {
             return self.free_deleted(bytes_max);
         }
         let started = Instant::now();
@@ -274,8 +273,7 @@ pub fn can_evict(node: &Node, config: &Config) -> bool {
     config.memory.maxmemory != 0
         && policy != EvictionPolicy::NoEviction
         && !config.memory.import_mode
-        && !node.is_standby()
-        && !(node.following.is_replica() && config.replication.replica_ignore_maxmemory)
+        && !node.ignores_maxmemory(config)
         && (0..config.databases() as u8).any(has_keys)
 }
 

@@ -91,9 +91,7 @@ pub(super) fn disk(case: &Case<'_>) -> Option<Finding> {
 
 fn maxmemory_in_force(case: &Case<'_>) -> Option<u64> {
     let config = case.config;
-    let is_ignored =
-        case.node.following.is_replica() && config.replication.replica_ignore_maxmemory;
-    Some(config.memory.maxmemory).filter(|max| *max != 0 && !is_ignored)
+    Some(config.memory.maxmemory).filter(|max| *max != 0 && !case.node.ignores_maxmemory(config))
 }
 
 /// A cache at its limit is well, as long as it has keys that it may evict.
