@@ -27,8 +27,12 @@ const ARCHIVE: Command = Command::new(
     "archive",
     -2,
     help,
-    Docs::new("server", "7.0.0", "A container for archive commands")
-        .complexity("Depends on subcommand."),
+    Docs::new(
+        "server",
+        "7.0.0",
+        "Exchange writes and progress with an archiver or a standby",
+    )
+    .complexity("Each subcommand has its own cost"),
 )
 .subcommands(&[&APPLY, &HELP, &READ, &REPORT])
 .is(Traits::LEAVES_NAMESPACE);
@@ -40,7 +44,7 @@ const READ: Command = Command::new(
     4,
     read,
     Docs::new("server", "7.0.0", "Read a part of the replication backlog")
-        .complexity("O(N) where N is the number of bytes")
+        .complexity("O(N) for N bytes in the reply")
         .syntax("offset:string count:integer"),
 )
 .flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_MULTI])

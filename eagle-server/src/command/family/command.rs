@@ -28,8 +28,12 @@ const COMMAND: Command = row(
     "command",
     -1,
     all,
-    Docs::new("server", "2.8.13", "Get array of Redis command details")
-        .complexity("O(N) where N is the total number of Redis commands"),
+    Docs::new(
+        "server",
+        "2.8.13",
+        "Describe the commands that this server knows",
+    )
+    .complexity("O(N) for N rows of the command table"),
 )
 .tips(NONDETERMINISTIC)
 .subcommands(&[
@@ -55,7 +59,12 @@ const COUNT: Command = row(
     "count",
     2,
     count,
-    Docs::new("server", "2.8.13", "Get total number of Redis commands").complexity("O(1)"),
+    Docs::new(
+        "server",
+        "2.8.13",
+        "Count the commands that this server knows",
+    )
+    .complexity("O(1)"),
 );
 
 fn count(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
@@ -70,14 +79,11 @@ const INFO: Command = row(
     Docs::new(
         "server",
         "2.8.13",
-        "Get array of specific Redis command details, or all when no argument is given.",
+        "Show the arity, flags and key positions of commands",
     )
-    .complexity("O(N) where N is the number of commands to look up")
+    .complexity("O(N) for N commands in the reply")
     .syntax("[command-name ...]")
-    .history(&[(
-        "7.0.0",
-        "Allowed to be called with no argument to get info on all commands.",
-    )]),
+    .history(&[("7.0.0", "Without a name, it describes every command.")]),
 )
 .tips(NONDETERMINISTIC);
 
@@ -103,9 +109,9 @@ const DOCS: Command = row(
     Docs::new(
         "server",
         "7.0.0",
-        "Get array of specific Redis command documentation",
+        "Show the purpose, cost and syntax of commands",
     )
-    .complexity("O(N) where N is the number of commands to look up")
+    .complexity("O(N) for N commands in the reply")
     .syntax("[command-name ...]"),
 )
 .tips(NONDETERMINISTIC);
@@ -131,9 +137,13 @@ const LIST: Command = row(
     "list",
     -2,
     list,
-    Docs::new("server", "7.0.0", "Get an array of Redis command names")
-        .complexity("O(N) where N is the total number of Redis commands")
-        .syntax("[FILTERBY filterby=<MODULE module-name | ACLCAT category | PATTERN pattern>]"),
+    Docs::new(
+        "server",
+        "7.0.0",
+        "Name all commands, or those of a module, category or pattern",
+    )
+    .complexity("O(N) for N rows of the command table")
+    .syntax("[FILTERBY filterby=<MODULE module-name | ACLCAT category | PATTERN pattern>]"),
 )
 .tips(NONDETERMINISTIC);
 
@@ -190,12 +200,8 @@ const GETKEYS: Command = row(
     "getkeys",
     -4,
     key_names,
-    Docs::new(
-        "server",
-        "2.8.13",
-        "Extract keys given a full Redis command",
-    )
-    .complexity("O(N) where N is the number of arguments to the command"),
+    Docs::new("server", "2.8.13", "Tell which words of a request are keys")
+        .complexity("O(N) for a request of N words"),
 );
 
 fn key_names(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
@@ -216,9 +222,9 @@ const GETKEYSANDFLAGS: Command = row(
     Docs::new(
         "server",
         "7.0.0",
-        "Extract keys and access flags given a full Redis command",
+        "Tell which words of a request are keys, and how it uses each",
     )
-    .complexity("O(N) where N is the number of arguments to the command"),
+    .complexity("O(N) for a request of N words"),
 );
 
 fn keys_with_flags(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
@@ -269,22 +275,18 @@ const HELP: Command = help_row("server", "5.0.0", help).family(Categories::CONNE
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[
         "(no subcommand)",
-        "    Return details about all Redis commands.",
+        "    Do the same as INFO without a name.",
         "COUNT",
-        "    Return the total number of commands in this Redis server.",
+        "    Count the commands that this server knows.",
         "LIST",
-        "    Return a list of all commands in this Redis server.",
+        "    Name all commands and subcommands.",
         "INFO [<command-name> ...]",
-        "    Return details about multiple Redis commands.",
-        "    If no command names are given, documentation details for all",
-        "    commands are returned.",
+        "    Show the arity, flags and key positions of these commands, or of all.",
         "DOCS [<command-name> ...]",
-        "    Return documentation details about multiple Redis commands.",
-        "    If no command names are given, documentation details for all",
-        "    commands are returned.",
+        "    Show the purpose, cost and syntax of these commands, or of all.",
         "GETKEYS <full-command>",
-        "    Return the keys from a full Redis command.",
+        "    Tell which words of a request are keys.",
         "GETKEYSANDFLAGS <full-command>",
-        "    Return the keys and the access flags from a full Redis command.",
+        "    Tell which words of a request are keys, and how it uses each.",
     ])
 }

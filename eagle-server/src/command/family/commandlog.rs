@@ -25,8 +25,8 @@ const COMMANDLOG: Command = Command::new(
     -2,
     help,
     docs(
-        "The logs of slow commands, large requests and large replies",
-        "Depends on subcommand.",
+        "Inspect the logs of slow commands, large requests and large replies",
+        "Each subcommand has its own cost",
     ),
 )
 .subcommands(&[&GET, &HELP, &LEN, &RESET])
@@ -54,7 +54,7 @@ const GET: Command = Command::new(
     get,
     docs(
         "Show the newest entries of a log",
-        "O(N) for N entries shown",
+        "O(N) for N entries in the reply",
     )
     .syntax("count type=<SLOW | LARGE-REQUEST | LARGE-REPLY>"),
 )
@@ -90,7 +90,8 @@ const RESET: Command = Command::new(
     "reset",
     3,
     reset,
-    docs("Empty a log", "O(N) for N entries").syntax("type=<SLOW | LARGE-REQUEST | LARGE-REPLY>"),
+    docs("Empty a log", "O(N) for N logged entries")
+        .syntax("type=<SLOW | LARGE-REQUEST | LARGE-REPLY>"),
 )
 .flags(ADMIN)
 .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"]);
@@ -100,8 +101,13 @@ fn reset(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     cx.reply_ok()
 }
 
-const HELP: Command = Command::new("help", 2, help, docs("Describe the subcommands", "O(1)"))
-    .flags(&[Flags::LOADING, Flags::STALE]);
+const HELP: Command = Command::new(
+    "help",
+    2,
+    help,
+    docs("List the subcommands with their syntax", "O(1)"),
+)
+.flags(&[Flags::LOADING, Flags::STALE]);
 
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[

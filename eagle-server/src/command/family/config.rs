@@ -25,9 +25,9 @@ const CONFIG: Command = Command::new(
     Docs::new(
         "server",
         "2.0.0",
-        "A container for server configuration commands",
+        "Read, change and save the settings of the server",
     )
-    .complexity("Depends on subcommand."),
+    .complexity("Each subcommand has its own cost"),
 )
 .subcommands(&[&GET, &HELP, &RESETSTAT, &REWRITE, &SET])
 .is(Traits::OF_SERVER);
@@ -37,13 +37,13 @@ const HELP: Command = help_row("server", "5.0.0", help);
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[
         "GET <pattern>",
-        "    Return parameters matching the glob-like <pattern> and their values.",
+        "    Read the directives whose names match patterns.",
         "SET <directive> <value>",
-        "    Set the configuration <directive> to <value>.",
+        "    Change directives while the server runs, all or none.",
         "RESETSTAT",
-        "    Reset statistics reported by the INFO command.",
+        "    Set the counters of the server back to zero.",
         "REWRITE",
-        "    Rewrite the configuration file.",
+        "    Save the present settings in the file that the server started with.",
     ])
 }
 
@@ -55,14 +55,11 @@ const GET: Command = admin(
     Docs::new(
         "server",
         "2.0.0",
-        "Get the values of configuration parameters",
+        "Read the directives whose names match patterns",
     )
-    .complexity("O(N) when N is the number of configuration parameters provided")
+    .complexity("O(P * N) for P patterns and N directives")
     .syntax("<parameter ...>")
-    .history(&[(
-        "7.0.0",
-        "Added the ability to pass multiple pattern parameters in one call",
-    )]),
+    .history(&[("7.0.0", "Takes several patterns.")]),
 );
 
 fn get(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
@@ -85,14 +82,11 @@ const SET: Command = admin(
     Docs::new(
         "server",
         "2.0.0",
-        "Set configuration parameters to the given values",
+        "Change directives while the server runs, all or none",
     )
-    .complexity("O(N) when N is the number of configuration parameters provided")
+    .complexity("O(N) for N directives")
     .syntax("parameter value [parameter value ...]")
-    .history(&[(
-        "7.0.0",
-        "Added the ability to set multiple parameters in one call.",
-    )]),
+    .history(&[("7.0.0", "Takes several directives.")]),
 )
 .secretive()
 .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"]);
@@ -175,7 +169,12 @@ const RESETSTAT: Command = admin(
     "resetstat",
     2,
     reset_statistics,
-    Docs::new("server", "2.0.0", "Reset the stats returned by INFO").complexity("O(1)"),
+    Docs::new(
+        "server",
+        "2.0.0",
+        "Set the counters of the server back to zero",
+    )
+    .complexity("O(1)"),
 );
 
 fn reset_statistics(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
@@ -211,9 +210,9 @@ const REWRITE: Command = admin(
     Docs::new(
         "server",
         "2.8.0",
-        "Rewrite the configuration file with the in memory configuration",
+        "Save the present settings in the file that the server started with",
     )
-    .complexity("O(1)"),
+    .complexity("O(N) for N lines and directives"),
 );
 
 fn rewrite(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {

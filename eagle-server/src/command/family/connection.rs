@@ -33,7 +33,7 @@ const PING: Command = Command::new(
     "ping",
     -1,
     ping,
-    Docs::new("connection", "1.0.0", "Ping the server")
+    Docs::new("connection", "1.0.0", "Check that the server answers")
         .complexity("O(1)")
         .syntax("[message]"),
 )
@@ -74,7 +74,7 @@ const ECHO: Command = Command::new(
     "echo",
     2,
     echo,
-    Docs::new("connection", "1.0.0", "Echo the given string")
+    Docs::new("connection", "1.0.0", "Reply with the argument")
         .complexity("O(1)")
         .syntax("message"),
 )
@@ -95,7 +95,7 @@ const SELECT: Command = Command::new(
     Docs::new(
         "connection",
         "1.0.0",
-        "Change the selected database for the current connection",
+        "Switch this connection to another database",
     )
     .complexity("O(1)")
     .syntax("index"),
@@ -128,7 +128,12 @@ const QUIT: Command = Command::new(
     "quit",
     -1,
     quit,
-    Docs::new("connection", "1.0.0", "Close the connection").complexity("O(1)"),
+    Docs::new(
+        "connection",
+        "1.0.0",
+        "Disconnect after the pending replies",
+    )
+    .complexity("O(1)"),
 )
 .flags(OPEN)
 .family(Categories::CONNECTION)
@@ -147,10 +152,14 @@ const AUTH: Command = Command::new(
     "auth",
     -2,
     auth,
-    Docs::new("connection", "1.0.0", "Authenticate to the server")
-        .complexity("O(N) where N is the number of passwords defined for the user")
-        .syntax("[username]{6.0.0} password")
-        .history(&[("6.0.0", "Added ACL style (username and password).")]),
+    Docs::new(
+        "connection",
+        "1.0.0",
+        "Log in with a password, as the default user or a named one",
+    )
+    .complexity("O(N) for a user with N passwords")
+    .syntax("[username]{6.0.0} password")
+    .history(&[("6.0.0", "Takes a user's name before the password.")]),
 )
 .flags(OPEN)
 .secretive()
@@ -203,14 +212,17 @@ const HELLO: Command = Command::new(
     "hello",
     -1,
     hello,
-    Docs::new("connection", "6.0.0", "Handshake with Redis")
-        .complexity("O(1)")
-        .syntax("arguments=[protover [AUTH <username password>] [SETNAME clientname]]")
-        .history(&[(
-            "6.2.0",
-            "`protover` made optional; when called without arguments the command reports the current connection's \
-             context.",
-        )]),
+    Docs::new(
+        "connection",
+        "6.0.0",
+        "Choose the protocol, optionally log in, and describe the server",
+    )
+    .complexity("O(1)")
+    .syntax("arguments=[protover [AUTH <username password>] [SETNAME clientname]]")
+    .history(&[(
+        "6.2.0",
+        "Without arguments, it replies and changes nothing.",
+    )]),
 )
 .flags(OPEN)
 .secretive()
@@ -321,7 +333,12 @@ const RESET: Command = Command::new(
     "reset",
     1,
     reset,
-    Docs::new("connection", "6.2.0", "Reset the connection").complexity("O(1)"),
+    Docs::new(
+        "connection",
+        "6.2.0",
+        "Put this connection back into the state of a new one",
+    )
+    .complexity("O(1)"),
 )
 .flags(OPEN)
 .family(Categories::CONNECTION)

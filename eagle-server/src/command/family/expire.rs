@@ -29,7 +29,7 @@ pub const FAMILY: Family = Family {
 const fn setting(name: &'static str, handler: Handler, docs: Docs) -> Command {
     let docs = docs
         .complexity("O(1)")
-        .history(&[("7.0.0", "Added options: `NX`, `XX`, `GT` and `LT`.")]);
+        .history(&[("7.0.0", "Takes a condition: `GT`, `LT`, `NX` or `XX`.")]);
     Command::new(name, -3, handler, docs)
         .flags(&[Flags::WRITE, Flags::FAST])
         .family(Categories::KEYSPACE)
@@ -50,7 +50,7 @@ const fn asking_left(name: &'static str, handler: Handler, docs: Docs) -> Comman
     asking(
         name,
         handler,
-        docs.history(&[("2.8.0", "Added the -2 reply.")]),
+        docs.history(&[("2.8.0", "A missing key gives -2.")]),
     )
     .tips(&["nondeterministic_output"])
 }
@@ -59,7 +59,7 @@ const fn asking_left(name: &'static str, handler: Handler, docs: Docs) -> Comman
 const EXPIRE: Command = setting(
     "expire",
     expire,
-    Docs::new("generic", "1.0.0", "Set a key's time to live in seconds")
+    Docs::new("generic", "1.0.0", "Let a key expire after some seconds")
         .syntax("key seconds condition=[NX | XX | GT | LT]{7.0.0}"),
 )
 .replies_first();
@@ -75,7 +75,7 @@ const PEXPIRE: Command = setting(
     Docs::new(
         "generic",
         "2.6.0",
-        "Set a key's time to live in milliseconds",
+        "Let a key expire after some milliseconds",
     )
     .syntax("key milliseconds condition=[NX | XX | GT | LT]{7.0.0}"),
 )
@@ -92,7 +92,7 @@ const EXPIREAT: Command = setting(
     Docs::new(
         "generic",
         "1.2.0",
-        "Set the expiration for a key as a UNIX timestamp",
+        "Let a key expire at a Unix time in seconds",
     )
     .syntax("key unix-time-seconds condition=[NX | XX | GT | LT]{7.0.0}"),
 )
@@ -110,7 +110,7 @@ const PEXPIREAT: Command = setting(
     Docs::new(
         "generic",
         "2.6.0",
-        "Set the expiration for a key as a UNIX timestamp specified in milliseconds",
+        "Let a key expire at a Unix time in milliseconds",
     )
     .syntax("key unix-time-milliseconds condition=[NX | XX | GT | LT]{7.0.0}"),
 )
@@ -211,11 +211,7 @@ impl Condition {
 const TTL: Command = asking_left(
     "ttl",
     ttl,
-    Docs::new(
-        "generic",
-        "1.0.0",
-        "Get the time to live for a key in seconds",
-    ),
+    Docs::new("generic", "1.0.0", "Tell how many seconds a key has left"),
 );
 
 fn ttl(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
@@ -230,7 +226,7 @@ const PTTL: Command = asking_left(
     Docs::new(
         "generic",
         "2.6.0",
-        "Get the time to live for a key in milliseconds",
+        "Tell how many milliseconds a key has left",
     ),
 );
 
@@ -246,7 +242,7 @@ const EXPIRETIME: Command = asking(
     Docs::new(
         "generic",
         "7.0.0",
-        "Get the expiration Unix timestamp for a key",
+        "Tell when a key expires, in Unix seconds",
     ),
 );
 
@@ -261,7 +257,7 @@ const PEXPIRETIME: Command = asking(
     Docs::new(
         "generic",
         "7.0.0",
-        "Get the expiration Unix timestamp for a key in milliseconds",
+        "Tell when a key expires, in Unix milliseconds",
     ),
 );
 
@@ -292,7 +288,7 @@ const PERSIST: Command = Command::new(
     "persist",
     2,
     persist,
-    Docs::new("generic", "2.2.0", "Remove the expiration from a key")
+    Docs::new("generic", "2.2.0", "Stop a key from expiring")
         .complexity("O(1)")
         .syntax("key"),
 )

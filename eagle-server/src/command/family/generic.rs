@@ -32,41 +32,40 @@ const DEL: Command = Command::new(
     "del",
     -2,
     del,
-    Docs::new("generic", "1.0.0", "Delete a key")
-        .complexity(
-            "O(N) where N is the number of keys that will be removed. When a key to remove holds a value other than a \
-             string, the individual complexity for this key is O(M) where M is the number of elements in the list, \
-             set, sorted set or hash. Removing a single key that holds a string value is O(1).",
-        )
-        .syntax("key [key ...]"),
+    Docs::new(
+        "generic",
+        "1.0.0",
+        "Remove keys of any type, and count those that existed",
+    )
+    .complexity("O(N) for N keys; large values are freed in the background")
+    .syntax("key [key ...]"),
 )
 .flags(&[Flags::WRITE])
 .family(Categories::KEYSPACE)
 .keys(&[KeySpec::range(1, -1, 1, &[KeyFlags::RM, KeyFlags::DELETE])])
 .tips(EVERY_SHARD_SUM)
-.forwarded(Forwarding::Split { words: 1, merge: Merge::Sum });
+.forwarded(Forwarding::Split {
+    words: 1,
+    merge: Merge::Sum,
+});
 
 /// UNLINK key [key ...] -- as DEL; large values are freed in the background by both.
 const UNLINK: Command = Command::new(
     "unlink",
     -2,
     del,
-    Docs::new(
-        "generic",
-        "4.0.0",
-        "Delete a key asynchronously in another thread. Otherwise it is just as DEL, but non blocking.",
-    )
-    .complexity(
-        "O(1) for each key removed regardless of its size. Then the command does O(N) work in a different thread in \
-         order to reclaim memory, where N is the number of allocations the deleted objects where composed of.",
-    )
-    .syntax("key [key ...]"),
+    Docs::new("generic", "4.0.0", "Remove keys, in the same way as DEL")
+        .complexity("O(N) for N keys; large values are freed in the background")
+        .syntax("key [key ...]"),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::KEYSPACE)
 .keys(&[KeySpec::range(1, -1, 1, &[KeyFlags::RM, KeyFlags::DELETE])])
 .tips(EVERY_SHARD_SUM)
-.forwarded(Forwarding::Split { words: 1, merge: Merge::Sum });
+.forwarded(Forwarding::Split {
+    words: 1,
+    merge: Merge::Sum,
+});
 
 fn del(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let db = cx.db();
@@ -91,10 +90,14 @@ const EXISTS: Command = Command::new(
     "exists",
     -2,
     exists,
-    Docs::new("generic", "1.0.0", "Determine if a key exists")
-        .complexity("O(N) where N is the number of keys to check.")
-        .syntax("key [key ...]")
-        .history(&[("3.0.3", "Accepts multiple `key` arguments.")]),
+    Docs::new(
+        "generic",
+        "1.0.0",
+        "Count how many of the named keys are present",
+    )
+    .complexity("O(N) for N keys")
+    .syntax("key [key ...]")
+    .history(&[("3.0.3", "Takes several keys.")]),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
 .family(Categories::KEYSPACE)
@@ -123,9 +126,9 @@ const TOUCH: Command = Command::new(
     Docs::new(
         "generic",
         "3.2.1",
-        "Alters the last access time of a key(s). Returns the number of existing keys specified.",
+        "Mark keys as just used, and count those that are present",
     )
-    .complexity("O(N) where N is the number of keys that will be touched.")
+    .complexity("O(N) for N keys")
     .syntax("key [key ...]"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
@@ -156,7 +159,7 @@ const TYPE: Command = Command::new(
     "type",
     2,
     type_of,
-    Docs::new("generic", "1.0.0", "Determine the type stored at key")
+    Docs::new("generic", "1.0.0", "Name the data type of a key")
         .complexity("O(1)")
         .syntax("key"),
 )
@@ -177,9 +180,13 @@ const RENAME: Command = Command::new(
     "rename",
     3,
     rename,
-    Docs::new("generic", "1.0.0", "Rename a key")
-        .complexity("O(1)")
-        .syntax("key newkey"),
+    Docs::new(
+        "generic",
+        "1.0.0",
+        "Give a key another name, and replace any key of that name",
+    )
+    .complexity("O(1); O(N) if the value's N bytes are stored in one block with the key")
+    .syntax("key newkey"),
 )
 .flags(&[Flags::WRITE])
 .family(Categories::KEYSPACE)
@@ -226,14 +233,11 @@ const RENAMENX: Command = Command::new(
     Docs::new(
         "generic",
         "1.0.0",
-        "Rename a key, only if the new key does not exist",
+        "Give a key another name, unless that name is taken",
     )
-    .complexity("O(1)")
+    .complexity("O(1); O(N) if the value's N bytes are stored in one block with the key")
     .syntax("key newkey")
-    .history(&[(
-        "3.2.0",
-        "The command no longer returns an error when source and destination names are the same.",
-    )]),
+    .history(&[("3.2.0", "Two equal names give 0, and no error.")]),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::KEYSPACE)
@@ -272,9 +276,13 @@ const COPY: Command = Command::new(
     "copy",
     -3,
     copy,
-    Docs::new("generic", "6.2.0", "Copy a key")
-        .complexity("O(N) worst case for collections, where N is the number of nested items. O(1) for string values.")
-        .syntax("source destination [DB destination-db] [REPLACE]"),
+    Docs::new(
+        "generic",
+        "6.2.0",
+        "Duplicate a value and its expiry under another name",
+    )
+    .complexity("O(N) for a value of size N")
+    .syntax("source destination [DB destination-db] [REPLACE]"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])
 .family(Categories::KEYSPACE)
@@ -333,9 +341,13 @@ const MOVE: Command = Command::new(
     "move",
     3,
     move_key,
-    Docs::new("generic", "1.0.0", "Move a key to another database")
-        .complexity("O(1)")
-        .syntax("key db"),
+    Docs::new(
+        "generic",
+        "1.0.0",
+        "Transfer a key to a database that does not have it",
+    )
+    .complexity("O(1); O(N) if the value's N bytes are stored in one block with the key")
+    .syntax("key db"),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::KEYSPACE)
@@ -374,7 +386,12 @@ const RANDOMKEY: Command = Command::new(
     "randomkey",
     1,
     randomkey,
-    Docs::new("generic", "1.0.0", "Return a random key from the keyspace").complexity("O(1)"),
+    Docs::new(
+        "generic",
+        "1.0.0",
+        "Draw one key of the database, each with the same chance",
+    )
+    .complexity("O(1)"),
 )
 .flags(&[Flags::READONLY])
 .family(Categories::KEYSPACE)
@@ -415,12 +432,8 @@ const OBJECT: Command = Command::new(
     "object",
     -2,
     object_help,
-    Docs::new(
-        "generic",
-        "2.2.3",
-        "A container for object introspection commands",
-    )
-    .complexity("Depends on subcommand."),
+    Docs::new("generic", "2.2.3", "Inspect how a key is stored and used")
+        .complexity("Each subcommand has its own cost"),
 )
 .subcommands(&[
     &OBJECT_ENCODING,
@@ -449,17 +462,13 @@ const OBJECT_HELP: Command = help_row("generic", "6.2.0", object_help).family(Ca
 fn object_help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[
         "ENCODING <key>",
-        "    Return the kind of internal representation used in order to store the value",
-        "    associated with a <key>.",
+        "    Name the form of a value, in the terms of Redis.",
         "FREQ <key>",
-        "    Return the access frequency index of the <key>. The returned integer is",
-        "    proportional to the logarithm of the recent access frequency of the key.",
+        "    Read the counter by which LFU eviction ranks a key.",
         "IDLETIME <key>",
-        "    Return the idle time of the <key>, that is the approximated number of",
-        "    seconds elapsed since the last access to the key.",
+        "    Tell for how many seconds a key has not been used.",
         "REFCOUNT <key>",
-        "    Return the number of references of the value associated with the specified",
-        "    <key>.",
+        "    Give the reference count that Redis would report for a value.",
     ])
 }
 
@@ -470,7 +479,7 @@ const OBJECT_ENCODING: Command = object(
     Docs::new(
         "generic",
         "2.2.3",
-        "Inspect the internal encoding of a Redis object",
+        "Name the form of a value, in the terms of Redis",
     ),
 )
 .scope(Scope::Keys);
@@ -500,7 +509,7 @@ const OBJECT_REFCOUNT: Command = object(
     Docs::new(
         "generic",
         "2.2.3",
-        "Get the number of references to the value of the key",
+        "Give the reference count that Redis would report for a value",
     ),
 );
 
@@ -538,7 +547,7 @@ const OBJECT_IDLETIME: Command = object(
     Docs::new(
         "generic",
         "2.2.3",
-        "Get the time since a Redis object was last accessed",
+        "Tell for how many seconds a key has not been used",
     ),
 );
 
@@ -562,7 +571,7 @@ const OBJECT_FREQ: Command = object(
     Docs::new(
         "generic",
         "4.0.0",
-        "Get the logarithmic access frequency counter of a Redis object",
+        "Read the counter by which LFU eviction ranks a key",
     ),
 );
 

@@ -27,7 +27,7 @@ const HOTKEYS: Command = Command::new(
     help,
     docs(
         "Find the keys that take the most time or bytes",
-        "Depends on subcommand.",
+        "Each subcommand has its own cost",
     ),
 )
 .subcommands(&[&GET, &HELP, &RESET, &START, &STOP])
@@ -323,7 +323,7 @@ const HELP: Command = Command::new(
     "help",
     2,
     help,
-    docs("Show helpful text about the different subcommands", "O(1)"),
+    docs("List the subcommands with their syntax", "O(1)"),
 )
 .flags(&[Flags::LOADING, Flags::STALE]);
 

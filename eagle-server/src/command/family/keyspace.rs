@@ -25,12 +25,13 @@ const KEYS: Command = Command::new(
     "keys",
     2,
     keys,
-    Docs::new("generic", "1.0.0", "Find all keys matching the given pattern")
-        .complexity(
-            "O(N) with N being the number of keys in the database, under the assumption that the key names in the \
-             database and the given pattern have limited length.",
-        )
-        .syntax("pattern"),
+    Docs::new(
+        "generic",
+        "1.0.0",
+        "List every key whose name fits a glob pattern",
+    )
+    .complexity("O(N) for a database of N keys")
+    .syntax("pattern"),
 )
 .flags(&[Flags::READONLY])
 .family(Categories::KEYSPACE.with(Categories::DANGEROUS))
@@ -119,13 +120,14 @@ const SCAN: Command = Command::new(
     "scan",
     -2,
     scan,
-    Docs::new("generic", "2.8.0", "Incrementally iterate the keys space")
-        .complexity(
-            "O(1) for every call. O(N) for a complete iteration, including enough command calls for the cursor to \
-             return back to 0. N is the number of elements inside the collection.",
-        )
-        .syntax("cursor [MATCH pattern] [COUNT count] [TYPE type]{6.0.0}")
-        .history(&[("6.0.0", "Added the `TYPE` subcommand.")]),
+    Docs::new(
+        "generic",
+        "2.8.0",
+        "Walk through the database, a few keys per call",
+    )
+    .complexity("O(COUNT) per call, so O(N) to visit N keys")
+    .syntax("cursor [MATCH pattern] [COUNT count] [TYPE type]{6.0.0}")
+    .history(&[("6.0.0", "Takes `TYPE`.")]),
 )
 .flags(&[Flags::READONLY])
 .family(Categories::KEYSPACE)
@@ -161,12 +163,7 @@ const DBSIZE: Command = Command::new(
     "dbsize",
     1,
     dbsize,
-    Docs::new(
-        "server",
-        "1.0.0",
-        "Return the number of keys in the selected database",
-    )
-    .complexity("O(1)"),
+    Docs::new("server", "1.0.0", "Count the keys of this database").complexity("O(1)"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
 .family(Categories::KEYSPACE)
@@ -186,10 +183,7 @@ fn dbsize(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     }
 }
 
-const FLUSH_HISTORY: &[(&str, &str)] = &[
-    ("4.0.0", "Added the `ASYNC` flushing mode modifier."),
-    ("6.2.0", "Added the `SYNC` flushing mode modifier."),
-];
+const FLUSH_HISTORY: &[(&str, &str)] = &[("4.0.0", "Takes `ASYNC`."), ("6.2.0", "Takes `SYNC`.")];
 const FLUSH_TIPS: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
 
 /// FLUSHDB [ASYNC | SYNC] -- empties the selected database.
@@ -197,14 +191,10 @@ const FLUSHDB: Command = Command::new(
     "flushdb",
     -1,
     flushdb,
-    Docs::new(
-        "server",
-        "1.0.0",
-        "Remove all keys from the current database",
-    )
-    .complexity("O(N) where N is the number of keys in the selected database")
-    .syntax("async=[ASYNC{4.0.0} | SYNC{6.2.0}]")
-    .history(FLUSH_HISTORY),
+    Docs::new("server", "1.0.0", "Empty this database")
+        .complexity("O(1) to detach the keys; O(N) in the background to free N keys")
+        .syntax("async=[ASYNC{4.0.0} | SYNC{6.2.0}]")
+        .history(FLUSH_HISTORY),
 )
 .flags(&[Flags::WRITE])
 .scope(Scope::All)
@@ -239,8 +229,8 @@ const FLUSHALL: Command = Command::new(
     "flushall",
     -1,
     flushall,
-    Docs::new("server", "1.0.0", "Remove all keys from all databases")
-        .complexity("O(N) where N is the total number of keys in all databases")
+    Docs::new("server", "1.0.0", "Empty every database")
+        .complexity("O(1) to detach the keys; O(N) in the background to free N keys")
         .syntax("async=[ASYNC{4.0.0} | SYNC{6.2.0}]")
         .history(FLUSH_HISTORY),
 )
@@ -366,8 +356,8 @@ const SWAPDB: Command = Command::new(
     "swapdb",
     3,
     swapdb,
-    Docs::new("server", "4.0.0", "Swaps two Redis databases")
-        .complexity("O(N) where N is the count of clients watching or blocking on keys from both databases.")
+    Docs::new("server", "4.0.0", "Exchange the contents of two databases")
+        .complexity("O(1) for the data; O(N) for N keys that clients watch or wait for")
         .syntax("index1 index2"),
 )
 .flags(&[Flags::WRITE, Flags::FAST])

@@ -28,9 +28,9 @@ const MEMORY: Command = Command::new(
     Docs::new(
         "server",
         "4.0.0",
-        "A container for memory diagnostics commands",
+        "Inspect the space that the pool and the clients take",
     )
-    .complexity("Depends on subcommand."),
+    .complexity("Each subcommand has its own cost"),
 )
 .subcommands(&[&DOCTOR, &HELP, &MALLOC_STATS, &PURGE, &STATS, &USAGE])
 .is(Traits::OF_SERVER);
@@ -47,9 +47,13 @@ const USAGE: Command = Command::new(
     "usage",
     -3,
     usage,
-    Docs::new("server", "4.0.0", "Estimate the memory usage of a key")
-        .complexity("O(N) where N is the number of samples.")
-        .syntax("key [SAMPLES count]"),
+    Docs::new(
+        "server",
+        "4.0.0",
+        "Estimate how many bytes of the pool a key takes",
+    )
+    .complexity("O(N) for N sampled elements")
+    .syntax("key [SAMPLES count]"),
 )
 .flags(&[Flags::READONLY])
 .keys(&[KeySpec::index(2, &[KeyFlags::RO])])
@@ -103,7 +107,8 @@ const STATS: Command = Command::new(
     "stats",
     2,
     stats,
-    Docs::new("server", "4.0.0", "Show memory usage details").complexity("O(1)"),
+    Docs::new("server", "4.0.0", "Break the used memory down by purpose")
+        .complexity("O(N) for N connections"),
 )
 .tips(REPORT_TIPS);
 
@@ -268,7 +273,12 @@ const DOCTOR: Command = Command::new(
     "doctor",
     2,
     doctor,
-    Docs::new("server", "4.0.0", "Outputs memory problems report").complexity("O(1)"),
+    Docs::new(
+        "server",
+        "4.0.0",
+        "Look for a full pool or large client buffers, and give advice",
+    )
+    .complexity("O(N) for N connections"),
 )
 .tips(REPORT_TIPS);
 
@@ -316,8 +326,12 @@ const PURGE: Command = Command::new(
     "purge",
     2,
     purge,
-    Docs::new("server", "4.0.0", "Ask the allocator to release memory")
-        .complexity("Depends on how much memory is allocated, could be slow"),
+    Docs::new(
+        "server",
+        "4.0.0",
+        "Do nothing, since the pool releases free space by itself",
+    )
+    .complexity("O(1)"),
 )
 .tips(&["request_policy:all_shards", "response_policy:all_succeeded"]);
 
@@ -330,8 +344,12 @@ const MALLOC_STATS: Command = Command::new(
     "malloc-stats",
     2,
     malloc_stats,
-    Docs::new("server", "4.0.0", "Show allocator internal stats")
-        .complexity("Depends on how much memory is allocated, could be slow"),
+    Docs::new(
+        "server",
+        "4.0.0",
+        "Report the medium and the sizes of the pool",
+    )
+    .complexity("O(1)"),
 )
 .tips(REPORT_TIPS);
 
@@ -350,16 +368,16 @@ const HELP: Command = help_row("server", "4.0.0", help);
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[
         "DOCTOR",
-        "    Return memory problems reports.",
+        "    Look for a full pool or large client buffers, and give advice.",
         "MALLOC-STATS",
-        "    Return internal statistics report from the memory allocator.",
+        "    Report the medium and the sizes of the pool.",
         "PURGE",
-        "    Attempt to purge dirty pages for reclamation by the allocator.",
+        "    Do nothing, since the pool releases free space by itself.",
         "STATS",
-        "    Return information about the memory usage of the server.",
+        "    Break the used memory down by purpose.",
         "USAGE <key> [SAMPLES <count>]",
-        "    Return memory in bytes used by <key> and its value. Nested values are",
-        "    sampled up to <count> times (default: 5, 0 means sample all).",
+        "    Estimate how many bytes of the pool a key takes.",
+        "    It measures <count> elements of a collection: 5 by default, and all for 0.",
     ])
 }
 

@@ -42,19 +42,17 @@ const MIGRATE: Command = Command::new(
     Docs::new(
         "generic",
         "2.6.0",
-        "Atomically transfer a key from a Redis instance to another one.",
+        "Send keys to another server, and delete them here once it has them",
     )
     .complexity(
-        "This command actually executes a DUMP+DEL in the source instance, and a RESTORE in the target instance. See \
-         the pages of these commands for time complexity. Also an O(N) data transfer between the two instances is \
-         performed.",
+        "O(N) for N bytes of values, and the wait for the other server",
     )
     .syntax("host port key_or_empty_string=<key | empty_string=''> destination-db timeout [COPY]{3.0.0} [REPLACE]{3.0.0} authentication=[[AUTH password]{4.0.7} | [AUTH2 <username password>]{6.0.0}] [KEYS key [key ...]]{3.0.6}")
     .history(&[
-        ("3.0.0", "Added the `COPY` and `REPLACE` options."),
-        ("3.0.6", "Added the `KEYS` option."),
-        ("4.0.7", "Added the `AUTH` option."),
-        ("6.0.0", "Added the `AUTH2` option."),
+        ("3.0.0", "Takes `REPLACE` and `COPY`."),
+        ("3.0.6", "Takes several keys, after `KEYS`."),
+        ("4.0.7", "Takes a password, after `AUTH`."),
+        ("6.0.0", "Takes a user and a password, after `AUTH2`."),
     ]),
 )
 .flags(&[Flags::WRITE, Flags::MOVABLE_KEYS])

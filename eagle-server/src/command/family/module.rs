@@ -17,8 +17,8 @@ const MODULE: Command = Command::new(
     "module",
     -2,
     help,
-    Docs::new("server", "4.0.0", "A container for module commands")
-        .complexity("Depends on subcommand."),
+    Docs::new("server", "4.0.0", "Inspect the built-in modules")
+        .complexity("Each subcommand has its own cost"),
 )
 .subcommands(&[&HELP, &LIST, &LOAD, &LOADEX, &UNLOAD]);
 
@@ -36,13 +36,13 @@ const HELP: Command = help_row("server", "5.0.0", help);
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[
         "LIST",
-        "    Return a list of loaded modules.",
+        "    Name the built-in modules and their versions.",
         "LOAD <path> [<arg> ...]",
-        "    Load a module library from <path>, passing to it any optional arguments.",
+        "    Reply with an error, since EagleDB loads no modules.",
         "LOADEX <path> [[CONFIG NAME VALUE] [CONFIG NAME VALUE]] [ARGS ...]",
-        "    Load a module library from <path>, while passing it module configurations and optional arguments.",
+        "    Reply with an error, since EagleDB loads no modules.",
         "UNLOAD <name>",
-        "    Unload a module.",
+        "    Reply with an error, since built-in modules cannot be removed.",
     ])
 }
 
@@ -51,8 +51,12 @@ const LIST: Command = Command::new(
     "list",
     2,
     list,
-    Docs::new("server", "4.0.0", "List all modules loaded by the server")
-        .complexity("O(N) where N is the number of loaded modules."),
+    Docs::new(
+        "server",
+        "4.0.0",
+        "Name the built-in modules and their versions",
+    )
+    .complexity("O(1)"),
 )
 .flags(&[Flags::ADMIN, Flags::NOSCRIPT])
 .tips(&["nondeterministic_output_order"]);
@@ -79,7 +83,12 @@ const LOAD: Command = loader(
     "load",
     -3,
     load,
-    Docs::new("server", "4.0.0", "Load a module").syntax("path [arg ...]"),
+    Docs::new(
+        "server",
+        "4.0.0",
+        "Reply with an error, since EagleDB loads no modules",
+    )
+    .syntax("path [arg ...]"),
 );
 
 /// MODULE LOADEX path [CONFIG name value ...] [ARGS arg ...] -- always returns an error.
@@ -87,7 +96,7 @@ const LOADEX: Command = loader(
     "loadex",
     -3,
     load,
-    Docs::new("server", "7.0.0", "Load a module with extended parameters")
+    Docs::new("server", "7.0.0", "Reply with an error, since EagleDB loads no modules")
         .syntax("path [CONFIG configs=<name value> [CONFIG configs=<name value> ...]] [ARGS args=<arg ...>]"),
 );
 
@@ -106,7 +115,12 @@ const UNLOAD: Command = loader(
     "unload",
     3,
     unload,
-    Docs::new("server", "4.0.0", "Unload a module").syntax("name"),
+    Docs::new(
+        "server",
+        "4.0.0",
+        "Reply with an error, since built-in modules cannot be removed",
+    )
+    .syntax("name"),
 );
 
 fn unload(_: &mut Context<'_>, _: Args<'_>) -> Outcome {

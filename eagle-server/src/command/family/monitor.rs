@@ -19,7 +19,7 @@ const MONITOR: Command = Command::new(
     Docs::new(
         "server",
         "1.0.0",
-        "Listen for all requests received by the server in real time",
+        "Turn this connection into a live feed of the commands that run",
     ),
 )
 .flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::LOADING, Flags::STALE])

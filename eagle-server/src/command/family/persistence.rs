@@ -20,8 +20,12 @@ const SAVE: Command = Command::new(
     "save",
     1,
     save,
-    Docs::new("server", "1.0.0", "Synchronously save the dataset to disk")
-        .complexity("O(N) where N is the total number of keys in all databases"),
+    Docs::new(
+        "server",
+        "1.0.0",
+        "Write a snapshot, and reply once it is on disk",
+    )
+    .complexity("O(N) for data of size N; other clients are served meanwhile"),
 )
 .flags(&[
     Flags::ADMIN,
@@ -50,13 +54,14 @@ const BGSAVE: Command = Command::new(
     "bgsave",
     -1,
     bgsave,
-    Docs::new("server", "1.0.0", "Asynchronously save the dataset to disk")
-        .complexity("O(1)")
-        .syntax("operation=[SCHEDULE{3.2.2} | CANCEL{8.1.0}]")
-        .history(&[
-            ("3.2.2", "Added the `SCHEDULE` option."),
-            ("8.1.0", "Added the `CANCEL` option."),
-        ]),
+    Docs::new(
+        "server",
+        "1.0.0",
+        "Start to write a snapshot in the background, or cancel that",
+    )
+    .complexity("O(1) to start; O(N) in the background for data of size N")
+    .syntax("operation=[SCHEDULE{3.2.2} | CANCEL{8.1.0}]")
+    .history(&[("3.2.2", "Takes `SCHEDULE`."), ("8.1.0", "Takes `CANCEL`.")]),
 )
 .flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_ASYNC_LOADING])
 .is(Traits::OF_SERVER);
@@ -109,9 +114,9 @@ const BGREWRITEAOF: Command = Command::new(
     Docs::new(
         "server",
         "1.0.0",
-        "Asynchronously rewrite the append-only file",
+        "Start to compact the append-only files in the background",
     )
-    .complexity("O(1)"),
+    .complexity("O(1) to start; O(N) in the background for data of size N"),
 )
 .flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_ASYNC_LOADING])
 .is(Traits::OF_SERVER);
@@ -151,7 +156,7 @@ const LASTSAVE: Command = Command::new(
     Docs::new(
         "server",
         "1.0.0",
-        "Get the UNIX time stamp of the last successful save to disk",
+        "Tell when the newest snapshot was completed, in Unix seconds",
     )
     .complexity("O(1)"),
 )

@@ -42,7 +42,11 @@ const SYNC: Command = Command::new(
     "sync",
     1,
     sync,
-    Docs::new("server", "1.0.0", "Internal command used for replication"),
+    Docs::new(
+        "server",
+        "1.0.0",
+        "Ask for a snapshot and all later writes, as a replica does",
+    ),
 )
 .flags(SYNC_FLAGS)
 .forwarded(Forwarding::Here);
@@ -57,8 +61,12 @@ const PSYNC: Command = Command::new(
     "psync",
     -3,
     psync,
-    Docs::new("server", "2.8.0", "Internal command used for replication")
-        .syntax("replicationid:string offset:integer"),
+    Docs::new(
+        "server",
+        "2.8.0",
+        "Ask for the writes after an offset, or for a snapshot if they are gone",
+    )
+    .syntax("replicationid:string offset:integer"),
 )
 .flags(SYNC_FLAGS)
 .forwarded(Forwarding::Here);
@@ -287,7 +295,7 @@ const REPLCONF: Command = Command::new(
     Docs::new(
         "server",
         "3.0.0",
-        "An internal command for configuring the replication stream",
+        "Pass options and offsets between a replica and its primary",
     )
     .complexity("O(1)")
     .internal(),
@@ -441,7 +449,7 @@ const REPLICAOF: Command = Command::new(
     Docs::new(
         "server",
         "5.0.0",
-        "Make the server a replica of another instance, or promote it as master.",
+        "Follow a primary, or with NO ONE become one",
     )
     .complexity("O(1)")
     .syntax(ROLE_SYNTAX),
@@ -458,7 +466,7 @@ const SLAVEOF: Command = Command::new(
     Docs::new(
         "server",
         "1.0.0",
-        "Make the server a replica of another instance, or promote it as master.",
+        "Do the same as REPLICAOF, under its older name",
     )
     .complexity("O(1)")
     .syntax(ROLE_SYNTAX)
@@ -531,7 +539,7 @@ const FAILOVER: Command = Command::new(
     Docs::new(
         "server",
         "6.2.0",
-        "Start a coordinated failover between this server and one of its replicas.",
+        "Swap roles with a replica, once it has all writes",
     )
     .complexity("O(1)")
     .syntax("[TO target=<host port [FORCE]>] [ABORT] [TIMEOUT milliseconds]"),

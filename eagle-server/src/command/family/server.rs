@@ -24,7 +24,12 @@ const TIME: Command = Command::new(
     "time",
     1,
     time,
-    Docs::new("server", "2.6.0", "Return the current server time").complexity("O(1)"),
+    Docs::new(
+        "server",
+        "2.6.0",
+        "Read the server's clock, in Unix seconds and microseconds",
+    )
+    .complexity("O(1)"),
 )
 .flags(&[Flags::LOADING, Flags::STALE, Flags::FAST])
 .tips(&["nondeterministic_output"])
@@ -52,7 +57,7 @@ const ROLE: Command = Command::new(
     Docs::new(
         "server",
         "2.8.12",
-        "Return the role of the instance in the context of replication",
+        "Tell whether this server is a primary or a replica, and how far replication is",
     )
     .complexity("O(1)"),
 )
@@ -104,12 +109,7 @@ const LOLWUT: Command = Command::new(
     "lolwut",
     -1,
     lolwut,
-    Docs::new(
-        "server",
-        "5.0.0",
-        "Display some computer art and the Redis version",
-    )
-    .syntax("[VERSION version]"),
+    Docs::new("server", "5.0.0", "Draw an eagle, and name the version").syntax("[VERSION version]"),
 )
 .flags(&[Flags::READONLY, Flags::FAST]);
 
@@ -148,16 +148,16 @@ const SHUTDOWN: Command = Command::new(
     Docs::new(
         "server",
         "1.0.0",
-        "Synchronously save the dataset to disk and then shut down the server",
+        "End the server in good order, or call off an ending",
     )
     .complexity(
-        "O(N) when saving, where N is the total number of keys in all databases when saving data, otherwise O(1)",
+        "O(N) for data of size N if it writes a snapshot, and the wait for replicas",
     )
     .syntax("[NOSAVE | SAVE] [NOW]{7.0.0} [FORCE]{7.0.0} [SAFE]{9.0.0} [FAILOVER]{9.0.0} [ABORT]{7.0.0}")
     .history(&[(
         "7.0.0",
-        "Added the `NOW`, `FORCE` and `ABORT` modifiers.",
-    ), ("9.0.0", "Added the `SAFE` and `FAILOVER` modifiers.")]),
+        "Takes `ABORT`, `FORCE` and `NOW`.",
+    ), ("9.0.0", "Takes `FAILOVER` and `SAFE`.")]),
 )
 .flags(&[
     Flags::ADMIN,

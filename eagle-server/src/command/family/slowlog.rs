@@ -18,8 +18,12 @@ const SLOWLOG: Command = Command::new(
     "slowlog",
     -2,
     help,
-    Docs::new("server", "2.2.12", "A container for slow log commands")
-        .complexity("Depends on subcommand."),
+    Docs::new(
+        "server",
+        "2.2.12",
+        "Inspect the log of commands that ran long",
+    )
+    .complexity("Each subcommand has its own cost"),
 )
 .subcommands(&[&GET, &HELP, &LEN, &RESET])
 .is(Traits::OF_SERVER);
@@ -29,12 +33,12 @@ const GET: Command = Command::new(
     "get",
     -2,
     get,
-    Docs::new("server", "2.2.12", "Get the slow log's entries")
-        .complexity("O(N) where N is the number of entries returned")
+    Docs::new("server", "2.2.12", "Show the newest slow commands")
+        .complexity("O(N) for N entries in the reply")
         .syntax("[count]")
         .history(&[(
             "4.0.0",
-            "Added client IP address, port and name to the reply.",
+            "Each entry names its client and that client's address.",
         )]),
 )
 .flags(ADMIN)
@@ -92,7 +96,7 @@ const LEN: Command = Command::new(
     "len",
     2,
     len,
-    Docs::new("server", "2.2.12", "Get the slow log's length").complexity("O(1)"),
+    Docs::new("server", "2.2.12", "Count the logged slow commands").complexity("O(1)"),
 )
 .flags(ADMIN)
 .tips(&[
@@ -110,8 +114,8 @@ const RESET: Command = Command::new(
     "reset",
     2,
     reset,
-    Docs::new("server", "2.2.12", "Clear all entries from the slow log")
-        .complexity("O(N) where N is the number of entries in the slowlog"),
+    Docs::new("server", "2.2.12", "Forget the logged slow commands")
+        .complexity("O(N) for N logged entries"),
 )
 .flags(ADMIN)
 .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"]);
@@ -126,14 +130,12 @@ const HELP: Command = help_row("server", "6.2.0", help);
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[
         "GET [<count>]",
-        "    Return top <count> entries from the slowlog (default: 10, -1 mean all).",
-        "    Entries are made of:",
-        "    id, timestamp, time in microseconds, arguments array, client IP and port,",
-        "    client name",
+        "    Show the newest <count> slow commands: 10 by default, and all for -1. Each has an ID,",
+        "    the time, the microseconds, the arguments, and the client's address and name.",
         "LEN",
-        "    Return the length of the slowlog.",
+        "    Count the logged slow commands.",
         "RESET",
-        "    Reset the slowlog.",
+        "    Forget the logged slow commands.",
     ])
 }
 

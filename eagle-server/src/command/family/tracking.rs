@@ -17,11 +17,11 @@ pub(super) const TRACKING: Command = {
         -3,
         tracking,
         "6.0.0",
-        "Enable or disable server assisted client side caching support",
+        "Choose whether this client is told when keys in its cache change",
     );
     row.docs = row
         .docs
-        .complexity("O(1). Some options may introduce additional complexity.")
+        .complexity("O(1); prefixes are compared with each other")
         .syntax(
             "status=<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] \
              [NOLOOP]",
@@ -216,7 +216,7 @@ pub(super) const CACHING: Command = {
         3,
         caching,
         "6.0.0",
-        "Instruct the server about tracking or not keys in the next request",
+        "Say whether the next request's keys are tracked, under OPTIN or OPTOUT",
     );
     row.docs = row.docs.syntax("mode=<YES | NO>");
     row
@@ -256,7 +256,7 @@ pub(super) const GETREDIR: Command = own(
     2,
     getredir,
     "6.0.0",
-    "Get tracking notifications redirection client ID if any",
+    "Name the client that gets this connection's invalidations",
 );
 
 fn getredir(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
@@ -278,7 +278,7 @@ pub(super) const TRACKINGINFO: Command = own(
     2,
     trackinginfo,
     "6.2.0",
-    "Return information about server assisted client side caching for the current connection",
+    "Show the tracking flags, redirection and prefixes of this connection",
 );
 
 fn trackinginfo(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {

@@ -18,8 +18,8 @@ const TRIMSLOTS: Command = Command::new(
     "trimslots",
     -5,
     trimslots,
-    Docs::new("server", "8.4.0", "Deletes the keys of slots that this node does not serve.")
-        .complexity("O(N) where N is the number of slots, or of their keys if the node has replicas.")
+    Docs::new("server", "8.4.0", "Empty ranges of slots in all databases")
+        .complexity("O(1) per slot and database; the keys are freed in the background")
         .syntax("RANGES ranges=<numranges:integer slots=<startslot:integer endslot:integer> [slots=<startslot:integer endslot:integer> ...]>"),
 )
 .flags(&[Flags::WRITE])

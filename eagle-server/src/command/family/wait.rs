@@ -25,8 +25,7 @@ const WAIT: Command = Command::new(
     Docs::new(
         "generic",
         "3.0.0",
-        "Wait for the synchronous replication of all the write commands sent in the context of the current \
-         connection",
+        "Block until enough replicas have confirmed this connection's writes",
     )
     .complexity("O(1)")
     .syntax("numreplicas:integer timeout:integer"),
@@ -53,7 +52,7 @@ const WAITAOF: Command = Command::new(
     Docs::new(
         "generic",
         "7.2.0",
-        "Wait until this connection's writes are on disk in the append-only files of the primary and its replicas",
+        "Block until this connection's writes are on disk, here or at replicas",
     )
     .complexity("O(1)")
     .syntax("numlocal:integer numreplicas:integer timeout:integer"),

@@ -9,9 +9,7 @@ use eagle_core::text::glob::{self, Case};
 use eagle_core::text::integer;
 
 /// The complexity of HSCAN, SSCAN and ZSCAN.
-pub(crate) const O_SCAN: &str = "O(1) for every call. O(N) for a complete iteration, including enough command \
-    calls for the cursor to return back to 0. N is the number of elements inside the \
-    collection..";
+pub(crate) const O_SCAN: &str = "O(COUNT) per call, so O(N) to visit N elements";
 
 /// Reads a cursor like C's `strtoul`: a sign is allowed, a negative number wraps around, and an empty word is 0. White
 /// space is not allowed.

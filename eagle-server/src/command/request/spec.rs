@@ -196,7 +196,7 @@ pub(crate) const fn help_row(
     since: &'static str,
     handler: Handler,
 ) -> Command {
-    let summary = "Show helpful text about the different subcommands";
+    let summary = "List the subcommands with their syntax";
     let docs = Docs::new(group, since, summary).complexity("O(1)");
     Command::new("help", 2, handler, docs).flags(&[Flags::LOADING, Flags::STALE])
 }

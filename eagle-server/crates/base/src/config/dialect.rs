@@ -139,7 +139,7 @@ differences! {
     /// CONFIG GET sorts directives by name.
     sorts_directives: bool = [false, false, true];
     /// The last line of every HELP.
-    help_on_help: &'static str = ["    Prints this help.", "    Print this help.", "    Print this help."];
+    help_on_help: &'static str = ["    List these subcommands.", "    List these subcommands.", "    List these subcommands."];
     /// COMMAND INFO gives an empty list of subcommands as a set, not as an array.
     no_subcommands_are_a_set: bool = [true, true, false];
     /// INFO has the fields that both Redis and Valkey added after 7.0.

@@ -20,7 +20,7 @@ pub(super) const WHOAMI: Command = open(
     Docs::new(
         "server",
         "6.0.0",
-        "Return the name of the user associated to the current connection",
+        "Name the user that this connection is logged in as",
     )
     .complexity("O(1)"),
 );
@@ -35,12 +35,7 @@ pub(super) const USERS: Command = admin(
     "users",
     2,
     users,
-    Docs::new(
-        "server",
-        "6.0.0",
-        "List the username of all the configured ACL rules",
-    )
-    .complexity("O(N). Where N is the number of configured users."),
+    Docs::new("server", "6.0.0", "List all users by name").complexity("O(N) for N users"),
 );
 
 fn users(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
@@ -55,12 +50,8 @@ pub(super) const LIST: Command = admin(
     "list",
     2,
     list,
-    Docs::new(
-        "server",
-        "6.0.0",
-        "List the current ACL rules in ACL config file format",
-    )
-    .complexity("O(N). Where N is the number of configured users."),
+    Docs::new("server", "6.0.0", "Show each user as a line of an ACL file")
+        .complexity("O(N) for N rules of all users"),
 );
 
 fn list(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
@@ -77,15 +68,14 @@ pub(super) const GETUSER: Command = admin(
     "getuser",
     3,
     getuser,
-    Docs::new("server", "6.0.0", "Get the rules for a specific ACL user")
-        .complexity("O(N). Where N is the number of password, command and pattern rules that the user has.")
+    Docs::new("server", "6.0.0", "Show the flags, password hashes and rights of one user")
+        .complexity("O(N) for N rules of the user")
         .syntax("username")
         .history(&[
-            ("6.2.0", "Added Pub/Sub channel patterns."),
+            ("6.2.0", "The reply has `channels`."),
             (
                 "7.0.0",
-                "Added selectors and changed the format of key and channel patterns from a list to their rule \
-                 representation.",
+                "The reply has `selectors`. `keys` and `channels` are texts of rules, and no longer arrays.",
             ),
         ]),
 );
@@ -146,9 +136,9 @@ pub(super) const CAT: Command = open(
     Docs::new(
         "server",
         "6.0.0",
-        "List the ACL categories or the commands inside a category",
+        "Name all categories, or the commands that belong to one",
     )
-    .complexity("O(1) since the categories and commands are a fixed set.")
+    .complexity("O(N) for N rows of the command table")
     .syntax("[categoryname]"),
 );
 
@@ -183,7 +173,7 @@ pub(super) const GENPASS: Command = open(
     Docs::new(
         "server",
         "6.0.0",
-        "Generate a pseudorandom secure password to use for ACL users",
+        "Make a password of random hexadecimal digits",
     )
     .complexity("O(1)")
     .syntax("[bits:integer]"),
@@ -221,9 +211,9 @@ pub(super) const LOG: Command = admin(
     Docs::new(
         "server",
         "6.0.0",
-        "List latest events denied because of ACLs in place",
+        "Show recent refusals of logins and commands, or forget them",
     )
-    .complexity("O(N) with N being the number of entries shown.")
+    .complexity("O(N) for N entries in the reply")
     .syntax("operation=[count | RESET]"),
 );
 
@@ -284,9 +274,9 @@ pub(super) const DRYRUN: Command = admin(
     Docs::new(
         "server",
         "7.0.0",
-        "Returns whether the user can execute the given command without executing the command.",
+        "Check a request against a user's rights, and do not run it",
     )
-    .complexity("O(1).")
+    .complexity("O(K * P) for K keys or channels and P patterns of the user")
     .syntax("username command [arg ...]"),
 );
 

@@ -21,13 +21,16 @@ pub(super) const SETUSER: Command = admin(
     Docs::new(
         "server",
         "6.0.0",
-        "Modify or create the rules for a specific ACL user",
+        "Apply rules to a user, which is created if it is missing",
     )
-    .complexity("O(N). Where N is the number of rules provided.")
+    .complexity("O(N) for N old and new rules of the user")
     .syntax("username [rule ...]")
     .history(&[
-        ("6.2.0", "Added Pub/Sub channel patterns."),
-        ("7.0.0", "Added selectors and key based permissions."),
+        ("6.2.0", "Takes `&` rules for channels."),
+        (
+            "7.0.0",
+            "Takes selectors in parentheses, and `%R~` and `%W~` rules for keys.",
+        ),
     ]),
 )
 .secretive();
@@ -131,9 +134,9 @@ pub(super) const DELUSER: Command = admin(
     Docs::new(
         "server",
         "6.0.0",
-        "Remove the specified ACL users and the associated rules",
+        "Delete users, and close their connections",
     )
-    .complexity("O(1) amortized time considering the typical user.")
+    .complexity("O(N + C) for N users and C connections")
     .syntax("username..."),
 );
 
@@ -199,9 +202,9 @@ pub(super) const LOAD: Command = admin(
     Docs::new(
         "server",
         "6.0.0",
-        "Reload the ACLs from the configured ACL file",
+        "Replace all users with those in the file that aclfile names",
     )
-    .complexity("O(N). Where N is the number of configured users."),
+    .complexity("O(N) for N rules of all users"),
 );
 
 fn load(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
@@ -250,9 +253,9 @@ pub(super) const SAVE: Command = admin(
     Docs::new(
         "server",
         "6.0.0",
-        "Save the current ACL rules in the configured ACL file",
+        "Write all users to the file that aclfile names",
     )
-    .complexity("O(N). Where N is the number of configured users."),
+    .complexity("O(N) for N rules of all users"),
 );
 
 fn save(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {

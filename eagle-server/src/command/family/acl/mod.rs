@@ -17,12 +17,8 @@ const ACL: Command = Command::new(
     "acl",
     -2,
     help,
-    Docs::new(
-        "server",
-        "6.0.0",
-        "A container for Access List Control commands ",
-    )
-    .complexity("Depends on subcommand."),
+    Docs::new("server", "6.0.0", "Manage users and their rights")
+        .complexity("Each subcommand has its own cost"),
 )
 .subcommands(&[
     &inquire::CAT,
@@ -67,30 +63,28 @@ const HELP: Command = help_row("server", "6.0.0", help);
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[
         "CAT [<category>]",
-        "    List all commands that belong to <category>, or all command categories",
-        "    when no category is specified.",
+        "    Name all categories, or the commands that belong to one.",
         "DELUSER <username> [<username> ...]",
-        "    Delete a list of users.",
+        "    Delete users, and close their connections.",
         "DRYRUN <username> <command> [<arg> ...]",
-        "    Returns whether the user can execute the given command without executing the command.",
+        "    Check a request against a user's rights, and do not run it.",
         "GETUSER <username>",
-        "    Get the user's details.",
+        "    Show the flags, password hashes and rights of one user.",
         "GENPASS [<bits>]",
-        "    Generate a secure 256-bit user password. The optional `bits` argument can",
-        "    be used to specify a different size.",
+        "    Make a password of random hexadecimal digits, by default with 256 bits.",
         "LIST",
-        "    Show users details in config file format.",
+        "    Show each user as a line of an ACL file.",
         "LOAD",
-        "    Reload users from the ACL file.",
+        "    Replace all users with those in the file that aclfile names.",
         "LOG [<count> | RESET]",
-        "    Show the ACL log entries.",
+        "    Show recent refusals of logins and commands, or forget them.",
         "SAVE",
-        "    Save the current config to the ACL file.",
+        "    Write all users to the file that aclfile names.",
         "SETUSER <username> <attribute> [<attribute> ...]",
-        "    Create or modify a user with the specified attributes.",
+        "    Apply rules to a user, which is created if it is missing.",
         "USERS",
-        "    List all the registered usernames.",
+        "    List all users by name.",
         "WHOAMI",
-        "    Return the current connection username.",
+        "    Name the user that this connection is logged in as.",
     ])
 }

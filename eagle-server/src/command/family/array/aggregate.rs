@@ -18,9 +18,9 @@ pub(super) const AROP: Command = Command::new(
     Docs::new(
         "array",
         SINCE,
-        "Compute one figure from the elements in a range of an array",
+        "Reduce a range of an array to one figure, such as a sum or a count",
     )
-    .complexity("O(log N + M) with M elements in the range.")
+    .complexity("O(log N + M) for N elements, M of them in the range")
     .syntax("key start end operation=<SUM | MIN | MAX | AND | OR | XOR | MATCH value | USED>"),
 )
 .flags(&[Flags::READONLY])

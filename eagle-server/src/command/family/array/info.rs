@@ -22,9 +22,13 @@ pub(super) const ARINFO: Command = Command::new(
     "arinfo",
     -2,
     arinfo,
-    Docs::new("array", SINCE, "Describe an array")
-        .complexity("O(log N) for each slice of 4096 indexes in use; O(N) with FULL.")
-        .syntax("key [FULL]"),
+    Docs::new(
+        "array",
+        SINCE,
+        "Report the sizes of an array, and how densely it is filled",
+    )
+    .complexity("O(log N) per used slice of 4096 indexes, for N elements; O(N) with FULL")
+    .syntax("key [FULL]"),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)

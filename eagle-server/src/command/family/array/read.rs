@@ -13,8 +13,8 @@ pub(super) const ARGET: Command = Command::new(
     "arget",
     3,
     arget,
-    Docs::new("array", SINCE, "Get the value at an index of an array")
-        .complexity("O(log N)")
+    Docs::new("array", SINCE, "Read one element of an array")
+        .complexity("O(log N) for N elements")
         .syntax("key index"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
@@ -38,9 +38,9 @@ pub(super) const ARMGET: Command = Command::new(
     Docs::new(
         "array",
         SINCE,
-        "Get the values at several indexes of an array",
+        "Read the elements of an array at several indexes",
     )
-    .complexity("O(log N) for each index.")
+    .complexity("O(log N) per index, for N elements")
     .syntax("key index [index ...]"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
@@ -67,9 +67,9 @@ pub(super) const ARGETRANGE: Command = Command::new(
     Docs::new(
         "array",
         SINCE,
-        "Get what an array has at each index of a range",
+        "Read each index in a range of an array, with null for the empty ones",
     )
-    .complexity("O(log N + M) for a range of M indexes.")
+    .complexity("O(log N + M) for N elements and a range of M indexes")
     .syntax("key start end"),
 )
 .flags(&[Flags::READONLY])
@@ -107,9 +107,9 @@ pub(super) const ARSCAN: Command = Command::new(
     Docs::new(
         "array",
         SINCE,
-        "Get the elements that exist in a range of an array, with their indexes",
+        "List the used indexes in a range of an array, with their values",
     )
-    .complexity("O(log N + M) with M elements returned.")
+    .complexity("O(log N + M) for N elements, M of them in the reply")
     .syntax("key start end [LIMIT limit]"),
 )
 .flags(&[Flags::READONLY])
@@ -145,9 +145,9 @@ pub(super) const ARLEN: Command = Command::new(
     Docs::new(
         "array",
         SINCE,
-        "Get the highest index in use of an array, plus one",
+        "Give the index after the last element of an array",
     )
-    .complexity("O(log N)")
+    .complexity("O(log N) for N elements")
     .syntax("key"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
@@ -166,7 +166,7 @@ pub(super) const ARCOUNT: Command = Command::new(
     "arcount",
     2,
     arcount,
-    Docs::new("array", SINCE, "Count the elements that exist in an array")
+    Docs::new("array", SINCE, "Count the used indexes of an array")
         .complexity("O(1)")
         .syntax("key"),
 )

@@ -16,9 +16,9 @@ pub(super) const ARINSERT: Command = Command::new(
     Docs::new(
         "array",
         SINCE,
-        "Store values in an array, behind the one inserted last",
+        "Write values at the cursor of an array, and advance it",
     )
-    .complexity("O(log N) for each value.")
+    .complexity("O(log N) per value, for N elements")
     .syntax("key value [value ...]"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
@@ -48,9 +48,9 @@ pub(super) const ARRING: Command = Command::new(
     Docs::new(
         "array",
         SINCE,
-        "Store values in an array that is a ring of a given size",
+        "Write values at the cursor of an array, which wraps around at a size",
     )
-    .complexity("O(log N) for each value; O(N) if the size of the ring changes.")
+    .complexity("O(log N) per value, for N elements; O(N) if the ring changes its size")
     .syntax("key size:integer value [value ...]"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])
@@ -117,7 +117,7 @@ pub(super) const ARNEXT: Command = Command::new(
     Docs::new(
         "array",
         SINCE,
-        "Get the index at which an array inserts next",
+        "Read the cursor at which an array takes its next value",
     )
     .complexity("O(1)")
     .syntax("key"),
@@ -143,7 +143,7 @@ pub(super) const ARSEEK: Command = Command::new(
     Docs::new(
         "array",
         SINCE,
-        "Set the index at which an array inserts next",
+        "Move the cursor at which an array takes its next value",
     )
     .complexity("O(1)")
     .syntax("key index"),
@@ -170,9 +170,9 @@ pub(super) const ARLASTITEMS: Command = Command::new(
     Docs::new(
         "array",
         SINCE,
-        "Get the values that were inserted into an array last",
+        "Read the values just before the cursor of an array",
     )
-    .complexity("O(log N + M) with M values returned.")
+    .complexity("O(log N + M) for N elements, M of them in the reply")
     .syntax("key count [REV]"),
 )
 .flags(&[Flags::READONLY])

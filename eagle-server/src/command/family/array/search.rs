@@ -22,7 +22,7 @@ pub(super) const ARGREP: Command = Command::new(
     -6,
     argrep,
     Docs::new("array", SINCE, "Find the elements of an array that match texts or patterns")
-        .complexity("O(log N + M) with M elements in the range, each of which is matched.")
+        .complexity("O(log N) for N elements, and a match against each element in the range")
         .syntax("key start:string end:string predicate=<EXACT string | MATCH string | GLOB pattern | RE expression>... options=[AND | OR | LIMIT limit | WITHVALUES | NOCASE]..."),
 )
 .flags(&[Flags::READONLY])

@@ -15,9 +15,13 @@ pub(super) const ARSET: Command = Command::new(
     "arset",
     -4,
     arset,
-    Docs::new("array", SINCE, "Store values in an array, from an index on")
-        .complexity("O(log N) for each value.")
-        .syntax("key index value [value ...]"),
+    Docs::new(
+        "array",
+        SINCE,
+        "Write values to an array, from an index upwards",
+    )
+    .complexity("O(log N) per value, for N elements")
+    .syntax("key index value [value ...]"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::ARRAY)
@@ -37,13 +41,9 @@ pub(super) const ARMSET: Command = Command::new(
     "armset",
     -4,
     armset,
-    Docs::new(
-        "array",
-        SINCE,
-        "Store values at several indexes of an array",
-    )
-    .complexity("O(log N) for each value.")
-    .syntax("key index value [index value ...]"),
+    Docs::new("array", SINCE, "Write pairs of index and value to an array")
+        .complexity("O(log N) per value, for N elements")
+        .syntax("key index value [index value ...]"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::ARRAY)
@@ -73,8 +73,8 @@ pub(super) const ARDEL: Command = Command::new(
     "ardel",
     -3,
     ardel,
-    Docs::new("array", SINCE, "Remove the elements at indexes of an array")
-        .complexity("O(log N) for each index.")
+    Docs::new("array", SINCE, "Empty single indexes of an array")
+        .complexity("O(log N) per index, for N elements")
         .syntax("key index [index ...]"),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
@@ -93,8 +93,8 @@ pub(super) const ARDELRANGE: Command = Command::new(
     "ardelrange",
     -4,
     ardelrange,
-    Docs::new("array", SINCE, "Remove the elements in ranges of an array")
-        .complexity("O(log N) for each range and each element removed.")
+    Docs::new("array", SINCE, "Empty ranges of an array")
+        .complexity("O(log N) per range and per removed element, for N elements")
         .syntax("key start end [start end ...]"),
 )
 .flags(&[Flags::WRITE])

@@ -20,7 +20,7 @@ pub(super) const SETBIT: Command = Command::new(
     Docs::new(
         "bitmap",
         "2.2.0",
-        "Sets or clears the bit at offset in the string value stored at key",
+        "Write one bit of a string, and reply with the old bit",
     )
     .complexity("O(1)")
     .syntax("key offset value:integer"),
@@ -57,13 +57,9 @@ pub(super) const GETBIT: Command = Command::new(
     "getbit",
     3,
     getbit,
-    Docs::new(
-        "bitmap",
-        "2.2.0",
-        "Returns the bit value at offset in the string value stored at key",
-    )
-    .complexity("O(1)")
-    .syntax("key offset"),
+    Docs::new("bitmap", "2.2.0", "Read one bit of a string")
+        .complexity("O(1)")
+        .syntax("key offset"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
 .family(Categories::BITMAP)

@@ -19,9 +19,9 @@ pub(super) const BITFIELD: Command = Command::new(
     Docs::new(
         "bitmap",
         "3.2.0",
-        "Perform arbitrary bitfield integer operations on strings",
+        "Read, write or add to integers of any width inside a string",
     )
-    .complexity("O(1) for each subcommand specified")
+    .complexity("O(N) for N operations")
     .syntax(
         "key operation=[GET encoding_offset=<encoding offset> | write=<[OVERFLOW wrap_sat_fail=<WRAP | SAT | \
          FAIL>] write_operation=<SET encoding_offset_value=<encoding offset value:integer> | INCRBY \
@@ -39,7 +39,7 @@ pub(super) const BITFIELD: Command = Command::new(
         KeyFlags::VARIABLE_FLAGS,
     ],
 )
-.notes("This command allows both access and modification of the key")])
+.notes("GET reads the string; SET and INCRBY also change it")])
 .find_keys(bitfield_keys).replies_first();
 
 /// The key is only read if every operation is a complete GET.
@@ -84,9 +84,9 @@ pub(super) const BITFIELD_RO: Command = Command::new(
     Docs::new(
         "bitmap",
         "6.0.0",
-        "Perform arbitrary bitfield integer operations on strings. Read-only variant of BITFIELD",
+        "Read integers of any width inside a string",
     )
-    .complexity("O(1) for each subcommand specified")
+    .complexity("O(N) for N operations")
     .syntax(
         "key [GET encoding_offset=<encoding offset> [GET encoding_offset=<encoding offset> ...]]",
     ),

@@ -19,9 +19,9 @@ pub(super) const BITOP: Command = Command::new(
     Docs::new(
         "bitmap",
         "2.6.0",
-        "Perform bitwise operations between strings",
+        "Combine strings bit by bit into a destination key",
     )
-    .complexity("O(N)")
+    .complexity("O(K * N) for K strings of up to N bytes")
     .syntax("operation destkey key [key ...]"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])

@@ -9,17 +9,22 @@ use eagle_core::store::{Piece, StringRead};
 use std::cell::Cell;
 use std::ops::RangeInclusive;
 
-const UNIT_HISTORY: &[(&str, &str)] = &[("7.0.0", "Added the `BYTE|BIT` option.")];
+const UNIT_HISTORY: &[(&str, &str)] =
+    &[("7.0.0", "Takes `BYTE` or `BIT` as the unit of the range.")];
 
 /// BITCOUNT key [start end [BYTE | BIT]] -- how many bits are set in the string, or in a part of it.
 pub(super) const BITCOUNT: Command = Command::new(
     "bitcount",
     -2,
     bitcount,
-    Docs::new("bitmap", "2.6.0", "Count set bits in a string")
-        .complexity("O(N)")
-        .syntax("key index=[start end index_unit=[BYTE | BIT]{7.0.0}]")
-        .history(UNIT_HISTORY),
+    Docs::new(
+        "bitmap",
+        "2.6.0",
+        "Count the ones in a string, or in a range of it",
+    )
+    .complexity("O(N) for N bytes in the range")
+    .syntax("key index=[start end index_unit=[BYTE | BIT]{7.0.0}]")
+    .history(UNIT_HISTORY),
 )
 .flags(&[Flags::READONLY])
 .family(Categories::BITMAP)
@@ -128,10 +133,14 @@ pub(super) const BITPOS: Command = Command::new(
     "bitpos",
     -3,
     bitpos,
-    Docs::new("bitmap", "2.8.7", "Find first bit set or clear in a string")
-        .complexity("O(N)")
-        .syntax("key bit index=[start end_index=[end index_unit=[BYTE | BIT]{7.0.0}]]")
-        .history(UNIT_HISTORY),
+    Docs::new(
+        "bitmap",
+        "2.8.7",
+        "Locate the first one or zero in a string, or in a range of it",
+    )
+    .complexity("O(N) for N bytes in the range")
+    .syntax("key bit index=[start end_index=[end index_unit=[BYTE | BIT]{7.0.0}]]")
+    .history(UNIT_HISTORY),
 )
 .flags(&[Flags::READONLY])
 .family(Categories::BITMAP)

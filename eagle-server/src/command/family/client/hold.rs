@@ -13,14 +13,11 @@ pub(super) const PAUSE: Command = {
     let docs = Docs::new(
         "connection",
         "2.9.50",
-        "Stop processing commands from clients for some time",
+        "Hold back all requests of clients, or only their writes, for a time",
     )
     .complexity("O(1)")
     .syntax("timeout mode=[WRITE | ALL]{6.2.0}")
-    .history(&[(
-        "6.2.0",
-        "`CLIENT PAUSE WRITE` mode added along with the `mode` option.",
-    )]);
+    .history(&[("6.2.0", "Takes `WRITE` or `ALL`.")]);
     // With all slots locked, so that who was writing has ended before the reply, and whoever locks one after it waits.
     admin("pause", -3, pause, docs).scope(Scope::All)
 };
@@ -55,12 +52,8 @@ fn pause(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 }
 
 pub(super) const UNPAUSE: Command = {
-    let docs = Docs::new(
-        "connection",
-        "6.2.0",
-        "Resume processing of clients that were paused",
-    )
-    .complexity("O(N) Where N is the number of paused clients");
+    let docs = Docs::new("connection", "6.2.0", "End a pause before its time")
+        .complexity("O(N) for N clients that wait");
     admin("unpause", 2, unpause, docs).is(Traits::ENDS_PAUSE)
 };
 
@@ -73,9 +66,9 @@ pub(super) const UNBLOCK: Command = {
     let docs = Docs::new(
         "connection",
         "5.0.0",
-        "Unblock a client blocked in a blocking command from a different connection",
+        "Wake a blocked client, with a timeout or an error",
     )
-    .complexity("O(log N) where N is the number of client connections")
+    .complexity("O(log N) for N connections")
     .syntax("client-id [TIMEOUT | ERROR]");
     admin("unblock", -3, unblock, docs)
 };

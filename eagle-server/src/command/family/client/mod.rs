@@ -28,9 +28,9 @@ const CLIENT: Command = Command::new(
     Docs::new(
         "connection",
         "2.4.0",
-        "A container for client connection commands",
+        "Inspect, configure and close connections",
     )
-    .complexity("Depends on subcommand."),
+    .complexity("Each subcommand has its own cost"),
 )
 .subcommands(&[
     &tracking::CACHING,
@@ -90,67 +90,67 @@ const HELP: Command = help_row("connection", "5.0.0", help).family(Categories::C
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[
         "CACHING (YES|NO)",
-        "    Enable/disable tracking of the keys for next command in OPTIN/OPTOUT modes.",
+        "    Say whether the next request's keys are tracked, under OPTIN or OPTOUT.",
         "CAPA <capability> [<capability> ...]",
         "    Say what this client understands. REDIRECT: a replica may send it to its primary.",
         "IMPORT-SOURCE (ON|OFF)",
         "    In import-mode, let this connection see expired keys.",
         "GETREDIR",
-        "    Return the client ID we are redirecting to when tracking is enabled.",
+        "    Name the client that gets this connection's invalidations.",
         "GETNAME",
-        "    Return the name of the current connection.",
+        "    Read the label of this connection.",
         "ID",
-        "    Return the ID of the current connection.",
+        "    Give the number that identifies this connection.",
         "INFO",
-        "    Return information about the current client connection.",
+        "    Show this connection's line of CLIENT LIST.",
         "KILL <ip:port>",
-        "    Kill connection made from <ip:port>.",
+        "    Close the connection that comes from this address.",
         "KILL <option> <value> [<option> <value> [...]]",
-        "    Kill connections. Options are:",
+        "    Close the connections that pass all of these filters:",
         "    * ADDR (<ip:port>|<unixsocket>:0)",
-        "      Kill connections made from the specified address",
+        "      The client's end has this address.",
         "    * LADDR (<ip:port>|<unixsocket>:0)",
-        "      Kill connections made to specified local address",
+        "      The server's end has this address.",
         "    * TYPE (NORMAL|MASTER|REPLICA|PUBSUB)",
-        "      Kill connections by type.",
+        "      The connection is of this kind.",
         "    * USER <username>",
-        "      Kill connections authenticated by <username>.",
+        "      It is logged in as this user.",
         "    * SKIPME (YES|NO)",
-        "      Skip killing current connection (default: yes).",
+        "      With YES, the default, it is not the caller's own.",
         "    * ID <id>, NAME <name>, IP <ip>, DB <db>, LIB-NAME <name>, LIB-VER <version>",
-        "      Kill connections that have this value.",
+        "      It has this value.",
         "    * FLAGS <letters>, CAPA <letters>",
-        "      Kill connections that have all of these.",
+        "      It has all of these.",
         "    * MAXAGE <seconds>, IDLE <seconds>",
-        "      Kill connections that are at least this old, or idle for at least this long.",
-        "    All but SKIPME, MAXAGE and IDLE select the others if NOT- is put before them.",
+        "      It is at least this old, or has been idle for at least this long.",
+        "    NOT- before a filter inverts it, except for SKIPME, MAXAGE and IDLE.",
         "LIST [options ...]",
-        "    Return information about client connections. It takes the options of KILL.",
+        "    Describe connections, one per line. It takes the filters of KILL.",
         "UNPAUSE",
-        "    Stop the current client pause, resuming traffic.",
+        "    End a pause before its time.",
         "PAUSE <timeout> [WRITE|ALL]",
-        "    Suspend all, or just write, clients for <timeout> milliseconds.",
+        "    Hold back all requests of clients, or only their writes, for <timeout> milliseconds.",
         "REPLY (ON|OFF|SKIP)",
-        "    Control the replies sent to the current connection.",
+        "    Turn the replies to this connection on or off, or drop the next one.",
         "LOSSLESS (ON|OFF|DEFAULT)",
         "    Choose whether replies wait for the synchronous replicas (cluster-lossless).",
         "ROUTING (REDIRECT|PROXY|DEFAULT)",
-        "    What becomes of this connection's keys that another node serves.",
+        "    Choose whether commands for other nodes are redirected or forwarded.",
         "SETNAME <name>",
-        "    Assign the name <name> to the current connection.",
+        "    Label this connection, for CLIENT LIST and the slow log.",
         "SETINFO (LIB-NAME|LIB-VER) <value>",
-        "    Set the name or version of the client library.",
+        "    Record the name or the version of this connection's client library.",
         "UNBLOCK <clientid> [TIMEOUT|ERROR]",
-        "    Unblock the specified blocked client.",
+        "    Wake a blocked client, with a timeout or an error.",
         "TRACKING (ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> [...]]",
         "         [OPTIN] [OPTOUT] [NOLOOP]",
-        "    Control server assisted client side caching.",
+        "    Choose whether this client is told when keys in its cache change.",
         "TRACKINGINFO",
-        "    Report tracking status for the current connection.",
+        "    Show the tracking flags, redirection and prefixes of this connection.",
         "NO-EVICT (ON|OFF)",
-        "    Protect current client connection from eviction.",
+        "    With ON, maxmemory-clients never closes this connection.",
         "NO-TOUCH (ON|OFF)",
-        "    Do not alter the last access time of keys.",
+        "    With ON, this connection's requests do not count as uses of their keys.",
     ])
 }
 
@@ -159,7 +159,7 @@ const ID: Command = own(
     2,
     id,
     "5.0.0",
-    "Returns the client ID for the current connection",
+    "Give the number that identifies this connection",
 );
 
 fn id(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
@@ -171,7 +171,7 @@ const GETNAME: Command = own(
     2,
     getname,
     "2.6.9",
-    "Get the current connection name",
+    "Read the label of this connection",
 );
 
 fn getname(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
@@ -189,7 +189,7 @@ const SETNAME: Command = {
         3,
         setname,
         "2.6.9",
-        "Set the current connection name",
+        "Label this connection, for CLIENT LIST and the slow log",
     );
     row.docs = row.docs.syntax("connection-name");
     row
@@ -220,7 +220,7 @@ const SETINFO: Command = {
         4,
         setinfo,
         "7.2.0",
-        "Set client or connection specific info",
+        "Record the name or the version of this connection's client library",
     );
     row.docs = row.docs.syntax("<LIB-NAME libname | LIB-VER libver>");
     row
@@ -258,7 +258,7 @@ const REPLY: Command = {
         3,
         reply,
         "3.2.0",
-        "Instruct the server whether to reply to commands",
+        "Turn the replies to this connection on or off, or drop the next one",
     );
     row.docs = row.docs.syntax("<ON | OFF | SKIP>");
     row
@@ -295,7 +295,7 @@ const NO_EVICT: Command = {
     let docs = Docs::new(
         "connection",
         "7.0.0",
-        "Set client eviction mode for the current connection",
+        "Choose whether maxmemory-clients may close this connection",
     )
     .complexity("O(1)")
     .syntax("enabled=<ON | OFF>");
@@ -316,7 +316,7 @@ const NO_TOUCH: Command = {
         3,
         no_touch,
         "7.2.0",
-        "Controls whether commands sent by the client will alter the LRU/LFU of the keys they access.",
+        "Choose whether this connection's requests count as uses of their keys",
     );
     row.docs = row.docs.syntax("<ON | OFF>");
     row
@@ -357,7 +357,7 @@ fn capa(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 /// CLIENT IMPORT-SOURCE <ON | OFF> -- marks the connection of a tool that copies another server to this one.
 const IMPORT_SOURCE: Command = {
-    let summary = "Let this connection see expired keys while the server is in import mode";
+    let summary = "In import-mode, let this connection see expired keys";
     let mut row = own("import-source", 3, import_source, "8.1.0", summary);
     row.docs = row.docs.syntax("enabled=<ON | OFF>");
     row

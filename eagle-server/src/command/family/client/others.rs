@@ -20,7 +20,7 @@ pub(super) const INFO: Command = {
         2,
         info,
         "6.2.0",
-        "Returns information about the current client connection.",
+        "Show this connection's line of CLIENT LIST",
     );
     row.tips = &["nondeterministic_output"];
     row
@@ -43,16 +43,16 @@ fn describe(cx: &Context<'_>, args: &Args<'_>, client: &ClientInfo, text: &mut S
 }
 
 pub(super) const LIST: Command = {
-    let docs = Docs::new("connection", "2.4.0", "Get the list of client connections")
-        .complexity("O(N) where N is the number of client connections")
+    let docs = Docs::new("connection", "2.4.0", "Describe the connections that match, one per line")
+        .complexity("O(N) for N connections")
         .syntax("[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>]{5.0.0} [ID id=<client-id [client-id ...]>]{6.2.0}")
         .history(&[
-            ("2.8.12", "Added unique client `id` field."),
-            ("5.0.0", "Added optional `TYPE` filter."),
-            ("6.0.0", "Added `user` field."),
-            ("6.2.0", "Added `argv-mem`, `tot-mem`, `laddr` and `redir` fields and the optional `ID` filter."),
-            ("7.0.0", "Added `resp`, `multi-mem`, `rbs` and `rbp` fields."),
-            ("7.0.3", "Added `ssub` field."),
+            ("2.8.12", "Lines have `id`."),
+            ("5.0.0", "Takes `TYPE`."),
+            ("6.0.0", "Lines have `user`."),
+            ("6.2.0", "Takes `ID`. Lines have `laddr`, `redir`, `argv-mem` and `tot-mem`."),
+            ("7.0.0", "Lines have `rbp`, `rbs`, `multi-mem` and `resp`."),
+            ("7.0.3", "Lines have `ssub`."),
         ]);
     admin("list", -2, list, docs).tips(&["nondeterministic_output"])
 };
@@ -99,24 +99,24 @@ fn listed(cx: &Context<'_>, mut args: Args<'_>) -> Result<Vec<Arc<ClientInfo>>, 
 
 fn parse_any_id(word: &[u8]) -> Result<u64, CommandError> {
     let id = integer::parse_i64(word).ok_or(CommandError::new("ERR Invalid client ID"))?;
-    // No client has the number 0, which stands for those below it, too.
+    // A negative ID becomes 0, which matches no client.
     Ok(u64::try_from(id).unwrap_or(0))
 }
 
 pub(super) const KILL: Command = {
-    let docs = Docs::new("connection", "2.4.0", "Kill the connection of a client")
-        .complexity("O(N) where N is the number of client connections")
+    let docs = Docs::new("connection", "2.4.0", "Close the connections that match an address or filters")
+        .complexity("O(N) for N connections")
         .syntax(
             "filter=<ip:port{,2.8.12} | new-format=<[ID client-id]{2.8.12} | [TYPE \
              normal_master_slave_pubsub=<NORMAL | MASTER{3.2.0} | SLAVE | REPLICA{5.0.0} | PUBSUB>]{2.8.12} | \
              [USER username] | [ADDR ip:port] | [LADDR ip:port]{6.2.0} | [SKIPME yes/no] ...>>",
         )
         .history(&[
-            ("2.8.12", "Added new filter format."),
-            ("2.8.12", "`ID` option."),
-            ("3.2.0", "Added `master` type in for `TYPE` option."),
-            ("5.0.0", "Replaced `slave` `TYPE` with `replica`. `slave` still supported for backward compatibility."),
-            ("6.2.0", "`LADDR` option."),
+            ("2.8.12", "Takes filters as pairs of name and value."),
+            ("2.8.12", "Takes `ID`."),
+            ("3.2.0", "Takes `TYPE master`."),
+            ("5.0.0", "Takes `TYPE replica`, which means the same as `TYPE slave`."),
+            ("6.2.0", "Takes `LADDR`."),
         ]);
     admin("kill", -3, kill, docs).is(Traits::LOCKS_ALL_IF_QUEUED)
 };

@@ -25,8 +25,8 @@ const JOBS_MAX: usize = 1024;
 /// How long after their grant a move of slots waits for the end of the import that has brought them, in milliseconds.
 const CONFIRMATION_MS_MAX: u64 = 2000;
 
-const O_JOBS: &str = "O(N) where N is the number of migrations that the node lists.";
-pub(super) const O_SLOTS: &str = "O(N) where N is the number of slots in the ranges.";
+const O_JOBS: &str = "O(N) for N listed migrations";
+pub(super) const O_SLOTS: &str = "O(N) for N slots in the ranges";
 
 pub(super) fn error(text: impl std::fmt::Display) -> CommandError {
     CommandError::owned(format!("ERR {text}"))
@@ -96,7 +96,7 @@ pub(super) const MIGRATESLOTS: Command = order(
     migrateslots,
     docs(
         "9.0.0",
-        "Moves slots of this node to other nodes, with all their keys and in one step.",
+        "Move slots of this node to other nodes, with all their keys and in one step",
         O_SLOTS,
         "migration=<SLOTSRANGE range=<start-slot end-slot ...> NODE node-id ...>",
     ),
@@ -205,7 +205,7 @@ pub(super) const CANCELSLOTMIGRATIONS: Command = order(
     cancel,
     docs(
         "9.0.0",
-        "Ends all migrations of slots from this node. The slots stay here.",
+        "End all migrations from this node, which keeps the slots",
         O_JOBS,
         "",
     ),
@@ -232,7 +232,7 @@ pub(super) const GETSLOTMIGRATIONS: Command = order(
     list,
     docs(
         "9.0.0",
-        "Lists the present and the last migrations of slots from and to this node.",
+        "List the running and the recent migrations from and to this node",
         O_JOBS,
         "",
     ),
@@ -306,8 +306,8 @@ pub(super) const FLUSHSLOT: Command = Command::new(
     flushslot,
     docs(
         "9.0.0",
-        "Deletes all keys of one slot, in all databases.",
-        "O(N) where N is the number of keys in the slot.",
+        "Empty one slot in all databases",
+        "O(N) for N keys in the slot",
         "slot:integer flush-type=[ASYNC | SYNC]",
     ),
 )

@@ -21,7 +21,7 @@ pub(super) const MIGRATION: Command = order(
     migration,
     docs(
         "8.4.0",
-        "Fetches slots from another node with all their keys and in one step, or lists or ends such migrations.",
+        "Fetch slots from another node with all their keys and in one step, or list or end such migrations",
         O_SLOTS,
         "subcommand=<IMPORT import=<start-slot end-slot ...> | CANCEL cancel=<ID task-id | ALL> | \
          STATUS status=<ID task-id | ALL>>",

@@ -10,9 +10,8 @@ use eagle_cluster::state::{AdminError, ClusterState, Takeover};
 use eagle_core::store::{DATABASES_MAX, View};
 use std::time::Duration;
 
-const O_SLOTS: &str = "O(N) where N is the total number of hash slot arguments";
-const O_RANGE: &str =
-    "O(N) where N is the total number of the slots between the start slot and end slot arguments.";
+const O_SLOTS: &str = "O(N) for N slots";
+const O_RANGE: &str = "O(N) for N slots in the ranges";
 
 /// The row of a subcommand that changes something.
 pub(super) const fn order(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
@@ -37,11 +36,11 @@ pub(super) const MEET: Command = order(
     meet,
     docs(
         "3.0.0",
-        "Force a node cluster to handshake with another node",
+        "Introduce this node to the node at an address",
         O_1,
         "ip port [cluster_bus_port]{4.0.0}",
     )
-    .history(&[("4.0.0", "Added the optional `cluster_bus_port` argument.")]),
+    .history(&[("4.0.0", "Takes the port of the bus.")]),
 );
 
 fn meet(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
@@ -60,7 +59,7 @@ pub(super) const FORGET: Command = order(
     forget,
     docs(
         "3.0.0",
-        "Remove a node from the nodes table",
+        "Drop a node from this node's view of the cluster",
         O_1,
         "node-id",
     ),
@@ -78,7 +77,7 @@ pub(super) const ADDSLOTS: Command = order(
     addslots,
     docs(
         "3.0.0",
-        "Assign new hash slots to receiving node",
+        "Make this node the owner of slots that have none",
         O_SLOTS,
         "slot [slot ...]",
     ),
@@ -95,7 +94,7 @@ pub(super) const DELSLOTS: Command = order(
     delslots,
     docs(
         "3.0.0",
-        "Set hash slots as unbound in receiving node",
+        "Make this node forget who owns some slots",
         O_SLOTS,
         "slot [slot ...]",
     ),
@@ -115,7 +114,7 @@ pub(super) const ADDSLOTSRANGE: Command = order(
     addslotsrange,
     docs(
         "7.0.0",
-        "Assign new hash slots to receiving node",
+        "Make this node the owner of ranges of slots that have none",
         O_RANGE,
         RANGE_SYNTAX,
     ),
@@ -134,7 +133,7 @@ pub(super) const DELSLOTSRANGE: Command = order(
     delslotsrange,
     docs(
         "7.0.0",
-        "Set hash slots as unbound in receiving node",
+        "Make this node forget who owns some ranges of slots",
         O_RANGE,
         RANGE_SYNTAX,
     ),
@@ -159,7 +158,12 @@ pub(super) const FLUSHSLOTS: Command = order(
     "flushslots",
     2,
     flushslots,
-    docs("3.0.0", "Delete a node's own slots information", O_1, ""),
+    docs(
+        "3.0.0",
+        "Give up all slots of this node, which must have no keys",
+        O_1,
+        "",
+    ),
 )
 .scope(Scope::All);
 
@@ -213,7 +217,7 @@ pub(super) const SET_CONFIG_EPOCH: Command = order(
     set_config_epoch,
     docs(
         "3.0.0",
-        "Set the configuration epoch in a new node",
+        "Choose the first epoch of a node that knows no other",
         O_1,
         "config-epoch",
     ),
@@ -229,7 +233,12 @@ pub(super) const BUMPEPOCH: Command = order(
     "bumpepoch",
     2,
     bumpepoch,
-    docs("3.0.0", "Advance the cluster config epoch", O_1, ""),
+    docs(
+        "3.0.0",
+        "Take an epoch above all known ones, without a vote",
+        O_1,
+        "",
+    ),
 )
 .tips(&["nondeterministic_output"]);
 
@@ -248,7 +257,7 @@ pub(super) const SAVECONFIG: Command = order(
     saveconfig,
     docs(
         "3.0.0",
-        "Forces the node to save cluster state on disk",
+        "Write the file that cluster-config-file names now",
         O_1,
         "",
     ),
@@ -265,8 +274,8 @@ pub(super) const RESET: Command = Command::new(
     reset,
     docs(
         "3.0.0",
-        "Reset a Redis Cluster node",
-        "O(N) where N is the number of known nodes. The command may execute a FLUSHALL as a side effect.",
+        "Forget all other nodes and all slots; with HARD, also take a new ID",
+        "O(N) for N nodes",
         "[HARD | SOFT]",
     ),
 )
@@ -317,7 +326,7 @@ pub(super) const REPLICATE: Command = order(
     replicate,
     docs(
         "3.0.0",
-        "Reconfigure a node as a replica of the specified master node",
+        "Make this node follow a primary of the cluster",
         O_1,
         "node-id",
     ),
@@ -359,7 +368,7 @@ pub(super) const FAILOVER: Command = order(
     failover,
     docs(
         "3.0.0",
-        "Forces a replica to perform a manual failover of its master.",
+        "Make this replica take over its primary's slots",
         O_1,
         "options=[FORCE | TAKEOVER]",
     ),

@@ -14,7 +14,7 @@ use eagle_core::resp::Writer;
 use eagle_core::store::{SLOTS, key_slot};
 use std::collections::BTreeMap;
 
-const O_NODES: &str = "O(N) where N is the total number of Cluster nodes";
+const O_NODES: &str = "O(N) for N nodes";
 const NONDETERMINISTIC: &[&str] = &["nondeterministic_output"];
 
 /// Only the dialect of Valkey has this field: some clients of Redis fail on a field that they do not know.
@@ -31,7 +31,7 @@ pub(super) const INFO: Command = report(
     info,
     docs(
         "3.0.0",
-        "Provides info about Redis Cluster node state",
+        "Report the health, size and message counts of the cluster, as seen here",
         O_1,
         "",
     ),
@@ -59,7 +59,7 @@ pub(super) const NODES: Command = report(
     "nodes",
     2,
     nodes,
-    docs("3.0.0", "Get Cluster config for the node", O_NODES, ""),
+    docs("3.0.0", "Describe each known node in one line", O_NODES, ""),
 )
 .tips(NONDETERMINISTIC);
 
@@ -75,7 +75,12 @@ pub(super) const MYID: Command = report(
     "myid",
     2,
     myid,
-    docs("3.0.0", "Return the node id", O_1, ""),
+    docs(
+        "3.0.0",
+        "Give the 40 characters that identify this node",
+        O_1,
+        "",
+    ),
 );
 
 fn myid(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
@@ -88,7 +93,12 @@ pub(super) const MYSHARDID: Command = report(
     "myshardid",
     2,
     myshardid,
-    docs("7.2.0", "Return the node shard id", O_1, ""),
+    docs(
+        "7.2.0",
+        "Give the 40 characters that identify this node's shard",
+        O_1,
+        "",
+    ),
 )
 .tips(NONDETERMINISTIC);
 
@@ -114,13 +124,16 @@ fn myslots(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
 pub(super) const SLOTS_REPORT: Command = {
     let docs = docs(
         "3.0.0",
-        "Get array of Cluster slot to node mappings",
+        "List each range of slots with the addresses that serve it",
         O_NODES,
         "",
     )
     .history(&[
-        ("4.0.0", "Added node IDs."),
-        ("7.0.0", "Added additional networking metadata field."),
+        ("4.0.0", "Each node has its ID in the reply."),
+        (
+            "7.0.0",
+            "Each node has a map of further addresses in the reply.",
+        ),
     ])
     .deprecated("7.0.0", "`CLUSTER SHARDS`");
     report("slots", 2, slots, docs).tips(NONDETERMINISTIC)
@@ -175,8 +188,8 @@ pub(super) const SHARDS: Command = report(
     shards,
     docs(
         "7.0.0",
-        "Get array of cluster slots to node mappings",
-        "O(N) where N is the total number of cluster nodes",
+        "List each shard with its slots and its nodes",
+        "O(N) for N nodes",
         "",
     ),
 )
@@ -263,7 +276,7 @@ pub(super) const LINKS: Command = report(
     links,
     docs(
         "7.0.0",
-        "Returns a list of all TCP links to and from peer nodes in cluster",
+        "Describe this node's connections on the cluster bus",
         O_NODES,
         "",
     ),
@@ -297,7 +310,7 @@ fn links(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     Ok(Flow::Done)
 }
 
-const REPLICAS_SUMMARY: &str = "List replica nodes of the specified master node";
+const REPLICAS_SUMMARY: &str = "Show the lines of CLUSTER NODES for one primary's replicas";
 
 pub(super) const REPLICAS: Command = report(
     "replicas",
@@ -334,8 +347,8 @@ pub(super) const COUNT_FAILURE_REPORTS: Command = report(
     count_failure_reports,
     docs(
         "3.0.0",
-        "Return the number of failure reports active for a given node",
-        "O(N) where N is the number of failure reports",
+        "Count the nodes that now report a node as failing",
+        "O(N) for N reports",
         "node-id",
     ),
 )
@@ -356,8 +369,8 @@ pub(super) const KEYSLOT: Command = report(
     keyslot,
     docs(
         "3.0.0",
-        "Returns the hash slot of the specified key",
-        "O(N) where N is the number of bytes in the key",
+        "Compute which slot a key belongs to",
+        "O(N) for a key of N bytes",
         "key",
     ),
 );
@@ -375,7 +388,7 @@ pub(super) const COUNTKEYSINSLOT: Command = report(
     countkeysinslot,
     docs(
         "3.0.0",
-        "Return the number of local keys in the specified hash slot",
+        "Count the keys that this node has in a slot",
         O_1,
         "slot",
     ),
@@ -397,8 +410,8 @@ pub(super) const GETKEYSINSLOT: Command = report(
     getkeysinslot,
     docs(
         "3.0.0",
-        "Return local key names in the specified hash slot",
-        "O(log(N)) where N is the number of requested keys",
+        "List keys that this node has in a slot",
+        "O(N) for N keys in the reply",
         "slot count",
     ),
 )

@@ -38,8 +38,8 @@ pub(super) const CLUSTERSCAN: Command = Command::new(
     clusterscan,
     docs(
         "9.1.0",
-        "Iterates over the keys in the cluster.",
-        "O(N) where N is the number of elements returned.",
+        "Walk through the keys of all shards, a few per call",
+        "O(COUNT) per call, so O(N) to visit N keys",
         "cursor [MATCH match-pattern] [COUNT count] [TYPE type] [SLOT slot]",
     ),
 )

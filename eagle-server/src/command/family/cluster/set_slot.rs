@@ -26,7 +26,7 @@ pub(super) const SETSLOT: Command = order(
     setslot,
     docs(
         "3.0.0",
-        "Bind a hash slot to a specific node",
+        "Start or end the migration of a slot, or name its owner",
         O_1,
         "slot subcommand=<IMPORTING node-id | MIGRATING node-id | NODE node-id | STABLE>",
     ),

@@ -19,8 +19,8 @@ pub(super) const SHARED: Command = Command::new(
     shared,
     docs(
         "7.0.0",
-        "Sets directives for the whole cluster, or reports on shared users, libraries and settings.",
-        "O(N) where N is the size of all shared values",
+        "Set directives for the whole cluster, or report on shared users, libraries and settings",
+        "O(N) for N bytes of shared values",
         "subcommand=<SET set=<parameter value ...> | UNSET unset=<parameter ...> | LIST | STATUS>",
     ),
 )

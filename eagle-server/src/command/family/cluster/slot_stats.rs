@@ -18,8 +18,8 @@ pub(super) const SLOT_STATS: Command = Command::new(
     slot_stats,
     docs(
         "8.0.0",
-        "Return an array of slot usage statistics for slots assigned to the current node.",
-        "O(N) where N is the total number of slots based on arguments. O(N*log(N)) with ORDERBY subcommand.",
+        "Report the keys, processor time and traffic of this node's slots",
+        "O(N) for N slots; O(N log N) with ORDERBY",
         "filter=<SLOTSRANGE slotsrange=<start-slot end-slot> | ORDERBY orderby=<metric [LIMIT limit] order=[ASC | DESC]>>",
     ),
 )

@@ -32,7 +32,7 @@ pub(super) const SYNCSLOTS: Command = order(
     syncslots,
     docs(
         "9.0.0",
-        "An internal command by which nodes move slots to each other.",
+        "Carry a step of a slot migration from node to node",
         O_1,
         "",
     )

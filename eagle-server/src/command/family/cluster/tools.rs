@@ -26,8 +26,8 @@ pub(super) const LEASE: Command = Command::new(
     lease,
     docs(
         "7.0.0",
-        "Keeps two programs from reshaping the cluster at the same time.",
-        "O(N) where N is the number of nodes.",
+        "Keep two programs from reshaping the cluster at the same time",
+        "O(N) for N nodes",
         "action=<ACQUIRE acquire=<milliseconds:integer holder> | RESERVE | UNRESERVE | STATUS> [node-id ...]",
     ),
 )
@@ -103,7 +103,7 @@ pub(super) const HOTKEYS: Command = Command::new(
     hot_keys,
     docs(
         "7.0.0",
-        "Returns the hottest keys of this node, and samples requests for another minute.",
+        "List the hottest keys of this node, and sample requests for another minute",
         O_1,
         "",
     ),

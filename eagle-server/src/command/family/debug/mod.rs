@@ -39,9 +39,13 @@ const DEBUG: Command = Command::new(
     "debug",
     -2,
     debug,
-    Docs::new("server", "1.0.0", "A container for debugging commands")
-        .complexity("Depends on subcommand.")
-        .internal(),
+    Docs::new(
+        "server",
+        "1.0.0",
+        "Inspect or disturb the server, for tests",
+    )
+    .complexity("Each subcommand has its own cost")
+    .internal(),
 )
 .flags(&[
     Flags::ADMIN,
@@ -89,7 +93,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
         aof_flush_sleep,
         &[
             "AOF-FLUSH-SLEEP <microsec>",
-            "    Server will sleep before flushing the AOF, this is used for testing.",
+            "    Delay each write to the append-only file by this time.",
         ],
     ),
     subcommand(
@@ -98,8 +102,8 @@ const SUBCOMMANDS: &[Subcommand] = &[
         change_repl_id,
         &[
             "CHANGE-REPL-ID",
-            "    Change the replication IDs of the instance.",
-            "    Dangerous: should be used only for testing the replication subsystem.",
+            "    Start a new replication history, for tests.",
+            "    Replicas that reconnect then need a full synchronisation.",
         ],
     ),
     subcommand(
@@ -108,8 +112,8 @@ const SUBCOMMANDS: &[Subcommand] = &[
         rewrite_config,
         &[
             "CONFIG-REWRITE-FORCE-ALL",
-            "    Like CONFIG REWRITE but writes all configuration options, including",
-            "    keywords not listed in original configuration file or default values.",
+            "    Save every directive in the configuration file,",
+            "    even one that has its default.",
         ],
     ),
     subcommand(
@@ -118,7 +122,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
         digest,
         &[
             "DIGEST",
-            "    Output a hex signature representing the current DB content.",
+            "    Hash all data. Servers with equal data give equal hashes.",
         ],
     ),
     subcommand(
@@ -127,7 +131,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
         digest_value,
         &[
             "DIGEST-VALUE <key> [<key> ...]",
-            "    Output a hex signature of the values of all the specified keys.",
+            "    Hash the value of each key.",
         ],
     ),
     subcommand(
@@ -136,7 +140,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
         error,
         &[
             "ERROR <string>",
-            "    Return an error with <string> as message, to test clients.",
+            "    Send <string> back as an error, to test clients.",
         ],
     ),
     subcommand(
@@ -145,14 +149,17 @@ const SUBCOMMANDS: &[Subcommand] = &[
         reload::load_append_only,
         &[
             "LOADAOF",
-            "    Flush the AOF buffers on disk and reload the AOF in memory.",
+            "    Replace the data with what the append-only files hold.",
         ],
     ),
     subcommand(
         "LOG",
         (1, 1),
         log,
-        &["LOG <message>", "    Write <message> to the server log."],
+        &[
+            "LOG <message>",
+            "    Put a line with this text into the log.",
+        ],
     ),
     subcommand(
         "OBJECT",
@@ -160,7 +167,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
         object,
         &[
             "OBJECT <key> [FAST]",
-            "    Show low level info about `key` and associated value. FAST leaves out the",
+            "    Describe how the key is stored. FAST leaves out the",
             "    serialized length, which takes long for a large value.",
         ],
     ),
@@ -176,8 +183,8 @@ const SUBCOMMANDS: &[Subcommand] = &[
         populate,
         &[
             "POPULATE <count> [<prefix>] [<size>]",
-            "    Create <count> string keys named key:<num>. If <prefix> is specified then",
-            "    it is used instead of the 'key' prefix. Cluster slots are not respected.",
+            "    Fill the database with <count> strings, named <prefix>:0 and upwards, of <size>",
+            "    bytes each. The default prefix is 'key'. The owners of slots are not checked.",
         ],
     ),
     subcommand(
@@ -186,9 +193,9 @@ const SUBCOMMANDS: &[Subcommand] = &[
         |cx, words| protocol::reply(cx, words[1]),
         &[
             "PROTOCOL <type>",
-            "    Reply with a test value of the specified type. <type> can be: string,",
-            "    integer, double, bignum, null, array, set, map, attrib, push, verbatim,",
-            "    true, false.",
+            "    Send a sample of one kind of reply, to test clients. The kinds are array,",
+            "    attrib, bignum, double, false, integer, map, null, push, set, string, true",
+            "    and verbatim.",
         ],
     ),
     subcommand(
@@ -197,8 +204,8 @@ const SUBCOMMANDS: &[Subcommand] = &[
         quicklist_packed_threshold,
         &[
             "QUICKLIST-PACKED-THRESHOLD <size>",
-            "    Sets the threshold for elements to be inserted as plain vs packed nodes",
-            "    Default value is 1GB, allows values up to 4GB. Setting to 0 restores to default.",
+            "    In snapshots and payloads, a list element of this size or more gets a node",
+            "    to itself. 0 means 1 GB, as at the start. The limit is 4 GB.",
         ],
     ),
     subcommand(
@@ -207,11 +214,11 @@ const SUBCOMMANDS: &[Subcommand] = &[
         reload::reload,
         &[
             "RELOAD [option ...]",
-            "    Save the RDB on disk and reload it back to memory. Valid <option> values:",
-            "    * MERGE: conflicting keys will be loaded from RDB",
-            "    * NOFLUSH: the existing database will not be removed before load, but",
-            "      conflicting keys will generate an error",
-            "    * NOSAVE: the database will be loaded from an existing RDB file",
+            "    Write a snapshot, empty the databases, and load the snapshot.",
+            "    * MERGE: a key of the file replaces an existing one.",
+            "    * NOFLUSH: keep the existing keys. Without MERGE, it is an error",
+            "      if the file has one of them.",
+            "    * NOSAVE: write nothing, and use the file that is there.",
         ],
     ),
     subcommand(
@@ -220,7 +227,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
         replicate,
         &[
             "REPLICATE <command>",
-            "    Replicates the provided string to replicas, allowing data divergence.",
+            "    Send a request to the replicas, and do not run it here.",
         ],
     ),
     subcommand(
@@ -239,8 +246,8 @@ const SUBCOMMANDS: &[Subcommand] = &[
         set_active_expire,
         &[
             "SET-ACTIVE-EXPIRE <0|1>",
-            "    Setting it to 0 disables expiring keys in background when they are not",
-            "    accessed. Setting it to 1 reenables it.",
+            "    With 0, an expired key stays until a request finds it.",
+            "    With 1, background work removes it.",
         ],
     ),
     subcommand(
@@ -267,7 +274,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
         sleep,
         &[
             "SLEEP <seconds>",
-            "    Stop the server, cluster bus included, for <seconds>. Decimals allowed.",
+            "    Stall the server and its cluster bus for this time, which may have a fraction.",
         ],
     ),
     subcommand(

@@ -18,19 +18,13 @@ pub(super) const GEOADD: Command = Command::new(
     "geoadd",
     -5,
     geoadd,
-    Docs::new(
-        "geo",
-        "3.2.0",
-        "Add one or more geospatial items in the geospatial index represented using a sorted set",
-    )
-    .complexity(
-        "O(log(N)) for each item added, where N is the number of elements in the sorted set.",
-    )
-    .syntax(
-        "key condition=[NX | XX]{6.2.0} [change=CH]{6.2.0} \
+    Docs::new("geo", "3.2.0", "Store named positions in a sorted set")
+        .complexity("O(log N) per member, in a set of N")
+        .syntax(
+            "key condition=[NX | XX]{6.2.0} [change=CH]{6.2.0} \
          longitude_latitude_member=<longitude latitude member ...>",
-    )
-    .history(&[("6.2.0", "Added the `CH`, `NX` and `XX` options.")]),
+        )
+        .history(&[("6.2.0", "Takes `NX` or `XX`, and `CH`.")]),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])
 .family(Categories::GEO)
@@ -107,9 +101,9 @@ pub(super) const GEODIST: Command = Command::new(
     Docs::new(
         "geo",
         "3.2.0",
-        "Returns the distance between two members of a geospatial index",
+        "Measure how far apart two stored positions are",
     )
-    .complexity("O(log(N))")
+    .complexity("O(1)")
     .syntax("key member1 member2 unit=[M | KM | FT | MI]"),
 )
 .flags(&[Flags::READONLY])
@@ -140,12 +134,9 @@ pub(super) const GEOHASH: Command = Command::new(
     Docs::new(
         "geo",
         "3.2.0",
-        "Returns members of a geospatial index as standard geohash strings",
+        "Encode stored positions as geohashes of 11 characters",
     )
-    .complexity(
-        "O(log(N)) for each member requested, where N is the number of elements in the sorted \
-         set.",
-    )
+    .complexity("O(N) for N named members")
     .syntax("key member [member ...]"),
 )
 .flags(&[Flags::READONLY])
@@ -170,13 +161,9 @@ pub(super) const GEOPOS: Command = Command::new(
     "geopos",
     -2,
     geopos,
-    Docs::new(
-        "geo",
-        "3.2.0",
-        "Returns longitude and latitude of members of a geospatial index",
-    )
-    .complexity("O(N) where N is the number of members requested.")
-    .syntax("key member [member ...]"),
+    Docs::new("geo", "3.2.0", "Read the coordinates of stored positions")
+        .complexity("O(N) for N named members")
+        .syntax("key member [member ...]"),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)

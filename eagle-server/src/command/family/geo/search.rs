@@ -7,10 +7,10 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::keys::{KeyRef, KeyRefs};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
 
-const IN_SHAPE: &str = "O(N+log(M)) where N is the number of elements in the grid-aligned bounding box area around \
-     the shape provided as the filter and M is the number of items inside the shape";
-const IN_CIRCLE: &str = "O(N+log(M)) where N is the number of elements inside the bounding box of the circular area \
-     delimited by center and radius and M is the number of items inside the index.";
+const IN_SHAPE: &str = "O(log N + M) for N members, M of them in the cells that cover the shape; O(R log R) more \
+    to sort or store R matches";
+const IN_CIRCLE: &str = "O(log N + M) for N members, M of them in the cells that cover the circle; O(R log R) more \
+    to sort or store R matches";
 
 /// GEOSEARCH key FROMMEMBER member | FROMLONLAT longitude latitude BYRADIUS radius unit | BYBOX width height unit [ASC
 /// | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH] -- the members inside a circle or box. With
@@ -22,8 +22,7 @@ pub(super) const GEOSEARCH: Command = Command::new(
     Docs::new(
         "geo",
         "6.2.0",
-        "Query a sorted set representing a geospatial index to fetch members inside an area \
-         of a box or a circle.",
+        "Find the positions within a circle, a box or a polygon",
     )
     .complexity(IN_SHAPE)
     .syntax(
@@ -32,7 +31,7 @@ pub(super) const GEOSEARCH: Command = Command::new(
          polygon=<BYPOLYGON num-vertices:integer vertices=<longitude latitude ...>>{9.0.0}> \
          order=[ASC | DESC] count=[COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]",
     )
-    .history(&[("7.0.0", "Added support for uppercase unit names.")]),
+    .history(&[("7.0.0", "Units may be in capitals.")]),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)
@@ -52,8 +51,7 @@ pub(super) const GEOSEARCHSTORE: Command = Command::new(
     Docs::new(
         "geo",
         "6.2.0",
-        "Query a sorted set representing a geospatial index to fetch members inside an area \
-         of a box or a circle, and store the result in another key.",
+        "Save the positions within a circle, a box or a polygon under a key",
     )
     .complexity(IN_SHAPE)
     .syntax(
@@ -63,7 +61,7 @@ pub(super) const GEOSEARCHSTORE: Command = Command::new(
          vertices=<longitude latitude ...>>{9.0.0}> \
          order=[ASC | DESC] count=[COUNT count [ANY]] [STOREDIST]",
     )
-    .history(&[("7.0.0", "Added support for uppercase unit names.")]),
+    .history(&[("7.0.0", "Units may be in capitals.")]),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])
 .family(Categories::GEO)
@@ -81,26 +79,21 @@ pub(super) const GEORADIUS: Command = Command::new(
     "georadius",
     -6,
     georadius,
-    Docs::new(
-        "geo",
-        "3.2.0",
-        "Query a sorted set representing a geospatial index to fetch members matching a given \
-         maximum distance from a point",
-    )
-    .complexity(IN_CIRCLE)
-    .syntax(
-        "key longitude latitude radius unit=<M | KM | FT | MI> [WITHCOORD] [WITHDIST] \
+    Docs::new("geo", "3.2.0", "Find or save the positions near a point")
+        .complexity(IN_CIRCLE)
+        .syntax(
+            "key longitude latitude radius unit=<M | KM | FT | MI> [WITHCOORD] [WITHDIST] \
          [WITHHASH] count=[COUNT count [ANY]{6.2.0}] order=[ASC | DESC] [STORE key] \
          [STOREDIST key]",
-    )
-    .history(&[
-        ("6.2.0", "Added the `ANY` option for `COUNT`."),
-        ("7.0.0", "Added support for uppercase unit names."),
-    ])
-    .deprecated(
-        "6.2.0",
-        "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` argument",
-    ),
+        )
+        .history(&[
+            ("6.2.0", "Takes `ANY` after `COUNT`."),
+            ("7.0.0", "Units may be in capitals."),
+        ])
+        .deprecated(
+            "6.2.0",
+            "`GEOSEARCH ... BYRADIUS` or `GEOSEARCHSTORE ... BYRADIUS`",
+        ),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::MOVABLE_KEYS])
 .find_keys(radius_keys)
@@ -116,14 +109,18 @@ pub(super) const GEORADIUS_RO: Command = Command::new(
     "georadius_ro",
     -6,
     georadius_ro,
-    Docs::new("geo", "3.2.10", "A read-only variant for GEORADIUS")
-        .complexity(IN_CIRCLE)
-        .syntax(
-            "key longitude latitude radius unit=<M | KM | FT | MI> [WITHCOORD] [WITHDIST] \
+    Docs::new(
+        "geo",
+        "3.2.10",
+        "Find the positions near a point, and write nothing",
+    )
+    .complexity(IN_CIRCLE)
+    .syntax(
+        "key longitude latitude radius unit=<M | KM | FT | MI> [WITHCOORD] [WITHDIST] \
          [WITHHASH] count=[COUNT count [ANY]{6.2.0}] order=[ASC | DESC]",
-        )
-        .history(&[("6.2.0", "Added the `ANY` option for `COUNT`.")])
-        .deprecated("6.2.0", "`GEOSEARCH` with the `BYRADIUS` argument"),
+    )
+    .history(&[("6.2.0", "Takes `ANY` after `COUNT`.")])
+    .deprecated("6.2.0", "`GEOSEARCH ... BYRADIUS`"),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)
@@ -140,22 +137,17 @@ pub(super) const GEORADIUSBYMEMBER: Command = Command::new(
     "georadiusbymember",
     -5,
     georadiusbymember,
-    Docs::new(
-        "geo",
-        "3.2.0",
-        "Query a sorted set representing a geospatial index to fetch members matching a given \
-         maximum distance from a member",
-    )
-    .complexity(IN_CIRCLE)
-    .syntax(
-        "key member radius unit=<M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] \
+    Docs::new("geo", "3.2.0", "Find or save the positions near a member")
+        .complexity(IN_CIRCLE)
+        .syntax(
+            "key member radius unit=<M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] \
          count=[COUNT count [ANY]] order=[ASC | DESC] [STORE key] [STOREDIST key]",
-    )
-    .history(&[("7.0.0", "Added support for uppercase unit names.")])
-    .deprecated(
-        "6.2.0",
-        "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` and `FROMMEMBER` arguments",
-    ),
+        )
+        .history(&[("7.0.0", "Units may be in capitals.")])
+        .deprecated(
+            "6.2.0",
+            "`GEOSEARCH ... FROMMEMBER ... BYRADIUS`, or the same with `GEOSEARCHSTORE`",
+        ),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::MOVABLE_KEYS])
 .find_keys(radius_keys)
@@ -171,16 +163,17 @@ pub(super) const GEORADIUSBYMEMBER_RO: Command = Command::new(
     "georadiusbymember_ro",
     -5,
     georadiusbymember_ro,
-    Docs::new("geo", "3.2.10", "A read-only variant for GEORADIUSBYMEMBER")
-        .complexity(IN_CIRCLE)
-        .syntax(
-            "key member radius unit=<M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] \
+    Docs::new(
+        "geo",
+        "3.2.10",
+        "Find the positions near a member, and write nothing",
+    )
+    .complexity(IN_CIRCLE)
+    .syntax(
+        "key member radius unit=<M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] \
          count=[COUNT count [ANY]] order=[ASC | DESC]",
-        )
-        .deprecated(
-            "6.2.0",
-            "`GEOSEARCH` with the `BYRADIUS` and `FROMMEMBER` arguments",
-        ),
+    )
+    .deprecated("6.2.0", "`GEOSEARCH ... FROMMEMBER ... BYRADIUS`"),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)

@@ -14,13 +14,9 @@ pub(super) const HINCRBY: Command = Command::new(
     "hincrby",
     4,
     hincrby,
-    Docs::new(
-        "hash",
-        "2.0.0",
-        "Increment the integer value of a hash field by the given number",
-    )
-    .complexity("O(1)")
-    .syntax("key field increment"),
+    Docs::new("hash", "2.0.0", "Add an integer to the number in a field")
+        .complexity("O(1)")
+        .syntax("key field increment"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::HASH)
@@ -58,7 +54,7 @@ pub(super) const HINCRBYFLOAT: Command = Command::new(
     Docs::new(
         "hash",
         "2.6.0",
-        "Increment the float value of a hash field by the given amount",
+        "Add a decimal number to the number in a field",
     )
     .complexity("O(1)")
     .syntax("key field increment:double"),

@@ -14,7 +14,8 @@ use eagle_core::store::{FieldChange, FieldRule};
 use itoa::Buffer;
 use std::borrow::Cow;
 
-const COMPLEXITY: &str = "O(N) where N is the number of specified fields";
+const COMPLEXITY: &str =
+    "O(1) per field to read its expiry; O(log N) to change it, if N fields expire";
 
 /// The common part of the rows that set when fields expire.
 const fn setting(name: &'static str, handler: Handler, docs: Docs) -> Command {
@@ -41,7 +42,7 @@ const fn asking(name: &'static str, handler: Handler, summary: &'static str) -> 
 pub(super) const HEXPIRE: Command = setting(
     "hexpire",
     hexpire,
-    Docs::new("hash", "7.4.0", "Lets fields of a hash expire after seconds.").syntax(
+    Docs::new("hash", "7.4.0", "Let fields of a hash expire after some seconds").syntax(
         "key seconds condition=[NX | XX | GT | LT] FIELDS fields=<numfields:integer field [field ...]>",
     ),
 );
@@ -54,7 +55,7 @@ fn hexpire(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 pub(super) const HPEXPIRE: Command = setting(
     "hpexpire",
     hpexpire,
-    Docs::new("hash", "7.4.0", "Lets fields of a hash expire after milliseconds.").syntax(
+    Docs::new("hash", "7.4.0", "Let fields of a hash expire after some milliseconds").syntax(
         "key milliseconds condition=[NX | XX | GT | LT] FIELDS fields=<numfields:integer field [field ...]>",
     ),
 );
@@ -68,7 +69,7 @@ fn hpexpire(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 pub(super) const HEXPIREAT: Command = setting(
     "hexpireat",
     hexpireat,
-    Docs::new("hash", "7.4.0", "Lets fields of a hash expire at a Unix time in seconds.").syntax(
+    Docs::new("hash", "7.4.0", "Let fields of a hash expire at a Unix time in seconds").syntax(
         "key unix-time-seconds condition=[NX | XX | GT | LT] FIELDS fields=<numfields:integer field [field ...]>",
     ),
 );
@@ -82,7 +83,7 @@ fn hexpireat(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 pub(super) const HPEXPIREAT: Command = setting(
     "hpexpireat",
     hpexpireat,
-    Docs::new("hash", "7.4.0", "Lets fields of a hash expire at a Unix time in milliseconds.").syntax(
+    Docs::new("hash", "7.4.0", "Let fields of a hash expire at a Unix time in milliseconds").syntax(
         "key unix-time-milliseconds condition=[NX | XX | GT | LT] FIELDS fields=<numfields:integer field [field ...]>",
     ),
 );
@@ -180,7 +181,7 @@ pub(super) const HPERSIST: Command = Command::new(
     "hpersist",
     -5,
     hpersist,
-    Docs::new("hash", "7.4.0", "Lets fields of a hash expire no more.")
+    Docs::new("hash", "7.4.0", "Stop fields of a hash from expiring")
         .complexity(COMPLEXITY)
         .syntax("key FIELDS fields=<numfields:integer field [field ...]>"),
 )
@@ -212,7 +213,11 @@ fn hpersist(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 
 /// HTTL key FIELDS numfields field [field ...] -- the remaining seconds of fields, rounded; -1 for a field that
 /// does not expire, -2 for one that does not exist.
-pub(super) const HTTL: Command = asking("httl", httl, "Seconds that fields of a hash have left.");
+pub(super) const HTTL: Command = asking(
+    "httl",
+    httl,
+    "Tell how many seconds fields of a hash have left",
+);
 
 fn httl(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     reply_expiries(cx, args, Unit::Seconds)
@@ -222,7 +227,7 @@ fn httl(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 pub(super) const HPTTL: Command = asking(
     "hpttl",
     hpttl,
-    "Milliseconds that fields of a hash have left.",
+    "Tell how many milliseconds fields of a hash have left",
 );
 
 fn hpttl(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
@@ -234,7 +239,7 @@ fn hpttl(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 pub(super) const HEXPIRETIME: Command = asking(
     "hexpiretime",
     hexpiretime,
-    "The Unix time in seconds at which fields of a hash expire.",
+    "Tell when fields of a hash expire, in Unix seconds",
 );
 
 fn hexpiretime(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
@@ -245,7 +250,7 @@ fn hexpiretime(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 pub(super) const HPEXPIRETIME: Command = asking(
     "hpexpiretime",
     hpexpiretime,
-    "The Unix time in milliseconds at which fields of a hash expire.",
+    "Tell when fields of a hash expire, in Unix milliseconds",
 );
 
 fn hpexpiretime(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {

@@ -14,7 +14,7 @@ pub(super) const HGET: Command = Command::new(
     "hget",
     3,
     hget,
-    Docs::new("hash", "2.0.0", "Get the value of a hash field")
+    Docs::new("hash", "2.0.0", "Read one field of a hash")
         .complexity("O(1)")
         .syntax("key field"),
 )
@@ -33,13 +33,9 @@ pub(super) const HSTRLEN: Command = Command::new(
     "hstrlen",
     3,
     hstrlen,
-    Docs::new(
-        "hash",
-        "3.2.0",
-        "Get the length of the value of a hash field",
-    )
-    .complexity("O(1)")
-    .syntax("key field"),
+    Docs::new("hash", "3.2.0", "Count the bytes in a field's value")
+        .complexity("O(1)")
+        .syntax("key field"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
 .family(Categories::HASH)
@@ -55,7 +51,7 @@ pub(super) const HEXISTS: Command = Command::new(
     "hexists",
     3,
     hexists,
-    Docs::new("hash", "2.0.0", "Determine if a hash field exists")
+    Docs::new("hash", "2.0.0", "Test whether a hash has a field")
         .complexity("O(1)")
         .syntax("key field"),
 )
@@ -80,13 +76,9 @@ pub(super) const HMGET: Command = Command::new(
     "hmget",
     -3,
     hmget,
-    Docs::new(
-        "hash",
-        "2.0.0",
-        "Get the values of all the given hash fields",
-    )
-    .complexity("O(N) where N is the number of fields being requested.")
-    .syntax("key field [field ...]"),
+    Docs::new("hash", "2.0.0", "Read several fields of a hash")
+        .complexity("O(N) for N named fields")
+        .syntax("key field [field ...]"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
 .scope(Scope::Keys)
@@ -111,13 +103,14 @@ pub(super) const HSET: Command = Command::new(
     "hset",
     -4,
     hset,
-    Docs::new("hash", "2.0.0", "Set the string value of a hash field")
-        .complexity(
-            "O(1) for each field/value pair added, so O(N) to add N field/value pairs when \
-             the command is called with multiple field/value pairs.",
-        )
-        .syntax("key field value [field value ...]")
-        .history(&[("4.0.0", "Accepts multiple `field` and `value` arguments.")]),
+    Docs::new(
+        "hash",
+        "2.0.0",
+        "Write fields of a hash, and count the new ones",
+    )
+    .complexity("O(N) for N named fields")
+    .syntax("key field value [field value ...]")
+    .history(&[("4.0.0", "Takes several fields.")]),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::HASH)
@@ -137,14 +130,10 @@ pub(super) const HMSET: Command = Command::new(
     "hmset",
     -4,
     hmset,
-    Docs::new(
-        "hash",
-        "2.0.0",
-        "Set multiple hash fields to multiple values",
-    )
-    .complexity("O(N) where N is the number of fields being set.")
-    .syntax("key field value [field value ...]")
-    .deprecated("4.0.0", "`HSET` with multiple field-value pairs"),
+    Docs::new("hash", "2.0.0", "Write fields of a hash, and reply OK")
+        .complexity("O(N) for N named fields")
+        .syntax("key field value [field value ...]")
+        .deprecated("4.0.0", "`HSET`"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::HASH)
@@ -196,7 +185,7 @@ pub(super) const HSETNX: Command = Command::new(
     Docs::new(
         "hash",
         "2.0.0",
-        "Set the value of a hash field, only if the field does not exist",
+        "Write a field, unless the hash already has it",
     )
     .complexity("O(1)")
     .syntax("key field value"),
@@ -233,10 +222,14 @@ pub(super) const HDEL: Command = Command::new(
     "hdel",
     -3,
     hdel,
-    Docs::new("hash", "2.0.0", "Delete one or more hash fields")
-        .complexity("O(N) where N is the number of fields to be removed.")
-        .syntax("key field [field ...]")
-        .history(&[("2.4.0", "Accepts multiple `field` arguments.")]),
+    Docs::new(
+        "hash",
+        "2.0.0",
+        "Remove fields from a hash, and the key with the last one",
+    )
+    .complexity("O(N) for N named fields")
+    .syntax("key field [field ...]")
+    .history(&[("2.4.0", "Takes several fields.")]),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::HASH)

@@ -12,13 +12,9 @@ pub(super) const HRANDFIELD: Command = Command::new(
     "hrandfield",
     -2,
     hrandfield,
-    Docs::new(
-        "hash",
-        "6.2.0",
-        "Get one or multiple random fields from a hash",
-    )
-    .complexity("O(N) where N is the number of fields returned")
-    .syntax("key options=[count [WITHVALUES]]"),
+    Docs::new("hash", "6.2.0", "Draw fields of a hash at random")
+        .complexity("O(N) for N fields in the reply")
+        .syntax("key options=[count [WITHVALUES]]"),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)

@@ -24,9 +24,9 @@ pub(super) const HGETDEL: Command = Command::new(
     Docs::new(
         "hash",
         "8.0.0",
-        "Returns the values of fields of a hash and removes them.",
+        "Take fields out of a hash, and reply with their values",
     )
-    .complexity("O(N) where N is the number of specified fields")
+    .complexity("O(N) for N named fields")
     .syntax("key FIELDS fields=<numfields:integer field [field ...]>"),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
@@ -61,8 +61,8 @@ pub(super) const HGETEX: Command = Command::new(
     "hgetex",
     -5,
     hgetex,
-    Docs::new("hash", "8.0.0", "Returns the values of fields of a hash and sets or clears when they expire.")
-        .complexity("O(N) where N is the number of specified fields")
+    Docs::new("hash", "8.0.0", "Read fields of a hash, and change when they expire")
+        .complexity("O(1) per field; O(log N) if its expiry changes, and N fields expire")
         .syntax("key expiration=[EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] FIELDS fields=<numfields:integer field [field ...]>"),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
@@ -71,7 +71,7 @@ pub(super) const HGETEX: Command = Command::new(
     1,
     &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE],
 )
-.notes("RW and UPDATE because it changes the TTL")]);
+.notes("It is a write, since its options change the expiry")]);
 
 fn hgetex(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, db) = (args.word()?, cx.db());
@@ -123,8 +123,8 @@ pub(super) const HSETEX: Command = Command::new(
     "hsetex",
     -6,
     hsetex,
-    Docs::new("hash", "8.0.0", "Sets fields of a hash and when they expire.")
-        .complexity("O(N) where N is the number of fields being set.")
+    Docs::new("hash", "8.0.0", "Write fields of a hash together with their expiry")
+        .complexity("O(1) per field; O(log N) if its expiry changes, and N fields expire")
         .syntax("key key-condition=[NX | XX]{9.1.0} condition=[FNX | FXX] expiration=[EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS fields=<numfields:integer data=<field value> [data=<field value> ...]>"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])

@@ -10,7 +10,7 @@ pub(super) const HLEN: Command = Command::new(
     "hlen",
     2,
     hlen,
-    Docs::new("hash", "2.0.0", "Get the number of fields in a hash")
+    Docs::new("hash", "2.0.0", "Count the fields of a hash")
         .complexity("O(1)")
         .syntax("key"),
 )
@@ -31,8 +31,8 @@ pub(super) const HGETALL: Command = Command::new(
     "hgetall",
     2,
     hgetall,
-    Docs::new("hash", "2.0.0", "Get all the fields and values in a hash")
-        .complexity("O(N) where N is the size of the hash.")
+    Docs::new("hash", "2.0.0", "Read a whole hash")
+        .complexity("O(N) for a hash of N fields")
         .syntax("key"),
 )
 .flags(&[Flags::READONLY])
@@ -57,8 +57,8 @@ pub(super) const HKEYS: Command = Command::new(
     "hkeys",
     2,
     hkeys,
-    Docs::new("hash", "2.0.0", "Get all the fields in a hash")
-        .complexity("O(N) where N is the size of the hash.")
+    Docs::new("hash", "2.0.0", "List the names of a hash's fields")
+        .complexity("O(N) for a hash of N fields")
         .syntax("key"),
 )
 .flags(&[Flags::READONLY])
@@ -76,9 +76,13 @@ pub(super) const HVALS: Command = Command::new(
     "hvals",
     2,
     hvals,
-    Docs::new("hash", "2.0.0", "Get all the values in a hash")
-        .complexity("O(N) where N is the size of the hash.")
-        .syntax("key"),
+    Docs::new(
+        "hash",
+        "2.0.0",
+        "List the values of a hash, without their names",
+    )
+    .complexity("O(N) for a hash of N fields")
+    .syntax("key"),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)
@@ -114,7 +118,7 @@ pub(super) const HSCAN: Command = Command::new(
     Docs::new(
         "hash",
         "2.8.0",
-        "Incrementally iterate hash fields and associated values",
+        "Walk through a hash, a few fields per call",
     )
     .complexity(O_SCAN)
     .syntax("key cursor [MATCH pattern] [COUNT count] [NOVALUES]{7.4.0}"),

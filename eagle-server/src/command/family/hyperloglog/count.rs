@@ -14,13 +14,9 @@ pub(super) const PFADD: Command = Command::new(
     "pfadd",
     -2,
     pfadd,
-    Docs::new(
-        "hyperloglog",
-        "2.8.9",
-        "Adds the specified elements to the specified HyperLogLog.",
-    )
-    .complexity("O(1) to add every element.")
-    .syntax("key [element ...]"),
+    Docs::new("hyperloglog", "2.8.9", "Record elements in a HyperLogLog")
+        .complexity("O(N) for N given elements")
+        .syntax("key [element ...]"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::HYPERLOGLOG)
@@ -110,22 +106,18 @@ pub(super) const PFCOUNT: Command = Command::new(
     Docs::new(
         "hyperloglog",
         "2.8.9",
-        "Return the approximated cardinality of the set(s) observed by the HyperLogLog at key(s).",
+        "Estimate how many different elements some HyperLogLogs have seen",
     )
-    .complexity(
-        "O(1) with a very small average constant time when called with a single key. O(N) with N being the number of \
-         keys, and much bigger constant times, when called with multiple keys.",
-    )
+    .complexity("16384 registers are read per key, unless a single key has its estimate cached")
     .syntax("key [key ...]"),
 )
 .flags(&[Flags::READONLY, Flags::MAY_REPLICATE])
 .scope(Scope::Keys)
 .family(Categories::HYPERLOGLOG)
-.keys(&[
-    KeySpec::range(1, -1, 1, &[KeyFlags::RW, KeyFlags::ACCESS]).notes(
-        "RW because it may change the internal representation of the key, and propagate to replicas",
-    ),
-]);
+.keys(
+    &[KeySpec::range(1, -1, 1, &[KeyFlags::RW, KeyFlags::ACCESS])
+        .notes("It caches the estimate in the value, and replicas get that write")],
+);
 
 fn pfcount(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     if let [key] = *args.rest() {
@@ -170,9 +162,9 @@ pub(super) const PFMERGE: Command = Command::new(
     Docs::new(
         "hyperloglog",
         "2.8.9",
-        "Merge N different HyperLogLogs into a single one.",
+        "Fold HyperLogLogs into a destination key",
     )
-    .complexity("O(N) to merge N HyperLogLogs, but with high constant times.")
+    .complexity("16384 registers are read per key")
     .syntax("destkey sourcekey..."),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])

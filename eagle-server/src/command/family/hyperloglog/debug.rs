@@ -17,9 +17,9 @@ pub(super) const PFDEBUG: Command = Command::new(
     Docs::new(
         "hyperloglog",
         "2.8.9",
-        "Internal commands for debugging HyperLogLog values",
+        "Show or convert the registers of a HyperLogLog",
     )
-    .complexity("N/A")
+    .complexity("At most 16384 registers are read")
     .internal()
     .syntax("subcommand key"),
 )
@@ -80,9 +80,9 @@ pub(super) const PFSELFTEST: Command = Command::new(
     Docs::new(
         "hyperloglog",
         "2.8.9",
-        "An internal command for testing HyperLogLog values",
+        "Check this server's HyperLogLog registers and estimates",
     )
-    .complexity("N/A")
+    .complexity("A fixed amount of work, which may take seconds")
     .internal(),
 )
 .flags(&[Flags::ADMIN])

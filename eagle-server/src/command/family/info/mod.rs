@@ -33,14 +33,11 @@ const INFO: Command = Command::new(
     Docs::new(
         "server",
         "1.0.0",
-        "Get information and statistics about the server",
+        "Report the state and the counters of the server, by section",
     )
     .complexity("O(1)")
     .syntax("[section [section ...]]")
-    .history(&[(
-        "7.0.0",
-        "Added support for taking multiple section arguments.",
-    )]),
+    .history(&[("7.0.0", "Takes several sections.")]),
 )
 .flags(&[Flags::LOADING, Flags::STALE])
 .looks_anywhere()

@@ -256,30 +256,30 @@ const MSET: Command = writer("json.mset", -4, mset, MSET_DOCS, GROWS)
         merge: Merge::Ok,
     });
 
-const DEBUG: Command = Command::new(
-    "json.debug",
-    -2,
-    help,
-    docs("A container for commands that measure documents", ""),
-)
-.subcommands(&[
-    &measurer(
-        "memory",
-        |cx, args| read(cx, args, command::memory),
-        "Estimate the bytes of the values at a path",
-    ),
-    &measurer(
-        "fields",
-        |cx, args| read(cx, args, command::fields),
-        "Count the values below a path",
-    ),
-    &measurer(
-        "depth",
-        |cx, args| read(cx, args, command::depth),
-        "Get the depth of the values at a path",
-    ),
-    &Command::new("help", 2, help, docs("Show the subcommands", "")),
-]);
+const DEBUG: Command = Command::new("json.debug", -2, help, docs("Measure JSON documents", ""))
+    .subcommands(&[
+        &measurer(
+            "memory",
+            |cx, args| read(cx, args, command::memory),
+            "Estimate the bytes of the values at a path",
+        ),
+        &measurer(
+            "fields",
+            |cx, args| read(cx, args, command::fields),
+            "Count the values below a path",
+        ),
+        &measurer(
+            "depth",
+            |cx, args| read(cx, args, command::depth),
+            "Get the depth of the values at a path",
+        ),
+        &Command::new(
+            "help",
+            2,
+            help,
+            docs("List the subcommands with their syntax", ""),
+        ),
+    ]);
 
 const fn measurer(name: &'static str, handler: Handler, summary: &'static str) -> Command {
     reader(name, -3, handler, docs(summary, "key [path]"))
@@ -291,7 +291,7 @@ fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         "MEMORY <key> [path] - Estimate the bytes of the values at the path.",
         "FIELDS <key> [path] - Count the values below the path.",
         "DEPTH <key> [path]  - Give the depth of the values at the path.",
-        "HELP                - Print this help.",
+        "HELP                - List these subcommands.",
     ];
     cx.out.array(lines.len());
     lines.iter().for_each(|line| cx.out.bulk(line));

@@ -96,7 +96,7 @@ impl std::fmt::Display for Summary {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "{} latency spikes (average {}ms, mean deviation {}ms, period {:.2} sec). Worst all time event {}ms.",
+            "{} recorded, of {} +/- {} ms, about {:.2} s apart. The longest so far took {} ms.",
             self.spikes, self.mean_ms, self.deviation_ms, self.period_s, self.max_ms
         )
     }
@@ -121,8 +121,7 @@ mod tests {
         let text = report(&[("expire-cycle", event)], &config);
         assert!(
             text.contains(
-                "1. expire-cycle: 2 latency spikes (average 200ms, mean deviation 100ms, period 4.00 sec). Worst \
-                 all time event 400ms."
+                "1. expire-cycle: 2 recorded, of 200 +/- 100 ms, about 4.00 s apart. The longest so far took 400 ms."
             ),
             "{text}"
         );

@@ -24,9 +24,9 @@ const LATENCY: Command = Command::new(
     Docs::new(
         "server",
         "2.8.13",
-        "A container for latency diagnostics commands",
+        "Inspect the delays that the server has measured",
     )
-    .complexity("Depends on subcommand."),
+    .complexity("Each subcommand has its own cost"),
 )
 .subcommands(&[
     &DOCTOR, &GRAPH, &HELP, &HISTOGRAM, &HISTORY, &LATEST, &RESET,
@@ -51,7 +51,7 @@ const LATEST: Command = row(
     Docs::new(
         "server",
         "2.8.13",
-        "Return the latest latency samples for all events.",
+        "Show the last and the longest delay of each event",
     )
     .complexity("O(1)"),
 );
@@ -83,7 +83,7 @@ const HISTORY: Command = row(
     Docs::new(
         "server",
         "2.8.13",
-        "Return timestamp-latency samples for the event.",
+        "List the recorded delays of one event, with their times",
     )
     .complexity("O(1)")
     .syntax("event"),
@@ -105,9 +105,13 @@ const GRAPH: Command = row(
     "graph",
     3,
     graph,
-    Docs::new("server", "2.8.13", "Return a latency graph for the event.")
-        .complexity("O(1)")
-        .syntax("event"),
+    Docs::new(
+        "server",
+        "2.8.13",
+        "Draw the recorded delays of one event as text",
+    )
+    .complexity("O(1)")
+    .syntax("event"),
 );
 
 fn graph(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
@@ -132,7 +136,7 @@ const DOCTOR: Command = row(
     Docs::new(
         "server",
         "2.8.13",
-        "Return a human readable latency analysis report.",
+        "Explain the recorded delays, and give advice",
     )
     .complexity("O(1)"),
 );
@@ -151,7 +155,7 @@ const RESET: Command = row(
     Docs::new(
         "server",
         "2.8.13",
-        "Reset latency data for one or more events.",
+        "Forget the delays of some events, or of all",
     )
     .complexity("O(1)")
     .syntax("[event [event ...]]"),
@@ -175,9 +179,9 @@ const HISTOGRAM: Command = row(
     Docs::new(
         "server",
         "7.0.0",
-        "Return the cumulative distribution of latencies of a subset of commands or all.",
+        "Show how the run times of commands are spread",
     )
-    .complexity("O(N) where N is the number of commands with latency information being retrieved.")
+    .complexity("O(N) for N commands in the reply")
     .syntax("[command [command ...]]"),
 );
 
@@ -223,31 +227,23 @@ const HELP: Command = Command::new(
     "help",
     2,
     help,
-    Docs::new(
-        "server",
-        "2.8.13",
-        "Show helpful text about the different subcommands.",
-    )
-    .complexity("O(1)"),
+    Docs::new("server", "2.8.13", "List the subcommands with their syntax").complexity("O(1)"),
 )
 .flags(&[Flags::LOADING, Flags::STALE]);
 
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[
         "DOCTOR",
-        "    Return a human readable latency analysis report.",
+        "    Explain the recorded delays, and give advice.",
         "GRAPH <event>",
-        "    Return an ASCII latency graph for the <event> class.",
+        "    Draw the recorded delays of one event as text.",
         "HISTORY <event>",
-        "    Return time-latency samples for the <event> class.",
+        "    List the recorded delays of one event, with their times.",
         "LATEST",
-        "    Return the latest latency samples for all events.",
+        "    Show the last and the longest delay of each event.",
         "RESET [<event> ...]",
-        "    Reset latency data of one or more <event> classes.",
-        "    (default: reset all data for all event classes)",
+        "    Forget the delays of some events, or of all.",
         "HISTOGRAM [COMMAND ...]",
-        "    Return a cumulative distribution of latencies in the format of a histogram for the specified command \
-         names.",
-        "    If no commands are specified then all histograms are replied.",
+        "    Show how the run times of these commands, or of all, are spread.",
     ])
 }

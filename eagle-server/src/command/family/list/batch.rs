@@ -12,7 +12,7 @@ use crate::session::Awaited;
 use eagle_base::config::special::EventClasses;
 use eagle_core::store::{End, Kind};
 
-const COMPLEXITY: &str = "O(N) where N is the number of elements moved.";
+const COMPLEXITY: &str = "O(N) for N moved elements";
 const KEYS: &[KeySpec] = &[
     KeySpec::index(1, &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE]),
     KeySpec::index(2, &[KeyFlags::RW, KeyFlags::INSERT]),
@@ -24,7 +24,7 @@ pub(super) const LMOVEM: Command = Command::new(
     "lmovem",
     -5,
     lmovem,
-    Docs::new("list", "8.10.0", "Moves several elements from one list to another and returns them.")
+    Docs::new("list", "8.10.0", "Transfer several elements from an end of one list to an end of another")
         .complexity(COMPLEXITY)
         .syntax("source destination wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT> how-many=[selector=<COUNT count | EXACTLY exactly:integer> ordering=<OBO | BULK>]"),
 )
@@ -47,7 +47,7 @@ pub(super) const BLMOVEM: Command = Command::new(
     "blmovem",
     -6,
     blmovem,
-    Docs::new("list", "8.10.0", "Moves several elements from one list to another, or waits until there are enough.")
+    Docs::new("list", "8.10.0", "Transfer several elements between lists, and wait until there are enough")
         .complexity(COMPLEXITY)
         .syntax("source destination wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT> timeout:double how-many=[selector=<COUNT count | EXACTLY exactly:integer> ordering=<OBO | BULK>]"),
 )

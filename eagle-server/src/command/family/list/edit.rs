@@ -15,13 +15,18 @@ pub(super) const LSET: Command = Command::new(
     "lset",
     4,
     lset,
-    Docs::new("list", "1.0.0", "Set the value of an element in a list by its index")
-        .complexity("O(N) where N is the length of the list. Setting either the first or the last element of the list is O(1).")
-        .syntax("key index element"),
+    Docs::new(
+        "list",
+        "1.0.0",
+        "Overwrite the element at a position of a list",
+    )
+    .complexity("O(log N) for a list of N elements")
+    .syntax("key index element"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])
 .family(Categories::LIST)
-.keys(&[KeySpec::index(1, &[KeyFlags::RW, KeyFlags::UPDATE])]).replies_first();
+.keys(&[KeySpec::index(1, &[KeyFlags::RW, KeyFlags::UPDATE])])
+.replies_first();
 
 fn lset(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, db) = (args.word()?, cx.db());
@@ -53,9 +58,13 @@ pub(super) const LINSERT: Command = Command::new(
     "linsert",
     5,
     linsert,
-    Docs::new("list", "2.2.0", "Insert an element before or after another element in a list")
-        .complexity("O(N) where N is the number of elements to traverse before seeing the value pivot. This means that inserting somewhere on the left end on the list (head) can be considered O(1) and inserting somewhere on the right end (tail) is O(N).")
-        .syntax("key where=<BEFORE | AFTER> pivot element"),
+    Docs::new(
+        "list",
+        "2.2.0",
+        "Put an element next to the first one that equals a pivot",
+    )
+    .complexity("O(N) for N elements before the pivot")
+    .syntax("key where=<BEFORE | AFTER> pivot element"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])
 .family(Categories::LIST)
@@ -95,11 +104,13 @@ pub(super) const LREM: Command = Command::new(
     "lrem",
     4,
     lrem,
-    Docs::new("list", "1.0.0", "Remove elements from a list")
-        .complexity(
-            "O(N+M) where N is the length of the list and M is the number of elements removed.",
-        )
-        .syntax("key count element"),
+    Docs::new(
+        "list",
+        "1.0.0",
+        "Delete the elements of a list that equal a value",
+    )
+    .complexity("O(N) for N compared elements")
+    .syntax("key count element"),
 )
 .flags(&[Flags::WRITE])
 .family(Categories::LIST)
@@ -133,9 +144,13 @@ pub(super) const LTRIM: Command = Command::new(
     "ltrim",
     4,
     ltrim,
-    Docs::new("list", "1.0.0", "Trim a list to the specified range")
-        .complexity("O(N) where N is the number of elements to be removed by the operation.")
-        .syntax("key start stop:integer"),
+    Docs::new(
+        "list",
+        "1.0.0",
+        "Keep one range of a list, and delete the rest",
+    )
+    .complexity("O(log N) per removed chunk, for a list of N elements")
+    .syntax("key start stop:integer"),
 )
 .flags(&[Flags::WRITE])
 .family(Categories::LIST)

@@ -17,14 +17,10 @@ pub(super) const LPOP: Command = Command::new(
     "lpop",
     -2,
     lpop,
-    Docs::new(
-        "list",
-        "1.0.0",
-        "Remove and get the first elements in a list",
-    )
-    .complexity("O(N) where N is the number of elements returned")
-    .syntax("key [count]{6.2.0}")
-    .history(&[("6.2.0", "Added the `count` argument.")]),
+    Docs::new("list", "1.0.0", "Take elements off the head of a list")
+        .complexity("O(N) for N taken elements")
+        .syntax("key [count]{6.2.0}")
+        .history(&[("6.2.0", "Takes `count`.")]),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::LIST)
@@ -40,14 +36,10 @@ pub(super) const RPOP: Command = Command::new(
     "rpop",
     -2,
     rpop,
-    Docs::new(
-        "list",
-        "1.0.0",
-        "Remove and get the last elements in a list",
-    )
-    .complexity("O(N) where N is the number of elements returned")
-    .syntax("key [count]{6.2.0}")
-    .history(&[("6.2.0", "Added the `count` argument.")]),
+    Docs::new("list", "1.0.0", "Take elements off the tail of a list")
+        .complexity("O(N) for N taken elements")
+        .syntax("key [count]{6.2.0}")
+        .history(&[("6.2.0", "Takes `count`.")]),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::LIST)
@@ -177,13 +169,21 @@ pub(super) const LMPOP: Command = Command::new(
     "lmpop",
     -4,
     lmpop,
-    Docs::new("list", "7.0.0", "Pop elements from a list")
-        .complexity("O(N+M) where N is the number of provided keys and M is the number of elements returned.")
-        .syntax("numkeys key [key ...] where=<LEFT | RIGHT> [COUNT count]"),
+    Docs::new(
+        "list",
+        "7.0.0",
+        "Take elements off the first of several lists that has any",
+    )
+    .complexity("O(K + N) for K keys and N taken elements")
+    .syntax("numkeys key [key ...] where=<LEFT | RIGHT> [COUNT count]"),
 )
 .flags(&[Flags::WRITE, Flags::MOVABLE_KEYS])
 .family(Categories::LIST)
-.keys(&[KeySpec::key_num(1, &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE])]).replies_first();
+.keys(&[KeySpec::key_num(
+    1,
+    &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE],
+)])
+.replies_first();
 
 fn lmpop(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let several = Several::parse(args)?;

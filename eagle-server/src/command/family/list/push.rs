@@ -9,7 +9,7 @@ use eagle_core::store::End;
 /// The common part of the rows in this file.
 const fn pushing(name: &'static str, handler: Handler, docs: Docs) -> Command {
     let docs = docs
-        .complexity("O(1) for each element added, so O(N) to add N elements when the command is called with multiple arguments.")
+        .complexity("O(N) for N given elements")
         .syntax("key element [element ...]");
     Command::new(name, -3, handler, docs)
         .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
@@ -21,12 +21,8 @@ const fn pushing(name: &'static str, handler: Handler, docs: Docs) -> Command {
 pub(super) const LPUSH: Command = pushing(
     "lpush",
     lpush,
-    Docs::new(
-        "list",
-        "1.0.0",
-        "Prepend one or multiple elements to a list",
-    )
-    .history(&[("2.4.0", "Accepts multiple `element` arguments.")]),
+    Docs::new("list", "1.0.0", "Put elements at the head of a list")
+        .history(&[("2.4.0", "Takes several elements.")]),
 )
 .replies_first();
 
@@ -38,8 +34,8 @@ fn lpush(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 pub(super) const RPUSH: Command = pushing(
     "rpush",
     rpush,
-    Docs::new("list", "1.0.0", "Append one or multiple elements to a list")
-        .history(&[("2.4.0", "Accepts multiple `element` arguments.")]),
+    Docs::new("list", "1.0.0", "Put elements at the tail of a list")
+        .history(&[("2.4.0", "Takes several elements.")]),
 )
 .replies_first();
 
@@ -54,9 +50,9 @@ pub(super) const LPUSHX: Command = pushing(
     Docs::new(
         "list",
         "2.2.0",
-        "Prepend an element to a list, only if the list exists",
+        "Put elements at the head of a list, but create no list",
     )
-    .history(&[("4.0.0", "Accepts multiple `element` arguments.")]),
+    .history(&[("4.0.0", "Takes several elements.")]),
 )
 .replies_first();
 
@@ -71,9 +67,9 @@ pub(super) const RPUSHX: Command = pushing(
     Docs::new(
         "list",
         "2.2.0",
-        "Append an element to a list, only if the list exists",
+        "Put elements at the tail of a list, but create no list",
     )
-    .history(&[("4.0.0", "Accepts multiple `element` arguments.")]),
+    .history(&[("4.0.0", "Takes several elements.")]),
 )
 .replies_first();
 

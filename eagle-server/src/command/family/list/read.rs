@@ -13,7 +13,7 @@ pub(super) const LLEN: Command = Command::new(
     "llen",
     2,
     llen,
-    Docs::new("list", "1.0.0", "Get the length of a list")
+    Docs::new("list", "1.0.0", "Count the elements of a list")
         .complexity("O(1)")
         .syntax("key"),
 )
@@ -33,8 +33,8 @@ pub(super) const LINDEX: Command = Command::new(
     "lindex",
     3,
     lindex,
-    Docs::new("list", "1.0.0", "Get an element from a list by its index")
-        .complexity("O(N) where N is the number of elements to traverse to get to the element at index. This makes asking for the first or the last element of the list O(1).")
+    Docs::new("list", "1.0.0", "Read the element at a position of a list")
+        .complexity("O(log N) for a list of N elements")
         .syntax("key index"),
 )
 .flags(&[Flags::READONLY])
@@ -56,9 +56,13 @@ pub(super) const LRANGE: Command = Command::new(
     "lrange",
     4,
     lrange,
-    Docs::new("list", "1.0.0", "Get a range of elements from a list")
-        .complexity("O(S+N) where S is the distance of start offset from HEAD for small lists, from nearest end (HEAD or TAIL) for large lists; and N is the number of elements in the specified range.")
-        .syntax("key start stop:integer"),
+    Docs::new(
+        "list",
+        "1.0.0",
+        "Read the elements between two positions of a list",
+    )
+    .complexity("O(log N + M) for N elements, M of them in the reply")
+    .syntax("key start stop:integer"),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)
@@ -103,9 +107,13 @@ pub(super) const LPOS: Command = Command::new(
     "lpos",
     -3,
     lpos,
-    Docs::new("list", "6.0.6", "Return the index of matching elements on a list")
-        .complexity("O(N) where N is the number of elements in the list, for the average case. When searching for elements near the head or the tail of the list, or when the MAXLEN option is provided, the command may run in constant time.")
-        .syntax("key element [RANK rank] [COUNT num-matches] [MAXLEN len]"),
+    Docs::new(
+        "list",
+        "6.0.6",
+        "Find the positions at which a list has a value",
+    )
+    .complexity("O(N) for N compared elements")
+    .syntax("key element [RANK rank] [COUNT num-matches] [MAXLEN len]"),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)

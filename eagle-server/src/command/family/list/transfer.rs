@@ -23,7 +23,7 @@ pub(super) const LMOVE: Command = Command::new(
     Docs::new(
         "list",
         "6.2.0",
-        "Pop an element from a list, push it to another list and return it",
+        "Transfer an element from an end of one list to an end of another",
     )
     .complexity("O(1)")
     .syntax("source destination wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT>"),
@@ -52,11 +52,11 @@ pub(super) const RPOPLPUSH: Command = Command::new(
     Docs::new(
         "list",
         "1.2.0",
-        "Remove the last element in a list, prepend it to another list and return it",
+        "Transfer the tail of one list to the head of another",
     )
     .complexity("O(1)")
     .syntax("source destination")
-    .deprecated("6.2.0", "`LMOVE` with the `RIGHT` and `LEFT` arguments"),
+    .deprecated("6.2.0", "`LMOVE source destination RIGHT LEFT`"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])
 .family(Categories::LIST)
@@ -99,13 +99,25 @@ pub(super) const BLMOVE: Command = Command::new(
     "blmove",
     6,
     blmove,
-    Docs::new("list", "6.2.0", "Pop an element from a list, push it to another list and return it; or block until one is available")
-        .complexity("O(1)")
-        .syntax("source destination wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT> timeout:double"),
+    Docs::new(
+        "list",
+        "6.2.0",
+        "Transfer an element between the ends of two lists, and wait if there is none",
+    )
+    .complexity("O(1)")
+    .syntax("source destination wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT> timeout:double"),
 )
-.flags(&[Flags::WRITE, Flags::DENYOOM, Flags::NOSCRIPT, Flags::BLOCKING])
+.flags(&[
+    Flags::WRITE,
+    Flags::DENYOOM,
+    Flags::NOSCRIPT,
+    Flags::BLOCKING,
+])
 .family(Categories::LIST)
-.keys(&[KeySpec::index(1, &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE]), KeySpec::index(2, &[KeyFlags::RW, KeyFlags::INSERT])])
+.keys(&[
+    KeySpec::index(1, &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE]),
+    KeySpec::index(2, &[KeyFlags::RW, KeyFlags::INSERT]),
+])
 .forwarded(Forwarding::Wait(Timeout::Last));
 
 fn blmove(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
@@ -120,15 +132,27 @@ pub(super) const BRPOPLPUSH: Command = Command::new(
     "brpoplpush",
     4,
     brpoplpush,
-    Docs::new("list", "2.2.0", "Pop an element from a list, push it to another list and return it; or block until one is available")
-        .complexity("O(1)")
-        .syntax("source destination timeout:double")
-        .history(&[("6.0.0", "`timeout` is interpreted as a double instead of an integer.")])
-        .deprecated("6.2.0", "`BLMOVE` with the `RIGHT` and `LEFT` arguments"),
+    Docs::new(
+        "list",
+        "2.2.0",
+        "Transfer the tail of one list to the head of another, and wait if there is none",
+    )
+    .complexity("O(1)")
+    .syntax("source destination timeout:double")
+    .history(&[("6.0.0", "`timeout` may have a fraction.")])
+    .deprecated("6.2.0", "`BLMOVE source destination RIGHT LEFT timeout`"),
 )
-.flags(&[Flags::WRITE, Flags::DENYOOM, Flags::NOSCRIPT, Flags::BLOCKING])
+.flags(&[
+    Flags::WRITE,
+    Flags::DENYOOM,
+    Flags::NOSCRIPT,
+    Flags::BLOCKING,
+])
 .family(Categories::LIST)
-.keys(&[KeySpec::index(1, &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE]), KeySpec::index(2, &[KeyFlags::RW, KeyFlags::INSERT])])
+.keys(&[
+    KeySpec::index(1, &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::DELETE]),
+    KeySpec::index(2, &[KeyFlags::RW, KeyFlags::INSERT]),
+])
 .forwarded(Forwarding::Wait(Timeout::Last));
 
 fn brpoplpush(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {

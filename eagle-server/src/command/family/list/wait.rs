@@ -22,9 +22,9 @@ pub(super) const BLPOP: Command = Command::new(
     Docs::new(
         "list",
         "2.0.0",
-        "Remove and get the first element in a list, or block until one is available",
+        "Take the head of the first list that has one, and wait if none has",
     )
-    .complexity("O(N) where N is the number of provided keys.")
+    .complexity("O(N) for N keys")
     .syntax("key [key ...] timeout:double")
     .history(TIMEOUT_HISTORY),
 )
@@ -46,9 +46,9 @@ pub(super) const BRPOP: Command = Command::new(
     Docs::new(
         "list",
         "2.0.0",
-        "Remove and get the last element in a list, or block until one is available",
+        "Take the tail of the first list that has one, and wait if none has",
     )
-    .complexity("O(N) where N is the number of provided keys.")
+    .complexity("O(N) for N keys")
     .syntax("key [key ...] timeout:double")
     .history(TIMEOUT_HISTORY),
 )
@@ -98,11 +98,9 @@ pub(super) const BLMPOP: Command = Command::new(
     Docs::new(
         "list",
         "7.0.0",
-        "Pop elements from a list, or block until one is available",
+        "Take elements off the first list that has any, and wait if none has",
     )
-    .complexity(
-        "O(N+M) where N is the number of provided keys and M is the number of elements returned.",
-    )
+    .complexity("O(K + N) for K keys and N taken elements")
     .syntax("timeout:double numkeys key [key ...] where=<LEFT | RIGHT> [COUNT count]"),
 )
 .flags(&[Flags::WRITE, Flags::BLOCKING, Flags::MOVABLE_KEYS])

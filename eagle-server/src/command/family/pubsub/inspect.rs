@@ -12,8 +12,8 @@ pub(super) const PUBSUB: Command = Command::new(
     "pubsub",
     -2,
     help,
-    Docs::new("pubsub", "2.8.0", "A container for Pub/Sub commands")
-        .complexity("Depends on subcommand."),
+    Docs::new("pubsub", "2.8.0", "Inspect channels and their subscribers")
+        .complexity("Each subcommand has its own cost"),
 )
 .subcommands(&[
     &CHANNELS,
@@ -32,11 +32,8 @@ const CHANNELS: Command = row(
     "channels",
     -2,
     channels,
-    Docs::new("pubsub", "2.8.0", "List active channels")
-        .complexity(
-            "O(N) where N is the number of active channels, and assuming constant time pattern matching (relatively \
-             short channels and patterns)",
-        )
+    Docs::new("pubsub", "2.8.0", "Name the channels that have subscribers")
+        .complexity("O(N) for N channels with subscribers")
         .syntax("[pattern]"),
 )
 .forwarded(Forwarding::Tally(Gather::Names))
@@ -50,12 +47,13 @@ const SHARDCHANNELS: Command = row(
     "shardchannels",
     -2,
     shardchannels,
-    Docs::new("pubsub", "7.0.0", "List active shard channels")
-        .complexity(
-            "O(N) where N is the number of active shard channels, and assuming constant time pattern matching \
-             (relatively short shard channels).",
-        )
-        .syntax("[pattern]"),
+    Docs::new(
+        "pubsub",
+        "7.0.0",
+        "Name the shard channels that have subscribers",
+    )
+    .complexity("O(N) for N channels with subscribers")
+    .syntax("[pattern]"),
 )
 .channels(ChannelWords::PATTERNS.open());
 
@@ -99,9 +97,9 @@ const NUMSUB: Command = row(
     Docs::new(
         "pubsub",
         "2.8.0",
-        "Get the count of subscribers for channels",
+        "Count the subscribers of each named channel",
     )
-    .complexity("O(N) for the NUMSUB subcommand, where N is the number of requested channels")
+    .complexity("O(N) for N named channels")
     .syntax("[channel [channel ...]]"),
 )
 .forwarded(Forwarding::Tally(Gather::Counts))
@@ -119,11 +117,9 @@ const SHARDNUMSUB: Command = row(
     Docs::new(
         "pubsub",
         "7.0.0",
-        "Get the count of subscribers for shard channels",
+        "Count the subscribers of each named shard channel",
     )
-    .complexity(
-        "O(N) for the SHARDNUMSUB subcommand, where N is the number of requested shard channels",
-    )
+    .complexity("O(N) for N named channels")
     .syntax("[shardchannel [shardchannel ...]]"),
 )
 .channels(ChannelWords::ALL.open());
@@ -151,7 +147,7 @@ const NUMPAT: Command = row(
     Docs::new(
         "pubsub",
         "2.8.0",
-        "Get the count of unique patterns pattern subscriptions",
+        "Count the different patterns that have subscribers",
     )
     .complexity("O(1)"),
 )
@@ -175,15 +171,14 @@ fn help(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     }
     cx.reply_help(&[
         "CHANNELS [<pattern>]",
-        "    Return the currently active channels matching a <pattern> (default: '*').",
+        "    Name the channels that have subscribers: all, or those that fit a glob pattern.",
         "NUMPAT",
-        "    Return number of subscriptions to patterns.",
+        "    Count the different patterns that have subscribers.",
         "NUMSUB [<channel> ...]",
-        "    Return the number of subscribers for the specified channels, excluding",
-        "    pattern subscriptions(default: no channels).",
+        "    Count the subscribers of each named channel. Those of patterns do not count.",
         "SHARDCHANNELS [<pattern>]",
-        "    Return the currently active shard level channels matching a <pattern> (default: '*').",
+        "    Do the same as CHANNELS, for shard channels.",
         "SHARDNUMSUB [<shardchannel> ...]",
-        "    Return the number of subscribers for the specified shard level channel(s)",
+        "    Count the subscribers of each named shard channel.",
     ])
 }

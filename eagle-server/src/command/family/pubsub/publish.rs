@@ -18,12 +18,13 @@ pub(super) const PUBLISH: Command = Command::new(
     "publish",
     3,
     publish,
-    Docs::new("pubsub", "2.0.0", "Post a message to a channel")
-        .complexity(
-            "O(N+M) where N is the number of clients subscribed to the receiving channel and M is the total number \
-             of subscribed patterns (by any client).",
-        )
-        .syntax("channel message"),
+    Docs::new(
+        "pubsub",
+        "2.0.0",
+        "Send a message to a channel's subscribers, on all nodes",
+    )
+    .complexity("O(R + P) for R receivers and P subscribed patterns")
+    .syntax("channel message"),
 )
 .flags(FLAGS)
 .forwarded(Forwarding::Anywhere)
@@ -38,11 +39,13 @@ pub(super) const SPUBLISH: Command = Command::new(
     "spublish",
     3,
     spublish,
-    Docs::new("pubsub", "7.0.0", "Post a message to a shard channel")
-        .complexity(
-            "O(N) where N is the number of clients subscribed to the receiving shard channel.",
-        )
-        .syntax("shardchannel message"),
+    Docs::new(
+        "pubsub",
+        "7.0.0",
+        "Send a message to a shard channel's subscribers, within its shard",
+    )
+    .complexity("O(R) for R receivers")
+    .syntax("shardchannel message"),
 )
 .flags(FLAGS)
 .keys(&[KeySpec::index(1, &[KeyFlags::NOT_KEY])])

@@ -32,13 +32,9 @@ pub(super) const SUBSCRIBE: Command = row(
     "subscribe",
     -2,
     subscribe,
-    Docs::new(
-        "pubsub",
-        "2.0.0",
-        "Listen for messages published to the given channels",
-    )
-    .complexity("O(N) where N is the number of channels to subscribe to.")
-    .syntax("channel [channel ...]"),
+    Docs::new("pubsub", "2.0.0", "Receive the messages of some channels")
+        .complexity("O(N) for N named channels")
+        .syntax("channel [channel ...]"),
 )
 .is(Traits::AMONG_MESSAGES)
 .channels(ChannelWords::ALL)
@@ -55,13 +51,9 @@ pub(super) const UNSUBSCRIBE: Command = row(
     "unsubscribe",
     -1,
     unsubscribe,
-    Docs::new(
-        "pubsub",
-        "2.0.0",
-        "Stop listening for messages posted to the given channels",
-    )
-    .complexity("O(N) where N is the number of clients already subscribed to a channel.")
-    .syntax("[channel [channel ...]]"),
+    Docs::new("pubsub", "2.0.0", "Leave some channels, or all")
+        .complexity("O(N) for N subscriptions that end")
+        .syntax("[channel [channel ...]]"),
 )
 .is(Traits::AMONG_MESSAGES)
 .channels(ChannelWords::ALL.open());
@@ -78,9 +70,9 @@ pub(super) const PSUBSCRIBE: Command = row(
     Docs::new(
         "pubsub",
         "2.0.0",
-        "Listen for messages published to channels matching the given patterns",
+        "Receive the messages of all channels whose names fit glob patterns",
     )
-    .complexity("O(N) where N is the number of patterns the client is already subscribed to.")
+    .complexity("O(N) for N named patterns")
     .syntax("<pattern ...>"),
 )
 .is(Traits::AMONG_MESSAGES)
@@ -96,16 +88,9 @@ pub(super) const PUNSUBSCRIBE: Command = row(
     "punsubscribe",
     -1,
     punsubscribe,
-    Docs::new(
-        "pubsub",
-        "2.0.0",
-        "Stop listening for messages posted to channels matching the given patterns",
-    )
-    .complexity(
-        "O(N+M) where N is the number of patterns the client is already subscribed and M is the number of total \
-         patterns subscribed in the system (by any client).",
-    )
-    .syntax("[pattern [pattern ...]]"),
+    Docs::new("pubsub", "2.0.0", "Leave some patterns, or all")
+        .complexity("O(N) for N subscriptions that end")
+        .syntax("[pattern [pattern ...]]"),
 )
 .is(Traits::AMONG_MESSAGES)
 .channels(ChannelWords::PATTERNS.open());
@@ -123,9 +108,9 @@ pub(super) const SSUBSCRIBE: Command = row(
     Docs::new(
         "pubsub",
         "7.0.0",
-        "Listen for messages published to the given shard channels",
+        "Receive the messages of some shard channels",
     )
-    .complexity("O(N) where N is the number of shard channels to subscribe to.")
+    .complexity("O(N) for N named channels")
     .syntax("shardchannel [shardchannel ...]"),
 )
 .keys(SHARD_CHANNELS)
@@ -163,13 +148,9 @@ pub(super) const SUNSUBSCRIBE: Command = row(
     "sunsubscribe",
     -1,
     sunsubscribe,
-    Docs::new(
-        "pubsub",
-        "7.0.0",
-        "Stop listening for messages posted to the given shard channels",
-    )
-    .complexity("O(N) where N is the number of clients already subscribed to a shard channel.")
-    .syntax("[shardchannel [shardchannel ...]]"),
+    Docs::new("pubsub", "7.0.0", "Leave some shard channels, or all")
+        .complexity("O(N) for N subscriptions that end")
+        .syntax("[shardchannel [shardchannel ...]]"),
 )
 .keys(SHARD_CHANNELS)
 .forwarded(Forwarding::Unlisten)

@@ -9,7 +9,7 @@ use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope, Tra
 use crate::command::run::script::{Script, execute, given, keys_said};
 use eagle_script::{Given, Script as Compiled, Sha};
 
-const DEPENDS: &str = "Depends on the script that is executed.";
+const DEPENDS: &str = "The cost of the script and of the commands that it calls";
 
 pub(super) const FLAGS: &[Flags] = &[
     Flags::NOSCRIPT,
@@ -33,9 +33,13 @@ pub(super) const EVAL: Command = Command::new(
     "eval",
     -3,
     eval,
-    Docs::new("scripting", "2.6.0", "Execute a Lua script server side")
-        .complexity(DEPENDS)
-        .syntax("script numkeys [key ...] [arg ...]"),
+    Docs::new(
+        "scripting",
+        "2.6.0",
+        "Run the text of a Lua script atomically",
+    )
+    .complexity(DEPENDS)
+    .syntax("script numkeys [key ...] [arg ...]"),
 )
 .flags(FLAGS)
 .keys(KEYS_NOTED)
@@ -48,9 +52,13 @@ pub(super) const EVALSHA: Command = Command::new(
     "evalsha",
     -3,
     evalsha,
-    Docs::new("scripting", "2.6.0", "Execute a Lua script server side")
-        .complexity(DEPENDS)
-        .syntax("sha1 numkeys [key ...] [arg ...]"),
+    Docs::new(
+        "scripting",
+        "2.6.0",
+        "Run a cached Lua script, named by its SHA-1",
+    )
+    .complexity(DEPENDS)
+    .syntax("sha1 numkeys [key ...] [arg ...]"),
 )
 .flags(FLAGS)
 .keys(KEYS)
@@ -66,7 +74,7 @@ pub(super) const EVAL_RO: Command = Command::new(
     Docs::new(
         "scripting",
         "7.0.0",
-        "Execute a read-only Lua script server side",
+        "Run the text of a Lua script that may not write",
     )
     .complexity(DEPENDS)
     .syntax("script numkeys [key ...] [arg ...]"),
@@ -85,7 +93,7 @@ pub(super) const EVALSHA_RO: Command = Command::new(
     Docs::new(
         "scripting",
         "7.0.0",
-        "Execute a read-only Lua script server side",
+        "Run a cached Lua script that may not write, named by its SHA-1",
     )
     .complexity(DEPENDS)
     .syntax("sha1 numkeys [key ...] [arg ...]"),

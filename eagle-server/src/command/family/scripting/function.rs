@@ -10,16 +10,20 @@ use crate::command::run::script::{Script, execute, given, keys_said};
 use eagle_core::text::integer::parse_i64;
 use eagle_script::Given;
 
-const DEPENDS: &str = "Depends on the function that is executed.";
+const DEPENDS: &str = "The cost of the function and of the commands that it calls";
 
 /// FCALL function numkeys [key ...] [arg ...] -- calls a function of a library.
 pub(super) const FCALL: Command = Command::new(
     "fcall",
     -3,
     fcall,
-    Docs::new("scripting", "7.0.0", "Invoke a function")
-        .complexity(DEPENDS)
-        .syntax("function numkeys [key ...] [arg ...]"),
+    Docs::new(
+        "scripting",
+        "7.0.0",
+        "Run a function of a loaded library atomically",
+    )
+    .complexity(DEPENDS)
+    .syntax("function numkeys [key ...] [arg ...]"),
 )
 .flags(FLAGS)
 .keys(KEYS_NOTED)
@@ -32,9 +36,13 @@ pub(super) const FCALL_RO: Command = Command::new(
     "fcall_ro",
     -3,
     fcall,
-    Docs::new("scripting", "7.0.0", "Invoke a read-only function")
-        .complexity(DEPENDS)
-        .syntax("function numkeys [key ...] [arg ...]"),
+    Docs::new(
+        "scripting",
+        "7.0.0",
+        "Run a function that has the flag no-writes",
+    )
+    .complexity(DEPENDS)
+    .syntax("function numkeys [key ...] [arg ...]"),
 )
 .flags(FLAGS_RO)
 .keys(KEYS_RO_NOTED)

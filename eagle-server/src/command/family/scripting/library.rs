@@ -21,8 +21,8 @@ pub(super) const FUNCTION: Command = Command::new(
     "function",
     -2,
     unknown,
-    Docs::new("scripting", "7.0.0", "A container for function commands")
-        .complexity("Depends on subcommand."),
+    Docs::new("scripting", "7.0.0", "Manage libraries of Lua functions")
+        .complexity("Each subcommand has its own cost"),
 )
 .subcommands(&[
     &DELETE, &DUMP, &FLUSH, &HELP, &KILL, &LIST, &LOAD, &RESTORE, &STATS,
@@ -55,9 +55,9 @@ const LOAD: Command = Command::new(
     Docs::new(
         "scripting",
         "7.0.0",
-        "Create a function with the given arguments (name, code, description)",
+        "Compile a library, and store it with the data",
     )
-    .complexity("O(1) (considering compilation time is redundant)")
+    .complexity("O(N) for N bytes of code in all libraries")
     .syntax("[REPLACE] function-code"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::NOSCRIPT])
@@ -107,9 +107,13 @@ const DELETE: Command = Command::new(
     "delete",
     3,
     delete,
-    Docs::new("scripting", "7.0.0", "Delete a function by name")
-        .complexity("O(1)")
-        .syntax("library-name"),
+    Docs::new(
+        "scripting",
+        "7.0.0",
+        "Remove one library with its functions",
+    )
+    .complexity("O(N) for N bytes of code in all libraries")
+    .syntax("library-name"),
 )
 .flags(&[Flags::WRITE, Flags::NOSCRIPT])
 .scope(Scope::All)
@@ -134,8 +138,8 @@ const FLUSH: Command = Command::new(
     "flush",
     -2,
     flush,
-    Docs::new("scripting", "7.0.0", "Deleting all functions")
-        .complexity("O(N) where N is the number of functions deleted")
+    Docs::new("scripting", "7.0.0", "Remove every library")
+        .complexity("O(N) for N functions")
         .syntax("async=[ASYNC | SYNC]"),
 )
 .flags(&[Flags::WRITE, Flags::NOSCRIPT])
@@ -165,9 +169,9 @@ const LIST: Command = Command::new(
     Docs::new(
         "scripting",
         "7.0.0",
-        "List information about all the functions",
+        "Describe the libraries and their functions",
     )
-    .complexity("O(N) where N is the number of functions")
+    .complexity("O(N) for N functions")
     .syntax("[LIBRARYNAME library-name-pattern:string] [WITHCODE]"),
 )
 .flags(&[Flags::NOSCRIPT])
@@ -237,7 +241,7 @@ const STATS: Command = Command::new(
     Docs::new(
         "scripting",
         "7.0.0",
-        "Return information about the function currently running (name, description, duration)",
+        "Show the running function, and count the libraries and functions",
     )
     .complexity("O(1)"),
 )
@@ -292,7 +296,7 @@ const KILL: Command = Command::new(
     Docs::new(
         "scripting",
         "7.0.0",
-        "Kill the function currently in execution.",
+        "Stop a running function that has not written yet",
     )
     .complexity("O(1)"),
 )
@@ -309,9 +313,9 @@ const DUMP: Command = Command::new(
     Docs::new(
         "scripting",
         "7.0.0",
-        "Dump all functions into a serialized binary payload",
+        "Encode all libraries as a payload for FUNCTION RESTORE",
     )
-    .complexity("O(N) where N is the number of functions"),
+    .complexity("O(N) for N bytes of code in all libraries"),
 )
 .flags(&[Flags::NOSCRIPT])
 .family(Categories::SCRIPTING);
@@ -337,9 +341,9 @@ const RESTORE: Command = Command::new(
     Docs::new(
         "scripting",
         "7.0.0",
-        "Restore all the functions on the given payload",
+        "Load the libraries in a payload of FUNCTION DUMP",
     )
-    .complexity("O(N) where N is the number of functions on the payload")
+    .complexity("O(N) for N bytes of code in all libraries")
     .syntax("serialized-value policy=[FLUSH | APPEND | REPLACE]"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::NOSCRIPT])
@@ -403,41 +407,25 @@ const HELP: Command = help_row("scripting", "7.0.0", help).family(Categories::SC
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[
         "LOAD [REPLACE] <FUNCTION CODE>",
-        "    Create a new library with the given library name and code.",
+        "    Compile a library, and store it with the data.",
+        "    REPLACE overwrites a library of the same name.",
         "DELETE <LIBRARY NAME>",
-        "    Delete the given library.",
+        "    Remove one library with its functions.",
         "LIST [LIBRARYNAME PATTERN] [WITHCODE]",
-        "    Return general information on all the libraries:",
-        "    * Library name",
-        "    * The engine used to run the Library",
-        "    * Library description",
-        "    * Functions list",
-        "    * Library code (if WITHCODE is given)",
-        "    It also possible to get only function that matches a pattern using LIBRARYNAME argument.",
+        "    Describe the libraries and their functions.",
+        "    LIBRARYNAME selects libraries by a glob pattern. WITHCODE adds their source.",
         "STATS",
-        "    Return information about the current function running:",
-        "    * Function name",
-        "    * Command used to run the function",
-        "    * Duration in MS that the function is running",
-        "    If no function is running, return nil",
-        "    In addition, returns a list of available engines.",
+        "    Show the running function, and count the libraries and functions.",
         "KILL",
-        "    Kill the current running function.",
+        "    Stop a running function that has not written yet.",
         "FLUSH [ASYNC|SYNC]",
-        "    Delete all the libraries.",
-        "    When called without the optional mode argument, the behavior is determined by the",
-        "    lazyfree-lazy-user-flush configuration directive. Valid modes are:",
-        "    * ASYNC: Asynchronously flush the libraries.",
-        "    * SYNC: Synchronously flush the libraries.",
+        "    Remove every library. Both modes do that at once.",
         "DUMP",
-        "    Return a serialized payload representing the current libraries, can be restored using FUNCTION RESTORE command",
+        "    Encode all libraries as a payload for FUNCTION RESTORE.",
         "RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]",
-        "    Restore the libraries represented by the given payload, it is possible to give a restore policy to",
-        "    control how to handle existing libraries (default APPEND):",
-        "    * FLUSH: delete all existing libraries.",
-        "    * APPEND: appends the restored libraries to the existing libraries. On collision, abort.",
-        "    * REPLACE: appends the restored libraries to the existing libraries, On collision, replace the old",
-        "      libraries with the new libraries (notice that even on this option there is a chance of failure",
-        "      in case of functions name collision with another library).",
+        "    Load the libraries in a payload of FUNCTION DUMP.",
+        "    * APPEND, the default, fails if a library of the same name exists.",
+        "    * REPLACE overwrites such a library.",
+        "    * FLUSH first removes every library.",
     ])
 }

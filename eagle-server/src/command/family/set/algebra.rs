@@ -43,10 +43,8 @@ const fn storing(name: &'static str, handler: Handler, docs: Docs) -> Command {
 pub(super) const SINTER: Command = replying(
     "sinter",
     sinter,
-    Docs::new("set", "1.0.0", "Intersect multiple sets").complexity(
-        "O(N*M) worst case where N is the cardinality of the smallest set and M is the number \
-             of sets.",
-    ),
+    Docs::new("set", "1.0.0", "List the members that all of the sets have")
+        .complexity("O(K * N) for K sets, of which the smallest has N members"),
 );
 
 fn sinter(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
@@ -62,12 +60,9 @@ pub(super) const SINTERSTORE: Command = Command::new(
     Docs::new(
         "set",
         "1.0.0",
-        "Intersect multiple sets and store the resulting set in a key",
+        "Save the members that all of the sets have under a key",
     )
-    .complexity(
-        "O(N*M) worst case where N is the cardinality of the smallest set and M is the number of \
-         sets.",
-    )
+    .complexity("O(K * N) for K sets, of which the smallest has N members")
     .syntax("destination key [key ...]"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])
@@ -87,8 +82,8 @@ fn sinterstore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 pub(super) const SUNION: Command = replying(
     "sunion",
     sunion,
-    Docs::new("set", "1.0.0", "Add multiple sets")
-        .complexity("O(N) where N is the total number of elements in all given sets."),
+    Docs::new("set", "1.0.0", "List the members that any of the sets has")
+        .complexity("O(N) for N members of all sets together"),
 );
 
 fn sunion(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
@@ -103,9 +98,9 @@ pub(super) const SUNIONSTORE: Command = storing(
     Docs::new(
         "set",
         "1.0.0",
-        "Add multiple sets and store the resulting set in a key",
+        "Save the members that any of the sets has under a key",
     )
-    .complexity("O(N) where N is the total number of elements in all given sets."),
+    .complexity("O(N) for N members of all sets together"),
 );
 
 fn sunionstore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
@@ -118,8 +113,12 @@ fn sunionstore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 pub(super) const SDIFF: Command = replying(
     "sdiff",
     sdiff,
-    Docs::new("set", "1.0.0", "Subtract multiple sets")
-        .complexity("O(N) where N is the total number of elements in all given sets."),
+    Docs::new(
+        "set",
+        "1.0.0",
+        "List the members that only the first of the sets has",
+    )
+    .complexity("At most O(N) for N members of all sets together"),
 );
 
 fn sdiff(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
@@ -135,9 +134,9 @@ pub(super) const SDIFFSTORE: Command = storing(
     Docs::new(
         "set",
         "1.0.0",
-        "Subtract multiple sets and store the resulting set in a key",
+        "Save the members that only the first of the sets has under a key",
     )
-    .complexity("O(N) where N is the total number of elements in all given sets."),
+    .complexity("At most O(N) for N members of all sets together"),
 );
 
 fn sdiffstore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {

@@ -28,12 +28,9 @@ pub(super) const SINTERCARD: Command = counting(
     Docs::new(
         "set",
         "7.0.0",
-        "Intersect multiple sets and return the cardinality of the result",
+        "Count the members that all of the sets have",
     )
-    .complexity(
-        "O(N*M) worst case where N is the cardinality of the smallest set and M is the number of \
-         sets.",
-    )
+    .complexity("O(K * N) for K sets, of which the smallest has N members")
     .syntax("numkeys key [key ...] [LIMIT limit]"),
 );
 
@@ -52,7 +49,7 @@ pub(super) const SUNIONCARD: Command = counting(
     Docs::new(
         "set",
         "8.10.0",
-        "Counts the members that are in any of some sets.",
+        "Count the members that any of the sets has",
     )
     .complexity(ALL_MEMBERS)
     .syntax("numkeys key [key ...] [APPROX] [LIMIT limit]"),
@@ -93,7 +90,7 @@ pub(super) const SDIFFCARD: Command = counting(
     Docs::new(
         "set",
         "8.10.0",
-        "Counts the members of a set that are in none of some others.",
+        "Count the members that only the first of the sets has",
     )
     .complexity(ALL_MEMBERS)
     .syntax("numkeys key [key ...] [LIMIT limit]"),
@@ -105,7 +102,7 @@ fn sdiffcard(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     cx.reply_integer(count.min(query.limit) as i64)
 }
 
-const ALL_MEMBERS: &str = "O(N) where N is the total number of elements in all given sets.";
+const ALL_MEMBERS: &str = "O(N) for N members of all sets together";
 
 /// The parsed arguments.
 struct Query<'a> {

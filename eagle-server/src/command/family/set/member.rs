@@ -10,13 +10,14 @@ pub(super) const SADD: Command = Command::new(
     "sadd",
     -3,
     sadd,
-    Docs::new("set", "1.0.0", "Add one or more members to a set")
-        .complexity(
-            "O(1) for each element added, so O(N) to add N elements when the command is called \
-             with multiple arguments.",
-        )
-        .syntax("key member [member ...]")
-        .history(&[("2.4.0", "Accepts multiple `member` arguments.")]),
+    Docs::new(
+        "set",
+        "1.0.0",
+        "Put members into a set, and count the new ones",
+    )
+    .complexity("O(N) for N named members")
+    .syntax("key member [member ...]")
+    .history(&[("2.4.0", "Takes several members.")]),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::SET)
@@ -36,10 +37,10 @@ pub(super) const SREM: Command = Command::new(
     "srem",
     -3,
     srem,
-    Docs::new("set", "1.0.0", "Remove one or more members from a set")
-        .complexity("O(N) where N is the number of members to be removed.")
+    Docs::new("set", "1.0.0", "Take the named members out of a set")
+        .complexity("O(N) for N named members")
         .syntax("key member [member ...]")
-        .history(&[("2.4.0", "Accepts multiple `member` arguments.")]),
+        .history(&[("2.4.0", "Takes several members.")]),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::SET)
@@ -67,13 +68,9 @@ pub(super) const SISMEMBER: Command = Command::new(
     "sismember",
     3,
     sismember,
-    Docs::new(
-        "set",
-        "1.0.0",
-        "Determine if a given value is a member of a set",
-    )
-    .complexity("O(1)")
-    .syntax("key member"),
+    Docs::new("set", "1.0.0", "Test whether a set has a member")
+        .complexity("O(1)")
+        .syntax("key member"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
 .family(Categories::SET)
@@ -94,9 +91,9 @@ pub(super) const SMISMEMBER: Command = Command::new(
     Docs::new(
         "set",
         "6.2.0",
-        "Returns the membership associated with the given elements for a set",
+        "Test for each of several members whether a set has it",
     )
-    .complexity("O(N) where N is the number of elements being checked for membership")
+    .complexity("O(N) for N named members")
     .syntax("key member [member ...]"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
@@ -122,7 +119,7 @@ pub(super) const SMOVE: Command = Command::new(
     "smove",
     4,
     smove,
-    Docs::new("set", "1.0.0", "Move a member from one set to another")
+    Docs::new("set", "1.0.0", "Transfer a member between two sets")
         .complexity("O(1)")
         .syntax("source destination member"),
 )

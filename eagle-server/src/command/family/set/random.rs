@@ -20,16 +20,10 @@ pub(super) const SPOP: Command = Command::new(
     "spop",
     -2,
     spop,
-    Docs::new(
-        "set",
-        "1.0.0",
-        "Remove and return one or multiple random members from a set",
-    )
-    .complexity(
-        "Without the count argument O(1), otherwise O(N) where N is the value of the passed count.",
-    )
-    .syntax("key [count]{3.2.0}")
-    .history(&[("3.2.0", "Added the `count` argument.")]),
+    Docs::new("set", "1.0.0", "Take members out of a set at random")
+        .complexity("O(N) for N members in the reply")
+        .syntax("key [count]{3.2.0}")
+        .history(&[("3.2.0", "Takes `count`.")]),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::SET)
@@ -136,14 +130,11 @@ pub(super) const SRANDMEMBER: Command = Command::new(
     Docs::new(
         "set",
         "1.0.0",
-        "Get one or multiple random members from a set",
+        "Draw members of a set at random, and leave them in it",
     )
-    .complexity(
-        "Without the count argument O(1), otherwise O(N) where N is the absolute value of the \
-         passed count.",
-    )
+    .complexity("O(N) for N members in the reply")
     .syntax("key [count]{2.6.0}")
-    .history(&[("2.6.0", "Added the optional `count` argument.")]),
+    .history(&[("2.6.0", "Takes `count`.")]),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)

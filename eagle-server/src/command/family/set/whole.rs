@@ -12,7 +12,7 @@ pub(super) const SCARD: Command = Command::new(
     "scard",
     2,
     scard,
-    Docs::new("set", "1.0.0", "Get the number of members in a set")
+    Docs::new("set", "1.0.0", "Count the members of a set")
         .complexity("O(1)")
         .syntax("key"),
 )
@@ -33,8 +33,8 @@ pub(super) const SMEMBERS: Command = Command::new(
     "smembers",
     2,
     smembers,
-    Docs::new("set", "1.0.0", "Get all the members in a set")
-        .complexity("O(N) where N is the set cardinality.")
+    Docs::new("set", "1.0.0", "Read a whole set")
+        .complexity("O(N) for a set of N members")
         .syntax("key"),
 )
 .flags(&[Flags::READONLY])
@@ -58,7 +58,7 @@ pub(super) const SSCAN: Command = Command::new(
     "sscan",
     -3,
     sscan,
-    Docs::new("set", "2.8.0", "Incrementally iterate Set elements")
+    Docs::new("set", "2.8.0", "Walk through a set, a few members per call")
         .complexity(O_SCAN)
         .syntax("key cursor [MATCH pattern] [COUNT count]"),
 )

@@ -30,8 +30,7 @@ const CATEGORIES: Categories = Categories::SET
     .with(Categories::SORTEDSET)
     .with(Categories::LIST)
     .with(Categories::DANGEROUS);
-const COMPLEXITY: &str = "O(N+M*log(M)) where N is the number of elements in the list or set to sort, and M the number of \
-     returned elements. When the elements are not sorted, complexity is O(N).";
+const COMPLEXITY: &str = "O(N log N) for N elements, and one lookup per element and pattern";
 
 /// A key spec for keys whose position is unknown, or which are not among the arguments.
 const fn unknown(flags: &[KeyFlags], notes: &'static str) -> KeySpec {
@@ -45,8 +44,7 @@ const fn unknown(flags: &[KeyFlags], notes: &'static str) -> KeySpec {
 
 const PATTERN_KEYS: KeySpec = unknown(
     &[KeyFlags::RO, KeyFlags::ACCESS],
-    "For the optional BY/GET keyword. It is marked 'unknown' because the key names derive from the content of the key \
-     we sort",
+    "BY and GET build key names from the elements, so the request does not show them",
 );
 
 /// SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA] [STORE destination] -- sorts the
@@ -58,7 +56,7 @@ const SORT: Command = Command::new(
     Docs::new(
         "generic",
         "1.0.0",
-        "Sort the elements in a list, set or sorted set",
+        "Order the elements of a collection, and reply with them or save them as a list",
     )
     .complexity(COMPLEXITY)
     .syntax(
@@ -74,8 +72,7 @@ const SORT: Command = Command::new(
     PATTERN_KEYS,
     unknown(
         &[KeyFlags::OW, KeyFlags::UPDATE],
-        "For the optional STORE keyword. It is marked 'unknown' because the keyword can appear anywhere in the \
-         argument array",
+        "The destination follows STORE, which has no fixed position",
     ),
 ])
 .find_keys(find_keys);
@@ -92,7 +89,7 @@ const SORT_RO: Command = Command::new(
     Docs::new(
         "generic",
         "7.0.0",
-        "Sort the elements in a list, set or sorted set. Read-only variant of SORT.",
+        "Order the elements of a collection, and write nothing",
     )
     .complexity(COMPLEXITY)
     .syntax(

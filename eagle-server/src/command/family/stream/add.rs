@@ -24,14 +24,19 @@ pub(super) const XADD: Command = Command::new(
     "xadd",
     -5,
     xadd,
-    Docs::new("stream", "5.0.0", "Appends a new entry to a stream")
-    .complexity("O(1) when adding a new entry, O(N) when trimming where N being the number of entries evicted.")
+    Docs::new("stream", "5.0.0", "Write an entry at the end of a stream, and optionally drop old ones")
+    .complexity("O(log N) for a stream of N entries, and the cost of XTRIM if it trims")
     .syntax("key [NOMKSTREAM]{6.2.0} condition=[KEEPREF | DELREF | ACKED]{8.2.0} idmp=[IDMPAUTO pid | named=<IDMP pid iid>]{8.6.0} trim=[strategy=<MAXLEN | MINID{6.2.0}> operator=[equal='=' | approximately='~'] threshold [LIMIT count]{6.2.0}] id_or_auto=<auto_id='*' | id> field value [field value ...]")
-    .history(&[("6.2.0", "Added the `NOMKSTREAM` option, `MINID` trimming strategy and the `LIMIT` option."), ("7.0.0", "Added support for the `<ms>-*` explicit ID form."), ("8.2.0", "Takes `KEEPREF`, `DELREF` and `ACKED`."), ("8.6.0", "Takes `IDMP` and `IDMPAUTO`.")]),
+    .history(&[
+        ("6.2.0", "Takes `LIMIT`, `MINID` and `NOMKSTREAM`."),
+        ("7.0.0", "With an ID like `5-*`, the server chooses the sequence number."),
+        ("8.2.0", "Takes `KEEPREF`, `DELREF` and `ACKED`."),
+        ("8.6.0", "Takes `IDMP` and `IDMPAUTO`."),
+    ]),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::STREAM)
-.keys(&[KeySpec::index(1, &[KeyFlags::RW, KeyFlags::UPDATE]).notes("UPDATE instead of INSERT because of the optional trimming feature")])
+.keys(&[KeySpec::index(1, &[KeyFlags::RW, KeyFlags::UPDATE]).notes("MAXLEN and MINID make it delete entries too")])
 .tips(&["nondeterministic_output"]).replies_first();
 
 fn xadd(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
@@ -158,10 +163,10 @@ pub(super) const XTRIM: Command = Command::new(
     "xtrim",
     -4,
     xtrim,
-    Docs::new("stream", "5.0.0", "Trims the stream to (approximately if '~' is passed) a certain size")
-    .complexity("O(N), with N being the number of evicted entries. Constant times are very small however, since entries are organized in macro nodes containing multiple entries that can be released with a single deallocation.")
+    Docs::new("stream", "5.0.0", "Drop the oldest entries of a stream, by length or by ID")
+    .complexity("O(log N) per removed node of entries, for a stream of N entries")
     .syntax("key trim=<strategy=<MAXLEN | MINID{6.2.0}> operator=[equal='=' | approximately='~'] threshold [LIMIT count]{6.2.0} condition=[KEEPREF | DELREF | ACKED]{8.2.0}>")
-    .history(&[("6.2.0", "Added the `MINID` trimming strategy and the `LIMIT` option."), ("8.2.0", "Takes `KEEPREF`, `DELREF` and `ACKED`.")]),
+    .history(&[("6.2.0", "Takes `LIMIT` and `MINID`."), ("8.2.0", "Takes `KEEPREF`, `DELREF` and `ACKED`.")]),
 )
 .flags(&[Flags::WRITE])
 .family(Categories::STREAM)
@@ -213,9 +218,9 @@ pub(super) const XDEL: Command = Command::new(
     "xdel",
     -3,
     xdel,
-    Docs::new("stream", "5.0.0", "Removes the specified entries from the stream. Returns the number of items actually deleted, that may be different from the number of IDs passed in case certain IDs do not exist.")
-    .complexity("O(1) for each single item to delete in the stream, regardless of the stream size.")
-    .syntax("key id [id ...]"),
+    Docs::new("stream", "5.0.0", "Delete entries of a stream by their IDs")
+        .complexity("O(log N) per ID, for a stream of N entries")
+        .syntax("key id [id ...]"),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::STREAM)
@@ -255,10 +260,10 @@ pub(super) const XSETID: Command = Command::new(
     "xsetid",
     -3,
     xsetid,
-    Docs::new("stream", "5.0.0", "An internal command for replicating stream values")
-    .complexity("O(1)")
+    Docs::new("stream", "5.0.0", "Overwrite the last ID and the counters of a stream")
+    .complexity("O(log N) for a stream of N entries")
     .syntax("key last-id [ENTRIESADDED entries_added:integer]{7.0.0} [MAXDELETEDID max_deleted_entry_id]{7.0.0}")
-    .history(&[("7.0.0", "Added the `entries_added` and `max_deleted_entry_id` arguments.")]),
+    .history(&[("7.0.0", "Takes `ENTRIESADDED` and `MAXDELETEDID`.")]),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::STREAM)

@@ -14,8 +14,12 @@ pub(super) const XACK: Command = Command::new(
     "xack",
     -4,
     xack,
-    Docs::new("stream", "5.0.0", "Marks a pending message as correctly processed, effectively removing it from the pending entries list of the consumer group. Return value of the command is the number of messages successfully acknowledged, that is, the IDs we were actually able to resolve in the PEL.")
-    .complexity("O(1) for each message ID processed.")
+    Docs::new(
+        "stream",
+        "5.0.0",
+        "Confirm entries, so that they are no longer pending in a group",
+    )
+    .complexity("O(log N) per ID, for N pending entries")
     .syntax("key group id [id ...]"),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
@@ -100,8 +104,8 @@ pub(super) const XCLAIM: Command = Command::new(
     "xclaim",
     -6,
     xclaim,
-    Docs::new("stream", "5.0.0", "Changes (or acquires) ownership of a message in a consumer group, as if the message was delivered to the specified consumer.")
-    .complexity("O(log N) with N being the number of messages in the PEL of the consumer group.")
+    Docs::new("stream", "5.0.0", "Hand the named pending entries to a consumer")
+    .complexity("O(log N) per ID, for N pending entries")
     .syntax("key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]"),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
@@ -208,10 +212,17 @@ pub(super) const XAUTOCLAIM: Command = Command::new(
     "xautoclaim",
     -6,
     xautoclaim,
-    Docs::new("stream", "6.2.0", "Changes (or acquires) ownership of messages in a consumer group, as if the messages were delivered to the specified consumer.")
-    .complexity("O(1) if COUNT is small.")
+    Docs::new(
+        "stream",
+        "6.2.0",
+        "Find entries that have been pending too long, and hand them to a consumer",
+    )
+    .complexity("O(COUNT * log N) for N pending entries")
     .syntax("key group consumer min-idle-time:string start:string [COUNT count] [JUSTID]")
-    .history(&[("7.0.0", "Added an element to the reply array, containing deleted entries the command cleared from the PEL")]),
+    .history(&[(
+        "7.0.0",
+        "The reply also lists the pending IDs whose entries were gone.",
+    )]),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::STREAM)

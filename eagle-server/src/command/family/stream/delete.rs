@@ -27,9 +27,9 @@ pub(super) const XDELEX: Command = Command::new(
     Docs::new(
         "stream",
         "8.2.0",
-        "Delete entries of a stream, with regard to its consumer groups",
+        "Delete entries of a stream, with a rule for the groups that refer to them",
     )
-    .complexity("O(1) for each ID and consumer group.")
+    .complexity("O(log N) per ID and group, for a stream of N entries")
     .syntax("key condition=[KEEPREF | DELREF | ACKED] IDS ids=<numids:integer id [id ...]>"),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
@@ -51,9 +51,9 @@ pub(super) const XACKDEL: Command = Command::new(
     Docs::new(
         "stream",
         "8.2.0",
-        "Acknowledge entries for a consumer group and delete them from the stream",
+        "Confirm entries for a group, and delete them from the stream",
     )
-    .complexity("O(1) for each ID and consumer group.")
+    .complexity("O(log N) per ID and group, for a stream of N entries")
     .syntax("key group condition=[KEEPREF | DELREF | ACKED] IDS ids=<numids:integer id [id ...]>"),
 )
 .flags(&[Flags::WRITE, Flags::FAST])

@@ -26,9 +26,9 @@ pub(super) const XGROUP: Command = Command::new(
     Docs::new(
         "stream",
         "5.0.0",
-        "A container for consumer groups commands",
+        "Manage the groups and consumers of a stream",
     )
-    .complexity("Depends on subcommand."),
+    .complexity("Each subcommand has its own cost"),
 )
 .subcommands(&[
     &CREATE,
@@ -95,10 +95,14 @@ const CREATE: Command = Command::new(
     "create",
     -5,
     create,
-    Docs::new("stream", "5.0.0", "Create a consumer group.")
-        .complexity("O(1)")
-        .syntax("key groupname id=<id | new_id='$'> [MKSTREAM] [ENTRIESREAD entries_read]")
-        .history(&[("7.0.0", "Added the `entries_read` named argument.")]),
+    Docs::new(
+        "stream",
+        "5.0.0",
+        "Give a stream a new group, which reads after an ID",
+    )
+    .complexity("O(1)")
+    .syntax("key groupname id=<id | new_id='$'> [MKSTREAM] [ENTRIESREAD entries_read]")
+    .history(&[("7.0.0", "Takes `ENTRIESREAD`.")]),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])
 .family(Categories::STREAM)
@@ -137,11 +141,11 @@ const SETID: Command = Command::new(
     Docs::new(
         "stream",
         "5.0.0",
-        "Set a consumer group to an arbitrary last delivered ID value.",
+        "Choose the ID after which a group reads on",
     )
     .complexity("O(1)")
     .syntax("key groupname id=<id | new_id='$'> [ENTRIESREAD entries_read]")
-    .history(&[("7.0.0", "Added the optional `entries_read` argument.")]),
+    .history(&[("7.0.0", "Takes `ENTRIESREAD`.")]),
 )
 .flags(&[Flags::WRITE])
 .family(Categories::STREAM)
@@ -177,11 +181,13 @@ const DESTROY: Command = Command::new(
     "destroy",
     4,
     destroy,
-    Docs::new("stream", "5.0.0", "Destroy a consumer group.")
-        .complexity(
-            "O(N) where N is the number of entries in the group's pending entries list (PEL).",
-        )
-        .syntax("key groupname"),
+    Docs::new(
+        "stream",
+        "5.0.0",
+        "Delete a group with its consumers and pending entries",
+    )
+    .complexity("O(1); the pending entries are freed in the background")
+    .syntax("key groupname"),
 )
 .flags(&[Flags::WRITE])
 .family(Categories::STREAM)
@@ -203,7 +209,7 @@ const CREATECONSUMER: Command = Command::new(
     "createconsumer",
     5,
     createconsumer,
-    Docs::new("stream", "6.2.0", "Create a consumer in a consumer group.")
+    Docs::new("stream", "6.2.0", "Give a group a new consumer")
         .complexity("O(1)")
         .syntax("key groupname consumername"),
 )
@@ -238,9 +244,9 @@ const DELCONSUMER: Command = Command::new(
     Docs::new(
         "stream",
         "5.0.0",
-        "Delete a consumer from a consumer group.",
+        "Take a consumer and its pending entries out of a group",
     )
-    .complexity("O(1)")
+    .complexity("O(M log N) for N pending entries, M of them the consumer's")
     .syntax("key groupname consumername"),
 )
 .flags(&[Flags::WRITE])
@@ -271,18 +277,18 @@ const HELP: Command = help_row("stream", "5.0.0", help).family(Categories::STREA
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[
         "CREATE <key> <groupname> <id|$> [option]",
-        "    Create a new consumer group. Options are:",
+        "    Give a stream a new group, which reads after an ID. $ is the last ID.",
         "    * MKSTREAM",
-        "      Create the empty stream if it does not exist.",
+        "      A missing key becomes a stream without entries.",
         "    * ENTRIESREAD entries_read",
-        "      Set the group's entries_read counter (internal use).",
+        "      How many entries count as read already, for the group's lag.",
         "CREATECONSUMER <key> <groupname> <consumer>",
-        "    Create a new consumer in the specified group.",
+        "    Give a group a new consumer.",
         "DELCONSUMER <key> <groupname> <consumer>",
-        "    Remove the specified consumer.",
+        "    Take a consumer and its pending entries out of a group.",
         "DESTROY <key> <groupname>",
-        "    Remove the specified group.",
+        "    Delete a group with its consumers and pending entries.",
         "SETID <key> <groupname> <id|$> [ENTRIESREAD entries_read]",
-        "    Set the current group ID and entries_read counter.",
+        "    Choose the ID after which a group reads on.",
     ])
 }

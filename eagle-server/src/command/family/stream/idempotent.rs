@@ -208,7 +208,7 @@ pub(super) const XCFGSET: Command = Command::new(
     Docs::new(
         "stream",
         "8.6.0",
-        "Set how long, and how many, messages of idempotent producers a stream remembers",
+        "Choose how many messages of idempotent producers a stream remembers, and how long",
     )
     .complexity("O(1)")
     .syntax("key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]"),
@@ -269,7 +269,7 @@ pub(super) const XIDMPRECORD: Command = Command::new(
     Docs::new(
         "stream",
         "8.6.2",
-        "An internal command for replicating the messages of idempotent producers",
+        "Remember which entry a producer's message became",
     )
     .complexity("O(log N) for N remembered messages")
     .syntax("key pid iid stream-id"),

@@ -20,9 +20,9 @@ pub(super) const XINFO: Command = Command::new(
     Docs::new(
         "stream",
         "5.0.0",
-        "A container for stream introspection commands",
+        "Inspect a stream, its groups and their consumers",
     )
-    .complexity("Depends on subcommand."),
+    .complexity("Each subcommand has its own cost"),
 )
 .subcommands(&[&CONSUMERS, &GROUPS, &HELP, &STREAM]);
 
@@ -31,8 +31,8 @@ const CONSUMERS: Command = Command::new(
     "consumers",
     4,
     consumers,
-    Docs::new("stream", "5.0.0", "List the consumers in a consumer group")
-        .complexity("O(1)")
+    Docs::new("stream", "5.0.0", "Describe each consumer of a group")
+        .complexity("O(N log N) for N consumers")
         .syntax("key groupname"),
 )
 .flags(&[Flags::READONLY])
@@ -71,10 +71,10 @@ const GROUPS: Command = Command::new(
     "groups",
     3,
     groups,
-    Docs::new("stream", "5.0.0", "List the consumer groups of a stream")
-        .complexity("O(1)")
+    Docs::new("stream", "5.0.0", "Describe each group of a stream")
+        .complexity("O(N log N) for N groups")
         .syntax("key")
-        .history(&[("7.0.0", "Added the `entries-read` and `lag` fields")]),
+        .history(&[("7.0.0", "The reply has `lag` and `entries-read`.")]),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)
@@ -126,10 +126,21 @@ const STREAM: Command = Command::new(
     "stream",
     -3,
     stream,
-    Docs::new("stream", "5.0.0", "Get information about a stream")
-    .complexity("O(1)")
+    Docs::new(
+        "stream",
+        "5.0.0",
+        "Show the counters of a stream, and its first and last entries",
+    )
+    .complexity("O(log N) for a stream of N entries; with FULL, also the size of the reply")
     .syntax("key [FULL full=<[COUNT count]>]")
-    .history(&[("6.0.0", "Added the `FULL` modifier."), ("7.0.0", "Added the `max-deleted-entry-id`, `entries-added`, `recorded-first-entry-id`, `entries-read` and `lag` fields")]),
+    .history(&[
+        ("6.0.0", "Takes `FULL`."),
+        (
+            "7.0.0",
+            "The reply has `entries-added`, `entries-read`, `lag`, `max-deleted-entry-id` and \
+    `recorded-first-entry-id`.",
+        ),
+    ]),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)
@@ -304,11 +315,12 @@ const HELP: Command = help_row("stream", "5.0.0", help).family(Categories::STREA
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[
         "CONSUMERS <key> <groupname>",
-        "    Show consumers of <groupname>.",
+        "    Describe each consumer of a group.",
         "GROUPS <key>",
-        "    Show the stream consumer groups.",
+        "    Describe each group of a stream.",
         "STREAM <key> [FULL [COUNT <count>]",
-        "    Show information about the stream.",
+        "    Show the counters of a stream, and its first and last entries.",
+        "    FULL lists its entries, groups and consumers.",
     ])
 }
 

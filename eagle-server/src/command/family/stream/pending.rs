@@ -15,10 +15,10 @@ pub(super) const XPENDING: Command = Command::new(
     "xpending",
     -3,
     xpending,
-    Docs::new("stream", "5.0.0", "Return information and entries from a stream consumer group pending entries list, that are messages fetched but never acknowledged.")
-    .complexity("O(N) with N being the number of elements returned, so asking for a small fixed number of entries per call is O(1). O(M), where M is the total number of entries scanned when used with the IDLE filter. When the command returns just the summary and the list of consumers is small, it runs in O(1) time; otherwise, an additional O(N) time for iterating every consumer.")
+    Docs::new("stream", "5.0.0", "Sum up or list the entries that a group has read and not confirmed")
+    .complexity("O(log N + M) for N pending entries, M of them examined; the summary visits each consumer")
     .syntax("key group filters=[[IDLE min-idle-time:integer]{6.2.0} start:string end:string count [consumer]]")
-    .history(&[("6.2.0", "Added the `IDLE` option and exclusive range intervals.")]),
+    .history(&[("6.2.0", "Takes `IDLE`, and `(` before an ID to leave that ID out.")]),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)

@@ -11,13 +11,9 @@ pub(super) const XLEN: Command = Command::new(
     "xlen",
     2,
     xlen,
-    Docs::new(
-        "stream",
-        "5.0.0",
-        "Return the number of entries in a stream",
-    )
-    .complexity("O(1)")
-    .syntax("key"),
+    Docs::new("stream", "5.0.0", "Count the entries of a stream")
+        .complexity("O(1)")
+        .syntax("key"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
 .family(Categories::STREAM)
@@ -34,10 +30,14 @@ pub(super) const XRANGE: Command = Command::new(
     "xrange",
     -4,
     xrange,
-    Docs::new("stream", "5.0.0", "Return a range of elements in a stream, with IDs matching the specified IDs interval")
-    .complexity("O(N) with N being the number of elements being returned. If N is constant (e.g. always asking for the first 10 elements with COUNT), you can consider it O(1).")
+    Docs::new(
+        "stream",
+        "5.0.0",
+        "Read the entries between two IDs, oldest first",
+    )
+    .complexity("O(log N + M) for N entries, M of them in the reply")
     .syntax("key start:string end:string [COUNT count]")
-    .history(&[("6.2.0", "Added exclusive ranges.")]),
+    .history(&[("6.2.0", "Takes `(` before an ID to leave that ID out.")]),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)
@@ -53,10 +53,14 @@ pub(super) const XREVRANGE: Command = Command::new(
     "xrevrange",
     -4,
     xrevrange,
-    Docs::new("stream", "5.0.0", "Return a range of elements in a stream, with IDs matching the specified IDs interval, in reverse order (from greater to smaller IDs) compared to XRANGE")
-    .complexity("O(N) with N being the number of elements returned. If N is constant (e.g. always asking for the first 10 elements with COUNT), you can consider it O(1).")
+    Docs::new(
+        "stream",
+        "5.0.0",
+        "Read the entries between two IDs, newest first",
+    )
+    .complexity("O(log N + M) for N entries, M of them in the reply")
     .syntax("key end:string start:string [COUNT count]")
-    .history(&[("6.2.0", "Added exclusive ranges.")]),
+    .history(&[("6.2.0", "Takes `(` before an ID to leave that ID out.")]),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)

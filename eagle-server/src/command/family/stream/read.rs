@@ -63,8 +63,8 @@ pub(super) const XREAD: Command = Command::new(
     "xread",
     -4,
     xread,
-    Docs::new("stream", "5.0.0", "Return never seen elements in multiple streams, with IDs greater than the ones reported by the caller for each stream. Can block.")
-    .complexity("For each stream mentioned: O(N) with N being the number of elements being returned, it means that XREAD-ing with a fixed COUNT is O(1). Note that when the BLOCK option is used, XADD will pay O(M) time in order to serve the M clients blocked on the stream getting new data.")
+    Docs::new("stream", "5.0.0", "Read what streams have after some IDs, and optionally wait for it")
+    .complexity("O(log N + M) per stream of N entries, M of them in the reply")
     .syntax("[COUNT count] [MAXCOUNT maxcount:integer]{8.10.0} [MAXSIZE maxsize:integer]{8.10.0} [BLOCK milliseconds] STREAMS streams=<key [key ...] id [id ...]>"),
 )
 .flags(&[Flags::BLOCKING, Flags::READONLY, Flags::MOVABLE_KEYS])
@@ -84,8 +84,8 @@ pub(super) const XREADGROUP: Command = Command::new(
     "xreadgroup",
     -7,
     xreadgroup,
-    Docs::new("stream", "5.0.0", "Return new entries from a stream using a consumer group, or access the history of the pending entries for a given consumer. Can block.")
-    .complexity("For each stream mentioned: O(M) with M being the number of elements returned. If M is constant (e.g. always asking for the first 10 elements with COUNT), you can consider it O(1). On the other side when XREADGROUP blocks, XADD will pay the O(N) time in order to serve the N clients blocked on the stream getting new data.")
+    Docs::new("stream", "5.0.0", "Read new or pending entries as a consumer of a group, and optionally wait for them")
+    .complexity("O(M log N) per stream of N entries, M of them in the reply")
     .syntax("GROUP <group consumer> [COUNT count] [MAXCOUNT maxcount:integer]{8.10.0} [MAXSIZE maxsize:integer]{8.10.0} [BLOCK milliseconds] [CLAIM min-idle-time:integer]{8.4.0} [NOACK] STREAMS streams=<key [key ...] id [id ...]>"),
 )
 .flags(&[Flags::BLOCKING, Flags::WRITE, Flags::MOVABLE_KEYS])

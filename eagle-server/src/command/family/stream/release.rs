@@ -28,8 +28,8 @@ pub(super) const XNACK: Command = Command::new(
     "xnack",
     -7,
     xnack,
-    Docs::new("stream", "8.8.0", "Give pending entries back to their consumer group without acknowledging them")
-        .complexity("O(log N) for each ID, with N pending entries in the group.")
+    Docs::new("stream", "8.8.0", "Give pending entries back to their group, for any consumer to claim")
+        .complexity("O(log N) per ID, for N pending entries")
         .syntax("key group mode=<SILENT | FAIL | FATAL> IDS ids=<numids:integer id [id ...]> [RETRYCOUNT count] [FORCE]"),
 )
 .flags(&[Flags::WRITE, Flags::FAST])

@@ -18,7 +18,7 @@ pub(super) const INCREX: Command = Command::new(
     "increx",
     -2,
     increx,
-    Docs::new("string", "8.8.0", "Adds to a number within bounds, and sets when it expires.")
+    Docs::new("string", "8.8.0", "Add to a counter within bounds, and set its expiry in the same step")
         .complexity("O(1)")
         .syntax("key increment=[BYFLOAT float:double | BYINT integer:integer] [SATURATE] [LBOUND lowerbound] [UBOUND upperbound] expiration=[EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] [ENX]"),
 )

@@ -129,7 +129,7 @@ fn digest(string: &impl Pieces) -> [u8; DIGEST_DIGITS] {
     digits
 }
 
-const O_LENGTH: &str = "O(N) where N is the length of the string value.";
+const O_LENGTH: &str = "O(N) for a string of N bytes";
 
 /// DIGEST key -- returns the hash of the string in hexadecimal, or null if the key does not exist.
 pub(super) const DIGEST: Command = Command::new(
@@ -139,7 +139,7 @@ pub(super) const DIGEST: Command = Command::new(
     Docs::new(
         "string",
         "8.4.0",
-        "Returns the XXH3 hash of a string value.",
+        "Compute the fingerprint of a string that IFDEQ and IFDNE compare",
     )
     .complexity(O_LENGTH)
     .syntax("key"),
@@ -167,10 +167,10 @@ pub(super) const DELEX: Command = Command::new(
     Docs::new(
         "string",
         "8.4.0",
-        "Conditionally removes the specified key based on value or digest comparison.",
+        "Remove a key, optionally only if its string passes a test",
     )
     .complexity(
-        "O(1) for IFEQ/IFNE, O(N) for IFDEQ/IFDNE where N is the length of the string value.",
+        "O(1) without a test; O(N) to compare or hash a string of N bytes",
     )
     .syntax("key condition=[IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest]"),
 )
@@ -220,9 +220,13 @@ pub(super) const DELIFEQ: Command = Command::new(
     "delifeq",
     3,
     delifeq,
-    Docs::new("string", "9.0.0", "Delete key if value matches string.")
-        .complexity("O(1)")
-        .syntax("key value"),
+    Docs::new(
+        "string",
+        "9.0.0",
+        "Remove a key if it holds exactly this string",
+    )
+    .complexity("O(N) for a string of N bytes")
+    .syntax("key value"),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::STRING)

@@ -16,13 +16,9 @@ pub(super) const INCR: Command = Command::new(
     "incr",
     2,
     incr,
-    Docs::new(
-        "string",
-        "1.0.0",
-        "Increment the integer value of a key by one",
-    )
-    .complexity("O(1)")
-    .syntax("key"),
+    Docs::new("string", "1.0.0", "Add 1 to a counter")
+        .complexity("O(1)")
+        .syntax("key"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::STRING)
@@ -37,13 +33,9 @@ pub(super) const DECR: Command = Command::new(
     "decr",
     2,
     decr,
-    Docs::new(
-        "string",
-        "1.0.0",
-        "Decrement the integer value of a key by one",
-    )
-    .complexity("O(1)")
-    .syntax("key"),
+    Docs::new("string", "1.0.0", "Subtract 1 from a counter")
+        .complexity("O(1)")
+        .syntax("key"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::STRING)
@@ -58,13 +50,9 @@ pub(super) const INCRBY: Command = Command::new(
     "incrby",
     3,
     incrby,
-    Docs::new(
-        "string",
-        "1.0.0",
-        "Increment the integer value of a key by the given amount",
-    )
-    .complexity("O(1)")
-    .syntax("key increment"),
+    Docs::new("string", "1.0.0", "Add an integer to a counter")
+        .complexity("O(1)")
+        .syntax("key increment"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::STRING)
@@ -80,13 +68,9 @@ pub(super) const DECRBY: Command = Command::new(
     "decrby",
     3,
     decrby,
-    Docs::new(
-        "string",
-        "1.0.0",
-        "Decrement the integer value of a key by the given number",
-    )
-    .complexity("O(1)")
-    .syntax("key decrement"),
+    Docs::new("string", "1.0.0", "Subtract an integer from a counter")
+        .complexity("O(1)")
+        .syntax("key decrement"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::STRING)
@@ -123,7 +107,7 @@ pub(super) const INCRBYFLOAT: Command = Command::new(
     Docs::new(
         "string",
         "2.6.0",
-        "Increment the float value of a key by the given amount",
+        "Add a decimal number to the number in a string",
     )
     .complexity("O(1)")
     .syntax("key increment:double"),

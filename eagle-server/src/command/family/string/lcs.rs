@@ -31,9 +31,13 @@ pub(super) const LCS: Command = Command::new(
     "lcs",
     -3,
     lcs,
-    Docs::new("string", "7.0.0", "Find longest common substring")
-        .complexity("O(N*M) where N and M are the lengths of s1 and s2, respectively")
-        .syntax("key1 key2 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]"),
+    Docs::new(
+        "string",
+        "7.0.0",
+        "Compute a longest sequence of bytes that two strings have in the same order",
+    )
+    .complexity("O(N * M) for strings of N and M bytes")
+    .syntax("key1 key2 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]"),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)

@@ -17,8 +17,8 @@ pub(super) const MSET: Command = Command::new(
     "mset",
     -3,
     mset,
-    Docs::new("string", "1.0.1", "Set multiple keys to multiple values")
-        .complexity("O(N) where N is the number of keys to set.")
+    Docs::new("string", "1.0.1", "Write several strings")
+        .complexity("O(N) for N keys")
         .syntax("key value [key value ...]"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])
@@ -46,9 +46,9 @@ pub(super) const MSETNX: Command = Command::new(
     Docs::new(
         "string",
         "1.0.1",
-        "Set multiple keys to multiple values, only if none of the keys exist",
+        "Write several strings, or none if any of the keys is present",
     )
-    .complexity("O(N) where N is the number of keys to set.")
+    .complexity("O(N) for N keys")
     .syntax("key value [key value ...]"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])
@@ -113,9 +113,9 @@ pub(super) const MSETEX: Command = Command::new(
     Docs::new(
         "string",
         "8.4.0",
-        "Atomically sets multiple string keys with a shared expiration in a single operation.",
+        "Write several strings with one expiry, optionally under a condition",
     )
-    .complexity("O(N) where N is the number of keys to set.")
+    .complexity("O(N) for N keys")
     .syntax("numkeys data=<key value> [data=<key value> ...] condition=[NX | XX] expiration=[EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::MOVABLE_KEYS])

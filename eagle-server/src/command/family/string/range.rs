@@ -9,21 +9,15 @@ use eagle_base::config::special::EventClasses;
 use eagle_core::store::{StringForm, Ttl};
 use std::ops::Range;
 
-const O_RETURNED: &str = "O(N) where N is the length of the returned string. The complexity is ultimately \
-    determined by the returned length, but because creating a substring from an \
-    existing string is very cheap, it can be considered O(1) for small strings.";
+const O_RETURNED: &str = "O(N) for N bytes in the reply";
 
 /// APPEND key value -- appends to a string, which is created if missing.
 pub(super) const APPEND: Command = Command::new(
     "append",
     3,
     append,
-    Docs::new("string", "2.0.0", "Append a value to a key")
-        .complexity(
-            "O(1). The amortized time complexity is O(1) assuming the appended value is small \
-             and the already present value is of any size, since the dynamic string library \
-             used by Redis will double the free space available on every reallocation.",
-        )
+    Docs::new("string", "2.0.0", "Extend a string at its end")
+        .complexity("O(N) for N written bytes; a string that is still in one block is copied first")
         .syntax("key value"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
@@ -53,13 +47,9 @@ pub(super) const SETRANGE: Command = Command::new(
     Docs::new(
         "string",
         "2.2.0",
-        "Overwrite part of a string at key starting at the specified offset",
+        "Write bytes at an offset of a string, and fill any gap with zeros",
     )
-    .complexity(
-        "O(1), not counting the time taken to copy the new string in place. Usually, this \
-             string is very small so the amortized complexity is O(1). Otherwise, complexity \
-             is O(M) with M being the length of the value argument.",
-    )
+    .complexity("O(N) for N written bytes; a string that is still in one block is copied first")
     .syntax("key offset value"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])
@@ -100,7 +90,7 @@ pub(super) const GETRANGE: Command = Command::new(
     Docs::new(
         "string",
         "2.4.0",
-        "Get a substring of the string stored at a key",
+        "Read the bytes between two offsets of a string",
     )
     .complexity(O_RETURNED)
     .syntax("key start end"),
@@ -129,7 +119,7 @@ pub(super) const SUBSTR: Command = Command::new(
     Docs::new(
         "string",
         "1.0.0",
-        "Get a substring of the string stored at a key",
+        "Do the same as GETRANGE, under its older name",
     )
     .complexity(O_RETURNED)
     .syntax("key start end")

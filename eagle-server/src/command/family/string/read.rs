@@ -10,7 +10,7 @@ pub(super) const GET: Command = Command::new(
     "get",
     2,
     get,
-    Docs::new("string", "1.0.0", "Get the value of a key")
+    Docs::new("string", "1.0.0", "Read a string")
         .complexity("O(1)")
         .syntax("key"),
 )
@@ -28,9 +28,13 @@ pub(super) const MGET: Command = Command::new(
     "mget",
     -2,
     mget,
-    Docs::new("string", "1.0.0", "Get the values of all the given keys")
-        .complexity("O(N) where N is the number of keys to retrieve.")
-        .syntax("key [key ...]"),
+    Docs::new(
+        "string",
+        "1.0.0",
+        "Read several strings, with null for each key that has none",
+    )
+    .complexity("O(N) for N keys")
+    .syntax("key [key ...]"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
 .family(Categories::STRING)
@@ -57,13 +61,9 @@ pub(super) const STRLEN: Command = Command::new(
     "strlen",
     2,
     strlen,
-    Docs::new(
-        "string",
-        "2.2.0",
-        "Get the length of the value stored in a key",
-    )
-    .complexity("O(1)")
-    .syntax("key"),
+    Docs::new("string", "2.2.0", "Count the bytes of a string")
+        .complexity("O(1)")
+        .syntax("key"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
 .family(Categories::STRING)

@@ -22,19 +22,19 @@ pub(super) const SET: Command = Command::new(
     "set",
     -3,
     set,
-    Docs::new("string", "1.0.0", "Set the string value of a key")
+    Docs::new("string", "1.0.0", "Write a string, optionally with an expiry or under a condition")
         .complexity("O(1)")
         .syntax("key value condition=[NX | XX | IFEQ ifeq-value{8.1.0} | IFNE ifne-value{8.4.0} | IFDEQ ifdeq-digest{8.4.0} | IFDNE ifdne-digest{8.4.0}]{2.6.12} [GET]{6.2.0} expiration=[EX seconds{2.6.12} | PX milliseconds{2.6.12} | EXAT unix-time-seconds{6.2.0} | PXAT unix-time-milliseconds{6.2.0} | KEEPTTL{6.0.0}]")
         .history(&[
-            ("2.6.12", "Added the `EX`, `PX`, `NX` and `XX` options."),
-            ("6.0.0", "Added the `KEEPTTL` option."),
-            ("6.2.0", "Added the `GET`, `EXAT` and `PXAT` option."),
+            ("2.6.12", "Takes `NX` or `XX`, and `EX` or `PX`."),
+            ("6.0.0", "Takes `KEEPTTL`."),
+            ("6.2.0", "Takes `EXAT`, `PXAT` and `GET`."),
             (
                 "7.0.0",
-                "Allowed the `NX` and `GET` options to be used together.",
+                "Takes `GET` beside `NX`.",
             ),
-            ("8.1.0", "Added the `IFEQ` option."),
-            ("8.4.0", "Added the `IFNE`, `IFDEQ` and `IFDNE` options."),
+            ("8.1.0", "Takes `IFEQ`."),
+            ("8.4.0", "Takes `IFDEQ`, `IFDNE` and `IFNE`."),
         ]),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])
@@ -48,7 +48,7 @@ pub(super) const SET: Command = Command::new(
         KeyFlags::VARIABLE_FLAGS,
     ],
 )
-.notes("RW and ACCESS due to the optional `GET` argument")])
+.notes("With `GET` it also reads the old value")])
 .find_keys(set_keys);
 
 /// Finds the key. The old value is read only with `GET` or a comparison, as ACL rules may allow a user only to write.
@@ -121,7 +121,7 @@ pub(super) const SETNX: Command = Command::new(
     Docs::new(
         "string",
         "1.0.0",
-        "Set the value of a key, only if the key does not exist",
+        "Write a string, unless the key is present",
     )
     .complexity("O(1)")
     .syntax("key value"),
@@ -146,9 +146,13 @@ pub(super) const SETEX: Command = Command::new(
     "setex",
     4,
     setex,
-    Docs::new("string", "2.0.0", "Set the value and expiration of a key")
-        .complexity("O(1)")
-        .syntax("key seconds value"),
+    Docs::new(
+        "string",
+        "2.0.0",
+        "Write a string that expires after some seconds",
+    )
+    .complexity("O(1)")
+    .syntax("key seconds value"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])
 .family(Categories::STRING)
@@ -166,7 +170,7 @@ pub(super) const PSETEX: Command = Command::new(
     Docs::new(
         "string",
         "2.6.0",
-        "Set the value and expiration in milliseconds of a key",
+        "Write a string that expires after some milliseconds",
     )
     .complexity("O(1)")
     .syntax("key milliseconds value"),
@@ -205,11 +209,11 @@ pub(super) const GETSET: Command = Command::new(
     Docs::new(
         "string",
         "1.0.0",
-        "Set the string value of a key and return its old value",
+        "Replace a string, and reply with the old one",
     )
     .complexity("O(1)")
     .syntax("key value")
-    .deprecated("6.2.0", "`SET` with the `!GET` argument"),
+    .deprecated("6.2.0", "`SET key value GET`"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::STRING)
@@ -231,13 +235,9 @@ pub(super) const GETDEL: Command = Command::new(
     "getdel",
     2,
     getdel,
-    Docs::new(
-        "string",
-        "6.2.0",
-        "Get the value of a key and delete the key",
-    )
-    .complexity("O(1)")
-    .syntax("key"),
+    Docs::new("string", "6.2.0", "Remove a string, and reply with it")
+        .complexity("O(1)")
+        .syntax("key"),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::STRING)
@@ -265,7 +265,7 @@ pub(super) const GETEX: Command = Command::new(
     Docs::new(
         "string",
         "6.2.0",
-        "Get the value of a key and optionally set its expiration",
+        "Read a string, and change when it expires",
     )
     .complexity("O(1)")
     .syntax("key expiration=[EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]"),
@@ -274,7 +274,7 @@ pub(super) const GETEX: Command = Command::new(
 .family(Categories::STRING)
 .keys(&[
     KeySpec::index(1, &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE])
-        .notes("RW and UPDATE because it changes the TTL"),
+        .notes("It is a write, since its options change the expiry"),
 ]).replies_first();
 
 fn getex(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {

@@ -28,19 +28,17 @@ pub(super) const ZADD: Command = Command::new(
     Docs::new(
         "sorted-set",
         "1.2.0",
-        "Add one or more members to a sorted set, or update its score if it already exists",
+        "Write members and their scores to a sorted set",
     )
-    .complexity(
-        "O(log(N)) for each item added, where N is the number of elements in the sorted set.",
-    )
+    .complexity("O(log N) per member, in a set of N")
     .syntax(
         "key condition=[NX | XX]{3.0.2} comparison=[GT | LT]{6.2.0} [change=CH]{3.0.2} \
          [increment=INCR]{3.0.2} score_member=<score member ...>",
     )
     .history(&[
-        ("2.4.0", "Accepts multiple elements."),
-        ("3.0.2", "Added the `XX`, `NX`, `CH` and `INCR` options."),
-        ("6.2.0", "Added the `GT` and `LT` options."),
+        ("2.4.0", "Takes several members."),
+        ("3.0.2", "Takes `NX` or `XX`, `INCR` and `CH`."),
+        ("6.2.0", "Takes `LT` or `GT`."),
     ]),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
@@ -57,13 +55,9 @@ pub(super) const ZINCRBY: Command = Command::new(
     "zincrby",
     4,
     zincrby,
-    Docs::new(
-        "sorted-set",
-        "1.2.0",
-        "Increment the score of a member in a sorted set",
-    )
-    .complexity("O(log(N)) where N is the number of elements in the sorted set.")
-    .syntax("key increment member"),
+    Docs::new("sorted-set", "1.2.0", "Add a number to one member's score")
+        .complexity("O(log N) for a set of N members")
+        .syntax("key increment member"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST])
 .family(Categories::SORTEDSET)

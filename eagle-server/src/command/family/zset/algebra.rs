@@ -14,12 +14,11 @@ use hashbrown::HashMap;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
-const O_DIFFERENCE: &str = "O(L + (N-K)log(N)) worst case where L is the total number of elements in all the \
-    sets, N is the size of the first set, and K is the size of the result set.";
+const O_DIFFERENCE: &str =
+    "O(K * N + R log R) for K sets, N members in the first, and R in the result";
 
-const O_INTERSECTION: &str = "O(N*K)+O(M*log(M)) worst case with N being the smallest input sorted set, K being \
-    the number of input sorted sets and M being the number of elements in the resulting \
-    sorted set.";
+const O_INTERSECTION: &str =
+    "O(K * N + R log R) for K sets, N members in the smallest, and R in the result";
 
 const NEGATIVE_LIMIT: CommandError = CommandError::new("ERR LIMIT can't be negative");
 const NOT_A_WEIGHT: CommandError = CommandError::new("ERR weight value is not a float");
@@ -56,10 +55,9 @@ const fn storing(name: &'static str, handler: Handler, docs: Docs) -> Command {
 pub(super) const ZUNION: Command = replying(
     "zunion",
     zunion,
-    Docs::new("sorted-set", "6.2.0", "Add multiple sorted sets")
+    Docs::new("sorted-set", "6.2.0", "List the members that any of the sorted sets has, with combined scores")
         .complexity(
-            "O(N)+O(M*log(M)) with N being the sum of the sizes of the input sorted sets, and M \
-         being the number of elements in the resulting sorted set.",
+            "O(N + R log R) for N members of all sets together, and R in the result",
         )
         .syntax(
             "numkeys key [key ...] [WEIGHTS weight...] [AGGREGATE aggregate=<SUM | MIN | MAX | COUNT{8.8.0}>] \
@@ -78,12 +76,9 @@ pub(super) const ZUNIONSTORE: Command = storing(
     Docs::new(
         "sorted-set",
         "2.0.0",
-        "Add multiple sorted sets and store the resulting sorted set in a new key",
+        "Save the members that any of the sorted sets has, with combined scores",
     )
-    .complexity(
-        "O(N)+O(M log(M)) with N being the sum of the sizes of the input sorted sets, and M \
-         being the number of elements in the resulting sorted set.",
-    )
+    .complexity("O(N + R log R) for N members of all sets together, and R in the result")
     .syntax(
         "destination numkeys key [key ...] [WEIGHTS weight...] [AGGREGATE aggregate=<SUM | \
          MIN | MAX | COUNT{8.8.0}>]",
@@ -100,7 +95,7 @@ fn zunionstore(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 pub(super) const ZINTER: Command = replying(
     "zinter",
     zinter,
-    Docs::new("sorted-set", "6.2.0", "Intersect multiple sorted sets")
+    Docs::new("sorted-set", "6.2.0", "List the members that all of the sorted sets have, with combined scores")
         .complexity(O_INTERSECTION)
         .syntax(
             "numkeys key [key ...] [WEIGHTS weight...] [AGGREGATE aggregate=<SUM | MIN | MAX | COUNT{8.8.0}>] \
@@ -120,7 +115,7 @@ pub(super) const ZINTERSTORE: Command = storing(
     Docs::new(
         "sorted-set",
         "2.0.0",
-        "Intersect multiple sorted sets and store the resulting sorted set in a new key",
+        "Save the members that all of the sorted sets have, with combined scores",
     )
     .complexity(O_INTERSECTION)
     .syntax(
@@ -142,12 +137,9 @@ pub(super) const ZINTERCARD: Command = Command::new(
     Docs::new(
         "sorted-set",
         "7.0.0",
-        "Intersect multiple sorted sets and return the cardinality of the result",
+        "Count the members that all of the sorted sets have",
     )
-    .complexity(
-        "O(N*K) worst case with N being the smallest input sorted set, K being the number of \
-         input sorted sets.",
-    )
+    .complexity("O(K * N) for K sets, of which the smallest has N members")
     .syntax("numkeys key [key ...] [LIMIT limit]"),
 )
 .flags(&[Flags::READONLY, Flags::MOVABLE_KEYS])
@@ -171,9 +163,13 @@ fn zintercard(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 pub(super) const ZDIFF: Command = replying(
     "zdiff",
     zdiff,
-    Docs::new("sorted-set", "6.2.0", "Subtract multiple sorted sets")
-        .complexity(O_DIFFERENCE)
-        .syntax("numkeys key [key ...] [WITHSCORES]"),
+    Docs::new(
+        "sorted-set",
+        "6.2.0",
+        "List the members that only the first of the sorted sets has",
+    )
+    .complexity(O_DIFFERENCE)
+    .syntax("numkeys key [key ...] [WITHSCORES]"),
 );
 
 fn zdiff(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
@@ -187,7 +183,7 @@ pub(super) const ZDIFFSTORE: Command = storing(
     Docs::new(
         "sorted-set",
         "6.2.0",
-        "Subtract multiple sorted sets and store the resulting sorted set in a new key",
+        "Save the members that only the first of the sorted sets has",
     )
     .complexity(O_DIFFERENCE)
     .syntax("destination numkeys key [key ...]"),

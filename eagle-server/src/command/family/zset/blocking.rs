@@ -22,10 +22,9 @@ pub(super) const BZPOPMIN: Command = Command::new(
     Docs::new(
         "sorted-set",
         "5.0.0",
-        "Remove and return the member with the lowest score from one or more sorted sets, or \
-         block until one is available",
+        "Take the lowest member of the first sorted set that has one, and wait if none has",
     )
-    .complexity("O(log(N)) with N being the number of elements in the sorted set.")
+    .complexity("O(K + log N) for K keys and a set of N members")
     .syntax("key [key ...] timeout:double")
     .history(TIMEOUT_HISTORY),
 )
@@ -47,10 +46,9 @@ pub(super) const BZPOPMAX: Command = Command::new(
     Docs::new(
         "sorted-set",
         "5.0.0",
-        "Remove and return the member with the highest score from one or more sorted sets, or \
-         block until one is available",
+        "Take the highest member of the first sorted set that has one, and wait if none has",
     )
-    .complexity("O(log(N)) with N being the number of elements in the sorted set.")
+    .complexity("O(K + log N) for K keys and a set of N members")
     .syntax("key [key ...] timeout:double")
     .history(TIMEOUT_HISTORY),
 )
@@ -111,12 +109,9 @@ pub(super) const BZMPOP: Command = Command::new(
     Docs::new(
         "sorted-set",
         "7.0.0",
-        "Remove and return members with scores in a sorted set or block until one is available",
+        "Take members off an end of the first sorted set that has any, and wait if none has",
     )
-    .complexity(
-        "O(K) + O(M*log(N)) where K is the number of provided keys, N being the number of \
-         elements in the sorted set, and M being the number of elements popped.",
-    )
+    .complexity("O(K + M log N) for K keys, and M members taken from a set of N")
     .syntax("timeout:double numkeys key [key ...] where=<MIN | MAX> [COUNT count]"),
 )
 .flags(&[Flags::WRITE, Flags::BLOCKING, Flags::MOVABLE_KEYS])

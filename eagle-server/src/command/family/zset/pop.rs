@@ -11,8 +11,7 @@ use crate::command::request::spec::{
 use eagle_core::resp::Protocol;
 use eagle_core::text::integer;
 
-const O_POPPED: &str = "O(log(N)*M) with N being the number of elements in the sorted set, and M being the \
-    number of elements popped.";
+const O_POPPED: &str = "At most O(M log N) for M members taken from a set of N";
 
 const NO_KEYS: CommandError = CommandError::new("ERR numkeys should be greater than 0");
 const NO_COUNT: CommandError = CommandError::new("ERR count should be greater than 0");
@@ -42,7 +41,7 @@ pub(super) const ZPOPMIN: Command = Command::new(
     Docs::new(
         "sorted-set",
         "5.0.0",
-        "Remove and return members with the lowest scores in a sorted set",
+        "Take members off the low end of a sorted set",
     )
     .complexity(O_POPPED)
     .syntax("key [count]"),
@@ -64,7 +63,7 @@ pub(super) const ZPOPMAX: Command = Command::new(
     Docs::new(
         "sorted-set",
         "5.0.0",
-        "Remove and return members with the highest scores in a sorted set",
+        "Take members off the high end of a sorted set",
     )
     .complexity(O_POPPED)
     .syntax("key [count]"),
@@ -132,12 +131,9 @@ pub(super) const ZMPOP: Command = Command::new(
     Docs::new(
         "sorted-set",
         "7.0.0",
-        "Remove and return members with scores in a sorted set",
+        "Take members off an end of the first sorted set that has any",
     )
-    .complexity(
-        "O(K) + O(M*log(N)) where K is the number of provided keys, N being the number of \
-         elements in the sorted set, and M being the number of elements popped.",
-    )
+    .complexity("O(K + M log N) for K keys, and M members taken from a set of N")
     .syntax("numkeys key [key ...] where=<MIN | MAX> [COUNT count]"),
 )
 .flags(&[Flags::WRITE, Flags::MOVABLE_KEYS])

@@ -15,9 +15,9 @@ pub(super) const ZRANDMEMBER: Command = Command::new(
     Docs::new(
         "sorted-set",
         "6.2.0",
-        "Get one or multiple random elements from a sorted set",
+        "Draw members of a sorted set at random",
     )
-    .complexity("O(N) where N is the number of elements returned")
+    .complexity("O(N) for N members in the reply")
     .syntax("key options=[count [WITHSCORES]]"),
 )
 .flags(&[Flags::READONLY])

@@ -14,12 +14,10 @@ use eagle_core::text::c_string::c_string;
 use eagle_core::text::double;
 use std::ops::Range;
 
-const O_RETURNED: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M the number \
-    of elements returned.";
+const O_RETURNED: &str = "O(log N + M) for N members, M of them in the reply";
 
-const O_LIMITED: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M the number \
-    of elements being returned. If M is constant (e.g. always asking for the first 10 \
-    elements with LIMIT), you can consider it O(log(N)).";
+const O_LIMITED: &str =
+    "O(log N + M) for N members, M of them in the reply, whatever the offset of LIMIT";
 
 const NOT_A_SCORE: CommandError = CommandError::new("ERR min or max is not a float");
 const NOT_A_BOUND: CommandError = CommandError::new("ERR min or max not valid string range item");
@@ -37,17 +35,14 @@ pub(super) const ZRANGE: Command = Command::new(
     Docs::new(
         "sorted-set",
         "1.2.0",
-        "Return a range of members in a sorted set",
+        "Read the members between two ranks, scores or names",
     )
     .complexity(O_RETURNED)
     .syntax(
         "key start:string stop sortby=[BYSCORE | BYLEX]{6.2.0} [REV]{6.2.0} [LIMIT \
          offset_count=<offset count>]{6.2.0} [WITHSCORES]",
     )
-    .history(&[(
-        "6.2.0",
-        "Added the `REV`, `BYSCORE`, `BYLEX` and `LIMIT` options.",
-    )]),
+    .history(&[("6.2.0", "Takes `BYLEX` or `BYSCORE`, `LIMIT` and `REV`.")]),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)
@@ -66,12 +61,11 @@ pub(super) const ZREVRANGE: Command = Command::new(
     Docs::new(
         "sorted-set",
         "1.2.0",
-        "Return a range of members in a sorted set, by index, with scores ordered from high \
-         to low",
+        "Read the members between two ranks, highest first",
     )
     .complexity(O_RETURNED)
     .syntax("key start stop:integer [WITHSCORES]")
-    .deprecated("6.2.0", "`ZRANGE` with the `REV` argument"),
+    .deprecated("6.2.0", "`ZRANGE ... REV`"),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)
@@ -90,12 +84,12 @@ pub(super) const ZRANGEBYSCORE: Command = Command::new(
     Docs::new(
         "sorted-set",
         "1.0.5",
-        "Return a range of members in a sorted set, by score",
+        "Read the members between two scores, lowest first",
     )
     .complexity(O_LIMITED)
     .syntax("key min:double max:double [WITHSCORES]{2.0.0} [LIMIT offset_count=<offset count>]")
-    .history(&[("2.0.0", "Added the `WITHSCORES` modifier.")])
-    .deprecated("6.2.0", "`ZRANGE` with the `BYSCORE` argument"),
+    .history(&[("2.0.0", "Takes `WITHSCORES`.")])
+    .deprecated("6.2.0", "`ZRANGE ... BYSCORE`"),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)
@@ -114,13 +108,12 @@ pub(super) const ZREVRANGEBYSCORE: Command = Command::new(
     Docs::new(
         "sorted-set",
         "2.2.0",
-        "Return a range of members in a sorted set, by score, with scores ordered from high \
-         to low",
+        "Read the members between two scores, highest first",
     )
     .complexity(O_LIMITED)
     .syntax("key max:double min:double [WITHSCORES] [LIMIT offset_count=<offset count>]")
-    .history(&[("2.1.6", "`min` and `max` can be exclusive.")])
-    .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYSCORE` arguments"),
+    .history(&[("2.1.6", "Takes `(` before a score to leave that score out.")])
+    .deprecated("6.2.0", "`ZRANGE ... BYSCORE REV`"),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)
@@ -140,11 +133,11 @@ pub(super) const ZRANGEBYLEX: Command = Command::new(
     Docs::new(
         "sorted-set",
         "2.8.9",
-        "Return a range of members in a sorted set, by lexicographical range",
+        "Read the members between two names, if all scores are equal",
     )
     .complexity(O_LIMITED)
     .syntax("key min max [LIMIT offset_count=<offset count>]")
-    .deprecated("6.2.0", "`ZRANGE` with the `BYLEX` argument"),
+    .deprecated("6.2.0", "`ZRANGE ... BYLEX`"),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)
@@ -163,12 +156,11 @@ pub(super) const ZREVRANGEBYLEX: Command = Command::new(
     Docs::new(
         "sorted-set",
         "2.8.9",
-        "Return a range of members in a sorted set, by lexicographical range, ordered from \
-         higher to lower strings.",
+        "Read the members between two names backwards, if all scores are equal",
     )
     .complexity(O_LIMITED)
     .syntax("key max min [LIMIT offset_count=<offset count>]")
-    .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYLEX` arguments"),
+    .deprecated("6.2.0", "`ZRANGE ... BYLEX REV`"),
 )
 .flags(&[Flags::READONLY])
 .scope(Scope::Keys)
@@ -188,12 +180,9 @@ pub(super) const ZRANGESTORE: Command = Command::new(
     Docs::new(
         "sorted-set",
         "6.2.0",
-        "Store a range of members from sorted set into another key",
+        "Save the members between two ranks, scores or names under a key",
     )
-    .complexity(
-        "O(log(N)+M) with N being the number of elements in the sorted set and M the number \
-         of elements stored into the destination key.",
-    )
+    .complexity("O(log N + M log M) for N members, M of them saved")
     .syntax("dst src min max sortby=[BYSCORE | BYLEX] [REV] [LIMIT offset_count=<offset count>]"),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])
@@ -222,9 +211,9 @@ pub(super) const ZCOUNT: Command = Command::new(
     Docs::new(
         "sorted-set",
         "2.0.0",
-        "Count the members in a sorted set with scores within the given values",
+        "Tell how many members lie between two scores",
     )
-    .complexity("O(log(N)) with N being the number of elements in the sorted set.")
+    .complexity("O(log N) for a set of N members")
     .syntax("key min:double max:double"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
@@ -248,9 +237,9 @@ pub(super) const ZLEXCOUNT: Command = Command::new(
     Docs::new(
         "sorted-set",
         "2.8.9",
-        "Count the number of members in a sorted set between a given lexicographical range",
+        "Tell how many members lie between two names, if all scores are equal",
     )
-    .complexity("O(log(N)) with N being the number of elements in the sorted set.")
+    .complexity("O(log N) for a set of N members")
     .syntax("key min max"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])

@@ -9,8 +9,7 @@ use eagle_base::config::special::EventClasses;
 use eagle_core::store::{RemovedMembers, ZsetRef};
 use std::ops::Range;
 
-const O_REMOVED: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M the number \
-    of elements removed by the operation.";
+const O_REMOVED: &str = "At most O(M log N) for M members taken from a set of N";
 
 /// ZREM key member [member ...] -- removes members. Returns how many there were.
 pub(super) const ZREM: Command = Command::new(
@@ -20,14 +19,11 @@ pub(super) const ZREM: Command = Command::new(
     Docs::new(
         "sorted-set",
         "1.2.0",
-        "Remove one or more members from a sorted set",
+        "Take the named members out of a sorted set",
     )
-    .complexity(
-        "O(M*log(N)) with N being the number of elements in the sorted set and M the number \
-         of elements to be removed.",
-    )
+    .complexity("O(log N) per member, in a set of N")
     .syntax("key member [member ...]")
-    .history(&[("2.4.0", "Accepts multiple elements.")]),
+    .history(&[("2.4.0", "Takes several members.")]),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::SORTEDSET)
@@ -48,7 +44,7 @@ pub(super) const ZREMRANGEBYRANK: Command = Command::new(
     Docs::new(
         "sorted-set",
         "2.0.0",
-        "Remove all members in a sorted set within the given indexes",
+        "Delete the members between two ranks",
     )
     .complexity(O_REMOVED)
     .syntax("key start stop:integer"),
@@ -74,7 +70,7 @@ pub(super) const ZREMRANGEBYSCORE: Command = Command::new(
     Docs::new(
         "sorted-set",
         "1.2.0",
-        "Remove all members in a sorted set within the given scores",
+        "Delete the members between two scores",
     )
     .complexity(O_REMOVED)
     .syntax("key min:double max:double"),
@@ -101,7 +97,7 @@ pub(super) const ZREMRANGEBYLEX: Command = Command::new(
     Docs::new(
         "sorted-set",
         "2.8.9",
-        "Remove all members in a sorted set between the given lexicographical range",
+        "Delete the members between two names, if all scores are equal",
     )
     .complexity(O_REMOVED)
     .syntax("key min max"),

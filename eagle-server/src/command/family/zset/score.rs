@@ -17,13 +17,9 @@ pub(super) const ZCARD: Command = Command::new(
     "zcard",
     2,
     zcard,
-    Docs::new(
-        "sorted-set",
-        "1.2.0",
-        "Get the number of members in a sorted set",
-    )
-    .complexity("O(1)")
-    .syntax("key"),
+    Docs::new("sorted-set", "1.2.0", "Count the members of a sorted set")
+        .complexity("O(1)")
+        .syntax("key"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
 .family(Categories::SORTEDSET)
@@ -40,13 +36,9 @@ pub(super) const ZSCORE: Command = Command::new(
     "zscore",
     3,
     zscore,
-    Docs::new(
-        "sorted-set",
-        "1.2.0",
-        "Get the score associated with the given member in a sorted set",
-    )
-    .complexity("O(1)")
-    .syntax("key member"),
+    Docs::new("sorted-set", "1.2.0", "Read one member's score")
+        .complexity("O(1)")
+        .syntax("key member"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
 .family(Categories::SORTEDSET)
@@ -64,13 +56,9 @@ pub(super) const ZMSCORE: Command = Command::new(
     "zmscore",
     -3,
     zmscore,
-    Docs::new(
-        "sorted-set",
-        "6.2.0",
-        "Get the score associated with the given members in a sorted set",
-    )
-    .complexity("O(N) where N is the number of members being requested.")
-    .syntax("key member [member ...]"),
+    Docs::new("sorted-set", "6.2.0", "Read the scores of several members")
+        .complexity("O(N) for N named members")
+        .syntax("key member [member ...]"),
 )
 .flags(&[Flags::READONLY, Flags::FAST])
 .scope(Scope::Keys)
@@ -95,7 +83,7 @@ fn zmscore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     Ok(Flow::Done)
 }
 
-const WITHSCORE_HISTORY: &[(&str, &str)] = &[("7.2.0", "Added the optional `WITHSCORE` argument.")];
+const WITHSCORE_HISTORY: &[(&str, &str)] = &[("7.2.0", "Takes `WITHSCORE`.")];
 
 /// ZRANK key member [WITHSCORE] -- returns the rank of a member, counted from the lowest score, or null.
 pub(super) const ZRANK: Command = Command::new(
@@ -105,9 +93,9 @@ pub(super) const ZRANK: Command = Command::new(
     Docs::new(
         "sorted-set",
         "2.0.0",
-        "Determine the index of a member in a sorted set",
+        "Count the members that come before one member of a sorted set",
     )
-    .complexity("O(log(N))")
+    .complexity("O(log N) for a set of N members")
     .syntax("key member [WITHSCORE]{7.2.0}")
     .history(WITHSCORE_HISTORY),
 )
@@ -128,9 +116,9 @@ pub(super) const ZREVRANK: Command = Command::new(
     Docs::new(
         "sorted-set",
         "2.0.0",
-        "Determine the index of a member in a sorted set, with scores ordered from high to low",
+        "Count the members that come after one member of a sorted set",
     )
-    .complexity("O(log(N))")
+    .complexity("O(log N) for a set of N members")
     .syntax("key member [WITHSCORE]{7.2.0}")
     .history(WITHSCORE_HISTORY),
 )
@@ -186,7 +174,7 @@ pub(super) const ZSCAN: Command = Command::new(
     Docs::new(
         "sorted-set",
         "2.8.0",
-        "Incrementally iterate sorted sets elements and associated scores",
+        "Walk through a sorted set, a few members per call",
     )
     .complexity(O_SCAN)
     .syntax("key cursor [MATCH pattern] [COUNT count] [NOSCORES]{8.0.0}"),
