@@ -3,12 +3,13 @@
 # Fetches the reference servers and their test suites into redis-tests/.work (git-ignored), and prints the directory. It installs
 # nothing, and needs no root. README.md says where each comes from.
 #
-# usage: redis-tests/peers.sh [--SERIES | --suite SERIES | --tcl | --seaweedfs]
+# usage: redis-tests/peers.sh [--SERIES | --suite SERIES | --tcl | --seaweedfs | --cargo-deny]
 #   --SERIES   the server and the tools of redis-7.0, redis-8.0, redis-8.8 or valkey-9.1, in any patch release.
 #              Without an option, those of redis-8.0 and valkey-9.1
 #   --suite    the source tree with the test suite
 #   --tcl      Tcl 8.6 with TLS; the directory is empty if the machine has that
 #   --seaweedfs  an S3 store, for the tests of buckets
+#   --cargo-deny  the checker of dependencies
 #   PEERS_RELEASES  the distribution's releases to look in, in place of the usual ones
 #
 # The exit code is 3 if the releases were read, and none has the series.
@@ -122,6 +123,7 @@ case ${1:-} in
   --suite) directory=$(fetched suite "$2") ;;
   --tcl) directory=$(fetched tcl 8.6)/bin ;;
   --seaweedfs) directory=$(fetched conda seaweedfs=4.18)/bin ;;
+  --cargo-deny) directory=$(fetched conda cargo-deny=0.19)/bin ;;
   '')
     directory=$work/fetched/later/bin
     for series in redis-8.0 valkey-9.1; do
