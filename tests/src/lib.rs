@@ -36,6 +36,7 @@ pub mod one_order;
 pub mod pages;
 pub mod peers;
 pub mod port;
+pub mod prose;
 mod reference;
 pub mod released;
 pub mod replicas;

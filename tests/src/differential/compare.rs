@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::Reply;
+use crate::prose::without_prose;
 
 /// Every comparison of times allows at least this difference, in any unit. A delay of up to half of it between the
 /// two servers is covered.
@@ -39,8 +40,12 @@ impl Compare {
     }
 }
 
-/// Whether the replies of two servers to a command count as the same.
+/// Whether the replies of two servers to a command count as the same. Their [prose](crate::prose) may always differ.
 pub fn same(compare: Compare, ours: &Reply, theirs: &Reply) -> bool {
+    agree(compare, ours, theirs) || agree(compare, &without_prose(ours), &without_prose(theirs))
+}
+
+fn agree(compare: Compare, ours: &Reply, theirs: &Reply) -> bool {
     if ours == theirs {
         return true;
     }
@@ -51,11 +56,11 @@ pub fn same(compare: Compare, ours: &Reply, theirs: &Reply) -> bool {
         }
         (Compare::Time(_), Reply::Array(a), Reply::Array(b)) => {
             let mut both = a.iter().zip(b);
-            a.len() == b.len() && both.all(|(a, b)| same(compare, a, b))
+            a.len() == b.len() && both.all(|(a, b)| agree(compare, a, b))
         }
         (Compare::Time(_), Reply::Map(a), Reply::Map(b)) => {
             let mut both = a.iter().zip(b);
-            a.len() == b.len() && both.all(|(a, b)| a.0 == b.0 && same(compare, &a.1, &b.1))
+            a.len() == b.len() && both.all(|(a, b)| a.0 == b.0 && agree(compare, &a.1, &b.1))
         }
         (Compare::Unordered, ..) => sorted(ours, 1) == sorted(theirs, 1),
         (Compare::Pairs, ..) => sorted(ours, 2) == sorted(theirs, 2),

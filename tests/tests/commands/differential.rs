@@ -14,6 +14,7 @@ use eagledb_tests::differential::docs::{self, Documented};
 use eagledb_tests::differential::{
     Coverage, Families, Generator, Mismatch, POLICIES, Pair, Reference, Tally, payloads,
 };
+use eagledb_tests::prose::without_prose;
 use eagledb_tests::server::check_pool;
 use eagledb_tests::{Launch, Reply, Seeds, Server};
 
@@ -272,7 +273,7 @@ const EXTENDED: &[&str] = &[
     "zunionstore",
 ];
 
-/// `COMMAND INFO` and `COMMAND DOCS` must say the same as Redis about every command we have.
+/// `COMMAND INFO` and `COMMAND DOCS` must say the same as Redis about every command we have, except in their prose.
 #[test]
 fn the_command_table_is_that_of_redis() {
     let (ours, theirs) = servers();
@@ -296,7 +297,8 @@ fn the_command_table_is_that_of_redis() {
     for name in same {
         for view in ["INFO", "DOCS"] {
             let [ours, theirs] = [&mut ours, &mut theirs].map(|client| {
-                without_subcommands(canonical(&client.call(&["COMMAND", view, name])))
+                let reply = client.call(&["COMMAND", view, name]);
+                without_subcommands(canonical(&without_prose(&reply)))
             });
             if ours != theirs {
                 differences.push(first_difference(&format!("{view} {name}"), &ours, &theirs));

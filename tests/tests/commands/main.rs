@@ -31,6 +31,7 @@ mod module_rights;
 mod one_order;
 mod order;
 mod output_limits;
+mod own_words;
 mod page;
 mod public_pages;
 mod pubsub;

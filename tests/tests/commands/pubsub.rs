@@ -4,6 +4,7 @@
 use std::thread;
 use std::time::Duration;
 
+use eagledb_tests::prose::without_prose;
 use eagledb_tests::{Client, Cluster, Kind, Launch, Server, wait_until};
 
 /// The index of a connection, and the commands to send on it, with `;` between them. If they begin with `!`, there is
@@ -43,7 +44,7 @@ fn transcript(server: &Server, connections: usize, steps: &[Step]) -> Vec<Vec<St
         client.send(&["PING", &barrier]).unwrap();
         client.flush().unwrap();
         loop {
-            let reply = format!("{:?}", client.receive().unwrap());
+            let reply = format!("{:?}", without_prose(&client.receive().unwrap()));
             if reply.contains(&barrier) {
                 break;
             }

@@ -1,5 +1,5 @@
 //! Compares the command table with a running redis-server 7.0.15: COMMAND INFO and COMMAND DOCS of every command that
-//! both have.
+//! both have, except for their prose.
 
 use super::describe::{arguments_of, write_docs, write_info};
 use super::syntax::{self, Argument, ArgumentKind};
@@ -8,6 +8,7 @@ use eagle_base::config::Dialect;
 use eagle_core::resp::{Protocol, Writer};
 use eagledb_tests::Reference;
 use eagledb_tests::Reply;
+use eagledb_tests::prose::without_prose;
 use std::collections::{BTreeMap, BTreeSet};
 
 type Map = BTreeMap<String, Reply>;
@@ -41,11 +42,11 @@ fn normal(reply: &Reply) -> Reply {
     }
 }
 
-/// The reply that `write` writes, parsed.
+/// The reply that `write` writes, parsed and without its prose.
 fn written(write: impl FnOnce(&mut Writer)) -> Reply {
     let mut out = Writer::new(Protocol::Resp3);
     write(&mut out);
-    Reply::read(&mut out.as_bytes()).expect("a valid reply")
+    without_prose(&Reply::read(&mut out.as_bytes()).expect("a valid reply"))
 }
 
 fn reference() -> Option<Reference> {
@@ -74,7 +75,7 @@ fn info_is_that_of_7_0_15() {
     };
     let mut differences = Vec::new();
     for entry in table().entries() {
-        let reply = server.call(&["COMMAND", "INFO", &entry.full_name]);
+        let reply = without_prose(&server.call(&["COMMAND", "INFO", &entry.full_name]));
         let Reply::Array(theirs) = &reply.items()[0] else {
             continue;
         };
@@ -96,13 +97,17 @@ fn info_is_that_of_7_0_15() {
 }
 
 #[test]
-fn docs_are_those_of_7_0_15() {
+fn docs_have_the_structure_of_7_0_15() {
     let Some(mut server) = reference() else {
         return;
     };
     let mut differences = Vec::new();
     for entry in table().entries() {
-        let reply = map(&server.call(&["COMMAND", "DOCS", &entry.full_name]));
+        let reply = map(&without_prose(&server.call(&[
+            "COMMAND",
+            "DOCS",
+            &entry.full_name,
+        ])));
         let Some(theirs) = reply.get(&entry.full_name) else {
             continue;
         };
