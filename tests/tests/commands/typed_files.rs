@@ -113,3 +113,14 @@ fn whoever_wants_a_sentinel_is_told_which_program_is_one() {
         assert_says(&said, &["EagleDB is no sentinel", "redis-sentinel"]);
     }
 }
+
+#[test]
+fn a_wrong_option_is_blamed_on_the_command_line_and_a_wrong_line_on_its_file() {
+    for arguments in [&["--hz", "x"][..], &["--hz=x"], &["my.conf", "--hz", "x"]] {
+        let said = refusal("my.conf", "hz 10\n", arguments);
+        assert_says(&said, &["on the command line", "'hz \"x\"'"]);
+        assert!(!said.contains("at line"), "{said}");
+    }
+    let said = refusal("my.conf", "hz 10\nhz x\n", &["--include=my.conf"]);
+    assert_says(&said, &["configuration file, at line 2"]);
+}

@@ -3,7 +3,7 @@
 //! Options are converted to lines of a configuration file, one per `--name`, and parsed as such. So every directive
 //! is also an option, with the same errors. The argument after a `--name` is always a value, even if it starts with
 //! two dashes; later arguments that start with two dashes begin the next option. Only `--save` may have no value.
-//! Administrative subcommands are parsed elsewhere.
+//! `--name=value` means `--name value`. Administrative subcommands are parsed elsewhere.
 
 use super::kind::choice;
 use super::{Dialect, Product};
@@ -55,6 +55,10 @@ impl Invocation {
                 };
                 Invocation::TestMemory(megabytes)
             }
+            [only] if only.starts_with(b"--test-memory=") => {
+                let words: Vec<&[u8]> = only.splitn(2, |byte| *byte == b'=').collect();
+                Invocation::from_args(&words)
+            }
             [b"--check-system", ..] => Invocation::CheckSystem,
             _ => Invocation::Run(Sources::from_args(args)),
         }
@@ -81,6 +85,13 @@ impl Sources {
                 Some(option) => {
                     if !sources.options.is_empty() {
                         sources.options.push(b'\n');
+                    }
+                    if let Some((name, value)) = name_and_value(option) {
+                        sources.options.extend_from_slice(name);
+                        sources.options.push(b' ');
+                        quote_into(value, &mut sources.options);
+                        sources.options.push(b' ');
+                        continue;
                     }
                     sources.options.extend_from_slice(option);
                     sources.options.push(b' ');
@@ -116,6 +127,14 @@ impl Sources {
                 });
         named.next_back().unwrap_or(Dialect::Redis70)
     }
+}
+
+/// Splits `name=value`. In `requirepass a=b`, the sign belongs to the value.
+fn name_and_value(option: &[u8]) -> Option<(&[u8], &[u8])> {
+    let at = option.iter().position(|byte| *byte == b'=')?;
+    let (name, value) = (&option[..at], &option[at + 1..]);
+    let is_name = !name.is_empty() && !name.iter().any(u8::is_ascii_whitespace);
+    is_name.then_some((name, value))
 }
 
 /// The output of `--version`. The first line has the format of Redis, because installation scripts and test
@@ -163,7 +182,7 @@ pub fn help_text(program: &str) -> String {
          \x20      move                         move a running Redis, Valkey or KeyDB to EagleDB, or back\n\
          \x20      pool check|log               inspect the pool file of a server that is not running\n\
          \n\
-         Every directive of the configuration file is an option: --name value ...\n\
+         Every directive of the configuration file is an option: --name value ..., or --name=value\n\
          \n\
          Examples:\n\
          \x20      {program} --port 7777 --pool-path /mnt/pmem0/eagle.pool\n\

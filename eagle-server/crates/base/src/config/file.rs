@@ -31,6 +31,9 @@ pub const TEXT_BYTES_MAX: u64 = 64 << 20;
 /// How deep files may include each other.
 const INCLUDE_DEPTH_MAX: usize = 16;
 
+/// The line number of every option. [`ConfigError`] is released, and cannot get a variant for them.
+const ON_COMMAND_LINE: usize = 0;
+
 const NO_SENTINEL: &str = "EagleDB is no sentinel. Run redis-sentinel or valkey-sentinel with this configuration: they \
                            watch EagleDB servers as they watch their own";
 
@@ -72,6 +75,7 @@ pub enum ConfigError {
     Unreadable { path: PathBuf, error: io::Error },
     /// A line is wrong. To be printed to standard error.
     Line {
+        /// Lines count from 1. An option of the command line has the number 0.
         number: usize,
         line: Vec<u8>,
         reason: Reject,
@@ -100,10 +104,11 @@ impl fmt::Display for ConfigError {
                 reason,
             } => {
                 let line = String::from_utf8_lossy(line);
-                write!(
-                    f,
-                    "{HEAD}Reading the configuration file, at line {number}\n>>> '{line}'\n{reason}"
-                )
+                let place = match *number {
+                    ON_COMMAND_LINE => "the options on the command line".to_owned(),
+                    number => format!("the configuration file, at line {number}"),
+                };
+                write!(f, "{HEAD}Reading {place}\n>>> '{line}'\n{reason}")
             }
             ConfigError::Whole(reason) => write!(f, "{HEAD}{reason}"),
         }
@@ -138,10 +143,6 @@ pub fn load_all(
         let input = read_bounded(around.stdin).map_err(|error| unreadable(path(), error))?;
         text.extend_from_slice(&input);
     }
-    if !sources.options.is_empty() {
-        text.push(b'\n');
-        text.extend_from_slice(&sources.options);
-    }
     let mut loader = Loader {
         startup: Startup {
             config: Config::default(),
@@ -157,9 +158,10 @@ pub fn load_all(
         depth: 0,
         around,
     };
-    loader.read_text(&sources.defaults)?;
+    loader.read_text(&sources.defaults, 1..)?;
     loader.accumulated.clear();
-    loader.read_text(&text)?;
+    loader.read_text(&text, 1..)?;
+    loader.read_text(&sources.options, std::iter::repeat(ON_COMMAND_LINE))?;
     let Loader {
         mut startup,
         named,
@@ -190,8 +192,12 @@ struct Loader<'a, 'b> {
 }
 
 impl Loader<'_, '_> {
-    fn read_text(&mut self, text: &[u8]) -> Result<(), ConfigError> {
-        for (number, written) in (1..).zip(text.split(|byte| *byte == b'\n')) {
+    fn read_text(
+        &mut self,
+        text: &[u8],
+        numbers: impl Iterator<Item = usize>,
+    ) -> Result<(), ConfigError> {
+        for (number, written) in numbers.zip(text.split(|byte| *byte == b'\n')) {
             let line = trimmed(written);
             if line.is_empty() || line[0] == b'#' {
                 continue;
@@ -210,8 +216,12 @@ impl Loader<'_, '_> {
             if let Some(found) = Misleading::first_in(written) {
                 // Only the directive is shown, as its value may be a password.
                 let name = line.split(u8::is_ascii_whitespace).next().unwrap_or(line);
+                let place = match number {
+                    ON_COMMAND_LINE => "on the command line".to_owned(),
+                    number => format!("at line {number} of the configuration"),
+                };
                 self.startup.doubts.push(format!(
-                    "The value of '{}' at line {number} of the configuration is taken as it is written, but {found}",
+                    "The value of '{}' {place} is taken as it is written, but {found}",
                     name.escape_ascii()
                 ));
             }
@@ -300,7 +310,7 @@ impl Loader<'_, '_> {
         let dir = PathBuf::from(&self.settings.config.process.dir);
         let text = read_matching(&dir, pattern, &dir.join(pattern))?;
         self.depth += 1;
-        let outcome = self.read_text(&text);
+        let outcome = self.read_text(&text, 1..);
         self.depth -= 1;
         Ok(outcome?)
     }

@@ -158,29 +158,35 @@ fn errors_quote_the_line() {
         (
             "",
             &["--port", "--bla"],
-            2,
+            ON_COMMAND_LINE,
             "port \"--bla\"",
             "argument couldn't be parsed into an integer",
         ),
         (
             "",
             &["--port 1x"],
-            2,
+            ON_COMMAND_LINE,
             "port 1x",
             "argument couldn't be parsed into an integer",
         ),
         (
             "",
             &["--port", "1", "2"],
-            2,
+            ON_COMMAND_LINE,
             "port \"1\" \"2\"",
             "wrong number of arguments",
         ),
-        ("", &["--port"], 2, "port", "wrong number of arguments"),
+        (
+            "",
+            &["--port"],
+            ON_COMMAND_LINE,
+            "port",
+            "wrong number of arguments",
+        ),
         (
             "",
             &["--replicaof", "127.0.0.1", "--port"],
-            2,
+            ON_COMMAND_LINE,
             "replicaof \"127.0.0.1\"",
             "wrong number of arguments",
         ),
@@ -223,8 +229,12 @@ fn errors_quote_the_line() {
     ];
     for (text, args, number, line, reason) in cases {
         let error = load_text(&dir, text, args).unwrap_err().to_string();
+        let place = match *number {
+            ON_COMMAND_LINE => "the options on the command line".to_owned(),
+            number => format!("the configuration file, at line {number}"),
+        };
         let expected = format!(
-            "\n*** FATAL CONFIG FILE ERROR (Redis 7.0.15) ***\nReading the configuration file, at line {number}\n>>> '{line}'\n{reason}"
+            "\n*** FATAL CONFIG FILE ERROR (Redis 7.0.15) ***\nReading {place}\n>>> '{line}'\n{reason}"
         );
         assert_eq!(error, expected);
     }
