@@ -295,3 +295,110 @@ fn tls_at_a_plain_port_is_named_as_the_cause() {
     let said = admin::run(&["cluster", "status", "-p", &port, "--tls", "--cacert", &ca]).failure();
     assert!(said.contains("does not use TLS; leave out --tls"), "{said}");
 }
+
+#[test]
+fn a_local_cluster_takes_options_with_an_equals_sign_and_nodes_with_their_host() {
+    let (ports, folder) = (Port::claim_row(1), TempDir::new().unwrap());
+    let (port, dir) = (
+        ports[0].number(),
+        format!("--dir={}", folder.path().display()),
+    );
+    let own = [
+        "cluster",
+        "start",
+        "--nodes=1",
+        &format!("--base-port={port}"),
+        &dir,
+        "--",
+    ];
+    let of_nodes = [
+        "--maxclients=77",
+        "--save=",
+        "--masterauth=a \"=b",
+        "--masteruser c=d",
+        "--syslog-ident",
+        "--e=f",
+    ];
+    let mut local = Running::start(&[&own[..], &of_nodes].concat());
+    local.wait_said("Ctrl-C stops the cluster");
+    let mut client = Client::connect(port).unwrap();
+    for (name, value) in [
+        ("maxclients", "77"),
+        ("save", ""),
+        ("masterauth", "a \"=b"),
+        ("masteruser", "c=d"),
+        ("syslog-ident", "--e=f"),
+    ] {
+        assert_eq!(
+            client.call(&["CONFIG", "GET", name]).items()[1].text(),
+            value
+        );
+    }
+    for order in ["restart", "stop"] {
+        admin::run(&["cluster", order, &format!("127.0.0.1:{port}"), &dir]).success();
+    }
+    admin::run(&["--test-memory=1"]).success();
+}
+
+#[test]
+fn every_command_that_asks_a_server_takes_host_and_port_as_one_word() {
+    let node = Launch::eagledb().start_alone();
+    let (address, dir) = (node.address(), TempDir::new().unwrap());
+    let host = format!("--host={address}");
+    for (name, seed) in [("argument", &address), ("option", &host)] {
+        let [backup, archive] =
+            ["backup", "archive"].map(|kind| format!("{}/{kind}-{name}", dir.path().display()));
+        admin::run(&["cluster", "status", seed]).success();
+        admin::run(&["cluster", "rebalance", "--dry-run", seed]).success();
+        let version = concat!("--to-version=", env!("CARGO_PKG_VERSION"));
+        admin::run(&["cluster", "upgrade", seed, version, "--allow-gaps"]).success();
+        admin::run(&["backup", &backup, seed]).success();
+        admin::run(&["restore", &backup, seed]).success();
+        let mut archiver = Running::start(&["archive", "run", &archive, seed]);
+        archiver.wait_said("The archive begins at");
+        // The node is no standby, so these only reach it.
+        for action in ["follow", "promote"] {
+            Running::start(&["standby", action, &archive, seed]).wait_said(&address);
+        }
+        let twice = admin::run(&["restore", &backup, seed, "--port", &node.port().to_string()]);
+        assert_eq!(twice.code, 2, "{}", twice.text);
+    }
+    admin::run(&[
+        "cluster",
+        "scale",
+        &address,
+        "--replicas=0",
+        "--dry-run",
+        &host,
+    ])
+    .success();
+    let said = admin::run(&["backup", &address, dir.path().to_str().unwrap()]).failure();
+    assert!(said.contains("the path comes first"), "{said}");
+}
+
+#[test]
+fn the_help_says_what_defaults_and_flags_mean() {
+    let said = admin::run(&["help", "cluster", "start"]).success();
+    assert!(
+        said.contains("Default: as at the last start, or 0"),
+        "{said}"
+    );
+    let said = admin::run(&["help", "backup"]).success();
+    assert!(said.contains("Do not pause writes"), "{said}");
+}
+
+#[test]
+fn a_restore_by_pattern_says_that_it_counts_the_matches() {
+    let (server, dir) = (Launch::eagledb().start(), TempDir::new().unwrap());
+    let (backup, address) = (dir.path().to_str().unwrap(), server.address());
+    call(&mut server.client(), "MSET a 1 b 2");
+    admin::run(&["backup", backup, &address]).success();
+    for (pattern, found) in [
+        ("a*", "1 key matching 'a*'"),
+        ("c*", "no key matching 'c*'"),
+    ] {
+        let said =
+            admin::run(&["restore", backup, &address, "--merge", "--match", pattern]).success();
+        assert!(said.contains(found), "{said}");
+    }
+}

@@ -402,6 +402,11 @@ fn a_pattern_users_and_settings_can_be_restored_and_a_key_s_changes_found() {
     let at = shown(time_after(lines[1], ""));
     let said = restore(&server, archive, &at, &["--match", "cart:*"]).failure();
     assert!(said.contains("--merge"), "{said}");
+    let said = restore(&server, archive, &at, &["--match", "none:*", "--merge"]).success();
+    assert!(
+        said.contains("has no key matching 'none:*' as of"),
+        "{said}"
+    );
     restore(&server, archive, &at, &["--match", "cart:*", "--merge"]).success();
     let values = ["cart:1", "cart:2", "other"].map(|key| get(&server, key));
     assert_eq!(values, [Some("1".to_owned()), None, Some("2".to_owned())]);

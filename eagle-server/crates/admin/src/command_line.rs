@@ -1,8 +1,8 @@
 //! The command line of the administrative commands, and help for users who mistype it.
 
-use crate::{archive, backup, cluster, moving, pool, standby};
+use crate::{archive, backup, cluster, moving, pool, seed, standby};
 use clap::error::ErrorKind;
-use clap::{Command, CommandFactory, Parser, Subcommand};
+use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
 
 /// The options that the server takes in place of a configuration, without their dashes.
@@ -56,7 +56,7 @@ pub fn is_subcommand(word: &[u8]) -> bool {
 /// In every command, `-h` alone prints the help and `-h HOST` never does. Otherwise a script that names a host where
 /// none is taken would do nothing, and succeed.
 pub fn parse(args: &[OsString]) -> Topic {
-    let error = match Cli::try_parse_from(args) {
+    let error = match try_parse(args) {
         Ok(cli) => return cli.command,
         Err(error) => error,
     };
@@ -77,6 +77,15 @@ pub fn parse(args: &[OsString]) -> Topic {
         clap::Error::raw(ErrorKind::UnknownArgument, NO_HOST).exit();
     }
     error.exit()
+}
+
+fn try_parse(args: &[OsString]) -> Result<Cli, clap::Error> {
+    let mut matches = commands().try_get_matches_from(args)?;
+    if seed::has_two_ports(&matches) {
+        let advice = "--host names a port already; leave out --port\n";
+        return Err(clap::Error::raw(ErrorKind::ArgumentConflict, advice));
+    }
+    Cli::from_arg_matches_mut(&mut matches)
 }
 
 /// Whether these words name a command, such as `cluster status`, and nothing else.

@@ -28,6 +28,7 @@ mod peer;
 mod pool;
 mod release;
 mod reshape;
+mod seed;
 mod snapshot;
 mod standby;
 mod system;

@@ -78,7 +78,7 @@ impl InstantOptions {
         say(&format!(
             "{} has {} as of {}.",
             log.archive.store,
-            counted(replayed.stored.keys(), "key"),
+            replayed.stored.counted_keys(),
             shown(plan.instant_ms)
         ));
         if plan.shares.iter().any(|share| !share.importing.is_empty()) {

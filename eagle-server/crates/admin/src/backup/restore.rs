@@ -2,13 +2,13 @@
 
 use super::feed::{Feed, Mode, Target};
 use super::instant::{Extras, InstantOptions};
-use super::seed::Seed;
 use super::stored::Stored;
 use super::{fit, indexes};
 use crate::access::{Access, LongHelp};
 use crate::layout::Layout;
 use crate::outcome::{EXIT_CODES, Failure, counted, fail, say, warn};
 use crate::peer::{Peer, text_of};
+use crate::seed::Seed;
 use crate::waiting::{self, wait_for};
 use clap::Args;
 use eagle_cluster::{Namespace, SLOT_COUNT, SlotSet};

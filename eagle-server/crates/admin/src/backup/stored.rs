@@ -118,6 +118,16 @@ impl Stored {
         self.contents().map(|contents| contents.keys).sum()
     }
 
+    /// The number of keys in words. With a pattern, it says that only those that match were counted.
+    pub fn counted_keys(&self) -> String {
+        let keys = counted(self.keys(), "key");
+        match self.pattern.as_deref().map(String::from_utf8_lossy) {
+            None => keys,
+            Some(pattern) if self.keys() == 0 => format!("no key matching '{pattern}'"),
+            Some(pattern) => format!("{keys} matching '{pattern}'"),
+        }
+    }
+
     /// A sentence that says what was found at `path`.
     pub fn summary(&self, path: &Path) -> String {
         let bytes = self.contents().map(|contents| contents.bytes).sum();
@@ -131,7 +141,7 @@ impl Stored {
             "{} {}: {} in {}, {}{}.{instant}",
             path.display(),
             wholeness(&self.gaps),
-            counted(self.keys(), "key"),
+            self.counted_keys(),
             counted(self.files.len() as u64, "file"),
             human_bytes(bytes),
             taken.unwrap_or_default()

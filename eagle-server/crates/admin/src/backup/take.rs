@@ -3,7 +3,6 @@
 use super::cut::{self, Cut};
 use super::manifest::{Manifest, ShardSnapshot};
 use super::place::Place;
-use super::seed::Seed;
 use super::sources::{Shard, Sources};
 use super::stored::{Stored, wholeness};
 use crate::access::{Access, LongHelp};
@@ -13,6 +12,7 @@ use crate::outcome::{
     EXIT_CODES, Failure, Obstacle, counted, fail, program, say, shell_word, warn,
 };
 use crate::peer::{self, Peer};
+use crate::seed::Seed;
 use crate::snapshot::{self, Tally};
 use crate::waiting;
 use clap::{Args, value_parser};
@@ -50,13 +50,13 @@ pub struct Backup {
     /// Accept that some slots have no owner. The backup lacks their keys, and says so.
     #[arg(long)]
     allow_gaps: bool,
-    /// The longest time for which a shard holds its writers in one attempt, also if this command hangs.
+    /// The longest time for which a shard pauses writes in one attempt, also if this command hangs.
     #[arg(long, value_name = "MILLISECONDS", default_value_t = 500, value_parser = value_parser!(u16).range(1..=60_000))]
     hold_max: u16,
     /// Fail if the shards cannot be captured at one instant.
     #[arg(long, conflicts_with = "no_hold")]
     one_instant: bool,
-    /// Hold no writers. The shards are then captured at slightly different times.
+    /// Do not pause writes. The shards are then captured at slightly different times.
     #[arg(long)]
     no_hold: bool,
     #[command(flatten)]

@@ -22,6 +22,7 @@ mod upgrade;
 
 use super::outcome::{EXIT_CODES, Failure};
 use super::reshape::{self, Reshape};
+use super::seed::local_port;
 use clap::Subcommand;
 use control::Order;
 use start::Start;
@@ -40,7 +41,8 @@ pub enum Action {
     /// Stop one node of a local cluster, or the whole cluster.
     #[command(after_help = EXIT_CODES)]
     Stop {
-        /// The port of the node. Without it, all nodes are stopped.
+        /// The port of the node, or its HOST:PORT. Without it, all nodes are stopped.
+        #[arg(value_parser = local_port)]
         port: Option<u16>,
         /// Kill the node with SIGKILL, to simulate a crash.
         #[arg(long, requires = "port")]
@@ -52,7 +54,8 @@ pub enum Action {
     /// Restart a node of a local cluster, whether it is running or stopped.
     #[command(after_help = EXIT_CODES)]
     Restart {
-        /// The port of the node.
+        /// The port of the node, or its HOST:PORT.
+        #[arg(value_parser = local_port)]
         port: u16,
         /// The directory that was given to `cluster start`.
         #[arg(long, default_value = DEFAULT_DIR)]

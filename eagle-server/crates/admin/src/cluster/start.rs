@@ -27,17 +27,17 @@ const PORT_MAX: u32 = 55_535;
 /// certificates instead.
 #[derive(Args)]
 pub struct Start {
-    /// The number of primaries (3 for a new cluster).
+    /// The number of primaries. Default: as at the last start, or 3.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1000))]
     nodes: Option<u16>,
-    /// The number of replicas of each primary (0 for a new cluster).
+    /// The number of replicas of each primary. Default: as at the last start, or 0.
     #[arg(long, value_parser = clap::value_parser!(u16).range(0..=10))]
     replicas: Option<u16>,
     /// The directory for the data and logs of the nodes.
     #[arg(long, default_value = DEFAULT_DIR)]
     dir: PathBuf,
-    /// The port of the first node (7000 for a new cluster). The other nodes get the next ports. Bus ports are 10000
-    /// higher.
+    /// The port of the first node. The other nodes get the next ports. Bus ports are 10000 higher. Default: as at
+    /// the last start, or 7000.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     base_port: Option<u16>,
     /// The port of the first node's status page and metrics. The other nodes get the next ports. Without it, no node

@@ -5,6 +5,7 @@ use crate::access::{Access, LongHelp};
 use crate::outcome::{Failure, counted, fail, say};
 use crate::overview::{Entry, Finding, Observer, Overview};
 use crate::peer::Info;
+use crate::seed::ClusterSeed;
 use crate::waiting;
 use clap::Args;
 use eagle_cluster::{NodeFlags, SLOT_COUNT};
@@ -21,12 +22,8 @@ const SAMPLED_PER_S_MIN: u64 = 50;
 #[derive(Args)]
 #[command(disable_help_flag = true)]
 pub struct Status {
-    /// The host of any node of the cluster.
-    #[arg(long, short, default_value = "127.0.0.1")]
-    host: String,
-    /// The port of that node.
-    #[arg(long, short, default_value_t = 7000)]
-    port: u16,
+    #[command(flatten)]
+    seed: ClusterSeed,
     #[command(flatten)]
     help: LongHelp,
     #[command(flatten)]
@@ -36,11 +33,12 @@ pub struct Status {
 impl Status {
     /// Prints the report. Fails if the queried node reports that the cluster is down.
     pub fn run(&self) -> Result<(), Failure> {
-        let failed = |error: io::Error| format!("node {}:{}: {error}", self.host, self.port);
-        let mut client = self.access.connect(&self.host, self.port).map_err(failed)?;
+        let seed = self.seed.address();
+        let failed = |error: io::Error| format!("node {seed}: {error}");
+        let mut client = self.access.connect(&seed.host, seed.port).map_err(failed)?;
         let info = Info::of(client.text(&["CLUSTER", "INFO"]).map_err(failed)?);
         let nodes = client.text(&["CLUSTER", "NODES"]).map_err(failed)?;
-        let overview = self.observe(&nodes)?;
+        let overview = self.observe(&nodes, &seed.host)?;
         let is_up = info.text("cluster_state") == "ok";
         say(&format!(
             "cluster_state:{}, {} of {SLOT_COUNT} slots served",
@@ -62,15 +60,15 @@ impl Status {
             true => Ok(()),
             false => fail(format!(
                 "{}:{} says that the cluster is down",
-                self.host, self.port
+                seed.host, seed.port
             )),
         }
     }
 
     /// Asks all nodes. A busy node begins to sample its keys only then, so all are asked again after a moment.
-    fn observe(&self, nodes: &str) -> Result<Overview, Failure> {
+    fn observe(&self, nodes: &str, host: &str) -> Result<Overview, Failure> {
         let (mut observer, begun) = (Observer::default(), Instant::now());
-        let overview = observer.ask(nodes, &self.host, &self.access)?;
+        let overview = observer.ask(nodes, host, &self.access)?;
         let lacks_samples = overview.answers().any(|(_, answer)| {
             answer.requests_per_s >= SAMPLED_PER_S_MIN
                 && answer.hot_keys.as_ref().is_some_and(Vec::is_empty)
@@ -83,7 +81,7 @@ impl Status {
         while begun.elapsed() < SAMPLING {
             waiting::pause()?;
         }
-        Ok(observer.ask(nodes, &self.host, &self.access)?)
+        Ok(observer.ask(nodes, host, &self.access)?)
     }
 }
 

@@ -8,6 +8,7 @@ use crate::layout::{AGREE_TIMEOUT, Layout, Member};
 use crate::lease::{self, Lease};
 use crate::outcome::{EXIT_CODES, Failure, counted, fail, say, warn};
 use crate::peer::Peer;
+use crate::seed::ClusterSeed;
 use crate::waiting::{self, wait_for};
 use clap::Args;
 use std::process::Command;
@@ -26,12 +27,8 @@ use std::time::Duration;
      --restart 'ssh \"$NODE_HOST\" sudo apt-get install --yes eagledb=0.2.0'\n{EXIT_CODES}"
 ))]
 pub struct Upgrade {
-    /// The host of any node of the cluster.
-    #[arg(long, short, default_value = "127.0.0.1")]
-    host: String,
-    /// The port of that node.
-    #[arg(long, short, default_value_t = 7000)]
-    port: u16,
+    #[command(flatten)]
+    seed: ClusterSeed,
     /// A shell command that upgrades and restarts the node $NODE_HOST:$NODE_PORT. Without it, you are prompted to
     /// restart each node.
     #[arg(long, value_name = "COMMAND")]
@@ -87,7 +84,7 @@ impl Upgrade {
     }
 
     fn layout(&self) -> Result<Layout, Failure> {
-        Layout::of(&mut self.peer(&Address::new(&self.host, self.port)))
+        Layout::of(&mut self.peer(&self.seed.address()))
     }
 
     fn take_lease(&self) -> Result<Lease, Failure> {

@@ -2,6 +2,7 @@
 
 use crate::access::{Access, LongHelp};
 use crate::address::Address;
+use crate::seed::{ClusterSeed, SeedOptions};
 use clap::{Args, Subcommand, ValueEnum, value_parser};
 use eagle_cluster::NodeId;
 use std::fmt;
@@ -41,7 +42,7 @@ pub(crate) enum Reshape {
         #[arg(value_name = "HOST:PORT", value_delimiter = ',', required = true)]
         nodes: Vec<Address>,
         #[command(flatten)]
-        seed: Seed,
+        seed: SeedOptions,
         /// The number of new shards; the other nodes become replicas. By default, the new shards have as many nodes as
         /// the present ones.
         #[arg(long, value_name = "N")]
@@ -67,7 +68,7 @@ pub(crate) enum Reshape {
         #[arg(value_name = "NODE", value_delimiter = ',', required = true)]
         nodes: Vec<Name>,
         #[command(flatten)]
-        seed: Seed,
+        seed: SeedOptions,
         #[command(flatten)]
         weighing: Weighing,
         #[command(flatten)]
@@ -88,7 +89,7 @@ pub(crate) enum Reshape {
         #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', num_args = 1.., required = true)]
         with: Vec<Address>,
         #[command(flatten)]
-        seed: Seed,
+        seed: SeedOptions,
         #[command(flatten)]
         options: Options,
     },
@@ -108,7 +109,7 @@ pub(crate) enum Reshape {
         #[arg(long, value_name = "N")]
         replicas: u8,
         #[command(flatten)]
-        seed: Seed,
+        seed: SeedOptions,
         #[command(flatten)]
         weighing: Weighing,
         #[command(flatten)]
@@ -123,7 +124,7 @@ pub(crate) enum Reshape {
     ))]
     Rebalance {
         #[command(flatten)]
-        seed: Seed,
+        seed: ClusterSeed,
         /// Leave the replicas with their primaries, even if they are placed badly.
         #[arg(long)]
         keep_replicas: bool,
@@ -132,22 +133,6 @@ pub(crate) enum Reshape {
         #[command(flatten)]
         options: Options,
     },
-}
-
-#[derive(Args)]
-pub(crate) struct Seed {
-    /// The host of any running node of the cluster.
-    #[arg(long, short, default_value = "127.0.0.1")]
-    host: String,
-    /// The port of that node.
-    #[arg(long, short, default_value_t = 7000)]
-    port: u16,
-}
-
-impl Seed {
-    pub fn address(&self) -> Address {
-        Address::new(&self.host, self.port)
-    }
 }
 
 #[derive(Args)]

@@ -1,7 +1,7 @@
 //! The course of each command: survey, plan, ask, and carry out.
 
 use super::census::Leaver;
-use super::command::{Measure, Name, Options, Reshape, Seed, Weighing};
+use super::command::{Measure, Name, Options, Reshape, Weighing};
 use super::nodes::Nodes;
 use super::plan::{self, Cluster, Growth, Plan, Step, Weights};
 use super::survey::{self, Survey};
@@ -12,6 +12,7 @@ use crate::layout::Layout;
 use crate::lease::{self, Lease};
 use crate::outcome::{Failure, counted, fail, say, warn};
 use crate::peer::Peer;
+use crate::seed::SeedOptions;
 use crate::waiting;
 use eagle_cluster::NodeId;
 
@@ -68,15 +69,15 @@ pub(crate) fn run(command: &Reshape) -> Result<(), Failure> {
 fn take_lease(command: &Reshape, access: &Access) -> Result<Lease, Failure> {
     let (name, seed, new): (_, _, &[Address]) = match command {
         Reshape::Create { nodes, .. } => ("create", None, nodes),
-        Reshape::Add { nodes, seed, .. } => ("add", Some(seed), nodes),
-        Reshape::Remove { seed, .. } => ("remove", Some(seed), &[]),
-        Reshape::Replace { with, seed, .. } => ("replace", Some(seed), with),
-        Reshape::Scale { nodes, seed, .. } => ("scale", Some(seed), nodes),
-        Reshape::Rebalance { seed, .. } => ("rebalance", Some(seed), &[]),
+        Reshape::Add { nodes, seed, .. } => ("add", Some(seed.address()), nodes),
+        Reshape::Remove { seed, .. } => ("remove", Some(seed.address()), &[]),
+        Reshape::Replace { with, seed, .. } => ("replace", Some(seed.address()), with),
+        Reshape::Scale { nodes, seed, .. } => ("scale", Some(seed.address()), nodes),
+        Reshape::Rebalance { seed, .. } => ("rebalance", Some(seed.address()), &[]),
     };
     let mut nodes = Vec::new();
     if let Some(seed) = seed {
-        let mut peer = Peer::new(&seed.address(), access);
+        let mut peer = Peer::new(&seed, access);
         // The survey explains what is wrong with a node that is in no cluster.
         if peer.section("cluster")?.is_cluster() {
             nodes = lease::grantors(&Layout::of(&mut peer)?);
@@ -172,7 +173,7 @@ fn propose(command: &Reshape, access: &Access) -> Result<Proposal, Failure> {
 
 fn propose_removal(
     access: &Access,
-    seed: &Seed,
+    seed: &SeedOptions,
     names: &[Name],
     weighing: &Weighing,
 ) -> Result<Proposal, Failure> {
@@ -196,7 +197,7 @@ fn propose_removal(
 
 fn propose_replacement(
     access: &Access,
-    seed: &Seed,
+    seed: &SeedOptions,
     old: &[Name],
     new: &[Address],
 ) -> Result<Proposal, Failure> {

@@ -20,8 +20,8 @@ mod site;
 
 use crate::access::{Access, LongHelp};
 use crate::archive::{Classify, Location};
-use crate::backup::Seed;
 use crate::outcome::Failure;
+use crate::seed::Seed;
 use clap::{Arg, Args, Subcommand};
 use std::path::PathBuf;
 
@@ -60,7 +60,7 @@ struct Options {
 /// These commands deal with two sites, so the help says which one the host belongs to.
 fn name_the_standby(option: Arg) -> Arg {
     match option.get_id() == "host" {
-        true => option.help("The host of the standby, or of any of its nodes"),
+        true => option.help("The host, or HOST:PORT, of the standby or of any of its nodes"),
         false => option,
     }
 }
