@@ -45,7 +45,7 @@ pub fn report(observed: &Observed, is_file: bool) {
         }
     });
     if let Err(error) = reporting {
-        tracing::warn!("A SIGBUS would not be logged: {error}");
+        tracing::warn!("Cannot install the SIGBUS handler: {error}");
     }
 }
 

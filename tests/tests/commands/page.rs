@@ -202,3 +202,18 @@ fn keys_and_arguments_are_shown_only_to_those_who_could_ask_for_them() {
         assert_eq!(tells("Host: localhost"), is_told, "after {line}");
     }
 }
+
+#[test]
+fn a_fault_that_ends_while_another_lasts_is_marked_as_resolved() {
+    let watched = Watched::start(Launch::eagledb().cluster_node(15_000));
+    let (port, mut client) = (watched.port(), watched.server.client());
+    wait_mark(port, "Started");
+    client
+        .call(&["CONFIG", "SET", "min-replicas-to-write", "1"])
+        .ok();
+    wait_mark(port, "too few replicas");
+    client
+        .call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"])
+        .ok();
+    wait_mark(port, "Resolved: cluster down");
+}

@@ -104,7 +104,11 @@ fn health(before: &Judgement, now: &Judgement) -> Vec<Event> {
         .findings
         .iter()
         .filter(|found| has_ended(found.reason));
-    let ended = ended.map(|found| (Tone::Good, format!("Over: {}", found.reason.summary())));
+    let ended = ended.map(|found| {
+        // The summary would say that the fault is still there.
+        let fault = found.reason.name().replace('_', " ");
+        (Tone::Good, format!("Resolved: {fault}"))
+    });
     let begun = now.findings.iter().filter(|found| {
         let was = before.find(found.reason).map(|was| was.level);
         is_marked(found.reason) && was != Some(found.level)
