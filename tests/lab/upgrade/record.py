@@ -7,6 +7,7 @@ usage: tests/lab/upgrade/record.py COMMIT
 
 import json
 import os
+import re
 import shlex
 import socket
 import struct
@@ -23,6 +24,8 @@ from samples import (
     EXPIRY,
     FUNCTION,
     INDEXES,
+    LATER_INDEXES,
+    LATER_SEARCHES,
     SEARCH_CHANGES,
     SEARCHES,
     SIZES,
@@ -162,6 +165,30 @@ def outgrow_memory(server: Server) -> None:
     server.call("DEL", *keys)
 
 
+@contextmanager
+def archiving(server: Server) -> Iterator[None]:
+    """Lets a release that has `archive run` archive the present data as a snapshot, and the block's writes as a log."""
+    if not server.has("archive-mode"):
+        yield
+        return
+
+    def latest_ms() -> int:
+        found = re.search(r"archive_latest_instant_ms:(\d+)", server.call("INFO archive"))
+        return int(found[1]) if found else 0
+
+    def wait_archived() -> None:
+        now_ms = time.time() * 1000
+        wait_until("the archive to have all writes", lambda: latest_ms() > now_ms)
+
+    with subprocess.Popen([server.binary, "archive", "run", "--port", str(server.port), server.folder / "archive"]) as archiver:
+        try:
+            wait_archived()
+            yield
+            wait_archived()
+        finally:
+            archiver.terminate()
+
+
 def formats(folder: Path) -> str:
     """The versions in the files, at the places that eagle-core/FORMAT.md gives."""
     with (folder / "eagle.pool").open("rb") as pool:
@@ -183,7 +210,7 @@ def pack(folder: Path) -> None:
 
 
 def record_server(server: Server, with_indexes: bool) -> None:
-    """Writes each sample twice: for the base of the append-only files, and for the commands after it."""
+    """Writes each sample twice: for the snapshots of the append-only files and the archive, and for the commands after them."""
     server.call("FUNCTION LOAD", FUNCTION)
     write_samples(server, "early")
     for line in INDEXES + documents(range(100)) if with_indexes else []:
@@ -193,14 +220,20 @@ def record_server(server: Server, with_indexes: bool) -> None:
     # Release 144db84 accepts the directive, but writes no files.
     server.call("CONFIG SET appendonly yes")
     server.wait_says("INFO persistence", "aof_rewrite_scheduled:0", "aof_rewrite_in_progress:0")
-    reads, changes = write_samples(server, "late")
-    for line in documents(range(100, 200)) if with_indexes else []:
-        server.call(line)
+    with_later = with_indexes and server.knows(LATER_INDEXES)
+    with archiving(server):
+        reads, changes = write_samples(server, "late")
+        for line in documents(range(100, 200)) if with_indexes else []:
+            server.call(line)
+        for line in LATER_INDEXES if with_later else []:
+            server.call(line)
 
     totals = ["DEBUG DIGEST", "DBSIZE", "SELECT 3", "DBSIZE", "SELECT 0", "FCALL twice 0 21"]
     if with_indexes:
         totals += SEARCHES
         changes += SEARCH_CHANGES
+    if with_later:
+        totals += LATER_SEARCHES
     facts = server.facts("stored", totals + reads)
     usage = subprocess.run([server.binary, "--help"], capture_output=True, text=True, check=False)
     if "backup" in usage.stdout + usage.stderr:

@@ -93,6 +93,7 @@ def samples(size: int) -> list[Sample]:
             "TS.ADD % 90000 1",
         ),
         Sample("vectors", [*vectors, """VSETATTR % m2 '{"year":1999}'"""], "VSIM % ELE m1 COUNT 2", "VREM % m3"),
+        Sample("suggestions", each("FT.SUGADD % m{n} {n} PAYLOAD p"), "FT.SUGGET % m3 WITHPAYLOADS", "FT.SUGDEL % m2"),
     ]
 
 
@@ -110,6 +111,18 @@ SEARCHES = [
     "FT.SEARCH docs '@n:[10 19]' LIMIT 0 0",
     # As a 32-bit float, AAAA is 12.08.
     "FT.SEARCH docs '*=>[KNN 3 @v $v AS d]' PARAMS 2 v AAAAAAAA NOCONTENT SORTBY d DIALECT 2",
+]
+# For the releases that have dictionaries. They also have phonetics and shapes.
+LATER_INDEXES = [
+    "FT.DICTADD names smith jones",
+    "FT.CREATE plots PREFIX 1 plot: SCHEMA owner TEXT PHONETIC dm:en",
+    "FT.ALTER plots SCHEMA ADD area GEOSHAPE FLAT",
+    "HSET plot:1 owner smith area 'POLYGON((0 0, 0 4, 4 4, 4 0, 0 0))'",
+]
+LATER_SEARCHES = [
+    "FT.DICTDUMP names",
+    "FT.SEARCH plots @owner:smyth NOCONTENT",
+    "FT.SEARCH plots '@area:[CONTAINS $p]' PARAMS 2 p 'POINT(1 1)' NOCONTENT DIALECT 3",
 ]
 SEARCH_CHANGES = ["DEL book:3", "HSET book:1 tag t3 title runs", "DEL doc:12"]
 

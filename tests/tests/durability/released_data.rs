@@ -3,7 +3,7 @@
 use eagledb_tests::binary::workspace;
 use eagledb_tests::released::Recording;
 use eagledb_tests::server::check_pool;
-use eagledb_tests::{Launch, Server, admin};
+use eagledb_tests::{Launch, Server, admin, archives};
 use std::fs;
 
 /// The recordings of single servers, except those of these commits.
@@ -42,17 +42,19 @@ fn a_released_pool_is_served() {
 
 #[test]
 fn the_indexes_of_a_released_pool_can_be_changed_without_a_rebuild() {
-    let recording = &Recording::all("server-2eb158e-indexes")[0];
-    let mut server = start(recording, "no", &["eagle.pool"]);
-    for line in [
-        "FT.ALTER library SCHEMA ADD more TAG",
-        "FT.CREATE new SCHEMA more TAG",
-        "FT.DROPINDEX new",
-    ] {
-        server.client().call(&Vec::from_iter(line.split(' '))).ok();
+    for name in ["server-2eb158e-indexes", "server-7791d8e-indexes"] {
+        let recording = &Recording::all(name)[0];
+        let mut server = start(recording, "no", &["eagle.pool"]);
+        for line in [
+            "FT.ALTER library SCHEMA ADD more TAG",
+            "FT.CREATE new SCHEMA more TAG",
+            "FT.DROPINDEX new",
+        ] {
+            server.client().call(&Vec::from_iter(line.split(' '))).ok();
+        }
+        read_change_and_kill(recording, &mut server);
+        assert!(!server.log().contains("built anew"));
     }
-    read_change_and_kill(recording, &mut server);
-    assert!(!server.log().contains("built anew"));
 }
 
 #[test]
@@ -78,6 +80,23 @@ fn a_released_backup_is_restored() {
         let mut server = start(&recording, "no", &["backup"]);
         let backup = server.dir().join("backup").display().to_string();
         admin::run(&["restore", "--port", &server.port().to_string(), &backup]).success();
+        read_change_and_kill(&recording, &mut server);
+    }
+}
+
+#[test]
+fn a_released_archive_is_verified_and_restored() {
+    let recordings = all_but(&["144db84", "8ddd1da", "636dd18", "2eb158e"]);
+    assert!(!recordings.is_empty());
+    for recording in recordings {
+        let mut server = start(&recording, "no", &["archive"]);
+        let archive = server.dir().join("archive").display().to_string();
+        admin::run(&["archive", "verify", &archive]).success();
+        archives::restore(&server, &archive, "latest", &[]).success();
+        // A replay skips PFCOUNT, whose cached estimate is part of the digest.
+        for key in ["late:small:hyperloglog", "late:large:hyperloglog"] {
+            server.client().call(&["PFCOUNT", key]).int();
+        }
         read_change_and_kill(&recording, &mut server);
     }
 }
