@@ -7,7 +7,8 @@ use std::io::Write;
 pub const MARK: &str = "[skipped]";
 
 /// The message of the panic that ends a test in [`skip_rest`].
-pub const ENDED: &str = "the test cannot go on here";
+pub const ENDED: &str =
+    "the test lacks a tool; tests/run.sh fetches the reference servers, and skips such tests";
 
 /// The tests that may be skipped in CI.
 const ALLOWED: &str = include_str!("../cases/allowed-skips");

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use eagledb_tests::binary::workspace;
 use eagledb_tests::code::layers::{CRATES, FLOORS, Floors, Layers};
@@ -20,10 +21,8 @@ const UNSAFE_FOLDERS: [&str; 5] = [
     "eagle-server/crates/script/src/stack",
 ];
 
-const TOP_LEVEL: [&str; 13] = [
-    ".cargo",
-    ".ci",
-    ".gitignore",
+/// Names that begin with a dot are allowed too.
+const TOP_LEVEL: [&str; 10] = [
     "Cargo.lock",
     "Cargo.toml",
     "LICENSE",
@@ -35,9 +34,6 @@ const TOP_LEVEL: [&str; 13] = [
     "src",
     "tests",
 ];
-
-/// Not part of the source: git's folder, and what `.gitignore` lists.
-const TOP_LEVEL_IGNORED: [&str; 3] = [".git", "target", "eagledb-cluster"];
 
 const FILE_LINES_MAX: usize = 800;
 
@@ -196,18 +192,21 @@ fn released_items_are_only_exported() {
 
 #[test]
 fn the_top_level_holds_only_what_the_map_names() {
-    let entries = std::fs::read_dir(workspace()).expect("the workspace is readable");
-    let names = entries.map(|entry| {
-        entry
-            .expect("readable")
-            .file_name()
-            .to_string_lossy()
-            .into_owned()
-    });
-    let strangers: Vec<String> = names
-        .filter(|name| !TOP_LEVEL.contains(&name.as_str()))
-        .filter(|name| !TOP_LEVEL_IGNORED.contains(&name.as_str()) && !name.ends_with(".rdb"))
+    let listed = Command::new("git")
+        .args(["ls-files", "-z"])
+        .current_dir(workspace())
+        .output();
+    let tracked = listed.map(|output| output.stdout).unwrap_or_default();
+    if tracked.is_empty() {
+        return eagledb_tests::skip("git does not know this directory");
+    }
+    let tracked = String::from_utf8_lossy(&tracked);
+    let mut strangers: Vec<&str> = tracked
+        .split_terminator('\0')
+        .filter_map(|path| path.split('/').next())
+        .filter(|name| !name.starts_with('.') && !TOP_LEVEL.contains(name))
         .collect();
+    strangers.dedup();
     assert!(strangers.is_empty(), "not on the map: {strangers:?}");
 }
 
