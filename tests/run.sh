@@ -4,9 +4,13 @@
 #   tests/run.sh            the quick set: the phases code, unit, simulation, integration and redis, without their long tests
 #   tests/run.sh all        everything that a change has to pass. tests/setup.sh installs its tools; some tests need root
 #   tests/run.sh one NAME   the tests of tests/tests whose path has NAME: a file or a function. Options of `cargo test` may follow
+#   tests/run.sh repeat TIMES PATTERN [PHASE...]
+#                           looks for tests that fail by chance: runs each test whose name matches the regular expression that many
+#                           times. A timeout is final. The phases are code, unit, simulation or integration, which is the default
 #   tests/run.sh PHASE...   whole phases:
 #     format         rustfmt
 #     scripts        shellcheck, ruff and mypy
+#     dependencies   their licences and sources (.ci/deny.toml)
 #     build          the server, in the dev profile
 #     code           rules for the source files
 #     unit           unit and property tests of the crates
@@ -24,6 +28,8 @@
 #   EAGLEDB_BIN           the binary under test; by default the workspace's own is built
 #   EAGLEDB_TEST_THREADS  the number of integration tests that run at the same time
 set -euo pipefail
+# Before anything that needs Linux or its version of bash.
+"$(dirname "$0")/setup.sh" --check build
 [[ ${EAGLEDB_BIN:-} != */* ]] || EAGLEDB_BIN=$(realpath "$EAGLEDB_BIN")
 cd "$(dirname "$0")/.."
 given_binary=${EAGLEDB_BIN:-}
@@ -54,6 +60,10 @@ phase_scripts() {
   .ci/lint-scripts.sh
 }
 
+phase_dependencies() {
+  .ci/check-dependencies.sh licenses sources
+}
+
 # Cargo chooses the features of all dependencies by the packages that are named, and by whether any test is built. Each choice
 # compiles everything anew. So all calls here name the whole workspace and a test.
 # shellcheck disable=SC2086 # lists of options
@@ -64,11 +74,12 @@ phase_build() {
     ! is_wanted $phase || targets+=" ${targets_of[$phase]}"
   done
   ! is_wanted unit || targets+=' --tests'
-  # One call keeps all cores busy. The later ones only name the programs.
+  # One call keeps all cores busy. The later ones name the programs, and build `linked`, which `--tests` leaves out.
   compiling build --workspace --locked --keep-going $targets
   for phase in "${!targets_of[@]}"; do
     ! is_wanted "$phase" ||
-      compiling test --workspace --locked --quiet --no-run --message-format json ${targets_of[$phase]} >"$report/$phase.json"
+      compiling test --workspace --locked --quiet --no-run --message-format json-render-diagnostics ${targets_of[$phase]} \
+        >"$report/$phase.json"
   done
 }
 
@@ -107,7 +118,11 @@ phase_loom() {
 }
 
 phase_lints() {
-  CARGO_INCREMENTAL=0 cargo clippy --workspace --all-targets --locked --keep-going -- -D warnings -D deprecated_in_future
+  local targets
+  # The first leaves out a test that plain `cargo test` does not run.
+  for targets in --all-targets --test=linked; do
+    CARGO_INCREMENTAL=0 cargo clippy --workspace $targets --locked --keep-going -- -D warnings -D deprecated_in_future
+  done
 }
 
 phase_documentation() {
@@ -122,7 +137,7 @@ phase_api() {
 
 # run_tests LANES <PROGRAMS
 run_tests() {
-  "$target/debug/runner" "$set" "$1" "$report" "$inputs"
+  "$target/debug/runner" "$set" "$1" "$report" "$inputs" "${repetition[@]}"
 }
 
 # all_inputs [PATHSPEC...]: a digest of the checkout's files and of the settings. Without git it is new each time.
@@ -146,7 +161,8 @@ is_wanted() {
   return 1
 }
 
-# run_phase PHASE: notes the result in the report, and always succeeds.
+# run_phase PHASE: notes the result in the report, and always succeeds. A phase that has run nothing exits with 77, or with 76 if its
+# tests had passed on the same inputs.
 run_phase() {
   local phase=$1 started=$SECONDS result=passed stamp=$report/$1.passed
   if [[ $(cat "$stamp" 2>/dev/null) == "$inputs" ]]; then
@@ -156,7 +172,12 @@ run_phase() {
     # As a condition, the phase would run without `set -e`.
     set +e
     (set -e && "phase_$phase") 2>&1 </dev/null | tee "$report/$phase.log"
-    ((PIPESTATUS[0] == 0)) || result=FAILED
+    case ${PIPESTATUS[0]} in
+      0) ;;
+      76) result=unchanged ;;
+      77) result=skipped ;;
+      *) result=FAILED ;;
+    esac
     set -e
   fi
   # In the other phases, cargo or the runner leaves out the unchanged parts.
@@ -196,7 +217,11 @@ run_beside() {
 # Puts Redis 7.0 on the PATH. Without it, the tests that need it are skipped.
 use_reference() {
   local directory
-  if directory=$(redis-tests/peers.sh --redis-7.0); then PATH=$directory:$PATH; fi
+  if directory=$(redis-tests/peers.sh --redis-7.0); then
+    PATH=$directory:$PATH
+  else
+    echo "Redis 7.0 could not be fetched. The tests that compare with it need its redis-server and redis-cli on the PATH." >&2
+  fi
 }
 
 count() {
@@ -215,11 +240,12 @@ summarise() {
   sort -u "$report/notes" | sed -n 's/^\[skipped\] [^ ]*::[^ ]* \([^:]*\).*/\1/p' | sort | uniq -c |
     sed -E 's|^ *([0-9]+) (.*)|[skipped] \2: \1 (target/tests/notes)|'
   cat "$report/failures"
+  [[ $set != repeat ]] || sed -n 's/^FAILED: //p' "$report/failures" | sort | uniq -c | sed -E 's/^ *([0-9]+) (.*)/\2: failed runs: \1/'
   (($(count unchanged) == 0)) || echo "$(count unchanged) tests had passed on the same inputs, and did not run again."
   [[ ! -s $report/times ]] || echo "$(count passed) passed, $(count failed) failed, $(count skipped) skipped"
   if [[ $set == quick ]]; then
     echo "Left out: $(count long) long tests (tests/cases/long-tests), most of the suites of Redis and Valkey,"
-    echo "loom, format, lints, documentation and the interface check. To run everything: tests/run.sh all"
+    echo "loom, format, lints, documentation, and the checks of interface and dependencies. To run everything: tests/run.sh all"
   fi
 }
 
@@ -231,16 +257,32 @@ clean_up() {
   rm -rf --one-file-system "$TMPDIR"
 }
 
+usage() {
+  sed -n '2,/^set/s/^# \?//p' tests/run.sh
+  exit 2
+}
+
 again=
 [[ ${1:-} != --again ]] || { again=$(date +%s%N) && shift; }
 set=all
-phases=(format scripts build code unit integration redis simulation loom lints documentation api)
+repetition=()
+phases=(format scripts dependencies build code unit integration redis simulation loom lints documentation api)
 case ${1:-quick} in
   quick | changed) set=quick phases=(code unit integration redis simulation) ;;
   all | one) ;;
+  repeat)
+    [[ $# -ge 3 && $2 =~ ^[1-9][0-9]*$ ]] || usage
+    # A later run must not count the passes of a test that has also failed.
+    set=repeat repetition=("$2" "$3") again=$(date +%s%N)
+    shift 3
+    phases=("${@:-integration}")
+    for phase in "${phases[@]}"; do
+      [[ -v targets_of[$phase] ]] || usage
+    done
+    ;;
   *)
     for phase; do
-      is_wanted "$phase" || { sed -n '2,/^set/s/^# \?//p' tests/run.sh && exit 2; }
+      is_wanted "$phase" || usage
     done
     phases=("$@")
     ;;
@@ -262,8 +304,8 @@ fi
 mkdir -p "$report"
 truncate -s 0 "$report"/{phases,counts,times,notes,failures}
 # A change in the sources of a test shows in its program, so it makes only that program run again.
-inputs=$(all_inputs ':!tests/*.rs' ':!tests/cases/long-tests')
-run_wanted format scripts
+inputs=$(all_inputs ':!tests/*.rs' ':!tests/cases/*-tests')
+run_wanted format scripts dependencies
 if is_wanted build redis "${!targets_of[@]}"; then run_phase build; fi
 if ! grep -q 'build *FAILED' "$report/phases"; then
   ! is_wanted unit integration || use_reference
@@ -278,4 +320,8 @@ if ! grep -q 'build *FAILED' "$report/phases"; then
   fi
 fi
 summarise
+if [[ $set == repeat && ! -s $report/times ]]; then
+  echo "No test has run that matches '${repetition[1]}'."
+  exit 1
+fi
 ! grep -q FAILED "$report/phases"

@@ -5,16 +5,20 @@
 //!
 //! ```text
 //! runner quick|all LANES REPORT INPUTS <MESSAGES
+//! runner repeat LANES REPORT INPUTS TIMES PATTERN <MESSAGES
 //!   LANES     the number of tests that run at the same time
 //!   REPORT    the directory whose files `counts`, `times`, `notes` and `failures` get the results
 //!   INPUTS    a digest of all that the tests depend on, apart from their own programs
 //!   MESSAGES  the output of `cargo test --no-run --message-format json`
+//!   TIMES     how often each test runs. Earlier passes do not count, and a timeout is final
+//!   PATTERN   a regular expression for a part of the tests' names
 //! ```
 #![forbid(unsafe_code)]
 
 mod long;
 mod outcome;
 mod program;
+mod repeatable;
 
 use std::cmp::Reverse;
 use std::fs::OpenOptions;
@@ -26,10 +30,27 @@ use std::sync::Mutex;
 use long::LongTests;
 use outcome::Verdict;
 use program::Program;
+use regex::Regex;
+use repeatable::Repeatable;
 
+/// The exit code if no test has passed or failed, but some had passed on the same inputs.
+const UNCHANGED: u8 = 76;
+/// The exit code if no test has passed or failed, now or earlier.
+const SKIPPED: u8 = 77;
+
+/// The tests that a run takes.
+enum Set {
+    Quick,
+    All,
+    Repeat { times: usize, pattern: Regex },
+}
+
+#[derive(Clone, Copy)]
 struct Test<'a> {
     program: &'a Program,
     name: &'a str,
+    /// Whether it runs once more after a timeout.
+    is_repeatable: bool,
 }
 
 /// The results of a run, which several runners add to.
@@ -37,56 +58,88 @@ struct Report(PathBuf);
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [set, lanes, report, inputs] = &arguments[..] else {
-        panic!("usage: runner quick|all LANES REPORT INPUTS <MESSAGES");
+    let [set, lanes, report, inputs, rest @ ..] = &arguments[..] else {
+        panic!("usage: runner quick|all|repeat LANES REPORT INPUTS [TIMES PATTERN] <MESSAGES");
     };
+    let set = Set::parse(set, rest);
     let lanes = lanes.parse().expect("a number of lanes above 0");
     let report = Report(report.into());
     let messages = std::io::read_to_string(std::io::stdin()).expect("cargo prints UTF-8");
     let programs = Program::all_in(&messages, inputs);
     assert!(!programs.is_empty(), "cargo has built no test program");
 
-    let long = LongTests::read();
-    let mut has_failed = false;
+    let (long, repeatable) = (LongTests::read(), Repeatable::read());
+    let (mut has_failed, mut has_unchanged) = (false, false);
     let mut tests = Vec::new();
     for program in &programs {
-        for fault in long.faults(&program.name, &program.tests) {
-            report.add("failures", &format!("FAILED: {}: {fault}", long::PATH));
-            has_failed = true;
+        for (list, faults) in [
+            (long::PATH, long.faults(&program.name, &program.tests)),
+            (
+                repeatable::PATH,
+                repeatable.faults(&program.name, &program.tests),
+            ),
+        ] {
+            for fault in faults {
+                report.add("failures", &format!("FAILED: {list}: {fault}"));
+                has_failed = true;
+            }
         }
         for name in &program.tests {
-            if program.has_passed(name) {
-                report.add("counts", "unchanged");
-            } else if set == "quick" && !long.is_quick(&program.name, name) {
-                report.add("counts", "long");
-            } else {
-                tests.push(Test { program, name });
+            let test = |is_repeatable| Test {
+                program,
+                name,
+                is_repeatable,
+            };
+            match &set {
+                Set::Repeat { pattern, .. } if pattern.is_match(name) => tests.push(test(false)),
+                Set::Repeat { .. } => {}
+                _ if program.has_passed(name) => {
+                    report.add("counts", "unchanged");
+                    has_unchanged = true;
+                }
+                Set::Quick if !long.is_quick(&program.name, name) => report.add("counts", "long"),
+                _ => tests.push(test(repeatable.contains(&program.name, name))),
             }
         }
     }
     tests.sort_by_key(|test| Reverse(long.seconds(&test.program.name, test.name)));
+    if let Set::Repeat { times, .. } = set {
+        tests = tests.repeat(times);
+    }
 
-    let verdicts = in_lanes(lanes, &tests, |test| test.run(&report, true));
-    has_failed |= verdicts
-        .iter()
-        .any(|(_, verdict)| *verdict == Verdict::Failed);
-    for (test, _) in verdicts
-        .iter()
-        .filter(|(_, verdict)| *verdict == Verdict::TimedOut)
-    {
-        if has_failed {
-            report.add(
-                "notes",
-                &format!("[timed out, and not repeated] {}", test.name),
-            );
-            report.add("counts", "failed");
-        } else if test.run(&report, false) == Verdict::Failed {
-            has_failed = true;
-        } else {
-            report.add("notes", &format!("[passed only by itself] {}", test.name));
+    let mut verdicts = in_lanes(lanes, &tests, |test| test.run(&report, test.is_repeatable));
+    has_failed |= has_any(&verdicts, Verdict::Failed);
+    for (test, verdict) in &mut verdicts {
+        if *verdict == Verdict::TimedOut {
+            *verdict = test.run_after_timeout(&report, has_failed);
+            has_failed |= *verdict == Verdict::Failed;
         }
     }
-    ExitCode::from(u8::from(has_failed))
+    if has_failed {
+        ExitCode::FAILURE
+    } else if has_any(&verdicts, Verdict::Passed) {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::from(if has_unchanged { UNCHANGED } else { SKIPPED })
+    }
+}
+
+fn has_any(verdicts: &[(&Test<'_>, Verdict)], wanted: Verdict) -> bool {
+    verdicts.iter().any(|(_, verdict)| *verdict == wanted)
+}
+
+impl Set {
+    fn parse(name: &str, arguments: &[String]) -> Set {
+        match (name, arguments) {
+            ("quick", []) => Set::Quick,
+            ("all", []) => Set::All,
+            ("repeat", [times, pattern]) => Set::Repeat {
+                times: times.parse().expect("a number of runs"),
+                pattern: Regex::new(pattern).expect("a regular expression"),
+            },
+            _ => panic!("no set of tests: {name} {arguments:?}"),
+        }
+    }
 }
 
 /// Starts the tests in their order, `lanes` at a time.
@@ -110,6 +163,23 @@ fn in_lanes<'a>(
 }
 
 impl Test<'_> {
+    /// Runs the test once more, unless the run has failed anyway.
+    fn run_after_timeout(&self, report: &Report, has_run_failed: bool) -> Verdict {
+        if has_run_failed {
+            report.add(
+                "notes",
+                &format!("[timed out, and not repeated] {}", self.name),
+            );
+            report.add("counts", "failed");
+            return Verdict::Failed;
+        }
+        let verdict = self.run(report, false);
+        if verdict != Verdict::Failed {
+            report.add("notes", &format!("[passed only by itself] {}", self.name));
+        }
+        verdict
+    }
+
     /// Runs the test once, and reports the result.
     fn run(&self, report: &Report, may_repeat: bool) -> Verdict {
         let run = self.program.run(self.name);

@@ -1,33 +1,10 @@
-//! Reads the output of one test: whether it has passed, why it has failed, and whether it may run once more.
+//! Reads the output of one test: whether it has passed, and why it has failed.
 //!
-//! A test may run again only if each of its panics was a [timeout], and none of its servers has crashed.
+//! A test has timed out only if each of its panics was a [timeout], and none of its servers has crashed.
 
 use std::process::ExitStatus;
 
 use eagledb_tests::{crash, peers, skip, timeout};
-
-/// Modules of tests that look for races, or for a cluster that does not recover. A hang is the fault that they look for, so they
-/// never run again.
-const NEVER_REPEATED: [&str; 18] = [
-    "failures",
-    "forming",
-    "hot_slot",
-    "kill9",
-    "kill9_commands",
-    "linearizable",
-    "lossless",
-    "lossless_service",
-    "lost_data",
-    "moves_amid_kills",
-    "one_order",
-    "one_order_cluster",
-    "order",
-    "order_cluster",
-    "released_cluster",
-    "script_threads",
-    "search_amid_changes",
-    "shutdown_races",
-];
 
 /// The exit code of a test program in which a test has panicked.
 const PANICKED: i32 = 101;
@@ -56,7 +33,7 @@ pub enum Verdict {
     Skipped,
     /// Replies differ from those of a patch release that no dialect imitates.
     OtherPatch,
-    /// The test has failed, but may run once more.
+    /// The test has failed only by timeouts.
     TimedOut,
     Failed,
 }
@@ -113,7 +90,7 @@ impl<'a> Outcome<'a> {
                 .map_or(Verdict::Passed, |_| Verdict::Skipped)
         } else if self.has_failed_only_by(skip::ENDED) {
             Verdict::Skipped
-        } else if self.has_failed_only_by(timeout::MARK) && !NEVER_REPEATED.contains(&module) {
+        } else if self.has_failed_only_by(timeout::MARK) {
             Verdict::TimedOut
         } else if self.compares_with_other_patch(module) {
             Verdict::OtherPatch
@@ -238,18 +215,16 @@ mod tests {
         Outcome::read(name, output, ExitStatus::from_raw(PANICKED << 8))
     }
 
-    fn is_repeated(name: &str, output: &str) -> bool {
-        failed(name, output).verdict() == Verdict::TimedOut
+    fn has_timed_out(output: &str) -> bool {
+        failed("a::b", output).verdict() == Verdict::TimedOut
     }
 
     #[test]
-    fn only_a_timeout_is_repeated() {
+    fn a_timeout_beside_another_failure_is_no_timeout() {
         let waited = panic(WAITED);
-        assert!(is_repeated("a::b", &waited));
+        assert!(has_timed_out(&waited));
         let echoed = waited.clone() + &panic("a scoped thread panicked");
-        assert!(is_repeated("a::b", &echoed));
-        assert!(!is_repeated("hot_slot::b", &waited));
-        assert!(!is_repeated("lossless::b", &waited));
+        assert!(has_timed_out(&echoed));
         for output in [
             panic(WRONG),
             waited.clone() + &panic(WRONG),
@@ -259,7 +234,7 @@ mod tests {
             panic("a scoped thread panicked"),
             format!("Error: {WAITED}"),
         ] {
-            assert!(!is_repeated("a::b", &output), "{output}");
+            assert!(!has_timed_out(&output), "{output}");
         }
     }
 
