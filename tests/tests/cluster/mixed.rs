@@ -1,8 +1,7 @@
 //! EagleDB and redis-server 7.0.15 nodes in one cluster work together like nodes of the same kind.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use eagledb_tests::cluster::NODE_TIMEOUT_MS;
 use eagledb_tests::{Cluster, Kind, Launch, wait_until};
 
 const REDIS: usize = 0;
@@ -10,9 +9,6 @@ const EAGLEDB: usize = 2;
 
 /// The timeout of waits, long enough for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// On a busy machine, a node may get no CPU time for a second and report a failure late. A real fault would be there
-/// in every attempt.
-const ATTEMPTS_MAX: usize = 3;
 
 /// Masters 0 and 1 are Redis, 2 and 3 EagleDB.
 fn mixed() -> Cluster {
@@ -45,29 +41,19 @@ fn a_killed_eagledb_master_is_agreed_to_have_failed_and_comes_back() {
     failure_is_agreed_and_undone(EAGLEDB);
 }
 
+/// `tests/bench/delays.py` measures how long the agreement takes.
 fn failure_is_agreed_and_undone(victim: usize) {
     let mut cluster = mixed();
     let id = cluster.id(victim);
-    // A node that has just replied is asked again after half the timeout, and then has the whole timeout to reply.
-    let limit = Duration::from_millis((NODE_TIMEOUT_MS * 3 / 2).into()) + Duration::from_secs(2);
-    for attempt in 1..=ATTEMPTS_MAX {
-        cluster.nodes[victim].kill9();
-        let killed = Instant::now();
-        for observer in (0..cluster.nodes.len()).filter(|&index| index != victim) {
-            wait_until("FAIL to be agreed", PATIENCE, || {
-                cluster.flags(observer, &id) == "master,fail"
-            });
-        }
-        let took = killed.elapsed();
-        println!("FAIL agreed by all after {took:?}");
-        cluster.nodes[victim].start();
-        cluster.wait_agreed();
-        cluster.check();
-        if took <= limit {
-            break;
-        }
-        assert!(attempt < ATTEMPTS_MAX, "{took:?}, and each time too long");
+    cluster.nodes[victim].kill9();
+    for observer in (0..cluster.nodes.len()).filter(|&index| index != victim) {
+        wait_until("FAIL to be agreed", PATIENCE, || {
+            cluster.flags(observer, &id) == "master,fail"
+        });
     }
+    cluster.nodes[victim].start();
+    cluster.wait_agreed();
+    cluster.check();
 }
 
 /// The only other masters are EagleDB nodes, so the replica needs both of their votes.

@@ -72,7 +72,7 @@ fn run(has_replicas: bool) {
             .collect(),
         cluster,
         has_replicas,
-        rng: StdRng::seed_from_u64(number_from_env("EAGLEDB_MOVE_SEED").unwrap_or(1)),
+        rng: StdRng::seed_from_u64(seed()),
         kept: Vec::new(),
         deleted: Vec::new(),
         counts: BTreeMap::new(),
@@ -350,10 +350,14 @@ fn blocks() -> Vec<(u16, u16)> {
     thirds.into_iter().flat_map(blocks_of).collect()
 }
 
+fn seed() -> u64 {
+    number_from_env("EAGLEDB_MOVE_SEED").unwrap_or(1)
+}
+
 /// Writes new keys until `stop` is set. Each write goes to a random node first, so a node that wrongly serves a slot gets some.
 fn write(prefix: &str, ports: &[u16], confirms: bool, stop: &AtomicBool) -> Written {
     let (mut written, mut clients) = (Written::default(), HashMap::<u16, Client>::new());
-    let mut rng = rand::rng();
+    let mut rng = StdRng::seed_from_u64(seed() ^ u64::from(key_slot(prefix.as_bytes())));
     for number in (0..).take_while(|_| !stop.load(Relaxed)) {
         let key = format!("{prefix}:{number}");
         let mut port = *ports.choose(&mut rng).expect("there are nodes");

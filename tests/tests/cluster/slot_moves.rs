@@ -1,13 +1,8 @@
 //! Slots and keys of all types move between EagleDB and redis-server 7.0.15 in both directions. The values must stay
-//! the same, and a key with very many elements must not delay other clients of an EagleDB node.
+//! the same. `tests/bench/delays.py` measures how long other clients wait meanwhile.
 //!
-//! `EAGLEDB_MOVE_ELEMENTS` sets the size of the large keys; the promise is about a million elements. Only with this
-//! variable are the delays of other clients checked. Time in which a thread could have run but had no core is
-//! subtracted.
+//! `EAGLEDB_MOVE_ELEMENTS` sets the size of the large keys.
 
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use eagledb_tests::differential::{Compare, same};
@@ -19,20 +14,10 @@ const CHUNK: usize = 1000;
 const TIMEOUT_MS: &str = "600000";
 /// How long debug builds may need for a million elements.
 const PATIENCE: Duration = Duration::from_secs(600);
-/// How long other clients may wait.
-const STALL_MAX: Duration = Duration::from_millis(50);
-/// A delay may also be caused by the disk or by another virtual machine. One caused by the server would be there in
-/// every attempt.
-const ATTEMPTS_MAX: usize = 3;
 
-/// The number of elements in a large key, if the environment sets it.
-fn asked_for() -> Option<usize> {
-    let text = std::env::var("EAGLEDB_MOVE_ELEMENTS").ok()?;
-    Some(text.parse().expect("a number"))
-}
-
+/// The number of elements in a large key.
 fn elements() -> usize {
-    asked_for().unwrap_or(40_000)
+    std::env::var("EAGLEDB_MOVE_ELEMENTS").map_or(40_000, |text| text.parse().expect("a number"))
 }
 
 /// The types of large keys; `add` adds elements to each.
@@ -110,60 +95,6 @@ fn digest(client: &mut Client, key: &str) -> Reply {
     client.receive_within(PATIENCE).expect("an answer")
 }
 
-/// How long the threads of these `schedstat` files have been ready to run without getting a core.
-fn starved(stats: &[PathBuf]) -> Duration {
-    let nanos = |path: &PathBuf| -> Option<u64> {
-        let text = std::fs::read_to_string(path).ok()?;
-        text.split(' ').nth(1)?.parse().ok()
-    };
-    Duration::from_nanos(stats.iter().filter_map(nanos).sum())
-}
-
-/// The `schedstat` files of the calling thread and of a server's worker.
-fn both_ends(server: &Server) -> Vec<PathBuf> {
-    let tasks = format!("/proc/{}/task", server.pid().as_raw_nonzero());
-    let tasks = std::fs::read_dir(tasks).expect("the server runs");
-    let is_worker = |task: &PathBuf| {
-        std::fs::read_to_string(task.join("comm")).is_ok_and(|name| name.starts_with("worker"))
-    };
-    let workers = tasks
-        .map(|task| task.unwrap().path())
-        .filter(is_worker)
-        .map(|task| task.join("schedstat"));
-    workers
-        .chain(["/proc/thread-self/schedstat".into()])
-        .collect()
-}
-
-/// The longest times of a PING and of a GET in another slot, sent on two other connections while `work` ran.
-fn longest_waits<T>(server: &Server, work: impl FnOnce() -> T) -> ([Duration; 2], T) {
-    server.client().call(&["SET", "other", "x"]).ok();
-    let stop = AtomicBool::new(false);
-    thread::scope(|scope| {
-        let commands: [&[&str]; 2] = [&["PING"], &["GET", "other"]];
-        let probes = commands.map(|command| {
-            let (stop, mut client) = (&stop, server.client());
-            scope.spawn(move || {
-                let (mut longest, ends) = (Duration::ZERO, both_ends(server));
-                while !stop.load(Ordering::Relaxed) {
-                    let (starved_before, sent) = (starved(&ends), Instant::now());
-                    assert_eq!(client.call(command).error(), None);
-                    let took = sent.elapsed();
-                    longest = longest.max(took.saturating_sub(starved(&ends) - starved_before));
-                    thread::sleep(Duration::from_micros(500));
-                }
-                longest
-            })
-        });
-        let result = work();
-        stop.store(true, Ordering::Relaxed);
-        (
-            probes.map(|probe| probe.join().expect("a probe ends")),
-            result,
-        )
-    })
-}
-
 fn migrate(from: &mut Client, to: &Server, key: &str) {
     let port = to.port().to_string();
     // With debug builds, this may take longer than a client normally waits.
@@ -174,47 +105,26 @@ fn migrate(from: &mut Client, to: &Server, key: &str) {
     reply.ok();
 }
 
-/// A large key moves from EagleDB to Redis and back, and from one EagleDB to another. Other clients must not wait for
-/// it.
+/// A large key moves from EagleDB to Redis and back, and from one EagleDB to another.
 #[test]
-fn a_large_key_moves_without_stalling_others() {
-    let count = elements();
-    // With one worker, all connections share the thread that moves the key.
+fn a_large_key_moves_unchanged() {
     let start = || Launch::eagledb().option("worker-threads", "1").start();
     let (ours, other, theirs) = (start(), start(), Launch::redis().start());
-    let mut client = ours.client();
-    let mut report = Vec::new();
     for kind in TYPES.into_iter().chain(["string"]) {
-        fill(&mut client, kind, "large", count);
-        let before = digest(&mut client, "large");
-        for attempt in 1..=ATTEMPTS_MAX {
-            let (source, ()) = longest_waits(&ours, || migrate(&mut client, &theirs, "large"));
-            assert_eq!(client.call(&["EXISTS", "large"]).int(), 0);
-            let mut there = theirs.client();
-            assert_eq!(
-                digest(&mut there, "large"),
-                before,
-                "{kind} at redis-server"
-            );
-            let (target, ()) = longest_waits(&ours, || migrate(&mut there, &ours, "large"));
-            assert_eq!(digest(&mut client, "large"), before, "{kind} back again");
-            let (between, ()) = longest_waits(&other, || migrate(&mut client, &other, "large"));
-            let mut there = other.client();
-            assert_eq!(digest(&mut there, "large"), before, "{kind} at another");
-            migrate(&mut there, &ours, "large");
-            let line = format!(
-                "{kind} of {count}: worst PING and GET as source {source:.1?}, as target {target:.1?}, from one \
-                 EagleDB to another {between:.1?}"
-            );
-            println!("{line}");
-            report.push(line);
-            let waits = [source, target, between];
-            if asked_for().is_none() || waits.iter().flatten().all(|wait| *wait <= STALL_MAX) {
-                break;
-            }
-            assert!(attempt < ATTEMPTS_MAX, "{}", report.join("\n"));
+        let mut holder = ours.client();
+        fill(&mut holder, kind, "large", elements());
+        let before = digest(&mut holder, "large");
+        for (target, place) in [
+            (&theirs, "at redis-server"),
+            (&ours, "back again"),
+            (&other, "at another"),
+        ] {
+            migrate(&mut holder, target, "large");
+            assert_eq!(holder.call(&["EXISTS", "large"]).int(), 0);
+            holder = target.client();
+            assert_eq!(digest(&mut holder, "large"), before, "{kind} {place}");
         }
-        client.call(&["DEL", "large"]);
+        holder.call(&["DEL", "large"]);
     }
 }
 

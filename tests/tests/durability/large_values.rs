@@ -3,6 +3,8 @@
 
 use eagledb_tests::replicas::{LONG, digest, follow};
 use eagledb_tests::{Client, Launch, Peer, Server, wait_until};
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 use rustix::process::Pid;
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -330,7 +332,8 @@ fn other_servers_read_and_write_large_values() {
     consume(&server);
     let mut client = server.client();
     // Strings that compress not at all, and only in their first part.
-    let noise: Vec<u8> = (0..20_000).map(|_| rand::random()).collect();
+    let mut rng = SmallRng::seed_from_u64(1);
+    let noise: Vec<u8> = (0..20_000).map(|_| rng.random()).collect();
     // Compression does not look that far back.
     let noise = noise.repeat(110);
     client.call(&[&b"SET"[..], b"noise", &noise]).ok();

@@ -285,8 +285,9 @@ fn assert_summed(steps: &[Step]) {
 #[test]
 fn what_was_confirmed_outlives_every_power_cut() {
     let mut needed = BTreeMap::new();
-    for _ in 0..ROUNDS_MAX {
-        cut_everywhere(&mut needed);
+    let first_seed = eagledb_tests::number_from_env("EAGLEDB_SEED").unwrap_or(1);
+    for seed in (first_seed..).take(ROUNDS_MAX) {
+        cut_everywhere(seed, &mut needed);
         if needed.values().all(|is_needed| *is_needed) {
             return;
         }
@@ -295,8 +296,7 @@ fn what_was_confirmed_outlives_every_power_cut() {
 }
 
 /// Also leaves out each sync in turn, and records for which ones that loses data.
-fn cut_everywhere(needed: &mut BTreeMap<String, bool>) {
-    let seed = rand::random();
+fn cut_everywhere(seed: u64, needed: &mut BTreeMap<String, bool>) {
     for fsync in [Fsync::Always, Fsync::EverySecond] {
         let steps = record(fsync);
         assert_summed(&steps);
