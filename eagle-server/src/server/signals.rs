@@ -60,13 +60,7 @@ pub async fn obey(node: Arc<Node>) {
             if !owner.shutdown.stands(scheduled) {
                 return;
             }
-            let ended =
-                tokio::task::spawn_blocking(move || ending::shut_down(&owner, scheduled, request));
-            if !matches!(ended.await, Ok(true)) {
-                tracing::warn!(
-                    "Errors trying to shut down the server. Check the logs for more information."
-                );
-            }
+            tokio::task::spawn_blocking(move || ending::shut_down(&owner, scheduled, request));
         });
     }
 }

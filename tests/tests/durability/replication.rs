@@ -364,6 +364,29 @@ fn a_server_does_not_end_before_its_replicas_have_everything() {
     assert!(primary.log().contains("1 of 1 replicas are in sync"));
 }
 
+/// Without a pool, the next start would find neither the data nor a whole append-only file.
+#[test]
+fn a_shutdown_fails_if_the_first_rewrite_begins_while_it_waits_for_a_replica() {
+    let launch = primary().option("pool-path", "");
+    let primary = launch.option("shutdown-timeout", "300").start();
+    let (mut stream, _) = raw_replica(&primary, "PSYNC ? -1\r\n");
+    let (mut client, mut ending) = (primary.client(), primary.client());
+    client.call(&["SET", "a", "1"]).ok();
+    ending.send(&["SHUTDOWN"]).unwrap();
+    ending.flush().unwrap();
+    wait_until("the replica to be waited for", LONG, || {
+        primary.log().contains("Waiting for replicas")
+    });
+    for (name, value) in [("rdb-key-save-delay", "300000000"), ("appendonly", "yes")] {
+        client.call(&["CONFIG", "SET", name, value]).ok();
+    }
+    stream.write_all(b"REPLCONF ACK 1000000000\r\n").unwrap();
+    let refused = ending.receive().unwrap().expect_error();
+    assert_eq!(refused, "ERR Errors trying to SHUTDOWN. Check logs.");
+    assert!(primary.log().contains("Writing initial AOF, can't exit"));
+    client.call(&["SET", "b", "2"]).ok();
+}
+
 #[test]
 fn a_replica_is_kept_from_the_data() {
     let primary = primary().start();

@@ -64,6 +64,16 @@ fn must_replace_pool(node: &Node, request: ShutdownRequest) -> bool {
 /// server goes on: the data are not safe and the end is not forced, or the shutdown was cancelled. It blocks and needs a
 /// thread of its own, as the client that asked may be gone before the end.
 pub fn shut_down(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bool {
+    let ends = try_to_end(node, scheduled, request);
+    if !ends {
+        tracing::warn!(
+            "Errors trying to shut down the server. Check the logs for more information."
+        );
+    }
+    ends
+}
+
+fn try_to_end(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bool {
     let shutdown = &node.shutdown;
     tracing::warn!("User requested shutdown...");
     if is_refused(node, request) && shutdown.give_up(scheduled) {
@@ -88,6 +98,10 @@ pub fn shut_down(node: &Node, scheduled: Scheduled, request: ShutdownRequest) ->
     }
     if shutdown.stands(scheduled) {
         replication::tell_lagging(node);
+        // `appendonly` may have been turned on during the wait.
+        if waits && append_log::keeps_from_ending(node, request) {
+            shutdown.give_up(scheduled);
+        }
     }
     if saves {
         shutdown.save(scheduled, || {
