@@ -6,10 +6,7 @@ use eagle_core::text::integer;
 use eagle_core::text::long_double::LongDouble;
 
 /// The history of the first blocking pops.
-pub(crate) const TIMEOUT_HISTORY: &[(&str, &str)] = &[(
-    "6.0.0",
-    "`timeout` is interpreted as a double instead of an integer.",
-)];
+pub(crate) const TIMEOUT_HISTORY: &[(&str, &str)] = &[("6.0.0", "`timeout` may have a fraction.")];
 
 const NOT_FLOAT: CommandError = CommandError::new("ERR timeout is not a float or out of range");
 const NOT_INTEGER: CommandError =
