@@ -7,6 +7,9 @@ compile_error!(
     "eagle-core unwinds to retry a command, so it must be built with panic = \"unwind\""
 );
 
+#[cfg(not(target_os = "linux"))]
+compile_error!("EagleDB needs Linux. On another system, build and run it in a container");
+
 pub mod bits;
 #[cfg(not(loom))]
 pub mod pmem;
