@@ -56,11 +56,11 @@ const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong k
 pub(super) const KNOWN: &[Known] = &[
     // Texts and lists that describe the server.
     Known {
-        name: "HELP has the lines of 7.0, and those of what was added here",
+        name: "HELP has the syntax lines of 7.0, and those of what was added here",
         references: LATER,
         requests: &["* help"],
         ours: &[
-            "[+* <subcommand> [<arg> [value] [opt] ...]. Subcommands are:, *+    Print this help.]",
+            "[+* <subcommand> [<arg> [value] [opt] ...]. Subcommands are:, *+    List these subcommands.]",
         ],
         theirs: &[
             "[+* <subcommand> [<arg> [value] [opt] ...]. Subcommands are:, *+    Print this help.]",
@@ -557,6 +557,30 @@ pub(super) const KNOWN: &[Known] = &[
         effect: Effect::StateSeldom,
         example: "3> BZPOPMIN a b 0 ; SET a v ; ZADD b 1 m",
         ..REPLY
+    },
+    Known {
+        name: "a stored result that replaces a value of another type serves blocked clients",
+        references: ALL,
+        part: Part::Served,
+        requests: BLOCKING,
+        ours: &["*"],
+        theirs: &["+waits"],
+        condition: |case| {
+            let stores = [
+                "store",
+                "storedist",
+                "zunionstore",
+                "zinterstore",
+                "zdiffstore",
+                "zrangestore",
+                "geosearchstore",
+            ];
+            case.recent
+                .iter()
+                .any(|step| stores.iter().any(|word| step.has(word)))
+        },
+        effect: Effect::StateSeldom,
+        example: "3> BLPOP a 0 ; SET a v ; RPUSH b 1 ; SORT b STORE a",
     },
     Known {
         name: "SWAPDB makes keys ready in each server's own order",

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use eagledb_tests::extremes::run;
 use eagledb_tests::server::check_pool;
 use eagledb_tests::{Client, Launch, Server, wait_for};
 
@@ -232,65 +233,30 @@ fn whatever_makes_a_list_wakes_its_clients() {
     assert_eq!(receive(&mut client), "k v");
 }
 
-/// As in 7.0.15: a list that replaces a value of another type, or elements added to it later, wake no client.
+/// Redis and Valkey leave the client blocked on a key that has elements.
 #[test]
-fn a_list_in_the_place_of_another_value_wakes_nobody() {
+fn a_value_that_replaces_one_of_another_type_wakes_its_clients() {
     let server = server();
-    let mut own = server.client();
-    let mut client = server.client();
-    let endings: [&[&[&str]]; 4] = [
-        &[&["DEL", "k"], &["RPUSH", "k", "v"]],
-        &[&["RENAME", "x", "k"]],
-        &[&["COPY", "x", "k", "REPLACE"]],
-        &[
-            &["MULTI"],
-            &["DEL", "k"],
-            &["SORT", "x", "ALPHA", "STORE", "k"],
-            &["EXEC"],
-        ],
-    ];
-    for ending in endings {
-        own.call(&["RPUSH", "x", "v"]);
-        send(&mut client, &["BLPOP", "k", "0"]);
+    let (mut own, mut client) = (server.client(), server.client());
+    run(&mut own, "RPUSH list v; ZADD zset 1 v");
+    for (wait, replace, answer) in [
+        ("BLPOP", "SORT list ALPHA STORE k", "k v"),
+        ("BLPOP", "COPY list k REPLACE", "k v"),
+        (
+            "BLPOP",
+            "MULTI; DEL k; SADD k m; SORT list ALPHA STORE k; EXEC",
+            "k v",
+        ),
+        ("BZPOPMIN", "ZUNIONSTORE k 1 zset", "k v 1"),
+        ("BZPOPMIN", "ZRANGESTORE k zset 0 -1", "k v 1"),
+        ("BLPOP", "RENAME list k", "k v"),
+    ] {
+        send(&mut client, &[wait, "k", "0"]);
         wait_blocked(&mut own, 1);
-        own.call(&["SET", "k", "text"]);
-        own.call(&["SORT", "x", "ALPHA", "BY", "nosort", "STORE", "k"]);
-        own.call(&["LPUSH", "k", "not this"]);
-        own.call(&["PING"]);
-        wait_blocked(&mut own, 1);
-        for command in ending {
-            own.call(command);
-        }
-        assert_eq!(receive(&mut client), "k v", "{ending:?}");
-        own.call(&["FLUSHALL"]);
+        let left = run(&mut own, &format!("SET k text; {replace}; EXISTS k"));
+        assert_eq!(left.int(), 0, "{replace}");
+        assert_eq!(receive(&mut client), answer, "{replace}");
     }
-}
-
-/// As in 7.0.15: at the end of a transaction, a key is checked if it was created with a type that any client is
-/// blocked on, even on another key.
-#[test]
-fn a_key_of_a_type_that_nobody_waits_for_wakes_nobody_even_if_it_becomes_a_list() {
-    let server = server();
-    let mut own = server.client();
-    let (mut client, mut other) = (server.client(), server.client());
-    own.call(&["RPUSH", "x", "v"]);
-    send(&mut client, &["BLPOP", "k", "0"]);
-    wait_blocked(&mut own, 1);
-    let make = |own: &mut Client| {
-        own.call(&["MULTI"]).ok();
-        own.call(&["ZINCRBY", "k", "1", "m"]);
-        own.call(&["SORT", "x", "ALPHA", "STORE", "k"]);
-        let replies = own.call(&["EXEC"]);
-        assert_eq!(replies.items().len(), 2);
-    };
-    make(&mut own);
-    own.call(&["PING"]);
-    wait_blocked(&mut own, 1);
-    assert_eq!(own.call(&["DEL", "k"]).int(), 1);
-    send(&mut other, &["BZPOPMIN", "elsewhere", "0"]);
-    wait_blocked(&mut own, 2);
-    make(&mut own);
-    assert_eq!(receive(&mut client), "k v");
 }
 
 /// A short value, and one that is decoded on another thread.
@@ -319,13 +285,8 @@ fn what_takes_the_place_of_a_stream_wakes_those_who_wait_for_the_stream() {
     let server = server();
     let mut own = server.client();
     let (mut popper, mut reader) = (server.client(), server.client());
-    own.call(&["ZADD", "x", "1", "v"]);
     send(&mut popper, &["BZPOPMIN", "k", "0"]);
     wait_blocked(&mut own, 1);
-    own.call(&["XGROUP", "CREATE", "k", "g", "0", "MKSTREAM"]);
-    own.call(&["ZRANGESTORE", "k", "x", "0", "-1"]);
-    wait_blocked(&mut own, 1);
-    own.call(&["DEL", "k"]);
     own.call(&["XGROUP", "CREATE", "k", "g", "0", "MKSTREAM"]);
     send(
         &mut reader,

@@ -162,6 +162,8 @@ impl<'a> Change<'_, 'a> {
                 if expired {
                     self.note_expired(place.db, place.key);
                     self.note_created(place.db, place.key);
+                }
+                if expired || here.blob.code() != draft.code {
                     self.note_readied(place.db, place.key, draft.code);
                 }
                 self.note_lost(place, &here.blob);

@@ -21,8 +21,8 @@ impl View<'_> {
     }
 
     /// The keys that blocked clients ([`Keyspace::awaited`](crate::store::Keyspace::awaited)) should look at: new
-    /// keys, and streams with a new entry. As in Redis, replacing a value does not count, even by one of another
-    /// type, nor does adding to a collection. FLUSHDB and SWAPDB record nothing: the caller knows. Values of
+    /// keys, values that replace one of another type, and streams with a new entry. Adding to another
+    /// collection does not count. FLUSHDB and SWAPDB record nothing: the caller knows. Values of
     /// extended types are left out, as no client blocks on them.
     #[inline]
     pub fn readied(&self) -> &[Readied] {
