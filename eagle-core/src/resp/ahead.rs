@@ -138,6 +138,18 @@ impl Ahead {
         })
     }
 
+    /// The words of each request found. `buf` must be the buffer they were found in.
+    #[doc(hidden)]
+    #[inline]
+    pub fn all<'a>(&'a self, mut buf: &'a [u8]) -> impl Iterator<Item = Argv<'a>> {
+        let mut first = 0;
+        self.requests.iter().map(move |request| {
+            let argv = Argv::new(buf, &self.words[first..request.words_end]);
+            (buf, first) = (&buf[request.bytes..], request.words_end);
+            argv
+        })
+    }
+
     /// Forgets all but the first `count` requests. The next search will find them again.
     pub fn keep(&mut self, count: usize) {
         self.requests.truncate(count);

@@ -19,6 +19,7 @@ pub struct Argv<'a> {
 }
 
 impl<'a> Argv<'a> {
+    #[inline]
     pub(super) fn new(bytes: &'a [u8], spans: &'a [Span]) -> Self {
         Self { bytes, spans }
     }
@@ -34,6 +35,7 @@ impl<'a> Argv<'a> {
     }
 
     /// The argument at `index`, counted from the command's name at 0.
+    #[inline]
     pub fn arg(&self, index: usize) -> Option<&'a [u8]> {
         self.spans
             .get(index)

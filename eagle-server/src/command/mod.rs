@@ -28,8 +28,7 @@ mod service;
 mod source;
 
 pub use gate::released::{counted, run_queued};
-pub(crate) use gate::run_with;
-pub(crate) use gate::take_usage;
+pub(crate) use gate::{KeyPlaces, run_with, take_usage};
 pub use gate::{changes_keys, follow_slot_stats, named_at, only_reads, run};
 pub use notify::deliver::{deliver_published, follow_slots, publish_event, publish_expired};
 pub(crate) use notify::lost_slots::ServedSlots;

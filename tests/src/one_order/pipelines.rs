@@ -11,7 +11,7 @@ const PACKETS: usize = 16;
 fn packet(number: usize, value: &str) -> (Vec<String>, Vec<Reply>) {
     let text = |text: &str| Reply::Bulk(text.as_bytes().to_vec());
     let ok = || Reply::Simple(b"OK".to_vec());
-    let (lines, replies) = match number % 3 {
+    let (lines, replies) = match number % 4 {
         0 => (
             vec!["SET {foo}k VALUE", "GET {foo}k", "DEL {foo}k"],
             vec![ok(), text(value), Reply::Int(1)],
@@ -28,6 +28,23 @@ fn packet(number: usize, value: &str) -> (Vec<String>, Vec<Reply>) {
                 Reply::Array(vec![text(value)]),
                 Reply::Int(1),
                 text(value),
+            ],
+        ),
+        // The keys of these commands do not follow their names.
+        2 => (
+            vec![
+                "SET {foo}k VALUE",
+                "OBJECT REFCOUNT {foo}k",
+                "XREAD COUNT 1 STREAMS {foo}none 0",
+                "LMPOP 1 {foo}none LEFT",
+                "BITOP NOT {foo}copy {foo}k",
+            ],
+            vec![
+                ok(),
+                Reply::Int(1),
+                Reply::NilArray,
+                Reply::NilArray,
+                Reply::Int(value.len() as i64),
             ],
         ),
         _ => (
@@ -58,7 +75,9 @@ pub fn mixed_pipelines(site: &Site, tries: usize) -> Found {
         let mut due = Vec::new();
         for number in 0..PACKETS {
             for (index, client) in clients.iter_mut().enumerate() {
-                let (lines, replies) = packet(round, &format!("{index}:{number}"));
+                // The values of two clients differ in length too.
+                let value = format!("{}:{number:02}", "x".repeat(index));
+                let (lines, replies) = packet(round, &value);
                 for line in &lines {
                     client.send(&words(line)).expect("the server reads");
                 }

@@ -13,6 +13,7 @@ pub(super) mod released;
 mod slot_usage;
 mod young_script;
 
+pub(crate) use ahead::KeyPlaces;
 pub use ahead::{changes_keys, named_at, only_reads};
 pub use perform::run;
 pub(super) use perform::run_late_part;

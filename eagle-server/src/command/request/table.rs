@@ -249,7 +249,9 @@ impl Table {
     }
 
     /// The names under which commands may be in the replication stream: the present names, and then the declared ones.
-    pub(super) fn written_names(&self) -> impl Iterator<Item = (&[u8], &'static Command)> {
+    pub(in crate::command) fn written_names(
+        &self,
+    ) -> impl Iterator<Item = (&[u8], &'static Command)> {
         let declared = self
             .declared
             .iter()

@@ -10,7 +10,7 @@
 //! again. Only the parser keeps state from one read to the next: its progress in an incomplete request, or a complete
 //! one that could not run yet.
 
-use crate::command::{self, Batch, Series};
+use crate::command::{self, Batch, KeyPlaces, Series};
 use crate::session::Session;
 use eagle_core::resp::{Ahead, Argv, Limits, Parser, ProtocolError, Step};
 use eagle_core::store::{Intent, PREFETCH_MAX};
@@ -88,23 +88,29 @@ impl Requests {
     #[inline(never)]
     fn prefetch(&self, batch: &mut Batch<'_>, db: u8, input: &[u8]) {
         let keyspace = &batch.thread.node.keyspace;
-        let names = || {
-            let key_only = |name: &[u8]| (command::named_at(name).0, None);
-            self.ahead.named(input, key_only).map(|(name, ..)| name)
-        };
+        let places = KeyPlaces::get();
         // Usually all of them are the same command.
-        let intent = match names().next() {
+        let intent = match self
+            .ahead
+            .all(input)
+            .find(|argv| argv.len() > 1)
+            .and_then(|argv| argv.arg(0))
+        {
             Some(name) if command::changes_keys(name) => Intent::Change,
             _ => Intent::Read,
         };
-        let mut keys = self.ahead.keys(input, command::named_at);
+        let mut keys = self.ahead.all(input).filter_map(|argv| places.find(argv));
         keyspace.prefetch_for(intent, batch.guard, db, &mut keys, &mut batch.known);
         if let Some((key, _)) = keys.next() {
             batch.known.push_next(keyspace.know(key));
         }
         if batch.known.has_run() {
             let mut last = (&b""[..], false);
-            batch.known.note_reads(names().map(|name| {
+            let names = self
+                .ahead
+                .all(input)
+                .filter_map(|argv| places.find(argv).and(argv.arg(0)));
+            batch.known.note_reads(names.map(|name| {
                 if name != last.0 {
                     last = (name, command::only_reads(name));
                 }
