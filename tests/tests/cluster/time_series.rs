@@ -204,6 +204,8 @@ fn no_bucket_is_closed_while_the_keys_of_its_rule_are_on_two_nodes() {
     for line in [
         "TS.CREATE {b}s",
         "TS.CREATE {b}t",
+        "TS.CREATE {b}x",
+        "TS.CREATE {f}x",
         "TS.CREATERULE {b}s {b}t AGGREGATION sum 10",
         &format!("CLUSTER SETSLOT {SLOT} MIGRATING {}", pair.0.id(1)),
         &migrate("{b}t"),
@@ -234,6 +236,19 @@ fn no_bucket_is_closed_while_the_keys_of_its_rule_are_on_two_nodes() {
             .expect_error()
             .starts_with("TRYAGAIN")
     );
+    let mut forwarded = pair.client(0);
+    for line in [
+        "CONFIG SET cluster-proxy-timeout 1500",
+        "CLIENT ROUTING PROXY",
+    ] {
+        must(&mut forwarded, line);
+    }
+    let refusal = run(&mut forwarded, "TS.MADD {b}x 11 1 {b}s 11 1").expect_error();
+    assert!(refusal.starts_with("TRYAGAIN"), "{refusal}");
+    assert!(must(&mut source, "TS.RANGE {b}x - +").items().is_empty());
+    // The keys of two slots are not written atomically.
+    let refusal = run(&mut forwarded, "TS.MADD {f}x 11 1 {b}s 11 1").expect_error();
+    assert!(refusal.starts_with("ERR only a part"), "{refusal}");
     must(&mut source, &migrate("{b}s"));
     for line in ["ASKING", "TS.ADD {b}s 10 1", "ASKING"] {
         must(&mut target, line);

@@ -42,9 +42,13 @@ fn by_row(
     let protocol = out.protocol();
     // `None`: this request takes the loop, like that of any other client.
     let taken = match request.entry.command.forwarding() {
-        Forwarding::Owner => forward::pass_on(cluster, batch, session, protocol, request).map(Ok),
+        Forwarding::Owner | Forwarding::Script | Forwarding::Wait(_) => {
+            forward::pass_on(cluster, batch, session, protocol, request)
+        }
         Forwarding::Split { words, merge } => {
-            forward::split(cluster, batch, session, out, request, words, merge).map(Ok)
+            forward::pass_on(cluster, batch, session, protocol, request).or_else(|| {
+                forward::split(cluster, batch, session, out, request, words, merge).map(Ok)
+            })
         }
         Forwarding::Whole(gather) | Forwarding::Tally(gather) => {
             forward::whole(cluster, batch, session, out, request, gather)
@@ -59,9 +63,7 @@ fn by_row(
         Forwarding::Confirm => forward::confirm(batch, session, protocol, request.argv).map(Ok),
         Forwarding::Kill => forward::kill(batch, session, protocol, request.argv).map(Ok),
         // Whether these go elsewhere is decided under the lock.
-        Forwarding::Wait(_)
-        | Forwarding::Errand
-        | Forwarding::Script
+        Forwarding::Errand
         | Forwarding::Transaction
         | Forwarding::Redirect
         | Forwarding::Unlisten
@@ -69,7 +71,7 @@ fn by_row(
         | Forwarding::Anywhere
         | Forwarding::Here => None,
     };
-    match taken {
+    let flow = match taken {
         Some(Ok(flow)) => flow,
         Some(Err(error)) => {
             refuse(batch, session, out, Some(request.entry), &error);
@@ -82,12 +84,13 @@ fn by_row(
         {
             WAIT
         }
-        None => match run_or_send(batch, session, out, request) {
-            Flow::Blocked(blocked) => {
-                let followed = forward::follow(batch, session, protocol, request, *blocked);
-                Flow::Blocked(Box::new(followed))
-            }
-            flow => flow,
-        },
+        None => run_or_send(batch, session, out, request),
+    };
+    match flow {
+        Flow::Blocked(blocked) => {
+            let followed = forward::follow(batch, session, protocol, request, *blocked);
+            Flow::Blocked(Box::new(followed))
+        }
+        flow => flow,
     }
 }

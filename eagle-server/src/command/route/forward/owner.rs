@@ -64,25 +64,28 @@ pub(in crate::command) fn tries_again(
     order.may_retry(time_max).then_some(Flow::Paused(hold))
 }
 
-/// The fast path: forwards a command with one key straight to the owner of its slot. `None` if the request needs the
-/// full routing decision.
+/// Forwards a command whose only slot is settled at another node. It locks nothing: a wait for this node's lock of that slot would
+/// part the client's packet. `None` if the request needs the full routing decision.
 #[inline]
 pub(in crate::command) fn pass_on(
     cluster: &Cluster,
     batch: &mut Batch<'_>,
-    session: &Session,
+    session: &mut Session,
     protocol: Protocol,
     request: &Request<'_>,
-) -> Option<Flow> {
+) -> Option<Result<Flow, CommandError>> {
     let (entry, argv) = (request.entry, request.argv);
-    let slot = request.only_key()?.slot();
-    if session.readonly || session.asking || session.is_primary {
-        return None;
-    }
+    let slot = request.only_slot().or_else(|| {
+        let first = request.keys().next()?.slot;
+        request
+            .routed()
+            .all(|word| word.slot == first)
+            .then_some(first)
+    })?;
     let topology = batch.thread.topology(cluster);
     let owner = topology.owner(slot)?;
     let is_plain = topology.is_ok() && owner != topology.myself() && !topology.is_open(slot);
-    if !is_plain {
+    if !is_plain || session.is_primary || session.readonly && topology.is_my_primarys(slot) {
         return None;
     }
     let lane = Lane {
@@ -95,14 +98,29 @@ pub(in crate::command) fn pass_on(
     batch.end_section();
     session.order.stop_retrying();
     if session.order.must_wait(lane.routes, lane.dialect) {
-        return Some(WAIT);
+        return Some(Ok(WAIT));
+    }
+    if request.only_key().is_none()
+        || !matches!(
+            entry.command.forwarding(),
+            Forwarding::Owner | Forwarding::Split { .. }
+        )
+    {
+        return Some(forward(
+            batch,
+            session,
+            protocol,
+            request,
+            &topology,
+            Route::Moved(slot, owner),
+        ));
     }
     let bytes = match session.namespace() {
         None => encode(argv),
         namespace => encode(&namespace::said(namespace, entry, argv)),
     };
     let is_read = entry.has(Flags::READONLY);
-    Some(lane.send(batch, session, bytes, is_read, |sent| sent))
+    Some(Ok(lane.send(batch, session, bytes, is_read, |sent| sent)))
 }
 
 /// Forwards a command that belongs elsewhere, as `decision` says; an error if it is not to be forwarded.

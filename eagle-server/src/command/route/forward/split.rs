@@ -6,7 +6,7 @@
 //!
 //! The keys of one slot stay together, or other clients would see half of the change. While a slot migrates, its keys
 //! may be spread over two nodes. The command waits for the migration, but only for a limited time, as the migrating
-//! tool may have stopped. Then the command runs key by key.
+//! tool may have stopped. Then the command runs key by key, unless a key by itself may have to wait too.
 
 use super::flows::alone;
 use super::merge::merge_all;
@@ -15,7 +15,7 @@ use crate::command::request::Request;
 use crate::command::request::confirmation::Confirmation;
 use crate::command::request::context::Flow;
 use crate::command::request::forwarding::Merge;
-use crate::command::request::spec::Flags;
+use crate::command::request::spec::{Flags, Traits};
 use crate::command::request::table::Entry;
 use crate::command::route::execute::execute;
 use crate::command::run::batch::Batch;
@@ -108,7 +108,10 @@ pub(in crate::command) fn split(
         return Some(run_parts(batch, session, out, request.entry, parts, merge));
     }
     // A hurried session is that of `run_in_motion`, so it must not go there again.
-    if !topology.is_open(request.first_slot()?) || session.order.is_hurried() {
+    if !topology.is_open(request.first_slot()?)
+        || session.order.is_hurried()
+        || request.is(Traits::FOLLOWS_RULES)
+    {
         return None;
     }
     run_in_motion(batch, session, out.protocol(), request, words, merge)
@@ -167,7 +170,7 @@ fn run_parts(
     }
     session.order.split(false);
     late.extend(parts);
-    let merged = merge_all(merge, keys);
+    let merged = merge_parts(entry, merge, keys);
     if is_ready && late.is_empty() {
         // Every part was this node's own.
         let done: Vec<Bytes> = replies.into_iter().filter_map(ready).collect();
@@ -192,6 +195,25 @@ fn run_parts(
     match entry.has(Flags::WRITE) {
         true => alone(flow),
         false => flow,
+    }
+}
+
+/// Clients repeat a command after TRYAGAIN, so that is never the reply to a write of which a part has taken effect.
+fn merge_parts(
+    entry: &'static Entry,
+    merge: Merge,
+    keys: Vec<Vec<usize>>,
+) -> impl FnOnce(&[Bytes]) -> Bytes {
+    move |replies| {
+        let reply = merge_all(merge, keys)(replies);
+        let has_written =
+            || entry.has(Flags::WRITE) && replies.iter().any(|part| !part.starts_with(b"-"));
+        match reply.strip_prefix(b"-TRYAGAIN").filter(|_| has_written()) {
+            Some(cause) => [b"-ERR only a part of the keys was written:", cause]
+                .concat()
+                .into(),
+            None => reply,
+        }
     }
 }
 
@@ -239,7 +261,7 @@ fn run_in_motion(
         for part in &parts {
             replies.push(run_alone(thread, session, protocol, entry, &part.argv).await);
         }
-        merge_all(merge, keys)(&replies)
+        merge_parts(entry, merge, keys)(&replies)
     });
     let flow = Flow::Forwarded(Box::pin(async { reply.await.unwrap_or(BROKEN_OFF) }));
     Some(match entry.has(Flags::WRITE) {
