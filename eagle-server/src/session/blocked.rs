@@ -18,6 +18,7 @@
 //!   it.
 
 use super::ClientInfo;
+use super::destinations::Destinations;
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::{Interest, Kind, key_slot};
 use hashbrown::{Equivalent, HashMap};
@@ -161,6 +162,7 @@ pub struct BlockedTable {
     last_turn: AtomicU64,
     /// Wakes the clients that wait at other nodes, after the rules of a user have changed.
     pub(crate) rights_changed: Notify,
+    pub(crate) destinations: Arc<Destinations>,
     with_deadline: AtomicUsize,
     /// How many clients are blocked on each type, in the order of [`Kind::ALL`].
     of_kind: [AtomicUsize; Kind::ALL.len()],
@@ -179,6 +181,7 @@ impl Default for BlockedTable {
             clients: Mutex::default(),
             last_turn: AtomicU64::new(0),
             rights_changed: Notify::new(),
+            destinations: Arc::default(),
             with_deadline: AtomicUsize::new(0),
             of_kind: Default::default(),
             growth: Arc::default(),

@@ -2,6 +2,7 @@
 
 mod blocked;
 mod caching;
+mod destinations;
 mod handover;
 mod hangup;
 mod hot_keys;
@@ -15,12 +16,14 @@ mod offer;
 mod outbox;
 mod pause;
 mod registry;
+mod rights;
 mod subscriptions;
 mod watch;
 mod watch_elsewhere;
 
 pub use blocked::{Answer, Arrival, Awaited, BlockedTable, Claim, ReadyKey, Waiter, timed_out};
 pub use caching::{Caching, CachingFlags};
+pub(crate) use destinations::SlotPair;
 pub use handover::{Handover, Taker, Words};
 pub(crate) use hangup::without_gone;
 pub use hangup::{has_hung_up, hung_up};
@@ -39,6 +42,7 @@ pub use pause::{Pause, PauseMode, PausedBy};
 pub use registry::{
     Alert, ClientFilter, ClientInfo, ClientKind, OUTPUT_BYTES_FREE, Registry, WaitEnd,
 };
+pub(crate) use rights::Rights;
 pub use subscriptions::{EventScope, Subscriptions, Topics};
 pub use watch::{WatchFlag, WatchTable, Watched};
 pub use watch_elsewhere::WatchedElsewhere;
@@ -146,6 +150,8 @@ pub struct Session {
     pub exec_slot: Option<u16>,
     /// In EXEC: the transaction may be undone and run again.
     pub exec_may_repeat: bool,
+    /// The rules with which the running transaction or script has begun.
+    pub(crate) fixed_rights: Option<Rights>,
     /// A script is running commands.
     pub in_script: bool,
     /// The reply of TIME in the running script, as the time since the Unix epoch.
@@ -184,6 +190,8 @@ pub struct Session {
     pub granted: Option<Demand>,
     /// The present request was sent to the replicas, and waits for them.
     pub told_replicas: Option<Box<ToldReplicas>>,
+    /// The weakest pause that holds the present request, if one has just done so. The connection takes it.
+    pub(crate) held_by: Cell<Option<PauseMode>>,
     /// How often the present request was put off to wait for the disk.
     pub disk_rounds: Cell<u8>,
     /// When the present request came, if it waits for a script that has just begun.
@@ -225,6 +233,8 @@ impl Session {
             granted: None,
             told_replicas: None,
             disk_rounds: Cell::new(0),
+            held_by: Cell::new(None),
+            fixed_rights: None,
             in_script: false,
             script_time: None,
             caching_said: false,
@@ -273,15 +283,13 @@ impl Session {
 
     /// Logs the client in as `user`.
     pub fn log_in(&mut self, user: Arc<Identity>) {
-        self.info.set_user(&user);
-        self.user = user;
+        self.set_user(user);
         self.authenticated = true;
     }
 
     /// Logs the client out: it is the default user again.
     pub fn log_out(&mut self, default: &Arc<Identity>) {
-        self.info.set_user(default);
-        self.user = default.clone();
+        self.set_user(default.clone());
         self.authenticated = default.is_open();
     }
 
@@ -290,7 +298,7 @@ impl Session {
     #[inline]
     pub fn namespace(&self) -> Option<Namespace> {
         let knows = || self.is_asking_node || self.routing == Some(Routing::Redirect);
-        let has_left = || self.is_at_home && knows() && self.user.is_unrestricted();
+        let has_left = || self.is_at_home && knows() && self.is_unrestricted();
         self.lives_in.filter(|_| !has_left())
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Several pauses may be in force at once, one for each [`PausedBy`], and the hold of a backup.
 
+use eagle_base::clock::unix_ms;
 use parking_lot::Mutex;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -144,6 +145,20 @@ impl Pause {
         pauses
             .filter(|(until_ms, _)| *until_ms > now_ms)
             .max_by_key(|(until_ms, mode)| (*mode, *until_ms))
+    }
+
+    /// Waits until no pause of at least `mode` is in force. The end of one of several pauses releases no request: the gates might
+    /// refuse it for a state that ends within the other pause, as between a failover and its reversal.
+    pub(crate) async fn outlast(&self, mode: PauseMode) {
+        loop {
+            let mut ended = pin!(self.ended.notified());
+            ended.as_mut().enable();
+            let now_ms = unix_ms();
+            let Some((until_ms, _)) = self.current(now_ms).filter(|pause| pause.1 >= mode) else {
+                return;
+            };
+            let _ = tokio::time::timeout(Duration::from_millis(until_ms - now_ms), ended).await;
+        }
     }
 
     /// Waits until the pause may have ended: at most `wait_ms`, less if [`Pause::end`] is called.

@@ -4,7 +4,8 @@
 
 use crate::lossless::served;
 use eagledb_tests::examples::{self, LIBRARY, SCRIPT};
-use eagledb_tests::replicas::LONG;
+use eagledb_tests::extremes::{begin, run};
+use eagledb_tests::replicas::{LONG, follow, wait_online};
 use eagledb_tests::{Client, Cluster, Launch, Reply, Server, wait_until};
 use rustix::process::{Resource, Rlimit, Signal, prlimit};
 use std::time::Duration;
@@ -63,6 +64,7 @@ fn cluster_of(launch: Launch, lossless: &str) -> Cluster {
         .option("cluster-proxy-dedicated-connections", "1000")
         .option("cluster-lossless", lossless)
         .option("cluster-lossless-timeout", "600000")
+        .option("repl-timeout", "600")
         .option("repl-diskless-sync-delay", "0");
     let mut cluster = Cluster::create(vec![launch.clone(); 3]).without_failures();
     for node in &cluster.nodes {
@@ -153,6 +155,10 @@ fn assert_refused(cluster: &Cluster, flags: &[&str], code: &str) {
     for (entrance, way) in all_ways() {
         let mut client = cluster.nodes[entrance].client();
         for case in cases(&cluster.nodes[OTHER], flags, way) {
+            // A standby gets its data by this command.
+            if code == "READONLY" && case.name == "archive apply" {
+                continue;
+            }
             let replies = client.pipeline(&case.requests);
             let errors: Vec<_> = replies.iter().map(Reply::error).collect();
             let last = errors.last().unwrap().as_deref().unwrap_or_default();
@@ -221,6 +227,119 @@ fn with_too_few_replicas_no_write_runs() {
 }
 
 #[test]
+fn on_a_standby_no_write_runs() {
+    let cluster = cluster("no");
+    call(&cluster.nodes[GATED], "CONFIG SET standby-mode yes").ok();
+    assert_refused(&cluster, &["write"], "READONLY");
+}
+
+#[test]
+fn a_stale_replica_serves_no_read() {
+    let (replica, absent) = (Launch::eagledb().start(), Launch::eagledb().settle());
+    let mut client = replica.client();
+    client.call(&["SCRIPT", "LOAD", SCRIPT]).text();
+    client.call(&["FUNCTION", "LOAD", LIBRARY]).text();
+    let ways = [Way::Alone, Way::Pipeline, Way::Transaction, Way::Script];
+    let cases = ways.map(|way| cases(&replica, &["readonly"], way));
+    call(&replica, "CONFIG SET replica-serve-stale-data no").ok();
+    call(&replica, &format!("REPLICAOF 127.0.0.1 {}", absent.port())).ok();
+    for mut case in cases.into_iter().flatten() {
+        let replies = format!("{:?}", client.pipeline(&case.requests));
+        assert!(
+            replies.contains("-MASTERDOWN"),
+            "{:?}: {replies}",
+            case.requests
+        );
+        if case.way == Way::Script {
+            case.requests[0][1].insert_str(0, "#!lua flags=allow-stale,no-writes\n");
+            let refusal = client.call(&case.requests[0]).expect_error();
+            assert!(
+                refusal.contains("stale replica") || refusal.contains("read-only scripts"),
+                "{}: {refusal}",
+                case.name
+            );
+        }
+    }
+}
+
+#[test]
+fn a_pause_outlasts_a_failover_and_its_reversal() {
+    let [old, new] = [(); 2].map(|()| {
+        Launch::eagledb()
+            .option("repl-diskless-sync-delay", "0")
+            .start()
+    });
+    follow(&new, &old);
+    call(&old, "CLIENT PAUSE 600000 WRITE").ok();
+    let mut writer = begin(&old, "SET k v");
+    wait_until("the write to be held", LONG, || {
+        old.client().info("blocked_clients") == "1"
+    });
+    wait_online(&old);
+    call(&old, "FAILOVER").ok();
+    wait_until("the failover", LONG, || {
+        old.client().info("master_failover_state") == "no-failover"
+    });
+    assert_eq!(old.client().info("role"), "slave");
+    call(&old, "REPLICAOF NO ONE").ok();
+    call(&old, "CLIENT UNPAUSE").ok();
+    writer.receive().unwrap().ok();
+}
+
+#[test]
+fn a_client_that_blocked_before_lossless_failover_was_on_waits_for_the_replica() {
+    let cluster = cluster("yes");
+    let primary = &cluster.nodes[GATED];
+    call(primary, "CONFIG SET cluster-lossless on-request").ok();
+    let mut worker = begin(primary, "BLPOP {bar} 0");
+    wait_until("the worker to block", LONG, || {
+        primary.client().info("blocked_clients") == "1"
+    });
+    call(primary, "CONFIG SET cluster-lossless yes").ok();
+    cluster.nodes[REPLICA].signal(Signal::STOP);
+    run(
+        &mut primary.client(),
+        "CLIENT LOSSLESS OFF; RPUSH {bar} job",
+    )
+    .int();
+    assert!(!worker.has_reply_within(Duration::from_millis(200)).unwrap());
+    cluster.nodes[REPLICA].signal(Signal::CONT);
+    assert_eq!(worker.receive().unwrap().items()[1].text(), "job");
+}
+
+/// A wait for such a lock would let other clients into the packet.
+#[test]
+fn a_node_forwards_every_command_without_a_lock_of_its_own() {
+    let launch = Launch::eagledb()
+        .option("worker-threads", "2")
+        .option("busy-reply-threshold", "0");
+    let cluster = cluster_of(launch, "no");
+    let entrance = &cluster.nodes[OTHER];
+    let cases = cases(entrance, &["readonly", "write"], Way::Alone);
+    let mut holder = entrance.client();
+    holder.call(&["CLIENT", "ROUTING", "REDIRECT"]).ok();
+    let hold_all =
+        "redis.call('DBSIZE') redis.log(redis.LOG_WARNING, 'has begun') while true do end";
+    holder.send(&["EVAL", hold_all, "0"]).unwrap();
+    holder.flush().unwrap();
+    wait_until("the script to begin", LONG, || {
+        entrance.log().contains("has begun")
+    });
+    let (mut client, forwarding) = (entrance.client(), examples::document());
+    let is_sent =
+        |case: &&Case| ["owner", "split", "script", "wait"].contains(&&*forwarding[&case.name]);
+    for case in cases
+        .iter()
+        .filter(is_sent)
+        .filter(|case| case.requests[0].concat().contains(GATED_TAG))
+    {
+        cluster.nodes[GATED].client().pipeline(&case.setup);
+        client.call(&case.requests[0]);
+    }
+    assert!(!holder.has_reply_within(Duration::from_micros(1)).unwrap());
+}
+
+#[test]
 fn a_pause_holds_every_write() {
     let cluster = cluster("no");
     assert_held(&cluster, &["write"], |is_closed| {
@@ -236,6 +355,10 @@ fn a_pause_holds_every_write() {
 #[test]
 fn a_lossless_shard_that_cannot_confirm_refuses_every_read_and_write() {
     let cluster = cluster("yes");
+    // On a busy machine the cases take minutes, and the replica must not count as lost meanwhile.
+    for node in &cluster.nodes {
+        call(node, "CONFIG SET cluster-node-timeout 600000").ok();
+    }
     stall(&cluster);
     assert_refused(&cluster, &["readonly", "write"], "CLUSTERDOWN");
 }

@@ -35,6 +35,10 @@ fn send(client: &mut Client, request: &[&str]) {
     client.flush().unwrap();
 }
 
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
 fn begin_endless(server: &Server, client: &mut Client, key: &str) {
     let begun = || server.log().matches("has begun").count();
     let before = begun();
@@ -103,26 +107,81 @@ fn a_script_that_never_ends_holds_up_no_other_client() {
     }
 }
 
+/// The element takes two moves, and a script holds the last destination.
 #[test]
-fn a_blocked_move_is_served_when_a_script_releases_its_destination() {
-    let server = launch().start();
-    let [mut runs, mut writes, mut moves] = clients(&server);
-    send(&mut moves, &["BLMOVE", "from", "to", "LEFT", "LEFT", "0"]);
-    wait_until("the client to block", PATIENCE, || {
-        writes.info("blocked_clients") == "1"
-    });
-    let until_told = "redis.log(redis.LOG_WARNING, 'has begun') while redis.call('PUBSUB', 'NUMPAT') == 0 do end";
-    send(&mut runs, &["EVAL", until_told, "1", "to"]);
-    wait_until("the script to begin", PATIENCE, || {
-        server.log().contains("has begun")
-    });
-    writes.call(&["RPUSH", "from", "first", "second"]);
-    assert_eq!(writes.call(&["LPOP", "from"]).text(), "first");
-    writes.call(&["PSUBSCRIBE", "end"]);
-    assert!(runs.receive().unwrap().is_nil());
-    assert_eq!(moves.receive().unwrap().text(), "second");
-    assert_eq!(moves.call(&["LPOP", "to"]).text(), "second");
-    assert_eq!(moves.call(&["DBSIZE"]).int(), 0);
+fn a_push_waits_for_the_destinations_of_blocked_moves() {
+    for push in [
+        "RPUSH from job",
+        "LLEN from; RPUSH from job",
+        "MULTI; CLIENT ID; RPUSH from job; EXEC",
+        "RPUSH other job; RENAME other from",
+        "EVAL return(redis.call('RPUSH','from','job')) 0",
+    ] {
+        let server = launch().start();
+        let [mut runs, mut writes, mut first, mut second, mut watches] = clients(&server);
+        send(&mut first, &words("BLMOVE from via LEFT LEFT 0"));
+        send(&mut second, &words("BRPOPLPUSH via to 0"));
+        wait_until("the clients to block", PATIENCE, || {
+            watches.info("blocked_clients") == "2"
+        });
+        let until_told = "redis.log(redis.LOG_WARNING, 'has begun') while redis.call('PUBSUB', 'NUMPAT') == 0 do end";
+        send(&mut runs, &["EVAL", until_told, "1", "to"]);
+        wait_until("the script to begin", PATIENCE, || {
+            server.log().contains("has begun")
+        });
+        push.split("; ")
+            .for_each(|line| writes.send(&words(line)).unwrap());
+        writes.flush().unwrap();
+        for _ in 0..5 {
+            assert!(
+                !first.has_reply_within(Duration::from_millis(20)).unwrap(),
+                "{push}"
+            );
+            assert_eq!(watches.call(&["EXISTS", "from", "via"]).int(), 0, "{push}");
+        }
+        watches.call(&["PSUBSCRIBE", "end"]);
+        assert_eq!(first.receive().unwrap().text(), "job");
+        assert_eq!(second.receive().unwrap().text(), "job");
+        assert_eq!(first.call(&["LPOP", "to"]).text(), "job");
+        assert_eq!(first.call(&["DBSIZE"]).int(), 0);
+    }
+}
+
+/// Of the two directions, one has the destination in the lower slot.
+#[test]
+fn a_transaction_on_both_lists_never_sees_the_job_of_a_blocked_move() {
+    let server = Launch::eagledb().on_all_threads().start();
+    for (from, to) in [("a", "b"), ("b", "a")] {
+        let [mut looks, mut pushes, mut moves] = clients(&server);
+        std::thread::scope(|scope| {
+            let jobs = scope.spawn(|| {
+                for _ in 0..300 {
+                    send(&mut moves, &["BLMOVE", from, to, "LEFT", "LEFT", "0"]);
+                    wait_until("the client to block", PATIENCE, || {
+                        pushes.info_number("clients", "blocked_clients") == Some(1)
+                    });
+                    pushes.call(&["RPUSH", from, "job"]);
+                    assert_eq!(moves.receive().unwrap().text(), "job");
+                }
+                pushes.call(&["DEL", to]);
+            });
+            let look = vec![
+                vec![
+                    vec!["MULTI"],
+                    vec!["LLEN", from],
+                    vec!["DEL", to],
+                    vec!["EXEC"]
+                ];
+                50
+            ]
+            .concat();
+            while !jobs.is_finished() {
+                for replies in looks.pipeline(&look).chunks(4) {
+                    assert_eq!(replies[3].items()[0].int(), 0, "a job in the source");
+                }
+            }
+        });
+    }
 }
 
 /// The thread finds three clients ready at once. When the script begins, the reply to the first is not sent yet, and the

@@ -20,16 +20,9 @@ fn assert_refused(directive: &str, limit: &str, lines: &[&str]) {
         .ok();
         let before = digest(&server);
         let growth = memory::growth(&server, || {
-            // The commands around it keep their replies and their effects.
-            let replies = run(
-                &mut client,
-                &format!("MULTI; INCR n; {command}; {command}; {command}; DEL n; EXEC"),
-            );
-            let [first, refused @ .., last] = replies.items() else {
-                panic!("{line}")
-            };
-            assert_eq!((first.int(), last.int()), (1, 1));
-            for reply in refused.iter().chain([&run(&mut client, command)]) {
+            let transaction = format!("MULTI; INCR n; {command}; INCR m; EXEC");
+            for request in [&transaction, command, command] {
+                let reply = run(&mut client, request);
                 assert!(
                     reply.error().is_some_and(|error| error.contains(directive)),
                     "{line}"
@@ -74,6 +67,13 @@ fn a_command_that_takes_too_much_memory_is_refused_and_changes_nothing() {
             "CMS.INITBYDIM c 2000000 1; CONFIG SET rdbcompression no; DUMP c",
         ],
     );
+}
+
+#[test]
+fn a_command_may_use_the_room_below_maxmemory() {
+    let server = Launch::eagledb().option("maxmemory", "256mb").start();
+    let line = format!(r#"JSON.SET j $ [<60000|"{}",>1]"#, "x".repeat(1000));
+    run(&mut server.client(), &line).ok();
 }
 
 #[test]
@@ -163,8 +163,9 @@ fn filters_and_sketches_stay_near_maxmemory() {
         &mut client,
         "MULTI; BF.MADD a<1000| #>; BF.MADD b<1000| #>; EXEC",
     );
-    assert_eq!(replies.items()[0].items().len(), 1000);
-    assert!(replies.items()[1].expect_error().starts_with("OOM"));
+    assert!(replies.expect_error().contains("OOM"));
+    assert_eq!(run(&mut client, "BF.CARD a").int(), 0);
+    assert_eq!(run(&mut client, "BF.MADD a<1000| #>").items().len(), 1000);
     assert!(
         run(&mut client, "BF.MADD b<1000| #>")
             .expect_error()

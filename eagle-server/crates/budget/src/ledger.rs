@@ -1,6 +1,6 @@
 //! The one count of temporary memory: that of running commands, and that of search queries and cursors.
 //!
-//! Queries first use the room below `maxmemory`. Beyond that room, they share the limit of the commands.
+//! Both first use the room below `maxmemory`. Beyond that room, they share the limit of the commands.
 
 use parking_lot::Mutex;
 use std::cell::Cell;
@@ -17,8 +17,9 @@ static QUERY_BYTES_MAX: AtomicUsize = AtomicUsize::new(usize::MAX);
 /// All fields are bytes. A refused addition adds nothing, so it does not make others fail.
 pub(crate) struct Ledger {
     commands: i64,
-    /// The limit of the command that has grown last.
+    /// The limit and the room of the command that has grown last.
     commands_max: u64,
+    commands_room: u64,
     queries: i64,
     room: u64,
 }
@@ -27,22 +28,26 @@ impl Ledger {
     const EMPTY: Ledger = Ledger {
         commands: 0,
         commands_max: 0,
+        commands_room: 0,
         queries: 0,
         room: u64::MAX,
     };
 
-    fn total_with(&self, commands: i64, queries: i64) -> u64 {
+    /// The bytes beyond the room, after these additions.
+    fn total_with(&self, commands: i64, queries: i64, commands_room: u64) -> u64 {
         let queries = (self.queries + queries).saturating_mul(QUERY_FACTOR) as u64;
-        (self.commands + commands) as u64 + queries.saturating_sub(self.room)
+        let commands = (self.commands + commands) as u64;
+        commands.saturating_sub(commands_room.saturating_sub(queries))
+            + queries.saturating_sub(self.room)
     }
 
     /// Returns whether the bytes fit. A negative number always does.
-    pub(crate) fn add_to_commands(&mut self, bytes: i64, bytes_max: u64) -> bool {
+    pub(crate) fn add_to_commands(&mut self, bytes: i64, bytes_max: u64, room: u64) -> bool {
         if bytes > 0 {
-            if self.total_with(bytes, 0) > bytes_max {
+            if self.total_with(bytes, 0, room) > bytes_max {
                 return false;
             }
-            self.commands_max = bytes_max;
+            (self.commands_max, self.commands_room) = (bytes_max, room);
         }
         self.commands += bytes;
         true
@@ -50,7 +55,8 @@ impl Ledger {
 
     fn add_to_queries(&mut self, bytes: i64, bytes_max: usize) -> bool {
         let fits = (self.queries + bytes) as usize <= bytes_max
-            && (self.commands == 0 || self.total_with(0, bytes) <= self.commands_max);
+            && (self.commands == 0
+                || self.total_with(0, bytes, self.commands_room) <= self.commands_max);
         self.queries += if fits { bytes } else { 0 };
         fits
     }
@@ -110,9 +116,17 @@ impl Drop for Claim {
 fn commands_and_queries_share_one_limit_beyond_the_room() {
     let mut ledger = Ledger::EMPTY;
     ledger.room = 300;
-    assert!(ledger.add_to_commands(100, 100) && ledger.add_to_queries(100, 120));
+    assert!(ledger.add_to_commands(100, 100, 0) && ledger.add_to_queries(100, 120));
     assert!(!ledger.add_to_queries(1, 120));
-    assert!(ledger.add_to_commands(-100, 100) && ledger.add_to_queries(20, 120));
-    assert!(!ledger.add_to_queries(1, 120) && !ledger.add_to_commands(41, 100));
-    assert!(ledger.add_to_commands(40, 100));
+    assert!(ledger.add_to_commands(-100, 100, 0) && ledger.add_to_queries(20, 120));
+    assert!(!ledger.add_to_queries(1, 120) && !ledger.add_to_commands(41, 100, 0));
+    assert!(ledger.add_to_commands(40, 100, 0));
+}
+
+#[test]
+fn commands_and_queries_use_the_room_once() {
+    let mut ledger = Ledger::EMPTY;
+    ledger.room = 300;
+    assert!(ledger.add_to_queries(50, 120) && !ledger.add_to_commands(251, 100, 300));
+    assert!(ledger.add_to_commands(250, 100, 300) && !ledger.add_to_queries(1, 120));
 }

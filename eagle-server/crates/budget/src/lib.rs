@@ -1,7 +1,7 @@
 //! The budget of a command: limits on its time and its memory.
 //!
-//! Both are measured, not estimated: time by the clock, and memory by the [allocator](CountingAllocator). So a handler declares no
-//! costs. It only passes *checkpoints*, [`spend`] and [`need`], and the functions that read and change values have these built in. A
+//! Both are measured, not estimated: the thread's processor time, and memory by the [allocator](CountingAllocator). So a handler declares
+//! no costs. It only passes *checkpoints*, [`spend`] and [`need`], and the functions that read and change values have these built in. A
 //! checkpoint beyond a limit unwinds to [`run`], whose caller undoes the command. Outside `run`, a checkpoint does nothing.
 //!
 //! Code that changes shared state must pass no checkpoint meanwhile, or be [`exempt`].
@@ -14,6 +14,7 @@ pub use ledger::{Claim, limit_queries, query_bytes_max};
 
 use eagle_core::process::{CountingAllocator, give_back_heap};
 use ledger::LEDGER;
+use rustix::time::{ClockId, clock_gettime};
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -24,7 +25,7 @@ const REVIEW_STEPS: i64 = 4096;
 const REVIEW_BYTES: i64 = 1 << 20;
 const BYTES_PER_STEP: usize = 64;
 
-/// The time limit during a [`Shutdown`].
+/// The time limit during a [`Shutdown`], by the clock.
 const SHUTDOWN_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// After a command that has taken this much, free memory goes back to the system. Otherwise each thread would keep its own peak.
@@ -41,10 +42,12 @@ thread_local! {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// 0 sets no limit.
+    /// Processor time. 0 sets no limit.
     pub time_ms: u64,
     /// For this command together with those on other threads.
     pub bytes: u64,
+    /// The free bytes below `maxmemory`, which commands may use besides, as far as queries leave them.
+    pub room: u64,
 }
 
 /// Why a command was stopped.
@@ -70,7 +73,7 @@ pub fn run<T>(limits: Limits, work: impl FnOnce() -> T) -> Result<T, Exceeded> {
     .resume();
     let ended = catch_unwind(AssertUnwindSafe(work));
     if let Some(account) = suspend().filter(|account| account.peak > 0) {
-        LEDGER.lock().add_to_commands(-account.reported, 0);
+        LEDGER.lock().add_to_commands(-account.reported, 0, 0);
         if account.peak >= GIVEN_BACK_BYTES_MIN {
             give_back_heap();
         }
@@ -117,10 +120,13 @@ pub fn exempt<T>(work: impl FnOnce() -> T) -> T {
         return work();
     };
     let balance = CountingAllocator::thread_balance();
-    let elapsed = account.started.map(|started| started.elapsed());
+    let elapsed = account
+        .started
+        .map(|(clock, processor)| (clock.elapsed(), processor_time() - processor));
     let ended = catch_unwind(AssertUnwindSafe(work));
     account.base += CountingAllocator::thread_balance() - balance;
-    account.started = elapsed.map(|elapsed| Instant::now() - elapsed);
+    account.started =
+        elapsed.map(|(clock, processor)| (Instant::now() - clock, processor_time() - processor));
     account.resume();
     ended.unwrap_or_else(|payload| resume_unwind(payload))
 }
@@ -147,8 +153,8 @@ struct Account {
     limits: Limits,
     /// The command's memory is the allocator's balance above this.
     base: i64,
-    /// The time of the first review.
-    started: Option<Instant>,
+    /// The clock and the processor time at the first review.
+    started: Option<(Instant, Duration)>,
     /// Its part of the ledger, and the highest part so far.
     reported: i64,
     peak: i64,
@@ -166,15 +172,20 @@ impl Account {
         let bytes = (CountingAllocator::thread_balance() + needed - self.base).max(0);
         let change = bytes - self.reported;
         if change.abs() >= REVIEW_BYTES {
-            if !LEDGER.lock().add_to_commands(change, self.limits.bytes) {
+            if !LEDGER
+                .lock()
+                .add_to_commands(change, self.limits.bytes, self.limits.room)
+            {
                 return Err(Exceeded::Memory);
             }
             self.reported = bytes;
             self.peak = self.peak.max(bytes);
         }
         let now = Instant::now();
-        let elapsed = now - *self.started.get_or_insert(now);
-        if self.limits.time_ms > 0 && elapsed > Duration::from_millis(self.limits.time_ms) {
+        let (clock, processor) = *self.started.get_or_insert_with(|| (now, processor_time()));
+        let (elapsed, time_max) = (now - clock, Duration::from_millis(self.limits.time_ms));
+        // Reading the processor time is a system call, and it runs no faster than the clock.
+        if !time_max.is_zero() && elapsed > time_max && processor_time() - processor > time_max {
             Err(Exceeded::Time)
         } else if elapsed > SHUTDOWN_TIME_MAX && SHUTDOWNS.load(Relaxed) > 0 {
             Err(Exceeded::Shutdown)
@@ -182,6 +193,11 @@ impl Account {
             Ok(())
         }
     }
+}
+
+fn processor_time() -> Duration {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
 #[inline]
@@ -210,4 +226,24 @@ fn review(needed: i64) {
             resume_unwind(Box::new(exceeded));
         }
     }
+}
+
+#[test]
+fn only_processor_time_counts() {
+    let limits = Limits {
+        time_ms: 50,
+        bytes: u64::MAX,
+        room: 0,
+    };
+    let review = || spend(REVIEW_STEPS as usize + 1);
+    let stall = || {
+        review();
+        std::thread::sleep(Duration::from_millis(2 * limits.time_ms));
+        review();
+    };
+    assert_eq!(run(limits, stall), Ok(()));
+    assert_eq!(
+        run(limits, || (0..u64::MAX).for_each(|_| review())),
+        Err(Exceeded::Time)
+    );
 }

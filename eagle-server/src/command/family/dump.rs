@@ -42,13 +42,9 @@ const DUMP: Command = Command::new(
     Docs::new(
         "generic",
         "2.6.0",
-        "Return a serialized version of the value stored at the specified key.",
+        "Encode a value as a payload for RESTORE",
     )
-    .complexity(
-        "O(1) to access the key and additional O(N*M) to serialize it, where N is the number of Redis objects \
-         composing the value and M their average size. For small string values the time complexity is thus \
-         O(1)+O(1*M) where M is small, so simply O(1).",
-    )
+    .complexity("O(N) for a value of N bytes")
     .syntax("key"),
 )
 .flags(&[Flags::READONLY])
@@ -70,17 +66,18 @@ fn dump_command(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     let format = saving::format(&cx.config);
     let dump = || payload_for(&cx.view, cx.db(), &entry, format, cx.compression());
-    let payload = eagle_budget::run(dump_limits(cx), dump).map_err(budget::refusal)??;
+    let payload = eagle_budget::run(dump_limits(cx), dump)
+        .map_err(|exceeded| cx.abort(budget::refusal(exceeded)))??;
     cx.out.bulk_owned(payload);
     Ok(Flow::Done)
 }
 
-/// DUMP takes time in proportion to its value, and stores nothing. So it has no time limit, and may also use the room below `maxmemory`.
+/// DUMP takes time in proportion to its value, and stores nothing. So it has no time limit, and may always use the room below `maxmemory`.
 fn dump_limits(cx: &Context<'_>) -> Limits {
-    let bytes = budget::limits(cx.thread, &cx.config).bytes;
     Limits {
         time_ms: 0,
-        bytes: bytes.saturating_add(budget::free_bytes(cx)),
+        room: budget::free_bytes(cx.node, &cx.config),
+        ..budget::limits(cx.thread, &cx.config)
     }
 }
 
@@ -202,16 +199,14 @@ impl Context<'_> {
     }
 }
 
-const RESTORE_COMPLEXITY: &str = "O(1) to create the new key and additional O(N*M) to reconstruct the serialized value, where N is the number of \
-     Redis objects composing the value and M their average size. For small string values the time complexity is thus \
-     O(1)+O(1*M) where M is small, so simply O(1). However for sorted set values the complexity is O(N*M*log(N)) \
-     because inserting values into sorted sets is O(log(N)).";
+const RESTORE_COMPLEXITY: &str =
+    "O(N) for a payload of N bytes; O(M log M) for a sorted set of M members";
 const RESTORE_SYNTAX: &str = "key ttl serialized-value [REPLACE]{3.0.0} [ABSTTL]{5.0.0} [IDLETIME seconds]{5.0.0} [FREQ \
              frequency]{5.0.0}";
 const RESTORE_HISTORY: &[(&str, &str)] = &[
-    ("3.0.0", "Added the `REPLACE` modifier."),
-    ("5.0.0", "Added the `ABSTTL` modifier."),
-    ("5.0.0", "Added the `IDLETIME` and `FREQ` options."),
+    ("3.0.0", "Takes `REPLACE`."),
+    ("5.0.0", "Takes `ABSTTL`."),
+    ("5.0.0", "Takes `FREQ` and `IDLETIME`."),
 ];
 
 /// RESTORE key ttl serialized-value [options] -- creates a key from a value serialized by DUMP.
@@ -219,14 +214,10 @@ const RESTORE: Command = Command::new(
     "restore",
     -4,
     restore,
-    Docs::new(
-        "generic",
-        "2.6.0",
-        "Create a key using the provided serialized value, previously obtained using DUMP.",
-    )
-    .complexity(RESTORE_COMPLEXITY)
-    .syntax(RESTORE_SYNTAX)
-    .history(RESTORE_HISTORY),
+    Docs::new("generic", "2.6.0", "Store a payload of DUMP under a key")
+        .complexity(RESTORE_COMPLEXITY)
+        .syntax(RESTORE_SYNTAX)
+        .history(RESTORE_HISTORY),
 )
 .flags(&[Flags::WRITE, Flags::DENYOOM])
 .family(Categories::KEYSPACE.with(Categories::DANGEROUS))
@@ -240,7 +231,7 @@ const RESTORE_ASKING: Command = Command::new(
     Docs::new(
         "server",
         "3.0.0",
-        "An internal command for migrating keys in a cluster",
+        "Store a payload that MIGRATE sends, even in a slot that is being imported",
     )
     .complexity(RESTORE_COMPLEXITY)
     .internal()

@@ -32,12 +32,7 @@ const MULTI: Command = Command::new(
     "multi",
     1,
     multi,
-    Docs::new(
-        "transactions",
-        "1.2.0",
-        "Mark the start of a transaction block",
-    )
-    .complexity("O(1)"),
+    Docs::new("transactions", "1.2.0", "Begin to queue commands for EXEC").complexity("O(1)"),
 )
 .flags(ANY_TIME)
 .family(Categories::TRANSACTION)
@@ -62,9 +57,9 @@ const EXEC: Command = Command::new(
     Docs::new(
         "transactions",
         "1.2.0",
-        "Execute all commands issued after MULTI",
+        "Run the queued commands as one atomic step",
     )
-    .complexity("Depends on commands in the transaction"),
+    .complexity("The sum of the queued commands' costs"),
 )
 .flags(&[
     Flags::NOSCRIPT,
@@ -87,8 +82,7 @@ fn exec(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     // The slots of the queued commands and of the watched keys are locked, so this result holds until the commit.
     let changed = cx.session.watched.is_dirty(cx.now_ms) || watches_lost_slot(cx);
     if !multi.aborted && !changed {
-        run_transaction(cx, multi);
-        return Ok(Flow::Done);
+        return run_transaction(cx, multi);
     }
     cx.session
         .discard(&cx.node.watch, cx.node.keyspace.watchers());
@@ -118,9 +112,9 @@ const DISCARD: Command = Command::new(
     Docs::new(
         "transactions",
         "2.0.0",
-        "Discard all commands issued after MULTI",
+        "Drop the queued commands, and leave the transaction",
     )
-    .complexity("O(N), when N is the number of queued commands"),
+    .complexity("O(N) for N commands in the queue"),
 )
 .flags(ANY_TIME)
 .family(Categories::TRANSACTION)
@@ -145,9 +139,9 @@ const WATCH: Command = Command::new(
     Docs::new(
         "transactions",
         "2.2.0",
-        "Watch the given keys to determine execution of the MULTI/EXEC block",
+        "Make the next EXEC fail if one of these keys changes first",
     )
-    .complexity("O(1) for every key.")
+    .complexity("O(N) for N keys")
     .syntax("key [key ...]"),
 )
 .flags(ANY_TIME)
@@ -187,7 +181,12 @@ const UNWATCH: Command = Command::new(
     "unwatch",
     1,
     unwatch,
-    Docs::new("transactions", "2.2.0", "Forget about all watched keys").complexity("O(1)"),
+    Docs::new(
+        "transactions",
+        "2.2.0",
+        "Cancel every WATCH of this connection",
+    )
+    .complexity("O(N) for N watched keys"),
 )
 .flags(ANY_TIME)
 .family(Categories::TRANSACTION)

@@ -10,7 +10,7 @@ use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::Flags;
 use crate::command::run::batch::Batch;
 use crate::command::run::pause::pause;
-use crate::command::run::{redirect, routing};
+use crate::command::run::{gates, redirect, routing};
 use crate::session::Session;
 use eagle_cluster::route::Route;
 use eagle_core::store::Access;
@@ -118,23 +118,11 @@ fn pass_gates_here(
     if config.memory.maxmemory != 0 {
         checks::memory_within_limit(batch, session, request)?;
     }
-    if node.has_disk_trouble() {
-        checks::on_failing_disk(batch, request)?;
-    }
-    if config.replication.min_replicas_to_write != 0 {
-        checks::followed_by_enough(batch, request)?;
-    }
-    if node.following.is_replica() {
-        checks::served_by_replica(batch, session, request)?;
-    }
-    if node.is_standby() {
-        checks::served_by_standby(node, request)?;
+    if gates::any_may_be_closed(node, config) {
+        checks::served_by_node(batch, session, request)?;
     }
     if client.subscriptions.any() {
         checks::allowed_among_messages(session, request)?;
-    }
-    if node.loading.is_aside() || node.loading.is_shown() {
-        checks::allowed_while_loading(node, request)?;
     }
     if node.scripts.running.is_busy() {
         checks::allowed_while_busy(node, request)?;

@@ -8,16 +8,14 @@ use crate::command::request::namespace;
 use crate::command::request::permission;
 use crate::command::request::spec::{Flags, Traits};
 use crate::command::run::batch::Batch;
-use crate::command::run::script;
+use crate::command::run::{gates, script};
 use crate::command::service::evict::{Evictor, Room};
 use crate::command::service::follow;
-use crate::command::service::replication::lacks_replicas;
 use crate::command::service::saving;
 use crate::node::Node;
 use crate::session::Session;
-use eagle_base::config::{Differences, Permission};
+use eagle_base::config::Permission;
 use eagle_core::resp::Protocol;
-use std::sync::atomic::Ordering;
 
 type Checked = Result<(), CommandError>;
 
@@ -130,66 +128,32 @@ fn denies_oom(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> bo
     request.has(Flags::DENYOOM) || is_queued && !batch.config.manners().queues_above_maxmemory
 }
 
-/// Refuses writes while snapshots are configured and fail, or the append-only file or the pool fails. Errors in the log alone
-/// might go unnoticed.
-#[cold]
-pub(super) fn on_failing_disk(batch: &Batch<'_>, request: &Request<'_>) -> Checked {
-    let node = &batch.thread.node;
-    let refusal = if request.has(Flags::WRITE) {
-        saving::write_refusal(node, &batch.config)
-    } else if request.is(Traits::PROBES_DISK) {
-        // Not for a failing pool: if a supervisor killed the server for a failed PING, the pool would be lost.
-        saving::file_failure(node, &batch.config)
-    } else {
-        None
-    };
-    refusal.map_or(Ok(()), Err)
-}
-
-/// `min-replicas-to-write`: refuses writes that too few replicas would have.
+/// The [gates of the node](gates), and the refusals that only a client's own request gets in their place.
 #[inline(never)]
-pub(super) fn followed_by_enough(batch: &Batch<'_>, request: &Request<'_>) -> Checked {
-    if request.has(Flags::WRITE) && lacks_replicas(&batch.thread.node, &batch.config) {
-        return Err(errors::NO_REPLICAS);
-    }
-    Ok(())
-}
-
-/// On a replica: refuses writes, which only its primary may send, and reads of stale data if the configuration says
-/// so.
-#[inline(never)]
-pub(super) fn served_by_replica(
+pub(super) fn served_by_node(
     batch: &Batch<'_>,
     session: &Session,
     request: &Request<'_>,
 ) -> Checked {
     let node = &batch.thread.node;
-    if request.is(Traits::RUNS_QUEUE) || request.entry.runs_script() {
-        // EXEC and scripts may write without the flag. If the cluster has promoted this node, apply that first.
-        follow::follow_cluster(node);
-    }
-    let (needs_data, writes) = (!request.has(Flags::STALE), request.has(Flags::WRITE));
-    if (writes || request.has(Flags::READONLY) && !session.readonly)
-        && let Some(error) = blocking::redirection(node, &session.info)
+    // Not for a failing pool: if a supervisor killed the server for a failed PING, the pool would be lost.
+    if request.is(Traits::PROBES_DISK)
+        && let Some(error) = saving::file_failure(node, &batch.config)
     {
         return Err(error);
     }
-    follow::allowed(node, &batch.config, needs_data, writes)
-}
-
-/// In `standby-mode`: refuses writes, which only the archive may bring, and reads while the data are being replaced.
-#[inline(never)]
-pub(super) fn served_by_standby(node: &Node, request: &Request<'_>) -> Checked {
-    if request.has(Flags::WRITE) && !request.is(Traits::FEEDS_STANDBY) {
-        return Err(CommandError::new(
-            "READONLY You can't write against a standby.",
-        ));
+    if node.following.is_replica() {
+        if request.is(Traits::MAY_WRITE.with(Traits::RUNS_QUEUE)) {
+            // If the cluster has promoted this node, it sends writes here already.
+            follow::follow_cluster(node);
+        }
+        if (request.has(Flags::WRITE) || request.has(Flags::READONLY) && !session.readonly)
+            && let Some(error) = blocking::redirection(node, &session.info)
+        {
+            return Err(error);
+        }
     }
-    let reads = request.has(Flags::READONLY) || request.entry.runs_script();
-    if reads && node.archiving().is_reloading.load(Ordering::Relaxed) {
-        return Err(errors::LOADING);
-    }
-    Ok(())
+    gates::check(node, &batch.config, request)
 }
 
 /// A RESP2 client that is subscribed could not tell the replies of most commands from messages.
@@ -207,21 +171,6 @@ pub(super) fn allowed_among_messages(session: &Session, request: &Request<'_>) -
          context",
         request.entry.full_name
     )))
-}
-
-/// While a dataset is being loaded: refuses commands that need it.
-#[cold]
-pub(super) fn allowed_while_loading(node: &Node, request: &Request<'_>) -> Checked {
-    let is_also_served = || {
-        let names = Differences::of(&node.config.load()).also_served_while_loading;
-        names.contains(&&*request.entry.full_name)
-    };
-    let is_refused = node.loading.is_aside() && request.has(Flags::NO_ASYNC_LOADING)
-        || node.loading.is_shown() && !request.has(Flags::LOADING) && !is_also_served();
-    if is_refused {
-        return Err(errors::LOADING);
-    }
-    Ok(())
 }
 
 /// While a slow script runs: only serves commands that may end it.

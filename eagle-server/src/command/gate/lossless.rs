@@ -2,12 +2,12 @@
 
 use super::admit::Stop;
 use crate::command::request::Request;
+use crate::command::request::confirmation::{is_lossless, lossless_choice};
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Flags, Traits};
 use crate::command::run::batch::Batch;
 use crate::command::run::routing;
-use crate::session::{Routing, Session};
-use eagle_base::config::topic::lossless::LosslessMode;
+use crate::session::Session;
 use eagle_cluster::lossless::Admission;
 
 #[inline(never)]
@@ -16,7 +16,9 @@ pub(super) fn admit(
     session: &Session,
     request: &Request<'_>,
 ) -> Result<(), Stop> {
-    if !shows_data(session, request) || !is_wanted(batch, session, request) {
+    // A node that sends keys by MIGRATE may act for a client that wants it.
+    let choice = lossless_choice(session).or(request.has(Flags::ASKING).then_some(true));
+    if !shows_data(session, request) || !is_lossless(batch.thread, choice, &session.user) {
         return Ok(());
     }
     let (gate, node) = (&batch.thread.lossless, &batch.thread.node);
@@ -43,21 +45,4 @@ fn shows_data(session: &Session, request: &Request<'_>) -> bool {
     let uses_data =
         request.has(Flags::WRITE) || request.has(Flags::READONLY) || request.entry.runs_script();
     request.is(Traits::RUNS_QUEUE) || uses_data && !is_queued
-}
-
-fn is_wanted(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> bool {
-    if let Some(choice) = session.lossless {
-        return choice;
-    }
-    // Another node may act for a client that wants it: when it forwards a command, or sends keys by MIGRATE.
-    let is_from_node = || session.routing == Some(Routing::Redirect) || request.has(Flags::ASKING);
-    batch.thread.with_added(|added| {
-        let mut users = added
-            .lossless
-            .cluster_lossless_users
-            .split_ascii_whitespace();
-        added.lossless.cluster_lossless != LosslessMode::OnRequest
-            || is_from_node()
-            || users.any(|user| user.as_bytes() == session.user.name())
-    })
 }

@@ -45,7 +45,13 @@ pub fn run_queued(cx: &mut Context<'_>, queue: &[Queued]) {
     let queue = &Queue::of(queue);
     let words = queue.words();
     // The keys do not live as long as the view, so the view hashes them again.
-    run_queue(cx, &multi::requests(cx.node, queue, &words), |_, _| {});
+    let (savepoint, reply_at) = (cx.view.savepoint(), cx.out.mark());
+    if let Err(error) = run_queue(cx, &multi::requests(cx.node, queue, &words), |_, _| {}) {
+        cx.view.rollback_to(savepoint);
+        cx.out.truncate(reply_at);
+        *cx.events = Default::default();
+        cx.out.error(error.as_bytes());
+    }
 }
 
 /// Whether a snapshot is asked for before the server ends.

@@ -1,8 +1,7 @@
 //! The limits of a command's [budget](eagle_budget), and the errors beyond them.
 
-use super::context::Context;
 use super::errors::CommandError;
-use crate::node::Thread;
+use crate::node::{Node, Thread};
 use eagle_base::config::Config;
 use eagle_budget::{Exceeded, Limits};
 
@@ -12,22 +11,23 @@ const BYTES_WITHOUT_MAXMEMORY: u64 = 4 << 30;
 
 #[inline]
 pub(in crate::command) fn limits(thread: &Thread, config: &Config) -> Limits {
-    thread.with_added(|added| Limits {
-        time_ms: added.budget.command_timeout,
-        bytes: match (added.budget.command_max_memory, config.memory.maxmemory) {
-            (0, 0) => BYTES_WITHOUT_MAXMEMORY,
-            (0, maxmemory) => BYTES_MIN + maxmemory / 4,
-            (bytes, _) => bytes,
-        },
+    thread.with_added(|added| {
+        let (bytes, room) = match (added.budget.command_max_memory, config.memory.maxmemory) {
+            (0, 0) => (BYTES_WITHOUT_MAXMEMORY, 0),
+            (0, maxmemory) => (BYTES_MIN + maxmemory / 4, free_bytes(&thread.node, config)),
+            (bytes, _) => (bytes, 0),
+        };
+        Limits {
+            time_ms: added.budget.command_timeout,
+            bytes,
+            room,
+        }
     })
 }
 
 /// The bytes that are left below `maxmemory`.
-pub(in crate::command) fn free_bytes(cx: &Context<'_>) -> u64 {
-    cx.config
-        .memory
-        .maxmemory
-        .saturating_sub(cx.node.bounded_bytes())
+pub(in crate::command) fn free_bytes(node: &Node, config: &Config) -> u64 {
+    config.memory.maxmemory.saturating_sub(node.bounded_bytes())
 }
 
 #[cold]

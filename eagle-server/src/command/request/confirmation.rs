@@ -4,10 +4,36 @@
 //! merged with the replies of other nodes, or as the answer to a blocking command.
 
 use crate::node::Thread;
-use crate::session::{ClientInfo, Session};
+use crate::session::{ClientInfo, Routing, Session};
+use eagle_acl::Identity;
+use eagle_base::config::topic::lossless::LosslessMode;
 use eagle_cluster::lossless::Ticket;
 use std::rc::Rc;
 use std::sync::Arc;
+
+/// Whether a connection has chosen lossless failover. A node that forwards commands may act for a client that wants it.
+pub(in crate::command) fn lossless_choice(session: &Session) -> Option<bool> {
+    session
+        .lossless
+        .or((session.routing == Some(Routing::Redirect)).then_some(true))
+}
+
+/// Whether the replies to a client with this [choice](lossless_choice) wait for the synchronous replicas now.
+pub(in crate::command) fn is_lossless(
+    thread: &Thread,
+    choice: Option<bool>,
+    user: &Identity,
+) -> bool {
+    let is_configured = || {
+        thread.with_added(|added| {
+            let config = &added.lossless;
+            let mut users = config.cluster_lossless_users.split_ascii_whitespace();
+            config.cluster_lossless != LosslessMode::OnRequest
+                || users.any(|name| name.as_bytes() == user.name())
+        })
+    };
+    thread.lossless.is_on() && choice.unwrap_or_else(is_configured)
+}
 
 pub(in crate::command) struct Confirmation {
     thread: Rc<Thread>,

@@ -1,6 +1,7 @@
 //! What a handler works with.
 
 use super::blocking::Blocked;
+use super::compound::Compound;
 use super::effect::Effects;
 use super::errors::{self, CommandError};
 use super::event::Events;
@@ -101,8 +102,8 @@ pub struct Context<'a> {
     pub again: Option<Again>,
     /// It does run again: what has been counted and shown of it is not once more.
     pub(in crate::command) is_again: bool,
-    /// The bytes by which filters and sketches have grown since the last commit. The pool does not count them yet.
-    pub(in crate::command) sketch_growth: u64,
+    /// Set while a command runs other commands.
+    pub(in crate::command) compound: Option<Compound>,
     /// The handler has replied nothing yet: its reply comes from a future.
     pub replies_later: bool,
     /// The right to publish what it has counted the listeners of.

@@ -6,6 +6,7 @@ pub(in crate::command) mod budget;
 mod channels;
 pub(in crate::command) mod classify;
 pub(in crate::command) mod client_line;
+pub(in crate::command) mod compound;
 pub(super) mod confirmation;
 pub(in crate::command) mod context;
 pub(in crate::command) mod databases;

@@ -1,7 +1,8 @@
 //! ACL checks of commands: the one check that all callers share.
 //!
 //! Clients are checked before a command runs or is queued, transactions again at EXEC, and scripts for each command
-//! they call. For a user without restrictions, the check reads a single flag.
+//! they call. For a user without restrictions, the check reads a single flag. A transaction or script keeps the rules with
+//! which it has begun.
 
 use super::channels;
 use super::client_line;
@@ -16,11 +17,11 @@ use crate::node::Node;
 use crate::session::{ClientInfo, Session};
 use eagle_acl::{
     AccessRequest, Catalogue, ChannelUse, CommandRow, Denial, DenialContext, Identity, KeyUse,
-    LogEntry, Reason,
+    LogEntry, Reason, User,
 };
 use eagle_base::config::Config;
 use smallvec::SmallVec;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 /// The commands as the ACL code knows them, with the same numbers as the entries of the table.
 pub fn catalogue() -> &'static Catalogue {
@@ -123,7 +124,13 @@ fn key_use(position: usize, flags: KeyFlags) -> KeyUse {
 /// Whether the command has one key, and the user may do everything to that key that the command can do. Most requests need no
 /// other check.
 #[inline]
-fn allows_only_key(session: &Session, config: &Config, entry: &Entry, argv: &[&[u8]]) -> bool {
+fn allows_only_key(
+    user: &User,
+    session: &Session,
+    config: &Config,
+    entry: &Entry,
+    argv: &[&[u8]],
+) -> bool {
     let Some(position) = entry.only_key.filter(|position| *position < argv.len()) else {
         return false;
     };
@@ -132,7 +139,7 @@ fn allows_only_key(session: &Session, config: &Config, entry: &Entry, argv: &[&[
             .multi
             .as_ref()
             .is_some_and(|multi| multi.selected().is_some());
-    if has_other_db || session.user.is_gone() {
+    if has_other_db {
         return false;
     }
     let flags = entry.command.keys[0].flags;
@@ -140,8 +147,7 @@ fn allows_only_key(session: &Session, config: &Config, entry: &Entry, argv: &[&[
     if flags.has(KeyFlags::VARIABLE_FLAGS) {
         (key.reads, key.writes) = (true, true);
     }
-    let user = session.user.user();
-    let is_allowed = eagle_acl::allows_key(&user, entry.id, session.db.into(), argv, key);
+    let is_allowed = eagle_acl::allows_key(user, entry.id, session.db.into(), argv, key);
     debug_assert!(
         !is_allowed
             || user
@@ -159,10 +165,17 @@ pub fn check(
     entry: &Entry,
     argv: &[&[u8]],
 ) -> Result<(), Denial> {
-    if session.user.is_unrestricted() || allows_only_key(session, config, entry, argv) {
+    if session.is_unrestricted() {
         return Ok(());
     }
-    check_request(&session.user, || request_of(session, config, entry, argv))
+    let checked =
+        session.with_rules(
+            |user| match allows_only_key(user, session, config, entry, argv) {
+                true => Ok(()),
+                false => user.check(catalogue(), &request_of(session, config, entry, argv)),
+            },
+        );
+    checked.unwrap_or(Err(Denial::Command))
 }
 
 /// Returns the test of whether the client may read a key that its command `entry` has found, by the name that the client knows.
@@ -170,7 +183,8 @@ pub(in crate::command) fn key_reader(
     session: &Session,
     entry: &'static Entry,
 ) -> impl Fn(&[u8]) -> bool + use<> {
-    let (user, db, namespace) = (session.user.clone(), session.db, session.namespace());
+    let (is_unrestricted, rules) = (session.is_unrestricted(), session.with_rules(Arc::clone));
+    let (db, namespace) = (session.db, session.namespace());
     move |key| {
         let kept = namespace.map(|namespace| namespace.kept(key));
         let argv = [
@@ -188,26 +202,22 @@ pub(in crate::command) fn key_reader(
             databases: databases::find(entry, &argv, db.into(), usize::from(db) + 1),
             ..request(entry, &argv)
         };
-        check_request(&user, request).is_ok()
+        is_unrestricted
+            || rules
+                .as_ref()
+                .is_some_and(|user| user.check(catalogue(), &request()).is_ok())
     }
 }
 
 /// Whether `user` may run `argv` in some database.
 pub fn check_user(user: &Identity, entry: &Entry, argv: &[&[u8]]) -> Result<(), Denial> {
-    check_request(user, || request(entry, argv))
-}
-
-fn check_request<'a>(
-    user: &Identity,
-    request: impl FnOnce() -> AccessRequest<'a>,
-) -> Result<(), Denial> {
     if user.is_unrestricted() {
         return Ok(());
     }
     if user.is_gone() {
         return Err(Denial::Command);
     }
-    user.user().check(catalogue(), &request())
+    user.user().check(catalogue(), &request(entry, argv))
 }
 
 /// Like [`check`], but records a denial and returns the client's error.
@@ -242,34 +252,34 @@ pub(in crate::command) fn told<'e>(
 /// Whether the client may run its command `argv` and also read any key. Patterns of key names among the arguments (BY
 /// and GET of SORT) need that.
 pub(in crate::command) fn may_follow_patterns(cx: &Context<'_>, argv: &[&[u8]]) -> bool {
-    allows_any_key(&cx.session.user, || {
-        request_of(cx.session, &cx.config, cx.entry, argv)
-    })
+    let request = || request_of(cx.session, &cx.config, cx.entry, argv);
+    cx.session.is_unrestricted()
+        || cx
+            .session
+            .with_rules(|user| user.check_reading_any_key(catalogue(), &request()))
+            == Some(true)
 }
 
 /// The patterns of the keys that the client's command `argv` may read, or write if it is a write. `None` stands for all keys.
 pub(in crate::command) fn key_patterns(cx: &Context<'_>, argv: &[&[u8]]) -> Option<Vec<Vec<u8>>> {
-    let user = &cx.session.user;
-    if user.is_unrestricted() {
+    if cx.session.is_unrestricted() {
         return None;
     }
     let request = request_of(cx.session, &cx.config, cx.entry, argv);
-    eagle_acl::key_patterns(
-        &user.user(),
-        catalogue(),
-        &request,
-        cx.entry.has(Flags::WRITE),
-    )
+    let writes = cx.entry.has(Flags::WRITE);
+    let patterns = cx
+        .session
+        .with_rules(|user| eagle_acl::key_patterns(user, catalogue(), &request, writes));
+    patterns.unwrap_or(Some(Vec::new()))
 }
 
 /// Whether `user` may run `argv` and also read any key, in some database.
 pub fn may_read_any_key(user: &Identity, entry: &Entry, argv: &[&[u8]]) -> bool {
-    allows_any_key(user, || request(entry, argv))
-}
-
-fn allows_any_key<'a>(user: &Identity, request: impl FnOnce() -> AccessRequest<'a>) -> bool {
     user.is_unrestricted()
-        || (!user.is_gone() && user.user().check_reading_any_key(catalogue(), &request()))
+        || (!user.is_gone()
+            && user
+                .user()
+                .check_reading_any_key(catalogue(), &request(entry, argv)))
 }
 
 /// Whether `user` may subscribe to or publish to `channel`. A pattern must be allowed literally.

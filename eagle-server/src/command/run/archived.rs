@@ -3,10 +3,10 @@
 //! Requests with keys run as those of a primary do: nothing expires for them, and no limit of clients applies. Their effects go into
 //! this node's own stream. In a cluster, requests without keys run as a client's do, so that new indexes spread to all nodes.
 
-use super::invoke::invoke_within;
+use super::nested::{self, Origin};
 use crate::command::request::Request;
 use crate::command::request::args::parse_integer;
-use crate::command::request::context::{Context, Flow};
+use crate::command::request::context::Context;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::Flags;
 use crate::command::request::table::{Lookup, table};
@@ -16,28 +16,16 @@ use eagle_core::store::{HashedKeys, Intent, PREFETCH_MAX};
 use smallvec::SmallVec;
 use std::sync::atomic::Ordering;
 
-/// Calls `work` in the state that [`run_request`] needs. If it fails or must run again, it leaves nothing in the stream.
+/// Calls `work` in the state that [`run_request`] needs.
 pub(in crate::command) fn timeless<T>(
     cx: &mut Context<'_>,
     work: impl FnOnce(&mut Context<'_>) -> Result<T, CommandError>,
 ) -> Result<T, CommandError> {
-    let (entry, db, stream) = (cx.entry, cx.db(), cx.stream.mark());
     let clock_ms = &cx.node.keyspace.settings().timeless_clock_ms;
     clock_ms.store(cx.now_ms, Ordering::Relaxed);
     cx.view.set_now_ms(0);
-    cx.session.in_exec = true;
-    let may_block = std::mem::replace(&mut cx.may_block, false);
-
-    let outcome = work(cx);
-
-    cx.may_block = may_block;
-    cx.session.in_exec = false;
-    cx.session.select(db);
+    let outcome = nested::enclose(cx, Origin::Archive, work);
     cx.view.set_now_ms(cx.now_ms);
-    cx.entry = entry;
-    if outcome.is_err() || cx.again.is_some() {
-        cx.stream.rewind(&stream);
-    }
     outcome
 }
 
@@ -100,15 +88,9 @@ pub(in crate::command) fn run_request(
         }
     }
     let reply_at = cx.out.mark();
-    cx.entry = entry;
-    cx.session.is_primary = cx.node.cluster.is_none() || request.has_keys();
-    let flow = invoke_within(cx, &request);
-    cx.session.is_primary = false;
-    let error = match (flow, cx.out.since(reply_at).strip_prefix(b"-")) {
-        (Flow::Done, None) => None,
-        (Flow::Done, Some(error)) => Some(errors::one_line(error.trim_ascii_end())),
-        _ => Some("ERR Command not allowed inside a transaction".to_owned()),
-    };
+    nested::call(cx, Origin::Archive, &request);
+    let error = cx.out.since(reply_at).strip_prefix(b"-");
+    let error = error.map(|error| errors::one_line(error.trim_ascii_end()));
     cx.out.truncate(reply_at);
     error.map_or(Ok(()), |error| {
         let name = &entry.full_name;

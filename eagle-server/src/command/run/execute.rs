@@ -4,6 +4,7 @@
 //! writers. Then the attempt has no visible effect, and the caller is told which locks the command needs.
 
 use super::batch::Batch;
+use super::gates;
 use super::invoke::{Unwound, invoke_first};
 use super::lock::{Locked, PUT_OFF, Plan, SlotLocks};
 use super::pause::pause;
@@ -116,7 +117,7 @@ pub(in crate::command) fn execute_locked<'b>(
     Ok(flow)
 }
 
-/// Returns a flow if a slot transfer, a pause or CLIENT KILL came while the request waited for its locks.
+/// Returns a flow if a slot transfer, a new role, a pause or CLIENT KILL came while the request waited for its locks.
 #[inline(always)]
 fn stopped_meanwhile(
     batch: &Batch<'_>,
@@ -124,7 +125,15 @@ fn stopped_meanwhile(
     request: &Request<'_>,
     plan: &Plan,
 ) -> Option<Flow> {
-    let in_transfer = &batch.thread.node.slots_in_transfer;
+    let node = &*batch.thread.node;
+    if gates::is_follower(node)
+        && !session.is_primary
+        && gates::check(node, &batch.config, request).is_err()
+    {
+        // The next attempt is refused or redirected.
+        return Some(PUT_OFF);
+    }
+    let in_transfer = &node.slots_in_transfer;
     if in_transfer.any() && request.is(Traits::MAY_WRITE) {
         let is_held = match plan.slots() {
             Some(slots) => in_transfer.any_of(slots),
@@ -195,7 +204,7 @@ pub(super) fn in_context<'a, T>(
         may_block: true,
         again: None,
         is_again: false,
-        sketch_growth: 0,
+        compound: None,
         replies_later: false,
         publish_guard: None,
         ready: &mut batch.ready,

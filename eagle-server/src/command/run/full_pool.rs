@@ -3,7 +3,8 @@
 //! - a command that frees room runs again at once, with the pool's reserve;
 //! - any other waits while [room is made](crate::command::service::headroom), and then runs again. So does the whole
 //!   script or transaction that it is a part of;
-//! - it is refused only when no more room can be made, or if it is part of a transaction that cannot run twice.
+//! - it is refused only when no more room can be made, or if it is part of a transaction that cannot run twice. Its script or
+//!   transaction is aborted then.
 
 use super::batch::Batch;
 use super::lock::Plan;
@@ -121,7 +122,9 @@ pub(super) fn may_repeat(queue: &[Request<'_>]) -> bool {
         let command = entry.command;
         let is_about_keys =
             !command.keys.is_empty() && (entry.has(Flags::WRITE) || entry.has(Flags::READONLY));
-        let is_harmless = entry.runs_script() || entry.is(Traits::REPEATABLE);
+        // A message is sent only after the commit.
+        let publishes = entry.has(Flags::PUBSUB.with(Flags::MAY_REPLICATE));
+        let is_harmless = publishes || entry.runs_script() || entry.is(Traits::REPEATABLE);
         is_about_keys && may_run_twice(entry) || is_harmless
     })
 }

@@ -80,10 +80,10 @@ fn unwound(cx: &mut Context<'_>, payload: Box<dyn Any + Send>) -> Unwound {
     } else {
         resume_unwind(payload)
     };
-    cx.view.rollback_to(Savepoint::default());
+    let before = Before::view(cx);
+    undo(cx, &before);
     cx.stream.put_off();
     *cx.events = Events::default();
-    *cx.effects = Effects::new(cx.stream.is_wanted());
     unwound
 }
 
@@ -116,10 +116,22 @@ enum Start<'s> {
 }
 
 /// The state before a command, to which it returns if it fails.
-struct Before<'s> {
+pub(super) struct Before<'s> {
     reply: Mark,
     view: Start<'s>,
-    events: EventsMark,
+    pub events: EventsMark,
+}
+
+impl Before<'_> {
+    /// Begins the first command of a view.
+    #[inline(always)]
+    pub fn view(cx: &mut Context<'_>) -> Self {
+        Before {
+            reply: cx.out.mark(),
+            view: Start::OfView,
+            events: cx.events.begin(cx.out.mark()),
+        }
+    }
 }
 
 /// Runs the handler, replies its error if it fails, and updates the statistics. The changes are kept only if it
@@ -130,9 +142,8 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow
     let is_again = std::mem::take(&mut cx.is_again);
     let counts_use = cx.count_uses(request, is_again);
     let before = Before {
-        reply: cx.out.mark(),
         view: start,
-        events: cx.events.begin(cx.out.mark()),
+        ..Before::view(cx)
     };
     let dirty = cx.view.dirty();
     // With a lock, the keys read are remembered after the command: its client must not be told of changes by the
@@ -193,8 +204,8 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow
 
 #[inline(always)]
 fn call_handler(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
-    // A command that a primary or an append-only file has accepted is never refused.
-    if request.entry.is(Traits::BUDGETED) && !cx.session.is_primary {
+    // A request that can no longer be refused as a whole runs to its end, as in Redis.
+    if request.entry.is(Traits::BUDGETED) && cx.may_abort() {
         return call_within_budget(cx, request);
     }
     call_directly(cx, request)
@@ -212,7 +223,7 @@ fn call_within_budget(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
             let earlier = cx.out.take();
             cx.out.raw(&earlier);
         }
-        Err(budget::refusal(exceeded))
+        Err(cx.abort(budget::refusal(exceeded)))
     })
 }
 
@@ -234,7 +245,7 @@ fn call_paged(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
     if !entry.has(Flags::READONLY) || entry.has(Flags::MAY_REPLICATE) || entry.runs_script() {
         return call();
     }
-    try_reading(call).unwrap_or_else(|error| Err(pool_file::unreadable(&error)))
+    try_reading(call).unwrap_or_else(|error| Err(cx.abort(pool_file::unreadable(&error))))
 }
 
 /// Adds a call to the statistics of its command.
@@ -261,9 +272,12 @@ fn must_lock(cx: &Context<'_>, entry: &Entry) -> bool {
 
 /// Takes back the changes, events, effects and reply of a command.
 #[cold]
-fn undo(cx: &mut Context<'_>, before: &Before<'_>) {
+pub(super) fn undo(cx: &mut Context<'_>, before: &Before<'_>) {
     cx.view.rollback_to(match before.view {
-        Start::OfView => Savepoint::default(),
+        Start::OfView => {
+            cx.stream.begin(cx.stream.is_wanted());
+            Savepoint::default()
+        }
         Start::Within(savepoint) | Start::InGroup(savepoint) => savepoint.clone(),
     });
     cx.events.rewind(&before.events);
@@ -277,7 +291,7 @@ fn fail(cx: &mut Context<'_>, entry: &Entry, before: &Before<'_>, mut error: Com
     undo(cx, before);
     if error == errors::POOL_FULL {
         cx.stream.refuse();
-        error = full_pool::refusal(cx.node, cx.session.granted, cx.now_ms);
+        error = cx.abort(full_pool::refusal(cx.node, cx.session.granted, cx.now_ms));
     } else if cx.session.is_primary
         && !cx.session.in_script
         && entry.has(Flags::WRITE)

@@ -12,9 +12,10 @@ use super::batch::Batch;
 use crate::command::request::context::Context;
 use eagle_core::store::{RightOfWay, SLOTS};
 use eagle_core::sync::waiting;
+use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
-/// How long a script inside a transaction waits for a slot. Then the transaction begins again, or the call fails.
+/// How long a script inside a transaction waits for a slot. Then the transaction begins again, or is aborted.
 const IN_EXEC_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// How long a function with variables waits for a slot. Then it begins again, with its variables as they are.
@@ -40,10 +41,25 @@ pub(super) fn take_right_of_way<'a>(
     keyspace.try_right_of_way(wait_max)
 }
 
-/// Locks `slot` for the running script, or all slots if it is `None`; returns whether they are locked now.
+/// Locks `slot` and the destinations of its blocked clients, or all slots if it is `None`; returns whether they are locked now.
 #[inline]
 pub(super) fn extend(cx: &mut Context<'_>, slot: Option<u16>, has_variables: bool) -> bool {
-    if slot.is_some_and(|slot| cx.view.covers(slot)) || cx.view.try_extend(slot) {
+    if slot.is_some_and(|slot| cx.view.covers(slot)) {
+        return true;
+    }
+    let mut is_locked = lock(cx, slot, has_variables);
+    let mut held = Cow::from(slot.as_slice());
+    while is_locked && let Some(wider) = cx.node.blocked.destinations.widen(&held) {
+        is_locked = wider
+            .iter()
+            .all(|slot| lock(cx, Some(*slot), has_variables));
+        held = wider.into();
+    }
+    is_locked
+}
+
+fn lock(cx: &mut Context<'_>, slot: Option<u16>, has_variables: bool) -> bool {
+    if cx.view.try_extend(slot) {
         return true;
     }
     if has_variables {

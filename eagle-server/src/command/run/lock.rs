@@ -158,16 +158,12 @@ pub(in crate::command) fn lock<'b>(
         Err(_) if plan.is_lock_free() => thread.spare_worker().borrow_mut(),
         Err(_) => return Err(NotLocked::Busy),
     };
-    // A client that waits for the same slot again and again must not delay the others of its thread each time.
-    let wait_max = match thread.slots_held_at.get() {
-        Some(at) if is_resting(thread, at) => Duration::ZERO,
-        _ => SLOTS_WAIT_MAX,
-    };
+    let wait_max = wait_max(thread);
     let mut right_of_way = None;
     if request.is(Traits::USES_VARIABLES) {
         right_of_way = late_slots::take_right_of_way(batch, wait_max);
         if right_of_way.is_none() {
-            return Err(waited_in_vain(thread, session, wait_max));
+            return Err(waited_in_vain(thread, session));
         }
     }
     let slot_in_run = section::slot_in_run(batch, request, plan);
@@ -184,7 +180,7 @@ pub(in crate::command) fn lock<'b>(
         InRun::Held => None,
     };
     let Some(locks) = locks else {
-        return Err(waited_in_vain(thread, session, wait_max));
+        return Err(waited_in_vain(thread, session));
     };
     Ok(Locked {
         locks,
@@ -208,6 +204,8 @@ fn lock_alone<'b>(
 ) -> Option<SlotLocks<'b>> {
     let node: &'b Node = &batch.thread.node;
     let keyspace = &node.keyspace;
+    let with_destinations =
+        |slots: &[u16]| node.blocked.destinations.lock(keyspace, slots, wait_max);
     let locks = match (plan, request.only_key()) {
         (Plan::LockFree, key) => {
             if key.is_none() {
@@ -221,10 +219,10 @@ fn lock_alone<'b>(
             if may_share(node, request) && !keyspace.awaited().covers(key.key()) =>
         {
             let locks = keyspace.try_lock_key(key, wait_max)?;
-            // A client may have blocked meanwhile, and can only be served with the whole slot.
-            if locks.are_shared() && keyspace.awaited().covers(key.key()) {
+            // A client may have blocked meanwhile, and can only be served with the whole slot and its destination.
+            if keyspace.awaited().covers(key.key()) {
                 drop(locks);
-                keyspace.try_lock(Access::Slots(&[key.slot()]), wait_max)?
+                with_destinations(&[key.slot()])?
             } else {
                 locks
             }
@@ -234,10 +232,12 @@ fn lock_alone<'b>(
         {
             // A script that declares no keys still locks one slot, so that a thread that locks all slots waits for its
             // end. Any slot will do. Other clients mostly get another one.
-            let slot = (session.info.id % SLOTS as u64) as u16;
-            keyspace.try_lock(Access::Slots(&[slot]), wait_max)?
+            with_destinations(&[(session.info.id % SLOTS as u64) as u16])?
         }
-        _ => keyspace.try_lock(plan.slots().map_or(Access::All, Access::Slots), wait_max)?,
+        _ => match plan.slots() {
+            Some(slots) if request.is(Traits::MAY_WRITE) => with_destinations(slots)?,
+            slots => keyspace.try_lock(slots.map_or(Access::All, Access::Slots), wait_max)?,
+        },
     };
     batch.look_at_clock(session.db);
     // Any client that waits for a key of these slots is known by now: clients start to wait with their keys locked.
@@ -256,6 +256,23 @@ fn may_share(node: &Node, request: &Request<'_>) -> bool {
     entry.has(Flags::WRITE) && !entry.has(Flags::BLOCKING) && !node.monitors.any()
 }
 
+/// How long the thread may wait for a slot now. A client that waits for the same slot again and again must not delay the others of
+/// its thread each time.
+#[inline(always)]
+pub(super) fn wait_max(thread: &Thread) -> Duration {
+    match thread.slots_held_at.get() {
+        Some(at) if is_resting(thread, at) => Duration::ZERO,
+        _ => SLOTS_WAIT_MAX,
+    }
+}
+
+/// Begins the rest after a lock timeout, unless the thread rests already.
+pub(super) fn rest(thread: &Thread) {
+    thread
+        .slots_held_at
+        .update(|at| at.or_else(|| Some(Instant::now())));
+}
+
 /// Whether the thread's last lock timeout, `at`, was only a moment ago. If not, clears the timestamp, so that later
 /// requests read no clock.
 #[cold]
@@ -268,10 +285,8 @@ fn is_resting(thread: &Thread, at: Instant) -> bool {
 }
 
 #[cold]
-fn waited_in_vain(thread: &Thread, session: &mut Session, wait_max: Duration) -> NotLocked {
-    if !wait_max.is_zero() {
-        thread.slots_held_at.set(Some(Instant::now()));
-    }
+fn waited_in_vain(thread: &Thread, session: &mut Session) -> NotLocked {
+    rest(thread);
     session.lock_wait.put_off();
     NotLocked::Held
 }

@@ -37,19 +37,26 @@ fn held_by(
         || session.info.is_replica.load(Ordering::Relaxed)
         || session.is_file
         || request.is(Traits::ENDS_PAUSE);
-    let held = !exempt && (mode == PauseMode::All || writes);
+    let weakest = if writes {
+        PauseMode::Write
+    } else {
+        PauseMode::All
+    };
+    if exempt || mode < weakest {
+        return None;
+    }
     // An endless pause of all commands means that a dataset is being loaded. If loading takes long, requests are
     // refused instead of paused.
-    let wait_ms_max = match (mode, until_ms) {
-        (PauseMode::All, u64::MAX) => LOADING_LOOK_MS,
-        _ => u64::MAX,
-    };
-    held.then(|| {
-        Flow::Paused(Hold {
-            wait_ms: (until_ms - batch.now_ms).min(wait_ms_max),
-            ends_with_client: true,
-        })
-    })
+    let is_loading = (mode, until_ms) == (PauseMode::All, u64::MAX);
+    session.held_by.set((!is_loading).then_some(weakest));
+    Some(Flow::Paused(Hold {
+        wait_ms: if is_loading {
+            LOADING_LOOK_MS
+        } else {
+            until_ms - batch.now_ms
+        },
+        ends_with_client: true,
+    }))
 }
 
 /// Whether the search indexes are so far behind, in keys or in bytes, that writes to their keys must wait.

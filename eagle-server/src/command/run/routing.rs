@@ -51,7 +51,7 @@ pub(in crate::command) fn may_choose(config: &Config, session: &Session) -> bool
     let cluster = &config.cluster;
     cluster.cluster_routing == ConfiguredRouting::Proxy
         || match cluster.cluster_routing_client {
-            RoutingClient::Unrestricted => session.user.is_unrestricted(),
+            RoutingClient::Unrestricted => session.is_unrestricted(),
             RoutingClient::All => true,
             RoutingClient::None => false,
         }

@@ -6,6 +6,7 @@
 //! seen the first run. Transactions and functions with variables cannot be undone: see
 //! [`late_slots`](super::late_slots).
 
+use super::nested::{self, Origin};
 use super::routing;
 use crate::command::request::Request;
 use crate::command::request::args::Args;
@@ -14,9 +15,6 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::permission;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::{Entry, Lookup, table};
-use crate::command::service::follow;
-use crate::command::service::replication::lacks_replicas;
-use crate::command::service::saving;
 use crate::session::Routing;
 use eagle_acl::DenialContext;
 use eagle_cluster::proxy::refuses_script;
@@ -91,15 +89,28 @@ pub(in crate::command) fn execute(
     script: &Script<'_>,
     run: impl FnOnce(&mut (dyn Host + '_)) -> Result<Finished, ScriptError>,
 ) -> Outcome {
+    let (finished, protocol) =
+        nested::enclose(cx, Origin::Script, |cx| run_enclosed(cx, argv, script, run))?;
+    if cx.again.is_none() {
+        reply(cx, finished, protocol);
+    }
+    Ok(Flow::Done)
+}
+
+/// Returns the script's result, and the protocol that it has chosen.
+fn run_enclosed(
+    cx: &mut Context<'_>,
+    argv: &[&[u8]],
+    script: &Script<'_>,
+    run: impl FnOnce(&mut (dyn Host + '_)) -> Result<Finished, ScriptError>,
+) -> Result<(Finished, Protocol), CommandError> {
     let mut read_only = cx.entry.has(Flags::READONLY);
-    let out_of_memory = is_out_of_memory(cx);
+    let out_of_memory = nested::state(cx).lacks_memory;
     prepare(cx, script, read_only, out_of_memory)?;
     let declares = !script.flags.has(ScriptFlags::COMPATIBLE);
     read_only |= declares && script.flags.has(ScriptFlags::NO_WRITES);
 
-    let (db, entry, may_block) = (cx.session.db, cx.entry, cx.may_block);
-    let request = Request::with_key(entry, argv, None);
-    let stream = cx.stream.mark();
+    let request = Request::with_key(cx.entry, argv, None);
     let (thread, started) = (cx.thread, Instant::now());
     let _present = thread.engines.begin(&cx.node.scripts.running, started);
     let mut host = ScriptHost {
@@ -114,7 +125,7 @@ pub(in crate::command) fn execute(
             Some(_) => request.slots().first().copied(),
             None => None,
         },
-        db,
+        db: cx.db(),
         read_only,
         script,
         request: &request,
@@ -122,18 +133,16 @@ pub(in crate::command) fn execute(
             .take()
             .unwrap_or_else(|| Writer::new(Protocol::Resp2)),
         wrote: false,
-        replication: REPLICATION_ALL,
+        is_logged: true,
         started,
         served: started,
         run: None,
-        rollback: false,
         cx,
     };
     let finished = run(&mut host);
     let ScriptHost {
         mut scratch,
         run,
-        rollback,
         slot,
         cx,
         ..
@@ -148,24 +157,17 @@ pub(in crate::command) fn execute(
         cx.node.scripts.running.leave(&run);
         cx.thread.stuck.store(false, Ordering::Release);
     }
-    if cx.session.db != db {
-        cx.session.select(db);
+    match finished? {
+        // Redis sets Lua no limit.
+        Finished::Failed(failure) if is_out_of_memory(&failure) && cx.may_abort() => {
+            Err(cx.abort(CommandError::quoting(&[&failure.text])))
+        }
+        finished => Ok((finished, protocol)),
     }
-    cx.entry = entry;
-    cx.may_block = may_block;
-    cx.session.in_script = false;
-    if rollback || cx.again.is_some() {
-        cx.stream.rewind(&stream);
-    }
-    if rollback {
-        return Err(CommandError::new("ERR The server is going down"));
-    }
-    let finished = finished?;
-    if cx.again.is_some() {
-        return Ok(Flow::Done);
-    }
-    reply(cx, finished, protocol);
-    Ok(Flow::Done)
+}
+
+fn is_out_of_memory(Failure { text, .. }: &Failure) -> bool {
+    text.starts_with(b"ERR Error running script") && text.ends_with(b", not enough memory")
 }
 
 /// Replies the result or error of a script that uses `protocol`, and counts its errors.
@@ -199,25 +201,18 @@ pub(super) fn note_error(cx: &Context<'_>, error: &CommandError) {
     cx.node.errors.record(error.code());
 }
 
-/// Whether the data is larger than `maxmemory` although the gate has made room. As long as keys can be evicted it does
-/// not count: other threads write meanwhile, and eviction goes on.
-fn is_out_of_memory(cx: &Context<'_>) -> bool {
-    let max = cx.config.memory.maxmemory;
-    max != 0
-        && !cx.session.is_primary
-        && cx.node.bounded_bytes() > max
-        && !cx.node.ignores_maxmemory(&cx.config)
-        && !crate::command::service::evict::can_evict(cx.node, &cx.config)
-}
-
 /// Whether the script may run at all.
 fn prepare(
-    cx: &Context<'_>,
+    cx: &mut Context<'_>,
     script: &Script<'_>,
     read_only: bool,
     out_of_memory: bool,
 ) -> Result<(), CommandError> {
     let flags = script.flags;
+    let mut closed = nested::state(cx).closed.iter();
+    if !flags.has(ScriptFlags::ALLOW_STALE) && closed.any(|gate| gate.1 == errors::PRIMARY_DOWN) {
+        return Err(errors::PRIMARY_DOWN);
+    }
     if flags.has(ScriptFlags::COMPATIBLE) {
         return Ok(());
     }
@@ -242,10 +237,6 @@ fn prepare(
     Ok(())
 }
 
-/// The `redis.set_repl` flag for replicas. It also decides for the append-only file, as both read one stream.
-pub(super) const REPLICATION_REPLICA: u8 = 2;
-const REPLICATION_ALL: u8 = 3;
-
 /// The server as a running script sees it.
 pub(super) struct ScriptHost<'h, 'x> {
     pub(super) cx: &'h mut Context<'x>,
@@ -266,15 +257,13 @@ pub(super) struct ScriptHost<'h, 'x> {
     pub(super) scratch: Writer,
     /// It has called a command that writes.
     pub(super) wrote: bool,
-    /// The flags of `redis.set_repl`.
-    pub(super) replication: u8,
+    /// Its writes go into the replication stream (`redis.set_repl`).
+    pub(super) is_logged: bool,
     pub(super) started: Instant,
     /// When others were last served on this thread.
     pub(super) served: Instant,
     /// Set once the script is slow.
     pub(super) run: Option<Arc<SlowScript>>,
-    /// The server is shutting down: the script's changes are rolled back.
-    pub(super) rollback: bool,
 }
 
 pub(super) fn told<T>(text: impl Into<Vec<u8>>) -> Result<T, Refusal> {
@@ -287,7 +276,7 @@ pub(super) fn told_error<T>(error: &CommandError) -> Result<T, Refusal> {
 }
 
 impl ScriptHost<'_, '_> {
-    /// Whether the script may call this command, apart from where its keys are.
+    /// Whether the script may call this command, apart from the state of the node and where its keys are.
     pub(super) fn admit(
         &mut self,
         argv: &[&[u8]],
@@ -329,30 +318,21 @@ impl ScriptHost<'_, '_> {
                 "Write commands are not allowed from read-only scripts.",
             );
         }
-        if entry.has(Flags::WRITE)
-            && follow::is_read_only(cx.node, &cx.config)
-            && !cx.session.is_primary
-        {
-            let error = told_error::<()>(&errors::READ_ONLY);
-            return Err((some, error.unwrap_err()));
-        }
-        if entry.has(Flags::WRITE) && !cx.session.is_primary && lacks_replicas(cx.node, &cx.config)
-        {
-            let error = told_error::<()>(&errors::NO_REPLICAS);
-            return Err((some, error.unwrap_err()));
-        }
-        // A script that has written goes on, so that it is not cut in two.
-        if entry.has(Flags::WRITE)
-            && cx.node.has_disk_trouble()
-            && !(self.wrote || cx.session.is_primary)
-            && let Some(error) = saving::write_refusal(cx.node, &cx.config)
-        {
-            return Err((some, told_error::<()>(&error).unwrap_err()));
-        }
-        if self.out_of_memory && !self.wrote && entry.has(Flags::DENYOOM) {
-            let error = told_error::<()>(&errors::OUT_OF_MEMORY);
-            return Err((some, error.unwrap_err()));
-        }
         Ok(entry)
+    }
+
+    /// Whether the state of the node allows a call.
+    pub(super) fn pass_gates(&self, call: &Request<'_>) -> Result<(), Refusal> {
+        match nested::refusal(self.cx, call) {
+            Some(error) if error == errors::PRIMARY_DOWN => {
+                told("Can not execute the command on a stale replica")
+            }
+            Some(error) => told_error(&error),
+            // A script that has written goes on, so that it is not cut in two.
+            None if self.out_of_memory && !self.wrote && call.has(Flags::DENYOOM) => {
+                told_error(&errors::OUT_OF_MEMORY)
+            }
+            None => Ok(()),
+        }
     }
 }

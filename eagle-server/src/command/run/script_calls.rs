@@ -1,9 +1,8 @@
 //! The host side of a running script: its calls, and the periodic check of its running time.
 
-use super::invoke::invoke_within;
-use super::script::{REPLICATION_REPLICA, ScriptHost, note_error, told, told_error};
+use super::nested::{self, Origin};
+use super::script::{ScriptHost, note_error, told, told_error};
 use crate::command::request::Request;
-use crate::command::request::context::{Flow, reply_error};
 use crate::command::request::errors::CommandError;
 use crate::command::request::namespace as names;
 use crate::command::request::permission;
@@ -22,9 +21,9 @@ const SERVE_EVERY: Duration = Duration::from_millis(10);
 
 impl ScriptHost<'_, '_> {
     /// Counts a call that did not run, as the client's own would be.
-    fn refused(&self, entry: Option<&'static Entry>, refusal: &Refusal) {
-        let Refusal::Told(text) = refusal else {
-            return;
+    fn refused(&self, entry: Option<&'static Entry>, refusal: Refusal) -> Refusal {
+        let Refusal::Told(text) = &refusal else {
+            return refusal;
         };
         if let Some(entry) = entry {
             self.cx.thread.stats.commands[entry.id].rejected.add(1);
@@ -34,14 +33,12 @@ impl ScriptHost<'_, '_> {
             None => CommandError::quoting(&[b"ERR ", text]),
         };
         note_error(self.cx, &error);
+        refusal
     }
 
     fn run(&mut self, call: &Request<'_>, reply: &mut Vec<u8>) {
         let entry = call.entry;
         std::mem::swap(self.cx.out, &mut self.scratch);
-        self.cx.entry = entry;
-        self.cx.may_block = false;
-        self.cx.session.in_script = true;
         let events = self.cx.events.len();
         let stream = self.cx.stream.mark();
         // Keys are remembered afterwards where a lock is held, as for commands outside of scripts.
@@ -50,22 +47,13 @@ impl ScriptHost<'_, '_> {
             self.cx.remember_script_read(self.request, call);
         }
         let before = self.cx.view.touched().len();
-        let outer = self.cx.session.take_redacted();
-        let flow = invoke_within(self.cx, call);
-        self.cx.session.take_redacted();
-        self.cx.session.put_redacted(outer);
+        nested::call(self.cx, Origin::Script, call);
         if reads && is_locked {
             self.cx.remember_script_read(self.request, call);
         }
         let changes = before..self.cx.view.touched().len();
         self.cx.events.note_maker(changes, Maker::None);
-        self.cx.session.in_script = false;
-        if let Flow::Later(_) | Flow::Forwarded(_) = flow {
-            let text = "ERR This Redis command is not allowed from script";
-            self.cx.out.clear();
-            reply_error(self.cx.thread, self.cx.out, &CommandError::new(text));
-        }
-        if self.replication & REPLICATION_REPLICA == 0 {
+        if !self.is_logged {
             self.cx.stream.rewind(&stream);
         }
         std::mem::swap(self.cx.out, &mut self.scratch);
@@ -104,22 +92,12 @@ impl ScriptHost<'_, '_> {
 
     /// Runs a call whose keys have their stored names (with any namespace prefix).
     fn call_kept(&mut self, argv: &[&[u8]], reply: &mut Vec<u8>) -> Result<(), Refusal> {
-        if self.cx.again.is_some() {
+        if self.cx.is_abandoned() {
             return Err(Refusal::Stop);
         }
-        let entry = match self.admit(argv) {
-            Ok(entry) => entry,
-            Err((entry, refusal)) => {
-                self.refused(entry, &refusal);
-                return Err(refusal);
-            }
-        };
-        if entry.has(Flags::WRITE) {
-            if self.run.as_ref().is_some_and(|run| !run.begin_write()) {
-                return told([b"-", self.killed()].concat());
-            }
-            self.wrote = true;
-        }
+        let entry = self
+            .admit(argv)
+            .map_err(|(entry, refusal)| self.refused(entry, refusal))?;
         // Usually the call's only key is the script's key, which is hashed already.
         let known = entry.only_key.zip(self.cx.view.known());
         let mut words: SmallVec<[&[u8]; 6]>;
@@ -132,12 +110,21 @@ impl ScriptHost<'_, '_> {
                 Request::with_key(entry, &words, Some(key))
             }
         };
-        if let Err(refusal) = self.reach(&call) {
-            self.refused(Some(entry), &refusal);
-            return Err(refusal);
+        self.pass_gates(&call)
+            .map_err(|refusal| self.refused(Some(entry), refusal))?;
+        if entry.has(Flags::WRITE) {
+            if self.run.as_ref().is_some_and(|run| !run.begin_write()) {
+                return told([b"-", self.killed()].concat());
+            }
+            self.wrote = true;
         }
+        self.reach(&call)
+            .map_err(|refusal| self.refused(Some(entry), refusal))?;
         self.run(&call, reply);
-        Ok(())
+        match self.cx.is_abandoned() {
+            true => Err(Refusal::Stop),
+            false => Ok(()),
+        }
     }
 }
 
@@ -150,9 +137,7 @@ impl Host for ScriptHost<'_, '_> {
             return self.call_kept(argv, reply);
         };
         if let Some(error) = names::refusal(entry) {
-            let refusal = told_error::<()>(&error).unwrap_err();
-            self.refused(Some(entry), &refusal);
-            return Err(refusal);
+            return told_error(&error).map_err(|refusal| self.refused(Some(entry), refusal));
         }
         let words = names::kept(namespace, entry, argv);
         let argv: SmallVec<[&[u8]; 8]> = words.iter().map(|word| &**word).collect();
@@ -164,7 +149,11 @@ impl Host for ScriptHost<'_, '_> {
     }
 
     fn set_replication(&mut self, flags: u8) {
-        self.replication = flags;
+        const TO_FILE: u8 = 1;
+        const TO_REPLICAS: u8 = 2;
+        // Both read one stream, so a write for either reaches both.
+        self.is_logged = flags & TO_REPLICAS != 0
+            || flags & TO_FILE != 0 && self.cx.config.persistence.appendonly;
     }
 
     fn may_run(&self, argv: &[&[u8]]) -> Option<bool> {
@@ -177,8 +166,15 @@ impl Host for ScriptHost<'_, '_> {
     fn interrupt(&mut self) -> Option<Vec<u8>> {
         let running = &self.cx.node.scripts.running;
         if running.is_ending() {
-            self.rollback = true;
-            return Some(b"ERR The server is going down".to_vec());
+            // Nothing but the pool outlasts the process, so even an irreversible request is undone.
+            let error = CommandError::new("ERR The server is going down");
+            return Some(
+                nested::state(self.cx)
+                    .aborted
+                    .insert(error)
+                    .as_bytes()
+                    .to_vec(),
+            );
         }
         if let Some(run) = &self.run {
             if run.is_killed() {

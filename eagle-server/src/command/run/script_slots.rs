@@ -1,8 +1,8 @@
 //! The slots of a script's calls: whether they are at this node, and locking those that the script has not declared.
 
 use super::lock::names_patterns;
-use super::script::{ScriptHost, told};
-use super::{late_slots, redirect, routing};
+use super::script::{ScriptHost, told, told_error};
+use super::{late_slots, nested, redirect, routing};
 use crate::command::request::Request;
 use crate::command::request::context::Again;
 use crate::command::request::namespace as names;
@@ -55,6 +55,18 @@ impl ScriptHost<'_, '_> {
             // The bus runs beside the script, which must not end by half because another node has failed meanwhile.
             Route::Refused(DOWN | DOWN_READ_ONLY)
                 if self.was_up && call.routed().all(|word| is_own(word.slot)) => {}
+            Route::Moved(slot, _) | Route::Ask(slot, _) if self.may_leave() => {
+                self.cx.again = Some(Again::AtOwnerOf(slot));
+                return Err(Refusal::Stop);
+            }
+            _ if nested::topology_version(self.cx.node)
+                != nested::state(self.cx).topology_version =>
+            {
+                return self.give_up(
+                    Again::AfterMove,
+                    "ERR The cluster has changed during the script",
+                );
+            }
             Route::Refused(DOWN_READ_ONLY) => {
                 return told(
                     "Script attempted to execute a write command while the cluster is down and readonly",
@@ -62,10 +74,6 @@ impl ScriptHost<'_, '_> {
             }
             Route::Refused(DOWN) => {
                 return told("Script attempted to execute a command while the cluster is down");
-            }
-            Route::Moved(slot, _) | Route::Ask(slot, _) if self.may_leave() => {
-                self.cx.again = Some(Again::AtOwnerOf(slot));
-                return Err(Refusal::Stop);
             }
             _ => return told(Differences::of(&self.cx.config).script_key_is_elsewhere),
         }
@@ -126,24 +134,30 @@ impl ScriptHost<'_, '_> {
             slots.into_iter().all(|slot| self.extend(Some(slot)))
         };
         if covered && let Some(slot) = moves::paused_slot(self.cx.node, call) {
-            if !self.cx.session.may_repeat_request() {
-                return told("A key that the script did not declare is changing its node");
-            }
-            self.cx.again = Some(if self.cx.session.in_exec {
-                Again::AfterMove
-            } else {
-                Again::AtOwnerOf(slot)
-            });
-            return Err(Refusal::Stop);
+            let again = match self.cx.session.in_exec {
+                true => Again::AfterMove,
+                false => Again::AtOwnerOf(slot),
+            };
+            return self.give_up(
+                again,
+                "ERR A key that the script did not declare is changing its node",
+            );
         }
         if covered {
             return Ok(());
         }
-        if !self.cx.session.may_repeat_request() {
-            return told("Another client holds a key that the script did not declare");
+        self.give_up(
+            Again::WithAll,
+            "ERR Another client holds a key that the script did not declare",
+        )
+    }
+
+    fn give_up(&mut self, again: Again, error: &'static str) -> Result<(), Refusal> {
+        let error = self.cx.repeat_or_abort(again, error);
+        match self.cx.is_abandoned() {
+            true => Err(Refusal::Stop),
+            false => told_error(&error),
         }
-        self.cx.again = Some(Again::WithAll);
-        Err(Refusal::Stop)
     }
 
     fn extend(&mut self, slot: Option<u16>) -> bool {

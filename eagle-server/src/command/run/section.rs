@@ -125,7 +125,8 @@ pub(super) fn lock<'b>(
         batch.look_at_clock(db);
         return look();
     }
-    let Some(locks) = keyspace.try_lock(Access::Slots(&[slot]), wait_max) else {
+    let destinations = &batch.thread.node.blocked.destinations;
+    let Some(locks) = destinations.lock(keyspace, &[slot], wait_max) else {
         return InRun::Held;
     };
     batch.look_at_clock(db);

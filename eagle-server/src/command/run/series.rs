@@ -8,9 +8,10 @@
 //! A series never waits, redirects or repeats. It ends before the first request that would need any of this, and that
 //! request takes the whole way.
 
-use super::group;
 use super::invoke::{invoke_first, invoke_joined};
+use super::nested::topology_version;
 use super::pause::are_indexes_behind;
+use super::{gates, group};
 use crate::command::notify::end::end;
 use crate::command::notify::hot_keys;
 use crate::command::request::Request;
@@ -23,8 +24,7 @@ use crate::command::request::{keys, permission};
 use crate::command::run::batch::Batch;
 use crate::command::run::routing;
 use crate::command::service::headroom;
-use crate::command::service::replication::lacks_replicas;
-use crate::node::{Node, unix_ms};
+use crate::node::unix_ms;
 use crate::session::{CachingFlags, ReplyMode, Session};
 use eagle_base::clock::Moment;
 use eagle_cluster::lossless::Admission;
@@ -265,11 +265,9 @@ fn other_command(
     // The section of a run was locked for the kind of its first request.
     let fits_run = held.slot.is_none() || writes == cx.entry.has(Flags::WRITE);
     // The gates that the earlier commands may not have needed.
-    let is_held = node.loading.is_aside()
-        || node.loading.is_shown()
-        || writes
-            && cx.config.replication.min_replicas_to_write != 0
-            && lacks_replicas(node, &cx.config);
+    let is_held = !cx.session.is_primary
+        && gates::any_may_be_closed(node, &cx.config)
+        && gates::check(node, &cx.config, &Request::with_key(entry, &[], None)).is_err();
     (fits_run && !is_held).then_some(entry)
 }
 
@@ -329,7 +327,7 @@ fn may_change(cx: &Context<'_>, key: &HashedKey<'_>) -> bool {
     !keyspace.awaited().covers(key.key())
         && !keyspace.snapshot_is_on()
         && !node.slots_in_transfer.any()
-        && (cx.session.is_primary || !node.following.is_replica() && !node.is_standby())
+        && (cx.session.is_primary || !gates::is_follower(node))
         && !node.has_disk_trouble()
         && !(are_indexes_behind(node, &cx.config) && keyspace.journal_covers(key.key()))
 }
@@ -387,11 +385,6 @@ fn is_undisturbed(cx: &Context<'_>, series: &Series<'_>) -> bool {
 #[inline]
 fn has_same_topology(cx: &Context<'_>, series: &Series<'_>) -> bool {
     topology_version(cx.node) == series.topology_version.get()
-}
-
-#[inline]
-fn topology_version(node: &Node) -> Option<u64> {
-    Some(node.cluster.as_deref()?.shared_topology().version())
 }
 
 #[inline]

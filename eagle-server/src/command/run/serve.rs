@@ -3,57 +3,45 @@
 
 use super::batch::Batch;
 use super::execute::in_context;
+use super::gates;
+use super::invoke::{Before, undo};
+use super::lock::{rest, wait_max};
 use super::redirect::entrance;
 use crate::command::notify::account::account_served;
 use crate::command::notify::expired::remove_if_expired;
-use crate::command::request::blocking::{
-    Abroad, Served, Task, fail, new_ticket, reads_from_replicas,
-};
+use crate::command::request::Request;
+use crate::command::request::blocking::{Abroad, Served, Task, fail, reads_from_replicas};
 use crate::command::request::context::{Context, SLOTS_WAIT_MAX, reply_error};
-use crate::command::request::effect::Effects;
 use crate::command::request::errors::CommandError;
 use crate::command::request::permission;
+use crate::command::request::spec::Flags;
 use crate::node::Thread;
-use crate::session::{Answer, ReadyKey, Session, Waiter, has_hung_up};
+use crate::session::{Answer, PauseMode, ReadyKey, Session, Waiter, has_hung_up};
 use eagle_base::clock::{Moment, unix_ms};
 use eagle_cluster::Topology;
-use eagle_cluster::lossless::Ticket;
 use eagle_cluster::route::{DOWN, Route, UNBOUND, redirection_for};
 use eagle_core::resp::Writer;
-use eagle_core::store::{Access, Kind, Section, key_slot};
+use eagle_core::store::{Kind, Section, key_slot};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How long keys of a slot in transfer rest before they are looked at again.
-const TRANSFER_WAIT: Duration = Duration::from_millis(1);
-
-/// How far the clients blocked on one key were served.
-enum ServeOutcome {
-    /// All clients that could be served were.
-    Done,
-    /// Writes of this slot must wait.
-    Later,
-}
+/// The pause before posted keys are looked at again.
+const RETRY_WAIT: Duration = Duration::from_millis(1);
 
 /// Serves the clients blocked on the batch's ready keys, and on keys that this makes ready in turn. It runs in the
 /// section of the command that made the keys ready, so other clients see one atomic step. Keys that cannot be served
 /// now are posted to a worker.
 pub(in crate::command) fn serve(batch: &mut Batch<'_>, section: &Section<'_>) {
     let mut queue: VecDeque<ReadyKey> = std::mem::take(&mut batch.ready).into();
-    let mut later = Vec::new();
-    // Hold the answers back: an answered client could read slots that are yet to be locked for later waiters.
+    // Hold the answers back until all are served: a thread that they wake would only wait for the section.
     let mut answers = Answers::default();
     while let Some((db, key)) = queue.pop_front() {
-        match serve_key(batch, section, db, &key, &mut answers) {
-            ServeOutcome::Done => {}
-            ServeOutcome::Later => later.push((db, key)),
+        if !serve_key(batch, section, db, &key, &mut answers) {
+            batch.thread.node.blocked.post([(db, key)]);
         }
         queue.extend(batch.ready.drain(..));
-    }
-    if !later.is_empty() {
-        batch.thread.node.blocked.post(later);
     }
 }
 
@@ -70,13 +58,14 @@ impl Drop for Answers {
     }
 }
 
+/// Returns false if the writes of a client must wait.
 fn serve_key(
     batch: &mut Batch<'_>,
     section: &Section<'_>,
     db: u8,
     key: &[u8],
     answers: &mut Answers,
-) -> ServeOutcome {
+) -> bool {
     let thread = batch.thread;
     let node = &*thread.node;
     // The type of the key at the last look, and the place of the last waiter that was dealt with. No client can wait for
@@ -85,7 +74,7 @@ fn serve_key(
     let mut after = 0;
     while let Some(waiter) = node.blocked.next(db, key, after, found) {
         let Some(task) = waiter.task.downcast_ref::<Task>() else {
-            return ServeOutcome::Done;
+            return true;
         };
         if waiter.client.is_killed() {
             after = waiter.turn();
@@ -93,11 +82,11 @@ fn serve_key(
         }
         let slots = task.slots(key);
         let now_ms = unix_ms();
-        if !section.extend(&slots, SLOTS_WAIT_MAX)
+        if !section.covers(&slots)
             || node.pause.current(now_ms).is_some()
             || node.slots_in_transfer.any_of(&slots)
         {
-            return ServeOutcome::Later;
+            return false;
         }
         let mut worker = thread.worker.borrow_mut();
         let (keyspace, guard) = (&node.keyspace, batch.guard);
@@ -158,7 +147,7 @@ fn serve_key(
             None => drop(claim.leave(&node.blocked, node.keyspace.awaited())),
         }
     }
-    ServeOutcome::Done
+    true
 }
 
 /// Runs one client's `serve`; an error is its reply. `None` if the client has hung up, and so gets nothing.
@@ -171,12 +160,21 @@ fn run_task(
 ) -> Option<Served> {
     // Serving takes elements out of a key, and cannot wait for room.
     cx.view.use_reserve(true);
-    let savepoint = cx.view.savepoint();
-    let (mark, stream) = (cx.out.mark(), cx.stream.mark());
-    let events = cx.events.begin(mark);
-    // The user may have lost the permission while the client waited.
+    let before = Before::view(cx);
+    // The gates may have closed while the client waited.
     let outcome = permission::require(cx, task.entry, argv).and_then(|()| {
-        let ticket = lossless_ticket(cx.thread, waiter, task)?;
+        if gates::is_follower(cx.node) && task.entry.has(Flags::WRITE) {
+            gates::check(
+                cx.node,
+                &cx.config,
+                &Request::with_key(task.entry, argv, None),
+            )?;
+        }
+        // The ticket is taken before the waiter is routed: a replaced primary confirms new tickets as a replica does.
+        let ticket = task.new_ticket(cx.thread)?;
+        if let (Some(_), Some(cluster)) = (ticket, &cx.node.cluster) {
+            refusal(&cluster.topology(), waiter).map_or(Ok(()), Err)?;
+        }
         let served = (task.serve)(cx, key)?;
         if ticket.is_some() && served == Served::Done {
             *task.ticket.lock() = ticket;
@@ -188,11 +186,7 @@ fn run_task(
     // or reused while the claim is held. To ask only now spares a system call for each client that goes on waiting.
     let is_gone = !matches!(outcome, Ok(Served::Waits)) && has_hung_up(&waiter.client);
     if failed || is_gone {
-        cx.stream.rewind(&stream);
-        cx.view.rollback_to(savepoint);
-        cx.events.rewind(&events);
-        *cx.effects = Effects::new(cx.stream.is_wanted());
-        cx.out.truncate(mark);
+        undo(cx, &before);
     }
     if is_gone {
         return None;
@@ -201,7 +195,7 @@ fn run_task(
         reply_error(cx.thread, cx.out, &cx.error_said(error));
         Served::Done
     });
-    cx.end_served_events(&events);
+    cx.end_served_events(&before.events);
     match served {
         Served::Done => account_served(cx, task.entry, argv, failed),
         // The client still waits, so replicate nothing: replicas must never get a verbatim BLPOP.
@@ -210,55 +204,42 @@ fn run_task(
     Some(served)
 }
 
-/// The gate of lossless failover, for a waiter that is about to be served.
-fn lossless_ticket(
-    thread: &Thread,
-    waiter: &Waiter,
-    task: &Task,
-) -> Result<Option<Ticket>, CommandError> {
-    let Some(cluster) = thread.node.cluster.as_ref().filter(|_| task.is_lossless) else {
-        return Ok(None);
-    };
-    // The ticket is taken before the waiter is routed: a replaced primary confirms new tickets as a replica does.
-    let ticket = new_ticket(thread)?;
-    refusal(&cluster.topology(), waiter).map_or(Ok(Some(ticket)), Err)
-}
-
 /// Serves the keys that other threads, and this one, could not serve at once; and sends away the clients whose slots
 /// this node no longer serves. Runs on every worker; never ends.
 pub async fn serve_posted(thread: Rc<Thread>) {
     let node = thread.node.clone();
     loop {
         node.blocked.posted().await;
-        loop {
-            let now_ms = unix_ms();
-            let Some((until_ms, _)) = node.pause.current(now_ms) else {
-                break;
-            };
-            node.pause.wait(until_ms - now_ms).await;
-        }
+        node.pause.outlast(PauseMode::Write).await;
         let (ready, recheck) = node.blocked.take_posted();
         if recheck {
             send_away(&thread);
         }
-        let busy = ready
-            .iter()
-            .any(|(_, key)| node.slots_in_transfer.any_of(&[key_slot(key)]));
-        if busy {
-            tokio::time::sleep(TRANSFER_WAIT).await;
-        }
-        // The pin of the epoch must not outlast a wait.
-        let guard = node.keyspace.pin();
-        let mut batch = Batch::new(&thread, &guard);
-        for (db, key) in ready {
-            let slot = [key_slot(&key)];
-            let locks = node.keyspace.lock(Access::Slots(&slot));
-            let section = node.keyspace.section(locks, &thread.worker.borrow());
-            batch.ready.push((db, key));
-            serve(&mut batch, &section);
-        }
-        thread.end_turn();
+        serve_unlocked(&thread, ready);
+        // Keys that could not be served are posted again.
+        tokio::time::sleep(RETRY_WAIT).await;
     }
+}
+
+fn serve_unlocked(thread: &Rc<Thread>, ready: Vec<ReadyKey>) {
+    let (keyspace, blocked) = (&thread.node.keyspace, &thread.node.blocked);
+    let guard = keyspace.pin();
+    let mut batch = Batch::new(thread, &guard);
+    for key in ready {
+        let Some(locks) =
+            blocked
+                .destinations
+                .lock(keyspace, &[key_slot(&key.1)], wait_max(thread))
+        else {
+            rest(thread);
+            blocked.post([key]);
+            continue;
+        };
+        let section = keyspace.section(locks, &thread.worker.borrow());
+        batch.ready.push(key);
+        serve(&mut batch, &section);
+    }
+    thread.end_turn();
 }
 
 /// Redirects the clients that wait for keys of slots that have left, or tells them that the cluster is down.

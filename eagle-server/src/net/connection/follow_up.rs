@@ -61,7 +61,17 @@ impl Connection {
         info.blocked.store(is_paused, Ordering::Relaxed);
         // Earlier replies are sent meanwhile. The request may be waiting for them to be sent, so it is retried after a
         // write.
-        let mut ended = pin!(node.pause.wait(hold.wait_ms));
+        let held_by = self
+            .session
+            .held_by
+            .take()
+            .filter(|_| hold.ends_with_client);
+        let mut ended = pin!(async {
+            match held_by {
+                Some(mode) => node.pause.outlast(mode).await,
+                None => node.pause.wait(hold.wait_ms).await,
+            }
+        });
         loop {
             let reads_on = hold.ends_with_client;
             match self.wait_on(stream, reads_on, ended.as_mut()).await {

@@ -5,7 +5,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
-use crate::command::request::spec::{Categories, Command, Docs, Flags, help_row};
+use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope, help_row};
 use crate::command::run::script::busy;
 use eagle_script::{Busy, KillError};
 
@@ -17,9 +17,9 @@ pub(super) const SCRIPT: Command = Command::new(
     Docs::new(
         "scripting",
         "2.6.0",
-        "A container for Lua scripts management commands",
+        "Manage cached and running Lua scripts",
     )
-    .complexity("Depends on subcommand."),
+    .complexity("Each subcommand has its own cost"),
 )
 .subcommands(&[&DEBUG, &EXISTS, &FLUSH, &HELP, &KILL, &LOAD, &SHOW]);
 
@@ -37,7 +37,7 @@ const DEBUG: Command = Command::new(
     Docs::new(
         "scripting",
         "3.2.0",
-        "Set the debug mode for executed scripts.",
+        "Accept NO, and refuse the other modes: EagleDB has no Lua debugger",
     )
     .complexity("O(1)")
     .syntax("mode=<YES | SYNC | NO>"),
@@ -74,11 +74,9 @@ const EXISTS: Command = Command::new(
     Docs::new(
         "scripting",
         "2.6.0",
-        "Check existence of scripts in the script cache.",
+        "Tell for each SHA-1 whether its script is cached",
     )
-    .complexity(
-        "O(N) with N being the number of scripts to check (so checking a single script is an O(1) operation).",
-    )
+    .complexity("O(N) for N hashes")
     .syntax("sha1 [sha1 ...]"),
 )
 .flags(&[Flags::NOSCRIPT])
@@ -102,19 +100,14 @@ const FLUSH: Command = Command::new(
     "flush",
     -2,
     flush,
-    Docs::new(
-        "scripting",
-        "2.6.0",
-        "Remove all the scripts from the script cache.",
-    )
-    .complexity("O(N) with N being the number of scripts in cache")
-    .syntax("async=[ASYNC | SYNC]{6.2.0}")
-    .history(&[(
-        "6.2.0",
-        "Added the `ASYNC` and `SYNC` flushing mode modifiers.",
-    )]),
+    Docs::new("scripting", "2.6.0", "Forget every cached script")
+        .complexity("O(N) for N cached scripts")
+        .syntax("async=[ASYNC | SYNC]{6.2.0}")
+        .history(&[("6.2.0", "Takes `SYNC` or `ASYNC`.")]),
 )
 .flags(&[Flags::NOSCRIPT])
+// Not between two scripts of a transaction.
+.scope(Scope::All)
 .family(Categories::SCRIPTING)
 .tips(TO_ALL)
 .forwarded(Forwarding::Library);
@@ -135,19 +128,15 @@ const HELP: Command = help_row("scripting", "5.0.0", help).family(Categories::SC
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let mut lines = vec![
         "DEBUG (YES|SYNC|NO)",
-        "    Set the debug mode for subsequent scripts executed.",
+        "    Accept NO, and refuse the other modes: EagleDB has no Lua debugger.",
         "EXISTS <sha1> [<sha1> ...]",
-        "    Return information about the existence of the scripts in the script cache.",
+        "    Tell for each SHA-1 whether its script is cached.",
         "FLUSH [ASYNC|SYNC]",
-        "    Flush the Lua scripts cache. Very dangerous on replicas.",
-        "    When called without the optional mode argument, the behavior is determined by the",
-        "    lazyfree-lazy-user-flush configuration directive. Valid modes are:",
-        "    * ASYNC: Asynchronously flush the scripts cache.",
-        "    * SYNC: Synchronously flush the scripts cache.",
+        "    Forget every cached script. Both modes do that at once.",
         "KILL",
-        "    Kill the currently executing Lua script.",
+        "    Stop a running script that has not written yet.",
         "LOAD <script>",
-        "    Load a script into the scripts cache without executing it.",
+        "    Compile and cache a script, and reply with its SHA-1.",
     ];
     if cx.config.manners().script_help_has_show {
         lines.extend(["SHOW <sha1>", "    Return the text of a cached script."]);
@@ -163,7 +152,7 @@ const KILL: Command = Command::new(
     Docs::new(
         "scripting",
         "2.6.0",
-        "Kill the script currently in execution.",
+        "Stop a running script that has not written yet",
     )
     .complexity("O(1)"),
 )
@@ -195,9 +184,9 @@ const LOAD: Command = Command::new(
     Docs::new(
         "scripting",
         "2.6.0",
-        "Load the specified Lua script into the script cache.",
+        "Compile and cache a script, and reply with its SHA-1",
     )
-    .complexity("O(N) with N being the length in bytes of the script body.")
+    .complexity("O(N) for N bytes of code")
     .syntax("script"),
 )
 .flags(&[Flags::NOSCRIPT, Flags::STALE])
@@ -216,7 +205,7 @@ const SHOW: Command = Command::new(
     "show",
     3,
     show,
-    Docs::new("scripting", "8.0.0", "Return the text of a cached script.")
+    Docs::new("scripting", "8.0.0", "Read the text of a cached script")
         .complexity("O(1)")
         .syntax("sha1"),
 )

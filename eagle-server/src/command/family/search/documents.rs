@@ -83,8 +83,8 @@ pub(super) fn add(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             ));
         }
         if adapted.is_some() && !cx.view.try_extend(None) {
-            cx.again = cx.session.may_repeat_request().then_some(Again::WithAll);
-            return Err(CommandError::new(
+            return Err(cx.repeat_or_abort(
+                Again::WithAll,
                 "ERR Changing the index needs a slot that another client holds",
             ));
         }

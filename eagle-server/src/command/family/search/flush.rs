@@ -40,8 +40,8 @@ pub(in crate::command::family) fn drop_in_namespace(
     };
     let edits: Vec<Edit> = databases.flat_map(of).collect();
     if !edits.is_empty() && !cx.view.try_extend(None) {
-        cx.again = cx.session.may_repeat_request().then_some(Again::WithAll);
-        return Err(CommandError::new(
+        return Err(cx.repeat_or_abort(
+            Again::WithAll,
             "ERR Dropping indexes needs a slot that another client holds",
         ));
     }

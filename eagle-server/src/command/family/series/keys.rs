@@ -230,22 +230,12 @@ pub(super) fn with_keys<T>(
     };
     let result = work(&mut keys);
     keys.report();
-    result.map_err(|error| {
-        let session = &*cx.session;
-        match error {
-            // Earlier commands of the transaction stay, so the error must not invite a retry.
-            Error::Held | Error::Apart if !session.may_repeat_request() => {
-                return CommandError::new(
-                    "ERR TSDB: the other key of a rule is locked or being moved",
-                );
-            }
-            Error::Held => cx.again = Some(Again::WithAll),
-            Error::Apart if session.in_script || session.in_exec => {
-                cx.again = Some(Again::AfterMove)
-            }
-            _ => {}
-        }
-        refusal(error, cx.entry.command.name)
+    // Earlier commands of an irreversible transaction stay, so the error must not invite a retry.
+    const UNREACHED: &str = "ERR TSDB: the other key of a rule is locked or being moved";
+    result.map_err(|error| match error {
+        Error::Held => cx.repeat_or_abort(Again::WithAll, UNREACHED),
+        Error::Apart if cx.compound.is_some() => cx.repeat_or_abort(Again::AfterMove, UNREACHED),
+        error => refusal(error, cx.entry.command.name),
     })
 }
 

@@ -136,19 +136,17 @@ fn admit(
     if maxmemory == 0 || cx.session.is_primary {
         return Ok(());
     }
-    let earlier = if cx.view.dirty() == 0 {
-        0
-    } else {
-        cx.sketch_growth
-    };
+    let earlier = cx.compound.as_ref().map_or(0, |all| all.sketch_growth);
     let growth = earlier + edit.growth(old);
     let beyond_excess = growth.saturating_sub(EXCESS_BYTES + maxmemory / 8);
     if edit.len > length_max(&cx.config).max(old.map_or(0, SketchRef::bytes))
-        || beyond_excess > 0 && beyond_excess > budget::free_bytes(cx)
+        || beyond_excess > 0 && beyond_excess > budget::free_bytes(cx.node, &cx.config)
     {
-        return Err(TOO_LARGE);
+        return Err(cx.abort(TOO_LARGE));
     }
-    cx.sketch_growth = growth;
+    if let Some(compound) = &mut cx.compound {
+        compound.sketch_growth = growth;
+    }
     Ok(())
 }
 

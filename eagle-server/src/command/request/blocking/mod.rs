@@ -5,7 +5,7 @@
 //!   another command changes a key, commits, and then, on its own thread:
 //!     for each key that this has made ready for somebody, in the order of the changes  [serve]
 //!       for each waiter that the key's type concerns, in the order they blocked
-//!         lock its slots . claim it . run its `serve` in a view of its own . commit
+//!         claim it . run its `serve` in a view of its own . commit
 //!     answer all who were served
 //!   the answer wakes the waiter's connection, which sends it and goes on reading requests
 //! ```
@@ -38,13 +38,13 @@
 //!   passed by. No slot is locked while a claim is held, and claims are taken one at a time.
 //! - *Timeout, CLIENT UNBLOCK or a lost connection against a served key.* All take the claim; the first one wins.
 //! - *Between commit and serving* the writer keeps its slots locked exclusively, so no other client sees the pushed element.
-//!   The wait for a waiter's second slot has a limit, as that slot's holder may wait for the writer. After it the key is posted.
+//!   It has locked the waiters' other slots together with its own (`session/destinations.rs`).
 //! - *Slots that leave.* Cron has all waiters looked at after the cluster's shape has changed, twice, as a command
 //!   that was admitted before the change may queue its client after the first look.
 //!
 //! Serving is a write like others: CLIENT PAUSE and a slot in transfer hold it up. The keys are then posted, and a task
 //! of the worker threads serves them when that is over. With lossless failover, a waiter passes that gate when it is served:
-//! the shard may have stalled and recovered since it blocked.
+//! since it blocked, the setting may have changed, or the shard may have stalled and recovered.
 
 mod abroad;
 mod parked;
@@ -58,12 +58,12 @@ pub use role::{disconnect_all, redirection, wait_refusal};
 pub(crate) use timeout::TIMEOUT_HISTORY;
 pub use timeout::{milliseconds, seconds, seconds_in};
 
-use super::confirmation::Confirmation;
+use super::confirmation::{Confirmation, is_lossless, lossless_choice};
 use super::context::{Context, Flow, Outcome};
 use super::errors::CommandError;
 use super::table::Entry;
 use crate::node::{Node, Thread};
-use crate::session::{Answer, Arrival, Awaited, ReadyKey, Waiter, timed_out};
+use crate::session::{Answer, Arrival, Awaited, ReadyKey, SlotPair, Waiter, timed_out};
 use eagle_acl::Identity;
 use eagle_base::clock::until_after;
 use eagle_cluster::Namespace;
@@ -116,24 +116,30 @@ pub(in crate::command) struct Task {
     pub(in crate::command) namespace: Option<Namespace>,
     pub(in crate::command) argv: Vec<Box<[u8]>>,
     also_locked: SmallVec<[u16; 1]>,
+    _pairs: Vec<SlotPair>,
     pub(in crate::command) serve: Serve,
-    /// Whether the answer waits for lossless failover.
-    pub(in crate::command) is_lossless: bool,
-    /// Set when such a client is served.
+    lossless_choice: Option<bool>,
+    /// Set when the client is served, if its answer waits for lossless failover.
     pub(in crate::command) ticket: Mutex<Option<Ticket>>,
 }
 
-/// The ticket of lossless failover for an answer that is made now, or the shard's refusal.
-pub(in crate::command) fn new_ticket(thread: &Thread) -> Result<Ticket, CommandError> {
-    let ticket = thread.lossless.ticket();
-    match thread.lossless.admit(|| None) {
-        Admission::Refuse(reason) => Err(CommandError::owned(format!("CLUSTERDOWN {reason}"))),
-        // A slot whose owner is being decided is in transfer, and serves no waiter.
-        Admission::Run | Admission::Wait => Ok(ticket),
-    }
-}
-
 impl Task {
+    /// The ticket of lossless failover, if an answer that is made now needs one, or the shard's refusal.
+    pub(in crate::command) fn new_ticket(
+        &self,
+        thread: &Thread,
+    ) -> Result<Option<Ticket>, CommandError> {
+        if !is_lossless(thread, self.lossless_choice, &self.user) {
+            return Ok(None);
+        }
+        let ticket = thread.lossless.ticket();
+        match thread.lossless.admit(|| None) {
+            Admission::Refuse(reason) => Err(CommandError::owned(format!("CLUSTERDOWN {reason}"))),
+            // A slot whose owner is being decided is in transfer, and serves no waiter.
+            Admission::Run | Admission::Wait => Ok(Some(ticket)),
+        }
+    }
+
     /// The slots to lock when `key` is ready, ascending and distinct.
     pub(in crate::command) fn slots(&self, key: &[u8]) -> SmallVec<[u16; 2]> {
         let mut slots: SmallVec<[u16; 2]> = self.also_locked.as_slice().into();
@@ -163,14 +169,25 @@ impl Context<'_> {
             return Ok(Flow::Done);
         }
         let boxed = |words: &[&[u8]]| words.iter().map(|word| Box::from(*word)).collect();
+        let also_locked: SmallVec<_> = block.also_locked.iter().map(|key| key_slot(key)).collect();
+        let mut pairs = Vec::new();
+        // Each key leads to the first of the other slots, and that slot to the rest. So the pairs are no more than the keys.
+        if let [first, rest @ ..] = &also_locked[..] {
+            let to_first = block.keys.iter().map(|key| (key_slot(key), *first));
+            let all = to_first
+                .chain(rest.iter().map(|slot| (*first, *slot)))
+                .filter(|(from, to)| from != to);
+            pairs.extend(all.map(|(from, to)| self.node.blocked.destinations.add(from, to)));
+        }
         let task = Task {
             entry: self.entry,
             user: self.session.user.clone(),
             namespace: self.session.namespace(),
             argv: boxed(argv),
-            also_locked: block.also_locked.iter().map(|key| key_slot(key)).collect(),
+            also_locked,
+            _pairs: pairs,
             serve: block.serve,
-            is_lossless: self.session.ticket.get().is_some(),
+            lossless_choice: lossless_choice(self.session),
             ticket: Mutex::default(),
         };
         let arrival = Arrival {
@@ -222,7 +239,7 @@ pub(in crate::command) fn note_ready(
     if node.keyspace.awaited().is_none() {
         return;
     }
-    // Whom a type concerns that nobody waits for, on any key, is not looked at when another type has taken its place.
+    // Skip keys whose new type no client is blocked on.
     let readied = committed.readied().iter();
     let readied = readied.filter(|(_, kind)| node.blocked.awaits_kind(*kind));
     let readied = readied.map(|(key, _)| key);
@@ -322,13 +339,12 @@ impl WaitHere {
         let answer = answer.unwrap_or_else(|| timed_out(self.waiter.protocol));
         let task = self.waiter.task.downcast_ref::<Task>();
         // An error shows no data. It may be the redirection after a failover.
-        let Some(task) = task.filter(|task| task.is_lossless && !answer.reply.starts_with(b"-"))
-        else {
+        let Some(task) = task.filter(|_| !answer.reply.starts_with(b"-")) else {
             return (answer, None);
         };
         let served_with = *task.ticket.lock();
-        match served_with.map_or_else(|| new_ticket(thread), Ok) {
-            Ok(ticket) => (answer, Some(ticket)),
+        match served_with.map_or_else(|| task.new_ticket(thread), |ticket| Ok(Some(ticket))) {
+            Ok(ticket) => (answer, ticket),
             Err(error) => (error_answer(&self.waiter, &error, false), None),
         }
     }

@@ -1,0 +1,127 @@
+//! The gates that depend on the state of the node. Other threads open and close them at any time.
+//!
+//! Every way to run a command reads this one table. A transaction or script reads it [once](closed), for all its commands.
+
+use crate::command::request::Request;
+use crate::command::request::compound::ClosedGates;
+use crate::command::request::errors::{self, CommandError};
+use crate::command::request::spec::{Flags, Traits};
+use crate::command::service::replication::lacks_replicas;
+use crate::command::service::saving;
+use crate::node::Node;
+use eagle_base::config::{Config, Differences};
+use std::sync::atomic::Ordering::Relaxed;
+
+struct Gate {
+    applies: fn(&Request<'_>, &Config) -> bool,
+    /// The error, while the gate is closed.
+    refusal: fn(&Node, &Config) -> Option<CommandError>,
+}
+
+const STANDBY: CommandError = CommandError::new("READONLY You can't write against a standby.");
+
+/// A client learns of the first that refuses. A new gate needs its quick test in [`any_may_be_closed`].
+const GATES: [Gate; 8] = [
+    Gate {
+        applies: |request, _| request.has(Flags::WRITE),
+        refusal: |node, config| {
+            node.has_disk_trouble()
+                .then(|| saving::write_refusal(node, config))?
+        },
+    },
+    Gate {
+        applies: |request, _| request.has(Flags::WRITE),
+        refusal: |node, config| lacks_replicas(node, config).then_some(errors::NO_REPLICAS),
+    },
+    Gate {
+        applies: |request, _| request.has(Flags::WRITE),
+        refusal: |node, config| {
+            let is_read_only = config.replication.replica_read_only || node.is_standby();
+            (node.following.is_replica() && is_read_only).then_some(errors::READ_ONLY)
+        },
+    },
+    Gate {
+        applies: |request, _| !request.has(Flags::STALE),
+        refusal: |node, config| {
+            let is_stale =
+                !config.replication.replica_serve_stale_data && !node.following.link()?.is_up();
+            is_stale.then_some(errors::PRIMARY_DOWN)
+        },
+    },
+    Gate {
+        applies: |request, _| request.has(Flags::WRITE) && !request.is(Traits::FEEDS_STANDBY),
+        refusal: |node, _| node.is_standby().then_some(STANDBY),
+    },
+    Gate {
+        applies: |request, _| request.has(Flags::READONLY) || request.entry.runs_script(),
+        refusal: |node, _| {
+            (node.is_standby() && node.archiving().is_reloading.load(Relaxed))
+                .then_some(errors::LOADING)
+        },
+    },
+    Gate {
+        applies: |request, _| request.has(Flags::NO_ASYNC_LOADING),
+        refusal: |node, _| node.loading.is_aside().then_some(errors::LOADING),
+    },
+    Gate {
+        applies: |request, config| {
+            let served = Differences::of(config).also_served_while_loading;
+            !request.has(Flags::LOADING) && !served.contains(&&*request.entry.full_name)
+        },
+        refusal: |node, _| node.loading.is_shown().then_some(errors::LOADING),
+    },
+];
+
+/// Whether only a primary or an archive may be allowed to write here.
+#[inline(always)]
+pub(super) fn is_follower(node: &Node) -> bool {
+    node.following.is_replica() || node.is_standby()
+}
+
+#[inline(always)]
+pub(in crate::command) fn any_may_be_closed(node: &Node, config: &Config) -> bool {
+    node.has_disk_trouble()
+        || config.replication.min_replicas_to_write != 0
+        || is_follower(node)
+        || node.loading.is_aside()
+        || node.loading.is_shown()
+}
+
+/// Checks a client's request against the present state.
+#[inline(never)]
+pub(in crate::command) fn check(
+    node: &Node,
+    config: &Config,
+    request: &Request<'_>,
+) -> Result<(), CommandError> {
+    for gate in &GATES {
+        if (gate.applies)(request, config)
+            && let Some(error) = (gate.refusal)(node, config)
+        {
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
+/// The present state, as a value.
+pub(super) fn closed(node: &Node, config: &Config) -> ClosedGates {
+    if !any_may_be_closed(node, config) {
+        return Vec::new();
+    }
+    let refusal = |number: usize| Some((number, (GATES[number].refusal)(node, config)?));
+    (0..GATES.len()).filter_map(refusal).collect()
+}
+
+/// The error that a request gets in that state.
+#[inline]
+pub(super) fn refusal<'c>(
+    closed: &'c ClosedGates,
+    config: &Config,
+    request: &Request<'_>,
+) -> Option<&'c CommandError> {
+    let applies = |number: usize| (GATES[number].applies)(request, config);
+    closed
+        .iter()
+        .find_map(|(number, error)| applies(*number).then_some(error))
+}

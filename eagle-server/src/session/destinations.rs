@@ -1,0 +1,115 @@
+//! The other slots that serving a blocked client needs: the destinations of BLMOVE and its kin.
+//!
+//! A writer locks them together with its own slots, in ascending order, so it never waits for one between its change and the move.
+//! A pair is added while its source is locked. So it is known to each writer that locks the source later.
+
+use eagle_core::store::{Access, Keyspace, Locks, SLOTS};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+pub(crate) struct Destinations {
+    /// The number of waits for each source and destination.
+    pairs: Mutex<BTreeMap<(u16, u16), u32>>,
+    /// The same for each source, so that writers of other slots take no lock.
+    sources: Box<[AtomicU32]>,
+}
+
+impl Default for Destinations {
+    fn default() -> Destinations {
+        Destinations {
+            pairs: Mutex::default(),
+            sources: (0..SLOTS).map(|_| AtomicU32::new(0)).collect(),
+        }
+    }
+}
+
+/// A source and a destination of one wait. Dropping it removes them.
+pub(crate) struct SlotPair(Arc<Destinations>, (u16, u16));
+
+impl Drop for SlotPair {
+    fn drop(&mut self) {
+        let SlotPair(all, pair) = self;
+        let mut pairs = all.pairs.lock();
+        if let Some(count @ 2..) = pairs.remove(pair) {
+            pairs.insert(*pair, count - 1);
+        }
+        all.sources[usize::from(pair.0)].fetch_sub(1, Relaxed);
+    }
+}
+
+impl Destinations {
+    pub(crate) fn add(self: &Arc<Self>, source: u16, destination: u16) -> SlotPair {
+        *self.pairs.lock().entry((source, destination)).or_default() += 1;
+        self.sources[usize::from(source)].fetch_add(1, Relaxed);
+        SlotPair(self.clone(), (source, destination))
+    }
+
+    #[inline]
+    fn is_source(&self, slot: u16) -> bool {
+        self.sources[usize::from(slot)].load(Relaxed) != 0
+    }
+
+    /// These distinct slots with their destinations, those of the destinations, and so on, ascending. `None` if that adds no slot.
+    #[inline]
+    pub(crate) fn widen(&self, slots: &[u16]) -> Option<Vec<u16>> {
+        let has_source = slots.iter().any(|slot| self.is_source(*slot));
+        has_source
+            .then(|| self.reachable(slots))
+            .filter(|all| all.len() > slots.len())
+    }
+
+    fn reachable(&self, slots: &[u16]) -> Vec<u16> {
+        let mut seen = [0u64; SLOTS / 64];
+        let mut is_new = |slot: &u16| {
+            let (word, bit) = (&mut seen[usize::from(slot / 64)], 1 << (slot % 64));
+            std::mem::replace(word, *word | bit) & bit == 0
+        };
+        let mut all: Vec<u16> = slots.iter().copied().filter(&mut is_new).collect();
+        let mut next = 0;
+        while let Some(&slot) = all.get(next) {
+            next += 1;
+            if self.is_source(slot) {
+                let pairs = self.pairs.lock();
+                let of_slot = pairs.range((slot, 0)..=(slot, u16::MAX));
+                all.extend(of_slot.map(|(pair, _)| pair.1).filter(&mut is_new));
+            }
+        }
+        // This sort is linear for a few ascending runs.
+        all.sort();
+        all
+    }
+
+    /// Locks `slots` and their destinations. `None` if another thread holds one for longer than `wait_max`.
+    #[inline]
+    pub(crate) fn lock<'k>(
+        &self,
+        keyspace: &'k Keyspace,
+        slots: &[u16],
+        wait_max: Duration,
+    ) -> Option<Locks<'k>> {
+        let mut wider: Option<Vec<u16>> = None;
+        loop {
+            let slots = wider.as_deref().unwrap_or(slots);
+            let locks = keyspace.try_lock(Access::Slots(slots), wait_max)?;
+            wider = self.widen(slots);
+            if wider.is_none() {
+                return Some(locks);
+            }
+        }
+    }
+}
+
+#[test]
+fn destinations_are_followed_through_chains_and_cycles_while_a_client_waits() {
+    let all = Arc::new(Destinations::default());
+    let _cycle = [all.add(7, 3), all.add(3, 7)];
+    let (first, second) = (all.add(9, 7), all.add(9, 7));
+    assert_eq!(all.widen(&[3, 7]), None);
+    drop(first);
+    assert_eq!(all.widen(&[5, 9]), Some(vec![3, 5, 7, 9]));
+    drop(second);
+    assert_eq!(all.widen(&[5, 9]), None);
+}
