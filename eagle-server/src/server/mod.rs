@@ -194,6 +194,8 @@ fn serve(
     let observed = Observed::default();
     bus_error::report(&observed, !settings.process.logfile.is_empty());
     let monitoring = exposition::start(&settings, &observed, &tls)?;
+    // As in Redis, this line comes before any error about the data. Scripts wait for it.
+    tracing::warn!("Server initialized");
     opening::settle_place(&config)?;
     let opened = opening::open(&config.snapshot())?;
     let keyspace = Arc::new(opened.keyspace);

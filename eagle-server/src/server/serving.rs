@@ -31,7 +31,6 @@ pub(super) async fn serve_until_shutdown(
         .map_err(|error| format!("Can't start the workers: {error}"))?;
     let memory = cron::Background::keep_memory(node)
         .map_err(|error| format!("Can't start the memory thread: {error}"))?;
-    tracing::warn!("Server initialized");
     let mut tasks = tokio::task::JoinSet::new();
     tasks.spawn(cron::clients(node.clone()));
     tasks.spawn(cron::certificates(node.clone()));

@@ -291,7 +291,14 @@ fn choices(directive: &Directive) -> Option<String> {
     let refusal = refusal.to_string();
     let (_, words) = refusal.split_once("must be one of the following: ")?;
     // The error is that of Redis 7.0, which lacks these.
-    let later = ["volatile-lrm", "allkeys-lrm", "flushdb", "nothing"].into_iter();
+    let later = [
+        "volatile-lrm",
+        "allkeys-lrm",
+        "flushdb",
+        "flush-before-load",
+        "nothing",
+    ]
+    .into_iter();
     let later = later.filter(|word| {
         let taken = directive.assign(&mut Config::default(), &[word.as_bytes()]);
         taken.is_ok() && !words.contains(word)

@@ -299,14 +299,15 @@ pub trait Choice: Copy + PartialEq + 'static {
 }
 
 /// Declares an enumeration and its names in the configuration.
+/// A variant may have several names, with `|` between them. The first is shown.
 macro_rules! choices {
-    ($(#[$meta:meta])* pub enum $type:ident { $($(#[$doc:meta])* $variant:ident = $name:literal),+ $(,)? }) => {
+    ($(#[$meta:meta])* pub enum $type:ident { $($(#[$doc:meta])* $variant:ident = $($name:literal)|+),+ $(,)? }) => {
         $(#[$meta])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum $type { $($(#[$doc])* $variant),+ }
 
         impl $crate::config::kind::Choice for $type {
-            const NAMES: &'static [(&'static str, Self)] = &[$(($name, $type::$variant)),+];
+            const NAMES: &'static [(&'static str, Self)] = &[$($(($name, $type::$variant)),+),+];
         }
     };
 }

@@ -9,7 +9,7 @@ use crate::config::special::{PrimaryAddress, PrimaryHostPort};
 
 choices! {
     /// Whether a replica reads a full synchronisation straight from the socket.
-    pub enum SyncLoad { Disabled = "disabled", OnEmptyDb = "on-empty-db", SwapDb = "swapdb", FlushDb = "flushdb" }
+    pub enum SyncLoad { Disabled = "disabled", OnEmptyDb = "on-empty-db", SwapDb = "swapdb", FlushDb = "flushdb" | "flush-before-load" }
 }
 
 choices! {
