@@ -4,7 +4,7 @@
 run_suite() {
   local mode=$1 file=$2 log=$3 options=() tags=-slow
   if [[ -n ${dialect_of[$mode]-} ]]; then
-    run_cluster_suite "$@"
+    run_suite_in_lane "$@"
     return
   fi
   shift 3
@@ -31,8 +31,8 @@ run_suite() {
 
 # report_line MODE FILE PASSED FAILED SKIPPED REFERENCE VERDICT
 report_line() {
-  printf '%-18s %-43s %5d %7d %8d %7d  %s\n' "$@"
-  echo "$1 $3 $4 $5 $6 $2" >>.work/log/totals
+  printf '%-18s %-43s %5d %7d %8d %7s  %s\n' "$@"
+  echo "$1 $3 $4 $5 ${6#'~'} $2" >>.work/log/totals
 }
 
 # count KIND LOG. Valkey's suite reports the start of each cluster like a test that has passed. Some tests print their progress as
@@ -51,40 +51,93 @@ timed() {
   { time "$@" 2>&4; } 4>&2 2>>.work/log/times
 }
 
-# run_file MODE FILE COUNT: prints one line; fails when a test fails or a skip is stale.
+# skip_lines LIST: the lines of a list in skip/, if it exists, and of the lists that it includes.
+skip_lines() {
+  local line
+  [[ -f skip/$1 ]] || return 0
+  while IFS= read -r line; do
+    case $line in
+      '#'* | '') ;;
+      'include: '*) skip_lines "${line#*: }" ;;
+      *) printf '%s\n' "$line" ;;
+    esac
+  done <"skip/$1"
+}
+
+# skipped_tests MODE FILE: those of the file's lines that count in this mode. A later suite has one list for its external and its
+# internal mode.
+skipped_tests() {
+  local line like=$1 list=$2.txt
+  [[ -z ${version_of[$1]-}${dialect_of[$1]-} ]] || list=${1%-internal}/$list
+  case $1 in
+    nodebug) like=standalone ;;
+    tls | *-internal) like=internal ;;
+  esac
+  skip_lines "$list" | while IFS= read -r line; do
+    case $line in
+      "$1: "* | "$like: "*) printf '%s\n' "${line#*: }" ;;
+      'standalone: '* | 'nodebug: '* | 'cluster: '* | 'namespace: '* | 'internal: '* | 'tls: '*) ;;
+      *) printf '%s\n' "$line" ;;
+    esac
+  done
+}
+
+# count_listed MODE FILE LOG: the number to compare with the file's list. The lists of 7.0 count the tests that Redis passes, and so
+# include all skipped ones. The others count those that EagleDB passes, and so include only the long ones.
+count_listed() {
+  local name total
+  total=$(count ok "$3")
+  if [[ -z ${version_of[$1]-}${dialect_of[$1]-} ]]; then
+    ((total += $(count skip "$3")))
+  else
+    while IFS= read -r name; do
+      case $name in
+        /*) ((total += $(grep -Ec "^\[skip\]: .*(${name#/})" "$3"))) ;;
+        *) ((total += $(grep -Fxc "[skip]: $name" "$3"))) ;;
+      esac
+    done < <(long_tests "$1" "$2")
+  fi
+  echo "$total"
+}
+
+# run_file MODE FILE COUNT: prints one line; fails when a test fails, a skip is stale, or too few tests have run.
 run_file() {
   local mode=$1 file=$2 reference=$3
-  local log=.work/log/$mode/${file//\//.} list=skip/$file.txt skips=() only=() skip long stale=0
-  [[ -z ${version_of[$mode]-}${dialect_of[$mode]-} ]] || list=skip/$mode/$file.txt
+  local log=.work/log/$mode/${file//\//.} skips=() only=() skip long stale=0
   ! grep -qxF "$mode $file" .work/passed || return 0
   long=$(long_tests "$mode" "$file")
   while IFS= read -r skip; do
     [[ -z $skip ]] || skips+=(--skiptest "$skip")
   done <<<"$long"
-  if [[ $skipping == yes && -f $list ]]; then
+  if [[ $skipping == yes ]]; then
     while IFS= read -r skip; do
-      case $skip in
-        "$mode: "* | "${mode/nodebug/standalone}: "* | "${mode/tls/internal}: "*) skip=${skip#*: } ;;
-        'standalone: '* | 'nodebug: '* | 'cluster: '* | 'namespace: '* | 'internal: '* | 'tls: '*) continue ;;
-      esac
       skips+=(--skiptest "${skip#'~ '}")
       [[ $skip == '~ '* ]] || grep -qxF -- "$skip" <<<"$long" || only+=(--only "$skip")
-    done < <(grep -v '^#' "$list" | grep .)
+    done < <(skipped_tests "$mode" "$file")
   fi
   run_suite "$mode" "$file" "$PWD/$log" "${skips[@]}"
   if ((${#only[@]})); then
     run_suite "$mode" "$file" "$PWD/$log.skipped" "${only[@]}"
     stale=$(count ok "$log.skipped")
   fi
-  local ok err skipped verdict=ok
+  local ok err skipped counted verdict=ok
+  counted=$(count_listed "$mode" "$file" "$log")
   ok=$(count ok "$log") err=$(count '\(err\|exception\|TIMEOUT\)' "$log") skipped=$(count skip "$log")
   if ! grep -q 'The End' "$log" || grep -Esq ' panicked at |the server died' "$log" "$log.server"; then
     verdict=FAILED
   elif ((err || stale)); then
     # Another patch release may have new tests. Their failures are named, as long as the listed number of tests passes.
-    if is_other_patch "$mode" && ((ok + $(grep -c . <<<"$long") >= reference)); then
+    if is_other_patch "$mode" && is_enough "$counted" "$reference"; then
       failures_in "$log" | cut -f 1 | sed "s|^|[new in this patch release] $mode |" >>.work/log/notes
     else
+      verdict=FAILED
+    fi
+  elif ! is_enough "$counted" "$reference"; then
+    # An earlier patch release may have fewer tests, and some tests run only on x86-64.
+    if ((counted)) && { is_other_patch "$mode" || [[ $HOSTTYPE != x86_64 ]]; }; then
+      echo "[fewer tests than listed] $mode $file: $counted of $reference" >>.work/log/notes
+    else
+      echo "FAILED: the file has $counted tests, and its list says $reference" >>"$log"
       verdict=FAILED
     fi
   fi
@@ -103,9 +156,9 @@ run_file() {
   return 1
 }
 
-# tls_reference FILE INTERNAL: what files.txt would say of a file in mode tls.
+# tls_reference FILE INTERNAL: what files.txt would say of a file in mode tls. The suite leaves out some tests with TLS.
 tls_reference() {
-  awk -v file="$1" -v other="$2" '$1 == file { own = $2 } END { print own ? own : other == "-" ? "-" : "*" other }' tls.txt
+  awk -v file="$1" -v other="${2//[*~]/}" '$1 == file { own = $2 } END { print own ? own : other == "-" ? "-" : "*~" other }' tls.txt
 }
 
 # is_named FILE: whether a file is to be run.
@@ -113,7 +166,7 @@ is_named() {
   if ((${#files[@]})); then
     [[ " ${files[*]} " == *" ${1#'*'} "* ]]
   else
-    [[ $1 != '*'* ]]
+    [[ $1 != '*'* || $all == yes ]]
   fi
 }
 

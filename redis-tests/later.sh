@@ -37,7 +37,7 @@ lacks_suite() {
 
 # is_other_patch MODE: whether the suite is of another patch release than its lists.
 is_other_patch() {
-  local series=${1%-cluster}
+  local series=${dialect_of[$1]-$1}
   [[ -n ${version_of[$series]-} && $(<".work/fetched/suite/$series/version") != "${version_of[$series]}" ]]
 }
 
@@ -52,7 +52,7 @@ run_later() {
   while read -r file passed _ server_options <&3; do
     server_options="--dialect $mode $server_options"
     ! is_reference || server_options=
-    timed "$mode $file" run_file "$mode" "$file" "${passed/#-/0}" || failed=1
+    timed "$mode $file" run_file "$mode" "$file" "$passed" || failed=1
   done 3<<<"$lines"
   return $failed
 }

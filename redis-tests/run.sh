@@ -4,21 +4,20 @@
 #
 # usage: redis-tests/run.sh [--all | --quick] [--tls] [--mode MODE] [--no-skip] [FILE...]
 #   MODE         standalone, nodebug, cluster, namespace, internal, tls, legacy-cluster, sentinel, redis-8.0, valkey-9.1,
-#                redis-8.0-cluster or valkey-9.1-cluster (default: of each, what shows something new)
-#   --all        each file in all modes, with every test (files.txt, long.txt, redis-8.0.txt, valkey-9.1.txt)
+#                or one of the last two with -internal or -cluster at its end (default: of each, what shows something new)
+#   --all        each file and unit in all its modes, with every test. excused.txt names the rest of the suites
 #   --quick      only the default files of the modes standalone and cluster
 #   --tls        all that can be run with TLS: mode tls, and all units of the two suites of many servers
 #   FILE         only these files, such as unit/type/string or valkey-9.1/unit/other, or units, such as 02-failover
 #   --no-skip    ignore the skip lists; with EAGLEDB_BIN=redis-server this measures the suite itself
 #   EAGLEDB_BIN  the server binary (default: target/release/eagledb)
 #   REDIS_TESTS_PORT  first of the 1500 ports the run may use (default: 10500)
-#   REDIS_TESTS_LANES how many files of the two last modes run at a time (default: 4, at most 15)
+#   REDIS_TESTS_LANES how many files of the modes *-internal and *-cluster run at a time (default: 4, at most 15)
 #   REDIS_TESTS_INPUTS a digest of the sources: files and units that have passed with the same one do not run again
 #
-# Every test that is not listed in skip/FILE.txt (skip/MODE/FILE.txt for the later suites) must pass, and every listed one
-# must still fail: a skip that would pass fails the run. A line that begins with '~ ' names a test that is not run by itself: it
-# fails only because a skipped one before it did not run, or may pass by chance. 'MODE: ' before a name makes
-# the line count in that mode only ('standalone: ' in nodebug too, 'internal: ' in tls). Logs are in redis-tests/.work/log.
+# Every test that no list in skip/ names must pass, and every listed one must still fail. A file also fails if fewer tests have run
+# than its list says. Logs are in redis-tests/.work/log. If nothing ran, the exit code is 77 for suites that could not be fetched,
+# and 76 for files that had passed with the same inputs.
 #
 # A file or a run of units whose tests have only timed out while waiting runs once more, alone. Any other failure is final.
 set -euo pipefail
@@ -27,18 +26,18 @@ binary=${EAGLEDB_BIN:-$(dirname "$0")/../target/release/eagledb}
 cd "$(dirname "$0")"
 file_seconds_max=900
 port_base=${REDIS_TESTS_PORT:-10500}
-modes=(standalone nodebug cluster namespace internal tls legacy-cluster sentinel redis-8.0 valkey-9.1 redis-8.0-cluster valkey-9.1-cluster)
-known=" ${modes[*]} " skipping=yes files=() whole=no units_tls=no
+modes=(standalone nodebug cluster namespace internal tls legacy-cluster sentinel {redis-8.0,valkey-9.1}{,-internal,-cluster})
+known=" ${modes[*]} " skipping=yes files=() whole=no all=no units_tls=no
 usage() { sed -n '3,/^set/{/^#/p}' run.sh && exit 2; }
 while (($#)); do
   case $1 in
     --mode) [[ $known == *" ${2:-} "* ]] || usage && modes=("$2") whole=yes && shift ;;
     --quick) modes=(standalone cluster) ;;
-    --all) whole=yes ;;
+    --all) whole=yes all=yes ;;
     --tls) units_tls=yes whole=yes && { ((${#modes[@]} == 1)) || modes=(tls legacy-cluster sentinel); } ;;
     --no-skip) skipping=no ;;
     -*) usage ;;
-    redis-8.0/* | valkey-9.1/* | redis-8.0-cluster/* | valkey-9.1-cluster/*) modes=("${1%%/*}") files+=("${1#*/}") whole=yes ;;
+    redis-8.0*/* | valkey-9.1*/*) modes=("${1%%/*}") files+=("${1#*/}") whole=yes ;;
     *) files+=("$1") whole=yes ;;
   esac
   shift
@@ -47,15 +46,33 @@ source ./servers.sh
 source ./verdict.sh
 source ./files.sh
 source ./later.sh
-source ./clusters.sh
+source ./lanes.sh
 source ./units.sh
 mkdir -p .work/log && truncate -s 0 .work/log/{totals,times,again,notes,failures}
 [[ $(head -n 1 .work/passed 2>/dev/null) == "${REDIS_TESTS_INPUTS:-none}" ]] || echo "${REDIS_TESTS_INPUTS:-}" >.work/passed
 if tcl=$(./peers.sh --tcl) && tools=$(./peers.sh --redis-7.0) && ./peers.sh --suite redis-7.0 >/dev/null; then
   PATH=$tcl:$tools:$PATH
 else
-  lacks_suite redis-7.0 1 || exit $(($? == 1))
+  lacks_suite redis-7.0 1 || exit $(($? == 1 ? 1 : 77))
 fi
+
+# check_lists: fails if the lists leave out a file or a test of a suite that this run uses.
+check_lists() {
+  local series faults status=0
+  for series in redis-7.0 "${!version_of[@]}"; do
+    [[ $series == redis-7.0 || ${modes[*]} == *"$series"* ]] || continue
+    # Its modes report a suite that is missing.
+    ./peers.sh --suite "$series" &>/dev/null || continue
+    faults=$(tclsh8.6 coverage.tcl "$series" 2>&1) && continue
+    if is_other_patch "$series"; then
+      sed 's/^/[differs in this patch release] /' <<<"$faults" >>.work/log/notes
+    else
+      sed 's/^/FAILED: /' <<<"$faults" >>.work/log/failures
+      status=1
+    fi
+  done
+  return $status
+}
 
 # What runs at the same time, as MODE or MODE:PART. The short modes share lanes: more at once would only slow the long ones down.
 lanes=(internal:{0..3} standalone 'cluster namespace' 'nodebug tls redis-8.0 valkey-9.1')
@@ -104,7 +121,7 @@ repeat() {
     run_units "$1" "$2"
   elif [[ -n ${dialect_of[$1]-} ]]; then
     files=("$2")
-    run_clusters "$1"
+    run_in_lanes "$1"
   else
     files=("$2")
     run_lane "$1"
@@ -113,6 +130,7 @@ repeat() {
 
 printf '%-18s %-43s %5s %7s %8s %7s\n' mode file ok failed skipped listed
 jobs=() failed=0 tries_again=yes
+((${#files[@]})) || check_lists || failed=1
 for lane in "${lanes[@]}"; do
   run_lane "$lane" &
   jobs+=($!)
@@ -130,7 +148,7 @@ done
 await
 repeat_timeouts
 for mode in "${modes[@]}"; do
-  [[ -z ${dialect_of[$mode]-} ]] || run_clusters "$mode" || failed=1
+  [[ -z ${dialect_of[$mode]-} ]] || run_in_lanes "$mode" || failed=1
 done
 repeat_timeouts
 for mode in "${modes[@]}"; do
@@ -139,4 +157,9 @@ for mode in "${modes[@]}"; do
     printf "%-18s %-43s %5d %7d %8d %7d\n", mode, files + 0 " files", ok, err, skip, ref }' .work/log/totals
 done
 cat .work/log/{notes,failures}
+if ((!failed)) && [[ ! -s .work/log/totals ]]; then
+  [[ -z ${REDIS_TESTS_INPUTS:-} ]] || exit 76
+  echo "FAILED: no list has these files in these modes"
+  exit 1
+fi
 exit $failed

@@ -10,21 +10,21 @@ declare -A suite_of=([legacy-cluster]=cluster [sentinel]=sentinel)
 declare -A directive_of=([0]='pool-log-size 64kb' [2]='pool-log-size 64kb' [4]='pool-path ""|shutdown-on-sigterm save')
 # For all units of one run; those of the standard run take less than five minutes.
 units_seconds_max=1200
-((${#modes[@]} != 1)) && [[ $units_tls == no ]] || units_seconds_max=1500
+[[ $whole == no ]] || units_seconds_max=1500
 
 # runs_of MODE: the runs of a mode that have units to be run.
 runs_of() {
   selected_units "$1" | awk '{ print $2 }' | sort -u
 }
 
-# selected_units MODE: their lines in units.txt. Without names and modes given only those of the standard run.
+# selected_units MODE: their lines in units.txt. A run without arguments takes only those marked '+'.
 selected_units() {
   local mode run standard unit checks
   while read -r mode run standard unit checks; do
     [[ $mode == "$1" ]] || continue
     if ((${#files[@]})); then
       [[ " ${files[*]} " == *" $unit "* ]] || continue
-    elif [[ ${#modes[@]} != 1 && $units_tls == no && $standard == - ]]; then
+    elif [[ $whole == no && $standard == - ]]; then
       continue
     fi
     echo "$mode $run $standard $unit $checks"
@@ -94,8 +94,11 @@ report_unit() {
   ok=$(grep -c 'OK$' "$part" || true)
   err=$(grep -c '> .*FAILED: ' "$part" || true)
   # After a failure the rest of the unit is left out; an error outside of any check ends it too.
-  if ((ok == 0)) || grep -q 'FAILED: ' "$part"; then
+  if grep -q 'FAILED: ' "$part"; then
     verdict=FAILED
+  elif ! is_enough "$ok" "$3"; then
+    verdict=FAILED
+    echo "FAILED: $1 $2: $ok checks have passed, and units.txt says $3" >>"$4"
   fi
   report_line "$1" "$2" "$ok" "$err" 0 "$3" $verdict
   [[ $verdict == ok ]] && return

@@ -14,6 +14,17 @@ extend_suite() {
     awk '/^# Appended to support/ { exit } { print }' "$file" | cat - "${pair#*:}.tcl" >"$file.new"
     mv "$file.new" "$file"
   done
+  # This call of the Lua debugger is outside of any test, so no list can skip it. Its error would end the file.
+  sed -i '/^    r script debug sync$/d' "$1/tests/unit/scripting.tcl"
+}
+
+# is_enough COUNT LISTED: whether as many tests have run as a list says. A number after '~' varies with chance or with the speed of
+# the machine, and a tenth of it is enough.
+is_enough() {
+  case $2 in
+    '~'*) ((10 * $1 >= ${2#'~'})) ;;
+    *) (($1 >= $2)) ;;
+  esac
 }
 
 # failures_in LOG: a line for each failed test of a file or a unit, with its name, a tab, and the first line of its message.
