@@ -72,4 +72,5 @@ mod time_series;
 mod tls_replication;
 mod vector_sets;
 mod wait_aof;
+mod whole;
 mod write_errors;
