@@ -112,7 +112,7 @@ impl Visitor<'_> {
         })
     }
 
-    fn repeat<E: IntoIterator<Item = Errand>>(
+    pub(super) fn repeat<E: IntoIterator<Item = Errand>>(
         &mut self,
         mut step: impl FnMut(&mut Self, usize) -> E,
     ) -> Vec<Errand> {

@@ -2,7 +2,7 @@
 //!
 //! Three primaries with one replica each, and perhaps a witness, run with some `settings` on a separate network (`network`,
 //! `site`). Clients append to lists and read them (`clients`), which are stored in all types (`shapes`). Other clients use job
-//! queues and split commands (`errands`), and an `observer` asks each node for its role. Meanwhile nodes are killed, paused and cut
+//! queues and split commands (`errands`) or make `transfers`, and an `observer` asks each node for its role. Meanwhile nodes are killed, paused and cut
 //! off (`trouble`), and an administrator changes the cluster (`orders`).
 //!
 //! At the end of a round the network works and all processes run. Then all nodes must agree, each writer must be served, and
@@ -22,6 +22,7 @@ mod settings;
 mod shapes;
 mod site;
 mod tally;
+mod transfers;
 mod trouble;
 
 pub use checker::{Findings, check};

@@ -100,6 +100,8 @@ pub fn run(site: &mut Site, plan: &Plan, number: usize, shards: &[Vec<Node>]) ->
         if task.work == Work::Everything {
             let producer = visitor(0, CLIENTS[0]);
             others.push(scope.spawn(move || producer.produce()));
+            let teller = visitor(0, CLIENTS[1]);
+            others.push(scope.spawn(move || teller.transfer()));
             for (shard, nodes) in shards.iter().enumerate() {
                 let worker = Visitor::new(
                     task,
@@ -156,7 +158,7 @@ pub fn run(site: &mut Site, plan: &Plan, number: usize, shards: &[Vec<Node>]) ->
 }
 
 /// Makes the clients stop, even after a panic.
-struct StopAtEnd<'a>(&'a AtomicBool);
+pub(super) struct StopAtEnd<'a>(pub &'a AtomicBool);
 
 impl Drop for StopAtEnd<'_> {
     fn drop(&mut self) {

@@ -106,6 +106,9 @@ impl Campaign {
 
     /// One round of each kind that the site allows.
     fn run_rounds(&mut self, site: &mut Site, kinds: &[Kind]) {
+        if site.work == Work::Everything {
+            site.change_amid_transfers();
+        }
         for kind in kinds {
             if !kind.is_possible(site) {
                 continue;
