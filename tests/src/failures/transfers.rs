@@ -1,5 +1,6 @@
 //! Transfers between two keys, by scripts and transactions. Whatever is refused or lost, the sum of the keys stays 0.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
@@ -31,6 +32,13 @@ const LONG: Delay = Delay {
     turns: 1_000_000,
     copies: 64,
 };
+
+/// The state after a transfer, and the first error of that transfer.
+struct Balance {
+    sum: i64,
+    arrived: i64,
+    error: Option<String>,
+}
 
 fn key(shard: usize, name: &str) -> String {
     format!("{{{}}}:bank:{name}", KEYS_OF_ALL[shard])
@@ -70,24 +78,24 @@ impl Visitor<'_> {
         let mut nodes: Vec<Node> = self.task.shards.iter().map(|shard| shard[0]).collect();
         self.repeat(|visitor, number| {
             let shard = number % nodes.len();
-            if visitor
-                .transfer_once(nodes[shard], shard, number, SHORT)
-                .is_none()
-            {
-                nodes[shard] = (nodes[shard] + 1) % NODES;
+            match visitor.transfer_once(nodes[shard], shard, number, SHORT) {
+                Some(balance) => {
+                    assert_eq!(balance.sum, 0, "half of a transfer: {:?}", balance.error)
+                }
+                None => nodes[shard] = (nodes[shard] + 1) % NODES,
             }
             None
         })
     }
 
-    /// Returns the amount of all transfers so far, if the node serves the keys.
+    /// `None` if the node does not serve the keys.
     fn transfer_once(
         &mut self,
         node: Node,
         shard: usize,
         number: usize,
         delay: Delay,
-    ) -> Option<i64> {
+    ) -> Option<Balance> {
         let answer = self.ask(node, &requests(shard, number.is_multiple_of(2), delay));
         let read = request(&format!("MGET {} {}", key(shard, "from"), key(shard, "to")));
         let Answer::Told(Reply::Array(both)) = self.ask(node, &[read]) else {
@@ -103,12 +111,11 @@ impl Visitor<'_> {
             Answer::Told(reply) => reply.error(),
             Answer::Unsent | Answer::Unknown => None,
         };
-        assert_eq!(
-            from + to,
-            0,
-            "node {node} has half of a transfer: {error:?}"
-        );
-        Some(to)
+        Some(Balance {
+            sum: from + to,
+            arrived: to,
+            error,
+        })
     }
 }
 
@@ -156,14 +163,14 @@ impl Site {
             ),
         );
         let mut teller = Visitor::new(task, 0, CLIENTS[0], self.addresses.clone(), HEAL_LIMIT);
-        let moved = std::thread::scope(|scope| {
+        let balances: Vec<Balance> = std::thread::scope(|scope| {
             let stop = StopAtEnd(&stop);
             let transfers = scope.spawn(|| {
                 let numbers = std::iter::repeat_with(|| attempts.fetch_add(1, Relaxed) as usize)
                     .take_while(|_| !task.is_over());
                 numbers
                     .filter_map(|number| teller.transfer_once(primary, 0, number, LONG))
-                    .max()
+                    .collect()
             });
             for change in changes.repeat(CHANGES).iter().chain(&loss) {
                 let before = attempts.load(Relaxed);
@@ -173,9 +180,18 @@ impl Site {
                 self.insist(primary, change);
             }
             drop(stop);
-            transfers.join().expect("the sum holds")
+            transfers.join().expect("the client ends well")
         });
-        assert!(moved > Some(0), "no transfer has succeeded");
+        let mut sum = 0;
+        let halves = balances
+            .iter()
+            .filter(|balance| std::mem::replace(&mut sum, balance.sum) != sum);
+        let causes: BTreeSet<_> = halves.map(|balance| &balance.error).collect();
+        assert!(causes.is_empty(), "halves of transfers: {causes:#?}");
+        assert!(
+            balances.iter().any(|balance| balance.arrived > 0),
+            "no transfer has succeeded"
+        );
         let shards = self.settle();
         self.wait_equal(&shards);
     }
