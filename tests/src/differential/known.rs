@@ -563,7 +563,7 @@ pub(super) const KNOWN: &[Known] = &[
         references: ALL,
         part: Part::Served,
         requests: BLOCKING,
-        ours: &["*"],
+        ours: &["[*]", "\"*\""],
         theirs: &["+waits"],
         condition: |case| {
             let stores = [

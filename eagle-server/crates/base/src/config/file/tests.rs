@@ -193,7 +193,7 @@ fn errors_quote_the_line() {
         (
             "",
             &["-x"],
-            2,
+            ON_COMMAND_LINE,
             "\"-x\"",
             "Bad directive or wrong number of arguments (a directive has two dashes on the command line, as in \
              --port 6379, and none in a file)",
