@@ -334,7 +334,11 @@ fn no_signal_halves_a_transfer() {
                 assert!(site.primary.wait_exit().success());
             }
             site.primary.start();
+            let before = site.balance;
             site.audit(teller.receive().ok(), &format!("{signal:?} in {way:?}"));
+            if slow.is_some() {
+                assert_eq!(site.balance, before, "{way:?} lacks its slow write");
+            }
         }
     }
     site.check_copies();
