@@ -40,6 +40,8 @@ fn writes_are_refused_while_the_disk_fails() {
         let node = start(dir.path(), None, Fsync::EverySecond).unwrap();
         let mut client = Client::new(&node);
         set_key(&mut client, b"1").unwrap();
+        // Otherwise the fault could hit the first write, and the second would be refused.
+        assert!(node.append_log.flush());
         record.fail(Some(fault));
         set_key(&mut client, b"2").unwrap();
         wait_for(&node, true);
