@@ -1,4 +1,5 @@
-//! The other slots that serving a blocked client needs: the destinations of BLMOVE and its kin.
+//! The other slots that serving a blocked client needs: the destinations of BLMOVE and its kin, and one common slot
+//! for the keys of a client that waits for several.
 //!
 //! A writer locks them together with its own slots, in ascending order, so it never waits for one between its change and the move.
 //! A pair is added while its source is locked. So it is known to each writer that locks the source later.
@@ -41,7 +42,25 @@ impl Drop for SlotPair {
 }
 
 impl Destinations {
-    pub(crate) fn add(self: &Arc<Self>, source: u16, destination: u16) -> SlotPair {
+    /// The pairs of one wait. All awaited slots lead to one slot, and that slot to the rest. So the pairs are no more than the keys,
+    /// and two writers that could serve the same client exclude each other.
+    pub(crate) fn join(
+        self: &Arc<Self>,
+        awaited: impl Iterator<Item = u16> + Clone,
+        destinations: &[u16],
+    ) -> Vec<SlotPair> {
+        let Some(common) = destinations.first().copied().or(awaited.clone().min()) else {
+            return Vec::new();
+        };
+        awaited
+            .map(|slot| (slot, common))
+            .chain(destinations.iter().map(|slot| (common, *slot)))
+            .filter(|(from, to)| from != to)
+            .map(|(from, to)| self.add(from, to))
+            .collect()
+    }
+
+    fn add(self: &Arc<Self>, source: u16, destination: u16) -> SlotPair {
         *self.pairs.lock().entry((source, destination)).or_default() += 1;
         self.sources[usize::from(source)].fetch_add(1, Relaxed);
         SlotPair(self.clone(), (source, destination))

@@ -147,6 +147,30 @@ fn a_push_waits_for_the_destinations_of_blocked_moves() {
     }
 }
 
+/// The first push of a packet has been seen, so a push to another slot comes after the packet's last.
+#[test]
+fn a_client_that_waits_for_two_slots_is_served_by_the_earlier_packet() {
+    for (own, other) in [("{a}", "{b}"), ("{b}", "{a}")] {
+        let server = launch().start();
+        let [mut packet, mut first, mut both, mut watches] = clients(&server);
+        let last = format!("{own}last");
+        send(&mut first, &["BLPOP", own, "0"]);
+        send(&mut both, &["BLPOP", &last, other, "0"]);
+        wait_until("the clients to block", PATIENCE, || {
+            watches.info("blocked_clients") == "2"
+        });
+        let until_told = "while redis.call('PUBSUB', 'NUMPAT') == 0 do end";
+        packet.send(&["RPUSH", own, "job"]).unwrap();
+        packet.send(&["EVAL", until_told, "1", own]).unwrap();
+        send(&mut packet, &["RPUSH", &last, "job"]);
+        first.receive().unwrap();
+        send(&mut first, &["RPUSH", other, "job"]);
+        assert!(!both.has_reply_within(Duration::from_millis(200)).unwrap());
+        watches.call(&["PSUBSCRIBE", "end"]);
+        assert_eq!(both.receive().unwrap().items()[0].text(), last);
+    }
+}
+
 /// Of the two directions, one has the destination in the lower slot.
 #[test]
 fn a_transaction_on_both_lists_never_sees_the_job_of_a_blocked_move() {

@@ -33,9 +33,9 @@
 //!
 //! - *Lost wake-up.* A waiter is queued under the slot locks under which its keys were found not ready. A writer
 //!   holds the same locks, so it either came before, and the handler saw its work, or finds the waiter.
-//! - *Two keys of one waiter at once.* Serving holds the waiter's claim until it is answered or has been found
-//!   unserved. Whoever comes with another of its keys waits for the claim, so a waiter is neither served twice nor
-//!   passed by. No slot is locked while a claim is held, and claims are taken one at a time.
+//! - *Two keys of one waiter at once.* Their writers lock a common slot, so one packet of writes comes wholly before the other.
+//!   Serving holds the waiter's claim until it is answered or has been found unserved. No slot is locked while a claim is held,
+//!   and claims are taken one at a time.
 //! - *Timeout, CLIENT UNBLOCK or a lost connection against a served key.* All take the claim; the first one wins.
 //! - *Between commit and serving* the writer keeps its slots locked exclusively, so no other client sees the pushed element.
 //!   It has locked the waiters' other slots together with its own (`session/destinations.rs`).
@@ -170,15 +170,8 @@ impl Context<'_> {
         }
         let boxed = |words: &[&[u8]]| words.iter().map(|word| Box::from(*word)).collect();
         let also_locked: SmallVec<_> = block.also_locked.iter().map(|key| key_slot(key)).collect();
-        let mut pairs = Vec::new();
-        // Each key leads to the first of the other slots, and that slot to the rest. So the pairs are no more than the keys.
-        if let [first, rest @ ..] = &also_locked[..] {
-            let to_first = block.keys.iter().map(|key| (key_slot(key), *first));
-            let all = to_first
-                .chain(rest.iter().map(|slot| (*first, *slot)))
-                .filter(|(from, to)| from != to);
-            pairs.extend(all.map(|(from, to)| self.node.blocked.destinations.add(from, to)));
-        }
+        let awaited = block.keys.iter().map(|key| key_slot(key));
+        let pairs = self.node.blocked.destinations.join(awaited, &also_locked);
         let task = Task {
             entry: self.entry,
             user: self.session.user.clone(),
