@@ -184,8 +184,10 @@ pub mod metrics {
 
     pub mod health {
         pub use eagle_metrics::health::{
-            DiskSpace, Finding, Judgement, KnownReplicas, Level, Measured, Reason, Refusals, Signs,
-            listed,
+            DiskSpace, KnownReplicas, Level, Measured, Refusals, Signs, listed,
+        };
+        pub use eagle_metrics::released_health::{
+            ReleasedFinding as Finding, ReleasedJudgement as Judgement, ReleasedReason as Reason,
         };
     }
 

@@ -29,6 +29,25 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "A replica of {{ $labels.instance }} is behind"}
+      - alert: EagledbArchiveDamaged
+        expr: eagledb_health_finding{reason="archive_damaged"} > 0
+        labels: {severity: critical}
+        annotations: {summary: "The archive of {{ $labels.instance }} has lost objects"}
+      - alert: EagledbArchiveFailing
+        expr: eagledb_health_finding{reason=~"archive_behind|archive_gap|archive_snapshot_failed"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "The archive of {{ $labels.instance }} is incomplete: {{ $labels.reason }}"}
+      - alert: EagledbStandbyStopped
+        expr: eagledb_health_finding{reason="standby_stopped"} > 0
+        for: 3m
+        labels: {severity: critical}
+        annotations: {summary: "The standby {{ $labels.instance }} waits for a decision"}
+      - alert: EagledbStandbyBehind
+        expr: eagledb_health_finding{reason=~"standby_behind|standby_loading"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The standby {{ $labels.instance }} is behind"}
       - alert: EagledbPoolNearlyFull
         expr: eagledb_health_finding{reason=~"pool_nearly_full|disk_nearly_full|maxmemory_near"} > 0
         for: 2m
@@ -53,13 +72,13 @@ groups:
         annotations: {summary: "{{ $labels.instance }} refuses connections"}
       - alert: EagledbCritical
         expr: >-
-          eagledb_health_finding{reason!~"pool_(full|lost)|maxmemory_reached|snapshot_failed|too_few_replicas|cluster_down|slots_unserved|aof_failing"} == 2
+          eagledb_health_finding{reason!~"pool_(full|lost)|maxmemory_reached|snapshot_failed|too_few_replicas|cluster_down|slots_unserved|aof_failing|(archive|standby)_.*"} == 2
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }}: {{ $labels.reason }}"}
       - alert: EagledbWarning
         expr: >-
-          eagledb_health_finding{reason!~"primary_lost|replica_behind|(pool|disk)_nearly_full|maxmemory_near|snapshot_failed|aof_failing"} == 1
+          eagledb_health_finding{reason!~"primary_lost|replica_behind|(pool|disk)_nearly_full|maxmemory_near|snapshot_failed|aof_failing|(archive|standby)_.*"} == 1
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }}: {{ $labels.reason }}"}

@@ -8,9 +8,9 @@ use eagle_metrics::health::{DiskSpace, Judgement, Level, Reason};
 /// The health verdict; "starting" while there is no node yet.
 pub(super) fn judge(node: Option<&Node>) -> Judgement {
     let starting = || Judgement {
-        findings: vec![health::starting(None)],
+        findings: vec![health::not_serving(None)],
     };
-    node.map_or_else(starting, health::judge)
+    node.map_or_else(starting, health::examine)
 }
 
 pub(super) fn judgement(page: &mut Exposition, judgement: &Judgement) {

@@ -30,6 +30,12 @@ pub(crate) struct ArchiveReport {
     /// The number of gaps in the archive, and the end of the last one.
     pub gaps: u64,
     pub gap_end_ms: u64,
+    /// An object that the latest instant needs is lost.
+    pub is_damaged: bool,
+    /// The last snapshot of this node has not reached the archive.
+    pub has_snapshot_failed: bool,
+    /// The standby waits for its operator.
+    pub is_stopped: bool,
     /// The latest instant that the standby has applied, and how far it is meant to stay behind.
     pub applied_ms: u64,
     pub delay_ms: u64,

@@ -271,7 +271,7 @@ fn a_stalled_archiver_delays_no_client_and_leaves_a_gap_that_is_shown_and_closed
     archiver.wait_said("its backlog has moved on");
     archiver.wait_said("has a GAP");
     let after_ms = wait_archived(&mut client);
-    watched.wait_finding("replica_behind", "warning", true);
+    watched.wait_finding("archive_gap", "warning", true);
     assert_eq!(metric(watched.port(), "eagledb_archive_gaps"), 1.0);
     let said = admin::run(&["archive", "list", archive]).success();
     assert_eq!(said.matches("GAP").count(), 1, "{said}");

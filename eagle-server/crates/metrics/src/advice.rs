@@ -57,8 +57,27 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
             "Read the replica's log, and let it synchronise in full before you rely on it."
         }
         Reason::ReplicaBehind => {
-            "Wait while it synchronises. If this lasts, check the replica's load, its log and the network. For an archive or a \
-             standby, read the warnings of `eagledb archive run` and `eagledb standby follow`."
+            "Wait while it synchronises. If this lasts, check the replica's load, its log and the network."
+        }
+        Reason::ArchiveDamaged => {
+            "The archiver takes new snapshots by itself. `eagledb archive verify` names the objects; find out what has changed them."
+        }
+        Reason::ArchiveSnapshotFailed => {
+            "Read the warnings of `eagledb archive run`. Check the space of its store, and that its user may run SYNC."
+        }
+        Reason::ArchiveBehind => {
+            "Start `eagledb archive run`, or read its warnings, and compare the nodes' clocks. If you no longer archive, set \
+             `archive-mode no`."
+        }
+        Reason::ArchiveGap => {
+            "`eagledb archive list` shows the times that can be restored. A larger repl-backlog-size bridges longer outages."
+        }
+        Reason::StandbyLoading => "Wait, and keep `eagledb standby follow` running.",
+        Reason::StandbyStopped => {
+            "Read the warning of `eagledb standby follow`. It names the cause, and the commands that you can choose from."
+        }
+        Reason::StandbyBehind => {
+            "Start `eagledb standby follow`, or read its warnings. Check that the other site's archiver runs."
         }
         Reason::Paused => "Wait, or send CLIENT UNPAUSE.",
     }

@@ -30,7 +30,8 @@ impl Level {
 
 macro_rules! reasons {
     ($($variant:ident $name:literal $summary:literal,)+) => {
-        /// The possible problems. Causes are listed before their effects.
+        /// The possible problems. Causes are listed before their effects. The list may grow: the released one is a
+        /// [view](crate::released_health) of it.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
         pub enum Reason {
             $(#[doc = $summary] $variant,)+
@@ -79,6 +80,13 @@ reasons! {
     ShardWithoutReplica "shard_without_replica" "a shard has no replica",
     ReplicaLost "replica_lost" "a replica is gone",
     ReplicaBehind "replica_behind" "a replica is behind",
+    ArchiveDamaged "archive_damaged" "the archive has lost objects",
+    ArchiveSnapshotFailed "archive_snapshot_failed" "a snapshot for the archive failed",
+    ArchiveBehind "archive_behind" "the archive is behind",
+    ArchiveGap "archive_gap" "the archive has a gap",
+    StandbyLoading "standby_loading" "the standby is being loaded",
+    StandbyStopped "standby_stopped" "the standby has stopped following",
+    StandbyBehind "standby_behind" "the standby is behind",
     Paused "paused" "clients are paused",
 }
 
@@ -128,6 +136,19 @@ pub struct Judgement {
 }
 
 impl Judgement {
+    /// Sorts `findings`, worst first, and carries over their start times from the previous judgement.
+    pub fn of(signs: &Signs, mut findings: Vec<Finding>, now_s: u64) -> Judgement {
+        findings.sort_by_key(|found| (std::cmp::Reverse(found.level), found.reason));
+        let mut since_s = signs.since_s.lock();
+        for found in &mut findings {
+            let known = since_s.iter().find(|(reason, _)| *reason == found.reason);
+            found.since_s = known.map_or(now_s, |(_, at_s)| *at_s);
+        }
+        let dates = findings.iter().map(|found| (found.reason, found.since_s));
+        *since_s = dates.collect();
+        Judgement { findings }
+    }
+
     pub fn level(&self) -> Level {
         self.findings.first().map_or(Level::Ok, |worst| worst.level)
     }
@@ -266,21 +287,6 @@ pub struct Signs {
     since_s: Mutex<Vec<(Reason, u64)>>,
 }
 
-impl Signs {
-    /// Sorts `findings`, worst first, and carries over their start times from the previous judgement.
-    pub fn conclude(&self, mut findings: Vec<Finding>, now_s: u64) -> Judgement {
-        findings.sort_by_key(|found| (std::cmp::Reverse(found.level), found.reason));
-        let mut since_s = self.since_s.lock();
-        for found in &mut findings {
-            let known = since_s.iter().find(|(reason, _)| *reason == found.reason);
-            found.since_s = known.map_or(now_s, |(_, at_s)| *at_s);
-        }
-        let dates = findings.iter().map(|found| (found.reason, found.since_s));
-        *since_s = dates.collect();
-        Judgement { findings }
-    }
-}
-
 /// `a`, `a and b`, `a, b and c`, `a, b, c and 7 more`.
 pub fn listed(names: &[String]) -> String {
     const NAMED_MAX: usize = 3;
@@ -307,16 +313,19 @@ mod tests {
         let paused = || Finding::warning(Reason::Paused, "a\r\nb");
         let full = || Finding::critical(Reason::PoolFull, "");
         assert_eq!(
-            signs.conclude(vec![paused()], 10).findings[0].detail,
+            Judgement::of(&signs, vec![paused()], 10).findings[0].detail,
             "a??b"
         );
-        let judgement = signs.conclude(vec![paused(), full()], 20);
+        let judgement = Judgement::of(&signs, vec![paused(), full()], 20);
         let dated = judgement.findings.iter().map(|f| (f.reason, f.since_s));
         assert!(dated.eq([(Reason::PoolFull, 20), (Reason::Paused, 10)]));
         assert_eq!(judgement.level(), Level::Critical);
         assert_eq!(judgement.unready(), None);
-        assert_eq!(signs.conclude(vec![], 30).level(), Level::Ok);
-        assert_eq!(signs.conclude(vec![paused()], 40).findings[0].since_s, 40);
+        assert_eq!(Judgement::of(&signs, vec![], 30).level(), Level::Ok);
+        assert_eq!(
+            Judgement::of(&signs, vec![paused()], 40).findings[0].since_s,
+            40
+        );
     }
 
     #[test]

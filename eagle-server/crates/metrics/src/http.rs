@@ -7,6 +7,7 @@ use super::bounded::BoundedListener;
 use super::export::CONTENT_TYPE;
 use super::health::Judgement;
 use super::page::Content;
+use super::released_health::ReleasedJudgement;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{StatusCode, header};
@@ -29,7 +30,7 @@ pub struct Pages {
     /// The text of `/nodes`: CLUSTER NODES; empty without a cluster.
     pub nodes: Box<dyn Fn() -> String + Send + Sync>,
     /// The server's current problems, for `/readyz`.
-    pub health: Box<dyn Fn() -> Judgement + Send + Sync>,
+    pub health: Box<dyn Fn() -> ReleasedJudgement + Send + Sync>,
     /// The data of the status page.
     pub content: Arc<dyn Content>,
 }
@@ -53,23 +54,15 @@ impl Monitoring {
         pages: Pages,
         tls: Arc<LiveTls>,
     ) -> io::Result<Monitoring> {
-        let addresses: Vec<_> = (address, port).to_socket_addrs()?.collect();
-        let listener = TcpListener::bind(&*addresses)?;
-        listener.set_nonblocking(true)?;
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
-        let stop = CancellationToken::new();
-        let stopped = stop.clone();
-        let thread = std::thread::Builder::new()
-            .name("metrics".into())
-            .spawn(move || {
-                let served = runtime.block_on(serve(listener, tls, pages, stopped));
-                if let Err(error) = served {
-                    tracing::warn!("The metrics pages are no longer served: {error}");
-                }
-            })?;
-        Ok(Monitoring { stop, thread })
+        let pages = Arc::new(pages);
+        let judged = pages.clone();
+        start_judging(
+            address,
+            port,
+            pages,
+            Arc::new(move || (judged.health)().full()),
+            tls,
+        )
     }
 
     /// Stops serving. Requests in progress are aborted.
@@ -79,26 +72,56 @@ impl Monitoring {
     }
 }
 
+/// Finds the server's current problems.
+pub type Judge = Arc<dyn Fn() -> Judgement + Send + Sync>;
+
+/// Like [`Monitoring::start_with_tls`], but `/readyz` asks `judge`, which can name all reasons.
+pub fn start_judging(
+    address: &str,
+    port: u16,
+    pages: Arc<Pages>,
+    judge: Judge,
+    tls: Arc<LiveTls>,
+) -> io::Result<Monitoring> {
+    let addresses: Vec<_> = (address, port).to_socket_addrs()?.collect();
+    let listener = TcpListener::bind(&*addresses)?;
+    listener.set_nonblocking(true)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let stop = CancellationToken::new();
+    let stopped = stop.clone();
+    let thread = std::thread::Builder::new()
+        .name("metrics".into())
+        .spawn(move || {
+            let served = runtime.block_on(serve(listener, tls, router(pages, judge), stopped));
+            if let Err(error) = served {
+                tracing::warn!("The metrics pages are no longer served: {error}");
+            }
+        })?;
+    Ok(Monitoring { stop, thread })
+}
+
 async fn serve(
     listener: TcpListener,
     tls: Arc<LiveTls>,
-    pages: Pages,
+    router: Router,
     stop: CancellationToken,
 ) -> io::Result<()> {
     let listener = tokio::net::TcpListener::from_std(listener)?;
-    let server = axum::serve(BoundedListener::new(listener, tls), router(Arc::new(pages)));
+    let server = axum::serve(BoundedListener::new(listener, tls), router);
     tokio::select! {
         served = async { server.await } => served,
         () = stop.cancelled() => Ok(()),
     }
 }
 
-fn router(pages: Arc<Pages>) -> Router {
+fn router(pages: Arc<Pages>, judge: Judge) -> Router {
     super::page::routes()
         .route("/metrics", get(metrics))
         .route("/nodes", get(nodes))
         .route("/healthz", get(async || "alive\n"))
-        .route("/readyz", get(readyz))
+        .route("/readyz", get(readyz).with_state(judge))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .with_state(pages)
 }
@@ -112,8 +135,8 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> impl IntoResponse {
 }
 
 /// Replies with a line for each finding, and a last line that says whether the server is ready.
-async fn readyz(State(pages): State<Arc<Pages>>) -> impl IntoResponse {
-    let judgement = (pages.health)();
+async fn readyz(State(judge): State<Judge>) -> impl IntoResponse {
+    let judgement = judge();
     let lines = judgement.findings.iter().map(|found| {
         let (level, summary) = (found.level.name(), found.reason.summary());
         format!("{level}: {summary}. {}\n", found.detail)
@@ -176,7 +199,7 @@ mod tests {
             health: Box::new(move || {
                 let starting = Finding::warning(Reason::Starting, "");
                 let findings = vec![starting.sending_away(!is_ready.load(Ordering::Relaxed))];
-                Judgement { findings }
+                Judgement { findings }.released()
             }),
         };
         let claim = Port::claim();

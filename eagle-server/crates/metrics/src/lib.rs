@@ -17,6 +17,7 @@ mod latency;
 pub mod page;
 pub mod process;
 mod rates;
+pub mod released_health;
 pub mod resident;
 mod slots;
 mod slowlog;

@@ -84,7 +84,7 @@ fn run(records: &Records, ended: &Receiver<()>) {
             continue;
         }
         records.cluster.forget_if_old();
-        let judgement = health::judge(&node);
+        let judgement = health::examine(&node);
         for (tone, text) in events.since_last(&node, &judgement) {
             keeper.mark(tone, &text);
         }

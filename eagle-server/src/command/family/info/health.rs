@@ -1,11 +1,11 @@
 //! INFO health, which only EagleDB has: the judgement, and a line for each finding, the worst first.
 
 use crate::command::request::context::Context;
-use crate::command::service::health::judge;
+use crate::command::service::health::examine;
 use eagle_metrics::info::Report;
 
 pub(super) fn health(report: &mut Report, cx: &Context<'_>) {
-    let judgement = judge(cx.node);
+    let judgement = examine(cx.node);
     report.field("health_status", judgement.level().name());
     report.field("health_ready", u8::from(judgement.unready().is_none()));
     report.field("health_findings", judgement.findings.len());

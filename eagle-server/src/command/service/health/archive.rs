@@ -1,5 +1,4 @@
 //! Checks of the archive that this node writes to or follows. They rest on the reports of `eagledb archive` and `eagledb standby`.
-//! Both are copies like a replica, and share its reason: the released list of reasons cannot grow.
 
 use super::Case;
 use eagle_metrics::health::{Finding, Reason};
@@ -10,40 +9,51 @@ const BEHIND_MS: u64 = 30_000;
 /// For so long a gap is shown after its end.
 const GAP_SHOWN_MS: u64 = 3_600_000;
 
-pub(super) const CHECKS: [fn(&Case<'_>) -> Option<Finding>; 3] = [behind, gap, standby];
-
 fn is_archived(case: &Case<'_>) -> bool {
     case.node.config.added().load().archive.archive_mode && !case.node.is_standby()
 }
 
-fn behind(case: &Case<'_>) -> Option<Finding> {
+pub(super) fn damaged(case: &Case<'_>) -> Option<Finding> {
+    let detail = "An object that the latest instant needs is missing or damaged.";
+    let is_damaged = case.node.archiving().report.lock().is_damaged;
+    (is_archived(case) && is_damaged).then(|| Finding::critical(Reason::ArchiveDamaged, detail))
+}
+
+pub(super) fn snapshot_failed(case: &Case<'_>) -> Option<Finding> {
+    let detail = "Until one succeeds, the archive grows and restores take longer.";
+    let has_failed = case.node.archiving().report.lock().has_snapshot_failed;
+    (is_archived(case) && has_failed)
+        .then(|| Finding::warning(Reason::ArchiveSnapshotFailed, detail))
+}
+
+pub(super) fn behind(case: &Case<'_>) -> Option<Finding> {
     let report = *case.node.archiving().report.lock();
     let lag_ms = report.archive_lag_ms();
     (is_archived(case) && lag_ms > BEHIND_MS).then(|| {
         let detail = match report.archived_ms {
             0 => "archive-mode is on, but `eagledb archive` has reported no instant that can be restored.".to_owned(),
             _ => format!(
-                "The archive lacks the last {} s. The output of `eagledb archive` has the cause.",
+                "The archive lacks the last {} s.",
                 lag_ms / 1000
             ),
         };
-        Finding::warning(Reason::ReplicaBehind, detail)
+        Finding::warning(Reason::ArchiveBehind, detail)
     })
 }
 
-fn gap(case: &Case<'_>) -> Option<Finding> {
+pub(super) fn gap(case: &Case<'_>) -> Option<Finding> {
     let ended_ms = case.node.archiving().report.lock().gap_end_ms;
     let age_ms = case.now_ms.saturating_sub(ended_ms);
     (is_archived(case) && age_ms < GAP_SHOWN_MS).then(|| {
         let detail = format!(
-            "The archive has a gap, which ended {} s ago. `eagledb archive list` shows the times that can be restored.",
+            "The archive has a gap, which ended {} s ago.",
             age_ms / 1000
         );
-        Finding::warning(Reason::ReplicaBehind, detail)
+        Finding::warning(Reason::ArchiveGap, detail)
     })
 }
 
-fn standby(case: &Case<'_>) -> Option<Finding> {
+pub(super) fn standby(case: &Case<'_>) -> Option<Finding> {
     if !case.node.is_standby() {
         return None;
     }
@@ -51,15 +61,19 @@ fn standby(case: &Case<'_>) -> Option<Finding> {
     if archiving.is_reloading.load(Ordering::Relaxed) {
         let detail =
             "This standby is being loaded from the archive. Reads are refused with LOADING.";
-        return Some(Finding::warning(Reason::ReplicaBehind, detail).sending_away(true));
+        return Some(Finding::warning(Reason::StandbyLoading, detail).sending_away(true));
     }
     let report = *archiving.report.lock();
+    if report.is_stopped {
+        let detail = "It keeps its data, because following the archive could lose them.";
+        return Some(Finding::critical(Reason::StandbyStopped, detail));
+    }
     let lag_ms = report.standby_lag_ms();
     (lag_ms > report.delay_ms.saturating_add(BEHIND_MS)).then(|| {
         let detail = match report.applied_ms {
             0 => "standby-mode is on, but `eagledb standby` has reported no progress.".to_owned(),
             _ => format!("The data of this standby are {} s old.", lag_ms / 1000),
         };
-        Finding::warning(Reason::ReplicaBehind, detail)
+        Finding::warning(Reason::StandbyBehind, detail)
     })
 }

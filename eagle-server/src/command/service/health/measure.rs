@@ -1,6 +1,6 @@
 //! Measures what a judgement cannot wait for: disks, files, memory, and the pings of the cluster bus.
 
-use super::judge;
+use super::examine;
 use crate::command::service::pool_file;
 use crate::node::Node;
 use eagle_base::clock::unix_ms;
@@ -39,7 +39,7 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
             let flag = &node.health.is_catching_up;
             flag.store(cluster.look(Rules::is_catching_up), Ordering::Relaxed);
         }
-        let judgement = judge(node);
+        let judgement = examine(node);
         for (reason, is_logged) in LOGGED.into_iter().zip(&mut is_logged) {
             let found = judgement.find(reason);
             if let Some(found) = found.filter(|_| !*is_logged) {

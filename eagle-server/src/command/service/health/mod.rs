@@ -18,6 +18,7 @@ use crate::session::PausedBy;
 use eagle_base::clock::unix_ms;
 use eagle_base::config::Config;
 use eagle_metrics::health::{Finding, Judgement, Measured, Reason};
+use eagle_metrics::released_health::{ReleasedFinding, ReleasedJudgement, ReleasedReason};
 use std::sync::atomic::Ordering;
 
 /// What the checks look at.
@@ -49,13 +50,23 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     cluster::failed,
     cluster::silent,
     cluster::bare_shards,
+    archive::damaged,
+    archive::snapshot_failed,
+    archive::behind,
+    archive::gap,
+    archive::standby,
 ];
 
+/// What is wrong with `node` now, as far as the released reasons can say it.
+pub fn judge(node: &Node) -> ReleasedJudgement {
+    examine(node).released()
+}
+
 /// What is wrong with `node` now.
-pub fn judge(node: &Node) -> Judgement {
+pub(crate) fn examine(node: &Node) -> Judgement {
     let now_ms = unix_ms();
     let findings = match node.is_serving.load(Ordering::Acquire) {
-        false => vec![starting(Some(node))],
+        false => vec![not_serving(Some(node))],
         true => {
             let case = Case {
                 node,
@@ -66,11 +77,15 @@ pub fn judge(node: &Node) -> Judgement {
             CHECKS.iter().filter_map(|check| check(&case)).collect()
         }
     };
-    node.health.conclude(findings, now_ms / 1000)
+    Judgement::of(&node.health, findings, now_ms / 1000)
 }
 
 /// The only finding until clients are served. There is no node while the pool is being opened.
-pub fn starting(node: Option<&Node>) -> Finding {
+pub fn starting(node: Option<&Node>) -> ReleasedFinding {
+    not_serving(node).released_as(ReleasedReason::Starting)
+}
+
+pub(crate) fn not_serving(node: Option<&Node>) -> Finding {
     let detail = match node.and_then(|node| node.loading.current()) {
         Some(progress) => format!("It has loaded {:.0} % of its files.", progress.percent()),
         None => "It does not serve clients yet.".to_owned(),

@@ -121,15 +121,7 @@ fn catching_up(case: &Case<'_>) -> Option<Finding> {
 
 pub(super) fn behind(case: &Case<'_>) -> Option<Finding> {
     let own = incomplete(case).or_else(|| catching_up(case));
-    let replicas = own.or_else(|| replicas_behind(case));
-    let copies = super::archive::CHECKS.map(|check| check(case));
-    let mut found = [replicas].into_iter().chain(copies).flatten();
-    let first = found.next()?;
-    Some(found.fold(first, |all, next| Finding {
-        detail: format!("{} {}", all.detail, next.detail),
-        sends_away: all.sends_away || next.sends_away,
-        ..all
-    }))
+    own.or_else(|| replicas_behind(case))
 }
 
 fn replicas_behind(case: &Case<'_>) -> Option<Finding> {
