@@ -113,6 +113,18 @@ fn exempt(node: &Server) -> Client {
     client
 }
 
+/// Each order begins the election anew, so the votes need time before the next one.
+fn force_election(replica: &Server) {
+    let (mut client, mut due_at) = (replica.client(), Instant::now());
+    wait_until("the replica to be elected", LONG, || {
+        if Instant::now() >= due_at {
+            client.call(&["CLUSTER", "FAILOVER", "FORCE"]);
+            due_at = Instant::now() + Duration::from_secs(2);
+        }
+        client.info("role") == "master"
+    });
+}
+
 fn is_held(client: &mut Client) -> bool {
     !client.has_reply_within(Duration::from_millis(200)).unwrap()
 }
@@ -198,6 +210,18 @@ fn with_a_witness_one_shard_fails_over_without_the_node_timeout_and_back_by_comm
     wait_synchronous(&nodes, REPLICA);
     nodes[PRIMARY].kill9();
     assert_eq!(served(&nodes[REPLICA], &["GET", "key"]).text(), "second");
+}
+
+#[test]
+fn a_replica_that_was_dropped_after_its_crash_is_not_awaited_again() {
+    let mut nodes = shard_with_witness("yes");
+    nodes[REPLICA].kill9();
+    served(&nodes[PRIMARY], &["SET", "count", "0"]).ok();
+    let (mut client, since) = (nodes[PRIMARY].client(), Instant::now());
+    // Several ticks of the bus.
+    while since.elapsed() < Duration::from_millis(500) {
+        client.call(&["INCR", "count"]).int();
+    }
 }
 
 #[test]
@@ -423,12 +447,7 @@ fn after_a_power_cut_of_the_shard_the_replica_alone_has_every_acknowledged_write
     let left = Disk::mount_again(&after).expect("it was mounted before");
     nodes[REPLICA].set_option("dir", &left.dir().display().to_string());
     nodes[REPLICA].start();
-    wait_until("the replica to be elected", LONG, || {
-        let reply = nodes[REPLICA]
-            .client()
-            .call(&["CLUSTER", "FAILOVER", "FORCE"]);
-        reply.error().is_some()
-    });
+    force_election(&nodes[REPLICA]);
     let count: i64 = served(&nodes[REPLICA], &["GET", "count"])
         .text()
         .parse()
@@ -444,13 +463,7 @@ fn a_reply_that_a_replaced_primary_holds_never_leaves() {
     let mut reader = nodes[PRIMARY].client();
     reader.call(&["PING"]);
     nodes[PRIMARY].signal(Signal::STOP);
-    wait_until("the replica to be elected", LONG, || {
-        let mut client = nodes[REPLICA].client();
-        client
-            .call(&["CLUSTER", "FAILOVER", "FORCE"])
-            .error()
-            .is_some()
-    });
+    force_election(&nodes[REPLICA]);
     // The paused primary is a member until it counts as late.
     let timeout = ["CONFIG", "SET", "cluster-lossless-timeout", "300"];
     nodes[REPLICA].client().call(&timeout).ok();

@@ -393,6 +393,10 @@ impl ClusterState {
             if 2 * replica.behind_ticks * TICK_MS >= self.lossless.settings.timeout_ms {
                 replica.steady_targets = 0;
             }
+            // A replica that was dropped because its process is gone would be awaited again, until it counts as late.
+            if self.acknowledged(id).is_none() {
+                (replica.steady_targets, replica.joining) = (0, Joining::No);
+            }
             replica.joining = match replica.joining {
                 _ if holder.latest.members.contains(id) || self.is_late(replica) => Joining::No,
                 Joining::No if replica.steady_targets >= STEADY_TARGETS => Joining::Announced,
