@@ -40,7 +40,8 @@ fn check(server: &Server) {
     for (line, expected) in [
         ("FT.DICTDUMP i", "[jot]"),
         ("FT._LIST", "[i]"),
-        ("FT.SEARCH i 英文 NOCONTENT", "[:1, c]"),
+        // The first Chinese word loads the dictionary.
+        ("FT.SEARCH i 英文 NOCONTENT TIMEOUT 0", "[:1, c]"),
         ("FT.SEARCH i john LIMIT 0 0", "[:2]"),
         (
             "FT.SEARCH i joy WITHSCORES EXPLAINSCORE",
