@@ -3,7 +3,7 @@
 use crate::NodeId;
 use crate::state::node::{Node, NodeKey};
 use crate::state::open::ClusterState;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The most keepers of one shard. A larger cluster spreads its records over its voters.
 const KEEPERS_MAX: usize = 31;
@@ -112,6 +112,8 @@ impl ClusterState {
 
     /// The voters that should keep this shard's record: all, or those whose IDs follow that of the shard. A voter that has not been
     /// heard since the start is among them only if it is in `present`, or if there is no record yet.
+    ///
+    /// Without a record, zones play no part: all nodes must look for it at the same keepers, whichever zones they have heard of.
     pub(super) fn wanted_keepers(&self, present: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let is_known =
             |node: &Node| node.marks.is_some() || present.is_empty() || present.contains(&node.id);
@@ -119,13 +121,68 @@ impl ClusterState {
             .nodes
             .values()
             .filter(|node| node.is_voter() && !node.is_foreign() && is_known(node));
-        let mut voters: Vec<NodeId> = voters.map(|node| node.id).collect();
+        let mut voters = Vec::from_iter(voters.map(|node| {
+            (
+                node.id,
+                if present.is_empty() {
+                    ""
+                } else {
+                    &*node.details.zone
+                },
+            )
+        }));
         let shard = self.my_shard();
-        voters.sort_unstable_by_key(|id| (*id < shard, *id));
-        voters.truncate(KEEPERS_MAX);
+        voters.sort_unstable_by_key(|(id, _)| (*id < shard, *id));
         if voters.is_empty() {
-            voters.push(self.my_id());
+            voters.push((self.my_id(), ""));
         }
-        voters.into_iter().collect()
+        first_across_zones(&voters)
+    }
+}
+
+/// The first voters. A zone that has a minority of the voters gets only a minority of the keepers.
+fn first_across_zones<Id: Copy + Ord>(voters: &[(Id, &str)]) -> BTreeSet<Id> {
+    let mut places: BTreeMap<&str, usize> = BTreeMap::new();
+    for (_, zone) in voters {
+        *places.entry(zone).or_default() += 1;
+    }
+    for (zone, count) in &mut places {
+        if !zone.is_empty() && 2 * *count < voters.len() {
+            *count = KEEPERS_MAX / 2;
+        }
+    }
+    let placed = voters.iter().filter_map(|(id, zone)| {
+        let left = places.get_mut(zone)?;
+        *left = left.checked_sub(1)?;
+        Some(*id)
+    });
+    placed.take(KEEPERS_MAX).collect()
+}
+
+#[test]
+fn a_zone_that_the_voters_can_lose_has_no_majority_of_keepers() {
+    const SIZES: [usize; 9] = [0, 1, 2, 11, 15, 16, 17, 40, 167];
+    for number in 0..SIZES.len().pow(4) {
+        let size = |index| SIZES[number / SIZES.len().pow(index) % SIZES.len()];
+        let zones = [
+            ("a", size(0)),
+            ("b", size(1)),
+            ("", size(2)),
+            ("c", size(3)),
+        ];
+        // The worst order: the IDs of each zone are adjacent.
+        let voters = zones
+            .iter()
+            .flat_map(|(zone, size)| std::iter::repeat_n(*zone, *size));
+        let voters = Vec::from_iter(voters.enumerate());
+        let keepers = first_across_zones(&voters);
+        assert_eq!(keepers.len(), voters.len().min(KEEPERS_MAX), "{zones:?}");
+        for (zone, size) in zones {
+            let lost = keepers.iter().filter(|id| voters[**id].1 == zone).count();
+            assert!(
+                zone.is_empty() || 2 * size >= voters.len() || 2 * lost < keepers.len(),
+                "{zones:?}"
+            );
+        }
     }
 }
