@@ -163,7 +163,7 @@ impl SlotSet {
     }
 
     /// The first slot from `from` on that is a member (or is not, if `member` is false).
-    fn next_with(&self, from: u16, member: bool) -> Option<u16> {
+    pub(crate) fn next_with(&self, from: u16, member: bool) -> Option<u16> {
         let mut skipped = u64::MAX << (from % 64);
         for index in usize::from(from / 64)..WORDS {
             let word = if member {

@@ -55,7 +55,7 @@ pub struct Report {
 /// The shared values of this node.
 #[derive(Default)]
 pub struct State {
-    path: PathBuf,
+    log: file::Log,
     spread: Spread,
     /// The users and settings that the server has put in force or has refused, with their versions.
     pub applied: BTreeMap<Key, super::Version>,
@@ -83,7 +83,7 @@ impl State {
     pub fn open(&mut self, path: PathBuf) -> Result<(), String> {
         self.spread = Spread::new(Subject::Values);
         self.spread.merge(&file::read(&path, "shared values")?);
-        self.path = path;
+        self.log = file::Log::new(path);
         Ok(())
     }
 
@@ -111,7 +111,7 @@ impl State {
                 CATALOGUE_BYTES_MAX >> 20
             ));
         }
-        self.store(&entries)?;
+        self.store(Some(&new), entries)?;
         self.spread = next;
         self.unsent.merge_all(&new);
         Ok(())
@@ -121,24 +121,25 @@ impl State {
     pub fn clear(&mut self) {
         if self.catalogue().iter().next().is_some() {
             *self = State {
-                path: std::mem::take(&mut self.path),
+                log: std::mem::take(&mut self.log),
                 spread: Spread::new(Subject::Values),
                 ..State::default()
             };
-            self.store_merged();
+            self.store_merged(None);
         }
     }
 
-    fn store(&mut self, entries: &[u8]) -> Result<(), String> {
-        file::write(&self.path, entries)
-            .map_err(|error| format!("Can't write {}: {error}", self.path.display()))?;
+    fn store(&mut self, changed: Option<&Catalogue>, all: Vec<u8>) -> Result<(), String> {
+        self.log
+            .store(changed.map(wire::entries).as_deref(), || all)
+            .map_err(|error| format!("Can't write {}: {error}", self.log.path.display()))?;
         self.store_error = None;
         Ok(())
     }
 
     /// Stores a catalogue that stays in force even if that fails.
-    fn store_merged(&mut self) {
-        if let Err(error) = self.store(&self.spread.entries()) {
+    fn store_merged(&mut self, changed: Option<&Catalogue>) {
+        if let Err(error) = self.store(changed, self.spread.entries()) {
             if self.store_error.is_none() {
                 tracing::warn!("{error}");
             }
@@ -178,15 +179,16 @@ impl State {
     }
 
     fn merge(&mut self, theirs: &Catalogue) {
-        let taken = self.spread.merge(theirs);
+        let (taken, mut changed) = (self.spread.merge(theirs), Catalogue::default());
         for (key, entry) in taken.iter().filter_map(|key| Some((key, theirs.get(key)?))) {
             let (kind, name) = (key.0.word(), user_data(key.1.escape_ascii()));
             let verb = entry.value.as_ref().map_or("removed", |_| "set");
             let origin = entry.version.origin;
+            changed.merge(key, entry);
             tracing::info!("Node {origin} has {verb} the shared {kind} '{name}'");
         }
         if !taken.is_empty() {
-            self.store_merged();
+            self.store_merged(Some(&changed));
         }
     }
 
@@ -217,7 +219,7 @@ impl State {
         }
         self.retried_at = Some(now);
         if self.store_error.is_some() {
-            self.store_merged();
+            self.store_merged(None);
         }
         chosen
     }

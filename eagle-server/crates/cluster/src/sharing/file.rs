@@ -79,8 +79,9 @@ pub fn write(path: &Path, entries: &[u8]) -> io::Result<()> {
 }
 
 /// The file of a catalogue that may be large. A change takes about the time for its own entries.
+#[derive(Default)]
 pub struct Log {
-    path: PathBuf,
+    pub(super) path: PathBuf,
     /// The bytes that may still be appended.
     room: usize,
 }

@@ -361,26 +361,27 @@ impl ClusterState {
         let audience = self.audience(client.into());
         let mut report = SlotsReport::default();
         let mut places: BTreeMap<NodeKey, usize> = BTreeMap::new();
-        let mut running: Option<NodeKey> = None;
-        for slot in 0..SLOT_COUNT {
-            let owner = self.slots.owner(slot);
-            if let (Some(range), true) = (
-                report.ranges.last_mut(),
-                owner.is_some() && owner == running,
-            ) {
-                range.last = slot;
-            } else if let Some(owner) = owner {
-                let servers = *places.entry(owner).or_insert_with(|| {
-                    report.servers.push(self.servers(owner, audience));
-                    report.servers.len() - 1
-                });
-                report.ranges.push(SlotRange {
-                    first: slot,
-                    last: slot,
-                    servers,
-                });
-            }
-            running = owner;
+        let mut first = 0;
+        while first < SLOT_COUNT {
+            let Some(owner) = self.slots.owner(first) else {
+                first += 1;
+                continue;
+            };
+            let servers = *places.entry(owner).or_insert_with(|| {
+                report.servers.push(self.servers(owner, audience));
+                report.servers.len() - 1
+            });
+            let end = self
+                .node(owner)
+                .slots
+                .next_with(first + 1, false)
+                .unwrap_or(SLOT_COUNT);
+            report.ranges.push(SlotRange {
+                first,
+                last: end - 1,
+                servers,
+            });
+            first = end;
         }
         report
     }

@@ -174,7 +174,7 @@ fn write_endpoint(out: &mut Writer, node: &NodeEndpoint) {
     out.array(4);
     out.bulk_or_null(node.host.as_deref());
     out.integer(node.port.into());
-    out.bulk(node.id.to_string());
+    out.bulk(node.id.as_bytes());
     out.map(node.metadata.len());
     for (name, value) in &node.metadata {
         out.bulk(name);
