@@ -11,14 +11,16 @@
 //! At a start only the page table is read (64 KiB of it describe half a GiB), not the bitmaps of the slabs. A slab
 //! gets its twin when it is first used, or by [`Heap::index_step`].
 //!
-//! Lock order: class lists, the cells, then the locks of the space. No other lock is taken under these.
+//! Lock order: a shared claim, class lists, the cells, then the locks of the space. No other lock is taken under these.
 
 mod bitmaps;
+mod claims;
 mod drain;
 mod locate;
 mod paged;
 mod together;
 
+pub use claims::Claims;
 pub use drain::{SparseSlab, Sparsest};
 pub use locate::{locate, set_allocated};
 
@@ -36,6 +38,7 @@ use super::{
     space::{Ground, Space},
 };
 use bitmaps::Cells;
+use claims::{Claim, SharedClaims};
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
 use together::Spare;
@@ -68,37 +71,6 @@ impl Block {
     }
 }
 
-/// The blocks that a lane has claimed from its current slab of one class.
-#[derive(Debug, Clone, Copy)]
-struct Claim {
-    /// First page of the slab.
-    page: u32,
-    /// Where its bitmap is.
-    bitmap: Offset,
-    /// The number of the bitmap word that has these blocks.
-    word: u32,
-    /// Claimed blocks of that word.
-    bits: u64,
-}
-
-/// The claims of a lane, by class.
-#[derive(Debug)]
-pub struct Claims([Claim; class::CLASSES]);
-
-impl Claims {
-    /// No claims.
-    pub fn new() -> Claims {
-        Claims(
-            [Claim {
-                page: NO_PAGE,
-                bitmap: Offset::NULL,
-                word: 0,
-                bits: 0,
-            }; class::CLASSES],
-        )
-    }
-}
-
 /// The allocator.
 #[derive(Debug)]
 pub struct Heap {
@@ -121,6 +93,7 @@ pub struct Heap {
     cells: Mutex<Cells>,
     /// Pages of the slabs owned by lanes.
     held: AtomicU32,
+    shared_claims: SharedClaims,
     /// Bytes that were allocated at the last start: runs, and slabs. A slab counts as full until it is indexed.
     found_bytes: AtomicI64,
     /// Pages below this were in use at the start. Those from `indexed` on still have to be indexed.
@@ -194,6 +167,7 @@ impl Heap {
             has_bitmaps_apart: AtomicBool::new(false),
             cells: Mutex::new(cells),
             held: AtomicU32::new(0),
+            shared_claims: SharedClaims::new(),
             found_bytes: AtomicI64::new(found),
             index_end: frontier,
             indexed: Mutex::new(0),
@@ -214,11 +188,16 @@ impl Heap {
             return self.alloc_run(bytes, draw);
         }
         let class = class::of(bytes);
-        let shape = &TABLE[usize::from(class)];
         let claim = &mut claims.0[usize::from(class)];
-        if claim.bits == 0 {
-            self.refill(class, claim, draw)?;
+        if claim.bits == 0 && !self.refill(class, claim, draw, true)? {
+            return self.alloc_shared(class, draw);
         }
+        Ok(self.take_claimed(class, claim))
+    }
+
+    #[inline(always)]
+    fn take_claimed(&self, class: u8, claim: &mut Claim) -> Block {
+        let shape = &TABLE[usize::from(class)];
         let bit = claim.bits & claim.bits.wrapping_neg();
         claim.bits ^= bit;
         let slab = self.geometry.page(claim.page);
@@ -229,13 +208,13 @@ impl Heap {
         if claim.bits != 0 {
             self.prefetch_block(block_at(claim.bits), shape.block_bytes);
         }
-        Ok(Block {
+        Block {
             at: block_at(bit),
             word: claim.bitmap.plus(u64::from(claim.word) * 8),
             place: slab.plus(8 + u64::from(claim.word) * 8),
             bit,
             extent: PageEntry::Slab { class },
-        })
+        }
     }
 
     /// Prefetches the block that the next allocation gets. A free block is cold, and a commit waits for the stores to it.
@@ -252,9 +231,16 @@ impl Heap {
         self.medium.prefetch(at);
     }
 
+    /// Claims more blocks. Returns false if the claim is a lane's own, and lanes may hold no further slab.
     #[cold]
     #[inline(never)]
-    fn refill(&self, class: u8, claim: &mut Claim, draw: Draw) -> Result<(), OutOfSpace> {
+    fn refill(
+        &self,
+        class: u8,
+        claim: &mut Claim,
+        draw: Draw,
+        is_own: bool,
+    ) -> Result<bool, OutOfSpace> {
         let has_filled_slab = claim.page != NO_PAGE;
         loop {
             if claim.page != NO_PAGE {
@@ -263,10 +249,13 @@ impl Heap {
                 if let Some((word, bits)) = slab.claim(claim.word as usize) {
                     (claim.word, claim.bits) = (word as u32, bits);
                     self.clear_clocks(class, claim);
-                    return Ok(());
+                    return Ok(true);
                 }
                 let page = std::mem::replace(&mut claim.page, NO_PAGE);
                 self.disown(class, page);
+            }
+            if is_own && self.holds_too_much() {
+                return Ok(false);
             }
             (claim.page, claim.word) = (self.own_slab(class, draw)?, 0);
             claim.bitmap = self.bitmap(claim.page);
@@ -507,7 +496,26 @@ impl Heap {
         Ok(self.geometry.page(page))
     }
 
-    /// Frees a log chunk.
+    /// Takes a page for lanes whose logs are empty and have this generation. Returns its first byte.
+    pub fn alloc_lanes(&self, generation: u64, draw: Draw) -> Result<Offset, OutOfSpace> {
+        let page = self.take_pages(1, draw)?;
+        for (header, _) in layout::lanes_in(self.geometry.page(page)) {
+            // The header, and the place of the first entry.
+            let bytes = 2 * layout::LANE_HEADER_BYTES as usize;
+            // SAFETY: the page was just taken, nobody else knows it.
+            unsafe {
+                self.medium.zero_owned(header, bytes);
+                self.medium.write_words_owned(header, [generation]);
+            }
+            self.medium.flush(header, bytes, Site::Slab);
+        }
+        self.medium.fence(Site::Slab);
+        self.set_entry(page, PageEntry::Lanes);
+        self.medium.fence(Site::PageTable);
+        Ok(self.geometry.page(page))
+    }
+
+    /// Frees a log chunk, or a page of lanes.
     pub fn free_log_chunk(&self, at: Offset, pages: u32) {
         let page = self
             .geometry
@@ -674,25 +682,6 @@ impl Heap {
     /// Makes the frames of a run available again, after the grace period.
     pub fn release_run(&self, at: Offset, frames: u32) {
         self.space.give(self.geometry.frame_at(at), frames);
-    }
-
-    /// Releases the blocks that a lane has claimed, so that other lanes can use them, and frees slabs that are empty.
-    /// The caller has the lane, between two transactions. So nobody else takes blocks from these slabs meanwhile, and
-    /// after this the lane no longer refers to them.
-    pub fn surrender(&self, claims: &mut Claims) {
-        for (class, claim) in claims.0.iter_mut().enumerate() {
-            let page = std::mem::replace(&mut claim.page, NO_PAGE);
-            if page == NO_PAGE {
-                continue;
-            }
-            let bits = std::mem::take(&mut claim.bits);
-            if bits != 0 {
-                // SAFETY: the lane owns the slab.
-                let slab = unsafe { self.slabs.at(page) }.expect("an owned slab exists");
-                slab.give(claim.word as usize, bits);
-            }
-            self.disown(class as u8, page);
-        }
     }
 
     /// Indexes up to `slabs_max` of the slabs found at the start. Returns `true` when none is left.

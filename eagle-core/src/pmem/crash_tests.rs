@@ -6,6 +6,7 @@
 //! they must fail.
 
 mod bitmaps;
+mod lanes;
 
 use super::{
     Offset, Pool, RingRecord, Savepoint, Sim, Site, Tx, check,
@@ -356,6 +357,10 @@ struct Span {
 
 /// Runs the script on a medium. Returns when each transaction ran.
 fn run(sim: &Sim, script: &Script) -> Vec<Span> {
+    run_on(Pool::lane, sim, script)
+}
+
+fn run_on(lane_of: fn(&Pool) -> super::Lane, sim: &Sim, script: &Script) -> Vec<Span> {
     let (pool, report) = Pool::simulated(sim).unwrap();
     assert!(report.created);
     let mut state = RootModel::default();
@@ -365,7 +370,7 @@ fn run(sim: &Sim, script: &Script) -> Vec<Span> {
         before: state.clone(),
         after: state.clone(),
     }];
-    let mut lane = pool.lane();
+    let mut lane = lane_of(&pool);
     pool.ring_resize(&mut lane, &pin(), Some(1)).unwrap();
     spans.push(Span {
         begin: spans[0].end,

@@ -62,24 +62,36 @@ pub(super) struct Counters {
     allocated_bytes: AtomicI64,
     retired_blocks: AtomicI64,
     retired_bytes: AtomicI64,
+    /// Several lanes write them.
+    is_shared: bool,
 }
 
 impl Counters {
+    pub fn new(is_shared: bool) -> Counters {
+        Counters {
+            is_shared,
+            ..Counters::default()
+        }
+    }
+
     #[inline]
-    fn add(counter: &AtomicI64, delta: i64) {
-        // The holder of the lane is the only writer.
-        counter.store(counter.load(Ordering::Relaxed) + delta, Ordering::Relaxed);
+    fn add(&self, counter: &AtomicI64, delta: i64) {
+        if self.is_shared {
+            counter.fetch_add(delta, Ordering::Relaxed);
+        } else {
+            counter.store(counter.load(Ordering::Relaxed) + delta, Ordering::Relaxed);
+        }
     }
 
     #[inline]
     pub fn add_allocated(&self, bytes: i64) {
-        Counters::add(&self.allocated_bytes, bytes);
+        self.add(&self.allocated_bytes, bytes);
     }
 
     #[inline]
     pub fn add_retired(&self, blocks: i64, bytes: i64) {
-        Counters::add(&self.retired_blocks, blocks);
-        Counters::add(&self.retired_bytes, bytes);
+        self.add(&self.retired_blocks, blocks);
+        self.add(&self.retired_bytes, bytes);
     }
 
     /// The first figure of [`read`](Counters::read).

@@ -71,7 +71,7 @@ pub const LANE_BYTES: u64 = 8192;
 /// Bytes of a lane's header; word 0 is the generation, the rest is zero.
 pub const LANE_HEADER_BYTES: u64 = 64;
 
-/// The most lanes of a pool. Recovery checks each of them.
+/// The most lanes before the page table. Recovery checks each of them.
 pub const LANES_MAX: usize = 1024;
 
 /// Bytes of a heap page.
@@ -95,6 +95,12 @@ const CELL_SIZE_MAX: u8 = 4;
 /// The most heap pages: the number of the last granule must fit 40 bits. One GiB is reserved for everything before the
 /// heap.
 pub const PAGES_MAX: u64 = ((1 << (super::GRANULE_BITS + 3)) - (2 << 30)) / PAGE_BYTES;
+
+/// The headers of the lanes in a page of the heap, each with the number that salts its log.
+pub fn lanes_in(page: Offset) -> impl Iterator<Item = (Offset, usize)> {
+    let headers = (0..PAGE_BYTES / LANE_BYTES).map(move |index| page.plus(index * LANE_BYTES));
+    headers.map(|header| (header, header.raw() as usize))
+}
 
 /// Positions that depend on the figures in the superblock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -206,6 +212,8 @@ pub enum PageEntry {
     Log { pages: u32 },
     /// A page with the bitmaps of slabs, in cells of this size.
     Bitmaps { size: u8 },
+    /// A page of lanes beyond those of the geometry. Only an open pool has any.
+    Lanes,
 }
 
 const KIND_SLAB: u64 = 1;
@@ -214,6 +222,7 @@ const KIND_RUN: u64 = 3;
 const KIND_LOG: u64 = 4;
 const KIND_RUNS: u64 = 5;
 const KIND_BITMAPS: u64 = 6;
+const KIND_LANES: u64 = 7;
 
 /// In the word of a slab: the offset of its cell, in units of [`CELL_BYTES_MIN`]; 0 if it has its own bitmap.
 const CELL_SHIFT: u32 = 16;
@@ -298,6 +307,7 @@ impl PageEntry {
             PageEntry::Run { pages } => KIND_RUN | u64::from(pages) << 32,
             PageEntry::Log { pages } => KIND_LOG | u64::from(pages) << 32,
             PageEntry::Bitmaps { size } => KIND_BITMAPS | u64::from(size) << 8,
+            PageEntry::Lanes => KIND_LANES,
         }
     }
 
@@ -314,6 +324,7 @@ impl PageEntry {
             KIND_RUN if count > 0 => PageEntry::Run { pages: count },
             KIND_LOG if count > 0 => PageEntry::Log { pages: count },
             KIND_BITMAPS if class <= CELL_SIZE_MAX => PageEntry::Bitmaps { size: class },
+            KIND_LANES => PageEntry::Lanes,
             _ => return None,
         };
         (entry.encode() == word).then_some(entry)
@@ -402,6 +413,7 @@ mod tests {
             PageEntry::Runs(Runs(Runs::one(3, 10).0 | Runs::one(13, 500).0)),
             PageEntry::Log { pages: 1 },
             PageEntry::Bitmaps { size: 4 },
+            PageEntry::Lanes,
         ] {
             assert_eq!(PageEntry::decode(entry.encode()), Some(entry));
             let class = match entry {
@@ -412,7 +424,8 @@ mod tests {
         }
         let overlapping = Runs::one(0, 16).0 | Runs::one(12, 9).0;
         for word in [
-            7,
+            8,
+            KIND_LANES | 1 << 8,
             KIND_BITMAPS | 5 << 8,
             KIND_RUNS | 1 << 8,
             KIND_RUNS | 8 << 11,
@@ -458,6 +471,7 @@ mod tests {
         let runs = Runs(Runs::one(2, 9).0 | Runs::one(11, 40).0);
         assert_eq!(PageEntry::Runs(runs).encode(), 0x143_0000_4a05);
         assert_eq!(PageEntry::Bitmaps { size: 2 }.encode(), 0x206);
+        assert_eq!(PageEntry::Lanes.encode(), 7);
         let cell = Offset::from_raw((1 << 43) - 64);
         assert_eq!(slab_word(5, Some(cell)), 0x1f_ffff_ffff_0501);
         assert_eq!(slab_cell(slab_word(5, Some(cell))), Some(cell));

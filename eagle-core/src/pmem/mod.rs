@@ -8,7 +8,7 @@
 //! - `paging` keeps only a part of a file in memory.
 //! - `pool_disk` keeps a pool whole while its disk fails; `own_blocks` keeps a full disk from failing a store.
 //! - `layout`, `superblock` and `class` say where things are; `file_id` tells a pool's file from copies.
-//! - `log` is the undo log of a lane.
+//! - `log` is the undo log of a `lane`; `lanes` hands these out.
 //! - `extents`, `pages`, `space`, `slab` and `alloc` are the allocator; `page_walk` reads its page table;
 //!   `reserve` is what it sets aside for freeing, and `room` says how much is left.
 //! - `clocks` keeps the times of reads beside the pool.
@@ -39,6 +39,7 @@ mod file_extents;
 mod file_id;
 mod in_place;
 mod lane;
+mod lanes;
 mod layout;
 mod log;
 mod map;

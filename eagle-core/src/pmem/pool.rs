@@ -7,9 +7,9 @@ use super::{
     alloc::Heap,
     class,
     file_id::FileId,
-    lane::{Counters, LaneState},
+    lane::LaneState,
+    lanes::Lanes,
     layout::{FRAME_BYTES, PAGE_BYTES, ROOT, ROOT_BYTES},
-    log::Identity,
     medium::Medium,
     open,
     pool_disk::{DiskState, DiskWatch},
@@ -23,8 +23,8 @@ use std::{
     fmt, io,
     path::{Path, PathBuf},
     sync::{
-        Arc, Condvar, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering},
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering},
     },
 };
 
@@ -89,12 +89,7 @@ pub(super) struct Shared {
     pub noting: parking_lot::Mutex<()>,
     /// Lock it before `superblock`.
     pub disk: parking_lot::Mutex<DiskWatch>,
-    /// Lanes that are not checked out; the one returned last is at the end.
-    lanes: Mutex<Vec<LaneState>>,
-    lane_returned: Condvar,
-    counters: Vec<Arc<Counters>>,
-    /// The most lanes that were checked out at once. Only the first so many have ever been used.
-    lanes_used: AtomicUsize,
+    pub lanes: Lanes,
     /// Bytes of the retired blocks that were handed to the epochs.
     deferred_bytes: AtomicI64,
     /// Retired blocks whose grace period is over, and their bytes.
@@ -133,17 +128,7 @@ impl Pool {
     /// Creates the pool from a recovered heap.
     pub(super) fn assemble(heap: Heap, superblock: Superblock) -> Result<Pool, String> {
         let ring = Ring::open(&heap.medium)?;
-        let geometry = heap.geometry;
-        let counters: Vec<Arc<Counters>> = (0..geometry.lanes()).map(|_| Arc::default()).collect();
-        let lanes = (0..geometry.lanes())
-            .rev()
-            .map(|index| {
-                let header = geometry.lane(index);
-                let generation = heap.medium.load(header, Ordering::Relaxed);
-                let identity = Identity::new(&superblock.hash_seed, index, generation);
-                LaneState::new(header, identity, counters[index].clone())
-            })
-            .collect();
+        let lanes = Lanes::new(&heap, &superblock);
         if superblock.has_bitmaps_apart {
             heap.keep_bitmaps_apart();
         }
@@ -154,10 +139,7 @@ impl Pool {
             ring,
             superblock: Mutex::new(superblock),
             noting: parking_lot::Mutex::new(()),
-            lanes: Mutex::new(lanes),
-            lane_returned: Condvar::new(),
-            counters,
-            lanes_used: AtomicUsize::new(0),
+            lanes,
             deferred_bytes: AtomicI64::new(0),
             released_blocks: AtomicI64::new(0),
             released_bytes: AtomicI64::new(0),
@@ -173,7 +155,7 @@ impl Pool {
     /// Otherwise the pool is left as after a crash, and an error is returned.
     pub fn close(self) -> io::Result<()> {
         let shared = &self.shared;
-        if shared.lock_lanes().len() < shared.heap.geometry.lanes() {
+        if !shared.lanes.close(&shared.heap) {
             return Err(io::Error::other("the pool is still being written to"));
         }
         shared.heap.close();
@@ -361,23 +343,6 @@ impl Pool {
         }
     }
 
-    /// Checks out a lane. Waits while all are taken. Each writing thread needs one.
-    pub fn lane(&self) -> Lane {
-        let mut lanes = self.shared.lock_lanes();
-        loop {
-            if let Some(state) = lanes.pop() {
-                let used = self.shared.counters.len() - lanes.len();
-                self.shared.lanes_used.fetch_max(used, Ordering::Relaxed);
-                return Lane {
-                    shared: self.shared.clone(),
-                    state: Some(state),
-                };
-            }
-            let returned = self.shared.lane_returned.wait(lanes);
-            lanes = returned.unwrap_or_else(PoisonError::into_inner);
-        }
-    }
-
     /// Starts a transaction. Panics if the lane belongs to another pool.
     #[inline]
     pub fn begin<'p>(&'p self, lane: &'p mut Lane, guard: &'p Guard) -> Tx<'p> {
@@ -397,7 +362,7 @@ impl Pool {
         let shared = &self.shared;
         let heap = shared.heap.usage();
         let mut totals = [heap.found_bytes, 0, 0];
-        for counters in &shared.counters {
+        for counters in shared.lanes.counters() {
             for (total, figure) in totals.iter_mut().zip(counters.read()) {
                 *total += figure;
             }
@@ -421,8 +386,7 @@ impl Pool {
 
     /// [`Usage::allocated`] alone, which takes no lock.
     pub fn allocated_bytes(&self) -> u64 {
-        let used = self.shared.lanes_used.load(Ordering::Relaxed);
-        let counters = self.shared.counters[..used].iter();
+        let counters = self.shared.lanes.counters().iter();
         let since: i64 = counters.map(|counters| counters.allocated_bytes()).sum();
         u64::try_from(self.heap().found_bytes() + since).unwrap_or(0)
     }
@@ -592,15 +556,10 @@ impl Drop for Pool {
 }
 
 impl Shared {
-    fn lock_lanes(&self) -> MutexGuard<'_, Vec<LaneState>> {
-        self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Takes a lane back. Others may use the blocks that it had claimed.
     pub(super) fn return_lane(&self, mut state: LaneState) {
         self.heap.surrender(&mut state.claims);
-        self.lock_lanes().push(state);
-        self.lane_returned.notify_one();
+        self.lanes.put_back(state);
     }
 
     /// Hands a lane's freed blocks to the epochs: they can be reused once all threads that are pinned now have

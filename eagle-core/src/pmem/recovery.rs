@@ -60,10 +60,15 @@ pub fn read_logs(
     if frontier > geometry.pages() {
         return Err(format!("frontier {frontier} beyond the page table"));
     }
+    let mut lanes =
+        Vec::from_iter((0..geometry.lanes()).map(|index| (geometry.lane(index), index)));
     for extent in PageWalk::new(medium, geometry, frontier as u32) {
-        extent?;
+        if let (first, _, PageEntry::Lanes) = extent? {
+            lanes.extend(layout::lanes_in(geometry.frame(first)));
+        }
     }
-    (0..geometry.lanes())
+    lanes
+        .into_iter()
         .map(|lane| read_log(medium, geometry, hash_seed, lane))
         .collect()
 }
@@ -72,9 +77,8 @@ fn read_log(
     medium: &Medium,
     geometry: Geometry,
     hash_seed: &[u8; 16],
-    lane_index: usize,
+    (lane, lane_index): (Offset, usize),
 ) -> Result<LaneLog, String> {
-    let lane = geometry.lane(lane_index);
     let generation = medium.load(lane, Ordering::Relaxed);
     let identity = Identity::new(hash_seed, lane_index, generation);
     let mut position = lane.plus(LANE_HEADER_BYTES);
@@ -246,7 +250,7 @@ pub fn recover(medium: &Medium, geometry: Geometry, logs: &[LaneLog]) {
 }
 
 /// Brings the page table into the form that the allocator expects: log chunks become free, as nothing refers to them
-/// any more; so do slab tails without a slab; and runs get the present format.
+/// any more; so do pages of lanes, and slab tails without a slab; and runs get the present format.
 fn tidy(medium: &Medium, geometry: Geometry) {
     let mut is_tidy = true;
     let mut set = |page: u32, entry: PageEntry| {
@@ -261,7 +265,7 @@ fn tidy(medium: &Medium, geometry: Geometry) {
         match entry {
             PageEntry::Slab { .. } => continue,
             PageEntry::Run { .. } => set(page, PageEntry::Runs(Runs::one(0, frames))),
-            PageEntry::Log { .. } => set(page, PageEntry::Free),
+            PageEntry::Log { .. } | PageEntry::Lanes => set(page, PageEntry::Free),
             _ => {}
         }
         for page in page..(first + frames).div_ceil(PAGE_FRAMES) {

@@ -24,8 +24,8 @@
 //!
 //! Writers do not wait for an ordinary reader. It copies bytes between floor and head, and then checks by the floor
 //! whether they were overwritten meanwhile ([`Lapped`]). Two fences keep that order on every processor, as in a
-//! seqlock. For a reader that *holds*, commits wait until it has moved on. One of these, the *archiver*, misses
-//! nothing at all ([`Pool::ring_archiver`]). For a *rescued* reader, commits copy its unread bytes to memory instead of
+//! seqlock. For a reader that *holds*, commits wait until it has moved on. One of these, the *archiver*, says
+//! itself when it has ([`Pool::ring_archiver`]). For a *rescued* reader, commits copy its unread bytes to memory instead of
 //! waiting (`Pool::ring_rescued_reader`). The floor rises in steps, and is persistent before the first byte below it
 //! is overwritten.
 //!
@@ -48,7 +48,6 @@ use super::{
 };
 use crate::sync::{Guard, waiting};
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use reader::Spill;
 use rescue::Rescue;
 use std::{
     fmt,
@@ -61,6 +60,9 @@ pub const PIECE_BYTES: u64 = if cfg!(test) { 256 } else { 4096 };
 
 /// The floor rises by this much at a time. A ring is larger by this than what it must keep, and a multiple of it.
 const STEP_BYTES: u64 = if cfg!(test) { PIECE_BYTES } else { PAGE_BYTES };
+
+/// A record is large if it takes more than one part in this many of the ring.
+const LARGE_SHARE: u64 = 8;
 
 const PREFETCHED_BYTES_MAX: u64 = 512;
 
@@ -132,6 +134,7 @@ pub(super) struct Ring {
     head: AtomicU64,
     floor: AtomicU64,
     is_on: AtomicBool,
+    allocated_bytes: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -141,14 +144,11 @@ struct Producer {
     floor: u64,
     state: u32,
     wakers: Vec<Waker>,
-    /// Positions of the readers that hold, by their numbers.
-    holds: Vec<(u64, u64)>,
-    holds_made: u64,
-    /// The number of the archiver, and what it reads from memory.
-    archiver: Option<u64>,
-    spill: Spill,
-    /// One for each rescued reader that was not lapped.
+    /// One for each reader that holds, and for each rescued one that was not lapped.
     rescues: Vec<Rescue>,
+    rescues_made: u64,
+    /// The number of the archiver.
+    archiver: Option<u64>,
     /// Threads that wait for readers to move on.
     waiting: usize,
     /// How often the ring was removed, or the stream replaced. Changes made before the next ring are in none.
@@ -164,6 +164,13 @@ struct Place {
 }
 
 impl Place {
+    fn allocated_bytes(self) -> u64 {
+        match self.bytes {
+            0 => 0,
+            bytes => Pool::size_class(block_bytes(bytes) as usize) as u64,
+        }
+    }
+
     fn check_at(self, piece: u64) -> Offset {
         let index = piece % (self.bytes / PIECE_BYTES);
         self.data.plus(self.bytes + index * 8)
@@ -232,6 +239,7 @@ impl Ring {
             head: AtomicU64::new(head),
             floor: AtomicU64::new(producer.floor),
             is_on: AtomicBool::new(place.bytes != 0),
+            allocated_bytes: place.allocated_bytes().into(),
             producer: Mutex::new(producer),
             space: Condvar::new(),
         })
@@ -252,9 +260,9 @@ impl Ring {
                 return None;
             }
             let lowest = producer.lowest_hold();
-            // A record larger than the ring does not wait for readers. It is spilled for the archiver.
+            // A record larger than the ring is copied for the readers.
             let must_wait = if len as u64 > place.bytes {
-                producer.has_spilled()
+                producer.holds_copy()
             } else {
                 lowest.is_some_and(|at| at + place.bytes < producer.head + len as u64)
             };
@@ -267,7 +275,9 @@ impl Ring {
             producer.waiting -= 1;
         };
         let head = producer.head + len as u64;
-        let spills = len as u64 > producer.place.bytes && producer.spill(medium);
+        if len as u64 > producer.place.bytes / LARGE_SHARE {
+            producer.expect_large(head);
+        }
         self.raise_floor(medium, &mut producer, head);
         Some(Append {
             ring: self,
@@ -275,7 +285,6 @@ impl Ring {
             producer,
             head,
             brings,
-            spills,
             leaves: record.leaves,
         })
     }
@@ -310,12 +319,6 @@ impl Ring {
 }
 
 impl Producer {
-    /// The position of the slowest reader that holds and was not lapped.
-    fn lowest_hold(&self) -> Option<u64> {
-        let positions = self.holds.iter().map(|(_, at)| *at);
-        positions.filter(|at| *at >= self.floor).min()
-    }
-
     fn wake(&mut self) {
         self.wakers.drain(..).for_each(Waker::wake);
     }
@@ -351,8 +354,6 @@ pub(super) struct Append<'r> {
     /// The head after it.
     pub head: u64,
     brings: bool,
-    /// The archiver will read it from memory.
-    spills: bool,
     leaves: u32,
 }
 
@@ -369,9 +370,6 @@ impl Append<'_> {
         // Only a record that is larger than the ring raises the floor above its own start.
         if self.producer.floor > self.producer.head {
             let bring = if self.brings { record.bring } else { &[] };
-            if self.spills {
-                self.producer.spill_record([bring, record.body]);
-            }
             self.producer.rescue_record([bring, record.body], self.head);
         }
     }
@@ -467,11 +465,9 @@ impl Pool {
     }
 
     /// Bytes of the ring's block; 0 if there is no ring.
+    #[inline]
     pub fn ring_block_bytes(&self) -> u64 {
-        match self.ring().producer.lock().place.bytes {
-            0 => 0,
-            bytes => Pool::size_class(block_bytes(bytes) as usize) as u64,
-        }
+        self.ring().allocated_bytes.load(Ordering::Acquire)
     }
 
     /// Makes the ring keep this many bytes (rounded up to whole pages, and limited), or removes it. As much of the old
@@ -510,9 +506,6 @@ impl Pool {
                     .max(producer.head.saturating_sub(bytes - STEP_BYTES));
                 self.copy_ring(&mut tx, old, new, floor, producer.head);
                 producer.rescue_below(self.medium(), floor);
-                if producer.lowest_hold().is_some_and(|at| at < floor) {
-                    producer.spill(self.medium());
-                }
             }
         }
         tx.store_u64(RING_BLOCK, new.data.raw())?;
@@ -521,15 +514,19 @@ impl Pool {
         if old.bytes != 0 {
             tx.free(old.data)?;
         }
+        // Never too low, or the block would count as data for a moment.
+        ring.allocated_bytes
+            .fetch_max(new.allocated_bytes(), Ordering::AcqRel);
         tx.commit();
+        ring.allocated_bytes
+            .store(new.allocated_bytes(), Ordering::Release);
         producer.place = new;
         producer.floor = floor;
         ring.floor.store(floor, Ordering::Release);
         ring.is_on.store(bytes != 0, Ordering::Release);
         if bytes == 0 {
-            producer.holds.clear();
             producer.rescues.clear();
-            producer.forget_archiver();
+            producer.archiver = None;
             producer.given_up += 1;
             producer.state = NO_STATE;
         }
@@ -636,9 +633,8 @@ impl Rebased<'_> {
         (producer.head, producer.floor) = (head, head);
         producer.state = NO_STATE;
         producer.given_up += 1;
-        producer.holds.clear();
         producer.rescues.clear();
-        producer.forget_archiver();
+        producer.archiver = None;
         ring.head.store(head, Ordering::Release);
         ring.floor.store(head, Ordering::Release);
         producer.wake();

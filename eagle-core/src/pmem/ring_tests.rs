@@ -341,3 +341,23 @@ fn rescued_readers_miss_nothing_within_their_limit() {
     read_all(afterwards);
     assert_eq!(limited.read(&mut [0; 16]), Err(Lapped));
 }
+
+#[test]
+fn a_polling_reader_is_lapped_only_by_its_own_delay() {
+    let is_whole = |lens: &[usize]| {
+        let pool = pool();
+        pool.ring_resize(&mut pool.lane(), &pin(), Some(2000))
+            .unwrap();
+        let mut reader = pool.ring_polling_reader(0, 20_000).unwrap();
+        let bodies = Vec::from_iter((0..).zip(lens).map(|(byte, len)| vec![byte; *len]));
+        for body in &bodies {
+            pool.ring_append(&record(body)).unwrap();
+        }
+        let mut bytes = vec![0; pool.ring_head() as usize];
+        reader.read(&mut bytes).is_ok() && bytes == bodies.concat()
+    };
+    assert!(is_whole(&[100, 2300, 100, 9000, 100, 50_000, 100]));
+    assert!(!is_whole(&[50_000, 9000]));
+    assert!(!is_whole(&[100; 30]));
+    assert!(!is_whole(&[&[9000][..], &[100; 60]].concat()));
+}

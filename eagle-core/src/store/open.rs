@@ -13,7 +13,7 @@ use super::types;
 use crate::pmem::{self, Offset, OutOfSpace, Pool};
 use crate::sync::primitive::Ordering;
 
-/// Lanes of a new pool: the number of transactions that can run at the same time.
+/// Lanes of a new pool. More are added while more workers exist.
 const LANES: usize = 64;
 
 /// Where the pool lives and how large it may be.

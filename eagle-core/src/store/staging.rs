@@ -64,6 +64,7 @@ impl View<'_> {
         self.change(|change| {
             change.keyspace.series_tags.clear();
             for db in 0..DATABASES_MAX as u8 {
+                change.keyspace.prefix_counts.forget_database(db);
                 let (at, staged_at) = (
                     root::database_at(change.keyspace.root(), db),
                     root::database_at(change.keyspace.root(), staged(db)),

@@ -4,9 +4,6 @@
 //! wait for a slow one. Therefore a [thread](super::replicas) checks every few milliseconds. If a replica is halfway
 //! to blocking the ring, or a writer already waits, the thread moves the replica's part to a spool, within
 //! `client-output-buffer-limit replica`.
-//!
-//! A record larger than the ring does not wait for anybody. A replica that has not read everything before it loses
-//! data, and comes back for a snapshot.
 
 use super::in_step::Direct;
 use super::source::{Recoding, Source};
@@ -243,14 +240,20 @@ mod tests {
     }
 
     #[test]
-    fn a_record_larger_than_the_ring_loses_who_has_not_read_before_it() {
+    fn records_larger_than_the_ring_reach_the_replica() {
         let keyspace = keyspace();
-        let mut unsent = Unsent::default();
+        let (mut unsent, mut stream) = (Unsent::default(), Vec::new());
         unsent.open(keyspace.ring_reader(0, true).unwrap());
-        keyspace.append_apart(b"small");
-        keyspace.append_apart(&vec![b'x'; 300 << 10]);
-        unsent.keep_up();
-        assert!(unsent.take(&mut BytesMut::new(), 100).is_err());
+        for large in [b'x', b'y'].map(|byte| vec![byte; 300 << 10]) {
+            append(&keyspace, 1, &mut stream);
+            keyspace.append_apart(&large);
+            stream.extend(large);
+            append(&keyspace, 1, &mut stream);
+            unsent.keep_up();
+        }
+        let mut sent = BytesMut::new();
+        unsent.take(&mut sent, stream.len()).unwrap();
+        assert!(sent == stream);
     }
 
     /// A writer may wait for room for a large record although less than half of the ring is unread. Then the unread

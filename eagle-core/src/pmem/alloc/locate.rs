@@ -53,6 +53,7 @@ fn locate_elsewhere(
         | PageEntry::Slab { .. }
         | PageEntry::Free
         | PageEntry::Log { .. }
+        | PageEntry::Lanes
         | PageEntry::Bitmaps { .. } => None,
     }
 }

@@ -1,12 +1,8 @@
-//! Readers of the log ring, and what is kept in memory for the one that must not miss anything.
-//!
-//! A record larger than the ring cannot wait for readers: it would wait for ever. Instead, what the *archiver* has not
-//! read yet is *spilled*: it is copied to memory, followed by the record, and the archiver reads it there. There can
-//! be only one such record at a time; the next one waits until the archiver has read it.
+//! Readers of the log ring.
 
 use super::super::pool::{Pool, Shared};
 use super::rescue::{Chunk, Rescue};
-use super::{Lapped, Medium, Producer};
+use super::{Lapped, Producer};
 use std::{
     sync::{
         Arc,
@@ -17,97 +13,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// What the archiver reads from memory.
-#[derive(Debug, Default)]
-pub(super) struct Spill {
-    /// The stream position of the first byte.
-    from: u64,
-    bytes: Vec<u8>,
-}
-
-impl Spill {
-    fn end(&self) -> u64 {
-        self.from + self.bytes.len() as u64
-    }
-}
-
-impl Producer {
-    /// Records that this reader no longer needs anything before `position`, so that nobody waits for it because of
-    /// that.
-    fn release(&mut self, hold: u64, position: u64) {
-        let held = self.holds.iter_mut().find(|(number, _)| *number == hold);
-        if let Some((_, at)) = held {
-            *at = position.max(*at);
-        }
-        if self.archiver == Some(hold) && position >= self.spill.end() {
-            self.spill = Spill::default();
-        }
-    }
-
-    /// Whether the archiver still has to read something that was spilled.
-    pub(super) fn has_spilled(&self) -> bool {
-        !self.spill.bytes.is_empty()
-    }
-
-    /// Copies everything that the archiver still has to read to memory. Returns false if there is no archiver.
-    pub(super) fn spill(&mut self, medium: &Medium) -> bool {
-        let Some(archiver) = self.archiver else {
-            return false;
-        };
-        let head = self.head;
-        let place = self.place;
-        let held = self
-            .holds
-            .iter_mut()
-            .find(|(number, _)| *number == archiver);
-        let Some((_, at)) = held else {
-            return false;
-        };
-        if self.spill.bytes.is_empty() {
-            self.spill.from = *at;
-        }
-        let from = self.spill.end();
-        let spilled = self.spill.bytes.len();
-        self.spill.bytes.resize(spilled + (head - from) as usize, 0);
-        place.read(medium, from, &mut self.spill.bytes[spilled..]);
-        *at = head;
-        true
-    }
-
-    /// Adds a record, consisting of these parts, to what was spilled. It is published next.
-    pub(super) fn spill_record(&mut self, parts: [&[u8]; 2]) {
-        parts
-            .iter()
-            .for_each(|part| self.spill.bytes.extend_from_slice(part));
-        let (archiver, end) = (self.archiver, self.spill.end());
-        let mut holds = self.holds.iter_mut();
-        if let Some((_, at)) = holds.find(|(number, _)| Some(*number) == archiver) {
-            *at = end;
-        }
-    }
-
-    /// Copies spilled bytes from `position` on, as many as there are and fit. `None` if they are in the ring.
-    fn read_spilled(&self, position: u64, into: &mut [u8]) -> Option<usize> {
-        let skip = position.checked_sub(self.spill.from)? as usize;
-        let rest = self
-            .spill
-            .bytes
-            .get(skip..)
-            .filter(|rest| !rest.is_empty())?;
-        let len = rest.len().min(into.len());
-        into[..len].copy_from_slice(&rest[..len]);
-        Some(len)
-    }
-
-    pub(super) fn forget_archiver(&mut self) {
-        self.archiver = None;
-        self.spill = Spill::default();
-    }
-}
-
 impl Pool {
     /// Creates a reader that starts at stream position `from`, if the ring has that. If it `holds`, appending threads
-    /// wait for it: it must read, or be dropped.
+    /// wait for it: it must read, or be dropped. It then misses no record, however large.
     pub fn ring_reader(&self, from: u64, holds: bool) -> Option<RingReader> {
         self.make_reader(&mut self.ring().producer.lock(), from, holds, false)
     }
@@ -127,10 +35,18 @@ impl Pool {
         let from = producer.head;
         let mut reader = self.make_reader(&mut producer, from, false, false)?;
         producer.state = super::NO_STATE;
-        producer.holds_made += 1;
-        let number = producer.holds_made;
-        producer.rescues.push(Rescue::new(number, from, bytes_max));
-        reader.rescue = Some(number);
+        reader.rescue = Some(producer.add_rescue(from, false, bytes_max));
+        Some(reader)
+    }
+
+    /// Creates a reader for which no thread waits, and which no large record laps unless it is `bytes_max` behind before that.
+    pub(crate) fn ring_polling_reader(&self, from: u64, bytes_max: u64) -> Option<RingReader> {
+        let mut producer = self.ring().producer.lock();
+        let mut reader = self.make_reader(&mut producer, from, false, false)?;
+        reader.rescue = Some(producer.add_rescue(from, false, bytes_max));
+        if let Some(rescue) = producer.rescues.last_mut() {
+            rescue.end_max = Some(from);
+        }
         Some(reader)
     }
 
@@ -146,21 +62,15 @@ impl Pool {
         if producer.place.bytes == 0 || is_taken || !readable.contains(&from) {
             return None;
         }
-        let hold = holds.then(|| {
-            producer.holds_made += 1;
-            let number = producer.holds_made;
-            producer.holds.push((number, from));
-            number
-        });
+        let rescue = holds.then(|| producer.add_rescue(from, true, u64::MAX));
         if archives {
-            producer.archiver = hold;
+            producer.archiver = rescue;
         }
         Some(RingReader {
             shared: self.shared().clone(),
             position: from,
-            hold,
             archives,
-            rescue: None,
+            rescue,
             given_up: producer.given_up,
         })
     }
@@ -171,10 +81,9 @@ impl Pool {
 pub struct RingReader {
     shared: Arc<Shared>,
     position: u64,
-    hold: Option<u64>,
     /// It is the archiver: see [`Pool::ring_archiver`].
     archives: bool,
-    /// The number of its copies in memory: see [`Pool::ring_rescued_reader`].
+    /// The number of its copies in memory, if it holds or is rescued.
     rescue: Option<u64>,
     /// Distinguishes its ring from later ones.
     given_up: u64,
@@ -200,20 +109,35 @@ impl RingReader {
 
     /// Copies the next bytes, as many as there are and fit. Returns how many; 0 if there are none yet.
     pub fn read(&mut self, into: &mut [u8]) -> Result<usize, Lapped> {
+        let mut filled = 0;
+        loop {
+            let (len, was_copy) = match self.read_piece(&mut into[filled..]) {
+                Err(Lapped) if filled > 0 => break,
+                read => read?,
+            };
+            filled += len;
+            self.position += len as u64;
+            if !was_copy || filled == into.len() {
+                break;
+            }
+        }
+        if filled > 0 && !self.archives {
+            self.release();
+        }
+        Ok(filled)
+    }
+
+    /// Reads from the ring or from one copy in memory. Returns the number of bytes, and whether they came from a copy.
+    fn read_piece(&self, into: &mut [u8]) -> Result<(usize, bool), Lapped> {
         let _guard = crate::sync::pin();
-        let len = loop {
+        loop {
             let (place, head) = {
                 let mut producer = self.shared.ring.producer.lock();
                 if let Some((chunk, skip)) = self.rescued(&mut producer) {
                     drop(producer);
                     let len = (chunk.len() - skip).min(into.len());
                     into[..len].copy_from_slice(&chunk[skip..skip + len]);
-                    break len;
-                }
-                if self.archives
-                    && let Some(len) = producer.read_spilled(self.position, into)
-                {
-                    break len;
+                    return Ok((len, true));
                 }
                 if self.has_lost(&producer) {
                     return Err(Lapped);
@@ -224,36 +148,38 @@ impl RingReader {
             place.read(&self.shared.heap.medium, self.position, &mut into[..len]);
             fence(Ordering::Acquire);
             if self.shared.ring.floor.load(Ordering::Relaxed) <= self.position {
-                break len;
+                return Ok((len, false));
             }
-            // These bytes were copied to memory for the archiver, and for a rescued reader.
-            if !self.archives && self.rescue.is_none() {
+            // Otherwise these bytes were copied to memory.
+            if self.rescue.is_none() {
                 return Err(Lapped);
             }
-        };
-        self.position += len as u64;
-        if len > 0 && !self.archives {
-            self.release();
         }
-        Ok(len)
     }
 
     /// Tells appending threads that they need not wait for what this reader has read so far. The archiver must call
     /// this itself, once that is safe elsewhere.
     pub fn release(&mut self) {
-        let Some(hold) = self.hold else {
-            return;
-        };
         let ring = &self.shared.ring;
-        ring.producer.lock().release(hold, self.position);
-        ring.space.notify_all();
+        if self.rescue.is_some() {
+            if let Some(rescue) = self.own_rescue(&mut ring.producer.lock()) {
+                rescue.release(self.position);
+            }
+            ring.space.notify_all();
+        }
+    }
+
+    fn own_rescue<'p>(&self, producer: &'p mut Producer) -> Option<&'p mut Rescue> {
+        let number = self.rescue?;
+        producer
+            .rescues
+            .iter_mut()
+            .find(|rescue| rescue.number == number)
     }
 
     /// The copy in memory that has the next byte, and the offset of that byte in it.
     fn rescued(&self, producer: &mut Producer) -> Option<(Chunk, usize)> {
-        let (number, mut rescues) = (self.rescue?, producer.rescues.iter_mut());
-        let rescue = rescues.find(|rescue| rescue.number == number)?;
-        rescue.seek(self.position)
+        self.own_rescue(producer)?.seek(self.position)
     }
 
     /// Whether the ring no longer has what comes next, or cannot be relied on to have it.
@@ -301,16 +227,10 @@ impl RingReader {
 impl Drop for RingReader {
     fn drop(&mut self) {
         if let Some(number) = self.rescue {
-            let rescues = &mut self.shared.ring.producer.lock().rescues;
-            rescues.retain(|rescue| rescue.number != number);
-        }
-        if let Some(hold) = self.hold {
             let ring = &self.shared.ring;
             let mut producer = ring.producer.lock();
-            producer.holds.retain(|(number, _)| *number != hold);
-            if producer.archiver == Some(hold) {
-                producer.forget_archiver();
-            }
+            producer.rescues.retain(|rescue| rescue.number != number);
+            producer.archiver.take_if(|archiver| *archiver == number);
             drop(producer);
             ring.space.notify_all();
         }

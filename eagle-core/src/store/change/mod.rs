@@ -6,6 +6,7 @@
 
 mod dues;
 pub(super) mod notes;
+mod outsiders;
 mod place;
 pub(super) mod snapshots;
 
@@ -52,7 +53,7 @@ pub(super) struct Change<'v, 'a> {
     pub(super) known: Option<HashedKey<'a>>,
     /// The keys that come next, in the order of their use.
     pub(super) row: &'v Cell<&'a [HashedKey<'a>]>,
-    pub(super) trash: &'v mut Option<MutexGuard<'a, ()>>,
+    pub(super) trash: &'v mut Option<(usize, MutexGuard<'a, ()>)>,
     pub(super) trash_list: usize,
 }
 
@@ -307,6 +308,9 @@ impl<'a> Change<'_, 'a> {
                 keys: i64::from(keys),
                 expires: i64::from(expires),
             });
+            if self.keyspace.prefix_counts.has(place.slot) {
+                self.count_outsider(place, keys, expires);
+            }
         }
         Ok(counts)
     }
@@ -323,18 +327,17 @@ impl<'a> Change<'_, 'a> {
         }
     }
 
-    /// Puts a node on this worker's trash list.
+    /// Puts a node on a trash list.
     pub(super) fn discard(&mut self, kind: trash::TrashKind, node: u64) -> Result<(), StoreError> {
         // This must come before the lock of the list: the thread that has that lock may wait for writers of this
         // shared slot.
         self.writer.require_exclusive();
-        if self.trash.is_none() {
-            *self.trash = Some(self.keyspace.lock_trash(self.trash_list));
-        }
+        let lock = || self.keyspace.lock_any_trash(self.trash_list);
+        let list = self.trash.get_or_insert_with(lock).0;
         // Lock-free readers that have found the entry already must not see its table being freed: they repeat the
         // look-up.
         self.writer.exclude_readers();
-        let head_at = root::trash_at(self.keyspace.root(), self.trash_list);
+        let head_at = root::trash_at(self.keyspace.root(), list);
         trash::push(&mut self.writer, head_at, kind, node)
     }
 

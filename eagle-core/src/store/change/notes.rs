@@ -2,10 +2,12 @@
 
 use smallvec::SmallVec;
 use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 
 use super::FoundEntry;
 use crate::store::DATABASES_MAX;
 use crate::store::entry::Kind;
+use crate::store::keyspace::prefix_counts::Outsiders;
 use crate::store::keyspace::totals::Delta;
 
 /// A database and a key of it.
@@ -63,6 +65,8 @@ pub(in crate::store) struct RareNotes {
     pub(in crate::store) dues: Vec<(u8, u16, u64)>,
     /// Databases with expiring fields that were exchanged with others.
     pub(in crate::store) swapped: Vec<u8>,
+    /// The keys, and the keys with an expiry, to add to these counts.
+    pub(in crate::store) outsiders: Vec<(Arc<Outsiders>, i32, i32)>,
     /// Keys of time series, each with an earlier root. The commit compares these with the present ones, so a rollback leaves them.
     pub(in crate::store) replaced_roots: Vec<(Vec<u8>, Vec<u8>)>,
 }
@@ -99,6 +103,7 @@ struct RareMark {
     lapsed: usize,
     dues: usize,
     swapped: usize,
+    outsiders: usize,
 }
 
 impl RareNotes {
@@ -161,6 +166,7 @@ impl Notes {
                 lapsed: rare.lapsed.len(),
                 dues: rare.dues.len(),
                 swapped: rare.swapped.len(),
+                outsiders: rare.outsiders.len(),
             }),
         }
     }
@@ -184,6 +190,7 @@ impl Notes {
             rare.lapsed.truncate(mark.lapsed);
             rare.dues.truncate(mark.dues);
             rare.swapped.truncate(mark.swapped);
+            rare.outsiders.truncate(mark.outsiders);
         }
     }
 }

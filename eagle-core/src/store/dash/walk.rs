@@ -121,6 +121,17 @@ pub(crate) fn scan<W: Words>(
     position: u64,
     visit: &mut impl FnMut(Record),
 ) -> Option<u64> {
+    scan_reading(words, root, position, |_| true, visit)
+}
+
+/// The same for a `visit` that reads only the blobs of the records that `is_read`.
+pub(crate) fn scan_reading<W: Words>(
+    words: &W,
+    root: NodeRef,
+    position: u64,
+    is_read: impl Fn(Record) -> bool,
+    visit: &mut impl FnMut(Record),
+) -> Option<u64> {
     let node = node_at(words, root, position);
     if node.form() == Form::Empty {
         return None;
@@ -128,9 +139,9 @@ pub(crate) fn scan<W: Words>(
     let homes = Homes::of(node, position);
     prefetch_bucket(words, node, homes.native.at, 2);
     let native = homes.foreign.map(|_| Which::Native);
-    visit_group(words, homes.native, native, |_| true, visit);
+    visit_group(words, homes.native, native, &is_read, visit);
     if let Some(next) = homes.foreign {
-        visit_group(words, next, Some(Which::Foreign), |_| true, visit);
+        visit_group(words, next, Some(Which::Foreign), &is_read, visit);
     }
     let shift = POSITION_BITS - bucket_bits(node);
     let next = ((position >> shift) + 1) << shift;

@@ -16,6 +16,7 @@ impl View<'_> {
             return Ok(());
         }
         self.keyspace().raise_definitions_version();
+        self.keyspace().prefix_counts.forget_database(db);
         self.change(|change| {
             let reader = change.writer.reader();
             let Some(old) = change.keyspace.array(&reader, db) else {
@@ -71,6 +72,7 @@ impl View<'_> {
                 .keyspace
                 .save_slot_for_snapshot(change.writer.guard, slot);
             change.keyspace.journal_slot(slot);
+            change.keyspace.prefix_counts.forget_slot(db, slot);
             let slot_at = root::slot_at(array, slot);
             let dues_at = field_index::index_of(&reader, array)
                 .map(|index| field_index::tree_at(index, slot))
@@ -107,6 +109,8 @@ impl View<'_> {
             return Ok(());
         }
         self.keyspace().raise_definitions_version();
+        self.keyspace().prefix_counts.forget_database(a);
+        self.keyspace().prefix_counts.forget_database(b);
         self.change(|change| {
             // Make both arrays now: once this transaction has stored the words, no other may make one.
             change.keyspace.make_array(change.writer.guard, a)?;

@@ -4,5 +4,6 @@ mod clock;
 mod copy;
 pub(super) mod cost;
 mod databases;
+mod prefixed;
 pub(super) mod sample;
 mod scan;

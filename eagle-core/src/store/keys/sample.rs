@@ -8,6 +8,7 @@ use crate::pmem::Offset;
 use crate::store::SLOTS;
 use crate::store::blocks::{Reader, has_ttl};
 use crate::store::dash::Words;
+use crate::store::dash::hash::POSITION_BITS;
 use crate::store::dash::layout::{Form, NodeRef, Record};
 use crate::store::dash::walk::{self, Spot};
 use crate::store::entry::KeyInfo;
@@ -19,7 +20,7 @@ use crate::store::view::View;
 /// Draws before RANDOMKEY takes any key that has not expired.
 const DRAWS_MAX: usize = 64;
 
-/// Draws in a slot before its keys with an expiry are listed.
+/// Draws in a slot before its keys with an expiry are searched for.
 const VOLATILE_DRAWS_MAX: usize = 16;
 
 /// A sample is made of *stretches*: a random key and its next neighbours in the tables, this many keys in all. Among fewer keys than
@@ -27,7 +28,8 @@ const VOLATILE_DRAWS_MAX: usize = 16;
 const STRETCH_KEYS: usize = 8;
 const STRETCH_TOTAL_MIN: u64 = SLOTS as u64 / 4;
 
-/// A stretch ends early after so many slots, or so many records.
+/// A stretch ends early after so many slots, so many buckets of a search, or so many records.
+const STRETCH_BUCKETS_MAX: usize = 256;
 const STRETCH_SLOTS_MAX: u16 = 64;
 const STRETCH_LOOKS_MAX: usize = 64;
 
@@ -43,6 +45,12 @@ pub enum Among {
     All,
     /// Keys that have an expiry.
     Volatile,
+}
+
+impl Among {
+    fn has(self, record: Record) -> bool {
+        self == Among::All || has_ttl(record)
+    }
 }
 
 impl<'a> View<'a> {
@@ -86,7 +94,12 @@ impl<'a> View<'a> {
         let rng = RefCell::new(rng);
         let record = self.read_if_open(slot, |reader| {
             let table = self.table(reader, db, slot);
-            random_record(reader, table, among, &mut **rng.borrow_mut())
+            random_record(
+                reader,
+                table,
+                |record| among.has(record),
+                &mut **rng.borrow_mut(),
+            )
         })??;
         Some(self.entry(&self.reader(), record))
     }
@@ -150,11 +163,13 @@ impl<'a> View<'a> {
     ) {
         let reader = self.reader();
         let table = self.table(&reader, db, slot);
-        let is_among = |record: &Record| among == Among::All || has_ttl(*record);
+        let is_among = |record: &Record| among.has(*record);
         let mut draws =
             (0..VOLATILE_DRAWS_MAX).map_while(|_| walk::random_spot(&reader, table, rng));
         let Some((spot, first)) = draws.find(|(_, record)| is_among(record)) else {
-            random_record(&reader, table, among, rng).map(add);
+            search(&reader, table, |record| among.has(record), rng)
+                .into_iter()
+                .all(add);
             return;
         };
         let mut looks = 0;
@@ -243,28 +258,51 @@ impl<'a> View<'a> {
     }
 }
 
-/// A record of `table`, drawn uniformly.
-fn random_record(
+/// A record of `table` that `is_wanted`. The draw is uniform, unless the table is large and few of its records are wanted.
+pub(super) fn random_record(
     reader: &Reader<'_>,
     table: NodeRef,
-    among: Among,
+    is_wanted: impl Fn(Record) -> bool,
     rng: &mut dyn FnMut() -> u64,
 ) -> Option<Record> {
-    if among == Among::All {
-        return walk::random(reader, table, rng);
+    let mut draws = (0..VOLATILE_DRAWS_MAX).map_while(|_| walk::random(reader, table, rng));
+    let drawn = draws.find(|record| is_wanted(*record));
+    drawn.or_else(|| search(reader, table, is_wanted, rng).first().copied())
+}
+
+/// A stretch of wanted records, for a table that has few. It is empty only if the table has none.
+///
+/// A large table is walked from a random position, so the time depends on the share of wanted records, and not on its size.
+fn search(
+    reader: &Reader<'_>,
+    table: NodeRef,
+    is_wanted: impl Fn(Record) -> bool,
+    rng: &mut dyn FnMut() -> u64,
+) -> Records {
+    let is_large = table.form() == Form::Directory;
+    let start = if is_large {
+        rng() >> (64 - POSITION_BITS)
+    } else {
+        0
+    };
+    let (mut found, mut buckets) = (Records::new(), 0);
+    // Positions go on past the end of the table, to its start.
+    let (mut position, lap) = (start, 1 << POSITION_BITS);
+    while position < start + lap
+        && !(is_large && (found.len() >= STRETCH_KEYS || buckets >= STRETCH_BUCKETS_MAX))
+    {
+        let next = walk::scan_reading(reader, table, position % lap, |_| false, &mut |record| {
+            if is_wanted(record) {
+                found.push(record);
+            }
+        });
+        position += next.unwrap_or(lap) - position % lap;
+        buckets += usize::from(!found.is_empty());
     }
-    let mut draws = (0..VOLATILE_DRAWS_MAX).filter_map(|_| walk::random(reader, table, rng));
-    if let Some(record) = draws.find(|record| has_ttl(*record)) {
-        return Some(record);
+    let first = (rng() as usize).checked_rem(found.len());
+    found.rotate_left(first.unwrap_or(0));
+    if !is_large {
+        found.truncate(1);
     }
-    // Few keys of the slot have an expiry: list them.
-    let mut volatile: Vec<Record> = Vec::new();
-    walk::for_each_reading(reader, table, |_| false, &mut |record| {
-        if has_ttl(record) {
-            volatile.push(record);
-        }
-        true
-    });
-    let n = rng().checked_rem(volatile.len() as u64)?;
-    Some(volatile[n as usize])
+    found
 }

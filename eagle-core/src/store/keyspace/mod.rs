@@ -9,6 +9,7 @@ mod locking;
 pub(super) mod paged;
 pub(super) mod parts;
 pub(super) mod prefetch;
+pub(super) mod prefix_counts;
 mod prefixes;
 mod ring;
 mod room;
@@ -81,11 +82,12 @@ pub struct Keyspace {
     watchers: AtomicU64,
     awaited: Interest,
     hidden: HiddenSlots,
+    pub(super) prefix_counts: prefix_counts::PrefixCounts,
     pub(super) series_tags: tags::Tags,
     expired_keys: AtomicU64,
     expired_fields: AtomicU64,
-    /// Where the expiry cycle of keys continues: database and slot.
-    pub(super) expire_cursor: AtomicUsize,
+    /// Where the expiry cycle of keys continues: database and slot, and the position in the slot.
+    pub(super) expire_cursor: Mutex<(usize, u64)>,
     /// Where the expiry cycle of fields continues: database and group of slots.
     pub(super) field_cursor: AtomicUsize,
     /// The locks of the trash lists.
@@ -135,10 +137,11 @@ impl Keyspace {
             watchers: AtomicU64::new(0),
             awaited: Interest::new(),
             hidden: HiddenSlots::new(),
+            prefix_counts: prefix_counts::PrefixCounts::new(),
             series_tags: Default::default(),
             expired_keys: AtomicU64::new(0),
             expired_fields: AtomicU64::new(0),
-            expire_cursor: AtomicUsize::new(0),
+            expire_cursor: Mutex::default(),
             field_cursor: AtomicUsize::new(0),
             trash: std::array::from_fn(|_| Mutex::new(())),
             has_new_trash: std::array::from_fn(|_| AtomicBool::new(false)),
@@ -195,9 +198,16 @@ impl Keyspace {
     /// A handle for the calling thread.
     pub fn worker(&self) -> Worker {
         Worker {
-            lane: self.pool.lane(),
+            lane: self.pool.lane_or_new(),
             trash_list: self.workers.fetch_add(1, Relaxed) % TRASH_LISTS,
         }
+    }
+
+    /// Makes room for `count` workers now, before the pool is full. Returns the number for which there is room.
+    #[doc(hidden)]
+    pub fn reserve_workers(&self, count: usize) -> usize {
+        // One lane is the maker's.
+        self.pool.reserve_lanes(count + 1) - 1
     }
 
     /// Pins the reclamation epoch. Cheap when already pinned by this thread.

@@ -60,6 +60,12 @@ impl Keyspace {
         self.pool().ring_rescued_reader(bytes_max)
     }
 
+    /// A reader that is lapped like an ordinary one, but not by large records while it is less than `bytes_max` behind.
+    #[doc(hidden)]
+    pub fn ring_polling_reader(&self, from: u64, bytes_max: u64) -> Option<RingReader> {
+        self.pool().ring_polling_reader(from, bytes_max)
+    }
+
     /// Appends a record that belongs to no view and no database; the head after it, if there is a ring.
     pub fn append_apart(&self, body: &[u8]) -> Option<u64> {
         self.pool().ring_append(&RingRecord::as_it_is(body))

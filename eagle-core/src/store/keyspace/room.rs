@@ -11,6 +11,21 @@ impl Keyspace {
         self.pool.allocated_bytes()
     }
 
+    /// [`Keyspace::used_bytes`] without [`Keyspace::uncounted_ring_bytes`].
+    #[doc(hidden)]
+    #[inline]
+    pub fn counted_bytes(&self) -> u64 {
+        self.used_bytes()
+            .saturating_sub(self.uncounted_ring_bytes())
+    }
+
+    /// The part of the log ring that is overhead of the process, and displaces no key: all of a ring of the default size.
+    #[doc(hidden)]
+    #[inline]
+    pub fn uncounted_ring_bytes(&self) -> u64 {
+        self.pool.ring_block_bytes().min(20 << 20)
+    }
+
     /// Bytes of the pages in use, and of the free pages that were not given back to the system.
     pub fn stored_bytes(&self) -> u64 {
         self.pool.stored_bytes()

@@ -56,6 +56,18 @@ impl Keyspace {
         lock
     }
 
+    /// Locks a worker's list, or else any free one: another worker with the same list may be in a long script.
+    pub(in crate::store) fn lock_any_trash(&self, own: usize) -> (usize, MutexGuard<'_, ()>) {
+        for list in (own..own + TRASH_LISTS).map(|list| list % TRASH_LISTS) {
+            if let Some(lock) = self.trash[list].try_lock() {
+                self.is_reaped[list].store(false, Relaxed);
+                self.has_new_trash[own].store(true, Relaxed);
+                return (list, lock);
+            }
+        }
+        (own, self.lock_trash(own))
+    }
+
     /// Locks a list for a reaper. If it is locked already: whether by another reaper.
     pub(in crate::store) fn try_lock_trash(&self, list: usize) -> Result<MutexGuard<'_, ()>, bool> {
         let is_reaped = &self.is_reaped[list];

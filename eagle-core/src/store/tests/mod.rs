@@ -17,6 +17,8 @@ mod instants;
 mod integers;
 pub(super) mod laws;
 pub(super) mod lists;
+mod lopsided;
+mod many_workers;
 pub(super) mod model;
 mod model_steps;
 mod mutation;

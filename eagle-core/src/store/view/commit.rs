@@ -145,6 +145,9 @@ impl<'a> View<'a> {
             let group = usize::from(slot) / GROUP_SLOTS;
             self.keyspace.totals(db).lower_fields_due(group, due);
         }
+        for (outsiders, keys, expires) in &rare.outsiders {
+            outsiders.add(*keys, *expires);
+        }
         for db in &rare.swapped {
             self.keyspace.totals(*db).look_for_due_fields();
         }

@@ -21,6 +21,7 @@ use super::change::{Change, Contents, FoundEntry, Place, snapshots};
 use super::entry::KeyInfo;
 use super::error::StoreError;
 use super::hashed_key::HashedKey;
+use super::keyspace::prefix_counts::Outsiders;
 use super::keyspace::snapshots::SlotAtCut;
 use super::keyspace::{Guard, Keyspace, Worker};
 use super::locks::{Held, Locks, sharing};
@@ -47,7 +48,7 @@ pub struct View<'a> {
     // Dropped in this order: the transaction is undone (and the slots' sequence words made even) before the
     // locks are released.
     state: Option<WriterState<'a>>,
-    trash: Option<MutexGuard<'a, ()>>,
+    trash: Option<(usize, MutexGuard<'a, ()>)>,
     pub(super) locks: Locks<'a>,
     keyspace: &'a Keyspace,
     guard: &'a Guard,
@@ -500,6 +501,25 @@ impl<'a> View<'a> {
         if let Some(tx) = savepoint.tx.or(self.start) {
             self.undo_to(&tx, &savepoint.notes);
         }
+    }
+
+    /// Whether the view sees only committed data.
+    pub(super) fn is_unchanged(&self) -> bool {
+        self.state.as_ref().is_none_or(|state| state.tx.is_empty())
+    }
+
+    /// The counts of `outsiders`, with the changes of this view.
+    pub(super) fn count_outsiders(&self, outsiders: &Outsiders) -> root::Counts {
+        let changes = self
+            .notes
+            .rare()
+            .into_iter()
+            .flat_map(|rare| &rare.outsiders);
+        changes
+            .filter(|(changed, ..)| std::ptr::eq(&**changed, outsiders))
+            .fold(outsiders.counts(), |counts, (_, keys, expires)| {
+                counts.plus(*keys, *expires)
+            })
     }
 
     /// Number of changes made so far (Redis's `dirty`).

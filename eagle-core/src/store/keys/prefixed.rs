@@ -1,0 +1,129 @@
+//! The keys with one prefix, which has a hash tag: counting, drawing and removing them as if they were a database.
+
+use std::cell::RefCell;
+
+use super::sample::random_record;
+use crate::store::entry::KeyInfo;
+use crate::store::error::StoreError;
+use crate::store::key_slot;
+use crate::store::keyspace::counts;
+use crate::store::root::Counts;
+use crate::store::view::View;
+
+/// Up to this many keys are simply walked.
+const FEW: u32 = 128;
+
+impl<'a> View<'a> {
+    /// The keys that begin with `prefix`, and those of them that have an expiry. Expired keys count until they are removed.
+    /// In a view that has locked the slot, only the first call walks it.
+    #[doc(hidden)]
+    pub fn count_prefixed(&self, db: u8, prefix: &[u8]) -> (u32, u32) {
+        let (slot, kept) = (key_slot(prefix), &self.keyspace().prefix_counts);
+        let all = self.slot_counts(db, slot);
+        let is_kept = all.keys > FEW && self.locks.covers(slot);
+        let known = is_kept.then(|| {
+            kept.with(db, slot, |known| {
+                let outsiders = known.iter().find(|known| *known.prefix == *prefix)?;
+                Some(self.count_outsiders(outsiders))
+            })
+        });
+        if let Some(Some(outsiders)) = known {
+            return (all.keys - outsiders.keys, all.expires - outsiders.expires);
+        }
+        let (mut own, mut outsiders) = (Counts::default(), Counts::default());
+        self.scan_slot(db, slot, 0, usize::MAX, &mut |entry, _| {
+            let counts = if entry.key().starts_with(prefix) {
+                &mut own
+            } else {
+                &mut outsiders
+            };
+            *counts = counts.plus(1, entry.ttl_at().is_some().into());
+        });
+        if is_kept && self.is_unchanged() {
+            kept.keep(db, slot, prefix, outsiders);
+        }
+        (own.keys, own.expires)
+    }
+
+    /// A random key that begins with `prefix`, and has not expired.
+    #[doc(hidden)]
+    pub fn random_prefixed(
+        &self,
+        db: u8,
+        prefix: &[u8],
+        rng: &mut dyn FnMut() -> u64,
+    ) -> Option<KeyInfo<'a>> {
+        let (slot, rng) = (key_slot(prefix), RefCell::new(rng));
+        let (record, _) = self.read(slot, |reader| {
+            let is_wanted = |record| {
+                let entry = self.entry(reader, record);
+                entry.key().starts_with(prefix) && !self.is_expired(&entry)
+            };
+            random_record(
+                reader,
+                self.table(reader, db, slot),
+                is_wanted,
+                &mut **rng.borrow_mut(),
+            )
+        });
+        Some(self.entry(&self.reader(), record?))
+    }
+
+    /// Removes all keys that begin with `prefix`. If they are many, and most of their slot, its table goes to the trash as a whole;
+    /// then the keys are not noted as [lost](View::lost). After an error, the caller must roll back.
+    ///
+    /// `removed` gets each of the keys. Without it, the slot may need no walk.
+    #[doc(hidden)]
+    pub fn flush_prefixed(
+        &mut self,
+        db: u8,
+        prefix: &[u8],
+        mut removed: Option<impl FnMut(&'a [u8])>,
+    ) -> Result<(), StoreError> {
+        let (slot, keyspace) = (key_slot(prefix), self.keyspace());
+        let (own, _) = self.count_prefixed(db, prefix);
+        let others = self.slot_counts(db, slot).keys - own;
+        // Search indexes would take the other keys for removed.
+        let is_whole = own > FEW && others <= own / 4 && (others == 0 || !keyspace.journal_is_on());
+        let lists_own = !is_whole || keyspace.is_watched();
+        let (mut own_keys, mut outsiders) = (Vec::new(), Vec::new());
+        if own > 0 && (lists_own || others > 0 || removed.is_some()) {
+            self.scan_slot(db, slot, 0, usize::MAX, &mut |entry, is_live| {
+                let key = entry.key();
+                if !key.starts_with(prefix) {
+                    outsiders.extend(is_whole.then_some(key));
+                } else if is_whole || is_live {
+                    own_keys.extend(lists_own.then_some(key));
+                    removed.iter_mut().for_each(|removed| removed(key));
+                }
+            });
+        }
+        if !is_whole {
+            return own_keys
+                .iter()
+                .try_for_each(|key| self.remove(db, key).map(drop));
+        }
+        let detach = |key: &&[u8]| self.change(|change| change.detach(db, key));
+        let records = outsiders
+            .iter()
+            .map(detach)
+            .collect::<Result<Vec<_>, _>>()?;
+        self.flush_slot(db, slot)?;
+        // A full pool must be able to keep the other keys.
+        self.use_reserve(true);
+        for record in records {
+            self.change(|change| change.attach(db, record))?;
+        }
+        self.change(|change| {
+            change.writer.state.tx.use_reserve(false);
+            own_keys.iter().for_each(|key| change.note_touched(db, key));
+            Ok(())
+        })
+    }
+
+    fn slot_counts(&self, db: u8, slot: u16) -> Counts {
+        let reader = self.reader();
+        let array = self.keyspace().array(&reader, db);
+        array.map_or_else(Counts::default, |array| counts(&reader, array, slot))
+    }
+}
