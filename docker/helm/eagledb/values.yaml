@@ -76,6 +76,9 @@ storage:
   size: 8Gi
   # Empty for the default class.
   className: ""
+  # Keep the pool in shared memory while the pod runs. Choose this if the data fit in memory and many keys change, as sessions do: a
+  # network volume would slow the writes down. The pool is copied at each start and stop, for which a pod has 60 seconds.
+  sharedMemory: false
 
 # With limits.memory, maxmemory is (limit - 128 MiB) / 1.5.
 resources: {}

@@ -24,6 +24,7 @@ use crate::session::ClientKind;
 use eagle_base::clock::unix_ms;
 use eagle_base::config::Config;
 use eagle_base::process::affinity::Work;
+use eagle_base::progress;
 use eagle_core::store::{Passing, View, Worker};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -167,7 +168,7 @@ fn sample(node: &Node, now_ms: u64) {
     node.monitors
         .key_samples
         .tick(&node.tap, counters[0], now_ms);
-    node.used_peak.note(node.keyspace.usage().used);
+    node.used_peak.note(node.keyspace.counted_bytes());
 }
 
 /// Keys to check in one step of active expiry.
@@ -241,7 +242,7 @@ impl Background {
         Background::of(node, &jobs)
     }
 
-    fn of(node: &Arc<Node>, jobs: &[(&str, Job)]) -> std::io::Result<Background> {
+    fn of(node: &Arc<Node>, jobs: &[(&'static str, Job)]) -> std::io::Result<Background> {
         let mut background = Background {
             stop: Arc::new(AtomicBool::new(false)),
             threads: Vec::new(),
@@ -249,7 +250,9 @@ impl Background {
         for &(name, run) in jobs {
             let (node, stop) = (node.clone(), background.stop.clone());
             let thread = std::thread::Builder::new().name(name.into());
-            match thread.spawn(Work::Background.pinned(move || run(&node, &stop))) {
+            match thread
+                .spawn(Work::Background.pinned(move || progress::run(name, || run(&node, &stop))))
+            {
                 Ok(thread) => background.threads.push(thread),
                 Err(error) => {
                     background.join();
@@ -280,7 +283,7 @@ fn period(config: &Config) -> Duration {
 /// counts as used.
 fn stand_back(node: &Node, stop: &AtomicBool) {
     let started = Instant::now();
-    while !stop.load(Ordering::Acquire) {
+    while progress::goes_on(stop) {
         let config = node.config.load();
         let is_needed = config.memory.maxmemory != 0 || node.keyspace.usage().held > 0;
         if is_needed || started.elapsed() >= period(&config) {
@@ -303,7 +306,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
     let mut own_key = None;
     let mut census = crate::command::key_sizes::Census::default();
     let mut spare = SpareTime::default();
-    while !stop.load(Ordering::Acquire) {
+    while progress::goes_on(stop) {
         node.halt.sit_out();
         follow_cluster(node);
         node.pressure.next_round();
@@ -316,7 +319,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
         // Eviction must not wait, and work on an idle processor delays no other thread. In both cases the loop may use
         // the whole period.
         while busy
-            && !stop.load(Ordering::Acquire)
+            && progress::goes_on(stop)
             && (started.elapsed() < budget
                 || started.elapsed() < period && (evicts || spare.is_there()))
         {

@@ -5,6 +5,7 @@
 use crate::background::pool_disk::Unsharing;
 use crate::node::Node;
 use crate::node::spare_time::SpareTime;
+use eagle_base::progress;
 use eagle_core::process::{give_back_heap, keep_heap_small};
 use eagle_metrics::resident::Resident;
 use std::sync::atomic::Ordering::Relaxed as RELAXED;
@@ -38,7 +39,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
     let small_heap = std::sync::Once::new();
     let mut search_due_at = Instant::now();
     let (mut released, mut given_back) = (0, 0);
-    while !stop.load(Ordering::Acquire) {
+    while progress::goes_on(stop) {
         std::thread::sleep(PERIOD);
         node.keyspace.survey();
         node.keyspace.fill_reserve();
@@ -69,7 +70,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
             give_back_heap();
             search_due_at = now + SEARCH_PAUSE_MAX.min(now.elapsed() * SEARCH_DUTY);
         }
-        while !stop.load(Ordering::Acquire) && !node.cron_paused.load(Ordering::Relaxed) {
+        while progress::goes_on(stop) && !node.cron_paused.load(Ordering::Relaxed) {
             node.halt.sit_out();
             let started = Instant::now();
             if !node.keyspace.trim_step() {

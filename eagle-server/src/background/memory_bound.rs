@@ -6,11 +6,12 @@ use super::residence::Residence;
 use crate::node::Node;
 use eagle_base::process::affinity::Work;
 use eagle_base::process::reconfigure::worker_count;
+use eagle_base::progress;
 use eagle_core::pmem::MediumKind;
 use eagle_core::text::human_bytes::human_bytes;
 use eagle_metrics::process;
 use eagle_persist::pace::Pace;
-use std::sync::atomic::{AtomicBool, Ordering, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::{self, Scope};
 use std::time::{Duration, Instant};
 
@@ -57,7 +58,7 @@ fn default_bytes_max(available: u64) -> u64 {
 pub fn run(node: &Node, stop: &AtomicBool) {
     thread::scope(|scope| {
         let mut keeper = Keeper::new(node);
-        while !stop.load(Ordering::Acquire) {
+        while progress::goes_on(stop) {
             keeper.follow_bound(scope);
             thread::park_timeout(keeper.step());
         }

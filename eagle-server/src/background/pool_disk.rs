@@ -6,9 +6,10 @@ use crate::command::saving;
 use crate::node::Node;
 use crate::opening::failure_note;
 use eagle_base::clock::unix_ms;
+use eagle_base::progress;
 use eagle_core::pmem::{DiskState, MediumKind, Rewrite};
 use eagle_core::text::human_bytes::human_bytes;
-use std::sync::atomic::{AtomicBool, Ordering, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// Time between two checks, and between two thorough ones.
@@ -38,7 +39,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
         read_errors: 0,
         read_error_logged_at: None,
     };
-    while !stop.load(Ordering::Acquire) {
+    while progress::goes_on(stop) {
         watcher.check_writes();
         watcher.check_room();
         let is_refusing = watcher.retry_at.is_some() || watcher.lacks_room;

@@ -4,22 +4,21 @@
 
 use crate::background::memory_bound;
 use crate::node::Node;
-use rustix::system::sysinfo;
-use std::sync::atomic::{AtomicBool, Ordering};
+use eagle_base::progress;
+use eagle_metrics::process;
+use std::sync::atomic::AtomicBool;
 
-/// One part in this many of the memory stays free.
+/// One part in this many of the available memory is left to other files.
 const FREE_SHARE: u64 = 16;
 
-/// Reads the pool's file, as far as there is free memory for it.
+/// Reads the pool's file, if there is memory for it. The page cache of other files counts as available.
 pub fn run(node: &Node, stop: &AtomicBool) {
     // If the pool does not fit, read nothing ahead: client requests show better which pages belong in memory.
     let fits = |bytes_max| node.keyspace.usage().pages <= bytes_max;
-    let mut at = memory_bound::bytes_max(node).is_none_or(fits).then_some(0);
-    while let Some(from) = at.filter(|_| !stop.load(Ordering::Acquire)) {
-        let memory = sysinfo();
-        if memory.freeram < memory.totalram / FREE_SHARE {
-            return;
-        }
+    let available = process::available_bytes().map(|bytes| bytes - bytes / FREE_SHARE);
+    let bounds = [memory_bound::bytes_max(node), available];
+    let mut at = bounds.into_iter().flatten().all(fits).then_some(0);
+    while let Some(from) = at.filter(|_| progress::goes_on(stop) && !node.keyspace.is_paging()) {
         node.halt.sit_out();
         at = node.keyspace.read_ahead_step(from);
     }

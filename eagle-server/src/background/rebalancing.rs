@@ -3,9 +3,10 @@
 use crate::node::Node;
 use eagle_admin::{Rebalancer, Round};
 use eagle_base::config::topic::rebalancing::RebalanceBy;
+use eagle_base::progress;
 use eagle_cluster::Cluster;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 /// The time between two looks at the settings.
@@ -18,7 +19,7 @@ pub(super) fn run(node: &Arc<Node>, stop: &AtomicBool) {
     };
     let (mut rebalancer, mut ended_at) = (Rebalancer::default(), Instant::now());
     let mut logged = None;
-    while !stop.load(Ordering::Acquire) {
+    while progress::goes_on(stop) {
         std::thread::park_timeout(LOOK);
         let settings = node.config.added().load().rebalancing.clone();
         if settings.cluster_rebalance == RebalanceBy::No {
@@ -64,7 +65,7 @@ fn unless_stopped<T: Send + 'static>(
     let failed = |error| tracing::warn!("Can't start a thread for rebalancing: {error}");
     let thread = thread.spawn(work).map_err(failed).ok()?;
     while !thread.is_finished() {
-        if stop.load(Ordering::Acquire) {
+        if !progress::goes_on(stop) {
             return None;
         }
         std::thread::park_timeout(LOOK / 10);

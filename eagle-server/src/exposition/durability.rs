@@ -6,7 +6,7 @@ use eagle_persist::aof::Mode;
 use std::sync::atomic::Ordering;
 
 pub(super) fn memory(page: &mut Exposition, node: &Node) {
-    let used = node.keyspace.usage().used;
+    let used = node.keyspace.counted_bytes();
     let clients = node.clients.all();
     let clients: usize = clients.iter().map(|client| client.memory_bytes()).sum();
     page.value(

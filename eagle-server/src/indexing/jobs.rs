@@ -9,6 +9,7 @@ use super::state::{Goal, State};
 use super::{Indexes, Limit, after};
 use crate::memory::pressure::Pressure;
 use eagle_base::clock::unix_ms;
+use eagle_base::progress;
 use eagle_core::store::{IndexPart, Keyspace, Worker};
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeSet;
@@ -83,7 +84,7 @@ impl Jobs<'_> {
     /// Runs until `stop` is set, and the thread is unparked. A server that never has an index starts no further thread.
     pub(crate) fn run(self) {
         while !self.keyspace.journal_is_on() && self.keyspace.index_parts().is_empty() {
-            if self.stop.load(Relaxed) {
+            if !progress::goes_on(self.stop) {
                 return;
             }
             std::thread::park_timeout(IDLE_REST);
@@ -211,8 +212,8 @@ impl<'n> Keeper<'n> {
             settled: Default::default(),
             freed_at: Instant::now(),
             unmerged: Default::default(),
-            sample: (Goal::present(jobs.keyspace), jobs.keyspace.used_bytes()),
-            indexed_bytes: jobs.keyspace.used_bytes(),
+            sample: (Goal::present(jobs.keyspace), jobs.keyspace.counted_bytes()),
+            indexed_bytes: jobs.keyspace.counted_bytes(),
             unhindered_at: Instant::now(),
             warns_at: Instant::now() + WARNING_DELAY,
         }
@@ -227,7 +228,7 @@ impl<'n> Keeper<'n> {
         } = self.jobs;
         let mut head = 0;
         self.follow_memory(true);
-        while !stop.load(Relaxed) {
+        while progress::goes_on(stop) {
             let has_more = self.advance();
             let is_due = indexes.is_checkpoint_due.load(Relaxed);
             self.store_if_due(is_due && self.failures == 0);
@@ -286,7 +287,7 @@ impl<'n> Keeper<'n> {
         }
         if state.has_reached(self.sample.0) {
             self.indexed_bytes = self.sample.1;
-            self.sample = (Goal::present(keyspace), keyspace.used_bytes());
+            self.sample = (Goal::present(keyspace), keyspace.counted_bytes());
         }
         let mark = self
             .indexed_bytes

@@ -103,7 +103,7 @@ impl Memory {
     /// Whether writers of covered keys should wait for the indexes. Ask only if `maxmemory` is set.
     #[inline]
     pub(crate) fn holds_writers(&self, keyspace: &Keyspace) -> bool {
-        keyspace.journal_is_on() && keyspace.used_bytes() > self.writers_mark.load(Relaxed)
+        keyspace.journal_is_on() && keyspace.counted_bytes() > self.writers_mark.load(Relaxed)
     }
 
     pub(super) fn hold_writers_above(&self, used: u64) {
@@ -124,7 +124,7 @@ impl Memory {
 
     pub(crate) fn set_limit(&self, keyspace: &Keyspace, limit: Limit) {
         self.change(|counts| counts.limit = limit);
-        let room = limit.share(1, 0).saturating_sub(keyspace.used_bytes());
+        let room = limit.share(1, 0).saturating_sub(keyspace.counted_bytes());
         eagle_budget::limit_queries(room, limit.share(16, 16 * MIB));
     }
 
@@ -168,7 +168,7 @@ impl Memory {
         let limit = self.limit();
         let deleted = state.indexes.sizes.deleted;
         let living = state.indexes.sizes.all - deleted;
-        let used = keyspace.used_bytes() + keyspace.clock_bytes();
+        let used = keyspace.counted_bytes() + keyspace.clock_bytes();
         self.change(|counts| {
             if has_freed && counts.storing == 0 {
                 let parts = keyspace.index_parts();

@@ -220,10 +220,10 @@ impl Node {
         }
     }
 
-    /// The used bytes of the pool and of the access clocks, without the garbage of search indexes.
+    /// The used bytes of the pool and of the access clocks, without the log ring and the garbage of search indexes.
     #[inline]
     pub(crate) fn data_bytes(&self) -> u64 {
-        let used = self.keyspace.used_bytes() + self.keyspace.clock_bytes();
+        let used = self.keyspace.counted_bytes() + self.keyspace.clock_bytes();
         used.saturating_sub(self.indexes().memory.uncounted_bytes())
     }
 

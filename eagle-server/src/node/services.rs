@@ -11,6 +11,7 @@ use eagle_persist::shm_pool::ShmPool;
 use eagle_search::schema::Schema;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, OnceLock};
 
 #[derive(Default)]
@@ -22,6 +23,11 @@ pub(crate) struct Services {
     pub cursors: Cursors,
     pub search_threads: SearchThreads,
     pub series_counts: SeriesCounts,
+    /// The kernel's numbers of the worker threads, the first worker's first.
+    pub worker_ids: Mutex<Vec<i32>>,
+    /// In so many of the last samples, a worker waited for the disk.
+    pub disk_waits: AtomicU32,
+    pub census: crate::session::LastCensus,
     /// Slots are locked before this lock, never after it.
     pub definitions: RwLock<Shared>,
     /// The file, and the digest of the catalogue in it. Queries never wait for this lock.

@@ -19,6 +19,7 @@ use super::omissions::{Account, Accounts};
 use super::source::{Barrier, Recoding};
 use super::unsent::Unsent;
 use crate::session::{ClientInfo, ReplicaOffer};
+use eagle_base::progress;
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
@@ -290,8 +291,9 @@ impl Replicas {
         }
         let replicas = self.clone();
         let thread = std::thread::Builder::new().name("replicas".to_owned());
-        let spawned = thread.spawn(move || {
+        let work = move || {
             loop {
+                progress::step();
                 // Include killed replicas: they hold the ring until their threads notice.
                 let listed = replicas.list.read().clone();
                 let bytes_max = replicas.spool_bytes_max.load(RELAXED) / listed.len().max(1);
@@ -312,8 +314,8 @@ impl Replicas {
                 drop(runs);
                 std::thread::sleep(PERIOD);
             }
-        });
-        match spawned {
+        };
+        match thread.spawn(|| progress::run("replicas", work)) {
             Ok(_) => *runs = true,
             Err(error) => tracing::error!("Can't start a thread for the replicas: {error}"),
         }

@@ -27,7 +27,7 @@ pub(super) async fn serve_until_shutdown(
     service_manager: &ServiceManager,
 ) -> Result<(), String> {
     let settings = node.config.snapshot();
-    let pool = Pool::start(node, worker_count(&settings))
+    let pool = Pool::start(node, reserve_workers(node, worker_count(&settings)))
         .map_err(|error| format!("Can't start the workers: {error}"))?;
     let memory = cron::Background::keep_memory(node)
         .map_err(|error| format!("Can't start the memory thread: {error}"))?;
@@ -186,4 +186,21 @@ async fn obey_halts(node: Arc<Node>) {
         () = node.shutdown.requested() => {}
         () = node.halt.obey() => {}
     }
+}
+
+/// Makes room in the pool for the logs of `wanted` workers. Returns the number of workers to start.
+fn reserve_workers(node: &Node, wanted: usize) -> usize {
+    /// The logs of the other threads. Any further ones come out of the pool's reserve.
+    const OTHERS: usize = 24;
+    let possible = node
+        .keyspace
+        .reserve_workers(wanted + OTHERS)
+        .saturating_sub(OTHERS)
+        .max(1);
+    if possible < wanted {
+        tracing::warn!(
+            "Only {possible} of {wanted} worker threads are started: each needs 8 KB of the pool, which is full"
+        );
+    }
+    wanted.min(possible)
 }

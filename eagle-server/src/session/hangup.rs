@@ -32,7 +32,7 @@ pub(crate) fn without_gone(mut clients: Vec<Arc<ClientInfo>>, own: u64) -> Vec<A
         let sockets: Vec<RawFd> = clients.iter().map(|client| client.fd).collect();
         // A client's thread may have closed the socket since the list was made.
         let ended = process::hung_up_or_closed(&sockets).into_iter();
-        let gone: Vec<u64> = (ended.map(|at| &clients[at]))
+        let gone: hashbrown::HashSet<u64> = (ended.map(|at| &clients[at]))
             .filter(|client| !has_requests(client))
             .map(|client| client.id)
             .collect();

@@ -2,6 +2,7 @@
 
 mod blocked;
 mod caching;
+mod census;
 mod destinations;
 mod handover;
 mod hangup;
@@ -23,6 +24,7 @@ mod watch_elsewhere;
 
 pub use blocked::{Answer, Arrival, Awaited, BlockedTable, Claim, ReadyKey, Waiter, timed_out};
 pub use caching::{Caching, CachingFlags};
+pub(crate) use census::{Census, LastCensus};
 pub(crate) use destinations::SlotPair;
 pub use handover::{Handover, Taker, Words};
 pub(crate) use hangup::without_gone;
@@ -109,6 +111,8 @@ pub struct Session {
     pub is_at_home: bool,
     /// The client has asked for the IDs of nodes, as `redis-cli --cluster` and replicas do.
     pub(crate) knows_nodes: bool,
+    /// Where the last ARCHIVE READ has ended.
+    pub(crate) backlog_reader: Option<Box<eagle_core::pmem::RingReader>>,
     /// The running request of such a client is about this node, not about the client's namespace.
     pub(crate) is_asking_node: bool,
     /// Close the connection once the replies so far are sent.
@@ -221,6 +225,7 @@ impl Session {
             lives_in: None,
             is_at_home: false,
             knows_nodes: false,
+            backlog_reader: None,
             is_asking_node: false,
             reply: ReplyMode::On,
             multi: None,

@@ -51,6 +51,9 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- else -}}
 {{- $args = concat $args (list "--cluster-lossless" "yes" "--appendonly" "yes") -}}
 {{- end -}}
+{{- if .Values.storage.sharedMemory -}}
+{{- $args = concat $args (list "--pool-path" "shm:eagle.pool") -}}
+{{- end -}}
 {{- with include "eagledb.maxmemory" . -}}
 {{- $args = concat $args (list "--maxmemory" .) -}}
 {{- end -}}

@@ -19,7 +19,11 @@ spec:
     metadata:
       labels: {{- include "eagledb.labels" . | nindent 8 }}
     spec:
-      {{- include "eagledb.podSettings" . | nindent 6 }}
+      {{- $pod := include "eagledb.podSettings" . | fromYaml }}
+      {{- if .Values.storage.sharedMemory }}
+      {{- $_ := set $pod "volumes" (append ($pod.volumes | default list) (dict "name" "shm" "emptyDir" (dict "medium" "Memory"))) }}
+      {{- end }}
+      {{- toYaml $pod | nindent 6 }}
       terminationGracePeriodSeconds: 60
       topologySpreadConstraints:
         {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
@@ -59,6 +63,9 @@ spec:
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: data, mountPath: /data}
+            {{- if .Values.storage.sharedMemory }}
+            - {name: shm, mountPath: /dev/shm}
+            {{- end }}
             {{- if (.Values.tls).secret }}
             - {name: tls, mountPath: /run/tls, readOnly: true}
             {{- end }}

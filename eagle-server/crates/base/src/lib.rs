@@ -9,6 +9,7 @@ pub mod config;
 pub mod log;
 pub mod ordered;
 pub mod process;
+pub mod progress;
 pub mod propagation;
 mod released;
 pub mod shared;

@@ -46,8 +46,9 @@ impl SlotCleaner {
                     while let Some(slot) = leftovers.first() {
                         let guard = keyspace.pin();
                         let locked = [slot];
-                        let mut view =
-                            keyspace.view(&mut worker, &guard, Access::Slots(&locked), 0);
+                        let mut view = eagle_base::progress::run("slot-cleaner", || {
+                            keyspace.view(&mut worker, &guard, Access::Slots(&locked), 0)
+                        });
                         // The server is shutting down, so the owner of a slot can no longer be looked up.
                         let Some(cluster) = cluster.load_full() else {
                             return;

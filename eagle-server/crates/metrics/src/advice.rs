@@ -56,6 +56,12 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
         Reason::ReplicaBehind if is_critical => {
             "Read the replica's log, and let it synchronise in full before you rely on it."
         }
+        Reason::JobStuck => {
+            "Look for a script that does not end, a disk that hangs, or a panic in the log. After a panic, restart the server."
+        }
+        Reason::DiskSlow => {
+            "Keep the pool in shared memory with `pool-path shm:eagle.pool`, or move it to a faster disk."
+        }
         Reason::ReplicaBehind => {
             "Wait while it synchronises. If this lasts, check the replica's load, its log and the network."
         }

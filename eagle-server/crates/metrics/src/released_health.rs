@@ -49,6 +49,8 @@ impl ReleasedReason {
             | Reason::StandbyLoading
             | Reason::StandbyStopped
             | Reason::StandbyBehind => Some(ReleasedReason::ReplicaBehind),
+            Reason::JobStuck => Some(ReleasedReason::ScriptBusy),
+            Reason::DiskSlow => Some(ReleasedReason::Paused),
             _ => Self::ALL.iter().copied().find(|it| it.full() == reason),
         }
     }

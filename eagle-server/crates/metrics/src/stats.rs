@@ -184,10 +184,16 @@ impl Stats {
         }
     }
 
-    /// Creates the counters of another worker.
+    /// Counters for another worker. It continues those of a worker that has ended, if there is one.
     pub fn worker(&self) -> Arc<WorkerStats> {
+        let mut workers = self.workers.write();
+        for tally in workers.iter_mut() {
+            if Arc::get_mut(&mut tally.now).is_some() {
+                return tally.now.clone();
+            }
+        }
         let worker = Arc::new(WorkerStats::new(self.commands));
-        self.workers.write().push(Tally {
+        workers.push(Tally {
             now: worker.clone(),
             before: None,
         });

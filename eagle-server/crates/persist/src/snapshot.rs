@@ -213,6 +213,7 @@ pub fn stream_in<W: Write>(
     head(&mut output, keyspace, form, &snapshot, &notes, progress)?;
     let mut pace = Pace::new();
     let mut write = |bytes: &[u8]| {
+        eagle_base::progress::step();
         pace.give_way();
         if progress.is_cancelled.load(Relaxed) {
             return Err(io::Error::from(io::ErrorKind::Interrupted));
@@ -222,22 +223,25 @@ pub fn stream_in<W: Write>(
     };
     let (mut keys, mut backlog) = (0, Backlog::default());
     let mut is_more = form.parts.data;
-    while is_more {
-        is_more = snapshot.step(match keyspace.is_paging() {
-            true => PAGED_STEP_BUCKETS,
-            false => STEP_BUCKETS,
-        });
-        let now = progress.keys.load(Relaxed);
-        let new = now - std::mem::replace(&mut keys, now);
-        rest(form.key_delay, new, &progress.is_cancelled);
-        sink.take_backlog(&mut backlog)?;
-        for chunk in backlog.chunks.drain(..) {
-            write(&sink.spool.take(chunk)?)?;
+    eagle_base::progress::run("snapshot", || {
+        while is_more {
+            is_more = snapshot.step(match keyspace.is_paging() {
+                true => PAGED_STEP_BUCKETS,
+                false => STEP_BUCKETS,
+            });
+            let now = progress.keys.load(Relaxed);
+            let new = now - std::mem::replace(&mut keys, now);
+            rest(form.key_delay, new, &progress.is_cancelled);
+            sink.take_backlog(&mut backlog)?;
+            for chunk in backlog.chunks.drain(..) {
+                write(&sink.spool.take(chunk)?)?;
+            }
+            write(&backlog.tail)?;
+            backlog.tail.clear();
+            sink.make_room()?;
         }
-        write(&backlog.tail)?;
-        backlog.tail.clear();
-        sink.make_room()?;
-    }
+        io::Result::Ok(())
+    })?;
     drop(snapshot);
     Ok((output.finish()?, sink.take_left_out()))
 }

@@ -1,6 +1,6 @@
 //! ARCHIVE: the requests of `eagledb archive` and `eagledb standby`.
 //!
-//! The archiver reads the backlog as an ordinary client. It is no replica, so no client waits for it, and nothing is kept for it.
+//! The archiver reads the backlog as an ordinary client. It is no replica, so no client waits for it, and only large commits are kept for it.
 
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
@@ -74,7 +74,7 @@ fn read(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if count > 0 {
         node.mark_idle_stream(Duration::ZERO);
     }
-    let bytes = backlog(node, offset, count);
+    let bytes = backlog(node, &mut cx.session.backlog_reader, offset, count);
     if node.history.identity() != identity || !node.keeps_stream() {
         return Err(CommandError::new("TRYAGAIN The stream has changed"));
     }
@@ -93,12 +93,28 @@ fn read(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 }
 
 /// Up to `count` bytes of the stream; `None` if the backlog does not have `offset`.
-fn backlog(node: &Node, offset: u64, count: u64) -> Option<Vec<u8>> {
-    let mut reader = node.keyspace.ring_reader(offset, false)?;
+fn backlog(
+    node: &Node,
+    last: &mut Option<Box<eagle_core::pmem::RingReader>>,
+    offset: u64,
+    count: u64,
+) -> Option<Vec<u8>> {
+    /// No further large commit is kept for an archiver that is so far behind.
+    const BEHIND_BYTES_MAX: u64 = 256 << 20;
+    // An empty read fails if the stream has been replaced.
+    let mut reader =
+        match last.take_if(|last| last.position() == offset && last.read(&mut []).is_ok()) {
+            Some(reader) => reader,
+            None => Box::new(
+                node.keyspace
+                    .ring_polling_reader(offset, BEHIND_BYTES_MAX)?,
+            ),
+        };
     let len = node.keyspace.ring_head().checked_sub(offset)?.min(count);
     let mut bytes = vec![0; len as usize];
     let len = reader.read(&mut bytes).ok()?;
     bytes.truncate(len);
+    *last = Some(reader);
     Some(bytes)
 }
 

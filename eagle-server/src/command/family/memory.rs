@@ -151,7 +151,9 @@ impl Overheads {
         };
         Overheads {
             startup: Overhead::slots_bytes(),
-            backlog: keyspace.ring_bytes(),
+            backlog: keyspace
+                .ring_bytes()
+                .saturating_sub(keyspace.uncounted_ring_bytes()),
             clocks: keyspace.clock_bytes(),
             replicas,
             clients,
@@ -171,14 +173,17 @@ impl Overheads {
 fn stats(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     use Figure::Count;
     let (usage, overheads) = (cx.node.keyspace.usage(), Overheads::of(cx));
-    let used = usage.used + overheads.clocks + overheads.replicas + overheads.clients;
+    let used = cx.node.keyspace.counted_bytes()
+        + overheads.clocks
+        + overheads.replicas
+        + overheads.clients;
     let peak = cx.node.used_peak.note(used);
     let scripts = &cx.node.scripts;
     let before = [
         ("peak.allocated", Count(peak)),
         ("total.allocated", Count(used)),
         ("startup.allocated", Count(overheads.startup)),
-        ("replication.backlog", Count(overheads.backlog)),
+        ("replication.backlog", Count(cx.node.keyspace.ring_bytes())),
         ("clients.slaves", Count(overheads.replicas)),
         ("clients.normal", Count(overheads.clients)),
         ("cluster.links", Count(0)),
@@ -284,7 +289,7 @@ const DOCTOR: Command = Command::new(
 
 fn doctor(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let usage = cx.node.keyspace.usage();
-    let peak = cx.node.used_peak.note(usage.used);
+    let peak = cx.node.used_peak.note(cx.node.keyspace.counted_bytes());
     let text = diagnose(usage.used, peak, usage.capacity, client_bytes(cx));
     cx.out.verbatim(b"txt", text);
     Ok(Flow::Done)

@@ -1,8 +1,7 @@
 //! Commands about all keys, for a client that lives in a [namespace](eagle_cluster::Namespace): KEYS, SCAN, DBSIZE, RANDOMKEY,
 //! FLUSHDB, FLUSHALL and `INFO keyspace`.
 //!
-//! The keys of a namespace are in one slot, which is locked here. Others may have keys in that slot as well, so all of them are
-//! looked at.
+//! The keys of a namespace are in one slot, which is locked here. Others may have keys in that slot as well.
 
 use super::keyspace::{flush_mode, matches};
 use super::search;
@@ -12,7 +11,6 @@ use crate::command::request::scan::{ScanOptions, Scanned, read_cursor};
 use eagle_cluster::Namespace;
 use eagle_core::store::DATABASES_MAX;
 use eagle_metrics::info::Report;
-use rand::RngExt;
 use std::ops::Range;
 
 /// A cursor of SCAN is a position in the slot, and above it a few bits that tell one node's order of keys from another's.
@@ -71,31 +69,34 @@ pub(super) fn scan(cx: &mut Context<'_>, namespace: Namespace, mut args: Args<'_
 
 /// DBSIZE
 pub(super) fn size(cx: &mut Context<'_>, namespace: Namespace) -> Outcome {
-    let mut count = 0;
-    let (db, slot) = (cx.session.db, namespace.slot());
-    // Expired keys count until they are removed, as everywhere.
-    cx.view.scan_slot(db, slot, 0, usize::MAX, &mut |entry, _| {
-        count += i64::from(namespace.said(entry.key()).is_some());
-    });
-    cx.reply_integer(count)
+    let (keys, _) = cx.view.count_prefixed(cx.db(), namespace.prefix());
+    cx.reply_integer(i64::from(keys))
 }
 
 /// The section of INFO about the keyspace.
 pub(super) fn keyspace(report: &mut Report, cx: &Context<'_>, namespace: Namespace) {
-    for db in 0..DATABASES_MAX as u8 {
-        let (mut keys, mut expires, mut ttl_sum) = (0u64, 0u64, 0u64);
-        let slot = namespace.slot();
-        cx.view.slot_keys(db, slot, usize::MAX, &mut |entry| {
-            if namespace.said(entry.key()).is_some() {
-                keys += 1;
-                if let Some(at_ms) = entry.ttl_at() {
-                    expires += 1;
-                    ttl_sum = ttl_sum.saturating_add(at_ms.saturating_sub(cx.now_ms));
-                }
-            }
-        });
+    /// The mean time to live is that of the first keys.
+    const KEYS_LOOKED_AT: usize = 256;
+    for (db, _) in super::info::data::databases(cx) {
+        let (keys, expires) = cx.view.count_prefixed(db, namespace.prefix());
+        let (mut sum_ms, mut count) = (0u128, 0);
+        if expires > 0 {
+            cx.view.scan_slot(
+                db,
+                namespace.slot(),
+                0,
+                KEYS_LOOKED_AT,
+                &mut |entry, is_live| {
+                    let is_own = namespace.said(entry.key()).is_some();
+                    if let Some(at_ms) = entry.ttl_at().filter(|_| is_own && is_live) {
+                        sum_ms += u128::from(at_ms.saturating_sub(cx.now_ms));
+                        count += 1;
+                    }
+                },
+            );
+        }
         if keys > 0 {
-            let mean = ttl_sum.checked_div(expires).unwrap_or(0);
+            let mean = sum_ms.checked_div(count).unwrap_or(0);
             let line = format!("keys={keys},expires={expires},avg_ttl={mean}");
             report.field(&format!("db{db}"), line);
         }
@@ -104,22 +105,12 @@ pub(super) fn keyspace(report: &mut Report, cx: &Context<'_>, namespace: Namespa
 
 /// RANDOMKEY
 pub(super) fn random_key(cx: &mut Context<'_>, namespace: Namespace) -> Outcome {
-    let (mut drawn, mut count) = (None, 0u64);
-    let slot = namespace.slot();
-    cx.view
-        .slot_keys(cx.session.db, slot, usize::MAX, &mut |entry| {
-            if let Some(name) = namespace.said(entry.key()) {
-                count += 1;
-                // Each takes the place of those before with a chance that leaves all of them equal.
-                if rand::rng().random_range(0..count) == 0 {
-                    drawn = Some(name.to_vec());
-                }
-            }
-        });
-    match drawn {
-        Some(name) => cx.reply_bulk(&name),
-        None => cx.reply_null(),
-    }
+    let drawn = cx
+        .view
+        .random_prefixed(cx.db(), namespace.prefix(), &mut rand::random::<u64>);
+    cx.out
+        .bulk_or_null(drawn.and_then(|entry| namespace.said(entry.key())));
+    Ok(Flow::Done)
 }
 
 /// FLUSHDB [ASYNC | SYNC]
@@ -150,22 +141,26 @@ fn flush_databases(
 fn flush(cx: &mut Context<'_>, namespace: Namespace, db: u8) -> Outcome {
     /// Keys that one request of the stream removes.
     const REMOVED_MAX: usize = 256;
-    let mut own: Vec<Box<[u8]>> = Vec::new();
-    cx.view
-        .slot_keys(db, namespace.slot(), usize::MAX, &mut |entry| {
-            if namespace.said(entry.key()).is_some() {
-                own.push(entry.key().into());
-            }
-        });
-    for key in &own {
-        cx.view.remove(db, key)?;
-    }
     // Replicas know of no namespace.
     cx.effects.none();
-    for keys in own.chunks(REMOVED_MAX) {
-        let mut words: Vec<&[u8]> = vec![b"UNLINK"];
-        words.extend(keys.iter().map(|key| &**key));
+    let mut words: Vec<&[u8]> = vec![b"UNLINK"];
+    let replicate = cx.effects.are_wanted().then_some(|key| {
+        words.push(key);
+        if words.len() > REMOVED_MAX {
+            cx.effects.also(db, &words);
+            words.truncate(1);
+        }
+    });
+    let dirty = cx.view.dirty();
+    cx.view.flush_prefixed(db, namespace.prefix(), replicate)?;
+    if words.len() > 1 {
         cx.effects.also(db, &words);
+    }
+    if cx.view.dirty() != dirty {
+        let awaited = cx.node.blocked.keys_of(db).into_iter();
+        awaited
+            .filter(|key| namespace.said(key).is_some())
+            .for_each(|key| cx.ready.push((db, key)));
     }
     Ok(Flow::Done)
 }

@@ -118,10 +118,15 @@ impl Worker {
             let _entered = runtime.enter();
             Reactor::watch(member.group.clone())?
         };
+        let is_first = name == "worker-0";
         let thread = std::thread::Builder::new()
             .name(name)
             .stack_size(STACK_BYTES)
             .spawn(move || {
+                let mut ids = node.services().worker_ids.lock();
+                let place = if is_first { 0 } else { ids.len() };
+                ids.insert(place, rustix::thread::gettid().as_raw_pid());
+                drop(ids);
                 let (seat, tasks) = (Rc::new(seat), LocalSet::new());
                 let mut serving = pin!(tasks.run_until(serve(node, seat.clone(), group)));
                 runtime.block_on(poll_fn(|cx| seat.while_busy(|| serving.as_mut().poll(cx))));

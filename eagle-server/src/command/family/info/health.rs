@@ -23,3 +23,17 @@ pub(super) fn health(report: &mut Report, cx: &Context<'_>) {
         );
     }
 }
+
+/// INFO jobs: the background jobs that are running.
+pub(super) fn jobs(report: &mut Report, _: &Context<'_>) {
+    for job in eagle_base::progress::all() {
+        let (name, age_ms) = (
+            job.name.replace('-', "_"),
+            job.stepped_at.elapsed().as_millis(),
+        );
+        report.field(
+            &format!("job_{name}"),
+            format_args!("steps={},last_step_ms_ago={age_ms}", job.steps),
+        );
+    }
+}

@@ -2,11 +2,9 @@
 
 use super::process::one_line;
 use crate::command::request::context::Context;
-use crate::session::{ClientInfo, PauseMode, PausedBy};
+use crate::session::{Census, PauseMode, PausedBy};
 use eagle_acl::Reason;
 use eagle_metrics::info::Report;
-use hashbrown::HashSet;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 pub(super) fn versions(report: &mut Report, cx: &Context<'_>) {
@@ -52,26 +50,19 @@ pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
     }
 }
 
-pub(super) fn clients(report: &mut Report, cx: &Context<'_>, clients: &[Arc<ClientInfo>]) {
+pub(super) fn clients(report: &mut Report, cx: &Context<'_>, census: &Census) {
     if !cx.config.manners().info_has_later_fields {
         return;
     }
-    let count =
-        |holds: fn(&ClientInfo) -> bool| clients.iter().filter(|client| holds(client)).count();
-    let waiters = cx.node.blocked.all();
-    let awaited: HashSet<(u8, &[u8])> = waiters
-        .iter()
-        .flat_map(|waiter| waiter.keys().iter().map(|key| (waiter.db, &**key)))
-        .collect();
-    let ends_by_loss = awaited
-        .iter()
-        .filter(|(db, key)| cx.node.blocked.is_loss_awaited(*db, key));
     report.integers(&[
-        ("pubsub_clients", count(|client| client.subscriptions.any())),
-        ("watching_clients", count(|client| client.watching() > 0)),
+        ("pubsub_clients", census.subscribed),
+        ("watching_clients", census.watching),
         ("total_watched_keys", cx.node.watch.keys()),
-        ("total_blocking_keys", awaited.len()),
-        ("total_blocking_keys_on_nokey", ends_by_loss.count()),
+        ("total_blocking_keys", census.awaited_keys),
+        (
+            "total_blocking_keys_on_nokey",
+            census.keys_awaited_until_loss,
+        ),
     ]);
     if cx.config.manners().info_has_valkey_fields {
         pause(report, cx);

@@ -141,6 +141,7 @@ const SECTIONS: &[Section] = &[
     section("search", "Search", Width::Everything, search::search),
     section("pool", "Pool", Width::Everything, data::pool),
     section("health", "Health", Width::Everything, health::health),
+    section("jobs", "Jobs", Width::Named, health::jobs),
     section("tls", "TLS", Width::Everything, tls::tls),
     section("archive", "Archive", Width::Everything, archive::archive),
 ];

@@ -2,7 +2,7 @@
 
 use crate::command::notify::clock::lru_clock;
 use crate::command::request::context::Context;
-use crate::session::ClientInfo;
+use crate::session::Census;
 use eagle_base::config::topic::Supervision;
 use eagle_base::config::{Choice, Differences};
 use eagle_core::text::human_bytes::human_bytes;
@@ -96,37 +96,39 @@ pub(super) fn one_line(text: &str) -> String {
     text.replace(['\r', '\n'], "?")
 }
 
+pub(super) fn census(cx: &Context<'_>) -> Census {
+    let node = cx.node;
+    node.services()
+        .census
+        .get(&node.clients, &node.blocked, cx.session.info.id)
+}
+
 pub(super) fn clients(report: &mut Report, cx: &Context<'_>) {
-    let clients = cx.node.clients.present(cx.session.info.id);
-    let (mut input_max, mut output_max, mut blocked, mut replicas) = (0, 0, 0, 0);
-    for client in &clients {
-        let input = client.query_bytes.load(Ordering::Relaxed)
-            + client.query_room_bytes.load(Ordering::Relaxed);
-        input_max = input_max.max(input);
-        output_max = output_max.max(client.output_bytes.load(Ordering::Relaxed));
-        blocked += usize::from(client.blocked.load(Ordering::Relaxed));
-        replicas += usize::from(client.is_replica.load(Ordering::Relaxed));
-    }
+    let census = census(cx);
     let cluster = cx.node.cluster.as_ref();
     let links = cluster.map_or(0, |cluster| {
         cluster.look(|state| state.link_reports().len())
     });
     report.integers(&[
-        ("connected_clients", clients.len() - replicas),
+        (
+            "connected_clients",
+            census.clients.saturating_sub(census.replicas),
+        ),
         ("cluster_connections", links),
         ("maxclients", cx.config.clients.maxclients as usize),
-        ("client_recent_max_input_buffer", input_max),
-        ("client_recent_max_output_buffer", output_max),
-        ("blocked_clients", blocked),
+        ("client_recent_max_input_buffer", census.input_bytes_max),
+        ("client_recent_max_output_buffer", census.output_bytes_max),
+        ("blocked_clients", census.blocked),
         ("tracking_clients", cx.node.tracking.clients()),
         ("clients_in_timeout_table", cx.node.blocked.with_deadline()),
     ]);
-    super::later::clients(report, cx, &clients);
+    super::later::clients(report, cx, &census);
 }
 
 /// Bytes in the buffers of all clients.
 pub(in crate::command::family) fn client_bytes(cx: &Context<'_>) -> u64 {
-    cx.node.clients.sum(ClientInfo::memory_bytes) as u64
+    let (node, census) = (cx.node, &cx.node.services().census);
+    census.memory_bytes(&node.clients, &node.blocked, cx.session.info.id) as u64
 }
 
 /// `part` in percent of `whole`; 0 if `whole` is 0.
@@ -170,7 +172,8 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     let usage = cx.node.keyspace.usage();
     let clients = client_bytes(cx);
     let clocks = cx.node.keyspace.clock_bytes();
-    let used = usage.used + clocks + clients;
+    let used = cx.node.keyspace.counted_bytes() + clocks + clients;
+    let dataset = usage.used.saturating_sub(cx.node.keyspace.ring_bytes());
     let peak = cx.node.used_peak.note(used);
     let memory = Resident::read();
     let resident = memory.all;
@@ -188,12 +191,12 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
         "used_memory_peak_perc",
         format_args!("{:.2}%", percent(used, peak)),
     );
-    report.field("used_memory_overhead", clocks + clients);
+    report.field("used_memory_overhead", used.saturating_sub(dataset));
     report.field("used_memory_startup", 0);
-    report.field("used_memory_dataset", usage.used);
+    report.field("used_memory_dataset", dataset);
     report.field(
         "used_memory_dataset_perc",
-        format_args!("{:.2}%", percent(usage.used, used)),
+        format_args!("{:.2}%", percent(dataset, used)),
     );
     report.field("allocator_allocated", usage.used);
     report.field("allocator_active", usage.pages);

@@ -2,13 +2,11 @@
 //! that Valkey gives them.
 
 use crate::command::request::context::Context;
-use crate::session::without_gone;
 use eagle_metrics::info::Report;
 
 pub(super) fn tls(report: &mut Report, cx: &Context<'_>) {
     let (tally, context) = (&cx.node.tls.tally, cx.node.tls.context());
-    let (clients, own) = (&cx.node.clients, cx.session.info.id);
-    let encrypted = without_gone(clients.all_if(|client| client.is_tls), own).len();
+    let encrypted = super::process::census(cx).encrypted;
     report.integers(&[
         ("tls_port", u64::from(cx.config.tls.tls_port)),
         ("tls_connected_clients", encrypted as u64),

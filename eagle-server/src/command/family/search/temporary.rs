@@ -9,9 +9,10 @@ use crate::command::request::errors::CommandError;
 use crate::command::service::search::definitions;
 use crate::node::{Node, Thread};
 use eagle_base::log::user_data;
+use eagle_base::progress;
 use eagle_search::schema::Schema;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Acquire};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::runtime::Builder;
 use tokio::task::LocalSet;
@@ -29,7 +30,7 @@ fn decides(node: &Node, schema: &Schema) -> bool {
 
 /// Runs until `stop` is set.
 pub(crate) fn drop_idle(node: &Arc<Node>, stop: &AtomicBool) {
-    while !stop.load(Acquire) {
+    while progress::goes_on(stop) {
         let idle = node
             .indexes()
             .idle(&node.keyspace, |schema| decides(node, schema));
@@ -38,7 +39,7 @@ pub(crate) fn drop_idle(node: &Arc<Node>, stop: &AtomicBool) {
         {
             let thread = Thread::new(node.clone());
             let stopped = async {
-                while !stop.load(Acquire) {
+                while progress::goes_on(stop) {
                     tokio::time::sleep(PERIOD).await;
                 }
             };

@@ -4,6 +4,7 @@ use super::examine;
 use crate::command::service::pool_file;
 use crate::node::Node;
 use eagle_base::clock::unix_ms;
+use eagle_base::progress;
 use eagle_cluster::lossless::Rules;
 use eagle_metrics::health::{DiskSpace, Measured, Reason};
 use eagle_metrics::process;
@@ -24,15 +25,17 @@ const LOGGED: [Reason; 2] = [Reason::DiskNearlyFull, Reason::PoolNearlyFull];
 /// Measures and judges once a second, until `stop` is set. So a finding has its true date when somebody asks.
 pub fn watch(node: &Node, stop: &AtomicBool) {
     let mut measured_at = Instant::now();
+    let (mut samples, mut is_writing) = (super::stalls::DiskSamples::default(), false);
     let mut is_logged = [false; LOGGED.len()];
-    while !stop.load(Ordering::Acquire) {
+    while progress::goes_on(stop) {
         std::thread::sleep(STEP);
+        samples.take(node, is_writing);
         if measured_at.elapsed() < PERIOD {
             continue;
         }
         measured_at = Instant::now();
-        let written = &node.paging.written_bytes;
-        written.store(process::written_bytes(), Ordering::Relaxed);
+        let written = process::written_bytes();
+        is_writing = node.paging.written_bytes.swap(written, Ordering::Relaxed) != written;
         let measured = measure(node);
         *node.health.measured.lock() = Some(measured);
         if let Some(cluster) = &node.cluster {

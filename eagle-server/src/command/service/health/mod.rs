@@ -8,6 +8,7 @@ mod cluster;
 mod measure;
 mod replication;
 mod room;
+mod stalls;
 
 pub use cluster::address_of;
 pub use measure::{measured, watch};
@@ -39,6 +40,8 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     pool_file,
     clients,
     pause,
+    stalls::jobs,
+    stalls::disk,
     room::pool,
     room::disk,
     room::maxmemory,

@@ -6,6 +6,7 @@ use super::open_slots::Repeated;
 use super::replicas::{announce, announce_anew};
 use super::{export, fetch, import, pause};
 use crate::node::{Node, unix_ms};
+use eagle_base::progress;
 use eagle_cluster::Cluster;
 use eagle_cluster::moves::{Job, Phase, Role, Stage};
 use std::sync::Arc;
@@ -65,13 +66,13 @@ pub fn watch(node: &Arc<Node>, stop: &AtomicBool) {
         return;
     };
     // The start looks which slots have keys, and asks which of them are copies. None may be deleted in between.
-    while !node.is_serving.load(Ordering::Acquire) && !stop.load(Ordering::Acquire) {
+    while !node.is_serving.load(Ordering::Acquire) && progress::goes_on(stop) {
         cluster.jobs.wait(PERIOD);
     }
     let mut threads: Vec<JoinHandle<()>> = Vec::new();
     let (mut replicas, mut round) = (Vec::new(), 0);
     let (mut open_slots, mut listing) = (Repeated::default(), Listing::default());
-    while !stop.load(Ordering::Acquire) {
+    while progress::goes_on(stop) {
         threads.retain(|thread| !thread.is_finished());
         for job in cluster.jobs.active().iter().rev() {
             check(node, cluster, job);

@@ -7,6 +7,7 @@ use super::peers::{self, Failure, Sender};
 use super::{reconciling, shared, threads};
 use crate::command::request::errors::CommandError;
 use crate::node::{Node, Thread};
+use eagle_base::progress;
 use eagle_cluster::proxy::Pool;
 use eagle_cluster::sharing::{Contact, RETRY_PAUSE, Spread};
 use eagle_cluster::{NodeFlags, NodeId, Topology, TopologyNode};
@@ -14,7 +15,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::{LocalSet, spawn_blocking, spawn_local};
@@ -245,7 +246,7 @@ pub(crate) fn watch(node: &Arc<Node>, stop: &AtomicBool) {
     let (mut checked, mut logged) = (None, None);
     // The digest, and when it was first seen.
     let mut seen = (0, Instant::now());
-    while !stop.load(Ordering::Acquire) {
+    while progress::goes_on(stop) {
         node.services().cursors.expire();
         let Some(cluster) = &node.cluster else {
             std::thread::park_timeout(RETRY_PAUSE);
