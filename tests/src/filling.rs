@@ -77,3 +77,24 @@ fn error_in(reply: &Reply) -> Option<String> {
         reply => reply.error(),
     }
 }
+
+/// Sends a request whose words have spaces between them.
+pub fn call(client: &mut Client, line: &str) -> Reply {
+    client.call(&Vec::from_iter(line.split(' ')))
+}
+
+/// Sends `line` for each of the `numbers`, with the number in place of `#`. None may be refused.
+#[track_caller]
+pub fn for_each(client: &mut Client, numbers: std::ops::Range<usize>, line: &str) {
+    let request = |number: usize| {
+        Vec::from_iter(
+            line.split(' ')
+                .map(|word| word.replace('#', &number.to_string())),
+        )
+    };
+    for requests in Vec::from_iter(numbers.map(request)).chunks(500) {
+        for reply in client.pipeline(requests) {
+            assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");
+        }
+    }
+}

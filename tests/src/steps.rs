@@ -28,6 +28,7 @@ impl Counted {
             .option("pool-path", "")
             .option("pool-size", "3gb")
             .option("worker-threads", "1")
+            .option("maxclients", "10100")
             .option("slowlog-log-slower-than", "-1")
             .option("busy-reply-threshold", "0")
             .start();

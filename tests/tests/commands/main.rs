@@ -7,6 +7,7 @@ mod changed_rights;
 mod clients;
 mod commands_data;
 mod config;
+mod crowds;
 mod damaged_payloads;
 mod dialect_clients;
 mod dialect_reports;

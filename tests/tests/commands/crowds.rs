@@ -1,0 +1,200 @@
+//! The work of a command or a background job does not grow with the keys and clients that it has nothing to do with.
+//!
+//! Two servers run the lines of `tests/cases/growth`: one has 1,000 other keys and 100 idle clients, the other 20,000 and 10,000.
+//! The keys are spread over the slots, or all in the namespace of the commands. Steps are counted: see `eagledb_tests::steps`.
+
+use std::net::TcpStream;
+use std::time::Duration;
+
+use eagledb_tests::filling::{call, for_each};
+use eagledb_tests::growing::{Case, cases};
+use eagledb_tests::steps::Counted;
+use eagledb_tests::{Client, wait_until};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+const PATIENCE: Duration = Duration::from_secs(600);
+
+/// The further steps that the large server may take. A look at each of its keys or clients takes more.
+const NOISE: u64 = 80_000;
+
+/// Cases with these words are left out: they are about all keys or all clients.
+const OF_ALL: &[&str] = &["FLUSHALL", "FLUSHDB", "SWAPDB", "> KEYS", "FT.CREATE"];
+
+struct Crowd {
+    counted: Counted,
+    namespace: &'static str,
+    _idle: Vec<TcpStream>,
+}
+
+impl Crowd {
+    /// One key in 50 has an expiry.
+    fn new(namespace: &'static str, keys: usize, clients: usize) -> Crowd {
+        let counted = Counted::start();
+        let mut client = counted.server.client();
+        call(&mut client, "DEBUG PAUSE-CRON 1").ok();
+        let mut idle = Vec::new();
+        while idle.len() < clients {
+            idle.extend((0..100).map(|_| TcpStream::connect(counted.server.address()).unwrap()));
+            // All earlier connections have been accepted.
+            call(&mut counted.server.client(), "PING");
+        }
+        let crowd = Crowd {
+            counted,
+            namespace,
+            _idle: idle,
+        };
+        for_each(&mut crowd.client(), 0..keys, "SET crowd# v");
+        for_each(&mut crowd.client(), 0..keys / 50, "EXPIRE crowd# 100000");
+        crowd
+    }
+
+    fn client(&self) -> Client {
+        let mut client = self.counted.server.client();
+        client.call(&["CLIENT", "NAMESPACE", self.namespace]).ok();
+        client
+    }
+
+    fn steps(&self, work: impl FnOnce(&Crowd)) -> u64 {
+        let before = self.counted.steps();
+        work(self);
+        self.counted.steps() - before
+    }
+
+    fn run(&self, cases: &[Case]) {
+        let mut cleaner = self.client();
+        for case in cases {
+            let mut client = self.client();
+            case.prepare(&mut client, 2);
+            let command = case.command(&mut client, 2);
+            client.call(&command);
+            // Any word may be a key.
+            let words = case.text.replace(['(', ')', '*'], " ");
+            call(
+                &mut cleaner,
+                &format!(
+                    "DEL {} {}",
+                    words.replace('#', "0"),
+                    words.replace('#', "1")
+                ),
+            )
+            .int();
+        }
+    }
+
+    /// The steps of all background jobs for each round of the one that expires keys.
+    fn idle_steps(&self) -> u64 {
+        let mut client = self.client();
+        let mut rounds = || -> u64 {
+            let jobs = call(&mut client, "INFO jobs").text();
+            let (_, rest) = jobs.split_once("job_keyspace:steps=").unwrap();
+            rest.split(',').next().unwrap().parse().unwrap()
+        };
+        let first = rounds();
+        let steps = self.steps(|_| wait_until("some rounds", PATIENCE, || rounds() >= first + 40));
+        steps / (rounds() - first)
+    }
+}
+
+/// The counts of the small and the large server, if the latter is too high in each of three tries. A count includes other threads.
+fn growth(
+    crowds: &[Crowd; 2],
+    count: impl Fn(&Crowd) -> u64,
+    bound: impl Fn(u64) -> u64,
+) -> Option<[u64; 2]> {
+    let once =
+        || Some(crowds.each_ref().map(&count)).filter(|[small, large]| *large > bound(*small));
+    once().and_then(|_| once()).and_then(|_| once())
+}
+
+/// Halves a list of cases until the ones that grow are found.
+fn find(crowds: &[Crowd; 2], cases: &[Case], found: &mut Vec<String>) {
+    let count = |crowd: &Crowd| crowd.steps(|crowd| crowd.run(cases));
+    match (growth(crowds, count, |small| small + NOISE), cases) {
+        (None, _) => {}
+        (Some(counts), [case]) => found.push(format!("{counts:?} {}", case.text)),
+        _ => cases
+            .chunks(cases.len().div_ceil(2))
+            .for_each(|half| find(crowds, half, found)),
+    }
+}
+
+fn commands_ignore_the_crowd(namespace: &'static str, clients: usize) {
+    let limit = getrlimit(Resource::Nofile);
+    setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: limit.maximum,
+            ..limit
+        },
+    )
+    .unwrap();
+    let clients = clients.min(limit.maximum.unwrap_or(u64::MAX) as usize - 500);
+    let crowds = [
+        Crowd::new(namespace, 1000, 100),
+        Crowd::new(namespace, 20_000, clients),
+    ];
+    let (mut cases, mut found) = (cases().0, Vec::new());
+    cases.retain(|case| !OF_ALL.iter().any(|word| case.text.contains(word)));
+    cases
+        .chunks(16)
+        .for_each(|some| find(&crowds, some, &mut found));
+    assert!(found.is_empty(), "{}", found.join("\n"));
+    let infos = |crowd: &Crowd| {
+        crowd.steps(|crowd| for_each(&mut crowd.client(), 0..200, "INFO everything"))
+    };
+    assert_eq!(growth(&crowds, infos, |small| 3 * small), None);
+}
+
+#[test]
+fn commands_ignore_other_clients_and_spread_keys() {
+    commands_ignore_the_crowd("", 10_000);
+}
+
+#[test]
+fn commands_ignore_other_keys_of_their_slot() {
+    commands_ignore_the_crowd("one", 100);
+}
+
+#[test]
+fn expiry_and_eviction_ignore_the_size_of_a_slot() {
+    for namespace in ["", "one"] {
+        let crowds = [5000, 50_000].map(|keys| (Crowd::new(namespace, keys, 0), keys));
+        let (sizes, crowds) = (
+            crowds.each_ref().map(|(_, keys)| *keys),
+            crowds.map(|(crowd, _)| crowd),
+        );
+        let evictions = |crowd: &Crowd| {
+            let mut client = crowd.client();
+            let used = client.info("used_memory");
+            call(
+                &mut client,
+                &format!("CONFIG SET maxmemory-policy volatile-lru maxmemory 1{used}"),
+            )
+            .ok();
+            call(&mut client, "CONFIG RESETSTAT").ok();
+            let used = client.info("used_memory");
+            call(&mut client, &format!("CONFIG SET maxmemory {used}")).ok();
+            let steps = crowd.steps(|_| {
+                for number in 0..500 {
+                    call(&mut client, &format!("SET new{number} v EX 100000"));
+                }
+            });
+            call(&mut client, "CONFIG SET maxmemory 0").ok();
+            steps / client.info_number("stats", "evicted_keys").unwrap() as u64
+        };
+        assert_eq!(
+            growth(&crowds, evictions, |small| 2 * small),
+            None,
+            "'{namespace}'"
+        );
+        for (crowd, keys) in crowds.iter().zip(sizes) {
+            for_each(&mut crowd.client(), 0..keys, "EXPIRE crowd# 100000");
+            call(&mut crowd.client(), "DEBUG PAUSE-CRON 0").ok();
+        }
+        assert_eq!(
+            growth(&crowds, Crowd::idle_steps, |small| 2 * small),
+            None,
+            "'{namespace}'"
+        );
+    }
+}
