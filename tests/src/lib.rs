@@ -9,6 +9,7 @@ pub mod admin;
 pub mod archives;
 pub mod binary;
 pub mod buckets;
+pub mod cache;
 pub mod chains;
 pub mod client;
 pub mod cluster;

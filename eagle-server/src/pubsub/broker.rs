@@ -227,6 +227,12 @@ impl Broker {
         self.shard_channels.listeners(channel)
     }
 
+    /// The same without other nodes, which subscribe for their clients.
+    pub(crate) fn shard_listeners_but_nodes(&self, channel: &[u8]) -> usize {
+        let clients = self.shard_channels.clients(channel);
+        clients.iter().filter(|client| !client.is_node()).count()
+    }
+
     /// Names of the channels (or shard channels) with subscribers that match `pattern`.
     pub fn active(&self, sharded: bool, pattern: Option<&[u8]>) -> Vec<Box<[u8]>> {
         if sharded {

@@ -133,10 +133,6 @@ impl RemoteListeners {
             .or_insert_with(|| Arc::downgrade(client));
     }
 
-    pub(crate) fn has(&self, client: &ClientInfo) -> bool {
-        self.0.lock().contains_key(&client.id)
-    }
-
     /// Forgets the clients that have disconnected, or for which `hears` is false. Returns whether any are left.
     pub fn keep(&self, mut hears: impl FnMut(&ClientInfo) -> bool) -> bool {
         let mut clients = self.0.lock();

@@ -44,6 +44,8 @@ pub struct Caching {
     prefixes: Mutex<Vec<Box<[u8]>>>,
     /// Tracking is off, but changes are still recorded, for the keys that the client read before.
     lingers: AtomicBool,
+    /// The cache may have keys of other nodes.
+    covers_all_nodes: AtomicBool,
 }
 
 impl Caching {
@@ -54,6 +56,25 @@ impl Caching {
 
     pub fn set_flags(&self, flags: CachingFlags) {
         self.flags.store(flags.0, RELAXED);
+    }
+
+    /// Whether the client may cache the keys of its present request. `caching_said`: CLIENT CACHING came before it.
+    #[inline]
+    pub(crate) fn wants_keys(&self, caching_said: bool) -> bool {
+        let flags = self.flags();
+        flags.has(CachingFlags::ON)
+            && match caching_said {
+                true => !flags.has(CachingFlags::OPTOUT),
+                false => !flags.has(CachingFlags::OPTIN),
+            }
+    }
+
+    pub(crate) fn covers_all_nodes(&self) -> bool {
+        self.covers_all_nodes.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn cover_all_nodes(&self, covers: bool) {
+        self.covers_all_nodes.store(covers, Ordering::SeqCst);
     }
 
     /// Marks the redirection as broken.

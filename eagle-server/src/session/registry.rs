@@ -90,6 +90,10 @@ pub struct ClientInfo {
     pub blocked: AtomicBool,
     /// The client's shard channels stay subscribed when their slots move to other nodes (`cluster-routing proxy`).
     pub follows_slots: AtomicBool,
+    /// Another node forwards commands on this connection, or subscribes for its clients.
+    is_node: AtomicBool,
+    /// The connection does not count toward `maxclients`.
+    is_uncounted: AtomicBool,
     killed: AtomicBool,
     /// A second handle on a replica's socket: see [`ClientInfo::hang_up_when_killed`].
     line: Mutex<Option<OwnedFd>>,
@@ -201,6 +205,8 @@ impl ClientInfo {
             commands: Counter::default(),
             blocked: AtomicBool::new(false),
             follows_slots: AtomicBool::new(false),
+            is_node: AtomicBool::new(false),
+            is_uncounted: AtomicBool::new(false),
             killed: AtomicBool::new(false),
             line: Mutex::default(),
             outbox: Outbox::default(),
@@ -255,6 +261,18 @@ impl ClientInfo {
             .is_none_or(|peer| peer.ip().to_canonical().is_loopback())
     }
 
+    pub(crate) fn is_node(&self) -> bool {
+        self.is_node.load(RELAXED)
+    }
+
+    pub(crate) fn set_node(&self) {
+        self.is_node.store(true, RELAXED);
+    }
+
+    pub(crate) fn stop_counting(&self) {
+        self.is_uncounted.store(true, RELAXED);
+    }
+
     pub fn name(&self) -> String {
         self.name.lock().clone()
     }
@@ -268,6 +286,14 @@ impl ClientInfo {
         let user = self.user.lock();
         user.as_ref()
             .map_or_else(Vec::new, |user| user.name().to_vec())
+    }
+
+    /// The client's user, if its rules forbid anything.
+    pub(crate) fn restricted_user(&self) -> Option<Arc<Identity>> {
+        let user = self.user.lock();
+        user.as_ref()
+            .filter(|user| !user.is_unrestricted())
+            .cloned()
     }
 
     pub fn set_user(&self, user: &Arc<Identity>) {
@@ -542,10 +568,11 @@ impl Registry {
     /// Adds a client unless `clients_max` are connected already.
     pub fn insert(&self, client: Arc<ClientInfo>, clients_max: usize) -> bool {
         let mut clients = self.clients.write();
+        let is_counted = |client: &&Arc<ClientInfo>| !client.is_uncounted.load(RELAXED);
         // Clients that have disconnected make room, even if their threads have not noticed yet.
         let fits = clients.len() < clients_max || {
-            let all: Vec<_> = clients.values().cloned().collect();
-            clients.len() - hung_up(&all).count() < clients_max
+            let all: Vec<_> = clients.values().filter(is_counted).cloned().collect();
+            all.len() < clients_max || all.len() - hung_up(&all).count() < clients_max
         };
         if fits {
             clients.insert(client.id, client);
@@ -571,6 +598,11 @@ impl Registry {
 
     pub fn len(&self) -> usize {
         self.clients.read().len()
+    }
+
+    /// The connections that do not count toward `maxclients`.
+    pub(crate) fn uncounted(&self) -> usize {
+        self.sum(|client| client.is_uncounted.load(RELAXED).into())
     }
 
     pub fn is_empty(&self) -> bool {

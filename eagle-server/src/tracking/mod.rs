@@ -29,6 +29,7 @@ pub use turn_changes::{Maker, TurnChanges};
 
 use crate::session::{CachingFlags, ClientInfo, Registry};
 use bytes::Bytes;
+use eagle_acl::may_read_key;
 use eagle_core::resp::{Protocol, Writer};
 use parking_lot::Mutex;
 use prefixes::Prefixes;
@@ -158,6 +159,7 @@ impl Tracking {
         }
         let was_on = caching.flags().has(CachingFlags::ON);
         caching.set_flags(CachingFlags::default());
+        caching.cover_all_nodes(false);
         if was_on {
             self.clients.fetch_sub(1, Ordering::SeqCst);
         }
@@ -238,6 +240,18 @@ impl Tracking {
         }
     }
 
+    /// Tells the clients that may cache keys of other nodes to drop everything.
+    pub(crate) fn invalidate_other_nodes(&self, to: &Delivery<'_>) {
+        let clients = to
+            .clients
+            .all_if(|client| client.caching.covers_all_nodes());
+        if !clients.is_empty() {
+            let ids: Vec<u64> = clients.iter().map(|client| client.id).collect();
+            self.table.forget_readers(&ids);
+            clients.iter().for_each(|client| tell_to_flush(client, to));
+        }
+    }
+
     /// Tells all tracking clients to drop everything (FLUSHALL). `by` is the client that caused it.
     pub fn invalidate_all(&self, by: Option<Author>, to: &Delivery<'_>) {
         self.table.clear();
@@ -287,6 +301,34 @@ fn flags_of(client: &ClientInfo, author: Option<Author>) -> CachingFlags {
     }
 }
 
+/// Tells a client to drop everything, unless it has turned tracking off.
+pub(crate) fn tell_to_flush(client: &ClientInfo, to: &Delivery<'_>) {
+    if client.caching.flags().has(CachingFlags::ON) {
+        tell(client, Stale::Everything, to);
+    }
+}
+
+/// Those of `keys` that a client may hear of, by the names that it knows. `None` if that changes nothing.
+fn as_seen_by<'k>(client: &ClientInfo, keys: &[&'k [u8]]) -> Option<SmallVec<[&'k [u8]; 4]>> {
+    let namespace = client.subscriptions.event_scope().namespace;
+    // In the default mode, the client has named the keys itself.
+    let is_broadcast = client.caching.flags().has(CachingFlags::BCAST);
+    let user = is_broadcast.then(|| client.restricted_user()).flatten();
+    if namespace.is_none() && user.is_none() {
+        return None;
+    }
+    let rules = user.map(|user| user.user());
+    let may_read = |key: &&[u8]| rules.as_ref().is_none_or(|rules| may_read_key(rules, key));
+    let said = |key| namespace.map_or(Some(key), |own| own.said(key));
+    let seen: SmallVec<_> = keys
+        .iter()
+        .copied()
+        .filter(may_read)
+        .filter_map(said)
+        .collect();
+    (namespace.is_some() || seen.len() < keys.len()).then_some(seen)
+}
+
 /// Sends an invalidation to `client`, or to the client it redirects to.
 fn tell(client: &ClientInfo, stale: Stale<'_>, to: &Delivery<'_>) {
     tell_with(&mut Messages::default(), client, stale, to);
@@ -301,17 +343,15 @@ struct Messages {
 
 /// Like [`tell`], for one of several clients that are told of the same keys.
 fn tell_with(messages: &mut Messages, client: &ClientInfo, stale: Stale<'_>, to: &Delivery<'_>) {
-    let own: SmallVec<[&[u8]; 4]>;
+    let own = match stale {
+        Stale::Keys(keys) => as_seen_by(client, keys),
+        Stale::Everything => None,
+    };
     let mut own_messages = Messages::default();
-    let (stale, messages) = match (client.subscriptions.event_scope().namespace, stale) {
-        (Some(namespace), Stale::Keys(keys)) => {
-            own = keys.iter().filter_map(|key| namespace.said(key)).collect();
-            if own.is_empty() {
-                return;
-            }
-            (Stale::Keys(&own), &mut own_messages)
-        }
-        _ => (stale, messages),
+    let (stale, messages) = match &own {
+        Some(own) if own.is_empty() => return,
+        Some(own) => (Stale::Keys(own), &mut own_messages),
+        None => (stale, messages),
     };
     let redirect = client.caching.redirect();
     let redirected;

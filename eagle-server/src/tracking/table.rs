@@ -101,6 +101,19 @@ impl Table {
         all
     }
 
+    /// Forgets what some clients have read. Their ids are ascending.
+    pub fn forget_readers(&self, gone: &[u64]) {
+        for shard in &self.shards {
+            shard.lock().retain(|_, ids| {
+                let before = ids.len();
+                ids.retain(|id| gone.binary_search(id).is_err());
+                self.items.fetch_sub(before - ids.len(), Ordering::Relaxed);
+                self.keys.fetch_sub(ids.is_empty().into(), Ordering::SeqCst);
+                !ids.is_empty()
+            });
+        }
+    }
+
     /// Forgets all keys.
     pub fn clear(&self) {
         drop(self.take_slots(|_| true));

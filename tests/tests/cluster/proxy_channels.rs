@@ -46,9 +46,9 @@ fn shard_channels_of_all_nodes_are_heard_at_one() {
         drop((first, second));
         // Without subscribers, the node must unsubscribe from the owner.
         wait_until("the owner to have no listener", WAIT, || {
-            let listeners = cluster.nodes[2]
-                .client()
-                .call(&["PUBSUB", "SHARDNUMSUB", "foo"]);
+            let mut owner = cluster.nodes[2].client();
+            owner.call(&["CLIENT", "ROUTING", "REDIRECT"]).ok();
+            let listeners = owner.call(&["PUBSUB", "SHARDNUMSUB", "foo"]);
             listeners.items()[1].int() == 0
         });
     }
@@ -68,6 +68,7 @@ fn shard_channels_are_followed_when_their_slot_moves() {
         // Three subscribers at the new owner: its own client, and one relay for each other node.
         wait_until("all to listen at the new owner", WAIT, || {
             let mut owner = cluster.nodes[to].client();
+            owner.call(&["CLIENT", "ROUTING", "REDIRECT"]).ok();
             let listeners = owner.call(&["PUBSUB", "SHARDNUMSUB", "foo"]);
             listeners.items()[1].int() == 3
         });

@@ -38,5 +38,5 @@ pub use identity::Identity;
 pub use log::{DenialContext, Log, LogEntry, Numbered, Reason};
 pub use rule_error::{RuleError, syntax_error_cause};
 pub use selector::{AccessRequest, ChannelUse, DatabaseUse, Denial, KeyUse, Selector};
-pub use user::{User, allows_key, key_patterns};
+pub use user::{User, allows_key, key_patterns, may_read_key};
 pub use users::Acl;

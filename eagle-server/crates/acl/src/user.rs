@@ -282,6 +282,12 @@ pub fn allows_key(
     })
 }
 
+/// Whether any selector of `user` allows reading `key`, whatever the command and the database.
+pub fn may_read_key(user: &User, key: &[u8]) -> bool {
+    user.selectors()
+        .any(|selector| selector.may_use_key(key, true, false))
+}
+
 /// For a request that finds its keys itself: the patterns of the keys that `user` may read with it, or write if it `writes`.
 /// `None` stands for all keys.
 pub fn key_patterns(

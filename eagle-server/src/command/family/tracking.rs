@@ -7,8 +7,12 @@ use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::Command;
 use crate::command::request::spec::Traits;
-use crate::session::CachingFlags;
+use crate::command::service::feeds;
+use crate::node::Node;
+use crate::session::{CachingFlags, ClientInfo};
+use eagle_cluster::proxy::try_to_listen;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// CLIENT TRACKING <ON | OFF> [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]
 pub(super) const TRACKING: Command = {
@@ -195,9 +199,9 @@ fn tracking(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             cx.again = Some(Again::WithAll);
             return Ok(Flow::Done);
         }
-        if flags.has(CachingFlags::BCAST) && cx.forwards() {
-            cx.node.caching_clients.add(&info);
-            cx.node.relay.look();
+        let hears_all = flags.has(CachingFlags::BCAST) && cx.forwards();
+        if hears_all && !feeds::join(node, &info, !cx.session.in_exec) {
+            return Ok(reply_when_fed(cx.thread.node.clone(), info));
         }
     } else if status.eq_ignore_ascii_case(b"off") {
         cx.asks_anew();
@@ -207,6 +211,15 @@ fn tracking(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return Err(errors::SYNTAX);
     }
     cx.reply_ok()
+}
+
+/// Replies once the client hears of changes at other nodes: its application may read on another connection.
+fn reply_when_fed(node: Arc<Node>, client: Arc<ClientInfo>) -> Flow {
+    Flow::Later(Box::pin(async move {
+        let _held = try_to_listen(&node.relay, feeds::changes(&node)).await;
+        feeds::join(&node, &client, false);
+        b"+OK\r\n".to_vec()
+    }))
 }
 
 /// CLIENT CACHING <YES | NO> -- chooses whether the keys of the next command are tracked.

@@ -15,11 +15,6 @@ use eagle_metrics::info::Report;
 use rand::RngExt;
 use std::ops::Range;
 
-/// A cursor of SCAN is a position in the slot, and above it a few bits that tell one node's order of keys from another's.
-const POSITION_BITS: u32 = 48;
-const POSITION_MASK: u64 = (1 << POSITION_BITS) - 1;
-const ORDER_MASK: u64 = 0x7fff;
-
 /// KEYS pattern
 pub(super) fn keys(cx: &mut Context<'_>, namespace: Namespace, mut args: Args<'_>) -> Outcome {
     let pattern = args.word()?;
@@ -46,22 +41,18 @@ pub(super) fn scan(cx: &mut Context<'_>, namespace: Namespace, mut args: Args<'_
         ..options
     };
     let (view, db, slot) = (&cx.view, cx.session.db, namespace.slot());
-    // Another node keeps the keys in another order: if the slot has moved, the walk begins anew, and misses none.
-    let order = (cx.node.keyspace.slot_order(slot) & ORDER_MASK) << POSITION_BITS;
-    let position = match cursor & !POSITION_MASK == order {
-        true => cursor & POSITION_MASK,
-        false => 0,
-    };
     let mut found = Vec::new();
-    let next = view.scan_slot(db, slot, position, options.count, &mut |entry, is_live| {
-        let name = namespace.said(entry.key());
-        if name.is_some_and(|name| options.matches(name)) {
-            everything.take((view, db), entry, is_live, &mut found);
-        }
+    let next = cx.scan_table(cursor, |position| {
+        view.scan_slot(db, slot, position, options.count, &mut |entry, is_live| {
+            let name = namespace.said(entry.key());
+            if name.is_some_and(|name| options.matches(name)) {
+                everything.take((view, db), entry, is_live, &mut found);
+            }
+        })
+        .unwrap_or(0)
     });
     cx.out.array(2);
-    cx.out
-        .bulk_display(next.map_or(0, |position| order | position));
+    cx.out.bulk_display(next);
     cx.out.array(found.len());
     for key in found {
         cx.out.bulk(namespace.said(key).unwrap_or(key));

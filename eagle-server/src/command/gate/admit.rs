@@ -166,6 +166,11 @@ fn is_elsewhere(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> 
         if has_part_here || checks::allowed_among_messages(session, request).is_err() {
             return false;
         }
+        let asks_shards = routing::covers_all(&batch.config, session, &topology, request.entry)
+            || routing::shares_libraries(session, &topology, request);
+        if asks_shards && topology.my_primary().is_some() {
+            return true;
+        }
     }
     // The requests of a section concern a slot that is served here.
     if batch.section.is_some() {

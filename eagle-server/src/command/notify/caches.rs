@@ -63,16 +63,9 @@ impl Context<'_> {
     /// Remembers the keys of a command, if its client caches keys and wants these tracked.
     pub(in crate::command) fn remember_keys(&mut self, request: &Request<'_>) {
         let info = &self.session.info;
-        let flags = info.caching.flags();
-        if !flags.has(CachingFlags::ON) {
-            return;
-        }
-        let wanted = if flags.has(CachingFlags::OPTIN) {
-            self.session.caching_said
-        } else {
-            !(flags.has(CachingFlags::OPTOUT) && self.session.caching_said)
-        };
-        if !wanted || flags.has(CachingFlags::BCAST) {
+        if !info.caching.wants_keys(self.session.caching_said)
+            || info.caching.flags().has(CachingFlags::BCAST)
+        {
             return;
         }
         for key in request.keys().map(|key| key.name) {
@@ -110,7 +103,7 @@ pub(in crate::command) fn tell_caches(
 /// relays would pass an invalidation back and forth for ever.
 pub(in crate::command) fn tell_of_elsewhere(node: &Node, keys: Option<&[&[u8]]>) {
     let is_told = |client: &ClientInfo| {
-        !client.caching.flags().has(CachingFlags::BCAST) || node.caching_clients.has(client)
+        !client.caching.flags().has(CachingFlags::BCAST) || client.caching.covers_all_nodes()
     };
     node.tell_caches(|tracking, to_all| {
         let to = &Delivery {
@@ -122,7 +115,7 @@ pub(in crate::command) fn tell_of_elsewhere(node: &Node, keys: Option<&[&[u8]]>)
             },
         };
         let Some(keys) = keys else {
-            return tracking.invalidate_all(None, to);
+            return tracking.invalidate_other_nodes(to);
         };
         let mut changes = TurnChanges::default();
         let prefixes = tracking.prefixes_now();

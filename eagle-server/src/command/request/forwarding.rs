@@ -60,8 +60,7 @@ pub enum Forwarding {
     Here,
     /// As `Here`. If it subscribes to keyspace events, this node also listens at the others.
     Events { are_patterns: bool },
-    /// As `Here`. It changes scripts or functions: for a client in a namespace, which may move to any node, it does
-    /// so at all nodes.
+    /// As `Here`. It changes scripts or functions: in a namespace, at a replica, and with REPLACE, it does so in all shards.
     Library,
     /// It is about the whole keyspace: all nodes are asked.
     Whole(Gather),
@@ -149,7 +148,7 @@ mod tests {
             "script",
             "The script goes to the owner of its keys. If it declares no keys, it runs on this node, and restarts on \
              the owner of the first key that it uses and this node does not serve. A script that this node knows is \
-             loaded on the owner before its EVALSHA. Functions must be loaded on each node, as in every cluster. \
+             loaded on the owner before its EVALSHA. For functions, see Differences from one Redis. \
              Users with any restriction must exist on the owner, which applies their rules there to the script.",
         ),
         (

@@ -9,6 +9,7 @@ pub(in crate::command) mod client_line;
 pub(in crate::command) mod compound;
 pub(super) mod confirmation;
 pub(in crate::command) mod context;
+pub(in crate::command) mod cursor;
 pub(in crate::command) mod databases;
 pub(in crate::command) mod deadline;
 pub(in crate::command) mod describe;

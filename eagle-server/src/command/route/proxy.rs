@@ -7,10 +7,11 @@ use crate::command::request::context::Flow;
 use crate::command::request::forwarding::{Forwarding, Gather};
 use crate::command::request::spec::Flags;
 use crate::command::run::batch::{Batch, refuse};
-use crate::command::run::routing::WAIT;
+use crate::command::run::routing::{WAIT, shares_libraries};
 use crate::session::Session;
 use eagle_cluster::Cluster;
 use eagle_core::resp::Writer;
+use std::sync::Arc;
 
 /// Runs one command, here or at other nodes.
 #[inline(never)]
@@ -21,15 +22,13 @@ pub(super) fn execute(
     out: &mut Writer,
     request: &Request<'_>,
 ) -> Flow {
-    let tracked = match forward::track(batch, session, request) {
-        Ok(tracked) => tracked,
-        Err(flow) => return flow,
-    };
-    let flow = by_row(cluster, batch, session, out, request);
-    match tracked {
-        Some(tracked) => tracked.behind(flow),
-        None => flow,
+    if !forward::is_tracked(session) {
+        return by_row(cluster, batch, session, out, request);
     }
+    let topology = Arc::clone(&cluster.topology());
+    forward::track(&topology, batch, session, request, |batch, session| {
+        by_row(cluster, batch, session, out, request)
+    })
 }
 
 fn by_row(
@@ -53,7 +52,7 @@ fn by_row(
         Forwarding::Whole(gather) | Forwarding::Tally(gather) => {
             forward::whole(cluster, batch, session, out, request, gather)
         }
-        Forwarding::Library if session.namespace().is_some() => {
+        Forwarding::Library if shares_libraries(session, &cluster.topology(), request) => {
             forward::whole(cluster, batch, session, out, request, Gather::First)
         }
         Forwarding::Listen => forward::listen(batch, session, protocol, request),

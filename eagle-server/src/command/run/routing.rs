@@ -1,9 +1,11 @@
 //! `cluster-routing`: whether a client's commands for other nodes are forwarded, and which of its commands concern all nodes.
 //! The forwarding itself is in `route`.
 
+use crate::command::request::Request;
 use crate::command::request::context::{Context, Flow, Hold};
 use crate::command::request::errors::CommandError;
 use crate::command::request::forwarding::Forwarding;
+use crate::command::request::spec::Flags;
 use crate::command::request::table::Entry;
 use crate::node::Node;
 use crate::pubsub::{EventChannel, Topic, events_meant};
@@ -39,7 +41,7 @@ pub(in crate::command) fn is_on(config: &Config, session: &Session) -> bool {
 }
 
 /// Whether one command of the client may name keys of several slots, if one node has them all. Nodes that forward commands ask
-/// for that by `CLIENT ROUTING REDIRECT`.
+/// for that by `CLIENT ROUTING NODE`.
 pub(in crate::command) fn joins_slots(config: &Config, session: &Session) -> bool {
     session.routing.is_some()
         || config.cluster.cluster_allow_cross_slot_keys
@@ -78,26 +80,39 @@ pub(in crate::command) fn covers_all(
         && sees_one_server(config, session, topology)
 }
 
-/// Whether other nodes serve slots, and this client sees the whole cluster as one server. A client that has shown
-/// itself cluster-aware does not, unless it has sent `CLIENT ROUTING PROXY`.
+/// Whether a command that changes scripts or functions goes to all shards. A namespace may move to any node, and a replica cannot load
+/// functions itself. Other clients may load a library on each node in turn, which only REPLACE allows once all have it.
+pub(in crate::command) fn shares_libraries(
+    session: &Session,
+    topology: &Topology,
+    request: &Request<'_>,
+) -> bool {
+    let replaces = matches!(request.argv, [_, _, word, _] if word.eq_ignore_ascii_case(b"replace"));
+    let is_refused_here = topology.my_primary().is_some() && request.has(Flags::WRITE);
+    request.entry.command.forwarding() == Forwarding::Library
+        && (session.namespace().is_some() || replaces || is_refused_here)
+}
+
+/// Whether other nodes serve slots, and this client [wants one server](wants_one_server).
 pub(in crate::command) fn sees_one_server(
     config: &Config,
     session: &Session,
     topology: &Topology,
 ) -> bool {
-    let is_asked_for = || match session.routing {
-        Some(Routing::Proxy) => true,
-        _ => {
-            config.cluster.cluster_proxy_scope == ProxyScope::Cluster
-                && (!session.knows_cluster.get() || session.namespace().is_some())
-        }
-    };
-    is_on(config, session)
-        && is_asked_for()
+    wants_one_server(config, session)
         && topology
             .serving()
             .iter()
             .any(|node| *node != topology.myself())
+}
+
+/// Whether this client sees the whole cluster as one server. A client that has shown itself cluster-aware does not, unless it has sent
+/// `CLIENT ROUTING PROXY`.
+pub(in crate::command) fn wants_one_server(config: &Config, session: &Session) -> bool {
+    is_on(config, session)
+        && (session.routing == Some(Routing::Proxy)
+            || config.cluster.cluster_proxy_scope == ProxyScope::Cluster
+                && (!session.knows_cluster.get() || session.namespace().is_some()))
 }
 
 /// Records the client's namespace and the scope of its keyspace events, before it subscribes to `names`. Returns the
@@ -118,9 +133,7 @@ pub(in crate::command) fn scope_events(
         subscriptions.set_event_scope(scope);
         return meant;
     }
-    let cluster = node.cluster.as_ref();
-    let of_all_nodes =
-        cluster.is_some_and(|cluster| sees_one_server(config, session, &cluster.topology()));
+    let of_all_nodes = node.cluster.is_some() && wants_one_server(config, session);
     subscriptions.set_event_scope(EventScope {
         of_all_nodes,
         ..scope

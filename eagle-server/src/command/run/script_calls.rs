@@ -110,8 +110,15 @@ impl ScriptHost<'_, '_> {
                 Request::with_key(entry, &words, Some(key))
             }
         };
-        self.pass_gates(&call)
-            .map_err(|refusal| self.refused(Some(entry), refusal))?;
+        if let Err(refusal) = self.pass_gates(&call) {
+            // The gates of this node do not apply to a script that restarts at another one.
+            let leaves = self.may_leave() && matches!(self.route(&call), Err(Refusal::Stop));
+            return Err(if leaves {
+                Refusal::Stop
+            } else {
+                self.refused(Some(entry), refusal)
+            });
+        }
         if entry.has(Flags::WRITE) {
             if self.run.as_ref().is_some_and(|run| !run.begin_write()) {
                 return told([b"-", self.killed()].concat());

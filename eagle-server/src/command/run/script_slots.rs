@@ -41,7 +41,7 @@ impl ScriptHost<'_, '_> {
     }
 
     /// In a cluster: whether the keys are here.
-    fn route(&mut self, call: &Request<'_>) -> Result<(), Refusal> {
+    pub(super) fn route(&mut self, call: &Request<'_>) -> Result<(), Refusal> {
         let Some(cluster) = &self.cx.node.cluster else {
             return Ok(());
         };
@@ -82,7 +82,7 @@ impl ScriptHost<'_, '_> {
 
     /// Whether the script may restart at another node: it declares no keys, and its client is in proxy mode. The script
     /// then behaves the same whichever node receives it.
-    fn may_leave(&self) -> bool {
+    pub(super) fn may_leave(&self) -> bool {
         !self.cx.session.in_exec
             && routing::is_on(&self.cx.config, self.cx.session)
             && !self.request.has_keys()

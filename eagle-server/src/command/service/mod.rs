@@ -6,6 +6,7 @@ pub mod confirmation;
 pub mod ending;
 pub mod evict;
 pub mod failover;
+pub(crate) mod feeds;
 pub mod follow;
 pub mod headroom;
 pub mod health;

@@ -71,6 +71,20 @@ pub fn own_descriptors(config: &Config) -> u64 {
     OF_SERVER + OF_WORKER * worker_count(config) as u64
 }
 
+/// Raises the limit of open files to allow `more` besides `maxclients`. Returns whether the system allows that.
+pub fn allow_more_descriptors(config: &Config, more: u64) -> bool {
+    use rustix::process::{Resource, getrlimit, setrlimit};
+    let wanted = u64::from(config.clients.maxclients) + own_descriptors(config) + more;
+    let mut limit = getrlimit(Resource::Nofile);
+    if limit.current.is_none_or(|allowed| allowed >= wanted) {
+        return true;
+    }
+    // All that the system allows: so threads that do this at once agree, and `maxclients` can still grow.
+    let possible = limit.maximum.unwrap_or(wanted);
+    limit.current = Some(possible);
+    possible >= wanted && setrlimit(Resource::Nofile, limit).is_ok()
+}
+
 /// Raises the limit of open files to allow `maxclients`, or refuses the change.
 fn raise_descriptor_limit(change: &mut Change<'_>) -> Result<(), Reject> {
     use rustix::process::{Resource, getrlimit, setrlimit};

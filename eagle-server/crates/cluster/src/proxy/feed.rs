@@ -89,8 +89,9 @@ impl Feed {
             Err(_) => "the node did not accept a connection in time".to_owned(),
         };
         for name in self.relay.of(&self.address) {
+            let was_live = matches!(name, Subject::Changes(_)) && self.relay.is_settled(&name);
             self.relay.reopen(&name, &self.address, &why);
-            if let Subject::Changes(_) = name {
+            if was_live {
                 // Invalidations may have been missed, so any key may have changed.
                 self.host.changed(None);
             }
@@ -205,7 +206,10 @@ impl Feed {
             Reply::Simple(_) => {
                 return match self.pending.pop_front() {
                     Some((subject @ Subject::Changes(_), begins)) => {
-                        if begins {
+                        // Not if a later request ends the subscription again.
+                        if begins && !self.pending.iter().any(|(later, _)| *later == subject) {
+                            // In this order, the clients that wait for the feed are spared the flush.
+                            self.host.changed(None);
                             self.relay.confirm(&subject, &self.address);
                         }
                         Ok(())

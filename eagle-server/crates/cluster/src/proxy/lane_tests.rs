@@ -70,7 +70,7 @@ impl FakeNode {
                     while let Some(line) = read_request(&mut stream).await {
                         let count = seen.borrow().len();
                         let greeting = match &*line {
-                            "CLIENT ROUTING REDIRECT" => Some("-ERR unknown subcommand\r\n"),
+                            "CLIENT ROUTING NODE" => Some("-ERR unknown subcommand\r\n"),
                             "CLIENT INFO" => Some(info),
                             _ => None,
                         };
@@ -422,7 +422,7 @@ fn what_was_half_written_has_not_run_and_what_was_not_goes_out_again() {
         assert!(told.starts_with("-CLUSTERDOWN forwarding"), "{told}");
         let (stream, _) = listener.accept().await.expect("another connection");
         let mut stream = BufReader::new(stream);
-        for due in ["CLIENT ROUTING REDIRECT", "CLIENT INFO"] {
+        for due in ["CLIENT ROUTING NODE", "CLIENT INFO"] {
             assert_eq!(read_request(&mut stream).await.as_deref(), Some(due));
         }
         stream.write_all(b"+OK\r\n+OK\r\n").await.expect("sent");

@@ -40,7 +40,7 @@
 //!
 //! # Hops
 //!
-//! At most one. On each such connection, an EagleDB node is sent `CLIENT ROUTING REDIRECT`, so it replies with
+//! At most one. On each such connection, an EagleDB node is sent `CLIENT ROUTING NODE`, so it replies with
 //! redirections and never forwards. Redis does not know the command; its error is ignored.
 
 mod connect;
@@ -68,7 +68,9 @@ pub use forwarded_request::{
     encode_transaction, failure, is_outage,
 };
 pub use link::{Link, LinkError, encode_unblock};
-pub use order::{Order, Ticket};
+pub use order::{Order, Ticket, detours};
 pub use pool::{Peer, Pool, ProxyShared};
 pub use redirection::{Redirection, refuses_script};
-pub use relay::{Address, Channel, Held, Host, Owner, Relay, Subject};
+pub use relay::{
+    Address, Channel, Held, Host, Owner, Relay, Subject, are_beginning, try_to_listen,
+};

@@ -19,6 +19,8 @@ pub struct Order {
     parts: AtomicCell<Option<bool>>,
     /// A pending request was redirected or is being repeated.
     disturbed: AtomicCell<bool>,
+    /// How often that has happened.
+    detours: AtomicCell<u64>,
     /// The routes of the topology and the connection settings by which the pending requests were routed.
     routed_by: AtomicCell<(u64, Dialect)>,
     /// The deadline for retrying the next command while only some of its keys have migrated.
@@ -136,6 +138,11 @@ impl Order {
     }
 }
 
+/// How often requests of a client were redirected or repeated, and so perhaps answered by another node than the one that was asked.
+pub fn detours(order: &Order) -> u64 {
+    order.detours.load()
+}
+
 /// The place of a request in its client's order.
 #[derive(Debug)]
 pub struct Ticket {
@@ -147,6 +154,7 @@ impl Ticket {
     /// Makes the client's later commands wait until everything under way is answered.
     pub fn disturb(&self) {
         self.order.disturbed.store(true);
+        self.order.detours.fetch_add(1);
     }
 
     /// Identifies the client for as long as one of its tickets exists.

@@ -20,6 +20,8 @@
 //!   the clients.
 //! - A channel without subscribers is dropped at the next check. A client that is about to subscribe prevents that by
 //!   holding the channel ([`Held`]).
+//! - Events and invalidations are never lost: the relay goes on trying. When invalidations become settled, and when they cease to be,
+//!   some may have been missed, and the host is told that any key may have changed.
 //!
 //! If an owner's reply does not match the requests, the connection is closed. A new one then subscribes to all
 //! channels again.
@@ -34,6 +36,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
+
+/// How long clients wait for a node that neither confirms nor refuses a subscription which they can do without.
+const FIRST_TRY_MAX: Duration = Duration::from_secs(2);
 
 /// A channel's name.
 pub type Channel = Arc<[u8]>;
@@ -131,6 +136,8 @@ pub(super) struct RelayedSubject {
     pub(super) state: SubjectState,
     /// The deadline for settling the channel; after it the channel is lost.
     until: Option<Instant>,
+    /// The end of the first attempt to subscribe; `None` once that has succeeded or failed.
+    first_try_until: Option<Instant>,
     /// The last problem.
     trouble: String,
     waiting: Vec<Settled>,
@@ -154,7 +161,36 @@ pub struct Held {
     _entries: Vec<Arc<()>>,
 }
 
+/// Has the relay subscribe. Returns whether its first attempt for one of the subjects is still under way.
+pub fn are_beginning(relay: &Relay, subjects: Vec<Subject>) -> bool {
+    relay.hold(&subjects).1
+}
+
+/// Has the relay subscribe, and waits only for its first attempt for each subject.
+pub async fn try_to_listen(relay: &Relay, subjects: Vec<Subject>) -> Held {
+    let (held, _) = relay.hold(&subjects);
+    while relay.hold(&subjects).1 {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    held
+}
+
 impl Relay {
+    /// Also returns whether a first attempt is under way.
+    fn hold(&self, subjects: &[Subject]) -> (Held, bool) {
+        let (now, mut entries, mut is_beginning) = (Instant::now(), Vec::new(), false);
+        let mut channels = self.channels.lock();
+        for subject in subjects {
+            let entry = channels.entry(subject.clone()).or_insert_with(|| {
+                self.changed.notify_one();
+                RelayedSubject::new()
+            });
+            entries.push(entry.holders.clone());
+            is_beginning |= entry.first_try_until.is_some_and(|until| now < until);
+        }
+        (Held { _entries: entries }, is_beginning)
+    }
+
     /// Subscribes to channels of other nodes. Completes when all are settled, or with an error when one is lost.
     pub async fn listen(&self, names: Vec<Channel>) -> Result<Held, String> {
         self.listen_to(names.into_iter().map(Subject::Shard).collect())
@@ -215,7 +251,7 @@ impl Relay {
     /// Updates all channels from the topology and the subscribers; returns those that are lost.
     pub(super) fn look_at_all(&self, host: &dyn Host) -> Vec<Channel> {
         let now = Instant::now();
-        let mut lost = Vec::new();
+        let (mut lost, mut has_feed_ended) = (Vec::new(), false);
         let events = host.events().unwrap_or_default();
         let mut channels = self.channels.lock();
         for subject in &events {
@@ -229,6 +265,10 @@ impl Relay {
                 Subject::Events(..) | Subject::Changes(_) => events.contains(subject),
             };
             if Arc::strong_count(&entry.holders) == 1 && !is_wanted {
+                has_feed_ended |= matches!(
+                    (subject, &entry.state),
+                    (Subject::Changes(_), SubjectState::Settled(_))
+                );
                 return false;
             }
             let owner = match subject {
@@ -264,12 +304,17 @@ impl Relay {
             for waiting in entry.waiting.drain(..) {
                 let _ = waiting.send(Err(entry.trouble.clone()));
             }
-            // Only shard channels are reported as lost. Events are subscribed to again as long as their node has keys.
-            if let Subject::Shard(name) = subject {
-                lost.push(name.clone());
-            }
+            let Subject::Shard(name) = subject else {
+                entry.until = None;
+                return true;
+            };
+            lost.push(name.clone());
             false
         });
+        drop(channels);
+        if has_feed_ended {
+            host.changed(None);
+        }
         lost
     }
 
@@ -312,7 +357,7 @@ impl Relay {
         if let Some(entry) = self.channels.lock().get_mut(subject)
             && matches!(&entry.state, SubjectState::Asked(at) | SubjectState::Settled(at) if at == address)
         {
-            entry.state = SubjectState::Open;
+            (entry.state, entry.first_try_until) = (SubjectState::Open, None);
             trouble.clone_into(&mut entry.trouble);
         }
     }
@@ -323,6 +368,7 @@ impl RelayedSubject {
         RelayedSubject {
             state: SubjectState::Open,
             until: None,
+            first_try_until: Some(Instant::now() + FIRST_TRY_MAX),
             trouble: "no answer in time".to_owned(),
             waiting: Vec::new(),
             holders: Arc::default(),
@@ -330,7 +376,7 @@ impl RelayedSubject {
     }
 
     fn settle(&mut self) {
-        self.until = None;
+        (self.until, self.first_try_until) = (None, None);
         for waiting in self.waiting.drain(..) {
             let _ = waiting.send(Ok(()));
         }

@@ -85,9 +85,7 @@ async fn owner(asked: Rc<RefCell<Vec<String>>>, moves: bool) -> Owner {
                     }
                     let answer = match &words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
                         ["HELLO", "3"] => "%0\r\n".to_owned(),
-                        ["CLIENT", "ROUTING", "REDIRECT"] | ["CLIENT", "INFO"] => {
-                            "+OK\r\n".to_owned()
-                        }
+                        ["CLIENT", "ROUTING", "NODE"] | ["CLIENT", "INFO"] => "+OK\r\n".to_owned(),
                         ["PING"] => "+PONG\r\n".to_owned(),
                         ["SSUBSCRIBE", name] => format!(
                             "*3\r\n$10\r\nssubscribe\r\n$1\r\n{name}\r\n:1\r\n*3\r\n$8\r\nsmessage\r\n$1\r\n{name}\r\n$2\r\nhi\r\n{}",
@@ -232,7 +230,10 @@ fn events_of_other_nodes_are_heard_while_they_are_wanted() {
         let message = vec![key(b"invalidate"), keys];
         feed.hear(Reply::Push(message)).expect("it was asked");
     }
-    assert_eq!(host.heard.borrow()[1..], ["changed=a b", "changed=all"]);
+    assert_eq!(
+        host.heard.borrow()[1..],
+        ["changed=all", "changed=a b", "changed=all"]
+    );
     host.heard.borrow_mut().truncate(1);
     *host.events.borrow_mut() = None;
     relay.look_at_all(&*host);
@@ -242,7 +243,11 @@ fn events_of_other_nodes_are_heard_while_they_are_wanted() {
     feed.hear(Reply::Simple(b"OK".to_vec()))
         .expect("it was asked");
     assert!(feed.pending.is_empty() && relay.channels.lock().is_empty());
-    assert_eq!(host.heard.borrow().len(), 1, "nobody wanted the second one");
+    assert_eq!(
+        host.heard.borrow()[1..],
+        ["changed=all"],
+        "the end flushes, and nobody wanted the second event"
+    );
 }
 
 /// Dropping an old hold must not release a newer one of the same channel.

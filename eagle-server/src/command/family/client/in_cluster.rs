@@ -5,9 +5,12 @@ use super::own;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError};
+use crate::command::request::permission::check_user;
 use crate::command::request::spec::{Command, Flags};
+use crate::command::request::table::{Lookup, table};
 use crate::command::run::routing;
 use crate::session::Routing;
+use eagle_base::process::reconfigure::allow_more_descriptors;
 use eagle_cluster::Namespace;
 
 /// With these nodes begin a connection, also if it is to end a slow script.
@@ -18,8 +21,8 @@ const BETWEEN_NODES: &[Flags] = &[
     Flags::ALLOW_BUSY,
 ];
 
-/// CLIENT ROUTING <REDIRECT | PROXY | DEFAULT> -- EagleDB's own: what this connection wants done with
-/// keys that another node serves; DEFAULT goes by `cluster-routing`.
+/// CLIENT ROUTING <REDIRECT | PROXY | DEFAULT | NODE> -- EagleDB's own: what this connection wants done with
+/// keys that another node serves; DEFAULT goes by `cluster-routing`. NODE is REDIRECT for a node that forwards commands.
 pub(super) const ROUTING: Command = {
     let mut row = own(
         "routing",
@@ -28,12 +31,15 @@ pub(super) const ROUTING: Command = {
         "7.0.0",
         "Choose whether commands for other nodes are redirected or forwarded",
     );
-    row.docs = row.docs.syntax("<REDIRECT | PROXY | DEFAULT>");
+    row.docs = row.docs.syntax("<REDIRECT | PROXY | DEFAULT | NODE>");
     row.flags(BETWEEN_NODES)
 };
 
 fn routing(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     cx.session.routing = if args.accept("REDIRECT") {
+        Some(Routing::Redirect)
+    } else if args.accept("NODE") {
+        welcome_node(cx);
         Some(Routing::Redirect)
     } else if args.accept("PROXY") {
         if cx.is_clustered() && !routing::may_choose(&cx.config, cx.session) {
@@ -48,6 +54,23 @@ fn routing(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return Err(errors::SYNTAX);
     };
     cx.reply_ok()
+}
+
+/// Marks the connection as another node's. It then leaves its place among `maxclients`, if the process can have more open files. Its
+/// user must be allowed CLIENT KILL, with which it could make room anyway.
+fn welcome_node(cx: &Context<'_>) {
+    const UNCOUNTED_MAX: usize = 1 << 16;
+    const KILL: &[&[u8]] = &[b"client", b"kill", b"id", b"0"];
+    let client = &cx.session.info;
+    client.set_node();
+    let may_kill = matches!(table().lookup(KILL), Lookup::Found(entry) if check_user(&cx.session.user, entry, KILL).is_ok());
+    if cx.is_clustered() && may_kill {
+        let uncounted = cx.node.clients.uncounted() + 1;
+        // This node opens about as many connections as it accepts.
+        if uncounted <= UNCOUNTED_MAX && allow_more_descriptors(&cx.config, 2 * uncounted as u64) {
+            client.stop_counting();
+        }
+    }
 }
 
 /// CLIENT LOSSLESS <ON | OFF | DEFAULT> -- EagleDB's own: whether the replies of this connection wait for the synchronous

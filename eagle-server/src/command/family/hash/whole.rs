@@ -140,10 +140,12 @@ fn hscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if let Some(hash) = cx.noted(cx.view.hash(cx.db(), key))? {
         let options = ScanOptions::parse(args, Scanned::Hash, cx.config.manners())?;
         names_only = options.names_only;
-        next = hash.scan(cursor, options.count, &mut |field, value| {
-            if options.matches(field) {
-                pairs.push((field, value));
-            }
+        next = cx.scan_table(cursor, |position| {
+            hash.scan(position, options.count, &mut |field, value| {
+                if options.matches(field) {
+                    pairs.push((field, value));
+                }
+            })
         });
     }
     cx.out.array(2);

@@ -5,6 +5,7 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, subcommand_syntax};
 use crate::command::request::forwarding::{Forwarding, Gather};
 use crate::command::request::spec::{ChannelWords, Command, Docs, Flags, Handler, help_row};
+use crate::command::run::routing::wants_one_server;
 use crate::session::hung_up;
 
 /// PUBSUB -- container.
@@ -55,6 +56,7 @@ const SHARDCHANNELS: Command = row(
     .complexity("O(N) for N channels with subscribers")
     .syntax("[pattern]"),
 )
+.forwarded(Forwarding::Tally(Gather::Names))
 .channels(ChannelWords::PATTERNS.open());
 
 fn shardchannels(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
@@ -82,7 +84,8 @@ fn active(cx: &mut Context<'_>, args: Args<'_>, sharded: bool) -> Outcome {
     forget_gone(cx);
     let own = all_own(cx);
     let pattern = args.rest().first().copied().or(own.as_deref());
-    let names = cx.node.broker.active(sharded, pattern);
+    let (mut names, count) = (cx.node.broker.active(sharded, pattern), shard_counter(cx));
+    names.retain(|name| !sharded || count(name) > 0);
     cx.out.array(names.len());
     for name in names {
         cx.out.bulk(cx.said(&name));
@@ -122,11 +125,22 @@ const SHARDNUMSUB: Command = row(
     .complexity("O(N) for N named channels")
     .syntax("[shardchannel [shardchannel ...]]"),
 )
+.forwarded(Forwarding::Tally(Gather::Counts))
 .channels(ChannelWords::ALL.open());
 
 fn shardnumsub(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
+    let count = shard_counter(cx);
+    reply_counts(cx, args, count)
+}
+
+/// Counts the subscribers of a shard channel. In a sum over all nodes, another node's subscription does not count: its clients do.
+fn shard_counter<'n>(cx: &Context<'n>) -> impl Fn(&[u8]) -> usize + use<'n> {
     let broker = &cx.node.broker;
-    reply_counts(cx, args, |name| broker.shard_listeners(name))
+    let is_summed = cx.session.info.is_node() || wants_one_server(&cx.config, cx.session);
+    move |name| match is_summed {
+        true => broker.shard_listeners_but_nodes(name),
+        false => broker.shard_listeners(name),
+    }
 }
 
 fn reply_counts(cx: &mut Context<'_>, args: Args<'_>, count: impl Fn(&[u8]) -> usize) -> Outcome {

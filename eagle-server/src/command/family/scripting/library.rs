@@ -8,7 +8,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::forwarding::Forwarding;
-use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope, help_row};
+use crate::command::request::spec::{Categories, Command, Docs, Flags, Scope, Traits, help_row};
 use crate::command::run::script::BUSY_SCRIPT;
 use crate::command::service::saving;
 use crate::command::service::sharing::{is_shared_library, record_libraries};
@@ -176,7 +176,8 @@ const LIST: Command = Command::new(
 )
 .flags(&[Flags::NOSCRIPT])
 .family(Categories::SCRIPTING)
-.tips(&["nondeterministic_output_order"]);
+.tips(&["nondeterministic_output_order"])
+.is(Traits::OF_SERVER);
 
 fn list(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (mut with_code, mut pattern) = (false, None);
@@ -251,7 +252,8 @@ const STATS: Command = Command::new(
     "nondeterministic_output",
     "request_policy:all_shards",
     "response_policy:special",
-]);
+])
+.is(Traits::OF_SERVER);
 
 fn stats(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let slow = cx.node.scripts.running.first();
@@ -318,7 +320,8 @@ const DUMP: Command = Command::new(
     .complexity("O(N) for N bytes of code in all libraries"),
 )
 .flags(&[Flags::NOSCRIPT])
-.family(Categories::SCRIPTING);
+.family(Categories::SCRIPTING)
+.is(Traits::OF_SERVER);
 
 fn dump(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let compression = if cx.config.persistence.rdbcompression {

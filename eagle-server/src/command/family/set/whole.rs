@@ -82,10 +82,12 @@ fn sscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         // As in Redis, SSCAN returns a listpack set in one reply.
         let is_whole = cursor == 0 && is_listpack_set(cx, &set);
         let count = if is_whole { usize::MAX } else { options.count };
-        next = set.scan(cursor, count, &mut |member| {
-            if options.matches(member.as_bytes(&mut buffer)) {
-                members.push(member);
-            }
+        next = cx.scan_table(cursor, |position| {
+            set.scan(position, count, &mut |member| {
+                if options.matches(member.as_bytes(&mut buffer)) {
+                    members.push(member);
+                }
+            })
         });
     }
     cx.out.array(2);

@@ -196,10 +196,12 @@ fn zscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if let Some(zset) = cx.noted(cx.view.zset(cx.db(), key))? {
         let options = ScanOptions::parse(args, Scanned::SortedSet, cx.config.manners())?;
         names_only = options.names_only;
-        next = zset.scan(cursor, options.count, &mut |member, score| {
-            if options.matches(member) {
-                members.push((member, score));
-            }
+        next = cx.scan_table(cursor, |position| {
+            zset.scan(position, options.count, &mut |member, score| {
+                if options.matches(member) {
+                    members.push((member, score));
+                }
+            })
         });
     }
     cx.out.array(2);

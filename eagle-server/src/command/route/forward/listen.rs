@@ -5,7 +5,6 @@
 //! delivered like local ones. A client that subscribed in proxy mode keeps its subscription if the slot moves, from
 //! this node or between others; the relay follows the slot.
 
-use super::track::{changes_elsewhere, has_caches};
 use crate::command::notify::caches::tell_of_elsewhere;
 use crate::command::notify::deliver::{deliver_event, deliver_published};
 use crate::command::request::Request;
@@ -14,13 +13,14 @@ use crate::command::request::errors::CommandError;
 use crate::command::request::permission::may_access_channel;
 use crate::command::run::batch::Batch;
 use crate::command::run::routing::{WAIT, listen_elsewhere, scope_events};
+use crate::command::service::feeds;
 use crate::node::{Node, Thread};
 use crate::pubsub::{Confirmation, EventChannel, KeyEvent, Topic};
 use crate::session::{ClientInfo, ReplyMode, Session};
 use eagle_acl::Identity;
-use eagle_cluster::proxy::{Address, Channel, Host, Login, Owner, Subject};
+use eagle_cluster::proxy::{Address, Channel, Host, Login, Owner, Subject, try_to_listen};
 use eagle_cluster::route::{DOWN, UNBOUND};
-use eagle_cluster::{NodeFlags, NodeIndex, Topology};
+use eagle_cluster::{NodeIndex, Topology};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::key_slot;
 use std::rc::Rc;
@@ -62,6 +62,7 @@ pub(in crate::command) fn listen(
     let abroad: Vec<Channel> = names.iter().filter(elsewhere).cloned().collect();
     drop(topology);
     let subjects = abroad.into_iter().map(Subject::Shard).collect();
+    scope_events(node, &batch.config, session, Topic::ShardChannel, &[]);
     let listener = Listener::of(batch, session, protocol, Topic::ShardChannel, names);
     Some(Ok(listener.begin(subjects)))
 }
@@ -96,43 +97,22 @@ pub(in crate::command) fn subscribe_to_events(
     Some(listener.begin(subjects))
 }
 
-/// These keyspace events of all other nodes that have keys.
+/// These keyspace events of all other shards. A replica raises the events of its primary itself.
 fn events_elsewhere(node: &Node, kinds: &[EventChannel]) -> Vec<Subject> {
+    let Some(cluster) = node.cluster.as_ref().filter(|_| !kinds.is_empty()) else {
+        return Vec::new();
+    };
+    let topology = cluster.topology();
+    let is_other = |at: &NodeIndex| *at != topology.myself() && Some(*at) != topology.my_primary();
     let of = |address: Address| {
         let subject = move |kind: &EventChannel| Subject::Events(address.clone(), kind.pattern());
         kinds.iter().map(subject)
     };
-    others_with_keys(node).into_iter().flat_map(of).collect()
-}
-
-/// All reachable nodes that own slots, except this node and its primary.
-pub(super) fn others_with_keys(node: &Node) -> Vec<Address> {
-    let Some(cluster) = &node.cluster else {
-        return Vec::new();
-    };
-    let topology = cluster.topology();
-    let mut others = Vec::new();
-    for index in topology.serving() {
-        // A replica raises the events of its primary itself.
-        let is_own = index == topology.myself() || Some(index) == topology.my_primary();
-        let Owner::At(host, port) = address(&topology, index) else {
-            continue;
-        };
-        if !is_own {
-            others.push((host, port));
-        }
-    }
-    others
-}
-
-/// Where to reach a node.
-fn address(topology: &Topology, index: NodeIndex) -> Owner {
-    let node = topology.node(index);
-    let (ip, port) = (node.ip.as_str(), node.port);
-    if ip.is_empty() || port == 0 || node.flags.contains(NodeFlags::FAIL) {
-        return Owner::Nobody;
-    }
-    Owner::At(ip.to_owned(), port)
+    feeds::primaries(&topology)
+        .filter(is_other)
+        .filter_map(|index| feeds::address(&topology, index))
+        .flat_map(of)
+        .collect()
 }
 
 /// A client that is subscribed once the relay has subscribed at the other nodes for it.
@@ -173,7 +153,12 @@ impl Listener {
     /// The reply: a confirmation for each name.
     async fn subscribe(self, subjects: Vec<Subject>) -> Vec<u8> {
         let (node, info, topic) = (&*self.thread.node, &self.info, self.topic);
-        let held = match node.relay.listen_to(subjects).await {
+        let held = match topic {
+            Topic::ShardChannel => node.relay.listen_to(subjects).await,
+            // A node that is down must not cost the client the events of the others.
+            _ => Ok(try_to_listen(&node.relay, subjects).await),
+        };
+        let held = match held {
             Ok(held) => held,
             Err(why) => {
                 node.errors.record("CLUSTERDOWN");
@@ -230,8 +215,10 @@ impl Host for RelayHost {
             if topology.is_my_shards(slot) {
                 return Owner::Here;
             }
-            let owner = topology.owner(slot);
-            owner.map_or(Owner::Nobody, |index| address(topology, index))
+            let owner = topology
+                .owner(slot)
+                .and_then(|index| feeds::address(topology, index));
+            owner.map_or(Owner::Nobody, |(host, port)| Owner::At(host, port))
         };
         self.topology(find).unwrap_or(Owner::Nobody)
     }
@@ -252,11 +239,11 @@ impl Host for RelayHost {
 
     fn events(&self) -> Option<Vec<Subject>> {
         let node = &self.0.node;
-        let (kinds, caches) = (node.event_listeners.wanted(), has_caches(node));
+        let (kinds, caches) = (node.event_listeners.wanted(), feeds::has_caches(node));
         (caches || !kinds.is_empty()).then(|| {
             let mut subjects = events_elsewhere(node, &kinds);
             if caches {
-                subjects.extend(changes_elsewhere(node));
+                subjects.extend(feeds::changes(node));
             }
             subjects
         })

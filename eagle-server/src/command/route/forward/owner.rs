@@ -12,12 +12,13 @@ use crate::command::request::spec::{Flags, Traits};
 use crate::command::run::batch::Batch;
 use crate::command::run::redirect;
 use crate::command::run::routing::{WAIT, dialect, is_on};
-use crate::node::Node;
+use crate::node::{Node, Thread};
 use crate::session::Session;
 use eagle_cluster::proxy::{Dialect, ForwardedRequest, NamedScript, as_script, encode};
 use eagle_cluster::route::{Route, TRY_AGAIN};
 use eagle_cluster::{Cluster, Namespace, Topology};
 use eagle_core::resp::Protocol;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The delay before a command whose keys are half migrated is tried again.
@@ -167,6 +168,7 @@ pub(in crate::command) fn forward(
     if session.order.must_wait(topology.routes(), dialect) {
         return Ok(WAIT);
     }
+    keep_script(batch.thread, request);
     let script = named_script(&batch.thread.node, request);
     let is_read = entry.has(Flags::READONLY);
     let shape = |sent: ForwardedRequest| {
@@ -188,6 +190,15 @@ pub(in crate::command) fn forward(
         true => alone(flow),
         false => flow,
     })
+}
+
+/// Caches the script of an EVAL that runs elsewhere, so that EVALSHA finds it whichever node has its keys.
+pub(super) fn keep_script(thread: &Thread, request: &Request<'_>) {
+    // A slow script may be using this thread's engine.
+    if request.is(Traits::SCRIPT_BY_BODY) && !thread.stuck.load(Ordering::Acquire) {
+        // The node that runs the script reports its errors.
+        let _ = thread.engines.script(&thread.node.scripts, request.argv[1]);
+    }
 }
 
 /// The script that a command names by its sha1, if this node knows it.

@@ -1,134 +1,142 @@
 //! CLIENT TRACKING of keys that other nodes have.
 //!
-//! A caching client is told when its keys change, which only the owner of a key knows. So this node listens to all
-//! changes at the other nodes, through its [relay](eagle_cluster::proxy::Relay), and sends invalidations as for its
-//! own keys.
+//! Only the node that has a key knows when it changes. So this node has [`feeds`] of all changes at the others, and sends invalidations as
+//! for its own keys. Three rules keep caches fresh:
 //!
-//! A reply may arrive after the invalidation for a later change, and the client would cache a stale value. So the keys
-//! are tracked before the request is sent. A key that is no longer tracked when the reply arrives has changed
-//! meanwhile: its invalidation is sent again, after the reply.
+//! 1. A feed that begins or ends flushes the caches that may have keys of other nodes.
+//! 2. Keys are tracked before the request is sent. A key that is no longer tracked when the reply arrives has changed meanwhile, and its
+//!    invalidation is sent again, after the reply.
+//! 3. An invalidation also follows a reply that may come from a node without a feed. So no read fails for lack of a feed.
 
-use super::listen::others_with_keys;
-use crate::command::request::Request;
 use crate::command::request::blocking::Blocked;
 use crate::command::request::context::Flow;
 use crate::command::request::spec::Flags;
+use crate::command::request::{Request, RoutedWord};
 use crate::command::run::batch::Batch;
 use crate::command::run::routing::WAIT;
+use crate::command::service::feeds;
 use crate::node::Node;
 use crate::session::{CachingFlags, ClientInfo, Session};
-use crate::tracking::Delivery;
+use crate::tracking::{Delivery, tell_to_flush};
 use bytes::Bytes;
-use eagle_cluster::proxy::Subject;
+use eagle_cluster::Topology;
+use eagle_cluster::proxy::{Order, detours, is_outage};
 use std::cell::RefCell;
 use std::sync::Arc;
-use std::time::Duration;
 
-const UNHEARD: &[u8] =
-    b"-CLUSTERDOWN forwarding failed: this node cannot hear which keys change at all others\r\n";
-
-/// The keys of other nodes that a request reads, and that its client may cache.
-pub(in crate::command) struct TrackedKeys {
+/// The keys that a forwarded request reads, and that its client may cache.
+struct TrackedKeys {
     node: Arc<Node>,
     client: Arc<ClientInfo>,
-    keys: Vec<Box<[u8]>>,
+    order: Arc<Order>,
+    /// `None` if only the node that runs the request knows them.
+    keys: Option<Vec<Box<[u8]>>>,
+    /// The topology's version and the client's detours before the request, if the keys' nodes had feeds then. While both stay the same,
+    /// no other node can have answered.
+    heard_at: Option<(u64, u64)>,
 }
 
-/// Whether any client keeps copies of keys of other nodes.
-pub(super) fn has_caches(node: &Node) -> bool {
-    let caches = |client: &ClientInfo| client.caching.flags().has(CachingFlags::ON);
-    node.caching_clients.keep(caches)
+/// Whether the client may cache what its present request reads.
+#[inline]
+pub(in crate::command) fn is_tracked(session: &Session) -> bool {
+    session.info.caching.wants_keys(session.caching_said)
+        && !session.is_part
+        && !session.order.is_split()
 }
 
-/// The relay subscriptions that such clients need.
-pub(super) fn changes_elsewhere(node: &Node) -> impl Iterator<Item = Subject> + use<> {
-    others_with_keys(node).into_iter().map(Subject::Changes)
-}
-
-/// Tracks the keys of other nodes that a command is about to read, for a caching client. `Err` has the flow to return
-/// instead of running the command.
+/// Lets `run` run such a request, and tracks the keys that it reads at other nodes.
 pub(in crate::command) fn track(
-    batch: &Batch<'_>,
-    session: &Session,
+    topology: &Topology,
+    batch: &mut Batch<'_>,
+    session: &mut Session,
     request: &Request<'_>,
-) -> Result<Option<TrackedKeys>, Flow> {
-    let flags = session.info.caching.flags();
-    if !flags.has(CachingFlags::ON) || session.is_part || session.order.is_split() {
-        return Ok(None);
-    }
-    let is_wanted = if flags.has(CachingFlags::OPTIN) {
-        session.caching_said
-    } else {
-        !(flags.has(CachingFlags::OPTOUT) && session.caching_said)
-    };
+    run: impl FnOnce(&mut Batch<'_>, &mut Session) -> Flow,
+) -> Flow {
     let node = &batch.thread.node;
-    let Some(cluster) = node.cluster.as_ref().filter(|_| is_wanted) else {
-        return Ok(None);
-    };
-    let topology = batch.thread.topology(cluster);
     let reads =
         |command: &&Request<'_>| command.entry.has(Flags::READONLY) || command.entry.runs_script();
-    let keys = request
-        .commands()
-        .iter()
-        .filter(reads)
-        .flat_map(Request::keys);
-    let elsewhere = keys.filter(|key| !topology.is_settled(key.slot));
-    let all: Vec<Box<[u8]>> = elsewhere.map(|key| key.name.into()).collect();
-    if all.is_empty() {
-        return Ok(None);
+    let keys = || {
+        request
+            .commands()
+            .iter()
+            .filter(reads)
+            .flat_map(Request::keys)
+    };
+    let is_here = |key: &RoutedWord<'_>| topology.is_settled(key.slot);
+    let mut is_heard = true;
+    for key in keys().filter(|key| !is_here(key)) {
+        if !feeds::join(node, &session.info, true) {
+            return WAIT;
+        }
+        node.tracking.remember(&session.info, key.name);
+        let ends = [topology.owner(key.slot), topology.migrating_to(key.slot)];
+        is_heard &= ends
+            .into_iter()
+            .flatten()
+            .all(|end| feeds::hears(node, topology, end));
     }
-    node.caching_clients.add(&session.info);
-    if !changes_elsewhere(node).all(|subject| node.relay.is_settled(&subject)) {
-        node.relay.look();
-        let time_max = Duration::from_millis(batch.config.cluster.cluster_proxy_timeout);
-        return Err(match session.order.may_retry(time_max) {
-            true => WAIT,
-            false => Flow::Later(Box::pin(async { UNHEARD.to_vec() })),
-        });
+    let heard_at = is_heard.then(|| (topology.version(), detours(&session.order)));
+    let flow = run(batch, session);
+    if matches!(flow, Flow::Done | Flow::Paused(_)) {
+        return flow;
     }
-    session.order.stop_retrying();
-    for key in &all {
-        node.tracking.remember(&session.info, key);
-    }
-    Ok(Some(TrackedKeys {
+    let is_broadcast = session.info.caching.flags().has(CachingFlags::BCAST);
+    let hides_keys = |command: &Request<'_>| command.entry.runs_script() && !command.has_keys();
+    let are_known = is_broadcast
+        || batch.config.manners().scripts_track_declared_keys
+        || !request.commands().iter().any(hides_keys);
+    let has_moved = version(node) != Some(topology.version());
+    let elsewhere = keys().filter(|key| has_moved || !is_here(key));
+    let tracked = TrackedKeys {
         node: node.clone(),
         client: session.info.clone(),
-        keys: all,
-    }))
+        order: session.order.clone(),
+        keys: are_known.then(|| elsewhere.map(|key| key.name.into()).collect()),
+        heard_at,
+    };
+    match tracked.keys.as_ref().is_some_and(Vec::is_empty) {
+        true => flow,
+        false => tracked.behind(flow),
+    }
+}
+
+fn version(node: &Node) -> Option<u64> {
+    Some(node.cluster.as_ref()?.topology().version())
 }
 
 impl TrackedKeys {
     /// Wraps the flow of the command, so that invalidations for changed keys follow its reply.
-    pub(in crate::command) fn behind(self, flow: Flow) -> Flow {
+    fn behind(self, flow: Flow) -> Flow {
         match flow {
             Flow::Forwarded(reply) => Flow::Forwarded(Box::pin(async move {
                 let reply = reply.await;
-                match self.changed_since() {
+                match self.invalidation(&reply) {
                     told if told.is_empty() => reply,
                     told => Bytes::from([&reply, &told[..]].concat()),
                 }
             })),
             Flow::Later(reply) => Flow::Later(Box::pin(async move {
                 let mut reply = reply.await;
-                reply.extend(self.changed_since());
+                reply.extend(self.invalidation(&reply));
                 reply
             })),
             Flow::Blocked(blocked) => Flow::Blocked(Box::new(Blocked::elsewhere(async move {
                 let mut answer = blocked.answer().await;
-                answer.reply.extend(self.changed_since());
+                answer.reply.extend(self.invalidation(&answer.reply));
                 answer
             }))),
             other => other,
         }
     }
 
-    /// The invalidation for those keys that have changed since they were tracked; empty if none has.
-    fn changed_since(&self) -> Vec<u8> {
-        let is_stale = |key: &&[u8]| !self.node.tracking.is_remembered(&self.client, key);
-        let names = self.keys.iter().map(|key| &**key);
+    /// The invalidation that must follow the reply; empty if the client may keep all of it.
+    fn invalidation(&self, reply: &[u8]) -> Vec<u8> {
+        let tracking = &self.node.tracking;
+        let is_heard = self.heard_at == version(&self.node).zip(Some(detours(&self.order)));
+        let is_stale = |key: &&[u8]| !is_heard || !tracking.is_remembered(&self.client, key);
+        let names = self.keys.iter().flatten().map(|key| &**key);
         let stale: Vec<&[u8]> = names.filter(is_stale).collect();
-        if stale.is_empty() {
+        if self.keys.is_some() && stale.is_empty() || is_outage(reply) {
             return Vec::new();
         }
         let told = RefCell::default();
@@ -142,8 +150,10 @@ impl TrackedKeys {
                 }
             },
         };
-        let tracking = &self.node.tracking;
-        tracking.tell_again(&self.client, &stale, &delivery);
+        match self.keys {
+            Some(_) => tracking.tell_again(&self.client, &stale, &delivery),
+            None => tell_to_flush(&self.client, &delivery),
+        }
         told.into_inner()
     }
 }

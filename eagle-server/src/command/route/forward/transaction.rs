@@ -12,7 +12,7 @@
 //! transaction will run. A watched key whose slot moves counts as changed, and EXEC replies null.
 
 use super::lane::{ForwardTarget, Lane, NO_ADDRESS};
-use super::owner::dialect_of_script;
+use super::owner::{dialect_of_script, keep_script};
 use super::watch::{Watched, watched_apart};
 use crate::command::request::Request;
 use crate::command::request::context::Flow;
@@ -229,6 +229,9 @@ fn send(
     target: Option<ForwardTarget>,
 ) -> ExecOutcome {
     let node = &batch.thread.node;
+    queue
+        .iter()
+        .for_each(|queued| keep_script(batch.thread, queued));
     let encoded = |queued| command(node, session.namespace(), queued);
     let commands: Vec<Bytes> = queue.iter().map(encoded).collect();
     let bytes = encode_transaction(&commands);
@@ -267,6 +270,9 @@ fn send(
         return ExecOutcome::Wait;
     }
     batch.thread.stats.forwards.add(1);
+    if let Some(target) = target.as_ref().filter(|_| !is_read) {
+        session.order.note_write_at(target.peer());
+    }
     let asking = target.is_some_and(|target| target.asking);
     let sent = Watched::new(batch, watched, dialect);
     session.discard(&node.watch, node.keyspace.watchers());

@@ -4,19 +4,13 @@
 //! A client that is not cluster-aware sees one server. So all nodes that serve slots are asked, and their replies are
 //! merged; if a node fails, the reply is its error, never a partial result. A cluster-aware client asks node by node,
 //! and gets only this node's result: see [`sees_one_server`].
-//!
-//! SCAN goes through one shard after another, in the order of their names. All nodes know these soon after they have met, and
-//! neither a failover nor slots that move change them, so a cursor is good at every node:
-//!
-//! ```text
-//!   | shard: 23 bits | cursor at the node that serves it: 41 bits |        0 begins, and 0 is the end
-//! ```
 
 use super::exact::{self, Question};
 use super::flows::alone;
-use super::gather::{NONSENSE, counts, draw, join, keyspace, line, names, sum, unless_failed};
+use super::gather::{NONSENSE, counts, draw, join, keyspace, names, sum, unless_failed};
 use super::lane::{Lane, NO_ADDRESS, peer_of};
 use super::merge::merge_all;
+use super::scan::Step;
 use crate::command::family::series::by_label::merger;
 use crate::command::request::Request;
 use crate::command::request::budget;
@@ -30,7 +24,7 @@ use crate::command::request::spec::Flags;
 use crate::command::request::table::{Lookup, table};
 use crate::command::route::execute::run_or_send;
 use crate::command::run::batch::{Batch, refuse};
-use crate::command::run::routing::{WAIT, dialect, sees_one_server};
+use crate::command::run::routing::{WAIT, dialect, sees_one_server, wants_one_server};
 use crate::session::Session;
 use bytes::Bytes;
 use eagle_cluster::proxy::encode;
@@ -39,9 +33,6 @@ use eagle_core::resp::Writer;
 use std::future::{Future, ready};
 use std::pin::Pin;
 use std::sync::Arc;
-
-/// Bits of the cursor at one node.
-const AT_BITS: u32 = 41;
 
 const NO_SIZE: CommandError =
     CommandError::new("ERR cluster-routing proxy: RANDOMKEY needs DBSIZE, which has been renamed");
@@ -67,7 +58,14 @@ pub(in crate::command) fn whole(
         Gather::Names | Gather::Counts | Gather::Patterns | Gather::First => true,
         _ => session.namespace().is_none(),
     };
-    if !is_asked || !sees_one_server(&batch.config, session, &topology) {
+    let has_others = match gather {
+        // Nodes without slots have subscribers too.
+        Gather::Names | Gather::Counts | Gather::Patterns => {
+            wants_one_server(&batch.config, session)
+        }
+        _ => sees_one_server(&batch.config, session, &topology),
+    };
+    if !is_asked || !has_others {
         return None;
     }
     let mut asker = Asker {
@@ -155,6 +153,12 @@ impl Asker<'_, '_> {
         let protocol = self.out.protocol();
         let nodes = match gather {
             Gather::Names | Gather::Counts | Gather::Patterns => with_clients(self.topology),
+            // Replication does not carry scripts, and this node loads them wherever it sends EVALSHA.
+            Gather::First if !request.has(Flags::WRITE) || self.topology.my_primary().is_none() => {
+                let mut nodes = self.topology.serving();
+                nodes.push(self.topology.myself());
+                nodes
+            }
             _ => self.topology.serving(),
         };
         let merge: Merger = match gather {
@@ -309,94 +313,5 @@ impl Asker<'_, '_> {
         self.out
             .raw(&super::split::ready(merged).unwrap_or(NONSENSE));
         Ok(Flow::Done)
-    }
-}
-
-/// A step of SCAN.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Step {
-    node: NodeIndex,
-    /// The cursor at that node.
-    at: u64,
-    /// The shard bits of the cursor, for this shard and for the next one (0 after the last).
-    this: u64,
-    next: u64,
-}
-
-impl Step {
-    /// Decodes a cursor. If its shard has no slots any more, the step starts the next shard; `None` if there is none.
-    fn at(shards: &[(u64, NodeIndex)], cursor: u64) -> Option<Step> {
-        let wanted = cursor >> AT_BITS;
-        let place = shards.partition_point(|(number, _)| *number < wanted);
-        let &(number, node) = shards.get(place)?;
-        let at = match number == wanted {
-            true => cursor & ((1 << AT_BITS) - 1),
-            false => 0,
-        };
-        let next = shards.get(place + 1);
-        Some(Step {
-            node,
-            at,
-            this: number << AT_BITS,
-            next: next.map_or(0, |(number, _)| number << AT_BITS),
-        })
-    }
-
-    /// Rewrites the node's reply with a cursor that is valid at every node.
-    fn finish(self, reply: &Bytes) -> Bytes {
-        let split = || {
-            let (_, cursor) = line(reply.strip_prefix(b"*2\r\n$")?)?;
-            let end = memchr::memchr(b'\r', cursor)?;
-            Some((parse_cursor(&cursor[..end]).ok()?, cursor.get(end + 2..)?))
-        };
-        let Some((cursor, keys)) = split() else {
-            return NONSENSE;
-        };
-        if cursor >> AT_BITS != 0 {
-            return Bytes::from_static(
-                b"-ERR cluster-routing proxy: the cursor of a node is too long\r\n",
-            );
-        }
-        let cursor = match cursor {
-            0 => self.next,
-            cursor => self.this | cursor,
-        };
-        let cursor = cursor.to_string();
-        let head = format!("*2\r\n${}\r\n{cursor}\r\n", cursor.len());
-        [head.as_bytes(), keys].concat().into()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use eagle_cluster::TopologyBuilder;
-
-    #[test]
-    fn a_cursor_says_which_shard_and_where() {
-        let [first, second] = [0, 1].map(TopologyBuilder::index);
-        let shards = [(5, first), (9, second)];
-        let at = |cursor| Step::at(&shards, cursor).map(|step| (step.node, step.at));
-        assert_eq!(at(0), Some((first, 0)));
-        assert_eq!(at(5 << AT_BITS | 17), Some((first, 17)));
-        assert_eq!(
-            at(7 << AT_BITS | 17),
-            Some((second, 0)),
-            "the shard has gone"
-        );
-        assert_eq!(at(10 << AT_BITS), None);
-        let step = Step::at(&shards, 5 << AT_BITS | 17).expect("it is there");
-        let finish = |cursor: u64| {
-            let cursor = cursor.to_string();
-            let reply = format!("*2\r\n${}\r\n{cursor}\r\n*1\r\n$1\r\nk\r\n", cursor.len());
-            String::from_utf8(step.finish(&reply.into()).to_vec()).unwrap()
-        };
-        let due = |cursor: u64| {
-            let cursor = cursor.to_string();
-            format!("*2\r\n${}\r\n{cursor}\r\n*1\r\n$1\r\nk\r\n", cursor.len())
-        };
-        assert_eq!(finish(17), due(5 << AT_BITS | 17));
-        assert_eq!(finish(0), due(9 << AT_BITS));
-        assert!(finish(1 << AT_BITS).starts_with("-ERR"));
     }
 }

@@ -143,7 +143,7 @@ fn pool_file(case: &Case<'_>) -> Option<Finding> {
 }
 
 fn clients(case: &Case<'_>) -> Option<Finding> {
-    let count = case.node.clients.len() as u64;
+    let count = (case.node.clients.len()).saturating_sub(case.node.clients.uncounted()) as u64;
     let max = u64::from(case.config.clients.maxclients);
     if count >= max {
         let detail = format!("New connections are refused: maxclients is {max}.");

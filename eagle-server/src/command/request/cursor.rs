@@ -1,0 +1,58 @@
+//! The cursor of SCAN, HSCAN, SSCAN and ZSCAN.
+//!
+//! ```text
+//!   | tag: 15 bits | position: 31 bits |        0 begins, and 0 is the end
+//! ```
+//!
+//! With 46 bits it has at most 14 digits. So it survives clients that keep it in a double, and Lua, which prints 14 digits. The tag says
+//! where the position is valid: in which order of a table, or in which shard. SCAN of one node has no tag.
+
+use super::context::Context;
+
+const TAG_BITS: u32 = 15;
+const POSITION_BITS: u32 = 31;
+/// A position in a table has 48 bits. These lower ones are zero where a bucket begins, as a table has at most 2^28 buckets.
+const FINE_BITS: u32 = 48 - POSITION_BITS;
+
+const _: () = assert!(1 << (TAG_BITS + POSITION_BITS) <= 10u64.pow(14));
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::command) struct Cursor {
+    pub tag: u64,
+    pub position: u64,
+}
+
+impl Cursor {
+    /// `None` if the number is too long for a cursor.
+    pub fn read(number: u64) -> Option<Cursor> {
+        let (tag, position) = (number >> POSITION_BITS, number % (1 << POSITION_BITS));
+        (tag >> TAG_BITS == 0).then_some(Cursor { tag, position })
+    }
+
+    /// `None` if a part is too long.
+    pub fn number(self) -> Option<u64> {
+        (self.tag >> TAG_BITS == 0 && self.position >> POSITION_BITS == 0)
+            .then_some(self.tag << POSITION_BITS | self.position)
+    }
+}
+
+impl Context<'_> {
+    /// One step through one table: `scan` gets a position, and returns the next one, or 0 at the end. Returns the next cursor.
+    ///
+    /// Each pool has its own order. After a failover or a migration the scan begins again, so that it misses nothing. A replica
+    /// accepts any order, or a scan that alternates between the nodes of a shard would never end.
+    pub(in crate::command) fn scan_table(&self, number: u64, scan: impl FnOnce(u64) -> u64) -> u64 {
+        let start = Cursor {
+            tag: self.node.keyspace.slot_order(0) % (1 << TAG_BITS),
+            position: 0,
+        };
+        let is_valid = |cursor: &Cursor| {
+            cursor.tag == start.tag || number != 0 && self.node.following.is_replica()
+        };
+        let cursor = Cursor::read(number).filter(is_valid).unwrap_or(start);
+        match scan(cursor.position << FINE_BITS) {
+            0 => 0,
+            next => cursor.tag << POSITION_BITS | next >> FINE_BITS,
+        }
+    }
+}

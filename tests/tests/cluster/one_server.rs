@@ -1,0 +1,226 @@
+//! An application sees one Redis at any node, even at a replica: by forwarding, and in a namespace.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use eagledb_tests::cache::Cache;
+use eagledb_tests::examples::rows;
+use eagledb_tests::routed::key_slot;
+use eagledb_tests::{Client, Cluster, KEYS_OF_ALL, Launch, Reply, wait_until};
+
+const WAIT: Duration = Duration::from_secs(30);
+const REPLICA: usize = 3;
+/// The second lives in a namespace at the third node.
+const USERS: [&str; 2] = ["plain", "foo"];
+
+/// Three primaries, and a replica of the first.
+fn cluster() -> Cluster {
+    let users = USERS.map(|user| format!("user {user} on >pw ~* &* +@all\n"));
+    let launch = Launch::eagledb()
+        .config_file(&users.concat())
+        .option("cluster-routing", "proxy")
+        .option("user-namespaces", "foo")
+        .option("repl-diskless-sync-delay", "0");
+    let mut cluster = Cluster::create(vec![launch.clone(); 3]);
+    cluster.add_replica(launch, 0);
+    cluster.without_failures()
+}
+
+fn login(cluster: &Cluster, node: usize, user: &str) -> Client {
+    let mut client = cluster.nodes[node].client();
+    client.call(&["AUTH", user, "pw"]).ok();
+    client
+}
+
+/// The distinct words of a whole scan. Each step goes to another node, and `between` gets the number of steps so far.
+fn scan(clients: &mut [Client], command: &[&str], mut between: impl FnMut(usize)) -> usize {
+    let (mut cursor, mut found) = ("0".to_owned(), BTreeSet::new());
+    for step in 1..10_000 {
+        let reply =
+            clients[step % clients.len()].call(&[command, &[&cursor, "COUNT", "50"]].concat());
+        found.extend(reply.items()[1].items().iter().map(Reply::text));
+        cursor = reply.items()[0].text();
+        assert!(
+            cursor.len() <= 14,
+            "Lua would round the cursor {cursor} of {command:?}"
+        );
+        if cursor == "0" {
+            assert!(step > 5, "{command:?} has tested few cursors");
+            return found.len();
+        }
+        between(step);
+    }
+    panic!("{command:?} does not end");
+}
+
+#[test]
+fn cursors_have_14_digits_and_outlast_a_migration() {
+    const COUNT: usize = 1000;
+    let cluster = cluster();
+    let mut owner = 2;
+    for user in USERS {
+        let mut clients = [0, 1, 2, REPLICA].map(|node| login(&cluster, node, user));
+        let fill = |client: &mut Client, line: &str| {
+            let words = |number| {
+                line.replace('#', &format!("{number}.5"))
+                    .split(' ')
+                    .map(str::to_owned)
+                    .collect()
+            };
+            client.pipeline(&(0..COUNT).map(words).collect::<Vec<Vec<String>>>());
+        };
+        for (command, line) in [
+            ("HSCAN", "HSET foo # #"),
+            ("SSCAN", "SADD foo #"),
+            ("ZSCAN", "ZADD foo # #"),
+        ] {
+            fill(&mut clients[0], line);
+            let migrate = |step| {
+                if step == 4 {
+                    cluster.move_slot(key_slot(b"foo"), owner, 3 - owner);
+                    cluster.wait_agreed();
+                    owner = 3 - owner;
+                }
+            };
+            assert_eq!(scan(&mut clients, &[command, "foo"], migrate), COUNT);
+            clients[0].call(&["DEL", "foo"]);
+        }
+        fill(&mut clients[0], "SET # #");
+        assert_eq!(scan(&mut clients, &["SCAN"], drop), COUNT);
+    }
+}
+
+#[test]
+fn subscribers_at_all_nodes_hear_their_own_names_and_are_counted_once() {
+    let cluster = cluster();
+    for user in USERS {
+        for (subscribe, publish, count) in [
+            ("SUBSCRIBE", "PUBLISH", Some("NUMSUB")),
+            ("PSUBSCRIBE", "PUBLISH", None),
+            ("SSUBSCRIBE", "SPUBLISH", Some("SHARDNUMSUB")),
+        ] {
+            let mut subscribers = [0, 1, 1, 2, REPLICA].map(|node| login(&cluster, node, user));
+            for subscriber in &mut subscribers {
+                assert_eq!(
+                    subscriber.call(&[subscribe, "foo"]).items()[1].text(),
+                    "foo"
+                );
+            }
+            for node in 0..=REPLICA {
+                let mut client = login(&cluster, node, user);
+                client.call(&[publish, "foo", "hello"]).int();
+                for subscriber in &mut subscribers {
+                    let message = subscriber.message();
+                    assert_eq!(message[message.len() - 2..], ["foo", "hello"]);
+                }
+                if let Some(count) = count {
+                    let counted = client.call(&["PUBSUB", count, "foo"]).items()[1].int();
+                    assert_eq!(
+                        counted,
+                        subscribers.len() as i64,
+                        "{count} of {user} at {node}"
+                    );
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_replica_refuses_no_write() {
+    let cluster = cluster();
+    for user in USERS {
+        let mut client = login(&cluster, REPLICA, user);
+        let writes = client.call(&["COMMAND", "LIST", "FILTERBY", "ACLCAT", "write"]);
+        let writes: Vec<String> = writes
+            .items()
+            .iter()
+            .map(|name| name.text().replace('|', " "))
+            .collect();
+        let mut refused = Vec::new();
+        // MIGRATE would connect to its arguments.
+        let mut rows = rows(&mut client);
+        rows.retain(|row| writes.contains(&row.name) && row.name != "migrate");
+        assert!(rows.len() > 100);
+        for row in rows {
+            // With a string in the key, nothing blocks.
+            client.call(&["SET", "1", "1"]).ok();
+            let mut line = row.words.clone();
+            line.resize(row.arity.unsigned_abs() as usize, "1".to_owned());
+            if client
+                .call(&line)
+                .error()
+                .is_some_and(|error| error.contains("READONLY"))
+            {
+                refused.push(row.name);
+            }
+        }
+        assert_eq!(refused, [""; 0], "{user}");
+
+        let library = "#!lua name=own\nredis.register_function('up', function(_, args) return redis.call('incr', args[1]) end)";
+        assert_eq!(client.call(&["FUNCTION", "LOAD", library]).text(), "own");
+        for key in KEYS_OF_ALL {
+            assert_eq!(client.call(&["FCALL", "up", "0", key]).int(), 1);
+            for (head, due) in [("", 2), ("#!lua\n", 3)] {
+                let script = format!("{head}return redis.call('incr', ARGV[1])");
+                assert_eq!(client.call(&["EVAL", &script, "0", key]).int(), due);
+            }
+        }
+        client.call(&["FLUSHALL"]).ok();
+        assert_eq!(client.call(&["DBSIZE"]).int(), 0);
+    }
+}
+
+/// Libraries such as ioredis send the text of a script only once on each connection.
+#[test]
+fn scripts_and_functions_are_known_for_all_keys() {
+    let cluster = Cluster::forwarding().without_failures();
+    let mut client = cluster.nodes[0].client();
+    let script = "return redis.sha1hex(ARGV[1])";
+    let sha = client.call(&["EVAL", script, "1", "foo", script]).text();
+    assert_eq!(client.call(&["SCRIPT", "EXISTS", &sha]).items()[0].int(), 1);
+    let library = "#!lua name=own\nredis.register_function('one', function() return 1 end)";
+    assert_eq!(
+        client
+            .call(&["FUNCTION", "LOAD", "REPLACE", library])
+            .text(),
+        "own"
+    );
+    for key in KEYS_OF_ALL {
+        assert_eq!(client.call(&["FCALL", "one", "1", key]).int(), 1);
+        assert_eq!(
+            client.call(&["EVALSHA", &sha, "1", key, script]).text(),
+            sha
+        );
+    }
+}
+
+#[test]
+fn connections_of_other_nodes_leave_maxclients_to_clients() {
+    const CLIENTS_MAX: usize = 4;
+    let cluster = Cluster::forwarding().without_failures();
+    let mut owner = cluster.nodes[2].client();
+    owner
+        .call(&["CONFIG", "SET", "maxclients", &CLIENTS_MAX.to_string()])
+        .ok();
+    let mut cache = Cache::new(cluster.nodes[1].client(), &[]).unwrap();
+    assert_eq!(cache.fetch("foo").unwrap(), None);
+    let _watching = [(); 2 * CLIENTS_MAX].map(|()| {
+        let mut client = cluster.nodes[0].client();
+        client.call(&["WATCH", "foo"]).ok();
+        client
+    });
+    // A user without CLIENT KILL counts, whatever it says.
+    owner
+        .call(&["ACL", "SETUSER", "app", "on", ">pw", "+@all", "-@admin"])
+        .ok();
+    let _own = [(); CLIENTS_MAX - 1].map(|()| {
+        let mut client = login(&cluster, 2, "app");
+        client.call(&["CLIENT", "ROUTING", "NODE"]).ok();
+        client
+    });
+    let _refused = Client::connect(cluster.nodes[2].port());
+    wait_until("a refusal", WAIT, || {
+        owner.info("rejected_connections") == "1"
+    });
+}
