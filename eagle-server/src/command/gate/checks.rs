@@ -8,7 +8,7 @@ use crate::command::request::namespace;
 use crate::command::request::permission;
 use crate::command::request::spec::{Flags, Traits};
 use crate::command::run::batch::Batch;
-use crate::command::run::{gates, routing, script};
+use crate::command::run::{gates, script};
 use crate::command::service::evict::{Evictor, Room};
 use crate::command::service::follow;
 use crate::command::service::saving;
@@ -152,17 +152,8 @@ pub(super) fn served_by_node(
         {
             return Err(error);
         }
-        // Whatever flags such a script declares, it restarts at the owner of its first key. Its calls pass the gates one by one.
-        if request.entry.runs_script()
-            && !request.has_keys()
-            && node.cluster.is_some()
-            && routing::is_on(&batch.config, session)
-        {
-            let plain = Request::with_key(request.entry, request.argv, None);
-            return gates::check(node, &batch.config, &plain);
-        }
     }
-    gates::check(node, &batch.config, request)
+    gates::check_client(node, &batch.config, session, request)
 }
 
 /// A RESP2 client that is subscribed could not tell the replies of most commands from messages.

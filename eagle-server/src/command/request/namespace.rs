@@ -53,9 +53,12 @@ fn named(entry: &Entry, argv: &[&[u8]]) -> SmallVec<[usize; 8]> {
             .flat_map(|(_, found)| found),
     );
     // Which of its words are keys depends on the first one, and its row has none.
-    let is_object = |word: &&[u8]| word.eq_ignore_ascii_case(b"object");
-    if entry.is(Traits::DEBUGS) && argv.len() > 2 && argv.get(1).is_some_and(is_object) {
-        positions.push(2);
+    if entry.is(Traits::DEBUGS) && argv.len() > 2 {
+        if argv[1].eq_ignore_ascii_case(b"object") {
+            positions.push(2);
+        } else if argv[1].eq_ignore_ascii_case(b"digest-value") {
+            positions.extend(2..argv.len());
+        }
     }
     if entry.command.scope == Scope::Patterns {
         let mut at = 2;

@@ -128,7 +128,7 @@ fn stopped_meanwhile(
     let node = &*batch.thread.node;
     if gates::is_follower(node)
         && !session.is_primary
-        && gates::check(node, &batch.config, request).is_err()
+        && gates::check_client(node, &batch.config, session, request).is_err()
     {
         // The next attempt is refused or redirected.
         return Some(PUT_OFF);

@@ -2,6 +2,7 @@
 //!
 //! Every way to run a command reads this one table. A transaction or script reads it [once](closed), for all its commands.
 
+use super::routing;
 use crate::command::request::Request;
 use crate::command::request::compound::ClosedGates;
 use crate::command::request::errors::{self, CommandError};
@@ -9,6 +10,7 @@ use crate::command::request::spec::{Flags, Traits};
 use crate::command::service::replication::lacks_replicas;
 use crate::command::service::saving;
 use crate::node::Node;
+use crate::session::Session;
 use eagle_base::config::{Config, Differences};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -87,7 +89,33 @@ pub(in crate::command) fn any_may_be_closed(node: &Node, config: &Config) -> boo
         || node.loading.is_shown()
 }
 
-/// Checks a client's request against the present state.
+/// Checks a client's request against the present state. At a replica that forwards, two requests do not count as the writes that they
+/// declare: a script without keys restarts at the owner of its first one, and an aborted transaction runs nothing.
+#[inline(never)]
+pub(in crate::command) fn check_client(
+    node: &Node,
+    config: &Config,
+    session: &Session,
+    request: &Request<'_>,
+) -> Result<(), CommandError> {
+    check(node, config, request).or_else(|error| {
+        let forwards = node.cluster.is_some()
+            && node.following.is_replica()
+            && routing::is_on(config, session);
+        let is_aborted = request.is(Traits::RUNS_QUEUE)
+            && session.multi.as_ref().is_some_and(|multi| multi.aborted);
+        match forwards && (is_aborted || request.entry.runs_script() && !request.has_keys()) {
+            true => check(
+                node,
+                config,
+                &Request::with_key(request.entry, request.argv, None),
+            ),
+            false => Err(error),
+        }
+    })
+}
+
+/// Checks a request against the present state.
 #[inline(never)]
 pub(in crate::command) fn check(
     node: &Node,

@@ -1,8 +1,9 @@
 //! Cluster routing: whether a command runs at this node.
 
-use super::routing::joins_slots;
+use super::routing::{is_on, joins_slots};
 use crate::command::request::context::Context;
 use crate::command::request::errors::CommandError;
+use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Flags, Traits};
 use crate::command::request::{Request, RoutedWord, databases, namespace};
 use crate::node::Thread;
@@ -10,7 +11,7 @@ use crate::session::{ClientInfo, Session};
 use eagle_base::config::Config;
 use eagle_cluster::route::{Route, RoutedCommand, TRY_AGAIN, redirection_for, route_joining};
 use eagle_cluster::{Entrance, Topology};
-use eagle_core::store::{DATABASES_MAX, View};
+use eagle_core::store::{DATABASES_MAX, SLOTS, View};
 use smallvec::SmallVec;
 
 /// Where a request belongs. A transaction is judged by all that was queued.
@@ -37,6 +38,13 @@ pub(in crate::command) fn decide(
         // Cluster setup tools query each node before any node has slots, so those commands run here.
         home = home.filter(|_| needs_all || topology.is_ok());
     }
+    if topology.my_primary().is_some()
+        && home.is_none()
+        && needs_primary(request)
+        && is_on(config, session)
+    {
+        home = (0..SLOTS as u16).find(|slot| topology.is_my_primarys(*slot));
+    }
     // A routed word that is not a key, such as a shard channel, cannot be missing.
     let names_keys = request.routed().all(|word| word.is_key);
     // With several databases only EXEC looks for the keys, as in Valkey. An ASK for one queued command would send the
@@ -50,6 +58,16 @@ pub(in crate::command) fn decide(
         routed_db: session.db,
     };
     by_slots(topology, config, session, request, placing, is_missing)
+}
+
+/// Whether a write has no key, and any primary can answer it: it changes an index, or its arguments are invalid.
+fn needs_primary(request: &Request<'_>) -> bool {
+    let kind = request.entry.command.forwarding();
+    request.has(Flags::WRITE)
+        && !request.is(Traits::FEEDS_STANDBY)
+        && !request.has_keys()
+        && (request.entry.is(Traits::SEARCHES)
+            || matches!(kind, Forwarding::Owner | Forwarding::Wait(_)))
 }
 
 /// Where a command that a script calls belongs. The script began in database `script_db`.

@@ -164,7 +164,9 @@ pub(in crate::command) fn forward(
         _ => {}
     }
     let runs_script = entry.runs_script();
-    let dialect = dialect_of_script(session, protocol, runs_script)?;
+    // Like a script, a command on an index finds its keys where it runs.
+    let finds_keys = runs_script || request.is(Traits::SEARCHES);
+    let dialect = dialect_of_script(session, protocol, finds_keys)?;
     if session.order.must_wait(topology.routes(), dialect) {
         return Ok(WAIT);
     }

@@ -31,8 +31,7 @@ struct TrackedKeys {
     order: Arc<Order>,
     /// `None` if only the node that runs the request knows them.
     keys: Option<Vec<Box<[u8]>>>,
-    /// The topology's version and the client's detours before the request, if the keys' nodes had feeds then. While both stay the same,
-    /// no other node can have answered.
+    /// The [`course`] before the request, if the keys' nodes had feeds then.
     heard_at: Option<(u64, u64)>,
 }
 
@@ -75,7 +74,7 @@ pub(in crate::command) fn track(
             .flatten()
             .all(|end| feeds::hears(node, topology, end));
     }
-    let heard_at = is_heard.then(|| (topology.version(), detours(&session.order)));
+    let before = (topology.version(), detours(&session.order));
     let flow = run(batch, session);
     if matches!(flow, Flow::Done | Flow::Paused(_)) {
         return flow;
@@ -85,14 +84,14 @@ pub(in crate::command) fn track(
     let are_known = is_broadcast
         || batch.config.manners().scripts_track_declared_keys
         || !request.commands().iter().any(hides_keys);
-    let has_moved = version(node) != Some(topology.version());
+    let has_moved = course(node, &session.order) != Some(before);
     let elsewhere = keys().filter(|key| has_moved || !is_here(key));
     let tracked = TrackedKeys {
         node: node.clone(),
         client: session.info.clone(),
         order: session.order.clone(),
         keys: are_known.then(|| elsewhere.map(|key| key.name.into()).collect()),
-        heard_at,
+        heard_at: is_heard.then_some(before),
     };
     match tracked.keys.as_ref().is_some_and(Vec::is_empty) {
         true => flow,
@@ -100,8 +99,9 @@ pub(in crate::command) fn track(
     }
 }
 
-fn version(node: &Node) -> Option<u64> {
-    Some(node.cluster.as_ref()?.topology().version())
+/// While this stays the same, requests are answered by the nodes that the topology names.
+fn course(node: &Node, order: &Order) -> Option<(u64, u64)> {
+    Some((node.cluster.as_ref()?.topology().version(), detours(order)))
 }
 
 impl TrackedKeys {
@@ -132,7 +132,7 @@ impl TrackedKeys {
     /// The invalidation that must follow the reply; empty if the client may keep all of it.
     fn invalidation(&self, reply: &[u8]) -> Vec<u8> {
         let tracking = &self.node.tracking;
-        let is_heard = self.heard_at == version(&self.node).zip(Some(detours(&self.order)));
+        let is_heard = self.heard_at == course(&self.node, &self.order);
         let is_stale = |key: &&[u8]| !is_heard || !tracking.is_remembered(&self.client, key);
         let names = self.keys.iter().flatten().map(|key| &**key);
         let stale: Vec<&[u8]> = names.filter(is_stale).collect();
