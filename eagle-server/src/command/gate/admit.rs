@@ -172,9 +172,12 @@ fn is_elsewhere(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> 
             return true;
         }
     }
-    // The requests of a section concern a slot that is served here.
+    // The requests of a section concern a slot that is served here, unless an aborted transaction has opened it.
     if batch.section.is_some() {
-        return false;
+        return routing::is_on(&batch.config, session)
+            && request
+                .first_slot()
+                .is_some_and(|slot| !topology.is_mine(slot));
     }
     // A script on this thread uses the worker, so we cannot find out.
     let Ok(mut worker) = thread.worker.try_borrow_mut() else {
