@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::clients::{Answer, Visitor};
 use super::history::Node;
+use super::settings::Setting;
 use super::shapes::request;
 use super::site::Addresses;
 use crate::{KEYS_OF_ALL, Reply};
@@ -16,6 +17,9 @@ pub const WORKER_LIMIT: Duration = Duration::from_secs(3);
 /// These keys need more than `maxmemory` and `pool-memory` allow.
 const BALLAST_KEYS: usize = 180;
 const BALLAST_BYTES: usize = 400_000;
+/// With [`Setting::LargeValues`], one in so many of them is written whole, with this size.
+const LARGE_ONE_IN: usize = 20;
+const LARGE_BYTES: usize = 3 << 20;
 
 /// An event that the check needs. A job's name is unique in its round.
 #[derive(Clone, Debug)]
@@ -104,8 +108,16 @@ impl Visitor<'_> {
     pub fn fill(mut self) -> Vec<Errand> {
         let mut node = 0;
         self.repeat(|visitor, number| {
-            let key = format!("ballast:{}", number % BALLAST_KEYS);
-            let grow = format!("SETRANGE {key} {BALLAST_BYTES} x");
+            let settings = visitor.task.settings;
+            let mut key = format!("ballast:{}", number % BALLAST_KEYS);
+            if settings.has(Setting::OneTag) {
+                key = format!("{{{}}}:{key}", KEYS_OF_ALL[number % KEYS_OF_ALL.len()]);
+            }
+            let grow =
+                match settings.has(Setting::LargeValues) && number.is_multiple_of(LARGE_ONE_IN) {
+                    true => format!("SET {key} {}", "x".repeat(LARGE_BYTES)),
+                    false => format!("SETRANGE {key} {BALLAST_BYTES} x"),
+                };
             let expire = format!("EXPIRE {key} 100000");
             visitor.route(&mut node, &["MULTI", &grow, &expire, "EXEC"].map(request));
             None

@@ -2,8 +2,8 @@
 //!
 //! Three primaries with one replica each, and perhaps a witness, run with some `settings` on a separate network (`network`,
 //! `site`). Clients append to lists and read them (`clients`), which are stored in all types (`shapes`). Other clients use job
-//! queues and split commands (`errands`) or make `transfers`, and an `observer` asks each node for its role. Meanwhile nodes are killed, paused and cut
-//! off (`trouble`), and an administrator changes the cluster (`orders`).
+//! queues and split commands (`errands`) or make `transfers`, `listeners` cache and subscribe, and an `observer` asks each node for its
+//! role. Meanwhile nodes are killed, paused and cut off (`trouble`), and an administrator changes the cluster (`orders`).
 //!
 //! At the end of a round the network works and all processes run. Then all nodes must agree, each writer must be served, and
 //! replicas must equal their primaries. `checker` and `lossless` decide whether the settings admit these replies and losses.
@@ -13,6 +13,7 @@ mod checker;
 mod clients;
 mod errands;
 mod history;
+mod listeners;
 mod lossless;
 mod network;
 mod observer;

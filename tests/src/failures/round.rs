@@ -1,6 +1,6 @@
 //! One round: clients work, faults occur, and the cluster recovers.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread::{ScopedJoinHandle, scope, sleep};
 use std::time::{Duration, Instant};
 
@@ -8,6 +8,7 @@ use super::checker::{FAULTS_MAX, Findings, check};
 use super::clients::{LIMIT, LISTS, Task, Visitor, key};
 use super::errands::{Errand, WORKER_LIMIT, add_outcomes, check_errands};
 use super::history::{History, Micros, Node, Outcome, Read, Sight};
+use super::listeners::Listener;
 use super::lossless::check_lossless;
 use super::observer::observe;
 use super::settings::{Setting, Settings};
@@ -81,6 +82,7 @@ pub fn run(site: &mut Site, plan: &Plan, number: usize, shards: &[Vec<Node>]) ->
     let mut errands = Vec::new();
     let addresses = site.addresses.clone();
     let (mut trouble, mut settled, mut end) = (0, Vec::new(), 0);
+    let (next_cached, mut listeners) = (&AtomicUsize::new(0), Vec::new());
     scope(|scope| {
         let _stop = StopAtEnd(&stop);
         let visitor =
@@ -96,8 +98,14 @@ pub fn run(site: &mut Site, plan: &Plan, number: usize, shards: &[Vec<Node>]) ->
             let reader = visitor(writers.len() + host, host);
             scope.spawn(move || reader.read())
         });
-        let mut others = Vec::new();
+        let (mut others, mut listening) = (Vec::new(), Vec::new());
         if task.work == Work::Everything {
+            let author = visitor(0, CLIENTS[number % CLIENTS.len()]);
+            others.push(scope.spawn(move || author.outdate(next_cached)));
+            listening.extend((0..NODES).map(|node| {
+                let addresses = &addresses;
+                scope.spawn(move || vec![Listener::run(task, node, addresses, next_cached)])
+            }));
             let producer = visitor(0, CLIENTS[0]);
             others.push(scope.spawn(move || producer.produce()));
             let teller = visitor(0, CLIENTS[1]);
@@ -117,7 +125,16 @@ pub fn run(site: &mut Site, plan: &Plan, number: usize, shards: &[Vec<Node>]) ->
                 }
             }
         }
-        if task.settings.has(Setting::Maxmemory) || task.settings.has(Setting::Paging) {
+        let need_ballast = [
+            Setting::Maxmemory,
+            Setting::Paging,
+            Setting::OneTag,
+            Setting::LargeValues,
+        ];
+        if need_ballast
+            .iter()
+            .any(|setting| task.settings.has(*setting))
+        {
             let filler = visitor(0, CLIENTS[0]);
             others.push(scope.spawn(move || filler.fill()));
         }
@@ -142,12 +159,21 @@ pub fn run(site: &mut Site, plan: &Plan, number: usize, shards: &[Vec<Node>]) ->
         history.pushes = all(writers);
         history.reads = all(readers);
         errands = all(others);
+        listeners = all(listening);
         history.sights = all(observers);
         history.is_orderly = plan.is_orderly() && have_answered(&history.sights);
     });
     site.wait_equal(&settled);
     history.last = last(site, &task);
     add_outcomes(&mut errands, &addresses, number, &settled);
+    let checked: usize = listeners
+        .into_iter()
+        .map(|listener| listener.check(site, &settled))
+        .sum();
+    assert!(
+        checked > 0 || site.work == Work::Lists,
+        "no copy and no subscription was checked"
+    );
     Round {
         errands,
         longest_without_primary: longest_gap(&history, end),

@@ -37,12 +37,18 @@ pub enum Setting {
     Threads,
     /// `eagledb archive run` runs too.
     Archive,
+    /// Keyspace events.
+    Events,
+    /// All keys of a shard have one hash tag, and so one slot.
+    OneTag,
+    /// Some values have megabytes.
+    LargeValues,
 }
 
 const SWITCH: &[&str] = &["no", "yes"];
 
 /// The values of each setting, in the order of [`Setting`]. The first is the default.
-const VALUES: [(Setting, &[&str]); 14] = [
+const VALUES: [(Setting, &[&str]); 17] = [
     (Setting::Forwarding, SWITCH),
     (Setting::Lossless, SWITCH),
     (Setting::Witness, SWITCH),
@@ -57,6 +63,9 @@ const VALUES: [(Setting, &[&str]); 14] = [
     (Setting::Dialect, &["redis-7.0", "redis-8.0", "valkey-9.1"]),
     (Setting::Threads, &["0", "1", "4"]),
     (Setting::Archive, SWITCH),
+    (Setting::Events, SWITCH),
+    (Setting::OneTag, SWITCH),
+    (Setting::LargeValues, SWITCH),
 ];
 
 /// For each setting, the position of its value.
@@ -109,7 +118,12 @@ impl Settings {
         let lines = self.chosen().map(|(setting, value)| match setting {
             Setting::Forwarding => "cluster-routing proxy".to_owned(),
             Setting::Lossless if !self.has(Setting::Sharing) => "cluster-lossless yes".to_owned(),
-            Setting::Lossless | Setting::Witness | Setting::Forming => String::new(),
+            Setting::Lossless
+            | Setting::Witness
+            | Setting::Forming
+            | Setting::OneTag
+            | Setting::LargeValues => String::new(),
+            Setting::Events => "notify-keyspace-events KA".to_owned(),
             Setting::Sharing => {
                 "cluster-sharing yes\ncluster-bus-secret the-secret-of-the-bus".to_owned()
             }
