@@ -22,6 +22,13 @@ run_suite() {
   fi
   [[ $mode == cluster ]] && options=(--cluster-mode)
   [[ $mode == nodebug ]] && tags+=' -needs:debug'
+  if [[ $mode == proxy || $mode == replica ]]; then
+    # DEBUG, CONFIG and SYNC concern the node that the suite talks to, and the keys are at the other one.
+    tags+=' -needs:debug -needs:repl -needs:config-maxmemory -needs:config-resetstat -needs:save'
+    options=(--ignore-encoding --ignore-digest)
+    # These tests have patterns, which a cluster refuses.
+    [[ $file != unit/sort ]] || tags+=' -cluster:skip'
+  fi
   start_server "$mode"
   (cd "$tree" && TERM=dumb timeout $file_seconds_max ./runtest --host 127.0.0.1 --port "$port" \
     --single "$file" --tags "$tags" --durable --timeout 600 --baseport $((port + 40)) --portcount 20 \
@@ -71,12 +78,14 @@ skipped_tests() {
   [[ -z ${version_of[$1]-}${dialect_of[$1]-} ]] || list=${1%-internal}/$list
   case $1 in
     nodebug) like=standalone ;;
+    replica) like=proxy ;;
     tls | *-internal) like=internal ;;
   esac
   skip_lines "$list" | while IFS= read -r line; do
     case $line in
       "$1: "* | "$like: "*) printf '%s\n' "${line#*: }" ;;
-      'standalone: '* | 'nodebug: '* | 'cluster: '* | 'namespace: '* | 'internal: '* | 'tls: '*) ;;
+      'forwarded: '*) [[ -z ${port_of_forwarding[$1]-} ]] || printf '%s\n' "${line#*: }" ;;
+      'standalone: '* | 'nodebug: '* | 'cluster: '* | 'namespace: '* | 'proxy: '* | 'replica: '* | 'internal: '* | 'tls: '*) ;;
       *) printf '%s\n' "$line" ;;
     esac
   done
@@ -161,6 +170,9 @@ tls_reference() {
   awk -v file="$1" -v other="${2//[*~]/}" '$1 == file { own = $2 } END { print own ? own : other == "-" ? "-" : "*~" other }' tls.txt
 }
 
+# listed_in LIST FILE: the number of tests that a list has for a file, or '-'.
+listed_in() { awk -v file="$2" '$1 == file { own = $2 } END { print own ? own : "-" }' "$1"; }
+
 # is_named FILE: whether a file is to be run.
 is_named() {
   if ((${#files[@]})); then
@@ -182,7 +194,7 @@ part_of() {
 
 # run_mode MODE [PART]: the files of a mode of the suite of 7.0, or those of one part.
 run_mode() {
-  local mode=$1 part=${2:-} failed=0 file standalone nodebug cluster namespace internal tls reference
+  local mode=$1 part=${2:-} failed=0 file standalone nodebug cluster namespace internal tls proxy replica reference
   local tree=$PWD/.work/$mode$part
   mkdir -p ".work/log/$mode"
   # Each run has its own tree, as it clears that tree's temporary folder.
@@ -195,6 +207,7 @@ run_mode() {
     is_named "$file" || continue
     file=${file#'*'}
     [[ $mode != tls ]] || tls=$(tls_reference "$file" "$internal")
+    proxy=$(listed_in forwarding.txt "$file") && replica=$proxy
     reference=${!mode}
     [[ -z $part || $part == "$(part_of "$file")" ]] || continue
     # They are EagleDB's own.

@@ -3,11 +3,12 @@
 # Fetches the reference servers and their test suites into redis-tests/.work (git-ignored), and prints the directory. It installs
 # nothing, and needs no root. README.md says where each comes from.
 #
-# usage: redis-tests/peers.sh [--SERIES | --suite SERIES | --tcl | --seaweedfs | --cargo-deny]
+# usage: redis-tests/peers.sh [--SERIES | --suite SERIES | --tcl | --phpredis | --seaweedfs | --cargo-deny]
 #   --SERIES   the server and the tools of redis-7.0, redis-8.0, redis-8.8 or valkey-9.1, in any patch release.
 #              Without an option, those of redis-8.0 and valkey-9.1
 #   --suite    the source tree with the test suite
 #   --tcl      Tcl 8.6 with TLS; the directory is empty if the machine has that
+#   --phpredis PHP with that client library in `bin`, and its tests in `source`
 #   --seaweedfs  an S3 store, for the tests of buckets
 #   --cargo-deny  the checker of dependencies
 #   PEERS_RELEASES  the distribution's releases to look in, in place of the usual ones
@@ -102,9 +103,23 @@ fetch_tcl() {
   wrap "$1" tclsh8.6 tclsh8.6 "TCL_LIBRARY=$1/root/usr/share/tcltk/tcl8.6" "TCLLIBPATH={$(echo "$1"/root/usr/lib/tcltk/*-linux-*)}"
 }
 
+# fetch_phpredis DIRECTORY
+fetch_phpredis() {
+  local release modules
+  release=$(release_with redis-7.0) || fail phpredis $?
+  unpack "$release" "$1" php-cli php-redis
+  mkdir "$1/bin" "$1/source"
+  unpack_source "$release" "$1/source" php-redis
+  modules=("$1"/root/usr/lib/php/*/redis.so)
+  printf 'extension_dir="%s"\nextension=igbinary\nextension=redis\n' "${modules[0]%/*}" >"$1/php.ini"
+  wrap "$1" php "$(basename "$1"/root/usr/bin/php?.?)" "PHPRC=$1" PHP_INI_SCAN_DIR=
+}
+
 # fetched KIND NAME: prints the directory that fetch_KIND has filled, now or earlier.
 fetched() {
-  local into=$work/fetched/$1/$2
+  local into
+  # Checkouts may share the directory by a link.
+  into=$(realpath "$work/fetched")/$1/$2
   # The wrappers have the directory's path, so a checkout that has moved fetches again.
   if [[ $(cat "$into/complete" 2>/dev/null) != "$into" ]]; then
     rm -rf "$into" && mkdir -p "$into"
@@ -122,6 +137,7 @@ case ${1:-} in
   --redis-7.0 | --redis-8.[08] | --valkey-9.1) directory=$(fetched programs "${1#--}")/bin ;;
   --suite) directory=$(fetched suite "$2") ;;
   --tcl) directory=$(fetched tcl 8.6)/bin ;;
+  --phpredis) directory=$(fetched phpredis 5) ;;
   --seaweedfs) directory=$(fetched conda seaweedfs=4.18)/bin ;;
   --cargo-deny) directory=$(fetched conda cargo-deny=0.19)/bin ;;
   '')

@@ -3,7 +3,7 @@
 # Runs the test suites of Redis 7.0, Redis 8.0 and Valkey 9.1 against a server binary. README.md describes the modes.
 #
 # usage: redis-tests/run.sh [--all | --quick] [--tls] [--mode MODE] [--no-skip] [FILE...]
-#   MODE         standalone, nodebug, cluster, namespace, internal, tls, legacy-cluster, sentinel, redis-8.0, valkey-9.1,
+#   MODE         standalone, nodebug, cluster, namespace, proxy, replica, internal, tls, legacy-cluster, sentinel, redis-8.0, valkey-9.1,
 #                or one of the last two with -internal or -cluster at its end (default: of each, what shows something new)
 #   --all        each file and unit in all its modes, with every test. excused.txt names the rest of the suites
 #   --quick      only the default files of the modes standalone and cluster
@@ -26,7 +26,7 @@ binary=${EAGLEDB_BIN:-$(dirname "$0")/../target/release/eagledb}
 cd "$(dirname "$0")"
 file_seconds_max=900
 port_base=${REDIS_TESTS_PORT:-10500}
-modes=(standalone nodebug cluster namespace internal tls legacy-cluster sentinel {redis-8.0,valkey-9.1}{,-internal,-cluster})
+modes=(standalone nodebug cluster namespace proxy replica internal tls legacy-cluster sentinel {redis-8.0,valkey-9.1}{,-internal,-cluster})
 known=" ${modes[*]} " skipping=yes files=() whole=no all=no units_tls=no
 usage() { sed -n '3,/^set/{/^#/p}' run.sh && exit 2; }
 while (($#)); do
@@ -75,8 +75,8 @@ check_lists() {
 }
 
 # What runs at the same time, as MODE or MODE:PART. The short modes share lanes: more at once would only slow the long ones down.
-lanes=(internal:{0..3} standalone 'cluster namespace' 'nodebug tls redis-8.0 valkey-9.1')
-[[ $whole == no ]] || lanes=(internal:{0..3} standalone nodebug cluster namespace tls 'redis-8.0 valkey-9.1')
+lanes=(internal:{0..3} 'standalone proxy replica' 'cluster namespace' 'nodebug tls redis-8.0 valkey-9.1')
+[[ $whole == no ]] || lanes=(internal:{0..3} standalone nodebug cluster namespace 'proxy replica' tls 'redis-8.0 valkey-9.1')
 
 run_lane() {
   local step mode failed=0

@@ -1,5 +1,8 @@
 # Sourced by run.sh: the servers under test.
 
+# The modes in which the suite talks to a node that forwards, and their ports behind the run's first one.
+declare -A port_of_forwarding=([namespace]=1200 [proxy]=100 [replica]=400)
+
 # is_reference: whether the server under test is a Redis or a Valkey, which has none of EagleDB's own options.
 is_reference() { [[ ${binary##*/} == redis-server* || ${binary##*/} == valkey-server* ]]; }
 
@@ -14,8 +17,8 @@ start_server() {
   # As a shell reads them: '""' is an empty value.
   local server_args=()
   eval "server_args=($server_options)"
-  if [[ $1 == namespace ]]; then
-    start_nodes "${server_args[@]}"
+  if [[ -n ${port_of_forwarding[$1]-} ]]; then
+    start_nodes "$1" "${server_args[@]}"
     return
   fi
   "$binary" --port "$port" --bind 127.0.0.1 --dir "$dir" --save "" --cluster-enabled $cluster \
@@ -33,35 +36,48 @@ start_server() {
   fi
 }
 
-await_cluster() {
+# await_text PORT TEXT WORD...: repeats a command until its reply has the text.
+await_text() {
   for _ in {1..1200}; do
-    redis-cli -p "$1" cluster info | grep -q cluster_state:ok && break
+    [[ $(redis-cli -p "$1" "${@:3}") == *"$2"* ]] && break
     sleep 0.05
   done
 }
 
-# start_nodes OPTION...: three nodes on which every client lives in a namespace. Its slot is the last one's, and the suite
-# talks to the first. They have a minute of patience with each other, as the machine may be busy.
+await_cluster() { await_text "$1" cluster_state:ok cluster info; }
+
+# start_nodes MODE OPTION...: two nodes. The suite talks to the first, and the second has the keys. They have a minute of patience with
+# each other, as the machine may be busy.
 start_nodes() {
-  local node addresses=()
+  local mode=$1 node routing=(--cluster-routing proxy)
+  shift
+  [[ $mode != namespace ]] || routing=(--user-namespaces default=suite)
   server=
-  port=$((port_base + 1200))
-  for node in {0..2}; do
+  port=$((port_base + ${port_of_forwarding[$mode]}))
+  for node in 0 1; do
     mkdir "$dir/$node"
-    "$binary" --port $((port + node)) --bind 127.0.0.1 --dir "$dir/$node" --save "" --cluster-enabled yes \
-      --cluster-databases 16 --user-namespaces default=suite --enable-protected-configs yes --enable-debug-command yes \
+    "$binary" --port $((port + node)) --bind 127.0.0.1 --dir "$dir/$node" --save "" --cluster-enabled yes "${routing[@]}" \
+      --cluster-databases 16 --enable-protected-configs yes --enable-debug-command yes --repl-diskless-sync-delay 0 \
       --cluster-proxy-timeout 60000 --cluster-node-timeout 60000 "$@" >>"$log.server" 2>&1 &
     server+=" $!"
-    addresses+=("127.0.0.1:$((port + node))")
   done
   for _ in {1..1200}; do
-    (($(grep -c 'Ready to accept connections' "$log.server") == 3)) && break
+    (($(grep -c 'Ready to accept connections' "$log.server") == 2)) && break
     sleep 0.05
   done
-  redis-cli --cluster create "${addresses[@]}" --cluster-yes >>"$log.server" 2>&1 || true
-  for node in {0..2}; do
-    await_cluster $((port + node))
-  done
+  {
+    # In a namespace, the first node can serve slots too: none of the suite's keys is in these.
+    local own=0
+    [[ $mode != namespace ]] || { own=8192 && redis-cli -p "$port" cluster addslotsrange 0 $((own - 1)); }
+    redis-cli -p $((port + 1)) cluster addslotsrange $own 16383
+    redis-cli -p "$port" cluster meet 127.0.0.1 $((port + 1))
+    await_cluster "$port"
+    await_cluster $((port + 1))
+    if [[ $mode == replica ]]; then
+      redis-cli -p "$port" cluster replicate "$(redis-cli -p $((port + 1)) cluster myid)"
+      await_text "$port" master_link_status:up info replication
+    fi
+  } >>"$log.server" 2>&1
 }
 
 stop_server() {

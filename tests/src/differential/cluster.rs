@@ -101,17 +101,7 @@ pub type Kinds = BTreeMap<String, String>;
 /// Adapts a sequence for a node that forwards to the owner of [`OWNED_ELSEWHERE`]. `reference` tells which keys a
 /// command has. Commands with keys of any other slot are left out, because the reference server owns all slots.
 pub fn forwarded(steps: Vec<Step>, seed: u64, kinds: &Kinds, reference: &mut Client) -> Vec<Step> {
-    let mut rng = SmallRng::seed_from_u64(seed);
-    let mut placed: Vec<Step> = (0..CONNECTIONS)
-        .map(|connection| {
-            let version = if rng.random_range(0..2) == 0 {
-                "2"
-            } else {
-                "3"
-            };
-            Step::new(connection, &["HELLO", version], Compare::Shape)
-        })
-        .collect();
+    let mut placed = greetings(seed);
     for mut step in steps {
         step.args
             .iter_mut()
@@ -129,11 +119,7 @@ pub fn forwarded(steps: Vec<Step>, seed: u64, kinds: &Kinds, reference: &mut Cli
         }
         let fits = match step.connection {
             SUBSCRIBER => false,
-            // The auditor is connected to the owner. The forwarding node only queues transactions, so it need not
-            // know of the owner's limits (such as `maxmemory`).
-            AUDITOR => !["select", "psubscribe", "config"]
-                .iter()
-                .any(|name| step.is(name)),
+            AUDITOR => suits_owner(&step),
             BLOCKER.. => {
                 kind(kinds, &step.args) == Some("wait")
                     && has_only_its_keys(&step.args, true, reference)
@@ -155,6 +141,58 @@ pub fn forwarded(steps: Vec<Step>, seed: u64, kinds: &Kinds, reference: &mut Cli
         }
     }
     placed
+}
+
+/// Adapts a sequence for a client in a namespace, at a node that has none of its keys. The reference is a single server, so commands
+/// may combine any keys, or be about all.
+pub fn in_namespace(mut steps: Vec<Step>, seed: u64, kinds: &Kinds) -> Vec<Step> {
+    let travels = |line: &[Vec<u8>]| {
+        let kind = kind(kinds, line);
+        kind.is_none_or(|kind| {
+            matches!(
+                kind,
+                "owner" | "split" | "wait" | "script" | "transaction" | "anywhere" | "whole"
+            )
+        })
+    };
+    steps.retain(|step| match step.connection {
+        // Events of another node come after the reply.
+        SUBSCRIBER => false,
+        // The digest covers the stored names.
+        AUDITOR => travels(&step.args) || step.is("debug") && !step.has("digest"),
+        _ => {
+            kind(kinds, &step.args).is_some()
+                && travels(&step.args)
+                && (!step.is_script()
+                    || script::embedded(&step.args)
+                        .iter()
+                        .all(|line| travels(line)))
+        }
+    });
+    [greetings(seed), steps].concat()
+}
+
+/// Chooses the protocol of each ordinary connection.
+fn greetings(seed: u64) -> Vec<Step> {
+    let mut rng = SmallRng::seed_from_u64(seed);
+    (0..CONNECTIONS)
+        .map(|connection| {
+            let version = if rng.random_range(0..2) == 0 {
+                "2"
+            } else {
+                "3"
+            };
+            Step::new(connection, &["HELLO", version], Compare::Shape)
+        })
+        .collect()
+}
+
+/// The auditor is connected to the owner. The forwarding node only queues transactions, so it need not know of the owner's limits (such
+/// as `maxmemory`).
+fn suits_owner(step: &Step) -> bool {
+    !["select", "psubscribe", "config"]
+        .iter()
+        .any(|name| step.is(name))
 }
 
 /// Whether routing may find no key in a command although `COMMAND GETKEYS` does: XREAD and XREADGROUP with options in

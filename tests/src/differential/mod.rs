@@ -60,7 +60,7 @@ mod told;
 mod unsound;
 mod writes;
 
-pub use cluster::{COMING, Kinds, LEAVING, OWNED_ELSEWHERE, forwarded, redirected};
+pub use cluster::{COMING, Kinds, LEAVING, OWNED_ELSEWHERE, forwarded, in_namespace, redirected};
 pub use compare::{Compare, same};
 pub use coverage::Coverage;
 pub use depth::{DEEP, EXPIRING, FINDING};

@@ -127,7 +127,12 @@ impl Side<'_> {
         Side {
             party,
             clients,
-            asker: party.is_elsewhere.then(|| party.asked.client()),
+            asker: party.is_elsewhere.then(|| {
+                // In a namespace, INFO would describe the node with the keys.
+                let mut asker = party.asked.client();
+                asker.call(&["CLIENT", "ROUTING", "REDIRECT"]).ok();
+                asker
+            }),
             ids,
             waits: [false; BLOCKERS],
             listens: false,

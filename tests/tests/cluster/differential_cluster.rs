@@ -1,5 +1,5 @@
 //! Generated commands for cluster nodes. A node that redirects must reply like a redis-server in its place; a node
-//! that forwards, like a redis-server that has the keys itself.
+//! that forwards, like a redis-server that has the keys itself; a namespace, like a single server.
 //!
 //! `EAGLEDB_DIFF_SECONDS` asks for a longer run; `EAGLEDB_SEED` is the first seed.
 
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use eagledb_tests::binary::workspace;
 use eagledb_tests::differential::{
     COMING, Compare, Generator, Kinds, LEAVING, OWNED_ELSEWHERE, Pair, Party, Reference, Step,
-    Tally, docs, forwarded, payloads, redirected,
+    Tally, docs, forwarded, in_namespace, payloads, redirected,
 };
 use eagledb_tests::routed::key_slot;
 use eagledb_tests::{Cluster, Kind, Launch, Seeds, Server};
@@ -125,23 +125,47 @@ fn a_node_that_redirects_replies_as_redis_does() {
     compare(&pair, 280, STEPS, redirected);
 }
 
-#[test]
-fn a_node_that_forwards_replies_as_the_owner_does() {
-    let Cluster { mut nodes } = Cluster::forwarding().without_failures();
-    // The first node has none of the keys with this tag; the last node has all.
-    let asked = nodes.remove(0);
+/// A cluster in which node `asked` gets the commands. The third node has all keys with the tag [`OWNED_ELSEWHERE`].
+fn through(cluster: Cluster, asked: usize) -> Party {
+    let Cluster { mut nodes } = cluster.without_failures();
+    let asked = nodes.remove(asked);
     nodes.reverse();
-    let slot = key_slot(OWNED_ELSEWHERE.as_bytes()).to_string();
-    let ours = Party {
+    Party {
         words: Vec::new(),
         asked,
         others: nodes,
         is_elsewhere: true,
-    };
-    let there = ours.others[0]
-        .client()
-        .call(&["CLUSTER", "COUNTKEYSINSLOT", &slot]);
-    assert_eq!(there.int(), 0, "the slot is served");
+    }
+}
+
+#[test]
+fn a_node_that_forwards_replies_as_the_owner_does() {
+    compare_forwarded(through(Cluster::forwarding(), 0));
+}
+
+#[test]
+fn a_replica_that_forwards_replies_as_its_primary_does() {
+    let mut cluster = Cluster::forwarding();
+    let replica = cluster.add_replica(Launch::eagledb().option("cluster-routing", "proxy"), 2);
+    compare_forwarded(through(cluster, replica));
+}
+
+#[test]
+fn a_namespace_replies_as_a_single_server_does() {
+    let launch = Launch::eagledb()
+        .option("user-namespaces", &format!("default={OWNED_ELSEWHERE}"))
+        .option("cluster-databases", "16");
+    let ours = through(Cluster::create(vec![launch; 3]), 0);
+    let (pair, kinds) = (
+        Pair::of(ours, Party::alone(Launch::redis().start())),
+        kinds(),
+    );
+    compare(&pair, 170, STEPS / 2, |steps, seed| {
+        in_namespace(steps, seed, &kinds)
+    });
+}
+
+fn compare_forwarded(ours: Party) {
     let theirs = Party::alone(Launch::redis().start_alone());
     let pair = Pair::of(ours, theirs);
     let kinds = kinds();

@@ -128,6 +128,8 @@ fn subscribers_at_all_nodes_hear_their_own_names_and_are_counted_once() {
 
 #[test]
 fn a_replica_refuses_no_write() {
+    // MIGRATE needs a target, a cluster has no SWAPDB, and the others are about one node.
+    const LEFT_OUT: [&str; 4] = ["migrate", "swapdb", "cluster flushslot", "trimslots"];
     let cluster = cluster();
     for user in USERS {
         let mut client = login(&cluster, REPLICA, user);
@@ -138,9 +140,8 @@ fn a_replica_refuses_no_write() {
             .map(|name| name.text().replace('|', " "))
             .collect();
         let mut refused = Vec::new();
-        // MIGRATE would connect to its arguments.
         let mut rows = rows(&mut client);
-        rows.retain(|row| writes.contains(&row.name) && row.name != "migrate");
+        rows.retain(|row| writes.contains(&row.name) && !LEFT_OUT.contains(&&*row.name));
         assert!(rows.len() > 100);
         for row in rows {
             // With a string in the key, nothing blocks.
@@ -156,6 +157,14 @@ fn a_replica_refuses_no_write() {
             }
         }
         assert_eq!(refused, [""; 0], "{user}");
+
+        client
+            .call(&["FT.CREATE", "words", "SCHEMA", "text", "TEXT"])
+            .ok();
+        assert_eq!(
+            client.call(&["FT.SEARCH", "words", "*"]).items()[0].int(),
+            0
+        );
 
         let library = "#!lua name=own\nredis.register_function('up', function(_, args) return redis.call('incr', args[1]) end)";
         assert_eq!(client.call(&["FUNCTION", "LOAD", library]).text(), "own");

@@ -62,6 +62,19 @@ impl Caching {
         });
     }
 
+    /// Repeats a read until no invalidation follows it. On a busy machine, the node's feeds may begin late.
+    fn wait_until_fed(&mut self, read: &[&str]) {
+        wait_until("the feeds", WAIT, || {
+            assert_eq!(self.call(read).error(), None);
+            let mut next = self.client.call(&["PING"]);
+            let is_fed = !matches!(next, Reply::Push(_));
+            while matches!(next, Reply::Push(_)) {
+                next = self.client.receive().unwrap();
+            }
+            is_fed
+        });
+    }
+
     fn wait_until_told(&mut self) {
         while self.copy.is_some() {
             let message = self.client.receive_within(WAIT).expect("it is told");
@@ -128,7 +141,7 @@ fn clients_at_all_nodes_are_told_once_of_each_change() {
         });
         let mut clients = Vec::from_iter(cluster.nodes.iter().map(|node| {
             let mut caching = Caching::new(node.client(), &["BCAST"], "");
-            assert_eq!(caching.call(&read_all).items().len(), 3);
+            caching.wait_until_fed(&read_all);
             caching.client
         }));
         let mut assert_told = |key: Option<&str>| {
@@ -207,7 +220,7 @@ fn an_application_keeps_copies_in_its_namespace() {
     for number in 0..3 {
         for options in [&[][..], &["BCAST"], &["BCAST", "PREFIX", "ca"]] {
             let mut caching = Caching::new(login(number), options, "cart");
-            caching.read();
+            caching.wait_until_fed(&["GET", "cart"]);
             outside.call(&["SET", "cart", "not theirs"]).unwrap();
             writer.call(&["SET", "cart", "1"]).ok();
             let message = caching.client.receive_within(WAIT).expect("it is told");
