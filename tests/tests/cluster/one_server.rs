@@ -182,21 +182,13 @@ fn a_replica_refuses_no_write() {
 
 /// Libraries such as ioredis send the text of a script only once on each connection.
 #[test]
-fn scripts_and_functions_are_known_for_all_keys() {
+fn a_script_that_has_run_is_known_for_all_keys() {
     let cluster = Cluster::forwarding().without_failures();
     let mut client = cluster.nodes[0].client();
     let script = "return redis.sha1hex(ARGV[1])";
     let sha = client.call(&["EVAL", script, "1", "foo", script]).text();
     assert_eq!(client.call(&["SCRIPT", "EXISTS", &sha]).items()[0].int(), 1);
-    let library = "#!lua name=own\nredis.register_function('one', function() return 1 end)";
-    assert_eq!(
-        client
-            .call(&["FUNCTION", "LOAD", "REPLACE", library])
-            .text(),
-        "own"
-    );
     for key in KEYS_OF_ALL {
-        assert_eq!(client.call(&["FCALL", "one", "1", key]).int(), 1);
         assert_eq!(
             client.call(&["EVALSHA", &sha, "1", key, script]).text(),
             sha

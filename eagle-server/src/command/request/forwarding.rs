@@ -60,7 +60,7 @@ pub enum Forwarding {
     Here,
     /// As `Here`. If it subscribes to keyspace events, this node also listens at the others.
     Events { are_patterns: bool },
-    /// As `Here`. It changes scripts or functions: in a namespace, at a replica, and with REPLACE, it does so in all shards.
+    /// As `Here`. It changes scripts or functions: in a namespace, and for functions at a replica, it does so in all shards.
     Library,
     /// It is about the whole keyspace: all nodes are asked.
     Whole(Gather),

@@ -81,16 +81,15 @@ pub(in crate::command) fn covers_all(
 }
 
 /// Whether a command that changes scripts or functions goes to all shards. A namespace may move to any node, and a replica cannot load
-/// functions itself. Other clients may load a library on each node in turn, which only REPLACE allows once all have it.
+/// functions itself. Other clients may load a library on each node in turn.
 pub(in crate::command) fn shares_libraries(
     session: &Session,
     topology: &Topology,
     request: &Request<'_>,
 ) -> bool {
-    let replaces = matches!(request.argv, [_, _, word, _] if word.eq_ignore_ascii_case(b"replace"));
     let is_refused_here = topology.my_primary().is_some() && request.has(Flags::WRITE);
     request.entry.command.forwarding() == Forwarding::Library
-        && (session.namespace().is_some() || replaces || is_refused_here)
+        && (session.namespace().is_some() || is_refused_here)
 }
 
 /// Whether other nodes serve slots, and this client [wants one server](wants_one_server).
