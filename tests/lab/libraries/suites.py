@@ -49,6 +49,8 @@ def redis_py(port: int) -> Results:
         command = [str(python), "-m", "pytest", "-p", "one_server_plugin", "--timeout=30", "--tb=line", f"--junitxml={report.name}"]
         command += [f"--{option}=redis://127.0.0.1:{port}/0" for option in ("redis-url", "redis-mod-url")]
         command += ["--protocol=3", "-m", "not onlycluster and not redismod", "tests/test_cache.py::TestCache"]
+        # In a namespace, its CONFIG SET requirepass goes to the owner, and locks the forwarding node out for all later tests.
+        command += ["--deselect=tests/test_commands.py::TestRedisCommands::test_auth"]
         command += [f"tests/test_{name}.py" for name in REDIS_PY_FILES]
         variables = {**os.environ, "PYTHONPATH": str(HERE), "EAGLEDB_PORT": str(port)}
         subprocess.run(command, cwd=source, env=variables, stdout=subprocess.DEVNULL, check=False)
