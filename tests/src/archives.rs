@@ -1,7 +1,7 @@
 //! Archiving servers in tests, and comparing data across clusters of different shapes.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use chrono::{DateTime, SecondsFormat, Utc};
 
@@ -35,6 +35,34 @@ pub fn text(path: &Path) -> &str {
     path.to_str().expect("the path is text")
 }
 
+/// All files below a folder, sorted.
+pub fn files(folder: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let below = |path: PathBuf| match path.is_dir() {
+        true => files(&path),
+        false => vec![path],
+    };
+    let mut files: Vec<PathBuf> = entries.flat_map(|entry| below(entry.path())).collect();
+    files.sort();
+    files
+}
+
+/// Options with which an archiver stores and checks without delay.
+pub const QUICK: [&str; 6] = [
+    "--interval",
+    "100ms",
+    "--idle-interval",
+    "100ms",
+    "--check-every",
+    "100ms",
+];
+
+/// Ends an archiver or a follower, and returns all that it has printed.
+pub fn stop(command: Running) -> String {
+    command.signal(rustix::process::Signal::TERM);
+    command.finish().success()
+}
+
 /// Starts `eagledb archive run`, and waits until it has a first instant.
 pub fn start_archiver(server: &Server, archive: &str, options: &[&str]) -> Running {
     let port = server.port().to_string();
@@ -48,6 +76,12 @@ pub fn start_archiver(server: &Server, archive: &str, options: &[&str]) -> Runni
 pub fn start_follower(standby: &Server, archive: &str, options: &[&str]) -> Running {
     let port = standby.port().to_string();
     Running::start(&[&["standby", "follow", archive, "-p", &port], options].concat())
+}
+
+/// Runs `eagledb standby promote`.
+pub fn promote(standby: &Server, archive: &str, options: &[&str]) -> Finished {
+    let port = standby.port().to_string();
+    admin::run(&[&["standby", "promote", archive, "-p", &port], options].concat())
 }
 
 pub fn standby() -> Launch {

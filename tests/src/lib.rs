@@ -11,6 +11,7 @@ pub mod binary;
 pub mod buckets;
 pub mod chains;
 pub mod client;
+pub mod clock;
 pub mod cluster;
 pub mod code;
 pub mod contents;

@@ -54,7 +54,7 @@ pub use service::{
     append_log, ending, evict, failover, follow, headroom, health, key_sizes, libraries, pool_file,
     replication,
 };
-pub(crate) use service::{search, sharing};
+pub(crate) use service::{search, sharing, standby};
 pub use source::{SOURCES, replay};
 
 /// Clients that wait for keys.

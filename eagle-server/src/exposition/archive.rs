@@ -10,7 +10,7 @@ pub(super) fn archive(page: &mut Exposition, node: &Node) {
         page.value(
             MetricKind::Gauge,
             "eagledb_archive_lag_seconds",
-            "The age of the latest instant that can be restored from the archive.",
+            "The time since the archive last had all writes.",
             seconds(report.archive_lag_ms()),
         );
         page.value(

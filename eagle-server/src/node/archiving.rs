@@ -6,7 +6,7 @@ use eagle_core::store::Access;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 #[derive(Default)]
 pub(crate) struct Archiving {
@@ -15,6 +15,8 @@ pub(crate) struct Archiving {
     pub is_standby: AtomicBool,
     /// The standby's data are being replaced, so clients must not see them.
     pub is_reloading: AtomicBool,
+    /// `standby-mode` has been off since the position in the data was last checked.
+    pub was_writable: AtomicBool,
     /// The ID of the client that has last announced itself as an archiver (`REPLCONF capa archive`).
     pub snapshot_client: AtomicU64,
     pub report: Mutex<ArchiveReport>,
@@ -27,6 +29,17 @@ pub(crate) struct ArchiveReport {
     pub switched_at_ms: u64,
     /// The latest instant that can be restored.
     pub archived_ms: u64,
+    /// Nothing was written from then until this instant.
+    pub idle_until_ms: u64,
+    /// When one of those two last changed.
+    pub archived_at: Option<Instant>,
+    /// The time between two segments with writes.
+    pub interval_ms: u64,
+    /// The archive's short name, and its last segment. By them the next archiver sees whether the archive was put back.
+    pub id: u64,
+    pub segment: u64,
+    /// The archive has a snapshot of this node, and its stream since.
+    pub has_snapshot: bool,
     /// The number of gaps in the archive, and the end of the last one.
     pub gaps: u64,
     pub gap_end_ms: u64,
@@ -39,24 +52,30 @@ pub(crate) struct ArchiveReport {
     /// The latest instant that the standby has applied, and how far it is meant to stay behind.
     pub applied_ms: u64,
     pub delay_ms: u64,
+    /// When that instant last changed.
+    pub applied_at: Option<Instant>,
+    /// The next segment of the followed archive is due within so long.
+    pub next_ms: u64,
 }
 
 impl ArchiveReport {
-    /// Milliseconds since the latest archived instant. Without a report, they count from the switch.
+    /// Milliseconds since the archive last had all writes. Without a report, they count from the switch.
     pub fn archive_lag_ms(&self) -> u64 {
-        self.lag_ms(self.archived_ms)
+        self.lag_ms(self.archived_ms.max(self.idle_until_ms), self.archived_at)
     }
 
     /// The same for the latest applied instant. It includes the delay.
     pub fn standby_lag_ms(&self) -> u64 {
-        self.lag_ms(self.applied_ms)
+        self.lag_ms(self.applied_ms, self.applied_at)
     }
 
-    fn lag_ms(&self, instant_ms: u64) -> u64 {
-        unix_ms().saturating_sub(match instant_ms {
+    fn lag_ms(&self, instant_ms: u64, changed_at: Option<Instant>) -> u64 {
+        let age_ms = unix_ms().saturating_sub(match instant_ms {
             0 => self.switched_at_ms,
             reported => reported,
-        })
+        });
+        // A clock that was set back must not hide a standstill.
+        age_ms.max(changed_at.map_or(0, |at| at.elapsed().as_millis() as u64))
     }
 }
 

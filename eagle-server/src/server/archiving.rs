@@ -32,6 +32,13 @@ fn switch(node: &Node, settings: &Added, is_mid_stream: bool) {
         switched_at_ms: unix_ms(),
         ..ArchiveReport::default()
     };
+    if !settings.standby_mode {
+        archiving.was_writable.store(true, Ordering::Release);
+    } else if !node.is_standby() {
+        archiving
+            .was_writable
+            .store(is_mid_stream, Ordering::Release);
+    }
     let was_standby = (archiving.is_standby).swap(settings.standby_mode, Ordering::AcqRel);
     if was_standby != settings.standby_mode {
         archiving.is_reloading.store(false, Ordering::Relaxed);

@@ -84,6 +84,7 @@ pub(super) async fn serve_until_shutdown(
             if let Some(link) = node.following.link() {
                 command::follow::begin(node, link);
             }
+            command::standby::start(node);
             node.is_serving.store(true, Ordering::Release);
             log_ready(&settings);
             service_manager.tell_ready(node);

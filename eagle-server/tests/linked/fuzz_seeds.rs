@@ -85,6 +85,7 @@ fn every_fuzz_target_has_seeds() {
         .for_each(|payload| seeds.add_dump(payload));
     add_frames(&mut seeds);
     add_series_requests(&mut seeds);
+    add_archive_events(&mut seeds);
     add_search_commands(&mut seeds);
     add_tls_clients(&mut seeds);
     add_vector_filters(&mut seeds);
@@ -419,6 +420,17 @@ fn add_frames(seeds: &mut Seeds) {
         seeds.add("bus_frame", around(kind, 0, body));
     }
     seeds.add("bus_frame", frame);
+}
+
+/// Any bytes are events. An odd step passes all kinds of them.
+fn add_archive_events(seeds: &mut Seeds) {
+    for step in (1..32u8).step_by(2) {
+        let events: Vec<u8> = (0..64u8)
+            .flat_map(|at| [at.wrapping_mul(step), at + step])
+            .collect();
+        seeds.add("archive_objects", events[..48].to_vec());
+        seeds.add("archive_history", events);
+    }
 }
 
 /// The names of all targets.

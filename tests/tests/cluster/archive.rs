@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use eagledb_tests::admin::{self, Running};
 use eagledb_tests::archives::{
-    assert_same, facts, now_ms, restore, shown, standby, start_archiver, start_follower, text,
-    time_after, wait_applied, wait_archived,
+    QUICK, assert_same, facts, files, now_ms, promote, restore, shown, standby, start_archiver,
+    start_follower, text, time_after, wait_applied, wait_archived,
 };
 use eagledb_tests::buckets::{Bucket, s3_error};
 use eagledb_tests::cluster::NODE_TIMEOUT_MS;
@@ -464,4 +464,113 @@ fn a_standby_and_a_restore_work_with_forwarding_lossless_failover_maxmemory_and_
     assert_eq!(must(&mut shop(&second), "LPOP cart").text(), "tea");
     restore(target, archive, &at, &["--replace"]).success();
     assert_same(&before, &facts(primaries(&second)));
+}
+
+#[test]
+fn writes_over_several_slots_and_a_reshard_key_by_key_reach_a_standby_of_another_shape() {
+    const SLOTS: u16 = 8;
+    let folder = TempDir::new().unwrap();
+    let archive = text(folder.path());
+    let first = two_shards(Launch::eagledb().option("cluster-routing", "proxy"));
+    let second = Cluster::create((0..3).map(|_| node(standby())).collect()).without_failures();
+    let _archiver = start_archiver(&first.nodes[0], archive, &QUICK);
+    let mut follower = start_follower(&second.nodes[0], archive, &[]);
+    follower.wait_said("The standby has");
+    // These keys are in one shard of the source, and in two of the standby.
+    let mut client = first.nodes[0].client();
+    for line in ["MSET b 1 c 2 {b}x 3 {c}x 4", "DEL {b}x {c}x"] {
+        must(&mut client, line);
+    }
+    wait_applied(&mut second.nodes[0].client());
+    assert_same(&facts(primaries(&first)), &facts(primaries(&second)));
+    let said = eagledb_tests::archives::stop(follower);
+    assert_eq!(said.matches("is loaded").count(), 1, "{said}");
+
+    let follower = start_follower(&second.nodes[0], archive, &[]);
+    for slot in 0..SLOTS {
+        first.move_slot(slot, 0, 1);
+        wait_archived(&mut client);
+    }
+    wait_applied(&mut second.nodes[0].client());
+    must(&mut client, "RENAME b c");
+    promote(
+        &second.nodes[0],
+        archive,
+        &["--from", &first.nodes[0].address()],
+    )
+    .success();
+    assert_same(&facts(primaries(&first)), &facts(primaries(&second)));
+    let said = follower.finish().success();
+    assert!(
+        said.matches("key by key").count() <= usize::from(SLOTS / 2),
+        "{said}"
+    );
+}
+
+#[test]
+fn adding_and_removing_a_shard_leaves_no_gap() {
+    let folder = TempDir::new().unwrap();
+    let archive = text(folder.path());
+    let cluster =
+        Cluster::create((0..3).map(|_| node(Launch::eagledb())).collect()).without_failures();
+    let mut client = cluster.client();
+    for key in 0..100 {
+        client.call(&["SET", &key.to_string(), "1"]).unwrap();
+    }
+    let archiver = start_archiver(&cluster.nodes[0], archive, &[]);
+    let (new, port) = (
+        node(Launch::eagledb()).start(),
+        cluster.nodes[0].port().to_string(),
+    );
+    for action in ["add", "remove"] {
+        admin::run(&["cluster", action, &new.address(), "-p", &port, "--yes"]).success();
+        wait_archived(&mut cluster.nodes[0].client());
+    }
+    let said = eagledb_tests::archives::stop(archiver);
+    assert!(
+        !said.contains("GAP") && !said.contains("Timeline"),
+        "{said}"
+    );
+    let single = Launch::eagledb().start_alone();
+    restore(&single, archive, "latest", &[]).success();
+    assert_same(&facts(primaries(&cluster)), &facts([single.client()]));
+}
+
+#[test]
+fn a_cluster_that_is_put_back_to_before_a_failover_gets_a_new_timeline() {
+    let folder = TempDir::new().unwrap();
+    let archive = text(folder.path());
+    let launch = Launch::eagledb()
+        .option("archive-mode", "yes")
+        .option("pool-path", "");
+    let mut cluster = two_shards(launch.clone());
+    cluster.add_replica(node(launch), 0);
+    let mut archiver = start_archiver(&cluster.nodes[1], archive, &QUICK);
+    must(&mut cluster.nodes[0].client(), "SET b copied");
+    wait_linked(&cluster.nodes[2]);
+    let mut copies = Vec::new();
+    for node in &cluster.nodes {
+        must(&mut node.client(), "SAVE");
+        must(&mut node.client(), "CLUSTER SAVECONFIG");
+        let kept = files(node.dir())
+            .into_iter()
+            .filter(|it| it.ends_with("dump.rdb") || it.ends_with("nodes.conf"));
+        copies.extend(kept.map(|path| (std::fs::read(&path).unwrap(), path)));
+    }
+    must(&mut cluster.nodes[2].client(), "CLUSTER FAILOVER");
+    wait_until("the handover", LONG, || is_primary(&cluster.nodes[2]));
+    must(&mut cluster.nodes[2].client(), "SET b later");
+    let later_ms = wait_archived(&mut cluster.nodes[1].client());
+
+    cluster.nodes.iter_mut().for_each(Server::kill9);
+    for (bytes, path) in copies {
+        std::fs::write(path, bytes).unwrap();
+    }
+    cluster.nodes.iter_mut().for_each(Server::start);
+    archiver.wait_said("Timeline 2 can be restored");
+    let single = Launch::eagledb().start_alone();
+    for (at, value) in [(shown(later_ms), "later"), ("latest".to_owned(), "copied")] {
+        restore(&single, archive, &at, &["--replace"]).success();
+        assert_eq!(must(&mut single.client(), "GET b").text(), value);
+    }
 }

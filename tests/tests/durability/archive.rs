@@ -1,12 +1,12 @@
 //! The archive of a single server, `restore --at`, and the commands of `eagle-server/docs/archive.md`.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use eagledb_tests::admin;
 use eagledb_tests::archives::{
-    assert_same, facts, now_ms, restore, shown, standby, start_archiver, start_follower, text,
-    time_after, wait_applied, wait_archived,
+    assert_same, facts, files, now_ms, restore, shown, standby, start_archiver, start_follower,
+    text, time_after, wait_applied, wait_archived,
 };
 use eagledb_tests::examples::{EXAMPLES, LIBRARY, SCRIPT, words};
 use eagledb_tests::monitoring::{Watched, metric};
@@ -16,18 +16,6 @@ use eagledb_tests::sketches::must;
 use eagledb_tests::{Launch, Line, Server, wait_until};
 use rustix::process::Signal;
 use tempfile::TempDir;
-
-/// All files below a folder, sorted.
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    let below = |path: PathBuf| match path.is_dir() {
-        true => files(&path),
-        false => vec![path],
-    };
-    let mut files: Vec<PathBuf> = entries.flat_map(|entry| below(entry.path())).collect();
-    files.sort();
-    files
-}
 
 fn get(server: &Server, key: &str) -> Option<String> {
     let reply = server.client().call(&["GET", key]);
@@ -410,6 +398,17 @@ fn a_pattern_users_and_settings_can_be_restored_and_a_key_s_changes_found() {
     restore(&server, archive, &at, &["--match", "cart:*", "--merge"]).success();
     let values = ["cart:1", "cart:2", "other"].map(|key| get(&server, key));
     assert_eq!(values, [Some("1".to_owned()), None, Some("2".to_owned())]);
+    let said = restore(
+        &server,
+        archive,
+        &at,
+        &["--match", "cart:2", "--merge", "--revive"],
+    )
+    .success();
+    assert!(said.contains("Restored 1 key "), "{said}");
+    wait_until("the key to expire again", LONG, || {
+        client.info("expired_keys") == "2"
+    });
 
     let target = Launch::eagledb().start();
     restore(&target, archive, "latest", &["--users", "--settings"]).success();
@@ -423,7 +422,7 @@ fn a_pattern_users_and_settings_can_be_restored_and_a_key_s_changes_found() {
 }
 
 #[test]
-fn writes_that_a_failover_has_discarded_stay_discarded() {
+fn writes_that_a_failover_has_discarded_are_only_in_earlier_instants() {
     let folder = TempDir::new().unwrap();
     let archive = text(folder.path());
     let at_once = || Launch::eagledb().option("repl-diskless-sync-delay", "0");
@@ -457,11 +456,11 @@ fn writes_that_a_failover_has_discarded_stay_discarded() {
     let last_ms = wait_applied(&mut second.client());
 
     assert_same(&facts([replica.client()]), &facts([second.client()]));
-    for (time_ms, keys) in [(between_ms, 1), (last_ms, 2)] {
+    for (time_ms, key) in [(between_ms, "discarded"), (last_ms, "later")] {
         let target = Launch::eagledb().start();
         restore(&target, archive, &shown(time_ms), &[]).success();
-        assert_eq!(target.client().call(&["DBSIZE"]).int(), keys);
-        assert_eq!(get(&target, "discarded"), None);
+        assert_eq!(target.client().call(&["DBSIZE"]).int(), 2);
+        assert_eq!(get(&target, key).as_deref(), Some("1"));
     }
     let said = admin::run(&["archive", "verify", archive]).success();
     assert!(!said.contains("GAP"), "{said}");

@@ -47,6 +47,7 @@ fn backups_and_archives_work_in_a_bucket() {
     };
     large_backups_go_in_parts_through_faults(&bucket);
     credentials_come_from_files_a_web_identity_or_on_request_an_instance(&bucket);
+    an_archiver_repeats_requests_sends_checksums_and_takes_new_keys(&bucket);
     an_archive_outlasts_an_outage_and_lost_replies(&bucket);
 }
 
@@ -61,13 +62,16 @@ fn large_backups_go_in_parts_through_faults(bucket: &Bucket) {
             .call(&[b"SET", key.to_string().as_bytes(), &value])
             .ok();
     }
-    let throttles = first(2, |request| request.line.contains("partNumber="));
+    let throttles = first(1, |request| request.line.contains("partNumber="));
+    let times_out = first(1, |request| request.line.contains("partNumber="));
     let completes =
         |request: &Request| request.line.starts_with("POST") && request.line.contains("uploadId=");
     let fails_within = first(1, completes);
     bucket.misbehave(move |request, _| {
         let throttled = throttles(request).then(|| s3_error(503, "SlowDown"));
-        throttled.or_else(|| fails_within(request).then(|| s3_error(200, "InternalError")))
+        throttled
+            .or_else(|| times_out(request).then(|| s3_error(400, "RequestTimeout")))
+            .or_else(|| fails_within(request).then(|| s3_error(200, "InternalError")))
     });
     let place = bucket.url("large");
     run(&variables, &format!("backup {place}"), &source).success();
@@ -210,6 +214,47 @@ fn credentials_come_from_files_a_web_identity_or_on_request_an_instance(bucket: 
         format!("SSL_CERT_FILE={}", certificates.path("ca.crt")),
     ];
     back_up("identity", &identity).success();
+    let bundle = identity.map(|it| it.replace("SSL_CERT_FILE", "AWS_CA_BUNDLE"));
+    back_up("bundle", &bundle).success();
+}
+
+fn an_archiver_repeats_requests_sends_checksums_and_takes_new_keys(bucket: &Bucket) {
+    let (source, folder) = (server(), TempDir::new().unwrap());
+    let file = folder.path().join("credentials");
+    let set_secret = |secret: &str| {
+        fs::write(
+            &file,
+            format!("[default]\naws_access_key_id = {KEY_ID}\naws_secret_access_key = {secret}\n"),
+        )
+        .unwrap();
+    };
+    set_secret(SECRET);
+    let mut variables = bucket.endpoint();
+    variables.push(format!("AWS_SHARED_CREDENTIALS_FILE={}", text(&file)));
+    let stalls = first(1, |request| request.line.starts_with("PUT"));
+    bucket.misbehave(move |request, _| {
+        if stalls(request) {
+            loop {
+                std::thread::park();
+            }
+        }
+        let lacks_checksum =
+            request.line.starts_with("PUT") && request.header("x-amz-checksum-sha256").is_none();
+        lacks_checksum.then(|| s3_error(400, "InvalidRequest"))
+    });
+    let line = [
+        "archive",
+        "run",
+        &bucket.url("locked"),
+        "-p",
+        &source.port().to_string(),
+    ];
+    let mut archiver = Running::start_with(&variables, &line);
+    archiver.wait_said("The archive begins at");
+    set_secret("wrong");
+    archiver.wait_said("the archive waits");
+    set_secret(SECRET);
+    archiver.wait_said("The store works again");
 }
 
 fn an_archive_outlasts_an_outage_and_lost_replies(bucket: &Bucket) {

@@ -85,14 +85,21 @@ fn a_released_backup_is_restored() {
 }
 
 #[test]
-fn a_released_archive_is_verified_and_restored() {
+fn a_released_archive_is_verified_continued_and_restored() {
     let recordings = all_but(&["144db84", "8ddd1da", "636dd18", "2eb158e"]);
     assert!(!recordings.is_empty());
     for recording in recordings {
         let mut server = start(&recording, "no", &["archive"]);
         let archive = server.dir().join("archive").display().to_string();
         admin::run(&["archive", "verify", &archive]).success();
-        archives::restore(&server, &archive, "latest", &[]).success();
+        let archiver = archives::start_archiver(
+            &server,
+            &archive,
+            &[&archives::QUICK[..], &["--adopt"]].concat(),
+        );
+        archives::wait_archived(&mut server.client());
+        archives::stop(archiver);
+        archives::restore(&server, &archive, "latest", &["--timeline", "1"]).success();
         // A replay skips PFCOUNT, whose cached estimate is part of the digest.
         for key in ["late:small:hyperloglog", "late:large:hyperloglog"] {
             server.client().call(&["PFCOUNT", key]).int();

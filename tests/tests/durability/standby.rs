@@ -1,22 +1,16 @@
 //! A single server as a standby, and the commands of `eagle-server/docs/standby.md`.
 
-use eagledb_tests::admin;
 use eagledb_tests::archives::{
-    assert_same, facts, now_ms, shown, standby, start_archiver, start_follower, text, time_after,
-    wait_applied, wait_archived,
+    assert_same, facts, now_ms, promote, shown, standby, start_archiver, start_follower, text,
+    time_after, wait_applied, wait_archived,
 };
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::replicas::{LONG, fill};
 use eagledb_tests::sketches::must;
-use eagledb_tests::{Launch, Server, wait_until};
+use eagledb_tests::{Launch, wait_until};
 use rustix::process::Signal;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tempfile::TempDir;
-
-fn promote(standby: &Server, archive: &str, options: &[&str]) -> eagledb_tests::tool::Finished {
-    let port = standby.port().to_string();
-    admin::run(&[&["standby", "promote", archive, "-p", &port], options].concat())
-}
 
 #[test]
 fn a_standby_refuses_every_way_to_write() {

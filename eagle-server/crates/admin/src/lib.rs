@@ -34,10 +34,12 @@ mod standby;
 mod system;
 mod waiting;
 
+pub use archive::applier::position_key;
 pub use archive::{Classify, Effect, end_with_parent};
 pub use command_line::{command_meant_by, commands, is_subcommand};
 pub use overview::{Observer, Overview};
 pub use reshape::{Rebalancer, Round};
+pub use standby::StandbyPosition;
 pub use system::{check_system, test_memory};
 
 use command_line::Topic;

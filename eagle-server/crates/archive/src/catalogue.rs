@@ -2,6 +2,8 @@
 //!
 //! A *track* is the replication stream of one shard, without a hole. It goes on through restarts and failovers. When the archiver
 //! misses a part of the stream, another track begins. Times are Unix milliseconds, and offsets count the bytes of the stream from 0.
+//!
+//! A *timeline* is a set of tracks whose data follow from each other, and whose clocks go forward. Only the current one grows.
 
 use crate::timeline::SILENCE_MS;
 use eagle_cluster::marks::{Claim, INSTANT_MS};
@@ -17,10 +19,52 @@ pub struct Catalogue {
     pub first_segment: u64,
     /// The number of tracks that were ever begun.
     pub tracks_begun: u32,
-    pub tracks: Vec<Track>,
+    #[serde(flatten)]
+    pub current: Timeline,
+    /// The oldest first.
+    #[serde(default)]
+    pub earlier: Vec<Timeline>,
+    /// The source takes no writes of its own.
+    #[serde(default)]
+    pub is_standby: bool,
     /// The rules of each user, and the value of each directive, whenever they had changed.
     pub users: Vec<Values>,
     pub settings: Vec<Values>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Timeline {
+    #[serde(rename = "timeline")]
+    pub number: u32,
+    /// The source has lost no data since the timeline with this number began.
+    pub continues: u32,
+    /// `None` for an archive's first timeline.
+    pub fork: Option<Fork>,
+    /// Retention has ended the instants before this one.
+    pub kept_from_ms: u64,
+    pub tracks: Vec<Track>,
+}
+
+impl Default for Timeline {
+    fn default() -> Timeline {
+        Timeline {
+            number: 1,
+            continues: 1,
+            fork: None,
+            kept_from_ms: 0,
+            tracks: Vec::new(),
+        }
+    }
+}
+
+/// The beginning of a timeline.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Fork {
+    /// By the archiver's clock.
+    pub at_ms: u64,
+    /// A clause for people, such as "the clock of NODE was set back".
+    pub cause: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -45,6 +89,13 @@ pub struct Track {
     pub claims: Vec<ClaimAt>,
     pub untimed: Vec<Untimed>,
     pub rewinds: Vec<Rewind>,
+    #[serde(default)]
+    pub branches: Vec<Branch>,
+    #[serde(default)]
+    pub absences: Vec<Absence>,
+    /// A reader's own finding, since objects can be put back.
+    #[serde(skip)]
+    pub holes: Vec<Hole>,
     /// The stream has reached this offset under a replication ID that the archiver never saw, and so perhaps without marks.
     pub unseen_until: Option<u64>,
     /// The next bytes are gone from the backlog.
@@ -81,11 +132,14 @@ pub struct History {
 pub struct Snapshot {
     pub name: String,
     pub place: Place,
-    /// The first instant that can be restored from it.
+    /// The first instant that can be restored from it. It is later than all marks before `place`.
     pub from_ms: u64,
     /// Of the RDB file inside the object.
     pub bytes: u64,
     pub sha256: String,
+    /// A reader has found the object missing or damaged.
+    #[serde(skip)]
+    pub is_lost: bool,
 }
 
 /// A claim in the stream. It holds for the instants after `after_ms`.
@@ -113,27 +167,62 @@ pub struct Rewind {
     pub offset: u64,
 }
 
+/// A track as it was stored before a rewind. It keeps serving its instants after `after_ms`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Branch {
+    pub after_ms: u64,
+    pub track: Track,
+}
+
+/// Instants up to `until_ms` were listed while the track ended at `after_ms`. For them it ends there for good.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Absence {
+    pub after_ms: u64,
+    pub until_ms: u64,
+}
+
+/// Segments up to `segment` are lost. Instants after `after_ms` need a snapshot that lies behind them.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Hole {
+    pub segment: u64,
+    pub after_ms: u64,
+}
+
 impl Catalogue {
-    pub fn track(&self, id: u32) -> Option<&Track> {
-        self.tracks.iter().find(|track| track.id == id)
+    /// The oldest first.
+    pub fn timelines(&self) -> impl DoubleEndedIterator<Item = &Timeline> {
+        self.earlier.iter().chain([&self.current])
     }
 
+    pub fn timeline(&self, number: u32) -> Option<&Timeline> {
+        self.timelines().find(|timeline| timeline.number == number)
+    }
+
+    /// The tracks of all timelines, the oldest first.
+    pub fn tracks(&self) -> impl DoubleEndedIterator<Item = &Track> {
+        self.timelines().flat_map(|timeline| &timeline.tracks)
+    }
+
+    pub(crate) fn tracks_mut(&mut self) -> impl Iterator<Item = &mut Track> {
+        let timelines = self.earlier.iter_mut().chain([&mut self.current]);
+        timelines.flat_map(|timeline| &mut timeline.tracks)
+    }
+
+    pub fn track(&self, id: u32) -> Option<&Track> {
+        self.tracks().rfind(|track| track.id == id)
+    }
+
+    /// All snapshots, by their names.
+    pub fn snapshots(&self) -> BTreeMap<&str, &Snapshot> {
+        let versions = self.tracks().flat_map(Track::versions);
+        let snapshots = versions.flat_map(|track| &track.snapshots);
+        snapshots.map(|it| (it.name.as_str(), it)).collect()
+    }
+}
+
+impl Timeline {
     pub(crate) fn track_mut(&mut self, id: u32) -> Option<&mut Track> {
         self.tracks.iter_mut().find(|track| track.id == id)
-    }
-
-    /// Forgets all that no instant from `horizon_ms` on needs. `next_segment` is the segment that will have this catalogue.
-    pub(crate) fn forget_before(&mut self, horizon_ms: u64, next_segment: u64) {
-        self.tracks
-            .retain(|track| track.end.marked_ms.max(track.began_ms) >= horizon_ms);
-        for track in &mut self.tracks {
-            track.forget_before(horizon_ms);
-        }
-        for values in [&mut self.users, &mut self.settings] {
-            keep_from_last(values, |values| values.from_ms <= horizon_ms);
-        }
-        let needed = self.tracks.iter().map(|track| track.first_segment);
-        self.first_segment = needed.min().unwrap_or(next_segment);
     }
 }
 
@@ -144,16 +233,73 @@ pub fn values_at(all: &[Values], instant_ms: u64) -> Option<&BTreeMap<String, St
 }
 
 impl Track {
+    /// The branches, and the track itself.
+    pub fn versions(&self) -> impl Iterator<Item = &Track> {
+        self.branches
+            .iter()
+            .map(|branch| &branch.track)
+            .chain([self])
+    }
+
+    /// The branch that serves an instant, if any does.
+    pub fn branch_at(&self, instant_ms: u64) -> Option<&Track> {
+        let has_it =
+            |it: &&Branch| it.after_ms < instant_ms && instant_ms <= it.track.end.marked_ms;
+        self.branches
+            .iter()
+            .find(has_it)
+            .map(|branch| &branch.track)
+    }
+
+    /// The latest instant of the track or of a branch.
+    pub fn reach_ms(&self) -> u64 {
+        self.versions()
+            .map(|it| it.end.marked_ms)
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// The track's last mark, as far as it counts for an instant.
+    pub(crate) fn end_for(&self, instant_ms: u64) -> u64 {
+        let mut absences = self.absences.iter();
+        let absence = absences.find(|it| it.after_ms < instant_ms && instant_ms <= it.until_ms);
+        absence.map_or(self.end.marked_ms, |it| it.after_ms)
+    }
+
+    pub fn last_claim(&self) -> Claim {
+        self.claims.last().map(ClaimAt::claim).unwrap_or_default()
+    }
+
+    /// The replication ID under which the byte before an offset was written.
+    pub fn history_before(&self, offset: u64) -> Option<&str> {
+        let history = self.histories.iter().rfind(|it| it.offset < offset);
+        history.or(self.histories.first()).map(|it| it.id.as_str())
+    }
+
+    /// Whether the track's end has all that was written under a replication ID up to an offset.
+    pub fn has_passed(&self, history: &str, offset: u64) -> bool {
+        let position = self.histories.iter().position(|it| it.id == history);
+        let lasts = |at: usize| {
+            self.histories
+                .get(at + 1)
+                .is_none_or(|next| offset <= next.offset)
+        };
+        offset <= self.end.offset && position.is_some_and(lasts)
+    }
+
     /// The latest snapshot from which this track reaches the instant; `None` if the track does not have that instant.
     pub fn snapshot_for(&self, instant_ms: u64) -> Option<&Snapshot> {
         let lacks_time = |span: &Untimed| {
             span.after_ms < instant_ms && span.until_ms.is_none_or(|until| instant_ms <= until)
         };
-        if instant_ms > self.end.marked_ms || self.untimed.iter().any(lacks_time) {
+        if instant_ms > self.end_for(instant_ms) || self.untimed.iter().any(lacks_time) {
             return None;
         }
         let mut snapshots = self.snapshots.iter();
-        snapshots.rfind(|snapshot| snapshot.from_ms <= instant_ms)
+        let snapshot = snapshots.rfind(|it| it.from_ms <= instant_ms && !it.is_lost)?;
+        let is_in_the_way =
+            |hole: &Hole| snapshot.place.segment <= hole.segment && hole.after_ms < instant_ms;
+        (!self.holes.iter().any(is_in_the_way)).then_some(snapshot)
     }
 
     /// The number of claims that precede an instant. The last of them holds then.
@@ -191,28 +337,23 @@ impl Track {
 
     /// The instants at which this track may begin to play another part in a plan.
     pub(crate) fn changes(&self) -> impl Iterator<Item = u64> {
-        let first = self.snapshots.first().map(|snapshot| snapshot.from_ms);
         let claims = self.claims.iter().map(|claim| claim.after_ms);
         let untimed = self.untimed.iter();
         let untimed = untimed.flat_map(|span| [Some(span.after_ms), span.until_ms]);
-        let ends = [0, SILENCE_MS].map(|after_ms| self.end.marked_ms.saturating_add(after_ms));
-        let last_instants = claims.chain(untimed.flatten()).chain(ends);
+        let ends = self
+            .absences
+            .iter()
+            .map(|it| it.after_ms)
+            .chain([self.end.marked_ms]);
+        let last_instants = claims
+            .chain(untimed.flatten())
+            .chain(ends.flat_map(|end_ms| [end_ms, end_ms.saturating_add(SILENCE_MS)]))
+            .chain(self.absences.iter().map(|it| it.until_ms))
+            .chain(self.branches.iter().map(|it| it.after_ms))
+            .chain(self.holes.iter().map(|it| it.after_ms));
         last_instants
             .map(|instant_ms| instant_ms.saturating_add(INSTANT_MS))
-            .chain(first)
-    }
-
-    fn forget_before(&mut self, horizon_ms: u64) {
-        keep_from_last(&mut self.snapshots, |old| old.from_ms <= horizon_ms);
-        let Some(first) = self.snapshots.first() else {
-            return;
-        };
-        let (place, from_ms) = (first.place, first.from_ms);
-        self.first_segment = place.segment;
-        keep_from_last(&mut self.claims, |old| old.place.offset <= place.offset);
-        self.untimed
-            .retain(|span| span.until_ms.is_none_or(|until_ms| until_ms >= from_ms));
-        self.rewinds.retain(|rewind| rewind.segment > place.segment);
+            .chain(self.snapshots.iter().map(|snapshot| snapshot.from_ms))
     }
 }
 
@@ -220,9 +361,4 @@ impl ClaimAt {
     pub fn claim(&self) -> Claim {
         Claim::parse(&self.text).unwrap_or_default()
     }
-}
-
-/// Removes the items before the last old one.
-fn keep_from_last<T>(items: &mut Vec<T>, is_old: impl Fn(&T) -> bool) {
-    items.drain(..items.iter().rposition(is_old).unwrap_or(0));
 }

@@ -6,6 +6,7 @@ use crate::log::Log;
 use crate::requests::{Found, Requests};
 use eagle_cluster::marks::Mark;
 use eagle_core::resp::Argv;
+use std::collections::BTreeMap;
 use std::io;
 
 /// A command of the stream, other than SELECT, MULTI, EXEC and PING.
@@ -158,4 +159,38 @@ pub fn read_together<E: From<io::Error>>(
         after_segment(cursor.place.segment)?;
     }
     Ok(())
+}
+
+/// Moves cursors on, to shortly before their first marks from `since_ms` on. It bisects the log, and so reads few segments.
+pub fn skip_until(log: &Log, readers: &mut [(&Track, Cursor, Until)], since_ms: u64) {
+    // The tracks share most of their steps.
+    let mut known = BTreeMap::new();
+    for (track, cursor, _) in readers {
+        let mut too_late = log.state.head + 1;
+        while cursor.place.segment < too_late {
+            let middle = cursor.place.segment.midpoint(too_late);
+            let near = known
+                .range(cursor.place.segment..too_late)
+                .map(|(number, _)| *number);
+            let number = near
+                .min_by_key(|number| middle.abs_diff(*number))
+                .unwrap_or(middle);
+            let ends = known
+                .entry(number)
+                .or_insert_with(|| log.ends_after(number).unwrap_or_default());
+            match ends.get(&track.id) {
+                Some(end)
+                    if (1..since_ms).contains(&end.marked_ms)
+                        && end.offset <= track.discarded_from(number) =>
+                {
+                    cursor.place.segment = number + 1;
+                    if end.offset > cursor.place.offset {
+                        (cursor.place.offset, cursor.place.db) = (end.offset, end.db);
+                        cursor.marked_ms = end.marked_ms;
+                    }
+                }
+                _ => too_late = number,
+            }
+        }
+    }
 }

@@ -1,9 +1,10 @@
 //! The objects of an archive, and a reader's view of its log.
 
-use crate::catalogue::{Catalogue, Snapshot};
+use crate::catalogue::{End, Snapshot};
 use crate::damaged;
+use crate::losses::is_loss;
 use crate::sealed::{Frames, Key, Opener, Sealer};
-use crate::segment::{Fetched, Segment, State};
+use crate::segment::{Fetched, Header, Segment, State};
 use crate::store::{Store, Upload};
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind, Read};
@@ -11,10 +12,10 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
-const LOG: &str = "log";
-const SNAPSHOTS: &str = "snapshots";
+pub(crate) const LOG: &str = "log";
+pub(crate) const SNAPSHOTS: &str = "snapshots";
 /// Segments in a folder. Finding the last one takes two short lists.
-const FOLDER_SEGMENTS: u64 = 4096;
+pub(crate) const FOLDER_SEGMENTS: u64 = 4096;
 /// More than the archiver ever puts into a segment, which may have a transaction of the largest backlog.
 const SEGMENT_BYTES_MAX: usize = 8 << 30;
 
@@ -31,13 +32,26 @@ pub struct Archive {
     pub key: Option<Key>,
 }
 
-fn segment_name(number: u64) -> String {
+pub(crate) fn segment_name(number: u64) -> String {
     format!("{LOG}/{:08}/{number:012}", number / FOLDER_SEGMENTS)
 }
 
-/// The number at the start of a name.
-fn number_in(name: &str) -> Option<u64> {
-    name.split(['.', '-']).next()?.parse().ok()
+/// The segment's number in the name of a segment or a snapshot, even of an unfinished one. `None` for any other name.
+pub(crate) fn segment_in(name: &str) -> Option<u64> {
+    let is_random = |word: &str| word.len() == 8 && word.bytes().all(|it| it.is_ascii_hexdigit());
+    let name = match name.strip_suffix(".partial") {
+        Some(rest) => rest.rsplit_once('.').filter(|(_, word)| is_random(word))?.0,
+        None => name,
+    };
+    let words: Vec<&str> = name.rsplit('/').next()?.split('-').collect();
+    let number = words[0].parse().ok().filter(|_| words[0].len() == 12)?;
+    let is_own = match words[..] {
+        [_, track, random] => {
+            name.starts_with(SNAPSHOTS) && track.parse::<u32>().is_ok() && is_random(random)
+        }
+        _ => name == segment_name(number),
+    };
+    is_own.then_some(number)
 }
 
 /// A new name for a snapshot that is begun while this segment is being filled.
@@ -47,34 +61,73 @@ pub fn snapshot_name(segment: u64, track: u32) -> String {
 }
 
 impl Archive {
-    /// The state as of the last segment; `None` if there is no segment.
+    /// The state as of the last segment that can be used; `None` if there is no segment.
     pub fn state(&self) -> io::Result<Option<State>> {
-        let Some(head) = self.last_segment()? else {
-            return Ok(None);
-        };
-        let last = self.segment(head, None)?.header;
-        let mut state = State::default();
-        if last.catalogue.is_none() {
-            state.advance(&self.segment(last.catalogue_in, Some(&last.archive))?.header);
-        }
-        state.advance(&last);
-        Ok(Some(state))
-    }
-
-    fn last_segment(&self) -> io::Result<Option<u64>> {
-        for folder in self.store.list(LOG)?.iter().rev() {
-            if folder.parse::<u64>().is_ok() {
-                let names = self.store.list(&format!("{LOG}/{folder}"))?;
-                if let Some(last) = names.iter().filter_map(|name| name.parse().ok()).max() {
-                    return Ok(Some(last));
+        /// If so many fail, the key is probably wrong.
+        const FAILURES_MAX: usize = 64;
+        let (mut failures, mut below) = (Vec::<(u64, io::Error)>::new(), u64::MAX);
+        'search: for folder in self.store.list(LOG)?.iter().rev() {
+            for number in self.segments_in(folder)?.into_iter().rev() {
+                if number >= below {
+                    continue;
+                }
+                let state = self.segment(number, None).and_then(|last| {
+                    // If its catalogue is lost, so is that of the segments in between.
+                    below = last.header.catalogue_in;
+                    self.state_of(&last.header)
+                });
+                match state {
+                    Ok(state) => {
+                        let unreadable = failures
+                            .first()
+                            .map(|(last, error)| (*last, error.to_string()));
+                        return Ok(Some(State {
+                            unreadable,
+                            ..state
+                        }));
+                    }
+                    Err(error) if !is_loss(&error) => return Err(error),
+                    Err(_) if failures.len() == FAILURES_MAX => break 'search,
+                    Err(error) => failures.push((number, error)),
                 }
             }
         }
-        Ok(None)
+        failures
+            .into_iter()
+            .next()
+            .map_or(Ok(None), |(_, error)| Err(error))
+    }
+
+    fn state_of(&self, last: &Header) -> io::Result<State> {
+        let mut state = State::default();
+        if last.catalogue.is_none() {
+            let first = self.segment(last.catalogue_in, Some(&last.archive))?.header;
+            if first.catalogue.is_none() || first.writer != last.writer {
+                let name = segment_name(first.number);
+                return Err(self.store.at(&name)(damaged(
+                    "it is of another copy of the archive",
+                )));
+            }
+            state.advance(&first);
+        }
+        state.advance(last);
+        Ok(state)
+    }
+
+    /// The sorted numbers of the segments in a folder of the log.
+    pub(crate) fn segments_in(&self, folder: &str) -> io::Result<Vec<u64>> {
+        if folder.parse::<u64>().is_err() {
+            return Ok(Vec::new());
+        }
+        let names = self.store.list(&format!("{LOG}/{folder}"))?.into_iter();
+        let finished = names.filter(|name| !name.contains('.'));
+        Ok(finished
+            .filter_map(|name| segment_in(&format!("{LOG}/{folder}/{name}")))
+            .collect())
     }
 
     /// Reads and checks a segment, which must be of the archive with this name.
-    fn segment(&self, number: u64, archive: Option<&str>) -> io::Result<Fetched> {
+    pub(crate) fn segment(&self, number: u64, archive: Option<&str>) -> io::Result<Fetched> {
         self.parse(number, self.frames(number, usize::MAX)?, archive)
     }
 
@@ -95,6 +148,9 @@ impl Archive {
             let segment = Fetched::parse(frames)?;
             if archive.is_some_and(|archive| archive != segment.header.archive) {
                 return Err(damaged("it belongs to another archive"));
+            }
+            if segment.header.number != number {
+                return Err(damaged("it has another number"));
             }
             Ok(segment)
         };
@@ -132,38 +188,14 @@ impl Archive {
         Opener::begin(object, &snapshot.name, self.key.as_ref())
             .map_err(self.store.at(&snapshot.name))
     }
-
-    /// Deletes the objects that a stored catalogue does not need. Snapshots that were begun from `open_segment` on may be unfinished,
-    /// and stay. Returns the number of deleted objects.
-    pub fn sweep(&self, catalogue: &Catalogue, open_segment: u64) -> io::Result<usize> {
-        let mut count = 0;
-        let mut sweep = |folder: &str, is_needless: &dyn Fn(&str, u64) -> bool| {
-            let names = self.store.list(folder)?.into_iter();
-            let needless: Vec<String> = names
-                .filter_map(|name| Some((format!("{folder}/{name}"), number_in(&name)?)))
-                .filter_map(|(name, number)| is_needless(&name, number).then_some(name))
-                .collect();
-            count += needless.len();
-            self.store.delete(&needless)
-        };
-        let snapshots = || catalogue.tracks.iter().flat_map(|track| &track.snapshots);
-        sweep(SNAPSHOTS, &|name, segment| {
-            segment < open_segment && snapshots().all(|snapshot| snapshot.name != name)
-        })?;
-        let first = catalogue.first_segment;
-        for folder in self.store.list(LOG)? {
-            if (folder.parse::<u64>()).is_ok_and(|number| number <= first / FOLDER_SEGMENTS) {
-                sweep(&format!("{LOG}/{folder}"), &|_, segment| segment < first)?;
-            }
-        }
-        Ok(count)
-    }
 }
 
 /// The log as of one segment, with the segments that were read last.
 pub struct Log {
     pub archive: Archive,
     pub state: Arc<State>,
+    /// The number of reads that have failed because of an object.
+    pub faults: u64,
     /// The segment that was used last is at the back.
     cache: VecDeque<Arc<Fetched>>,
     /// By the segment's number.
@@ -196,6 +228,7 @@ impl Log {
         Ok(Log {
             state: Arc::new(archive.state()?.ok_or_else(absent)?),
             archive,
+            faults: 0,
             cache: VecDeque::new(),
             ahead: BTreeMap::new(),
             frame: Frame::default(),
@@ -210,6 +243,8 @@ impl Log {
             let state = &self.state;
             match self.archive.segment(state.head + 1, Some(&state.archive)) {
                 Err(error) if error.kind() == ErrorKind::NotFound => return Ok(step > 0),
+                // The archive may have been put back meanwhile.
+                Ok(next) if next.header.writer != state.writer => break,
                 next => {
                     let next = Arc::new(next?);
                     Arc::make_mut(&mut self.state).advance(&next.header);
@@ -220,14 +255,30 @@ impl Log {
         self.look_again().map(|()| true)
     }
 
-    /// Moves on to the last segment, even if those in between are gone.
+    /// Moves on to the last segment, even if those in between are gone. Losses are forgotten.
     pub fn look_again(&mut self) -> io::Result<()> {
         let fresh = Log::open(self.archive.clone())?;
-        match fresh.state.archive == self.state.archive {
+        match fresh.state.archive == self.state.archive && fresh.state.writer == self.state.writer {
             true => self.state = fresh.state,
             false => *self = fresh,
         }
         Ok(())
+    }
+
+    /// The ends of the tracks after a segment. If its catalogue is gone, only those that have grown since.
+    pub(crate) fn ends_after(&self, number: u64) -> io::Result<BTreeMap<u32, End>> {
+        let header = self
+            .archive
+            .segment(number, Some(&self.state.archive))?
+            .header;
+        match self.archive.state_of(&header) {
+            Err(error) if is_loss(&error) => Ok(header.ends),
+            state => Ok(state?
+                .catalogue
+                .tracks()
+                .map(|it| (it.id, it.end))
+                .collect()),
+        }
     }
 
     /// Reads and checks a segment up to the head.
@@ -244,11 +295,17 @@ impl Log {
         }
         let name = Some(self.state.archive.as_str());
         let fetched = self.ahead.remove(&number).map(|it| it.thread.join());
-        let segment = Arc::new(match fetched {
-            Some(Ok(Ok(frames))) => self.archive.parse(number, frames, name)?,
+        let segment = match fetched {
+            Some(Ok(Ok(frames))) => self.archive.parse(number, frames, name),
             // It may have lacked room, or the store may work again by now.
-            _ => self.archive.segment(number, name)?,
-        });
+            _ => self.archive.segment(number, name),
+        };
+        let segment = Arc::new(segment.inspect_err(|error| {
+            if is_loss(error) {
+                self.faults += 1;
+                self.lose_segments(number, number, error.to_string());
+            }
+        })?);
         self.keep(segment.clone());
         self.fetch_after(number, segment.frames.compressed_bytes());
         Ok(segment)
@@ -312,8 +369,9 @@ impl Log {
         Ok(&rest[..rest.len().min(range.len())])
     }
 
-    /// Makes an error name a segment.
-    pub(crate) fn at(&self, number: u64, error: io::Error) -> io::Error {
+    /// Counts a fault of a segment, and makes its error name the segment.
+    pub(crate) fn at(&mut self, number: u64, error: io::Error) -> io::Error {
+        self.faults += 1;
         self.archive.store.at(&segment_name(number))(error)
     }
 }

@@ -12,7 +12,8 @@ use xxhash_rust::xxh3::Xxh3;
 use zeroize::Zeroizing;
 
 const MAGIC: &[u8; 8] = b"EAGLEARC";
-const VERSION: u8 = 1;
+/// Readers of format 1 would overlook timelines, so they must refuse these objects.
+const VERSION: u8 = 2;
 const SALT_BYTES: usize = 32;
 /// The magic, the version, whether the object is encrypted, and the salt.
 const HEADER_BYTES: usize = MAGIC.len() + 2 + SALT_BYTES;
@@ -175,7 +176,7 @@ impl<R: Read> Opener<R> {
         let mut header = [0; HEADER_BYTES];
         fill(&mut input, &mut header)?;
         let why = match (header.strip_prefix(MAGIC), key) {
-            (Some([VERSION, 0, ..]), None) | (Some([VERSION, 1, ..]), Some(_)) => {
+            (Some([1..=VERSION, 0, ..]), None) | (Some([1..=VERSION, 1, ..]), Some(_)) => {
                 return Ok(Opener {
                     input,
                     tags: Tags::new(&header, name, key),
@@ -183,10 +184,13 @@ impl<R: Read> Opener<R> {
                     has_ended: false,
                 });
             }
-            (Some([VERSION, 1, ..]), None) => "it is encrypted; give --key-file",
-            (Some([VERSION, 0, ..]), Some(_)) => "it is not encrypted, but a key was given",
-            (Some(_), _) => "it is damaged, or a later version has written it",
-            (None, _) => "it is damaged, or no object of an archive",
+            (Some([1..=VERSION, 1, ..]), None) => "it is encrypted; give --key-file",
+            (Some([1..=VERSION, 0, ..]), Some(_)) => "it is not encrypted, but a key was given",
+            (Some([version, 0 | 1, ..]), _) if *version > VERSION => {
+                let why = "it is damaged, or a later version has written it";
+                return Err(io::Error::new(ErrorKind::Unsupported, why));
+            }
+            _ => "it is damaged, or no object of an archive",
         };
         Err(damaged(why))
     }

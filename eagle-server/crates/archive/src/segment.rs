@@ -5,6 +5,7 @@
 
 use crate::catalogue::{Catalogue, End};
 use crate::damaged;
+use crate::losses::Losses;
 use crate::sealed::{Frames, wrong_lengths};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -16,6 +17,12 @@ pub struct Header {
     /// A random name that all segments of an archive share.
     pub archive: String,
     pub number: u64,
+    /// A random number of the archiver's process.
+    #[serde(default)]
+    pub writer: u64,
+    /// The next segment is due within so long.
+    #[serde(default)]
+    pub next_ms: u64,
     /// The number of the last segment that has a catalogue.
     pub catalogue_in: u64,
     pub catalogue: Option<Catalogue>,
@@ -69,7 +76,10 @@ impl Fetched {
             }
         };
         let mut lengths = header.parts.iter().map(|part| part.bytes);
-        if lengths.try_fold(parts_start, usize::checked_add) != Some(frames.content_bytes()) {
+        let overflows = |part: &Part| part.offset.checked_add(part.bytes as u64).is_none();
+        if lengths.try_fold(parts_start, usize::checked_add) != Some(frames.content_bytes())
+            || header.parts.iter().any(overflows)
+        {
             return Err(wrong_lengths());
         }
         Ok(Fetched {
@@ -98,7 +108,14 @@ pub struct State {
     pub archive: String,
     /// The number of that segment.
     pub head: u64,
+    /// As in its header.
+    pub writer: u64,
+    pub next_ms: u64,
+    pub catalogue_in: u64,
     pub catalogue: Catalogue,
+    /// If later segments exist but cannot be used: the number of the last, and the cause.
+    pub unreadable: Option<(u64, String)>,
+    pub losses: Losses,
 }
 
 impl State {
@@ -106,13 +123,15 @@ impl State {
     pub fn advance(&mut self, header: &Header) {
         self.archive.clone_from(&header.archive);
         self.head = header.number;
+        self.writer = header.writer;
+        self.next_ms = header.next_ms;
+        self.catalogue_in = header.catalogue_in;
         if let Some(catalogue) = &header.catalogue {
             self.catalogue.clone_from(catalogue);
+            self.losses.lay_over(&mut self.catalogue);
         }
-        for (id, end) in &header.ends {
-            if let Some(track) = self.catalogue.track_mut(*id) {
-                track.end = *end;
-            }
+        for track in self.catalogue.tracks_mut() {
+            track.end = *header.ends.get(&track.id).unwrap_or(&track.end);
         }
     }
 }

@@ -1,12 +1,15 @@
 //! The recorder, the timeline and the cursor together, on made-up streams in a directory.
 
 use crate::catalogue::{Place, Snapshot};
-use crate::cursor::{Cursor, Until, read_together};
+use crate::cursor::{Cursor, Until, read_together, skip_until};
 use crate::log::{Archive, Log};
 use crate::recorder::{Attachment, Primary, Recorder, Scanned};
+use crate::retention::Retention;
 use crate::store::Store;
 use eagle_base::propagation::request;
+use eagle_cluster::SlotSet;
 use eagle_cluster::marks::{Claim, Mark};
+use std::collections::BTreeSet;
 use std::io;
 use tempfile::TempDir;
 
@@ -15,6 +18,7 @@ const OPEN: u64 = u64::MAX;
 struct Bench {
     recorder: Recorder,
     archive: Archive,
+    now_ms: u64,
     _folder: TempDir,
 }
 
@@ -46,17 +50,6 @@ fn histories(pairs: &[(&str, u64)]) -> Vec<(String, u64)> {
         .collect()
 }
 
-/// The first letter of a node's name is its shard.
-fn primary<'p>(node: &'p str, epoch: u64, histories: &'p [(String, u64)]) -> Primary<'p> {
-    Primary {
-        node,
-        shard: &node[..1],
-        epoch: Some(epoch),
-        has_slots: true,
-        histories,
-    }
-}
-
 impl Bench {
     fn new() -> Bench {
         let folder = TempDir::new().unwrap();
@@ -64,14 +57,16 @@ impl Bench {
         Bench {
             recorder: Recorder::new(None),
             archive: Archive { store, key: None },
+            now_ms: 0,
             _folder: folder,
         }
     }
 
     /// Begins a track at offset 0, with a snapshot there.
     fn begin(&mut self, node: &str, history: &str, from_ms: u64) -> u32 {
-        let known = histories(&[(history, OPEN)]);
-        let track = self.recorder.begin_track(&primary(node, 1, &known), 0, 0);
+        let Attachment::Begins { track } = self.attach(node, 1, &[(history, OPEN)]) else {
+            panic!("{node} has a track")
+        };
         assert!(self.snapshot(track, history, from_ms));
         track
     }
@@ -91,6 +86,7 @@ impl Bench {
             from_ms,
             bytes: 0,
             sha256: String::new(),
+            is_lost: false,
         };
         self.recorder.add_snapshot(track, history, snapshot)
     }
@@ -99,13 +95,35 @@ impl Bench {
     fn append(&mut self, track: u32, text: &str) -> u64 {
         let bytes = stream(text);
         self.recorder
-            .append(track, &bytes, Scanned::of(&bytes, 0).unwrap());
+            .append(track, &bytes, Scanned::of(&bytes, 0).unwrap(), 0);
         self.end(track)
     }
 
+    /// The first letter of a node's name is its shard. Nothing was written under its present ID.
     fn attach(&mut self, node: &str, epoch: u64, pairs: &[(&str, u64)]) -> Attachment {
-        self.recorder
-            .attach(&primary(node, epoch, &histories(pairs)))
+        let primary = Primary {
+            node,
+            shard: &node[..1],
+            epoch: Some(epoch),
+            slots: &SlotSet::full(),
+            histories: &histories(pairs),
+            head: pairs.get(1).map_or(0, |(_, end)| *end),
+            has_outlasted_successor: false,
+        };
+        self.recorder.attach(&primary, self.now_ms)
+    }
+
+    /// Returns the number of deleted objects.
+    fn retain(&mut self, keep_ms: u64) -> usize {
+        self.recorder.trim(&Retention {
+            now_ms: self.now_ms,
+            keep_ms,
+            lost_snapshots: &BTreeSet::new(),
+        });
+        self.store();
+        self.archive
+            .sweep(self.recorder.catalogue(), u64::MAX)
+            .unwrap()
     }
 
     fn store(&mut self) {
@@ -121,7 +139,10 @@ impl Bench {
         let mut log = Log::open(self.archive.clone()).unwrap();
         let state = log.state.clone();
         assert_eq!(&state.catalogue, self.recorder.catalogue());
-        let mut plan = state.catalogue.plan(instant_ms)?;
+        let mut plan = state
+            .catalogue
+            .timelines()
+            .find_map(|it| it.plan(instant_ms))?;
         plan.shares.sort_by_key(|share| share.track.id);
         let until = Until::instant(instant_ms);
         let shares = plan.shares.iter();
@@ -153,7 +174,7 @@ fn an_instant_has_the_writes_before_its_marks_and_needs_all_slots() {
     bench.append(other, "@3100");
     assert_eq!(bench.at(3000), None);
     assert_eq!(
-        bench.recorder.catalogue().periods(0),
+        bench.recorder.catalogue().current.periods(0),
         [300..=500, 3100..=3100]
     );
 }
@@ -171,31 +192,41 @@ fn only_whole_transactions_are_taken() {
 }
 
 #[test]
-fn a_failover_discards_stored_and_pending_bytes_and_their_snapshots() {
+fn a_failover_discards_writes_but_not_from_the_instants_that_were_stored() {
     for is_stored in [false, true] {
         let mut bench = Bench::new();
         let track = bench.begin("a1", "A", 100);
         let fork = bench.append(track, "@0 1:0-16383 a @100 b");
-        bench.append(track, "@200 lost 2:0-16383");
+        bench.append(track, "c @200 lost 2:0-16383");
         bench.snapshot(track, "A", 300);
         if is_stored {
             bench.store();
         }
         let end = bench.append(track, "@300 lost @400");
         let successor = [("B", OPEN), ("A", fork)];
-        assert_eq!(bench.attach("a2", 2, &successor), Attachment::IsReplaced);
-        assert_eq!(bench.attach("b1", 9, &successor), Attachment::NeedsTrack);
+        assert_eq!(
+            bench.attach("a2", 2, &successor),
+            Attachment::IsReplaced { end }
+        );
+        assert_eq!(
+            bench.attach("b1", 9, &successor),
+            Attachment::Begins { track: 2 }
+        );
         let discarded = end - fork;
         assert_eq!(
             bench.attach("a2", 3, &successor),
             Attachment::Continues { track, discarded }
         );
-        assert_eq!(bench.at(200), None);
-        bench.append(track, "@900 3:0-16383 c @1000");
+        assert_eq!(bench.at(200).as_deref(), is_stored.then_some("abc"));
+        let later = bench.append(track, "@900 3:0-16383 d @1000");
+        assert_eq!(bench.at(200).unwrap(), if is_stored { "abc" } else { "ab" });
         assert_eq!(bench.at(400).unwrap(), "ab");
-        assert_eq!(bench.at(1000).unwrap(), "abc");
+        assert_eq!(bench.at(1000).unwrap(), "abd");
         let former = [("C", OPEN), ("A", end)];
-        assert_eq!(bench.attach("a1", 2, &former), Attachment::IsReplaced);
+        assert_eq!(
+            bench.attach("a1", 2, &former),
+            Attachment::IsReplaced { end: later }
+        );
         assert!(!bench.snapshot(track, "A", 1100), "A ended at the fork");
     }
 }
@@ -205,13 +236,97 @@ fn a_node_that_has_lost_data_does_not_take_them_from_the_archive() {
     let mut bench = Bench::new();
     let track = bench.begin("a1", "A", 100);
     let saved = bench.append(track, "@0 1:0-16383 a");
-    let end = bench.append(track, "@100 b @200");
+    bench.append(track, "@100 b @200");
+    // It comes back after more than the time that is kept.
+    bench.now_ms = 50_000;
     assert_eq!(
         bench.attach("a1", 1, &[("B", OPEN), ("A", saved)]),
-        Attachment::NeedsTrack
+        Attachment::Begins { track: 2 }
     );
-    assert_eq!(bench.at(200).unwrap(), "ab");
+    assert!(bench.snapshot(2, "B", 50_100));
+    bench.append(2, "@50000 1:0-16383 @50100");
+    assert_eq!(bench.recorder.catalogue().current.continues, 2);
+    for (now_ms, data) in [(51_000, Some("ab")), (51_001, None)] {
+        bench.now_ms = now_ms;
+        bench.retain(1000);
+        assert_eq!(bench.at(200).as_deref(), data);
+    }
+}
 
+#[test]
+fn retention_deletes_only_names_that_an_archiver_makes() {
+    let mut bench = Bench::new();
+    let foreign = [
+        "000000000001",
+        "000000000001-1-0123abcd.rdb",
+        "01-january.rdb",
+        "2026-01-20260101",
+    ];
+    let own = [
+        "000000000001-1-0123abcd",
+        "000000000001-1-0123abcd.89abcdef.partial",
+    ];
+    for name in foreign.iter().chain(&own) {
+        bench
+            .archive
+            .store
+            .create(&format!("snapshots/{name}"), b"")
+            .unwrap();
+    }
+    assert_eq!(bench.retain(0), own.len());
+    assert_eq!(bench.archive.store.list("snapshots").unwrap(), foreign);
+}
+
+#[test]
+fn a_search_begins_at_the_segment_that_has_its_time() {
+    let mut bench = Bench::new();
+    let track = bench.begin("a1", "A", 100);
+    bench.append(track, "@0 1:0-16383");
+    let mut ends = Vec::new();
+    for step in 1..=20 {
+        ends.push(bench.append(track, &format!("@{step}00 write")));
+        bench.store();
+    }
+    let log = Log::open(bench.archive.clone()).unwrap();
+    let track = log.state.catalogue.track(track).unwrap();
+    for (segment, offset) in (1..).zip(ends) {
+        let mut readers = [(
+            track,
+            Cursor::at(track.snapshots[0].place),
+            Until::instant(OPEN),
+        )];
+        skip_until(&log, &mut readers, segment * 100 + 100);
+        assert_eq!(
+            readers[0].1.place,
+            Place {
+                segment,
+                offset,
+                db: 0
+            }
+        );
+    }
+}
+
+#[test]
+fn a_recorder_is_idle_only_when_a_stored_instant_has_all_writes() {
+    let mut bench = Bench::new();
+    let track = bench.begin("a1", "A", 100);
+    bench.append(track, "@0 1:0-16383 @100 a");
+    bench.store();
+    bench.append(track, "@200");
+    assert_eq!(bench.recorder.idle_until_ms(), None);
+    bench.store();
+    bench.append(track, "@700");
+    assert_eq!(bench.recorder.idle_until_ms(), Some(700));
+    bench.append(track, "b @800");
+    assert_eq!(bench.recorder.idle_until_ms(), None);
+}
+
+#[test]
+fn writes_under_an_unseen_replication_id_have_no_time() {
+    let mut bench = Bench::new();
+    let track = bench.begin("a1", "A", 100);
+    let end = bench.append(track, "@0 1:0-16383 a @100 b @200");
     // Two restarts, of which the archiver has missed the first.
     let unseen = end + stream("c").len() as u64;
     let attached = bench.attach("a1", 1, &[("D", OPEN), ("C", unseen), ("A", end)]);
@@ -233,7 +348,7 @@ fn a_moved_slot_belongs_to_the_higher_epoch_and_to_nobody_in_between() {
     let (source, target) = (bench.begin("a1", "A", 100), bench.begin("b1", "B", 100));
     bench.append(source, "@0 1:0-16383 @200 1:1-16383 @400 1:2-16383 @900");
     bench.append(target, "@0 0: @100 2:0-0 @500 3:0-1 @900");
-    let catalogue = bench.recorder.catalogue();
+    let catalogue = &bench.recorder.catalogue().current;
     let owners = |instant_ms| {
         let plan = catalogue.plan(instant_ms)?;
         let taken = plan.shares.iter().find(|share| share.track.id == target);
@@ -253,7 +368,7 @@ fn a_late_release_does_not_hide_a_new_owner_that_has_no_snapshot_yet() {
     let (source, target) = (bench.begin("a1", "A", 100), bench.begin("b1", "B", 900));
     bench.append(source, "@0 1:0-16383 @300 1:1-16383 @900");
     bench.append(target, "@0 0: @200 2:0-0 written @900");
-    assert_eq!(bench.recorder.catalogue().periods(0), [100..=900]);
+    assert_eq!(bench.recorder.catalogue().current.periods(0), [100..=900]);
     assert_eq!(bench.at(200).unwrap(), "");
     assert_eq!(bench.at(300), None);
 }
@@ -276,9 +391,8 @@ fn every_instant_from_the_horizon_on_survives_a_sweep() {
         }
         let kept = || (horizon_ms..=1000).step_by(100);
         let before: Vec<_> = kept().map(|ms| bench.at(ms).unwrap()).collect();
-        bench.recorder.forget_before(horizon_ms);
-        bench.store();
-        let deleted = bench.archive.sweep(bench.recorder.catalogue(), 0).unwrap();
+        bench.now_ms = 1000;
+        let deleted = bench.retain(1000 - horizon_ms);
         assert_eq!(deleted > 0, horizon_ms >= 500);
         let after: Vec<_> = kept().map(|ms| bench.at(ms).unwrap()).collect();
         assert_eq!(before, after);

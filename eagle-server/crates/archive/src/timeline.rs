@@ -3,9 +3,10 @@
 //! A track's state at an instant is its snapshot, and its stream up to the first mark of that instant or a later one. An instant is
 //! *whole* if each slot has a track that claims the slot and has the instant.
 
-use crate::catalogue::{Catalogue, Snapshot, Track};
+use crate::catalogue::{Snapshot, Timeline, Track};
 use eagle_cluster::SlotSet;
 use eagle_cluster::marks::{Claim, INSTANT_MS, instant_of};
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
@@ -34,16 +35,37 @@ pub struct Share<'c> {
     pub importing: SlotSet,
 }
 
-impl Catalogue {
+impl Timeline {
+    /// The timeline without the writes that failovers have discarded. A standby follows this one.
+    pub fn surviving(&self) -> Cow<'_, Timeline> {
+        let mut surviving = Cow::Borrowed(self);
+        if self.tracks.iter().any(|track| !track.branches.is_empty()) {
+            for track in &mut surviving.to_mut().tracks {
+                track.branches.clear();
+            }
+        }
+        surviving
+    }
+
+    /// The latest whole instant.
+    pub fn latest_ms(&self) -> Option<u64> {
+        Some(self.last_plan(0..=u64::MAX, |_| true)?.instant_ms)
+    }
+
     /// `None` unless the instant is whole.
     pub fn plan(&self, instant_ms: u64) -> Option<Plan<'_>> {
-        let is_alive =
-            |track: &&Track| instant_ms <= track.end.marked_ms.saturating_add(SILENCE_MS);
-        let tracks = self.tracks.iter().filter(is_alive);
+        if instant_ms < self.kept_from_ms {
+            return None;
+        }
+        let tracks = self
+            .tracks
+            .iter()
+            .map(|track| track.branch_at(instant_ms).unwrap_or(track))
+            .filter(|track| instant_ms <= track.end_for(instant_ms).saturating_add(SILENCE_MS));
         let mut claims: Vec<(&Track, Claim)> = tracks
             .filter_map(|track| Some((track, track.claim_at(instant_ms)?)))
             .collect();
-        // Among equals the older track comes first: a newer one is of a node that has lost data.
+        // Among equals the older track comes first: a newer one begins after a gap.
         claims.sort_by_key(|(track, claim)| (Reverse(claim.epoch), track.id));
         let mut unowned = SlotSet::full();
         let mut migrating = SlotSet::new();
@@ -55,7 +77,7 @@ impl Catalogue {
             let Some(snapshot) = track.snapshot_for(instant_ms) else {
                 // A former owner may not have marked its loss yet, so its claim must not stand in for this track's.
                 let may_have_claimed =
-                    instant_ms > track.end.marked_ms && !claim.arriving.is_empty();
+                    instant_ms > track.end_for(instant_ms) && !claim.arriving.is_empty();
                 if !slots.is_empty() || may_have_claimed {
                     return None;
                 }
@@ -86,10 +108,18 @@ impl Catalogue {
 
     /// Divides the instants within `times` into spans whose instants have the same tracks and claims.
     fn spans(&self, times: RangeInclusive<u64>) -> Vec<RangeInclusive<u64>> {
-        let marked = self.tracks.iter().map(|track| track.end.marked_ms);
+        let marked = self.tracks.iter().map(Track::reach_ms);
         let last = instant_of(marked.max().unwrap_or(0).min(*times.end()));
-        let first = instant_of(times.start().saturating_add(INSTANT_MS - 1));
-        let changes = self.tracks.iter().flat_map(Track::changes).chain([first]);
+        let first = instant_of(
+            self.kept_from_ms
+                .max(*times.start())
+                .saturating_add(INSTANT_MS - 1),
+        );
+        let versions = self.tracks.iter().flat_map(Track::versions);
+        let changes = versions
+            .flat_map(Track::changes)
+            .map(instant_of)
+            .chain([first]);
         let mut starts: Vec<u64> = changes.filter(|ms| (first..=last).contains(ms)).collect();
         starts.sort_unstable();
         starts.dedup();

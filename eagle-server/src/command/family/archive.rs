@@ -10,9 +10,11 @@ use crate::command::request::spec::{
     Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits, help_row,
 };
 use crate::command::run::archived::{run_request, run_stream, timeless};
+use crate::command::service::standby;
 use crate::node::Node;
+use eagle_core::store::Access;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub const FAMILY: Family = Family {
     name: "archive",
@@ -21,6 +23,7 @@ pub const FAMILY: Family = Family {
 
 /// The most bytes in one reply.
 const READ_BYTES_MAX: i64 = 4 << 20;
+const LOCK_WAIT_MAX: Duration = Duration::from_millis(20);
 
 /// ARCHIVE -- container.
 const ARCHIVE: Command = Command::new(
@@ -38,7 +41,8 @@ const ARCHIVE: Command = Command::new(
 .is(Traits::LEAVES_NAMESPACE);
 
 /// ARCHIVE READ offset|START count -- replies the replication IDs, each with its end; the offset; and the bytes from there on, or
-/// null if the backlog lacks them. START is the head of the stream, where the marks are then repeated.
+/// null if the backlog lacks them. START is the head of the stream, where the marks are then repeated. A standby tells its head
+/// only while no command has a slot, since a script may have begun before `standby-mode` was set.
 const READ: Command = Command::new(
     "read",
     4,
@@ -65,6 +69,12 @@ fn read(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return Err(CommandError::new(
             "TRYAGAIN This node is a replica, or has no backlog yet",
         ));
+    }
+    if asked.is_none()
+        && node.is_standby()
+        && node.keyspace.try_lock(Access::All, LOCK_WAIT_MAX).is_none()
+    {
+        return Err(CommandError::new("TRYAGAIN A command is still running"));
     }
     let identity = node.history.identity();
     let offset = asked.unwrap_or_else(|| node.keyspace.ring_head());
@@ -122,11 +132,18 @@ fn report(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     const RANGE: CommandError = CommandError::new("ERR value is out of range");
     let archiving = cx.node.archiving();
     let mut report = archiving.report.lock();
+    let before = *report;
     while !args.is_empty() {
         let name = args.word()?;
         let value = args.integer_in(0..=i64::MAX, RANGE)? as u64;
         match name {
             b"archived" => report.archived_ms = value,
+            b"idle-until" => report.idle_until_ms = value,
+            b"interval" => report.interval_ms = value,
+            b"id" => report.id = value,
+            b"segment" => report.segment = value,
+            b"has-snapshot" => report.has_snapshot = value != 0,
+            b"next" => report.next_ms = value,
             b"gaps" => report.gaps = value,
             b"gap-end" => report.gap_end_ms = value,
             b"damaged" => report.is_damaged = value != 0,
@@ -138,6 +155,12 @@ fn report(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             // A later version may report more.
             _ => {}
         }
+    }
+    if (report.archived_ms, report.idle_until_ms) != (before.archived_ms, before.idle_until_ms) {
+        report.archived_at = Some(Instant::now());
+    }
+    if report.applied_ms != before.applied_ms {
+        report.applied_at = Some(Instant::now());
     }
     drop(report);
     cx.reply_ok()
@@ -174,6 +197,11 @@ fn apply(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     }
     let present = cx.view.string(0, key)?.map(|value| value.into_vec());
     let present = present.unwrap_or_default();
+    if standby::is_position_outdated(cx.node, key, &present) {
+        return Err(CommandError::new(
+            "TRYAGAIN standby-mode has been off, and the position is about to be deleted",
+        ));
+    }
     if present != expected {
         return cx.reply_bulk(&present);
     }

@@ -20,4 +20,5 @@ pub mod saving;
 pub(crate) mod search;
 pub(crate) mod shards;
 pub(crate) mod sharing;
+pub(crate) mod standby;
 pub mod step_down;

@@ -62,12 +62,16 @@ fn describe(records: &Records, node: &Node, shows_keys: bool) -> Value {
             "overview": records.cluster.look(node, cluster, shows_keys),
         })
     });
+    let report = *node.archiving().report.lock();
+    let is_archived = node.config.added().load().archive.archive_mode;
     let slow = node.slowlog.newest(SLOW_MAX);
     json!({
         "port": config.network.port,
         "primary": link.map(|link| format!("{}:{}", link.primary.host, link.primary.port)),
         "uptime_s": node.started.elapsed().as_secs(),
         "snapshot_at_s": measured.snapshot_at_s,
+        "archived_at_s": is_archived.then_some(report.archived_ms / 1000),
+        "standby_at_s": node.is_standby().then_some(report.applied_ms / 1000),
         "keys": (0..DATABASES_MAX as u8).map(|db| node.keyspace.len(db)).sum::<u64>(),
         "maxclients": config.clients.maxclients,
         "memory_bound": memory_limit(node, &measured).1,

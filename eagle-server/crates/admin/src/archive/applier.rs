@@ -23,6 +23,11 @@ const IN_FLIGHT_MAX: usize = 4;
 /// The names of the keys that hold positions begin with this.
 pub const POSITION_PREFIX: &str = "eagledb-standby:";
 
+/// The key with the position of a shard that begins with this slot.
+pub fn position_key(slot: u16) -> String {
+    format!("{POSITION_PREFIX}{{{}}}", slot_tag(slot))
+}
+
 /// Why a batch has not run.
 pub enum Refusal {
     /// One of its commands has failed, so the server's data are not those of the source.
@@ -61,8 +66,7 @@ pub struct Applier {
 impl Applier {
     /// The key of a primary that has these slots.
     pub fn key_for(slots: &SlotSet) -> String {
-        let tag = slot_tag(slots.iter().next().unwrap_or(0));
-        format!("{POSITION_PREFIX}{{{tag}}}")
+        position_key(slots.iter().next().unwrap_or(0))
     }
 
     /// Connects, and reads the position.
@@ -110,6 +114,11 @@ impl Applier {
 
     pub fn is_full(&self) -> bool {
         self.batch.len() >= BATCH_BYTES
+    }
+
+    /// Whether the batch should be sent before so many more bytes. Alone, a long request fits the limits that it has fitted at its source.
+    pub fn lacks_room_for(&self, bytes: usize) -> bool {
+        !self.batch.is_empty() && self.batch.len() + bytes > BATCH_BYTES
     }
 
     /// Sends the batch, which leaves this position.

@@ -1,16 +1,18 @@
 //! `eagledb archive list`, `find` and `verify`. None of them needs a server.
 
+use super::choice::fork_text;
 use super::times::{self, shown};
 use super::{Classify, Effect, Location};
-use crate::outcome::{EXIT_CODES, Failure, Progress, counted, fail, percent, say};
+use crate::outcome::{EXIT_CODES, Failure, Progress, counted, fail, percent, say, warn};
 use crate::snapshot::{self, Tally, shown_key};
 use crate::waiting;
 use clap::Args;
 use eagle_archive::catalogue::{Catalogue, Place, Snapshot, Track};
-use eagle_archive::cursor::{Command, Cursor, Until, read_together};
+use eagle_archive::cursor::{Command, Cursor, Until, read_together, skip_until};
 use eagle_archive::log::Log;
+use eagle_archive::losses::is_loss;
 use eagle_cluster::SlotSet;
-use eagle_cluster::marks::Claim;
+use eagle_cluster::marks::{Claim, INSTANT_MS, instant_of};
 use eagle_core::store::key_slot;
 use eagle_core::text::human_bytes::human_bytes;
 use std::collections::BTreeSet;
@@ -18,7 +20,7 @@ use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 
-/// List the times that an archive can restore.
+/// List the timelines of an archive, and the times that the existing objects can restore.
 #[derive(Args)]
 #[command(after_help = format!("Example: eagledb archive list s3://backups/shop\n{EXIT_CODES}"))]
 pub struct List {
@@ -28,28 +30,49 @@ pub struct List {
 
 impl List {
     pub fn run(&self) -> Result<(), Failure> {
-        print_periods(&self.location.log()?)
+        let mut log = self.location.log()?;
+        log.find_missing()?;
+        for fault in faults(&log)? {
+            warn(&fault);
+        }
+        print_periods(&log)
     }
+}
+
+/// The losses so far, without the objects that retention has deleted meanwhile.
+fn faults(log: &Log) -> Result<Vec<String>, Failure> {
+    let mut faults = Vec::new();
+    if log.state.losses.count() > 0 {
+        let present = Log::open(log.archive.clone())?;
+        faults = log.state.losses.causes(&present.state.catalogue);
+    }
+    faults.extend(log.state.unreadable.iter().map(|(_, cause)| cause.clone()));
+    Ok(faults)
 }
 
 fn print_periods(log: &Log) -> Result<(), Failure> {
     let catalogue = &log.state.catalogue;
-    let periods = catalogue.periods(0);
-    if periods.is_empty() {
+    if catalogue.timelines().all(|it| it.latest_ms().is_none()) {
         return fail(format!(
-            "{} has no instant that can be restored: a shard lacks its first snapshot",
+            "{} has no instant that can be restored: a shard lacks a snapshot, or the log behind it",
             log.archive.store
         ));
     }
-    for (index, period) in periods.iter().enumerate() {
-        if let Some(before) = periods[..index].last() {
-            let seconds = (period.start() - before.end()) as f64 / 1000.0;
-            say(&format!("  GAP of {seconds:.1} s"));
+    for timeline in catalogue.timelines() {
+        if catalogue.current.fork.is_some() {
+            say(&fork_text(timeline));
         }
-        let (from, to) = (shown(*period.start()), shown(*period.end()));
-        say(&format!("Restorable from {from} to {to}"));
+        let periods = timeline.periods(0);
+        for (index, period) in periods.iter().enumerate() {
+            if let Some(before) = periods[..index].last() {
+                let seconds = (period.start() - before.end()) as f64 / 1000.0;
+                say(&format!("  GAP of {seconds:.1} s"));
+            }
+            let (from, to) = (shown(*period.start()), shown(*period.end()));
+            say(&format!("Restorable from {from} to {to}"));
+        }
     }
-    let snapshots = || catalogue.tracks.iter().flat_map(|track| &track.snapshots);
+    let snapshots = || catalogue.snapshots().into_values().filter(|it| !it.is_lost);
     say(&format!(
         "{} with {} of data, and {}.",
         counted(snapshots().count() as u64, "snapshot"),
@@ -59,7 +82,7 @@ fn print_periods(log: &Log) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Find when a key was changed, or when FLUSHALL, FLUSHDB or SWAPDB ran.
+/// Find when a key was changed, or when FLUSHALL, FLUSHDB or SWAPDB ran, or a timeline ended.
 ///
 /// Each line begins with the last instant before the command, which `eagledb restore --at` takes. The lines are in the order of
 /// time. Commands are shown as they were replicated: an expiry or an eviction is DEL or UNLINK.
@@ -71,7 +94,7 @@ pub struct Find {
     /// Show the writes that name this key, and not only flushes.
     #[arg(long)]
     key: Option<OsString>,
-    /// Begin at this time. The search then reads only from the snapshot before it.
+    /// Begin at this time. The search skips the log before it.
     #[arg(long, value_name = "TIME", value_parser = times::time)]
     since: Option<u64>,
     /// End at this time.
@@ -82,9 +105,10 @@ pub struct Find {
     count: usize,
 }
 
-/// A command that was found. The order is that of time.
+/// A command or a fork that was found. The order is that of history.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Hit {
+    timeline: u32,
     after_ms: u64,
     track: u32,
     offset: u64,
@@ -96,22 +120,37 @@ impl Find {
         let mut log = self.location.log()?;
         let state = log.state.clone();
         let since_ms = self.since.unwrap_or(0);
-        let tracks = state.catalogue.tracks.iter();
+        let catalogue = &state.catalogue;
+        let tracks = catalogue.tracks();
         let mut readers: Vec<_> = tracks
             .filter(|track| track.end.marked_ms >= since_ms)
             .filter_map(|track| reader(track, since_ms, self.until))
             .collect();
         let tracks: Vec<&Track> = readers.iter().map(|(track, ..)| *track).collect();
-        let (mut hits, mut total) = (BTreeSet::new(), 0);
+        if self.since.is_some() {
+            skip_until(&log, &mut readers, instant_of(since_ms));
+        }
+        let mut hits: BTreeSet<Hit> = self.forks(catalogue).collect();
+        let mut total = hits.len();
         let mut positions = Vec::new();
         let visit = |index: usize, command: &Command<'_>| {
             let text = self.describe(tracks[index], command, classify, &mut positions);
-            let is_late_enough = command.after_ms + eagle_cluster::marks::INSTANT_MS > since_ms;
+            let is_late_enough = command.after_ms + INSTANT_MS > since_ms;
             if let Some(text) = text.filter(|_| is_late_enough) {
                 total += 1;
+                let track = tracks[index].id;
+                let timeline = catalogue
+                    .timelines()
+                    .find(|it| it.tracks.iter().any(|it| it.id == track));
+                let timeline = timeline.map_or(0, |it| it.number);
+                let text = match catalogue.earlier.is_empty() {
+                    true => format!("{text}  (track {track})"),
+                    false => format!("{text}  (timeline {timeline}, track {track})"),
+                };
                 hits.insert(Hit {
+                    timeline,
                     after_ms: command.after_ms,
-                    track: tracks[index].id,
+                    track,
                     offset: command.end,
                     text,
                 });
@@ -131,9 +170,24 @@ impl Find {
         }
         for hit in hits {
             let time = shown(hit.after_ms);
-            say(&format!("{time}  {}  (track {})", hit.text, hit.track));
+            say(&format!("{time}  {}", hit.text));
         }
         Ok(())
+    }
+
+    /// The last instants of the timelines that have ended in the searched time.
+    fn forks(&self, catalogue: &Catalogue) -> impl Iterator<Item = Hit> {
+        let pairs = catalogue.timelines().zip(catalogue.timelines().skip(1));
+        pairs.filter_map(|(ended, next)| {
+            let (after_ms, fork_ms) = (ended.latest_ms()?, next.fork.as_ref()?.at_ms);
+            (after_ms <= self.until && self.since <= Some(after_ms.max(fork_ms))).then(|| Hit {
+                timeline: ended.number,
+                after_ms,
+                track: u32::MAX,
+                offset: 0,
+                text: format!("Timeline {} ends. {}", ended.number, fork_text(next)),
+            })
+        })
     }
 
     /// The line for a command, if it is wanted. Values are not shown.
@@ -178,7 +232,7 @@ fn reader(track: &Track, since_ms: u64, until_ms: u64) -> Option<(&Track, Cursor
     let snapshot = snapshot.or(track.snapshots.first())?;
     let cursor = Cursor {
         place: snapshot.place,
-        marked_ms: snapshot.from_ms - eagle_cluster::marks::INSTANT_MS,
+        marked_ms: snapshot.from_ms.saturating_sub(INSTANT_MS),
     };
     let until = Until {
         instant_ms: until_ms,
@@ -217,32 +271,32 @@ impl Verify {
     pub fn run(&self) -> Result<(), Failure> {
         let mut log = self.location.log()?;
         let state = log.state.clone();
-        let mut faults = Vec::new();
-        let mut note = |checked: Result<(), Failure>| {
-            if let Err(fault) = checked {
+        log.find_missing()?;
+        for (name, snapshot) in state.catalogue.snapshots() {
+            if let Err(fault) = check_snapshot(&log, snapshot) {
                 waiting::go_on()?;
-                say(&fault.to_string());
-                faults.push(fault);
+                log.lose_snapshot(name, fault.to_string());
             }
-            Ok::<(), Failure>(())
-        };
-        let tracks = &state.catalogue.tracks;
-        for snapshot in tracks.iter().flat_map(|track| &track.snapshots) {
-            note(check_snapshot(&log, snapshot))?;
         }
+        let mut misfit = None;
         // One pass ends at its first fault, so only then each segment is read by itself.
         if let Err(fault) = check_tracks(&mut log, &state.catalogue) {
-            let mut has_other = false;
+            misfit = Some(fault.to_string());
             for number in state.catalogue.first_segment..=state.head {
-                let read = log.check(number).map_err(Failure::from);
-                has_other |= read.is_err();
-                note(read)?;
-            }
-            if !has_other {
-                note(Err(fault))?;
+                waiting::go_on()?;
+                match (!log.state.losses.has_segment(number)).then(|| log.check(number)) {
+                    Some(Ok(())) => {}
+                    Some(Err(error)) if !is_loss(&error) => return Err(error.into()),
+                    _ => misfit = None,
+                }
             }
         }
+        let faults: Vec<String> = faults(&log)?.into_iter().chain(misfit).collect();
         if !faults.is_empty() {
+            faults.iter().for_each(|fault| say(fault));
+            if let Err(nothing) = print_periods(&log) {
+                say(&nothing.to_string());
+            }
             let count = counted(faults.len() as u64, "fault");
             return fail(format!(
                 "{} is DAMAGED or cannot be read: {count}",
@@ -268,7 +322,7 @@ fn check_snapshot(log: &Log, snapshot: &Snapshot) -> Result<(), Failure> {
 
 /// Reads each track from its first snapshot to its end.
 fn check_tracks(log: &mut Log, catalogue: &Catalogue) -> Result<(), Failure> {
-    let tracks = catalogue.tracks.iter();
+    let tracks = catalogue.tracks().flat_map(Track::versions);
     let mut readers: Vec<_> = tracks
         .filter_map(|track| reader(track, 0, u64::MAX))
         .collect();

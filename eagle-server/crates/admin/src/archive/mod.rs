@@ -1,16 +1,21 @@
 //! `eagledb archive`, and the parts that `restore --at` and `standby` share with it. eagle-archive has the format.
 //!
 //! ```text
-//!   run        the archiver: stores a segment each second, and deletes old objects
+//!   run        the archiver's options, and its start
+//!   writer     stores the segments, deletes old objects, and looks for lost ones
+//!   adopt      gives an archive to a server or cluster that has replaced its source
 //!   source     a thread for each node: reads its stream, and tells it how the archive is doing
 //!   members    the nodes that belong to the archived cluster or server
 //!   snapshots  takes a track's snapshot
 //!   inspect    `list`, `find` and `verify`
+//!   choice     the timeline and the instant that a time stands for
 //!   replay     rebuilds the data of an instant, in servers of its own
 //!   applier    sends commands to a server in `standby-mode`
 //! ```
 
+mod adopt;
 pub(crate) mod applier;
+pub(crate) mod choice;
 mod inspect;
 mod members;
 pub(crate) mod replay;
@@ -19,11 +24,13 @@ mod scratch;
 mod snapshots;
 mod source;
 pub(crate) mod times;
+mod writer;
 
 pub use scratch::end_with_parent;
-pub(crate) use source::Survey;
+pub(crate) use source::{Piece, Survey};
 
 use crate::outcome::Failure;
+use crate::peer::Peer;
 use crate::waiting;
 use clap::{Args, Subcommand};
 use eagle_archive::log::{Archive, Log};
@@ -40,6 +47,7 @@ pub enum Action {
     List(inspect::List),
     Find(inspect::Find),
     Verify(inspect::Verify),
+    Adopt(Box<adopt::Adopt>),
 }
 
 impl Action {
@@ -49,6 +57,7 @@ impl Action {
             Action::List(list) => list.run(),
             Action::Find(find) => find.run(classify),
             Action::Verify(verify) => verify.run(),
+            Action::Adopt(adopt) => adopt.run(),
         }
     }
 }
@@ -94,6 +103,16 @@ impl Location {
     pub fn log(&self) -> Result<Log, Failure> {
         Ok(Log::open(self.archive()?)?)
     }
+}
+
+/// Sends figures to a node, for its INFO, its metrics and its health.
+pub(crate) fn report(peer: &mut Peer<'_>, figures: &[(&str, u64)]) -> Result<(), Failure> {
+    let values: Vec<String> = figures.iter().map(|(_, value)| value.to_string()).collect();
+    let mut request = vec!["ARCHIVE", "REPORT"];
+    for ((name, _), value) in figures.iter().zip(&values) {
+        request.extend([name, value.as_str()]);
+    }
+    peer.call(&request).map(drop)
 }
 
 fn read_key(path: &Path) -> Result<Key, String> {

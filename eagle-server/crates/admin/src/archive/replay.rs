@@ -5,21 +5,24 @@
 //! of the track's slots then go into a file.
 
 use super::applier::{Applier, Refusal};
+use super::choice::Point;
 use super::inspect::read_showing;
 use super::scratch::Scratch;
 use super::times::{LATEST, shown};
 use crate::backup::{Origin, Stored, StoredFile};
-use crate::outcome::{Failure, fail};
+use crate::outcome::{Failure, warn};
 use crate::parallel::in_parallel;
 use crate::snapshot::{self, Tally, Wanted};
 use crate::waiting;
-use eagle_archive::catalogue::{Catalogue, Place};
+use eagle_archive::catalogue::Place;
 use eagle_archive::cursor::{Cursor, Until};
 use eagle_archive::log::{Archive, Log};
-use eagle_archive::timeline::{BREAK_MS_MAX, Plan, Share};
+use eagle_archive::losses::is_loss;
+use eagle_archive::timeline::{Plan, Share};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
@@ -28,35 +31,78 @@ pub struct Replayed {
     pub stored: Stored,
     /// Where each track goes on after the instant.
     pub places: BTreeMap<u32, Place>,
+    /// Slots were moving key by key.
+    pub has_imports: bool,
     pub folder: TempDir,
 }
 
-/// The latest whole instant at or before a time. Fails if that is more than a moment earlier.
-pub fn plan_for(catalogue: &Catalogue, time_ms: u64) -> Result<Plan<'_>, Failure> {
-    let before = catalogue.last_plan(0..=time_ms, |_| true);
-    let after = || catalogue.first_plan(time_ms..=LATEST, |_| true);
-    let why = match before {
-        Some(plan) if time_ms == LATEST || time_ms - plan.instant_ms <= BREAK_MS_MAX => {
-            return Ok(plan);
-        }
-        Some(before) => match after() {
-            Some(after) => format!(
-                "the archive has a gap between {} and {}",
-                shown(before.instant_ms),
-                shown(after.instant_ms)
-            ),
-            None => format!("the archive ends at {}", shown(before.instant_ms)),
-        },
-        None => match after() {
-            Some(after) => format!("the archive begins at {}", shown(after.instant_ms)),
-            None => return fail("the archive has no instant that can be restored"),
-        },
-    };
-    fail(format!("{} cannot be restored: {why}", shown(time_ms)))
+/// Whether an instant gets the writes that a later failover has discarded.
+#[derive(Clone, Copy)]
+pub enum Writes {
+    All,
+    Surviving,
 }
 
+/// If an object turns out to be lost, the instant is planned again without it.
+///
 /// `pattern` chooses among the keys. The files lie under `work_dir`, or else under TMPDIR or /var/tmp: /tmp may be in memory.
 pub fn replay(
+    log: &mut Log,
+    point: Point,
+    writes: Writes,
+    pattern: Option<&[u8]>,
+    work_dir: Option<&Path>,
+) -> Result<Replayed, Failure> {
+    let mut lost = None;
+    loop {
+        let state = log.state.clone();
+        let timeline = state
+            .catalogue
+            .timeline(point.timeline)
+            .map(|timeline| match writes {
+                Writes::All => Cow::Borrowed(timeline),
+                Writes::Surviving => timeline.surviving(),
+            });
+        let Some(plan) = timeline.as_ref().and_then(|it| it.plan(point.instant_ms)) else {
+            return Err(unrestorable(log, point, lost));
+        };
+        if let Some(failure) = lost {
+            warn(&format!("{failure}. An older snapshot is used instead."));
+        }
+        match replay_plan(log, &plan, pattern, work_dir) {
+            Err(failure) if log.state.losses.count() > state.losses.count() => lost = Some(failure),
+            replayed => return replayed,
+        }
+    }
+}
+
+/// Names the cause, and the nearest instants whose objects exist.
+fn unrestorable(log: &mut Log, point: Point, lost: Option<Failure>) -> Failure {
+    let cause = lost.map_or("the archive no longer has it".to_owned(), |it| {
+        it.to_string()
+    });
+    let mut failure = Failure::from(format!(
+        "{} cannot be restored: {cause}",
+        shown(point.instant_ms)
+    ));
+    if log.find_missing().is_ok()
+        && let Some(timeline) = log.state.catalogue.timeline(point.timeline)
+    {
+        let before = timeline.last_plan(0..=point.instant_ms, |_| true);
+        let after = timeline.first_plan(point.instant_ms..=LATEST, |_| true);
+        for (side, plan) in [("before", before), ("after", after)] {
+            if let Some(plan) = plan {
+                failure = failure.and(format!(
+                    "The nearest instant {side} it is {}.",
+                    shown(plan.instant_ms)
+                ));
+            }
+        }
+    }
+    failure
+}
+
+fn replay_plan(
     log: &mut Log,
     plan: &Plan<'_>,
     pattern: Option<&[u8]>,
@@ -76,7 +122,13 @@ pub fn replay(
         || "Fetching the snapshots".to_owned(),
         || in_parallel(&plan.shares, download),
     );
-    downloads.into_iter().collect::<Result<(), Failure>>()?;
+    for (share, downloaded) in plan.shares.iter().zip(downloads) {
+        downloaded?.inspect_err(|error| {
+            if is_loss(error) {
+                log.lose_snapshot(&share.snapshot.name, error.to_string());
+            }
+        })?;
+    }
     let servers = plan.shares.iter().map(|it| Scratch::start(&folder_of(it)));
     let mut servers = servers.collect::<Result<Vec<Scratch>, Failure>>()?;
     waiting::showing(
@@ -106,26 +158,37 @@ pub fn replay(
         imports.extend(imported);
     }
     Ok(Replayed {
+        has_imports: !imports.is_empty(),
         stored: Stored::of_instant(imports, files, pattern)?,
         places,
         folder,
     })
 }
 
-fn download(archive: &Archive, share: &Share<'_>, folder: &Path) -> Result<(), Failure> {
-    /// Between two pieces the command can be interrupted.
-    const PIECE_BYTES: u64 = 16 << 20;
-    let mut rdb = archive.open_snapshot(share.snapshot)?;
-    fs::create_dir(folder)?;
-    let mut file = BufWriter::with_capacity(1 << 20, File::create(folder.join("dump.rdb"))?);
-    let failed = |error: io::Error| {
-        let object = archive.store.locate(&share.snapshot.name);
-        format!("can't copy {object} to {}: {error}", folder.display())
+/// The inner error is that of reading the snapshot.
+fn download(
+    archive: &Archive,
+    share: &Share<'_>,
+    folder: &Path,
+) -> Result<io::Result<()>, Failure> {
+    let mut rdb = match archive.open_snapshot(share.snapshot) {
+        Ok(rdb) => rdb,
+        Err(error) => return Ok(Err(error)),
     };
-    while io::copy(&mut io::Read::take(&mut rdb, PIECE_BYTES), &mut file).map_err(failed)? > 0 {
+    let failed = |error| format!("can't write to {}: {error}", folder.display());
+    fs::create_dir(folder).map_err(failed)?;
+    let mut file = File::create(folder.join("dump.rdb")).map_err(failed)?;
+    let mut piece = vec![0; 1 << 20];
+    loop {
+        match rdb
+            .read(&mut piece)
+            .map_err(archive.store.at(&share.snapshot.name))
+        {
+            Ok(len @ 1..) => file.write_all(&piece[..len]).map_err(failed)?,
+            ended => return Ok(ended.map(drop)),
+        }
         waiting::go_on()?;
     }
-    Ok(file.flush().map_err(failed)?)
 }
 
 fn run_streams(

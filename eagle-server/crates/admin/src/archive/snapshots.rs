@@ -9,7 +9,6 @@ use crate::snapshot::{self, Tally};
 use crate::waiting;
 use eagle_archive::catalogue::{Place, Snapshot};
 use eagle_archive::log::snapshot_name;
-use eagle_base::clock::unix_ms;
 use eagle_cluster::SlotSet;
 use eagle_cluster::marks::{INSTANT_MS, instant_of};
 use eagle_core::text::human_bytes::human_bytes;
@@ -32,6 +31,10 @@ pub(super) struct Schedule<'s> {
 }
 
 impl<'s> Schedule<'s> {
+    pub fn has_failed(&self) -> bool {
+        !self.pause.is_zero()
+    }
+
     pub fn start_if_due(
         &mut self,
         archiver: &'s Archiver<'s>,
@@ -51,13 +54,15 @@ impl<'s> Schedule<'s> {
             return;
         }
         let recorder = archiver.recorder.lock();
-        let last = (recorder.catalogue().track(track)).and_then(|track| track.snapshots.last());
-        let age_ms = last.map_or(u64::MAX, |last| unix_ms().saturating_sub(last.from_ms));
+        let is_due = recorder.catalogue().track(track).is_some_and(|track| {
+            // Both times are by the node's clock.
+            let age_ms = |last: &Snapshot| track.end.marked_ms.saturating_sub(last.from_ms);
+            let is_old = (track.snapshots.last())
+                .is_none_or(|last| age_ms(last) >= archiver.options.snapshot_every);
+            !track.is_broken && (is_old || archiver.damage.lock().affects(track))
+        });
         let mut running = archiver.snapshots.lock();
-        if age_ms < archiver.options.snapshot_every
-            || running.len() >= AT_ONCE_MAX
-            || running.contains_key(&track)
-        {
+        if !is_due || running.len() >= AT_ONCE_MAX || running.contains_key(&track) {
             return;
         }
         let (segment, address) = (recorder.next_segment(), address.clone());
@@ -114,6 +119,7 @@ fn take(
         from_ms: instant_of(cut_ms) + INSTANT_MS,
         bytes: contents.bytes,
         sha256: contents.sha256.clone(),
+        is_lost: false,
     };
     if !(archiver.recorder.lock()).add_snapshot(track, &position.history, snapshot) {
         return fail(format!("{address} was restarted or replaced meanwhile"));

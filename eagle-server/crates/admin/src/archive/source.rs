@@ -12,6 +12,7 @@ use crate::peer::{Peer, items_of, number_of, part, text_of};
 use crate::waiting;
 use eagle_archive::catalogue::{Catalogue, Values};
 use eagle_archive::recorder::{Attachment, Primary, Scanned};
+use eagle_archive::segment::State;
 use eagle_base::clock::unix_ms;
 use eagle_cluster::{NodeFlags, SlotSet};
 use eagle_core::resp::Reply;
@@ -27,8 +28,16 @@ const SURVEYS_FOR_VALUES: u64 = 5;
 const READ_PERIOD: Duration = Duration::from_millis(20);
 const BUSY_BYTES: usize = 256 << 10;
 const READ_BYTES: usize = 2 << 20;
-/// A mark that is further ahead of the archiver's clock would stand for all instants until then.
+/// A node's clock that is further ahead of the archiver's gets a warning.
 const CLOCK_AHEAD_MS_MAX: u64 = 10_000;
+/// A replaced primary learns of its successor sooner. If it serves for longer, the cluster was put back to before the failover.
+const REPLACED_MAX: Duration = Duration::from_secs(5);
+
+/// An archive's name as a number, for ARCHIVE REPORT.
+pub(super) fn short_name(state: &State) -> u64 {
+    let digits = state.archive.get(..12).unwrap_or_default();
+    u64::from_str_radix(digits, 16).unwrap_or(0)
+}
 
 /// A node, as it describes itself.
 pub(crate) struct Survey {
@@ -41,6 +50,9 @@ pub(crate) struct Survey {
     histories: [String; 2],
     in_cluster: Option<InCluster>,
     has_archive_mode: bool,
+    pub is_standby: bool,
+    /// The short name and the last segment that an archiver has reported to it.
+    reported: [u64; 2],
 }
 
 struct InCluster {
@@ -68,6 +80,8 @@ impl Survey {
             histories: ["master_replid", "master_replid2"].map(|name| info.text(name).to_owned()),
             in_cluster: None,
             has_archive_mode: info.number("archive_mode") == 1,
+            is_standby: info.number("standby_mode") == 1,
+            reported: ["archive_id", "archive_last_segment"].map(|name| info.number(name)),
         };
         if info.is_cluster() {
             survey.look_at_cluster(peer)?;
@@ -126,8 +140,14 @@ impl Survey {
 
     /// Whether the node's stream is in the archive.
     pub fn is_in(&self, catalogue: &Catalogue) -> bool {
-        let mut histories = catalogue.tracks.iter().flat_map(|track| &track.histories);
+        let mut histories = catalogue.tracks().flat_map(|track| &track.histories);
         histories.any(|history| self.histories.contains(&history.id))
+    }
+
+    /// The last segment of this archive that the node has heard of.
+    pub(super) fn last_segment_of(&self, state: &State) -> Option<u64> {
+        let [archive, segment] = self.reported;
+        (archive == short_name(state)).then_some(segment)
     }
 
     pub fn is_source_of(&self, catalogue: &Catalogue) -> bool {
@@ -137,17 +157,17 @@ impl Survey {
 }
 
 /// The reply to ARCHIVE READ.
-struct Piece {
+pub(crate) struct Piece {
     /// The replication IDs with their ends, the present one first.
-    histories: Vec<(String, u64)>,
-    offset: u64,
+    pub histories: Vec<(String, u64)>,
+    pub offset: u64,
     /// `None` if the backlog lacks them.
     bytes: Option<Vec<u8>>,
 }
 
 impl Piece {
     /// `None` if the node has no stream of its own now. `offset` is `None` for the head.
-    fn read(
+    pub fn read(
         peer: &mut Peer<'_>,
         offset: Option<u64>,
         count: usize,
@@ -190,6 +210,10 @@ struct Source<'a> {
     peer: Peer<'a>,
     reading: Option<Reading>,
     surveys: u64,
+    /// The end of its successor's track, and since when each survey has found the node serving and that end the same.
+    replaced: Option<(u64, Instant)>,
+    has_snapshot_failed: bool,
+    clock: Trouble,
 }
 
 /// Asks the address that the archiver was started with for its view. All members may have got new addresses at once.
@@ -216,6 +240,9 @@ pub(super) fn follow<'s>(
         peer: Peer::node(address, &archiver.options.access),
         reading: None,
         surveys: 0,
+        replaced: None,
+        has_snapshot_failed: false,
+        clock: Trouble::default(),
     };
     let mut schedule = snapshots::Schedule::default();
     let mut trouble = Trouble::default();
@@ -225,6 +252,7 @@ pub(super) fn follow<'s>(
             if let Some(reading) = &source.reading {
                 schedule.start_if_due(archiver, reading.track, address, scope);
             }
+            source.has_snapshot_failed = source.reading.is_some() && schedule.has_failed();
             source.read_until(next_survey)
         });
         match worked {
@@ -244,6 +272,7 @@ pub(super) fn follow<'s>(
 
 impl Source<'_> {
     fn survey(&mut self) -> Result<(), Failure> {
+        let replaced = self.replaced.take();
         let survey = Survey::of(&mut self.peer)?;
         let address = self.peer.address.clone();
         if survey.name != self.name || survey.is_cluster() != self.archiver.is_cluster {
@@ -273,26 +302,42 @@ impl Source<'_> {
         if !is_followed {
             self.reading = None;
         } else if self.reading.is_none() && self.has_room() {
-            self.attach(&survey)?;
+            self.attach(&survey, replaced)?;
         }
         self.surveys += 1;
-        if self.reading.is_some()
-            && survey.slots.contains(0)
-            && self.surveys % SURVEYS_FOR_VALUES == 1
-        {
-            self.note_values()?;
+        if self.reading.is_some() && survey.slots.contains(0) {
+            let mut recorder = self.archiver.recorder.lock();
+            if recorder.catalogue().is_standby != survey.is_standby {
+                recorder.edit().is_standby = survey.is_standby;
+            }
+            drop(recorder);
+            if self.surveys % SURVEYS_FOR_VALUES == 1 {
+                self.note_values()?;
+            }
         }
         Ok(())
     }
 
     fn report(&mut self) -> Result<(), Failure> {
         let status = self.archiver.status.lock().clone();
-        let gap_end_ms = status.gap_ends.last().copied().unwrap_or(0);
-        let figures = [status.latest_ms, status.gap_ends.len() as u64, gap_end_ms];
-        let [archived, gaps, gap_end] = figures.map(|figure| figure.to_string());
-        let figures = ["archived", &archived, "gaps", &gaps, "gap-end", &gap_end];
-        let request = [&["ARCHIVE", "REPORT"][..], &figures].concat();
-        self.peer.call(&request).map(drop)
+        let has_snapshot = self.reading.as_ref().is_some_and(|reading| {
+            let recorder = self.archiver.recorder.lock();
+            let track = recorder.catalogue().track(reading.track);
+            track.is_some_and(|track| track.snapshot_for(track.end.marked_ms).is_some())
+        });
+        let figures = [
+            ("archived", status.latest_ms),
+            ("idle-until", status.idle_until_ms),
+            ("interval", self.archiver.options.interval),
+            ("gaps", status.gap_ends.len() as u64),
+            ("gap-end", status.gap_ends.last().copied().unwrap_or(0)),
+            ("id", status.archive),
+            ("segment", status.head),
+            ("damaged", status.is_damaged.into()),
+            ("has-snapshot", has_snapshot.into()),
+            ("snapshot-failed", self.has_snapshot_failed.into()),
+        ];
+        super::report(&mut self.peer, &figures)
     }
 
     fn note_values(&mut self) -> Result<(), Failure> {
@@ -319,7 +364,7 @@ impl Source<'_> {
     }
 
     /// Continues the node's track, or begins one.
-    fn attach(&mut self, survey: &Survey) -> Result<(), Failure> {
+    fn attach(&mut self, survey: &Survey, replaced: Option<(u64, Instant)>) -> Result<(), Failure> {
         // A primary that has just started may not know yet that it was replaced.
         if survey.in_cluster.as_ref().is_some_and(|it| !it.is_ok) {
             return Ok(());
@@ -335,17 +380,21 @@ impl Source<'_> {
             node: self.name,
             shard: survey.in_cluster.as_ref().map_or("", |it| &it.shard),
             epoch: survey.in_cluster.as_ref().map(|it| it.epoch),
-            has_slots: !survey.slots.is_empty(),
+            slots: &survey.slots,
+            head: head.offset,
+            has_outlasted_successor: replaced
+                .is_some_and(|(_, since)| since.elapsed() > REPLACED_MAX),
             histories: &head.histories,
         };
         let address = &self.peer.address;
         let mut recorder = self.archiver.recorder.lock();
-        let (track, news) = match recorder.attach(&primary) {
-            Attachment::IsReplaced => return Ok(()),
-            Attachment::NeedsTrack => {
-                let track = recorder.begin_track(&primary, head.offset, unix_ms());
-                (track, format!("{address} begins track {track}."))
+        let (track, news) = match recorder.attach(&primary, self.archiver.steady_ms()) {
+            Attachment::IsReplaced { end } => {
+                let same = replaced.filter(|(known, _)| *known == end);
+                self.replaced = same.or(Some((end, Instant::now())));
+                return Ok(());
             }
+            Attachment::Begins { track } => (track, format!("{address} begins track {track}.")),
             Attachment::Continues {
                 track,
                 discarded: 0,
@@ -394,7 +443,7 @@ impl Source<'_> {
         let scanned = match piece.bytes {
             Some(bytes) => {
                 reading.rest.extend_from_slice(&bytes);
-                scan(&reading)
+                Scanned::of(&reading.rest, reading.db).map_err(|error| error.to_string())
             }
             None => Err(
                 "its backlog has moved on. A larger repl-backlog-size bridges longer delays"
@@ -408,10 +457,23 @@ impl Source<'_> {
         }
         match scanned {
             Ok(scanned) => {
-                let len = scanned.len;
+                let (len, marked_ms) = (scanned.len, scanned.marked_ms());
                 reading.db = scanned.db;
-                recorder.append(reading.track, &reading.rest, scanned);
+                recorder.append(
+                    reading.track,
+                    &reading.rest,
+                    scanned,
+                    self.archiver.steady_ms(),
+                );
                 drop(recorder);
+                let ahead_ms = marked_ms.unwrap_or(0).saturating_sub(unix_ms());
+                if ahead_ms > CLOCK_AHEAD_MS_MAX {
+                    self.clock.note(format!(
+                        "the clock of {} is {} s ahead of this machine's.",
+                        self.peer.address,
+                        ahead_ms / 1000
+                    ));
+                }
                 reading.offset += len as u64;
                 reading.rest.drain(..len);
                 reading
@@ -427,16 +489,5 @@ impl Source<'_> {
             }
         }
         Ok(count)
-    }
-}
-
-fn scan(reading: &Reading) -> Result<Scanned, String> {
-    let scanned = Scanned::of(&reading.rest, reading.db).map_err(|error| error.to_string())?;
-    match scanned.marked_ms().unwrap_or(0).saturating_sub(unix_ms()) {
-        ahead_ms if ahead_ms > CLOCK_AHEAD_MS_MAX => Err(format!(
-            "its clock is {} s ahead of this machine's",
-            ahead_ms / 1000
-        )),
-        _ => Ok(scanned),
     }
 }

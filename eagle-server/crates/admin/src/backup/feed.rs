@@ -261,7 +261,13 @@ impl<'t, 'a> Feed<'t, 'a> {
                 slots: &file.slots,
                 pattern: stored.pattern.as_deref(),
             };
-            file.read(|record| {
+            file.read(|mut record| {
+                if let (AnyRecord::Key(key), Some(then_ms)) = (&mut record, stored.revived_from_ms)
+                    && let Some(at_ms) = &mut key.expires_at_ms
+                    && (then_ms..=self.now_ms).contains(at_ms)
+                {
+                    *at_ms += self.now_ms - then_ms;
+                }
                 self.take(record, wanted)?;
                 let done = self.sent + self.expired;
                 progress

@@ -7,18 +7,27 @@ use super::stored::Stored;
 use crate::outcome::{Failure, counted, fail, warn};
 use crate::peer::Peer;
 use crate::release::Release;
+use eagle_cluster::SlotSet;
 use eagle_core::text::human_bytes::human_bytes;
 
 /// Fails if the server lacks a database or a type of the backup, or would reject the backup's longest value.
 pub fn check_values(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure> {
+    check_databases(peer, stored)?;
     let info = peer.info()?;
+    for contents in stored.contents() {
+        contents.check_held_by(&peer.address, &info)?;
+    }
+    check_lengths(peer, stored)
+}
+
+fn check_databases(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure> {
     let last_db = stored
         .contents()
         .map(|contents| contents.last_db)
         .max()
         .unwrap_or(0);
     if !peer.has_database(last_db)? {
-        let directive = match info.is_cluster() {
+        let directive = match peer.info()?.is_cluster() {
             true => "cluster-databases",
             false => "databases",
         };
@@ -28,9 +37,10 @@ pub fn check_values(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure>
             last_db.saturating_add(1)
         ));
     }
-    for contents in stored.contents() {
-        contents.check_held_by(&peer.address, &info)?;
-    }
+    Ok(())
+}
+
+fn check_lengths(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure> {
     let longest = stored
         .contents()
         .map(|contents| contents.value_bytes_max)
@@ -49,6 +59,30 @@ pub fn check_values(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure>
                 peer.address
             ));
         }
+    }
+    Ok(())
+}
+
+/// Fails unless a standby's primary can hold its part of the data instead of its own. `maxmemory` does not apply there.
+pub fn check_standby(peer: &mut Peer<'_>, slots: &SlotSet, stored: &Stored) -> Result<(), Failure> {
+    // A follower's user may lack the right to SELECT.
+    if peer.try_call(&["SELECT", "0"])?.is_ok() {
+        check_databases(peer, stored)?;
+    }
+    check_lengths(peer, stored)?;
+    let (release, pool) = (Release::of(&peer.info()?), peer.section("pool")?);
+    let needed: u64 = stored
+        .contents()
+        .map(|it| it.memory_of(slots, release))
+        .sum();
+    let room = pool.number("pool_free_bytes") + pool.number("pool_used_bytes");
+    if room < needed {
+        return fail(format!(
+            "the keys for {} need about {}, and its pool has {}; raise pool-size",
+            peer.address,
+            human_bytes(needed),
+            human_bytes(room)
+        ));
     }
     Ok(())
 }

@@ -3,23 +3,31 @@
 use crate::access::Access;
 use crate::address::Address;
 use crate::archive::Location;
-use crate::archive::replay::{Replayed, plan_for, replay};
-use crate::archive::times::{self, shown};
+use crate::archive::choice::{Point, await_time, fork_text, point_at, timelines};
+use crate::archive::replay::{Replayed, Writes, replay};
+use crate::archive::times::{self, LATEST, shown};
 use crate::cluster::carried;
 use crate::layout::Layout;
 use crate::outcome::{Failure, counted, fail, say, warn};
 use crate::peer::Peer;
 use clap::Args;
 use eagle_archive::catalogue::{Values, values_at};
+use eagle_archive::log::Log;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 #[derive(Args)]
 #[command(next_help_heading = "From an archive")]
 pub struct InstantOptions {
-    /// The time to restore: `latest`, `10m ago`, or a time such as 2026-03-01T14:30:00Z.
+    /// The time to restore: `latest`, `now`, `1h30m ago`, a Unix time, or a time such as 2026-03-01T14:30:00Z.
     #[arg(long, value_name = "TIME", value_parser = times::time)]
     at: Option<u64>,
+    /// The timeline, as `archive list` shows it. Default: the one that has the time, or for `latest` the newest.
+    #[arg(long, value_name = "NUMBER", requires = "at")]
+    timeline: Option<u32>,
+    /// Restore the keys that have expired since that time too. Each lives for as long as it had left then.
+    #[arg(long, requires = "at")]
+    revive: bool,
     /// A file with the key that encrypts the archive.
     #[arg(long, value_name = "FILE", requires = "at")]
     key_file: Option<PathBuf>,
@@ -46,6 +54,39 @@ impl InstantOptions {
         self.at.is_some()
     }
 
+    fn choose(&self, log: &mut Log, time_ms: u64) -> Result<Point, Failure> {
+        await_time(log, time_ms)?;
+        let catalogue = &log.state.catalogue;
+        let point = match (
+            point_at(&timelines(catalogue, self.timeline)?, time_ms),
+            &log.state.unreadable,
+        ) {
+            (Ok(point), Some((_, cause)))
+                if time_ms == LATEST && point.timeline == catalogue.current.number =>
+            {
+                return fail(format!(
+                    "the latest instant cannot be restored: {cause}\nThe nearest instant before it is {}.",
+                    shown(point.instant_ms)
+                ));
+            }
+            (Err(failure), Some((_, cause))) => return Err(failure.and(cause)),
+            (point, _) => point?,
+        };
+        if self.timeline.is_none()
+            && catalogue
+                .earlier
+                .first()
+                .is_some_and(|it| it.number < point.timeline)
+            && let Some(timeline) = catalogue.timeline(point.timeline)
+        {
+            say(&format!(
+                "{} This instant is of that timeline; `archive list` shows the earlier ones.",
+                fork_text(timeline)
+            ));
+        }
+        Ok(point)
+    }
+
     /// `None` without `--at`.
     pub fn replay(
         &self,
@@ -60,10 +101,10 @@ impl InstantOptions {
             key_file: self.key_file.clone(),
         };
         let mut log = location.log()?;
+        let point = self.choose(&mut log, time_ms)?;
         let state = log.state.clone();
-        let plan = plan_for(&state.catalogue, time_ms)?;
         let archived =
-            |is_wanted: bool, all: &[Values], noun: &str| match values_at(all, plan.instant_ms) {
+            |is_wanted: bool, all: &[Values], noun: &str| match values_at(all, point.instant_ms) {
                 _ if !is_wanted => Ok(BTreeMap::new()),
                 Some(values) => Ok(values.clone()),
                 None => fail(format!(
@@ -74,14 +115,21 @@ impl InstantOptions {
             users: archived(self.users, &state.catalogue.users, "users")?,
             settings: archived(self.settings, &state.catalogue.settings, "settings")?,
         };
-        let replayed = replay(&mut log, &plan, pattern, self.work_dir.as_deref())?;
+        let mut replayed = replay(
+            &mut log,
+            point,
+            Writes::All,
+            pattern,
+            self.work_dir.as_deref(),
+        )?;
+        replayed.stored.revived_from_ms = self.revive.then_some(point.instant_ms);
         say(&format!(
             "{} has {} as of {}.",
             log.archive.store,
             replayed.stored.counted_keys(),
-            shown(plan.instant_ms)
+            shown(point.instant_ms)
         ));
-        if plan.shares.iter().any(|share| !share.importing.is_empty()) {
+        if replayed.has_imports {
             warn(
                 "slots were moving key by key then. A key in transit may be missing if the nodes' clocks differed.",
             );

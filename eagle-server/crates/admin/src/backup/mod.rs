@@ -17,6 +17,7 @@ mod sources;
 mod stored;
 mod take;
 
+pub(crate) use fit::check_standby;
 pub(crate) use indexes::definitions;
 pub(crate) use origin::Origin;
 pub use restore::Restore;

@@ -28,6 +28,8 @@ pub struct Stored {
     is_of_one_instant: bool,
     /// Only the keys that match count.
     pub pattern: Option<Vec<u8>>,
+    /// Keys that have expired since this time get back the life that they had left then.
+    pub revived_from_ms: Option<u64>,
 }
 
 pub struct StoredFile {
@@ -84,6 +86,7 @@ impl Stored {
             gaps,
             is_of_one_instant: manifest.is_of_one_instant == Some(true),
             pattern: pattern.map(<[u8]>::to_vec),
+            revived_from_ms: None,
         })
     }
 
@@ -103,6 +106,7 @@ impl Stored {
             gaps: SlotSet::new(),
             is_of_one_instant: true,
             pattern: pattern.map(<[u8]>::to_vec),
+            revived_from_ms: None,
         })
     }
 

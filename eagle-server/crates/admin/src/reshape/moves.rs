@@ -6,12 +6,17 @@ use super::{atomic, key_by_key};
 use crate::layout::{AGREE_TIMEOUT, Layout};
 use crate::outcome::{Failure, fail};
 use crate::peer::{Peer, field_of, items_of, text_of};
-use crate::waiting::wait_for_running;
+use crate::waiting::{self, wait_for, wait_for_running};
 use eagle_core::resp::Reply;
+use std::time::Duration;
 
 pub(super) fn run(nodes: &Nodes<'_>, transfer: &Transfer, method: Method) -> Result<(), Failure> {
     wait_until_up(&mut nodes.peer(transfer.target))?;
     copy_libraries(
+        &mut nodes.peer(transfer.source),
+        &mut nodes.peer(transfer.target),
+    )?;
+    wait_until_archived(
         &mut nodes.peer(transfer.source),
         &mut nodes.peer(transfer.target),
     )?;
@@ -39,6 +44,25 @@ fn wait_until_up(target: &mut Peer<'_>) -> Result<(), Failure> {
             }
         },
     )
+}
+
+/// If slots reach a node before its first snapshot, the archive has a gap. A failing archiver does not stop the move.
+fn wait_until_archived(source: &mut Peer<'_>, target: &mut Peer<'_>) -> Result<(), Failure> {
+    const WAIT_MS_MAX: u64 = 15_000;
+    let is_archived = |peer: &mut Peer<'_>| {
+        peer.section("archive").is_ok_and(|info| {
+            info.number("archive_has_snapshot") == 1 && info.number("archive_lag_ms") < WAIT_MS_MAX
+        })
+    };
+    if is_archived(source) {
+        let what = format!("{} to be archived", target.address);
+        let probe = || match is_archived(target) {
+            true => Ok(()),
+            false => fail("it has no snapshot yet"),
+        };
+        wait_for(&what, Duration::from_millis(WAIT_MS_MAX), probe).or_else(|_| waiting::go_on())?;
+    }
+    Ok(())
 }
 
 /// Gives the target the function libraries that it lacks, because clients will call them for the moved keys.

@@ -6,8 +6,10 @@ use super::position::Stage;
 use super::site::{Reporter, Site};
 use crate::address::Address;
 use crate::archive::Classify;
+use crate::archive::choice::Point;
+use crate::archive::replay::Writes;
 use crate::archive::times::{self, Trouble, log, shown};
-use crate::outcome::{EXIT_CODES, Failure, fail, program};
+use crate::outcome::{EXIT_CODES, Failure, fail, program, warn};
 use crate::peer::Peer;
 use crate::waiting;
 use clap::Args;
@@ -21,11 +23,16 @@ const POLL: Duration = Duration::from_millis(200);
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// After a failure, the pause doubles from `POLL` up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// A load waits until no slot has moved key by key for so long, since the next move would need another,
+const CALM_MS: u64 = 3000;
+/// but not until the standby is further behind than this.
+const CALM_WAIT_MS_MAX: u64 = 600_000;
 
 /// Keep a second server or cluster, of any shape, up to date from an archive, until it is promoted.
 ///
 /// All its nodes must have standby-mode yes. They then serve reads and refuse writes. Their data are those of the
 /// archive. The command can be killed and started again at any time, and goes on through failovers on both sides.
+/// If the source has lost data, the standby keeps its own until `standby accept` or `standby promote`.
 #[derive(Args)]
 #[command(disable_help_flag = true)]
 #[command(after_help = format!("Example: eagledb standby follow --port 8000 s3://backups/shop\n{EXIT_CODES}"))]
@@ -33,7 +40,7 @@ pub struct Follow {
     /// Stay this far behind, so that a mistake can be stopped before it arrives.
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = times::duration)]
     delay: u64,
-    /// DELETE the keys of a site that has not been a standby so far.
+    /// DELETE the keys of a site that has not been a standby so far, once the archive is newer than they are.
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
@@ -46,6 +53,10 @@ enum End {
     Promoted,
     /// The site has keys that are not from an archive.
     Occupied(Address),
+    /// Going on could lose data, for this reason.
+    Stopped(String),
+    /// The new data do not fit. It has taken so long to find that out.
+    Unfit(Failure, Duration),
 }
 
 impl Follow {
@@ -94,6 +105,21 @@ impl Follow {
                         "{address} has keys of its own, as after a promotion. --replace deletes them"
                     ));
                 }
+                Ok(End::Stopped(why)) => {
+                    report.lock().is_stopped = true;
+                    trouble.note(format!(
+                        "the standby has STOPPED, and keeps its data. {why} `{0} standby accept` replaces them by the archive's, and \
+                         `{0} standby promote --as-is` lets them take writes.",
+                        program()
+                    ));
+                }
+                Ok(End::Unfit(failure, took)) => {
+                    report.lock().is_stopped = true;
+                    trouble.note(format!(
+                        "the standby has STOPPED, and keeps its data: {failure}"
+                    ));
+                    waiting::sleep(4 * took)?;
+                }
                 Err(failure) if failure.is_interrupted() => return Err(failure),
                 Err(failure) => trouble.note(format!("the standby waits: {failure}")),
             }
@@ -125,46 +151,142 @@ impl Follow {
         if follower.stage != Stage::Following {
             // The promotion sends its own reports.
             let mut report = report.lock();
-            (report.applied_ms, report.is_reloading) = (0, false);
+            (report.applied_ms, report.is_reloading, report.is_stopped) = (0, false, false);
             return fail(format!(
                 "a promotion has begun. If it was cut short, run `{} standby promote` again",
                 program()
             ));
         }
-        if !self.replace && follower.is_new() {
-            for primary in site.primaries() {
-                if Peer::node(primary, &options.access).own_keys()? > 0 {
-                    return Ok(End::Occupied(primary.clone()));
-                }
-            }
-        }
         let mut advanced_at = Instant::now();
         while advanced_at.elapsed() < IDLE_MAX {
+            if let Some(end) = self.guard_own_keys(&follower)? {
+                return Ok(end);
+            }
             let limit_ms = match self.delay {
                 0 => u64::MAX,
                 delay_ms => unix_ms().saturating_sub(delay_ms),
             };
-            let is_idle = match follower.advance(limit_ms)? {
+            let step = match follower.advance(limit_ms)? {
+                Step::Idle => after_timeline(&follower, limit_ms),
+                step => step,
+            };
+            let is_idle = match step {
                 Step::Advanced => false,
                 Step::Idle => true,
-                Step::Reload(why) => {
-                    let state = follower.log.state.clone();
-                    let Some(plan) = (state.catalogue).last_plan(0..=limit_ms, |it| it.is_settled)
-                    else {
-                        return fail("the archive has no instant to begin with yet");
-                    };
-                    follower.reload(&plan, &why)?;
-                    false
-                }
+                Step::Stop(why) => return Ok(End::Stopped(why)),
+                Step::Reload(why) => match follower.next_load(limit_ms) {
+                    Some(next) if awaits_calm(&follower, next) => true,
+                    Some(next) => match self.reload(&mut follower, next, &why)? {
+                        Some(end) => return Ok(end),
+                        None => false,
+                    },
+                    None => {
+                        let waits = || {
+                            fail(format!(
+                                "it must be loaded, because {why}, and the archive has no instant for that yet"
+                            ))
+                        };
+                        return follower
+                            .fork_ahead()
+                            .map(End::Stopped)
+                            .map_or_else(waits, Ok);
+                    }
+                },
             };
+            report.lock().is_stopped = false;
             trouble.end(|| "The standby goes on.".to_owned());
             if !is_idle {
                 advanced_at = Instant::now();
             }
             if is_idle && !follower.log.follow()? {
-                waiting::sleep(POLL)?;
+                // A bucket bills each look, also at an idle archive.
+                waiting::sleep(
+                    Duration::from_millis(follower.log.state.next_ms / 10).clamp(POLL, 5 * POLL),
+                )?;
             }
         }
         Ok(End::Idle)
     }
+
+    /// `None` if the standby can go on.
+    fn reload(
+        &self,
+        follower: &mut Follower<'_>,
+        next: Point,
+        why: &str,
+    ) -> Result<Option<End>, Failure> {
+        let (began_at, losses) = (Instant::now(), follower.log.state.losses.count());
+        let replayed = match follower.rebuild(next, Writes::Surviving, why) {
+            // The next plan avoids the lost objects.
+            Err(failure) if follower.log.state.losses.count() > losses => {
+                warn(&failure.to_string());
+                return Ok(None);
+            }
+            replayed => replayed?,
+        };
+        if let Err(failure) = follower.check_fit(&replayed) {
+            waiting::go_on()?;
+            return Ok(Some(End::Unfit(failure, began_at.elapsed())));
+        }
+        // The site may have taken writes meanwhile.
+        match self.guard_own_keys(follower)? {
+            None => follower.load(next, &replayed).map(|()| None),
+            end => Ok(end),
+        }
+    }
+
+    /// `--replace` may stand in a service's command line from an earlier swap of the sites. So it counts only for the archive of a site
+    /// that takes writes, and has done so since this one stopped.
+    fn guard_own_keys(&self, follower: &Follower<'_>) -> Result<Option<End>, Failure> {
+        let primary = match follower.occupied()? {
+            Some(primary) if self.replace => primary,
+            primary => return Ok(primary.map(End::Occupied)),
+        };
+        let info = Peer::node(&primary, &self.options.access).section("archive")?;
+        let (since_ms, catalogue) = (
+            info.number("standby_since_ms"),
+            &follower.log.state.catalogue,
+        );
+        let why = if catalogue.is_standby {
+            "The archive is of a site that is a standby itself.".to_owned()
+        } else if catalogue.current.latest_ms() <= Some(since_ms) {
+            format!(
+                "{primary} may have taken writes until {}, and the archive has no later instant yet.",
+                shown(since_ms)
+            )
+        } else {
+            return Ok(None);
+        };
+        Ok(Some(End::Stopped(why)))
+    }
+}
+
+/// The next step of a standby whose own timeline has nothing to apply.
+fn after_timeline(follower: &Follower<'_>, limit_ms: u64) -> Step {
+    let own = follower.point().map(|point| point.timeline);
+    if own == Some(follower.log.state.catalogue.current.number) {
+        Step::Idle
+    } else if follower.next_load(limit_ms).is_some() {
+        Step::Reload("a new timeline has begun".to_owned())
+    } else if follower.next_load(u64::MAX).is_some() {
+        Step::Idle
+    } else {
+        follower.fork_ahead().map_or(Step::Idle, Step::Stop)
+    }
+}
+
+/// Whether slots have moved key by key shortly before or after an instant, and the standby can wait for the end of that.
+fn awaits_calm(follower: &Follower<'_>, next: Point) -> bool {
+    let current = &follower.log.state.catalogue.current;
+    let can_wait = |own: Point| {
+        own.timeline == current.number && next.instant_ms < own.instant_ms + CALM_WAIT_MS_MAX
+    };
+    let mut changes = current
+        .tracks
+        .iter()
+        .flat_map(|track| track.claims.windows(2));
+    follower.point().is_some_and(can_wait)
+        && changes.any(|pair| {
+            pair[1].after_ms.abs_diff(next.instant_ms) < CALM_MS && pair[0].claim().has_open_slots()
+        })
 }

@@ -6,20 +6,24 @@
 use super::Options;
 use super::position::{Position, Stage};
 use super::round::Round;
+use super::router::Router;
 use super::site::{Reporter, Site};
-use crate::archive::applier::{Applier, POSITION_PREFIX, Refusal};
+use crate::access::Access;
+use crate::address::Address;
+use crate::archive::Classify;
+use crate::archive::applier::{Applier, Refusal};
+use crate::archive::choice::{Point, fork_text};
 use crate::archive::times::Trouble;
-use crate::archive::{Classify, Effect};
 use crate::layout::slot_ranges;
 use crate::outcome::{Failure, fail};
+use crate::peer::Peer;
 use crate::waiting;
-use eagle_archive::catalogue::Place;
+use eagle_archive::catalogue::{Place, Timeline};
 use eagle_archive::cursor::{Command, Reached, Until};
 use eagle_archive::log::Log;
 use eagle_archive::segment::State;
 use eagle_cluster::marks::INSTANT_MS;
 use eagle_cluster::{SLOT_COUNT, SlotSet};
-use eagle_core::store::key_slot;
 use std::collections::BTreeMap;
 
 /// The usual length of a round. Within one, readers may see the shards at different instants.
@@ -34,6 +38,25 @@ pub(super) struct Target {
 }
 
 impl Target {
+    /// Connects to the primaries, and reads their positions.
+    pub fn all(site: &Site, access: &Access) -> Result<Vec<Target>, Failure> {
+        let targets = site.shards.iter().map(|shard| {
+            let applier = Applier::connect(&shard.primary, access, Applier::key_for(&shard.slots))?;
+            Ok(Target {
+                position: Position::parse(applier.position()),
+                applier,
+                slots: shard.slots.clone(),
+            })
+        });
+        targets.collect()
+    }
+
+    pub fn store_position(&mut self) -> Result<(), Failure> {
+        self.applier
+            .run(self.position.encode())
+            .map_err(Refusal::into_failure)
+    }
+
     pub fn send(&mut self) -> Result<(), Refusal> {
         self.applier.send(self.position.encode())
     }
@@ -63,6 +86,8 @@ pub(super) struct Follower<'a> {
     pub owners: Vec<usize>,
     pub stage: Stage,
     pub repetitions: Trouble,
+    /// It doubles while rounds find nothing: a clock may have jumped by years.
+    round_ms: u64,
 }
 
 /// The result of [`Follower::advance`].
@@ -72,6 +97,8 @@ pub(super) enum Step {
     Idle,
     /// The standby must be loaded anew, for this reason.
     Reload(String),
+    /// Going on could lose data, for this reason.
+    Stop(String),
 }
 
 impl<'a> Follower<'a> {
@@ -84,18 +111,11 @@ impl<'a> Follower<'a> {
         classify: Classify,
     ) -> Result<Follower<'a>, Failure> {
         let mut owners = vec![0; SLOT_COUNT.into()];
-        let mut targets = Vec::new();
-        for (index, shard) in site.shards.iter().enumerate() {
-            let key = Applier::key_for(&shard.slots);
-            let applier = Applier::connect(&shard.primary, &options.access, key)?;
-            for slot in shard.slots.iter() {
+        let targets = Target::all(site, &options.access)?;
+        for (index, target) in targets.iter().enumerate() {
+            for slot in target.slots.iter() {
                 owners[usize::from(slot)] = index;
             }
-            targets.push(Target {
-                position: Position::parse(applier.position()),
-                applier,
-                slots: shard.slots.clone(),
-            });
         }
         report.lock().nodes = site.nodes();
         let stages = targets.iter().map(|target| target.position.stage);
@@ -108,6 +128,7 @@ impl<'a> Follower<'a> {
             targets,
             owners,
             repetitions: Trouble::default(),
+            round_ms: ROUND_MS,
         })
     }
 
@@ -121,10 +142,93 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
-    /// Whether no primary has a position.
-    pub fn is_new(&self) -> bool {
-        let mut targets = self.targets.iter();
-        targets.all(|target| target.applier.position().is_empty())
+    pub fn positions(&self) -> impl Iterator<Item = &Position> {
+        self.targets.iter().map(|target| &target.position)
+    }
+
+    /// A primary whose keys are not from an archive. A server deletes its position when it may take writes.
+    pub fn occupied(&self) -> Result<Option<Address>, Failure> {
+        for Target { applier, .. } in &self.targets {
+            if applier.position().is_empty()
+                && Peer::node(&applier.address, &self.options.access).own_keys()? > 0
+            {
+                return Ok(Some(applier.address.clone()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The timeline of this archive that may replace the data.
+    fn accepted(&self) -> Option<u32> {
+        let accepted = self.positions().filter_map(|it| it.accepted.as_ref());
+        accepted
+            .filter(|(archive, _)| *archive == self.log.state.archive)
+            .map(|(_, timeline)| *timeline)
+            .max()
+    }
+
+    pub fn has_other_archive(&self) -> bool {
+        let is_other =
+            |it: &Position| !it.archive.is_empty() && it.archive != self.log.state.archive;
+        self.accepted().is_none() && self.positions().any(is_other)
+    }
+
+    /// Where the data are in this archive; `None` unless they are a whole copy of it, and meant to stay.
+    pub fn point(&self) -> Option<Point> {
+        let first = self.positions().next()?;
+        let is_whole = self
+            .positions()
+            .all(|it| it.archive == self.log.state.archive && it.load == first.load);
+        (is_whole && self.accepted().is_none()).then(|| Point {
+            timeline: first.timeline.max(1),
+            instant_ms: self.instants().0,
+        })
+    }
+
+    /// The timelines that the standby may go to without asking: its own, and later ones that have its data.
+    pub fn reachable<'s>(&self, state: &'s State) -> Vec<&'s Timeline> {
+        let own = self.positions().filter(|it| it.archive == state.archive);
+        let own = self.accepted().or(own.map(|it| it.timeline.max(1)).max());
+        let has_data =
+            |it: &&Timeline| own.is_none_or(|own| (it.continues..=it.number).contains(&own));
+        state.catalogue.timelines().filter(has_data).collect()
+    }
+
+    /// The latest settled instant up to `limit_ms` that the standby can be loaded with. It never goes back by itself.
+    pub fn next_load(&self, limit_ms: u64) -> Option<Point> {
+        let last = |timeline: &Timeline| {
+            let instant_ms = timeline
+                .surviving()
+                .last_plan(0..=limit_ms, |it| it.is_settled)?
+                .instant_ms;
+            Some(Point {
+                timeline: timeline.number,
+                instant_ms,
+            })
+        };
+        let next = self
+            .reachable(&self.log.state)
+            .into_iter()
+            .rev()
+            .find_map(last);
+        next.filter(|next| Some(*next) > self.point())
+    }
+
+    /// The fork that keeps the standby from the newest timeline, as a sentence.
+    pub fn fork_ahead(&self) -> Option<String> {
+        let (state, current) = (&self.log.state, &self.log.state.catalogue.current);
+        let is_reachable = self
+            .reachable(state)
+            .last()
+            .is_some_and(|it| it.number == current.number);
+        (!is_reachable).then(|| {
+            fork_text(
+                state
+                    .catalogue
+                    .timeline(current.continues)
+                    .unwrap_or(current),
+            )
+        })
     }
 
     /// Stores a new stage at all primaries.
@@ -132,58 +236,74 @@ impl<'a> Follower<'a> {
         self.stage = stage;
         for target in &mut self.targets {
             target.position.stage = stage;
-            let ran = target.applier.run(target.position.encode());
-            ran.map_err(Refusal::into_failure)?;
+            target.store_position()?;
         }
         Ok(())
     }
 
     /// The instant that all primaries have, and the latest of which any has a write.
     pub fn instants(&self) -> (u64, u64) {
-        let positions = || self.targets.iter().map(|target| &target.position);
-        let earliest = positions().map(|position| position.instant_ms).min();
-        let latest = positions().map(|position| position.reach_ms).max();
+        let earliest = self.positions().map(|position| position.instant_ms).min();
+        let latest = self.positions().map(|position| position.reach_ms).max();
         (earliest.unwrap_or(0), latest.unwrap_or(0))
     }
 
     /// Why the positions cannot be continued.
-    fn obstacle(&self, state: &State) -> Option<&'static str> {
-        let load = self.targets.first().map(|target| target.position.load);
+    fn obstacle(&self, state: &State) -> Option<Step> {
         self.targets.iter().find_map(|target| {
             let position = &target.position;
-            if position.archive != state.archive || Some(position.load) != load {
-                Some("it has no whole copy of this archive")
-            } else if position.slots != slot_ranges(&target.slots) {
-                Some("its slots have moved")
-            } else if position.head > state.head {
-                Some("the archive has lost its last segments")
+            Some(if position.head > state.head {
+                Step::Stop("The archive has lost its last segments.".to_owned())
             } else if position.has_discarded_writes(state) {
-                Some("it has writes that a failover has discarded")
+                Step::Reload("it has writes that a failover has discarded".to_owned())
+            } else if position.has_other_history(state) {
+                Step::Stop(
+                    "The archive and its source were put back to an earlier time.".to_owned(),
+                )
+            } else if position.slots != slot_ranges(&target.slots) {
+                Step::Reload("its slots have moved".to_owned())
             } else {
-                None
-            }
+                return None;
+            })
         })
     }
 
-    /// Applies one round that ends at `limit_ms` or before.
+    /// Applies one round of the standby's timeline that ends at `limit_ms` or before.
     pub fn advance(&mut self, limit_ms: u64) -> Result<Step, Failure> {
         let state = self.log.state.clone();
-        if let Some(why) = self.obstacle(&state) {
-            return Ok(Step::Reload(why.to_owned()));
-        }
         let (from_ms, _) = self.instants();
         let mut report = self.report.lock();
-        (report.applied_ms, report.is_reloading) = (from_ms, false);
+        (report.applied_ms, report.next_ms) = (from_ms, state.next_ms);
+        report.is_reloading = self.positions().any(|it| it.is_loading);
         drop(report);
+        if self.has_other_archive() {
+            return Ok(Step::Stop("Its data are of another archive.".to_owned()));
+        }
+        let Some(point) = self.point() else {
+            return Ok(Step::Reload(
+                "it has no whole copy of this archive".to_owned(),
+            ));
+        };
+        if let Some(step) = self.obstacle(&state) {
+            return Ok(step);
+        }
+        let Some(timeline) = state
+            .catalogue
+            .timeline(point.timeline)
+            .map(Timeline::surviving)
+        else {
+            return Ok(Step::Reload(
+                "the archive no longer has its timeline".to_owned(),
+            ));
+        };
         // A primary that is ahead joins in at its own instant.
         let instants = self.targets.iter().map(|it| it.position.instant_ms);
         let ahead_ms = instants.filter(|ms| *ms > from_ms).min();
         let last_ms = ahead_ms.unwrap_or(u64::MAX).min(limit_ms);
         let first_ms = from_ms + INSTANT_MS;
-        let catalogue = &state.catalogue;
-        let near = first_ms..=last_ms.min(from_ms + ROUND_MS);
-        let plan = (catalogue.last_plan(near, |plan| plan.is_settled))
-            .or_else(|| catalogue.first_plan(first_ms..=last_ms, |plan| plan.is_settled));
+        let near = first_ms..=last_ms.min(from_ms + self.round_ms);
+        let plan = (timeline.last_plan(near, |plan| plan.is_settled))
+            .or_else(|| timeline.first_plan(first_ms..=last_ms, |plan| plan.is_settled));
         let Some(plan) = plan else {
             return Ok(match ahead_ms {
                 Some(ms) if ms <= limit_ms => {
@@ -195,7 +315,13 @@ impl<'a> Follower<'a> {
         let behind = self.targets.iter().map(|target| &target.position);
         let behind = behind.min_by_key(|position| position.instant_ms);
         let places = behind.map(|it| it.places.clone()).unwrap_or_default();
-        let round = match Round::plan(catalogue, &places, from_ms, plan.instant_ms) {
+        let round = match Round::plan(
+            &timeline,
+            state.catalogue.first_segment,
+            &places,
+            from_ms,
+            plan.instant_ms,
+        ) {
             Ok(round) => round,
             Err(why) => return Ok(Step::Reload(why.to_owned())),
         };
@@ -204,6 +330,7 @@ impl<'a> Follower<'a> {
             position.reach_ms = position.reach_ms.max(plan.instant_ms);
         }
         let owners: Vec<u32> = plan.shares.iter().map(|share| share.track.id).collect();
+        let faults = self.log.faults;
         let applied = self
             .apply(round, from_ms, plan.instant_ms)
             .and_then(|mut places| {
@@ -212,12 +339,41 @@ impl<'a> Follower<'a> {
             });
         match applied {
             Ok(()) => {
+                let was_empty = self.positions().all(|it| it.places == places);
+                self.round_ms = match was_empty {
+                    true => ROUND_MS.max(2 * (plan.instant_ms - from_ms)),
+                    false => ROUND_MS,
+                };
                 self.report.lock().applied_ms = plan.instant_ms;
                 Ok(Step::Advanced)
             }
-            Err(Refusal::Diverged(why)) => Ok(Step::Reload(why)),
-            Err(Refusal::Other(failure)) => Err(failure),
+            Err(Refusal::Other(failure)) if self.log.faults == faults => Err(failure),
+            Err(refusal) => {
+                self.reconnect()?;
+                Ok(Step::Reload(refusal.into_failure().to_string()))
+            }
         }
+    }
+
+    /// Drops the batches that were not sent or were refused, and reads the positions again.
+    pub fn reconnect(&mut self) -> Result<(), Failure> {
+        for target in &mut self.targets {
+            // Batches in flight must not run behind the reading.
+            let _ = target.applier.drain();
+            let Applier { address, key, .. } = &target.applier;
+            target.applier = Applier::connect(address, &self.options.access, key.clone())?;
+            let before = std::mem::replace(
+                &mut target.position,
+                Position::parse(target.applier.position()),
+            );
+            if target.position.stage > self.stage {
+                return fail("a promotion has begun");
+            }
+            if target.position.archive != before.archive {
+                return fail("the standby's data were changed meanwhile");
+            }
+        }
+        Ok(())
     }
 
     /// Returns where the tracks are afterwards.
@@ -269,8 +425,7 @@ impl<'a> Follower<'a> {
         for target in &mut self.targets {
             let position = &mut target.position;
             if position.instant_ms == from_ms {
-                position.instant_ms = to_ms;
-                position.places.clone_from(places);
+                position.arrive(to_ms, places, &self.log.state);
                 if position.reach_ms == to_ms {
                     position.applied.clear();
                 }
@@ -279,72 +434,5 @@ impl<'a> Follower<'a> {
         }
         let mut appliers = self.targets.iter_mut().map(|target| &mut target.applier);
         appliers.try_for_each(Applier::drain)
-    }
-}
-
-/// Gives each command of a round to the primaries that need it.
-struct Router<'r> {
-    targets: &'r mut [Target],
-    owners: &'r [usize],
-    classify: Classify,
-    repetitions: &'r mut Trouble,
-    from_ms: u64,
-    key_positions: Vec<usize>,
-}
-
-impl Router<'_> {
-    /// `owned` are the track's slots at this point.
-    fn route(&mut self, track: u32, owned: &SlotSet, command: &Command<'_>) -> Result<(), Refusal> {
-        let words: Vec<&[u8]> = command.words.iter().collect();
-        self.key_positions.clear();
-        let effect = (self.classify)(&words, &mut self.key_positions);
-        let receivers = match effect {
-            Effect::Unknown => {
-                let name = words[0].escape_ascii();
-                return Err(
-                    format!("the archive has the command '{name}' of a later version").into(),
-                );
-            }
-            Effect::Keys => {
-                let key = self.key_positions.first().map_or(&[][..], |at| words[*at]);
-                let slot = key_slot(key);
-                // The source may be a standby itself.
-                if !owned.contains(slot) || key.starts_with(POSITION_PREFIX.as_bytes()) {
-                    return Ok(());
-                }
-                let owner = self.owners[usize::from(slot)];
-                owner..owner + 1
-            }
-            Effect::None => return Ok(()),
-            _ if owned.is_empty() => return Ok(()),
-            Effect::Flush if owned.len() < SLOT_COUNT.into() => {
-                return Err(Refusal::Diverged("a shard has been flushed".to_owned()));
-            }
-            Effect::Indexes => 0..1,
-            Effect::Flush | Effect::Functions => 0..self.targets.len(),
-        };
-        for target in &mut self.targets[receivers] {
-            let position = &target.position;
-            let has_it = position
-                .applied
-                .get(&track)
-                .is_some_and(|end| command.end <= *end);
-            if has_it || position.instant_ms > self.from_ms {
-                continue;
-            }
-            let is_repeated = matches!(effect, Effect::Indexes | Effect::Functions);
-            if is_repeated {
-                target.send()?;
-                target.applier.drain()?;
-            } else if target.applier.is_full() && !command.is_attached {
-                target.send()?;
-            }
-            target.applier.push(command.db, command.encoded);
-            target.position.applied.insert(track, command.end);
-            if is_repeated {
-                target.run_repeated(self.repetitions)?;
-            }
-        }
-        Ok(())
     }
 }

@@ -4,19 +4,27 @@
 //!   site      the nodes of the standby, and the reports to them
 //!   position  how far each primary has come; it is stored with the data
 //!   follower  applies the archive from one instant to a later one
+//!   router    gives each command to the primaries that need it
 //!   round     the tracks between two instants, and whether they can be applied as they are
 //!   reload    replaces all data by those of an instant, where they cannot
 //!   follow    the command that keeps doing that
+//!   accept    the command that lets it go on where it has stopped to keep the data
+//!   old_site  stops the writes of the site that is left, and proves that the archive has them all
 //!   promote   the command that ends it
 //! ```
 
+mod accept;
 mod follow;
 mod follower;
+mod old_site;
 mod position;
 mod promote;
 mod reload;
 mod round;
+mod router;
 mod site;
+
+pub use position::Position as StandbyPosition;
 
 use crate::access::{Access, LongHelp};
 use crate::archive::{Classify, Location};
@@ -29,6 +37,7 @@ use std::path::PathBuf;
 pub enum Action {
     Follow(follow::Follow),
     Promote(promote::Promote),
+    Accept(accept::Accept),
 }
 
 impl Action {
@@ -36,11 +45,12 @@ impl Action {
         match self {
             Action::Follow(follow) => follow.run(classify),
             Action::Promote(promote) => promote.run(classify),
+            Action::Accept(accept) => accept.run(),
         }
     }
 }
 
-// The options of both commands. (Not a doc comment: clap would show it.)
+// The options of `follow` and `promote`. (Not a doc comment: clap would show it.)
 #[derive(Args)]
 #[command(mut_args(name_the_standby))]
 struct Options {

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Position {
     /// The archive's name; empty while the data are being loaded.
     pub archive: String,
@@ -23,6 +24,16 @@ pub struct Position {
     /// They also have each track's writes up to its offset in `applied`. None of those is later than `reach_ms`.
     pub applied: BTreeMap<u32, u64>,
     pub reach_ms: u64,
+    /// The timeline of those tracks; 0 stands for the first.
+    pub timeline: u32,
+    /// The replication ID of each track at its place.
+    pub histories: BTreeMap<u32, String>,
+    /// The data are being replaced, and are not whole.
+    pub is_loading: bool,
+    /// The archive and the timeline whose data may replace these.
+    pub accepted: Option<(String, u32)>,
+    /// The promotion has proved that the data have all writes of the old site.
+    pub has_all_writes: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -43,6 +54,38 @@ impl Position {
 
     pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("the keys of the maps are numbers")
+    }
+
+    pub fn is_promoted(&self) -> bool {
+        self.stage == Stage::Promoted
+    }
+
+    /// Moves on to an instant, at which the tracks are at these places.
+    pub(super) fn arrive(&mut self, instant_ms: u64, places: &BTreeMap<u32, Place>, state: &State) {
+        let history = |(id, place): (&u32, &Place)| {
+            Some((
+                *id,
+                state
+                    .catalogue
+                    .track(*id)?
+                    .history_before(place.offset)?
+                    .to_owned(),
+            ))
+        };
+        self.histories = places.iter().filter_map(history).collect();
+        self.places.clone_from(places);
+        self.instant_ms = instant_ms;
+    }
+
+    /// Whether the archive now has another stream at the offsets that were passed here.
+    pub(super) fn has_other_history(&self, state: &State) -> bool {
+        self.places.iter().any(|(id, place)| {
+            let archived = state
+                .catalogue
+                .track(*id)
+                .and_then(|it| it.history_before(place.offset));
+            (self.histories.get(id).zip(archived)).is_some_and(|(own, archived)| own != archived)
+        })
     }
 
     /// Whether a failover at the source has discarded a part of the stream that was passed here.

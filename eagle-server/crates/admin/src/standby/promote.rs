@@ -1,18 +1,20 @@
 //! `eagledb standby promote`.
 //!
-//! 1. With `--from`, the old site goes into `standby-mode`, and the command waits until the archive has a later instant.
+//! 1. With `--from`, the old site goes into `standby-mode`, and the command waits until the archive has all its writes.
 //! 2. The positions are marked, which stops `standby follow`, and the standby is brought to the last instant.
 //! 3. The positions are marked as final, and the replicas catch up. From here on the promotion is only ever completed.
 //! 4. All nodes leave `standby-mode`, and the positions are deleted.
 
 use super::Options;
-use super::follower::{Follower, Step};
+use super::follower::{Follower, Step, Target};
+use super::old_site::OldSite;
 use super::position::{Position, Stage};
 use super::site::{Reporter, Site};
 use crate::access::Access;
 use crate::address::Address;
 use crate::archive::applier::Applier;
-use crate::archive::replay::plan_for;
+use crate::archive::choice::{Point, await_time, point_at, timelines};
+use crate::archive::replay::Writes;
 use crate::archive::times::{self, LATEST, shown};
 use crate::archive::{Classify, Survey};
 use crate::full_copy::wait_for_offset;
@@ -26,8 +28,9 @@ use eagle_archive::timeline::BREAK_MS_MAX;
 use eagle_core::resp::Reply;
 use std::time::Duration;
 
-/// How long the archive may take to reach the old site's last write, a follower to let go, and a replica to catch up.
+/// How long a follower may take to let go, and a replica to catch up.
 const WAIT_MAX: Duration = Duration::from_secs(60);
+const FOLLOWER: &str = "the standby's follower to stop";
 
 /// Make a standby the site that takes writes.
 ///
@@ -46,6 +49,12 @@ pub struct Promote {
     /// The instant to end at, such as one before a mistake that a delayed standby has not reached.
     #[arg(long, value_name = "TIME", value_parser = times::time)]
     at: Option<u64>,
+    /// The timeline to end on. Default: the newest that has the standby's data.
+    #[arg(long, value_name = "NUMBER", conflicts_with = "from")]
+    timeline: Option<u32>,
+    /// Promote the data that the standby has now, without reading the archive.
+    #[arg(long, conflicts_with_all = ["from", "at", "timeline"])]
+    as_is: bool,
     #[command(flatten)]
     options: Options,
 }
@@ -54,14 +63,14 @@ impl Promote {
     pub fn run(&self, classify: Classify) -> Result<(), Failure> {
         let access = &self.options.access;
         let site = Site::find(&[self.options.seed.address()], access)?;
-        let instant_ms = match promoted_at(&site, access)? {
-            Some(instant_ms) => instant_ms,
+        let last = match promoted_at(&site, access)? {
+            Some(last) => last,
             None => self.catch_up(&site, classify)?,
         };
         open(&site, access)
             .map_err(|failure| failure.and("THE PROMOTION IS NOT COMPLETE. Run it again."))?;
-        let instant = shown(instant_ms);
-        say(&match &self.from {
+        let instant = shown(last.instant_ms);
+        say(&match self.from.as_ref().filter(|_| last.has_all_writes) {
             Some(old) => format!(
                 "Promoted with all writes, as of {instant}. {old} and its other nodes are in standby-mode now."
             ),
@@ -72,17 +81,34 @@ impl Promote {
         Ok(())
     }
 
-    /// Steps 1 and 2, and the mark of step 3. Returns the last instant.
-    fn catch_up(&self, site: &Site, classify: Classify) -> Result<u64, Failure> {
+    /// Steps 1 and 2, and the mark of step 3. Returns the final position.
+    fn catch_up(&self, site: &Site, classify: Classify) -> Result<Position, Failure> {
         let access = &self.options.access;
         if let Some(address) = site.without_standby_mode(access).first() {
             return fail(format!("{address} is no standby: standby-mode is off"));
         }
-        let mut log = self.options.location.log()?;
+        if self.as_is {
+            return wait_for(FOLLOWER, WAIT_MAX, || {
+                mark_as_final(&mut Target::all(site, access)?)
+            })?;
+        }
+        let way_out = |failure: Failure| match failure.is_interrupted() {
+            true => failure,
+            false => {
+                failure.and("--as-is promotes the data that the standby has, without the archive.")
+            }
+        };
+        let mut log = self.options.location.log().map_err(way_out)?;
         Follower::check_shape(site, &log.state)?;
+        self.check_data(&Follower::connect(
+            &self.options,
+            site,
+            &mut log,
+            &Reporter::default(),
+            classify,
+        )?)?;
         let Some(old) = &self.from else {
-            let instant_ms = self.last_instant(&log)?;
-            return self.apply_until(site, &mut log, instant_ms, classify);
+            return self.apply(site, &mut log, None, classify).map_err(way_out);
         };
         let old_site = Site::find(std::slice::from_ref(old), access)?;
         for primary in old_site.primaries() {
@@ -91,9 +117,10 @@ impl Promote {
             }
         }
         let writable = old_site.without_standby_mode(access);
-        let applied = stop_writes(&old_site, access)
-            .and_then(|stopped_ms| await_instant_after(&mut log, stopped_ms))
-            .and_then(|instant_ms| self.apply_until(site, &mut log, instant_ms, classify));
+        let applied = OldSite::close(&old_site, access).and_then(|mut closed| {
+            closed.await_last_writes(&mut log)?;
+            self.apply(site, &mut log, Some(&mut closed), classify)
+        });
         if applied.is_ok() {
             old_site
                 .nodes()
@@ -115,59 +142,131 @@ impl Promote {
         })
     }
 
-    fn last_instant(&self, log: &Log) -> Result<u64, Failure> {
-        let catalogue = &log.state.catalogue;
-        let whole_ms = plan_for(catalogue, self.at.unwrap_or(LATEST))?.instant_ms;
-        // An instant in the midst of a move would need a load of all data.
-        let near = whole_ms.saturating_sub(BREAK_MS_MAX)..=whole_ms;
-        let settled = catalogue.last_plan(near, |plan| plan.is_settled);
-        Ok(settled.map_or(whole_ms, |plan| plan.instant_ms))
+    /// Fails if the promotion would replace data that nobody has given up.
+    fn check_data(&self, follower: &Follower<'_>) -> Result<(), Failure> {
+        let why = if let Some(primary) = follower.occupied()? {
+            format!("{primary} has keys of its own, and follows no archive.")
+        } else if follower.has_other_archive() {
+            "the standby's data are of another archive.".to_owned()
+        } else if let Some(fork) = follower.fork_ahead().filter(|_| self.from.is_some()) {
+            format!("the old site may lack data that the standby has. {fork}")
+        } else {
+            return Ok(());
+        };
+        fail(format!(
+            "{why} `standby accept` gives the standby's data up, and --as-is promotes them"
+        ))
     }
 
-    fn apply_until(
+    /// The instant to end at, without `--from`. `None` if the standby is ahead of all that the archive can give it.
+    fn last_point(&self, follower: &Follower<'_>) -> Result<Option<Point>, Failure> {
+        let state = &follower.log.state;
+        let timelines = match (self.timeline, self.at.filter(|ms| *ms != LATEST)) {
+            (None, None) => follower.reachable(state),
+            _ => timelines(&state.catalogue, self.timeline)?,
+        };
+        let mut point = point_at(&timelines, self.at.unwrap_or(LATEST))?;
+        // An instant in the midst of a move would need a load of all data.
+        let near = point.instant_ms.saturating_sub(BREAK_MS_MAX)..=point.instant_ms;
+        let timeline = state.catalogue.timeline(point.timeline);
+        if let Some(settled) = timeline.and_then(|it| it.last_plan(near, |plan| plan.is_settled)) {
+            point.instant_ms = settled.instant_ms;
+        }
+        Ok(Some(point).filter(|point| self.is_point_named() || Some(*point) >= follower.point()))
+    }
+
+    fn is_point_named(&self) -> bool {
+        self.timeline.is_some() || self.at.is_some_and(|ms| ms != LATEST)
+    }
+
+    /// Brings the standby as far as the objects that exist allow.
+    fn reach_last(&self, follower: &mut Follower<'_>) -> Result<(), Failure> {
+        await_time(follower.log, self.at.unwrap_or(LATEST))?;
+        if let Some((_, cause)) = &follower.log.state.unreadable {
+            warn(cause);
+        }
+        if let Some(fork) = follower.fork_ahead().filter(|_| !self.is_point_named()) {
+            warn(&format!(
+                "{fork} The standby does not get the data of that timeline."
+            ));
+        }
+        while let Some(point) = self.last_point(follower)? {
+            let losses = follower.log.state.losses.count();
+            match self.reach(follower, point) {
+                Err(failure)
+                    if follower.log.state.losses.count() > losses && !self.is_point_named() =>
+                {
+                    warn(&failure.to_string())
+                }
+                reached => return reached,
+            }
+        }
+        Ok(())
+    }
+
+    fn reach(&self, follower: &mut Follower<'_>, point: Point) -> Result<(), Failure> {
+        let (state, instant_ms) = (follower.log.state.clone(), point.instant_ms);
+        let mut tracks = state
+            .catalogue
+            .timeline(point.timeline)
+            .into_iter()
+            .flat_map(|it| &it.tracks);
+        let has_discarded = tracks.any(|track| track.branch_at(instant_ms).is_some());
+        let why = loop {
+            if follower
+                .point()
+                .is_some_and(|own| own.timeline != point.timeline)
+            {
+                break "that instant is of another timeline".to_owned();
+            }
+            match follower.advance(instant_ms)? {
+                Step::Advanced => {}
+                Step::Idle if follower.instants() == (instant_ms, instant_ms) && !has_discarded => {
+                    return Ok(());
+                }
+                Step::Idle => break "it cannot reach that instant by single writes".to_owned(),
+                Step::Reload(why) => break why,
+                Step::Stop(_) if self.is_point_named() => {
+                    break "its data are not in the archive".to_owned();
+                }
+                Step::Stop(why) => return fail(why),
+            }
+        };
+        let mut replayed = follower.rebuild(point, Writes::All, &why)?;
+        if has_discarded {
+            // If the promotion ends here, no follower may go on from places that the tracks no longer have.
+            replayed.places.clear();
+        }
+        follower.check_fit(&replayed)?;
+        follower.load(point, &replayed)
+    }
+
+    fn apply(
         &self,
         site: &Site,
         log: &mut Log,
-        instant_ms: u64,
+        old: Option<&mut OldSite<'_>>,
         classify: Classify,
-    ) -> Result<u64, Failure> {
+    ) -> Result<Position, Failure> {
         let (options, report) = (&self.options, Reporter::default());
         // A follower may change the positions in between.
-        wait_for("the standby's follower to stop", WAIT_MAX, || {
-            let mut follower = Follower::connect(options, site, log, &report, classify)?;
-            for primary in site.primaries().filter(|_| follower.is_new()) {
-                if Peer::node(primary, &options.access).own_keys()? > 0 {
-                    return Ok(fail(format!(
-                        "{primary} has keys of its own, and follows no archive"
-                    )));
-                }
-            }
-            follower.enter(Stage::Promoting).map(Ok)
-        })??;
-        // That follower may have known later segments.
-        log.look_again()?;
+        wait_for(FOLLOWER, WAIT_MAX, || {
+            Follower::connect(options, site, log, &report, classify)?.enter(Stage::Promoting)
+        })?;
         let applied = report.during(&options.access, || {
+            // That follower may have known later segments.
+            log.look_again()?;
+            let proven = old.map(|old| old.await_last_writes(log)).transpose()?;
             let mut follower = Follower::connect(options, site, log, &report, classify)?;
-            let instant_ms = match self.at {
-                Some(_) => instant_ms,
-                None => instant_ms.max(self.last_instant(follower.log)?),
-            };
-            let why = loop {
-                match follower.advance(instant_ms)? {
-                    Step::Advanced => {}
-                    Step::Idle if follower.instants() == (instant_ms, instant_ms) => break None,
-                    Step::Idle => {
-                        break Some("it cannot reach that instant by single writes".to_owned());
-                    }
-                    Step::Reload(why) => break Some(why),
-                }
-            };
-            if let Some(why) = why {
-                let state = follower.log.state.clone();
-                follower.reload(&plan_for(&state.catalogue, instant_ms)?, &why)?;
+            self.check_data(&follower)?;
+            match proven {
+                Some(point) => self.reach(&mut follower, point)?,
+                None => self.reach_last(&mut follower)?,
             }
-            follower.enter(Stage::Promoted)?;
-            Ok(follower.instants().0)
+            for target in &mut follower.targets {
+                target.position.has_all_writes = proven.is_some();
+            }
+            mark_as_final(&mut follower.targets)?
         });
         if applied.is_err() {
             waiting::uninterrupted(|| {
@@ -181,8 +280,43 @@ impl Promote {
     }
 }
 
-/// The last instant, if a promotion has come as far as step 3.
-fn promoted_at(site: &Site, access: &Access) -> Result<Option<u64>, Failure> {
+/// The mark of step 3. After the outer failure it can be tried again; the inner one says that the data are not whole.
+fn mark_as_final(targets: &mut [Target]) -> Result<Result<Position, Failure>, Failure> {
+    let positions = || targets.iter().map(|target| &target.position);
+    let mut last = positions()
+        .min_by_key(|it| it.instant_ms)
+        .cloned()
+        .unwrap_or_default();
+    if positions().any(|it| it.is_loading) {
+        return Ok(fail(
+            "the standby is in the midst of a load, and has only a part of the keys",
+        ));
+    }
+    if positions().any(|it| it.archive.is_empty()) {
+        return Ok(fail(
+            "the site has no whole copy of an archive. `standby-mode no` at all nodes lets it take writes",
+        ));
+    }
+    if let Some(reach_ms) = positions()
+        .map(|it| it.reach_ms)
+        .max()
+        .filter(|ms| *ms > last.instant_ms)
+    {
+        warn(&format!(
+            "the data are not of one instant: some shards have writes up to {}.",
+            shown(reach_ms)
+        ));
+    }
+    last.stage = Stage::Promoted;
+    for target in targets {
+        target.position.clone_from(&last);
+        target.store_position()?;
+    }
+    Ok(Ok(last))
+}
+
+/// The final position, if a promotion has come as far as step 3.
+fn promoted_at(site: &Site, access: &Access) -> Result<Option<Position>, Failure> {
     for shard in &site.shards {
         let key = Applier::key_for(&shard.slots);
         let reply = Peer::node(&shard.primary, access).try_call(&["GET", &key])?;
@@ -193,44 +327,11 @@ fn promoted_at(site: &Site, access: &Access) -> Result<Option<u64>, Failure> {
             }
             _ => continue,
         };
-        if position.stage == Stage::Promoted {
-            return Ok(Some(position.instant_ms));
+        if position.is_promoted() {
+            return Ok(Some(position));
         }
     }
     Ok(None)
-}
-
-/// Puts a site into `standby-mode`. Returns a time, by its clocks, that is later than all its writes.
-fn stop_writes(site: &Site, access: &Access) -> Result<u64, Failure> {
-    let mut stopped_ms = 0;
-    for address in site.nodes() {
-        let mut peer = Peer::node(&address, access);
-        // No write follows the reply to CLIENT PAUSE, and the paused ones are then refused.
-        let stopped = peer
-            .call(&["CLIENT", "PAUSE", "10000", "WRITE"])
-            .and_then(|_| {
-                let set = peer.set("standby-mode", b"yes");
-                peer.call(&["CLIENT", "UNPAUSE"]).and(set)?;
-                peer.now_ms()
-            });
-        match stopped {
-            Ok(now_ms) => stopped_ms = stopped_ms.max(now_ms),
-            Err(failure) if site.primaries().any(|it| *it == address) => return Err(failure),
-            Err(failure) => warn(&format!(
-                "{failure}. Set `standby-mode yes` there before it can be elected."
-            )),
-        }
-    }
-    Ok(stopped_ms)
-}
-
-fn await_instant_after(log: &mut Log, time_ms: u64) -> Result<u64, Failure> {
-    wait_for("the archive to get the last writes", WAIT_MAX, || {
-        log.follow()?;
-        let later = (log.state.catalogue).last_plan(time_ms + 1..=LATEST, |plan| plan.is_settled);
-        let instant_ms = later.map(|plan| plan.instant_ms);
-        instant_ms.map_or_else(|| fail("is `archive run` running?"), Ok)
-    })
 }
 
 /// The rest of step 3, and step 4.

@@ -1,37 +1,56 @@
-//! Replaces all data of a standby by those of an instant. The old data are served until the new ones are ready to be sent.
+//! Replaces all data of a standby by those of an instant. The old data are served until the new ones are rebuilt, and
+//! known to fit.
 
 use super::follower::Follower;
 use super::position::Position;
-use crate::archive::applier::{Applier, POSITION_PREFIX, Refusal};
-use crate::archive::replay::replay;
+use crate::archive::applier::{POSITION_PREFIX, Refusal};
+use crate::archive::choice::Point;
+use crate::archive::replay::{Replayed, Writes, replay};
 use crate::archive::times::{log, shown};
-use crate::backup::{Stored, StoredFile, definitions, libraries};
+use crate::backup::{Stored, StoredFile, check_standby, definitions, libraries};
 use crate::layout::slot_ranges;
 use crate::outcome::{Failure, counted};
-use eagle_archive::timeline::Plan;
+use crate::peer::Peer;
 use eagle_core::store::key_slot;
 use eagle_rdb::dump;
 use eagle_rdb::reader::{AnyKey, AnyRecord};
 
 impl Follower<'_> {
-    pub fn reload(&mut self, plan: &Plan<'_>, why: &str) -> Result<(), Failure> {
-        let instant = shown(plan.instant_ms);
+    /// Rebuilds the data of an instant on this machine.
+    pub fn rebuild(
+        &mut self,
+        point: Point,
+        writes: Writes,
+        why: &str,
+    ) -> Result<Replayed, Failure> {
         log(&format!(
-            "The standby is loaded as of {instant}, because {why}."
+            "The standby is loaded as of {}, because {why}.",
+            shown(point.instant_ms)
         ));
-        let replayed = replay(self.log, plan, None, self.options.work_dir.as_deref())?;
+        replay(
+            self.log,
+            point,
+            writes,
+            None,
+            self.options.work_dir.as_deref(),
+        )
+    }
 
-        // The connections may have been idle for long, or have batches in flight that were refused.
-        for target in &mut self.targets {
-            let Applier { address, key, .. } = &target.applier;
-            target.applier = Applier::connect(address, &self.options.access, key.clone())?;
-            if Position::parse(target.applier.position()).stage > self.stage {
-                return Err("a promotion has begun".to_owned().into());
-            }
-        }
+    /// Fails unless all primaries can take these data.
+    pub fn check_fit(&self, replayed: &Replayed) -> Result<(), Failure> {
+        self.targets.iter().try_for_each(|target| {
+            let mut peer = Peer::node(&target.applier.address, &self.options.access);
+            check_standby(&mut peer, &target.slots, &replayed.stored)
+        })
+    }
+
+    pub fn load(&mut self, point: Point, replayed: &Replayed) -> Result<(), Failure> {
+        // The connections may have been idle for long.
+        self.reconnect()?;
+        self.report.lock().is_stopped = false;
         self.report.lock().is_reloading = true;
         self.report.send(&self.options.access);
-        self.replace(&replayed.stored)
+        self.replace(point, &replayed.stored)
             .map_err(Refusal::into_failure)?;
 
         let load = rand::random();
@@ -42,27 +61,33 @@ impl Follower<'_> {
                 stage: self.stage,
                 slots: slot_ranges(&target.slots),
                 head: self.log.state.head,
-                instant_ms: plan.instant_ms,
-                places: replayed.places.clone(),
-                reach_ms: plan.instant_ms,
+                timeline: point.timeline,
+                reach_ms: point.instant_ms,
                 ..Position::default()
             };
-            let ran = target.applier.run(target.position.encode());
-            ran.map_err(Refusal::into_failure)?;
+            target
+                .position
+                .arrive(point.instant_ms, &replayed.places, &self.log.state);
+            target.store_position()?;
         }
         let mut report = self.report.lock();
-        (report.applied_ms, report.is_reloading) = (plan.instant_ms, false);
+        (report.applied_ms, report.is_reloading) = (point.instant_ms, false);
         drop(report);
         self.report.send(&self.options.access);
         let keys = counted(replayed.stored.keys(), "key");
-        log(&format!("The standby has {keys} as of {instant}."));
+        log(&format!(
+            "The standby has {keys} as of {}.",
+            shown(point.instant_ms)
+        ));
         Ok(())
     }
 
-    fn replace(&mut self, stored: &Stored) -> Result<(), Refusal> {
+    fn replace(&mut self, point: Point, stored: &Stored) -> Result<(), Refusal> {
         for target in &mut self.targets {
             target.position = Position {
                 load: rand::random(),
+                is_loading: true,
+                accepted: Some((self.log.state.archive.clone(), point.timeline)),
                 stage: self.stage,
                 ..Position::default()
             };
@@ -78,6 +103,7 @@ impl Follower<'_> {
         }
         let libraries = libraries(stored);
         for target in &mut self.targets {
+            target.applier.run(target.position.encode())?;
             for code in libraries.values() {
                 let load: &[&[u8]] = &[b"FUNCTION", b"LOAD", b"REPLACE", code];
                 target.applier.push_words(0, load);
@@ -106,12 +132,12 @@ impl Follower<'_> {
         let at_ms = key.expires_at_ms.unwrap_or(0).to_string();
         let (name, at_ms) = (&key.key[..], at_ms.as_bytes());
         let words = [b"RESTORE", name, at_ms, &payload, b"ABSTTL", b"REPLACE"];
-        target.applier.push_words(key.db as u8, &words);
-        if target.applier.is_full() {
+        if target.applier.lacks_room_for(payload.len()) {
             // After a batch that is refused, no later one may run.
             target.position.load = target.position.load.wrapping_add(1);
             target.send()?;
         }
+        target.applier.push_words(key.db as u8, &words);
         Ok(())
     }
 }

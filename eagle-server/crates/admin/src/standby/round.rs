@@ -4,7 +4,7 @@
 //! copying and the deleting of an atomic migration are left out. That is right only if the new owner has received exactly what the old
 //! one had written. Where the claims do not show that, the round is refused, and the standby is loaded anew.
 
-use eagle_archive::catalogue::{Catalogue, Place, Track};
+use eagle_archive::catalogue::{Place, Timeline, Track};
 use eagle_archive::cursor::Cursor;
 use eagle_cluster::marks::Claim;
 use std::collections::BTreeMap;
@@ -18,28 +18,25 @@ pub struct Round<'c> {
 impl<'c> Round<'c> {
     /// `places` are those of the tracks at `from_ms`. The error says why the round cannot be applied.
     pub fn plan(
-        catalogue: &'c Catalogue,
+        timeline: &'c Timeline,
+        first_segment: u64,
         places: &BTreeMap<u32, Place>,
         from_ms: u64,
         to_ms: u64,
     ) -> Result<Round<'c>, &'static str> {
-        let start = catalogue.plan(from_ms).filter(|plan| plan.is_settled);
+        let start = timeline.plan(from_ms).filter(|plan| plan.is_settled);
         let is_same = start.is_some_and(|plan| {
             let mut tracks = plan.shares.iter().map(|share| share.track.id);
             plan.shares.len() == places.len() && tracks.all(|id| places.contains_key(&id))
         });
-        if !is_same
-            || places
-                .values()
-                .any(|it| it.segment < catalogue.first_segment)
-        {
+        if !is_same || places.values().any(|it| it.segment < first_segment) {
             return Err("the archive no longer has its instant");
         }
         let mut round = Round {
             readers: Vec::new(),
             has_moves: false,
         };
-        for track in &catalogue.tracks {
+        for track in &timeline.tracks {
             let joins_at = round.check_claims(track, from_ms, to_ms)?;
             let Some(place) = places.get(&track.id).copied().or(joins_at) else {
                 continue;

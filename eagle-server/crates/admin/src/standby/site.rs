@@ -112,7 +112,10 @@ pub struct Report {
     pub nodes: Vec<Address>,
     pub applied_ms: u64,
     pub delay_ms: u64,
+    /// The archive's next segment is due within so long.
+    pub next_ms: u64,
     pub is_reloading: bool,
+    pub is_stopped: bool,
 }
 
 #[derive(Default)]
@@ -131,26 +134,18 @@ impl Reporter {
     pub fn send(&self, access: &Access) {
         let _sending = self.sending.lock();
         let report = self.lock().clone();
-        if report.applied_ms == 0 && !report.is_reloading {
+        if report.applied_ms == 0 && !report.is_reloading && !report.is_stopped {
             return;
         }
         let figures = [
-            report.applied_ms,
-            report.delay_ms,
-            report.is_reloading.into(),
+            ("applied", report.applied_ms),
+            ("delay", report.delay_ms),
+            ("next", report.next_ms),
+            ("reloading", report.is_reloading.into()),
+            ("stopped", report.is_stopped.into()),
         ];
-        let [applied, delay, reloading] = figures.map(|figure| figure.to_string());
-        let figures = [
-            "applied",
-            &applied,
-            "delay",
-            &delay,
-            "reloading",
-            &reloading,
-        ];
-        let request = [&["ARCHIVE", "REPORT"][..], &figures].concat();
         in_parallel(&report.nodes, |address| {
-            let _ = Peer::node(address, access).call(&request);
+            let _ = crate::archive::report(&mut Peer::node(address, access), &figures);
         });
     }
 

@@ -1,12 +1,13 @@
 //! Objects in an S3 bucket, through the crate object_store. That crate signs the requests, follows paged lists, and repeats a request
 //! after throttling, a server's error, or an error in the body of a 200. Its futures run on a thread of their own.
 
-use super::{Objects, Upload, credentials};
+use super::{Objects, Stamp, Upload, credentials, transport};
 use bytes::{Buf, Bytes};
 use futures_util::{StreamExt, stream};
 use object_store::path::Path;
 use object_store::{
-    GetOptions, GetRange, MultipartUpload, ObjectStore, ObjectStoreExt, PutMode, RetryConfig,
+    BackoffConfig, GetOptions, GetRange, MultipartUpload, ObjectStore, ObjectStoreExt, PutMode,
+    RetryConfig,
 };
 use std::error::Error;
 use std::io::{self, ErrorKind, Read, Write};
@@ -19,8 +20,8 @@ use tokio::task::JoinHandle;
 
 /// For so long a failing request is repeated. A server gives up a snapshot that is not read for `repl-timeout`, a minute by default.
 const RETRY_TIME: Duration = Duration::from_secs(30);
-/// A read whose response has not begun after so long is sent once more, on another connection.
-const STALL_TIME: Duration = Duration::from_secs(10);
+/// The longest pause between two attempts.
+const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// The bytes that one request reads.
 const RANGE_BYTES: u64 = 8 << 20;
 /// How often a wait checks for an interruption.
@@ -51,9 +52,15 @@ impl Bucket {
         }
         let retry = RetryConfig {
             retry_timeout: RETRY_TIME,
-            ..RetryConfig::default()
+            // Only the time ends them: each pause lasts 100 ms or more.
+            max_retries: 1000,
+            backoff: BackoffConfig {
+                max_backoff: PAUSE_MAX,
+                ..BackoffConfig::default()
+            },
         };
         let builder = credentials::configured(&|name| std::env::var(name).ok())?;
+        let builder = builder.with_http_connector(transport::Connector);
         let store = builder.with_bucket_name(bucket).with_retry(retry).build();
         let runtime = runtime::Builder::new_current_thread()
             .enable_all()
@@ -90,14 +97,6 @@ impl Bucket {
                 }
             }
         })
-    }
-}
-
-/// Makes a request that changes nothing, and again if it stalls. The crate's own time limit has to allow for a slow body.
-async fn unstalled<F: Future>(request: impl Fn() -> F) -> F::Output {
-    match tokio::time::timeout(STALL_TIME, request()).await {
-        Ok(outcome) => outcome,
-        Err(_) => request().await,
     }
 }
 
@@ -143,6 +142,18 @@ impl Objects for Bucket {
             .filter(|path| *path != folder)
             .filter_map(|path| path.filename().map(str::to_owned))
             .collect())
+    }
+
+    fn stamps(&self, folder: &str) -> io::Result<Vec<(String, Stamp)>> {
+        let found = self.wait(self.store.list_with_delimiter(Some(&self.path(folder))))?;
+        let stamps = found.objects.iter().filter_map(|object| {
+            let (bytes, modified) = (object.size, object.last_modified.into());
+            Some((
+                object.location.filename()?.to_owned(),
+                Stamp { bytes, modified },
+            ))
+        });
+        Ok(stamps.collect())
     }
 
     fn delete(&self, names: &[String]) -> io::Result<()> {
@@ -202,8 +213,8 @@ impl Ranges {
             if_match: self.tag.clone(),
             ..GetOptions::default()
         };
-        let get = || self.bucket.store.get_opts(&self.path, options.clone());
-        let got = self.bucket.wait(unstalled(get))?;
+        let get = self.bucket.store.get_opts(&self.path, options);
+        let got = self.bucket.wait(get)?;
         self.tag.clone_from(&got.meta.e_tag);
         self.len = got.meta.size;
         self.unread = self.bucket.wait(got.bytes())?;

@@ -2,12 +2,15 @@
 //!
 //! The first of these is used: keys in variables, a web identity in variables, the profile in the files, a container's endpoint, and
 //! an instance's metadata service. object_store would ask that service whenever it has nothing else, so this module decides.
+//! Keys in a profile are read for each request, so they can be rotated.
 
 use eagle_core::text::plain::plain;
-use object_store::ClientConfigKey;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use futures_util::future::BoxFuture;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, Checksum};
+use object_store::{Certificate, ClientConfigKey, ClientOptions, CredentialProvider};
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 
 /// Reads an environment variable.
 type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -34,6 +37,7 @@ const POD: [&[&str]; 2] = [
 const SETTINGS: &[&str] = &[
     "aws_default_region",
     "aws_region",
+    "aws_endpoint",
     "aws_endpoint_url",
     "aws_endpoint_url_s3",
     "aws_endpoint_url_sts",
@@ -72,10 +76,36 @@ pub(super) fn configured(variables: Variables<'_>) -> io::Result<AmazonS3Builder
     settings.extend(SETTINGS.iter().map(|name| (*name, in_profile(name))));
     settings.extend(SETTINGS.iter().map(|name| (*name, variable(name))));
 
+    let setting = |name: &str| variable(name).or_else(|| in_profile(name));
     let mut builder = AmazonS3Builder::new();
+    if let Some(path) = setting("aws_ca_bundle") {
+        let trusting = trusting(&path)
+            .map_err(|why| io::Error::other(format!("{path} (AWS_CA_BUNDLE): {why}")));
+        builder = builder.with_client_options(trusting?);
+    }
+    // A bucket with Object Lock demands a checksum, and some other stores refuse one.
+    if !setting("aws_request_checksum_calculation")
+        .is_some_and(|it| it.eq_ignore_ascii_case("when_required"))
+    {
+        builder = builder.with_checksum_algorithm(Checksum::SHA256);
+    }
+    let is_in_variables = sources[..2].iter().any(|source| is_complete(&source));
+    if let Some(first) = keys_in(&profile).filter(|_| !is_in_variables) {
+        let names = [
+            "home",
+            "aws_profile",
+            "aws_config_file",
+            "aws_shared_credentials_file",
+        ];
+        let variables = names
+            .into_iter()
+            .filter_map(|name| Some((name, variable(name)?)))
+            .collect();
+        builder = builder.with_credentials(Arc::new(ProfileKeys { variables, first }));
+    }
     for (name, value) in settings {
         let Some(value) = value else { continue };
-        if name.starts_with("aws_endpoint_url") && value.starts_with("http://") {
+        if name.starts_with("aws_endpoint") && value.starts_with("http://") {
             builder = builder.with_allow_http(true);
         }
         builder = builder.with_config(name.parse().map_err(io::Error::other)?, value);
@@ -87,6 +117,50 @@ pub(super) fn configured(variables: Variables<'_>) -> io::Result<AmazonS3Builder
     }
     // A part of 16 MiB must arrive within this time.
     Ok(builder.with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), "2m"))
+}
+
+/// Options that trust the authorities in a PEM file too.
+fn trusting(path: &str) -> io::Result<ClientOptions> {
+    let authorities =
+        Certificate::from_pem_bundle(&std::fs::read(path)?).map_err(io::Error::other)?;
+    if authorities.is_empty() {
+        return Err(io::Error::other("it has no certificate"));
+    }
+    Ok(authorities
+        .into_iter()
+        .fold(ClientOptions::new(), ClientOptions::with_root_certificate))
+}
+
+fn keys_in(profile: &BTreeMap<String, String>) -> Option<Arc<AwsCredential>> {
+    Some(Arc::new(AwsCredential {
+        key_id: profile.get("aws_access_key_id")?.clone(),
+        secret_key: profile.get("aws_secret_access_key")?.clone(),
+        token: profile.get("aws_session_token").cloned(),
+    }))
+}
+
+/// The keys that the profile has at the moment.
+#[derive(Debug)]
+struct ProfileKeys {
+    /// Those that choose the files and the profile.
+    variables: BTreeMap<&'static str, String>,
+    /// For a moment in which the file is being rewritten.
+    first: Arc<AwsCredential>,
+}
+
+impl CredentialProvider for ProfileKeys {
+    type Credential = AwsCredential;
+
+    fn get_credential<'s, 'f>(&'s self) -> BoxFuture<'f, object_store::Result<Arc<AwsCredential>>>
+    where
+        's: 'f,
+    {
+        let profile = profile(&|name| self.variables.get(name).cloned());
+        let keys = profile.ok().as_ref().and_then(keys_in);
+        Box::pin(std::future::ready(Ok(
+            keys.unwrap_or_else(|| self.first.clone())
+        )))
+    }
 }
 
 /// The address of the instance's metadata service, `None` for the usual one. Fails unless the user has asked for that service.
@@ -216,6 +290,12 @@ mod tests {
         assert_eq!(value(&site, AccessKeyId).as_deref(), Some("filed"));
         assert_eq!(value(&site, Region).as_deref(), Some("north"));
         assert_eq!(value(&site, Endpoint), None);
+
+        let short = [&site[..], &[("AWS_ENDPOINT", "http://127.0.0.1:9")]].concat();
+        assert_eq!(
+            value(&short, Endpoint).as_deref(),
+            Some("http://127.0.0.1:9")
+        );
 
         let keys = [("AWS_ACCESS_KEY_ID", "set"), ("AWS_SECRET_ACCESS_KEY", "s")];
         let both = [&site[..], &keys, &[("AWS_DEFAULT_REGION", "east")]].concat();

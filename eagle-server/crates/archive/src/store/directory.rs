@@ -1,8 +1,11 @@
 //! Objects as files. A file is written under a name that ends in `.partial`, synced, and then linked to its own name. Linking fails if
-//! that name exists, also on NFS. Only the owner may read new files and folders.
+//! that name exists, also on NFS. Without hard links, it is renamed in a way that replaces nothing. Only the owner may read new files
+//! and folders.
 
-use super::{Objects, Upload};
+use super::{Objects, Stamp, Upload};
 use eagle_base::whole_file::sync_folder;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::io::Errno;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -52,6 +55,19 @@ impl Objects for Directory {
         }
     }
 
+    fn stamps(&self, folder: &str) -> io::Result<Vec<(String, Stamp)>> {
+        let mut stamps = Vec::new();
+        for name in self.list(folder)? {
+            let file = match fs::metadata(self.0.join(folder).join(&name)) {
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                file => file?,
+            };
+            let (bytes, modified) = (file.len(), file.modified()?);
+            stamps.push((name, Stamp { bytes, modified }));
+        }
+        Ok(stamps)
+    }
+
     fn delete(&self, names: &[String]) -> io::Result<()> {
         for name in names {
             match fs::remove_file(self.0.join(name)) {
@@ -80,6 +96,15 @@ fn create_folders(folder: &Path) -> io::Result<()> {
     }
 }
 
+fn rename_to_free_name(from: &Path, to: &Path) -> io::Result<()> {
+    match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
+        Err(Errno::INVAL | Errno::OPNOTSUPP | Errno::NOSYS) => Err(io::Error::other(
+            "the file system can neither link a file nor rename it without replacing another, so it cannot keep two writers apart",
+        )),
+        renamed => Ok(renamed?),
+    }
+}
+
 struct Partial {
     file: File,
     partial: PathBuf,
@@ -99,7 +124,12 @@ impl Write for Partial {
 impl Upload for Partial {
     fn finish(self: Box<Self>) -> io::Result<()> {
         self.file.sync_all()?;
-        fs::hard_link(&self.partial, &self.path)?;
+        match rustix::fs::link(&self.partial, &self.path) {
+            Err(Errno::PERM | Errno::OPNOTSUPP | Errno::NOSYS) => {
+                rename_to_free_name(&self.partial, &self.path)?
+            }
+            linked => linked?,
+        }
         let path = self.path.clone();
         drop(self);
         sync_folder(&path)

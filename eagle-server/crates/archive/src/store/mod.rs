@@ -5,7 +5,11 @@
 mod bucket;
 mod credentials;
 mod directory;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod memory;
+mod transport;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -16,7 +20,15 @@ trait Objects: Send + Sync {
     fn begin(&self, name: &str) -> io::Result<Box<dyn Upload>>;
     fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)>;
     fn list(&self, folder: &str) -> io::Result<Vec<String>>;
+    fn stamps(&self, folder: &str) -> io::Result<Vec<(String, Stamp)>>;
     fn delete(&self, names: &[String]) -> io::Result<()>;
+}
+
+/// It changes when its object does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Stamp {
+    bytes: u64,
+    modified: std::time::SystemTime,
 }
 
 /// An object that is being written. Dropping it before `finish` leaves nothing.
@@ -97,6 +109,19 @@ impl Store {
         let mut names = self.objects.list(folder).map_err(self.at(folder))?;
         names.sort_unstable();
         Ok(names)
+    }
+
+    /// The objects of a folder, by their full names.
+    pub(crate) fn stamps(&self, folder: &str) -> io::Result<BTreeMap<String, Stamp>> {
+        let stamps = self.objects.stamps(folder).map_err(self.at(folder))?;
+        Ok(stamps
+            .into_iter()
+            .map(|(name, stamp)| (format!("{folder}/{name}"), stamp))
+            .collect())
+    }
+
+    pub fn is_bucket(&self) -> bool {
+        is_url(&self.location)
     }
 
     /// Deletes these objects, as far as they exist.

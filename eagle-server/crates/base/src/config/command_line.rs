@@ -178,7 +178,9 @@ pub fn help_text(program: &str) -> String {
          \x20      cluster scale                grow or shrink a cluster to a list of nodes\n\
          \x20      backup, restore              back up a running server or cluster, or restore a backup\n\
          \x20      archive run|list|find|verify keep a continuous archive, or inspect one\n\
+         \x20      archive adopt                give an archive to a site that has replaced its source\n\
          \x20      standby follow|promote       keep a standby site from an archive, or let it take over\n\
+         \x20      standby accept               let a standby that has stopped give up its data\n\
          \x20      move                         move a running Redis, Valkey or KeyDB to EagleDB, or back\n\
          \x20      pool check|log               inspect the pool file of a server that is not running\n\
          \n\

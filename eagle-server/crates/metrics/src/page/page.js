@@ -87,12 +87,16 @@ function onDisk({ cold, waits_per_s, wait }) {
 function showHead({ node, version, now_s }, nodes) {
   const me = nodes.find((other) => other.isMe && !other.address.startsWith("node "));
   find("name").textContent = me?.address ?? (node.port ? `${location.hostname}:${node.port}` : location.hostname);
+  // The time is null if the mode is off, and 0 before the first report.
+  const instant = (at_s, some, none) => (at_s === null ? [] : [at_s ? `${some} ${age(Math.max(0, now_s - at_s))} ago` : none]);
   const facts = [
     node.primary ? `Replica of ${node.primary}` : "Primary",
     counted(node.keys, "key"),
     ...(node.disk ? [onDisk(node.disk)] : []),
     `up ${age(node.uptime_s)}`,
     node.snapshot_at_s === null ? "no snapshot" : `snapshot ${age(now_s - node.snapshot_at_s)} ago`,
+    ...instant(node.archived_at_s, "restorable up to", "nothing archived yet"),
+    ...instant(node.standby_at_s, "standby as of", "standby without a follower"),
     `version ${version}`,
   ];
   fill(find("facts"), ...facts.map((fact) => element("li", "", fact)));

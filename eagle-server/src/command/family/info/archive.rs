@@ -15,6 +15,9 @@ pub(super) fn archive(report: &mut Report, cx: &Context<'_>) {
             ("archive_lag_ms", figures.archive_lag_ms()),
             ("archive_gaps", figures.gaps),
             ("archive_last_gap_end_ms", figures.gap_end_ms),
+            ("archive_id", figures.id),
+            ("archive_last_segment", figures.segment),
+            ("archive_has_snapshot", figures.has_snapshot.into()),
         ]);
     }
     report.integers(&[("standby_mode", u64::from(cx.node.is_standby()))]);
@@ -25,6 +28,7 @@ pub(super) fn archive(report: &mut Report, cx: &Context<'_>) {
             ("standby_lag_ms", figures.standby_lag_ms()),
             ("standby_delay_ms", figures.delay_ms),
             ("standby_loading", is_reloading.into()),
+            ("standby_since_ms", figures.switched_at_ms),
         ]);
     }
 }

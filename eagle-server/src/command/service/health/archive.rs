@@ -4,7 +4,7 @@ use super::Case;
 use eagle_metrics::health::{Finding, Reason};
 use std::sync::atomic::Ordering;
 
-/// An archive is behind if its latest instant is older, and so is a standby, apart from its delay.
+/// An archive is behind if its latest instant is older, and so is a standby, apart from intended waits.
 const BEHIND_MS: u64 = 30_000;
 /// For so long a gap is shown after its end.
 const GAP_SHOWN_MS: u64 = 3_600_000;
@@ -29,7 +29,7 @@ pub(super) fn snapshot_failed(case: &Case<'_>) -> Option<Finding> {
 pub(super) fn behind(case: &Case<'_>) -> Option<Finding> {
     let report = *case.node.archiving().report.lock();
     let lag_ms = report.archive_lag_ms();
-    (is_archived(case) && lag_ms > BEHIND_MS).then(|| {
+    (is_archived(case) && lag_ms.saturating_sub(report.interval_ms) > BEHIND_MS).then(|| {
         let detail = match report.archived_ms {
             0 => "archive-mode is on, but `eagledb archive` has reported no instant that can be restored.".to_owned(),
             _ => format!(
@@ -46,7 +46,7 @@ pub(super) fn gap(case: &Case<'_>) -> Option<Finding> {
     let age_ms = case.now_ms.saturating_sub(ended_ms);
     (is_archived(case) && age_ms < GAP_SHOWN_MS).then(|| {
         let detail = format!(
-            "The archive has a gap, which ended {} s ago.",
+            "A gap has ended, or a new timeline has begun, {} s ago.",
             age_ms / 1000
         );
         Finding::warning(Reason::ArchiveGap, detail)
@@ -69,7 +69,7 @@ pub(super) fn standby(case: &Case<'_>) -> Option<Finding> {
         return Some(Finding::critical(Reason::StandbyStopped, detail));
     }
     let lag_ms = report.standby_lag_ms();
-    (lag_ms > report.delay_ms.saturating_add(BEHIND_MS)).then(|| {
+    (lag_ms.saturating_sub(report.next_ms) > report.delay_ms.saturating_add(BEHIND_MS)).then(|| {
         let detail = match report.applied_ms {
             0 => "standby-mode is on, but `eagledb standby` has reported no progress.".to_owned(),
             _ => format!("The data of this standby are {} s old.", lag_ms / 1000),

@@ -27,6 +27,7 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
     let mut is_logged = [false; LOGGED.len()];
     while !stop.load(Ordering::Acquire) {
         std::thread::sleep(STEP);
+        crate::command::service::standby::drop_outdated_position(node);
         if measured_at.elapsed() < PERIOD {
             continue;
         }

@@ -1,0 +1,199 @@
+//! A standby gives up its data only for data that are newer and that it can hold, or when its operator says so.
+
+use eagledb_tests::admin;
+use eagledb_tests::archives::{
+    QUICK, assert_same, facts, promote, standby, start_archiver, start_follower, stop, text,
+    wait_applied, wait_archived,
+};
+use eagledb_tests::monitoring::Watched;
+use eagledb_tests::replicas::LONG;
+use eagledb_tests::sketches::must;
+use eagledb_tests::{Launch, Server, wait_until};
+use tempfile::TempDir;
+
+fn has(server: &Server, key: &str) -> bool {
+    server.client().call(&["EXISTS", key]).int() == 1
+}
+
+fn accept(standby: &Server, archive: &str) {
+    admin::run(&[
+        "standby",
+        "accept",
+        archive,
+        "-p",
+        &standby.port().to_string(),
+    ])
+    .success();
+}
+
+#[test]
+fn a_standby_stops_where_its_source_comes_back_empty_and_where_new_data_do_not_fit() {
+    let folder = TempDir::new().unwrap();
+    let (mut source, archive) = (
+        Launch::eagledb().option("pool-path", "").start(),
+        text(folder.path()),
+    );
+    must(&mut source.client(), "SET precious 1");
+    let _archiver = start_archiver(&source, archive, &QUICK);
+    let (watched, other) = (
+        Watched::start(standby().option("proto-max-bulk-len", "1mb")),
+        standby().start(),
+    );
+    let second = &watched.server;
+    let mut follower = start_follower(second, archive, &["--replace"]);
+    start_follower(&other, archive, &[]).wait_said("The standby has 1 key");
+    follower.wait_said("The standby has 1 key");
+
+    source.kill9();
+    source.start();
+    follower.wait_said("has STOPPED");
+    watched.wait_finding("standby_stopped", "critical", true);
+    let numbers: Vec<u8> = (0..400_000u32)
+        .flat_map(|it| it.wrapping_mul(2_654_435_761).to_le_bytes())
+        .collect();
+    source
+        .client()
+        .call(&[&b"SET"[..], b"large", &numbers])
+        .ok();
+    wait_archived(&mut source.client());
+    for action in ["list", "find"] {
+        let said = admin::run(&["archive", action, archive]).success();
+        assert!(said.contains("came empty"), "{said}");
+    }
+    let said = promote(&other, archive, &["--from", &source.address()]).failure();
+    assert!(said.contains("may lack data"), "{said}");
+    promote(&other, archive, &[]).success();
+    assert!(has(&other, "precious") && has(second, "precious"));
+
+    accept(second, archive);
+    follower.wait_said("more than proto-max-bulk-len");
+    assert!(has(second, "precious"));
+    must(&mut second.client(), "CONFIG SET proto-max-bulk-len 2mb");
+    wait_applied(&mut second.client());
+    watched.wait_well();
+    assert_same(&facts([source.client()]), &facts([second.client()]));
+}
+
+#[test]
+fn a_follower_from_before_two_swaps_brings_no_old_data_back() {
+    let folders = [(); 2].map(|()| TempDir::new().unwrap());
+    let [of_east, of_west] = folders.each_ref().map(|folder| text(folder.path()));
+    let (east, west) = (Launch::eagledb().start(), standby().start());
+    must(&mut east.client(), "SET old 1");
+    let archiver = start_archiver(&east, of_east, &QUICK);
+    wait_archived(&mut east.client());
+    stop(archiver);
+    promote(&west, of_east, &[]).success();
+    must(&mut east.client(), "CONFIG SET standby-mode yes");
+    must(&mut west.client(), "SET new 1");
+    let _archiver = start_archiver(&west, of_west, &QUICK);
+    let _follower = start_follower(&east, of_west, &["--replace"]);
+    wait_applied(&mut east.client());
+
+    // The swap back begins with this, and a service manager starts the first follower again.
+    must(&mut west.client(), "CONFIG SET standby-mode yes");
+    let mut first = start_follower(&west, of_east, &["--replace"]);
+    first.wait_said("has no later instant yet");
+    let _archiver = start_archiver(&east, of_east, &QUICK);
+    first.wait_said("is a standby itself");
+    promote(&east, of_west, &["--from", &west.address()]).success();
+    assert!(has(&east, "new"));
+    must(&mut east.client(), "SET newest 1");
+    wait_applied(&mut west.client());
+    assert_same(&facts([east.client()]), &facts([west.client()]));
+}
+
+#[test]
+fn writes_made_without_standby_mode_are_noticed_and_replaced() {
+    let folder = TempDir::new().unwrap();
+    let (source, archive) = (Launch::eagledb().start(), text(folder.path()));
+    let _archiver = start_archiver(&source, archive, &QUICK);
+    let mut second = standby().start();
+    for restarts in [false, true] {
+        let mut follower = start_follower(&second, archive, &["--replace"]);
+        follower.wait_said("The standby has 0 keys");
+        stop(follower);
+        assert!(!has(&second, "stray"));
+        if restarts {
+            second.kill9();
+            second.set_option("standby-mode", "no");
+            second.start();
+            must(&mut second.client(), "SET stray 1");
+            second.kill9();
+            second.set_option("standby-mode", "yes");
+            second.start();
+        } else {
+            for line in [
+                "CONFIG SET standby-mode no",
+                "SET stray 1",
+                "CONFIG SET standby-mode yes",
+            ] {
+                must(&mut second.client(), line);
+            }
+        }
+        let said = start_follower(&second, archive, &[]).finish().failure();
+        assert!(said.contains("has keys of its own"), "{said}");
+    }
+}
+
+#[test]
+fn a_standby_that_restarts_amid_a_load_serves_no_reads() {
+    let folder = TempDir::new().unwrap();
+    let (source, archive) = (Launch::eagledb().start(), text(folder.path()));
+    must(&mut source.client(), "SET key 1");
+    let _archiver = start_archiver(&source, archive, &QUICK);
+    let mut second = standby().start();
+    let mut follower = start_follower(&second, archive, &[]);
+    follower.wait_said("The standby has");
+    stop(follower);
+    // The first batch of a load leaves such a position.
+    let mut client = second.client();
+    let key = must(&mut client, "KEYS eagledb-standby:*").items()[0].text();
+    wait_until("the last batch of the follower", LONG, || {
+        let (old, new) = (client.call(&["GET", &key]).text(), r#"{"is_loading":true}"#);
+        client
+            .call(&["ARCHIVE", "APPLY", &key, &old, new, ""])
+            .text()
+            == new
+    });
+    second.kill9();
+    second.start();
+    assert!(
+        second
+            .client()
+            .call(&["GET", "key"])
+            .expect_error()
+            .starts_with("LOADING")
+    );
+    assert!(
+        promote(&second, archive, &["--as-is"])
+            .failure()
+            .contains("midst of a load")
+    );
+    start_follower(&second, archive, &[]).wait_said("The standby has");
+    assert!(has(&second, "key"));
+}
+
+#[test]
+fn a_promotion_waits_for_a_script_that_is_running() {
+    let folder = TempDir::new().unwrap();
+    let (source, archive) = (
+        Launch::eagledb()
+            .option("busy-reply-threshold", "600000")
+            .on_all_threads()
+            .start(),
+        text(folder.path()),
+    );
+    let _archiver = start_archiver(&source, archive, &QUICK);
+    let (second, mut client) = (standby().start(), source.client());
+    let script = "redis.log(redis.LOG_WARNING, 'it runs') local last = redis.call('TIME')[1] + 3 \
+                  while redis.call('TIME')[1] + 0 < last do end return redis.call('SET', KEYS[1], 1)";
+    client.send(&["EVAL", script, "1", "late"]).unwrap();
+    client.flush().unwrap();
+    wait_until("the script to run", LONG, || {
+        source.log().contains("it runs")
+    });
+    promote(&second, archive, &["--from", &source.address()]).success();
+    client.receive().unwrap().ok();
+    assert!(has(&second, "late"));
+}
