@@ -66,7 +66,7 @@ root=$work/root
 install -D --mode 755 "$work/eagledb" "$root/usr/bin/eagledb"
 install -D --mode 644 "$files/eagledb.conf" "$root/etc/eagledb/eagledb.conf"
 install -D --mode 644 "$files/eagledb.logrotate" "$root/etc/logrotate.d/eagledb"
-install -D --mode 644 "$files/eagledb.service" "$root/lib/systemd/system/eagledb.service"
+install -D --mode 644 --target-directory "$root/lib/systemd/system" "$files"/*.service
 install -D --mode 644 LICENSE "$root/usr/share/doc/eagledb/copyright"
 eagle-server/package/notices.py >"$work/NOTICES"
 install --mode 644 "$work/NOTICES" "$root/usr/share/doc/eagledb/"
@@ -77,7 +77,7 @@ install -D --mode 644 /dev/stdin "$root/usr/share/man/man1/eagledb.1.gz" < <(gzi
 mkdir -p "$out" "$work/tar"
 name=eagledb-$version-linux-$machine
 mkdir "$work/tar/$name"
-cp "$work/eagledb" "$files/eagledb.conf" "$files/eagledb.service" "$files/eagledb.1" LICENSE "$work/NOTICES" "$work/tar/$name"
+cp "$work/eagledb" "$files/eagledb.conf" "$files"/*.service "$files/eagledb.1" LICENSE "$work/NOTICES" "$work/tar/$name"
 install_pages "$work/tar/$name"
 tar --create --gzip --owner 0 --group 0 --directory "$work/tar" --file "$out/$name.tar.gz" "$name"
 

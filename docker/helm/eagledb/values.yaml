@@ -43,6 +43,8 @@ archive:
   url: ""
   keep: 7d
   snapshotEvery: 24h
+  # The time between two objects with new writes, if not 1s.
+  interval: ""
   # A Secret whose keys become variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
   environmentSecret: ""
   # For a web identity.
@@ -51,13 +53,17 @@ archive:
   keySecret: ""
   resources: {}
 
-# The archive of another cluster, which the installation restores. The pod needs scratch space for three times the data.
+# An archive, perhaps the one above, which the installation restores. The pod needs scratch space for three times the data.
 fromArchive:
   url: ""
   at: latest
+  # As `eagledb archive list` shows it; 0 is the one that has that time.
+  timeline: 0
   # Follow the archive instead, and refuse writes. After `eagledb standby promote`, set this to false.
   standby: false
   delay: 0s
+  # As a standby, DELETE the keys that this cluster has taken as the active site.
+  replace: false
   environmentSecret: ""
   serviceAccountName: ""
   keySecret: ""

@@ -1,12 +1,14 @@
 """An administrator's work with the chart, while clients write. chart.sh prepares the working directory and the namespaces."""
 
+import http.client
 import json
 import ssl
 import sys
+import time
 from pathlib import Path
 from typing import Any
 
-from control_plane import NEW_CERTIFICATE, run
+from control_plane import NEW_CERTIFICATE, run, spawn
 from kubelet import Kubelet
 from writers import Access, Connection, Refusal, Writers, wait_for
 
@@ -213,8 +215,54 @@ def cache(kubelet: Kubelet) -> Release:
     return db
 
 
+def start_store() -> None:
+    """Starts SeaweedFS on the pods' bridge, with a bucket and the Secret `store`."""
+    identity = {"name": "lab", "credentials": [{"accessKey": "lab", "secretKey": "lab"}], "actions": ["Admin", "Read", "Write", "List"]}
+    Path("store").mkdir()
+    Path("store.json").write_text(json.dumps({"identities": [identity]}))
+    spawn(
+        "weed server -dir=store -ip=10.77.0.1 -master.telemetry=false -s3 -s3.config=store.json -s3.port.iceberg=0 -volume.max=20"
+        " -master.volumeSizeLimitMB=1024 -volume.minFreeSpace=0 -filer.localSocket=filer.sock -s3.localSocket=s3.sock"
+    )
+
+    def make_bucket() -> bool:
+        filer = http.client.HTTPConnection("10.77.0.1", 8888)
+        filer.request("POST", "/buckets/bucket/")
+        return filer.getresponse().status < 300
+
+    wait_for("the store", make_bucket)
+    variables = ["AWS_ACCESS_KEY_ID=lab", "AWS_SECRET_ACCESS_KEY=lab", "AWS_REGION=lab", "AWS_ENDPOINT_URL=http://10.77.0.1:8333"]
+    run("kubectl create secret generic store", *(f"--from-literal={variable}" for variable in variables))
+
+
+def wait_archived(db: Release) -> None:
+    asked_ms = time.time() * 1000
+
+    def has_all() -> bool:
+        return int(db.connect("db-0").call("INFO", "archive").split("archive_latest_instant_ms:")[1].split()[0]) > asked_ms
+
+    wait_for("the archive to have all writes", has_all)
+
+
+def archive(kubelet: Kubelet) -> Release:
+    start_store()
+    run(f"kubectl create secret generic archive-key --from-literal key={'k' * 32}")
+    store = {"url": "s3://bucket/db", "environmentSecret": "store", "keySecret": "archive-key"}
+    values = {"passwordSecret": "first", "replicas": 0, "archive": {**store, "interval": "500ms"}}
+    lost = Release(kubelet, values)
+    with lost.step("the cluster is archived"):
+        wait_archived(lost)
+    wait_archived(lost)
+    lost.uninstall()
+    db = Release(kubelet, {**values, "fromArchive": store})
+    db.writers.acknowledged = lost.writers.acknowledged
+    with db.step("all volumes are lost, and a new cluster starts from the archive and continues it"):
+        wait_archived(db)
+    return db
+
+
 def main() -> None:
-    parts = {part.__name__: part for part in (secrets, scaling, failures, upgrade, cache)}
+    parts = {part.__name__: part for part in (secrets, scaling, failures, upgrade, cache, archive)}
     run("helm lint --strict chart --set serviceMonitor.enabled=true")
     kubelet = Kubelet()
     make_secrets()

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the Helm chart under Kubernetes' API server and controllers, with a stand-in for the kubelet.
 #
-# usage: tests/lab/containers/chart.sh SERVER OLD_SERVER [secrets|scaling|failures|upgrade|cache]...
+# usage: tests/lab/containers/chart.sh SERVER OLD_SERVER [secrets|scaling|failures|upgrade|cache|archive]...
 #
 # OLD_SERVER is the binary of 2eb158e, which tests/lab/upgrade/build.sh builds. It needs root, iproute2, openssl and redis-cli.
 # Without kube-apiserver, it installs Kubernetes, etcd and helm from conda-forge with micromamba. After a failure, the logs stay.
@@ -14,6 +14,7 @@ if ! command -v kube-apiserver >/dev/null; then
   [[ -d $tools ]] || micromamba create --yes --quiet --prefix "$tools" --channel conda-forge kubernetes-{server,client,helm} etcd
   PATH=$tools/bin:$PATH
 fi
+command -v weed >/dev/null || PATH=$(redis-tests/peers.sh --seaweedfs):$PATH
 work=$(mktemp -d)
 chmod 755 "$work"
 echo "The logs are in $work."

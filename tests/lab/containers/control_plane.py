@@ -11,7 +11,7 @@ from typing import Any
 
 from writers import wait_for
 
-CONTROLLERS = "statefulset,job,disruption,garbagecollector,serviceaccount,pvc-protection"
+CONTROLLERS = "statefulset,deployment,replicaset,job,disruption,garbagecollector,serviceaccount,pvc-protection"
 NEW_CERTIFICATE = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2"
 
 

@@ -108,6 +108,8 @@ class Pod:
 
     def start(self) -> subprocess.Popen[bytes]:
         values = {variable["name"]: self.value(variable) for variable in self.container["env"]}
+        for source in self.container.get("envFrom", []):
+            values |= self.secret(source["secretRef"]["name"])
         words = [re.sub(r"\$\((\w+)\)", lambda found: values.get(found[1], found[0]), word) for word in self.container["args"]]
         user = self.spec["securityContext"]["runAsUser"]
         own = Path("pods", self.uid).resolve()
@@ -120,6 +122,12 @@ class Pod:
                 folder.mkdir(exist_ok=True)
                 for name, text in self.secret(volume["secret"]["secretName"]).items():
                     (folder / name).write_text(text)
+            elif "emptyDir" in volume:
+                # A pod has no root of its own, so its arguments get another path.
+                folder = own / volume["name"]
+                folder.mkdir(exist_ok=True)
+                shutil.chown(folder, user)
+                words = [str(folder) if word == mount["mountPath"] else word for word in words]
             else:
                 claim = self.api.call("GET", f"persistentvolumeclaims/{volume['persistentVolumeClaim']['claimName']}")
                 data = Path("volumes", claim["metadata"]["uid"])

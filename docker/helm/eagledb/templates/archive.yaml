@@ -4,20 +4,34 @@
 {{- $tasks := dict }}
 {{- if and $archive.url (not $from.standby) }}
 {{- $options := list "--keep" ($archive.keep | default "7d") "--snapshot-every" ($archive.snapshotEvery | default "24h") }}
+{{- with $archive.interval }}
+{{- $options = concat $options (list "--interval" .) }}
+{{- end }}
 {{- $_ := set $tasks "archive" (dict "store" $archive "words" (concat (list "archive" "run") $options)) }}
 {{- end }}
 {{- if $from.standby }}
 {{- $_ := required "fromArchive.standby needs fromArchive.url" $from.url }}
 {{- $words := list "standby" "follow" "--delay" ($from.delay | default "0s") "--work-dir" "/work" }}
+{{- if $from.replace }}
+{{- $words = append $words "--replace" }}
+{{- end }}
 {{- $_ := set $tasks "standby" (dict "store" $from "words" $words) }}
 {{- else if and $from.url .Release.IsInstall }}
-{{- $_ := set $tasks "restore" (dict "store" $from "words" (list "restore" "--at" ($from.at | default "latest") "--work-dir" "/work")) }}
+{{- $words := list "restore" "--at" ($from.at | default "latest") "--work-dir" "/work" }}
+{{- with $from.timeline }}
+{{- $words = concat $words (list "--timeline" (toString .)) }}
+{{- end }}
+{{- $_ := set $tasks "restore" (dict "store" $from "words" $words) }}
+{{- /* The archiver refuses the new cluster until it has its data, so the archive's latest instant is never empty. */}}
+{{- if eq (trimSuffix "/" $from.url) (trimSuffix "/" ($archive.url | default "")) }}
+{{- $_ := set $tasks "adopt" (dict "store" $archive "words" (list "archive" "adopt")) }}
+{{- end }}
 {{- end }}
 {{- if and $tasks (include "eagledb.hasOwnAccess" .) }}
 {{- fail "extraArgs change how to connect, so the chart cannot run the commands of an archive." }}
 {{- end }}
 {{- range $name, $task := $tasks }}
-{{- $isJob := eq $name "restore" }}
+{{- $isJob := has $name (list "restore" "adopt") }}
 ---
 apiVersion: {{ $isJob | ternary "batch/v1" "apps/v1" }}
 kind: {{ $isJob | ternary "Job" "Deployment" }}
@@ -27,6 +41,7 @@ metadata:
   {{- if $isJob }}
   annotations:
     helm.sh/hook: post-install
+    helm.sh/hook-weight: {{ eq $name "adopt" | ternary "1" "0" | quote }}
     helm.sh/hook-delete-policy: before-hook-creation
   {{- end }}
 spec:
