@@ -12,6 +12,7 @@ pub mod buckets;
 pub mod cache;
 pub mod chains;
 pub mod client;
+pub mod clock;
 pub mod cluster;
 pub mod code;
 pub mod contents;

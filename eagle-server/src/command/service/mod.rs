@@ -21,4 +21,5 @@ pub mod saving;
 pub(crate) mod search;
 pub(crate) mod shards;
 pub(crate) mod sharing;
+pub(crate) mod standby;
 pub mod step_down;

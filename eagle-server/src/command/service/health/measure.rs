@@ -30,6 +30,7 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
     while progress::goes_on(stop) {
         std::thread::sleep(STEP);
         samples.take(node, is_writing);
+        crate::command::service::standby::drop_outdated_position(node);
         if measured_at.elapsed() < PERIOD {
             continue;
         }
