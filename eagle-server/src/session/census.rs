@@ -10,8 +10,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 /// Up to this many clients are counted at each request, without those that have hung up unnoticed.
-pub(super) const FEW_CLIENTS: usize = 256;
-pub(super) const AGE_MAX: Duration = Duration::from_millis(100);
+const FEW_CLIENTS: usize = 256;
+const AGE_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Census {

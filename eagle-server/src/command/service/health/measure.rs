@@ -29,9 +29,11 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
     let mut is_logged = [false; LOGGED.len()];
     while progress::goes_on(stop) {
         std::thread::sleep(STEP);
-        samples.take(node, is_writing);
+        // A write that waits from its start has written nothing, so an idle server is sampled too, less often.
+        let is_due = measured_at.elapsed() >= PERIOD;
+        samples.take(node, is_writing || is_due);
         crate::command::service::standby::drop_outdated_position(node);
-        if measured_at.elapsed() < PERIOD {
+        if !is_due {
             continue;
         }
         measured_at = Instant::now();

@@ -1,7 +1,7 @@
 //! Work that does not get ahead: background jobs that are stuck, and workers that wait for the pool's disk.
 //!
 //! The kernel stops a thread that changes pages faster than the disk takes them, and counts that nowhere. So the state of the worker
-//! threads is sampled while the process writes.
+//! threads is sampled.
 
 use super::Case;
 use crate::node::Node;
@@ -50,9 +50,9 @@ pub(super) fn disk(case: &Case<'_>) -> Option<Finding> {
 pub(super) struct DiskSamples(u128);
 
 impl DiskSamples {
-    pub(super) fn take(&mut self, node: &Node, is_writing: bool) {
+    pub(super) fn take(&mut self, node: &Node, is_wanted: bool) {
         // A paged pool is meant to wait for its disk, and cannot be in shared memory.
-        let is_due = (is_writing || self.0 != 0)
+        let is_due = (is_wanted || self.0 != 0)
             && node.opened.0.medium == MediumKind::File
             && !node.keyspace.is_paging();
         let waits = is_due && {
