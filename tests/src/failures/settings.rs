@@ -61,7 +61,7 @@ const VALUES: [(Setting, &[&str]); 17] = [
     (Setting::Users, SWITCH),
     (Setting::Namespaces, SWITCH),
     (Setting::Dialect, &["redis-7.0", "redis-8.0", "valkey-9.1"]),
-    (Setting::Threads, &["0", "1", "4"]),
+    (Setting::Threads, &["0", "1", "128", "4"]),
     (Setting::Archive, SWITCH),
     (Setting::Events, SWITCH),
     (Setting::OneTag, SWITCH),

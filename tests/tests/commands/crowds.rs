@@ -18,7 +18,17 @@ const PATIENCE: Duration = Duration::from_secs(600);
 const NOISE: u64 = 80_000;
 
 /// Cases with these words are left out: they are about all keys or all clients.
-const OF_ALL: &[&str] = &["FLUSHALL", "FLUSHDB", "SWAPDB", "> KEYS", "FT.CREATE"];
+const OF_ALL: &[&str] = &[
+    "FLUSHALL",
+    "FLUSHDB",
+    "SWAPDB",
+    "> KEYS",
+    "FT.CREATE",
+    "INFO everything",
+];
+
+/// These commands share one walk over the clients, at most ten times a second. They are counted over many calls.
+const OF_A_CENSUS: &[&str] = &["INFO memory", "MEMORY DOCTOR", "MEMORY STATS"];
 
 struct Crowd {
     counted: Counted,
@@ -134,15 +144,25 @@ fn commands_ignore_the_crowd(namespace: &'static str, clients: usize) {
         Crowd::new(namespace, 20_000, clients),
     ];
     let (mut cases, mut found) = (cases().0, Vec::new());
-    cases.retain(|case| !OF_ALL.iter().any(|word| case.text.contains(word)));
+    cases.retain(|case| {
+        !OF_ALL
+            .iter()
+            .chain(OF_A_CENSUS)
+            .any(|word| case.text.contains(word))
+    });
     cases
         .chunks(16)
         .for_each(|some| find(&crowds, some, &mut found));
     assert!(found.is_empty(), "{}", found.join("\n"));
-    let infos = |crowd: &Crowd| {
-        crowd.steps(|crowd| for_each(&mut crowd.client(), 0..200, "INFO everything"))
-    };
-    assert_eq!(growth(&crowds, infos, |small| 3 * small), None);
+    for command in OF_A_CENSUS {
+        let calls =
+            |crowd: &Crowd| crowd.steps(|crowd| for_each(&mut crowd.client(), 0..100, command));
+        assert_eq!(
+            growth(&crowds, calls, |small| small + 100 * NOISE),
+            None,
+            "{command}"
+        );
+    }
 }
 
 #[test]
@@ -165,12 +185,7 @@ fn expiry_and_eviction_ignore_the_size_of_a_slot() {
         );
         let evictions = |crowd: &Crowd| {
             let mut client = crowd.client();
-            let used = client.info("used_memory");
-            call(
-                &mut client,
-                &format!("CONFIG SET maxmemory-policy volatile-lru maxmemory 1{used}"),
-            )
-            .ok();
+            call(&mut client, "CONFIG SET maxmemory-policy volatile-lru").ok();
             call(&mut client, "CONFIG RESETSTAT").ok();
             let used = client.info("used_memory");
             call(&mut client, &format!("CONFIG SET maxmemory {used}")).ok();
