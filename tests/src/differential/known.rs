@@ -624,7 +624,46 @@ pub(super) const KNOWN: &[Known] = &[
         example: "HELLO 3 ; CLIENT TRACKING ON BCAST ; HSETEX k PXAT 1 FIELDS 1 f v ; PING",
         ..STATE
     },
+    Known {
+        name: "BCAST names no key that the client's user may not read",
+        references: ALL,
+        part: Part::Told,
+        requests: &["*"],
+        ours: &["[]", "[*invalidate\", [*]]]"],
+        theirs: &["[*invalidate\", [*]]]"],
+        condition: broadcasts_forbidden_key,
+        example: "ACL SETUSER u3 on nopass ~k +@all ; HELLO 3 ; AUTH u3 any ; CLIENT TRACKING ON BCAST ; 1> SET j v ; PING",
+        ..REPLY
+    },
 ];
+
+/// Whether a client of the user `u3` has asked for BCAST, and each of the reference's invalidations has a key that `u3` may not read.
+fn broadcasts_forbidden_key(case: &mut Case<'_>) -> bool {
+    let before = case.before;
+    let senders = |word: &'static [u8]| {
+        let has_word =
+            move |args: &[Vec<u8>]| args.iter().any(|arg| arg.eq_ignore_ascii_case(word));
+        before
+            .iter()
+            .filter(move |step| has_word(&step.args))
+            .map(|step| step.connection)
+    };
+    let mut is_forbidden = |key: &[u8]| {
+        let request: [&[u8]; 5] = [b"ACL", b"DRYRUN", b"u3", b"GET", key];
+        case.reference.call(&request).bytes() != Some(b"OK")
+    };
+    senders(b"bcast").any(|tracking| senders(b"u3").any(|limited| limited == tracking))
+        && case
+            .theirs
+            .items()
+            .iter()
+            .all(|told| match told.items().last() {
+                Some(Reply::Array(keys)) => {
+                    keys.iter().filter_map(Reply::bytes).any(&mut is_forbidden)
+                }
+                _ => false,
+            })
+}
 
 /// Whether this is a payload of RDB version 10 with a type that came after it.
 fn is_ahead_of_version(word: &[u8]) -> bool {
