@@ -392,7 +392,7 @@ fn indexes_functions_and_a_flushed_shard_reach_a_standby_cluster() {
 /// The commands log in as the user with the namespace, whose keys and CONFIG go to the namespace's node unless it leaves.
 #[test]
 fn a_standby_and_a_restore_work_with_forwarding_lossless_failover_maxmemory_and_a_namespace() {
-    const SETTINGS: &str = "cluster-routing proxy\ncluster-lossless yes\nmaxmemory 20mb\nmaxmemory-policy volatile-lru\n\
+    const SETTINGS: &str = "cluster-routing proxy\ncluster-lossless yes\nmaxmemory 4mb\nmaxmemory-policy volatile-lru\n\
                             user shop on >word ~* &* +@all\nuser-namespaces shop\n";
     const LOGIN: [&str; 4] = ["--user", "shop", "--pass", "word"];
     let folder = TempDir::new().unwrap();
@@ -429,7 +429,6 @@ fn a_standby_and_a_restore_work_with_forwarding_lossless_failover_maxmemory_and_
     let before_ms = wait_archived(&mut first.nodes[0].client());
 
     must(&mut client, "FLUSHALL");
-    // The backlog takes 16 MB of `maxmemory`.
     let value = "x".repeat(25_000);
     for key in 0..200 {
         must(&mut client, &format!("SET {key} {value} EX 9000"));

@@ -18,17 +18,16 @@ const PATIENCE: Duration = Duration::from_secs(600);
 const NOISE: u64 = 80_000;
 
 /// Cases with these words are left out: they are about all keys or all clients.
-const OF_ALL: &[&str] = &[
-    "FLUSHALL",
-    "FLUSHDB",
-    "SWAPDB",
-    "> KEYS",
-    "FT.CREATE",
-    "INFO everything",
-];
+const OF_ALL: &[&str] = &["FLUSHALL", "FLUSHDB", "SWAPDB", "> KEYS", "FT.CREATE"];
 
-/// These commands share one walk over the clients, at most ten times a second. They are counted over many calls.
-const OF_A_CENSUS: &[&str] = &["INFO memory", "MEMORY DOCTOR", "MEMORY STATS"];
+/// These commands share one walk over the clients, at most ten times a second. So their steps depend on the clock;
+/// `tests/bench/lopsided.py` measures INFO.
+const OF_A_CENSUS: &[&str] = &[
+    "INFO everything",
+    "INFO memory",
+    "MEMORY DOCTOR",
+    "MEMORY STATS",
+];
 
 struct Crowd {
     counted: Counted,
@@ -154,15 +153,6 @@ fn commands_ignore_the_crowd(namespace: &'static str, clients: usize) {
         .chunks(16)
         .for_each(|some| find(&crowds, some, &mut found));
     assert!(found.is_empty(), "{}", found.join("\n"));
-    for command in OF_A_CENSUS {
-        let calls =
-            |crowd: &Crowd| crowd.steps(|crowd| for_each(&mut crowd.client(), 0..100, command));
-        assert_eq!(
-            growth(&crowds, calls, |small| small + 100 * NOISE),
-            None,
-            "{command}"
-        );
-    }
 }
 
 #[test]
