@@ -18,16 +18,18 @@ const PATIENCE: Duration = Duration::from_secs(600);
 const NOISE: u64 = 80_000;
 
 /// Cases with these words are left out: they are about all keys or all clients.
-const OF_ALL: &[&str] = &["FLUSHALL", "FLUSHDB", "SWAPDB", "> KEYS", "FT.CREATE"];
+const OF_ALL: &[&str] = &[
+    "FLUSHALL",
+    "FLUSHDB",
+    "SWAPDB",
+    "> KEYS",
+    "FT.CREATE",
+    "MEMORY STATS",
+];
 
 /// These commands share one walk over the clients, at most ten times a second. So their steps depend on the clock;
 /// `tests/bench/lopsided.py` measures INFO.
-const OF_A_CENSUS: &[&str] = &[
-    "INFO everything",
-    "INFO memory",
-    "MEMORY DOCTOR",
-    "MEMORY STATS",
-];
+const OF_A_CENSUS: &[&str] = &["INFO everything", "INFO memory", "MEMORY DOCTOR"];
 
 struct Crowd {
     counted: Counted,

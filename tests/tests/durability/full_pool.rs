@@ -312,7 +312,7 @@ fn a_full_pool_gets_its_first_backup_and_replica() {
     assert_eq!(number(&mut client, "sync_full"), 0);
     client.call(&["FLUSHALL"]).ok();
     wait_until("the backlog to get its size", LONG, || {
-        number(&mut client, "used_memory") > 8 << 20
+        number(&mut client, "allocator_allocated") > 8 << 20
             && number(&mut client, "lazyfree_pending_objects") == 0
     });
     assert_same(&primary, &replica);

@@ -119,7 +119,7 @@ enum Figure {
     Real(f64),
 }
 
-/// What `used_memory` has besides the bytes of keys and values.
+/// The allocated bytes besides those of keys and values.
 struct Overheads {
     /// The slots of database 0, which an empty server has, too.
     startup: u64,
@@ -151,9 +151,7 @@ impl Overheads {
         };
         Overheads {
             startup: Overhead::slots_bytes(),
-            backlog: keyspace
-                .ring_bytes()
-                .saturating_sub(keyspace.uncounted_ring_bytes()),
+            backlog: keyspace.ring_bytes(),
             clocks: keyspace.clock_bytes(),
             replicas,
             clients,
@@ -173,17 +171,16 @@ impl Overheads {
 fn stats(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     use Figure::Count;
     let (usage, overheads) = (cx.node.keyspace.usage(), Overheads::of(cx));
-    let used = cx.node.keyspace.counted_bytes()
-        + overheads.clocks
-        + overheads.replicas
-        + overheads.clients;
-    let peak = cx.node.used_peak.note(used);
+    // Unlike `used_memory`, the total has the whole backlog: a full replica subtracts the parts to learn the size of the keys.
+    let used = usage.used + overheads.clocks + overheads.replicas + overheads.clients;
+    let uncounted = cx.node.keyspace.uncounted_ring_bytes();
+    let peak = cx.node.used_peak.note(used.saturating_sub(uncounted)) + uncounted;
     let scripts = &cx.node.scripts;
     let before = [
         ("peak.allocated", Count(peak)),
         ("total.allocated", Count(used)),
         ("startup.allocated", Count(overheads.startup)),
-        ("replication.backlog", Count(cx.node.keyspace.ring_bytes())),
+        ("replication.backlog", Count(overheads.backlog)),
         ("clients.slaves", Count(overheads.replicas)),
         ("clients.normal", Count(overheads.clients)),
         ("cluster.links", Count(0)),

@@ -212,7 +212,8 @@ mod tests {
         let all = names(&[b"All", b"server"]);
         assert!(all.contains(&"latencystats") && !all.contains(&"pool"));
         let everything = names(&[b"all", b"everything"]);
-        assert_eq!(everything.len(), SECTIONS.len() - 2);
+        assert_eq!(everything.len(), SECTIONS.len() - 3);
+        assert!(!everything.contains(&"jobs") && names(&[b"jobs"]) == ["jobs"]);
         assert!(!everything.contains(&"hotkeys") && names(&[b"hotkeys"]) == ["hotkeys"]);
         assert!(!everything.contains(&KEY_SIZES) && names(&[b"keysizes"]) == [KEY_SIZES]);
         assert_eq!(
