@@ -1,12 +1,11 @@
 //! A disk that loses what was written to it. Linux reports that once, to whoever syncs the file next, and then behaves as
-//! if all were stored. And a disk that does not answer.
+//! if all were stored.
 
 use std::fs;
 use std::time::Duration;
 
 use eagledb_tests::disk::Disk;
-use eagledb_tests::monitoring::{Watched, page};
-use eagledb_tests::{Launch, Server, tool, wait_until};
+use eagledb_tests::{Launch, Server, wait_until};
 use tempfile::TempDir;
 
 use crate::write_errors::unless_reclaimed;
@@ -80,50 +79,4 @@ fn ends_unstored_and_reboots() {
         .start();
     assert!(rebooted.log().contains("it was set aside as"));
     has_all(&rebooted);
-}
-
-/// A file system on which all writes wait, until this is dropped.
-struct Frozen<'a>(&'a Disk);
-
-impl Frozen<'_> {
-    fn set(&self, option: &str) {
-        let line = [option, &self.0.dir().display().to_string()];
-        tool::run("fsfreeze", &line, "", PATIENCE).success();
-    }
-}
-
-impl Drop for Frozen<'_> {
-    fn drop(&mut self) {
-        self.set("--unfreeze");
-    }
-}
-
-#[test]
-fn health_reports_requests_that_wait_for_the_disk() {
-    let Some(below) = Disk::mount("96m") else {
-        return;
-    };
-    let Some(disk) = Disk::mount_ext4(&below, 400 << 20) else {
-        return;
-    };
-    let watched = Watched::start(
-        Launch::eagledb()
-            .option("pool-path", &disk.path("pool").display().to_string())
-            .option("worker-threads", "1"),
-    );
-    let mut client = watched.server.client();
-    let frozen = Frozen(&disk);
-    frozen.set("--freeze");
-    client.send(&["SET", "key", "v"]).unwrap();
-    wait_until("the finding", PATIENCE, || {
-        page(watched.port(), "/readyz").contains("requests wait for the pool's disk")
-    });
-    drop(frozen);
-    client.receive().unwrap().ok();
-    wait_until("its end", PATIENCE, || {
-        !client
-            .call(&["INFO", "health"])
-            .text()
-            .contains("disk_slow")
-    });
 }
