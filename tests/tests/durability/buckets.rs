@@ -17,19 +17,19 @@ use rand::{RngExt, SeedableRng};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-fn server() -> Server {
+pub(crate) fn server() -> Server {
     let launch = Launch::eagledb().option("repl-diskless-sync-delay", "0");
     launch.start()
 }
 
 /// Runs a command line with a server's port.
-fn run(variables: &[String], line: &str, server: &Server) -> Finished {
+pub(crate) fn run(variables: &[String], line: &str, server: &Server) -> Finished {
     let line = format!("{line} -p {}", server.port());
     admin::run_with(variables, &line.split(' ').collect::<Vec<_>>())
 }
 
 /// True for the first so many requests that are meant.
-fn first(count: usize, is_meant: fn(&Request) -> bool) -> impl Fn(&Request) -> bool {
+pub(crate) fn first(count: usize, is_meant: fn(&Request) -> bool) -> impl Fn(&Request) -> bool {
     let left = AtomicUsize::new(count);
     move |request| {
         is_meant(request)
@@ -37,6 +37,17 @@ fn first(count: usize, is_meant: fn(&Request) -> bool) -> impl Fn(&Request) -> b
                 .try_update(Relaxed, Relaxed, |n| n.checked_sub(1))
                 .is_ok()
     }
+}
+
+pub(crate) fn acceptor(certificates: &Certificates) -> SslAcceptor {
+    let mut acceptor = SslAcceptor::mozilla_intermediate(SslMethod::tls()).unwrap();
+    acceptor
+        .set_certificate_chain_file(certificates.path("server.crt"))
+        .unwrap();
+    acceptor
+        .set_private_key_file(certificates.path("server.key"), SslFiletype::PEM)
+        .unwrap();
+    acceptor.build()
 }
 
 /// One store serves all cases, since it takes long to start.
@@ -47,7 +58,6 @@ fn backups_and_archives_work_in_a_bucket() {
     };
     large_backups_go_in_parts_through_faults(&bucket);
     credentials_come_from_files_a_web_identity_or_on_request_an_instance(&bucket);
-    an_archiver_repeats_requests_sends_checksums_and_takes_new_keys(&bucket);
     an_archive_outlasts_an_outage_and_lost_replies(&bucket);
 }
 
@@ -180,14 +190,7 @@ fn credentials_come_from_files_a_web_identity_or_on_request_an_instance(bucket: 
     back_up("instance", &[endpoint]).success();
 
     let certificates = Certificates::make();
-    let mut acceptor = SslAcceptor::mozilla_intermediate(SslMethod::tls()).unwrap();
-    acceptor
-        .set_certificate_chain_file(certificates.path("server.crt"))
-        .unwrap();
-    acceptor
-        .set_private_key_file(certificates.path("server.key"), SslFiletype::PEM)
-        .unwrap();
-    let acceptor = acceptor.build();
+    let acceptor = acceptor(&certificates);
     let tokens = listen(move |connection| {
         let Ok(connection) = acceptor.accept(connection) else {
             return;
@@ -218,45 +221,6 @@ fn credentials_come_from_files_a_web_identity_or_on_request_an_instance(bucket: 
     back_up("bundle", &bundle).success();
 }
 
-fn an_archiver_repeats_requests_sends_checksums_and_takes_new_keys(bucket: &Bucket) {
-    let (source, folder) = (server(), TempDir::new().unwrap());
-    let file = folder.path().join("credentials");
-    let set_secret = |secret: &str| {
-        fs::write(
-            &file,
-            format!("[default]\naws_access_key_id = {KEY_ID}\naws_secret_access_key = {secret}\n"),
-        )
-        .unwrap();
-    };
-    set_secret(SECRET);
-    let mut variables = bucket.endpoint();
-    variables.push(format!("AWS_SHARED_CREDENTIALS_FILE={}", text(&file)));
-    let stalls = first(1, |request| request.line.starts_with("PUT"));
-    bucket.misbehave(move |request, _| {
-        if stalls(request) {
-            loop {
-                std::thread::park();
-            }
-        }
-        let lacks_checksum =
-            request.line.starts_with("PUT") && request.header("x-amz-checksum-sha256").is_none();
-        lacks_checksum.then(|| s3_error(400, "InvalidRequest"))
-    });
-    let line = [
-        "archive",
-        "run",
-        &bucket.url("locked"),
-        "-p",
-        &source.port().to_string(),
-    ];
-    let mut archiver = Running::start_with(&variables, &line);
-    archiver.wait_said("The archive begins at");
-    set_secret("wrong");
-    archiver.wait_said("the archive waits");
-    set_secret(SECRET);
-    archiver.wait_said("The store works again");
-}
-
 fn an_archive_outlasts_an_outage_and_lost_replies(bucket: &Bucket) {
     let (source, second, variables) = (server(), standby().start(), bucket.variables());
     let start = |line: &str, server: &Server| {
@@ -264,15 +228,6 @@ fn an_archive_outlasts_an_outage_and_lost_replies(bucket: &Bucket) {
         Running::start_with(&variables, &line.split(' ').collect::<Vec<_>>())
     };
     let is_conditional = |request: &Request| request.header("if-none-match") == Some("*");
-    bucket.misbehave(move |request, _| {
-        is_conditional(request).then(|| {
-            b"HTTP/1.1 200 -\r\netag: \"1\"\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
-                .to_vec()
-        })
-    });
-    let said = start(&format!("archive run {}", bucket.url("careless")), &source).finish();
-    assert!(said.failure().contains("ignores conditional writes"));
-
     // The store takes every third segment and reports an error; it calls the next a conflict and takes nothing.
     let count = AtomicUsize::new(0);
     bucket.behave();

@@ -8,6 +8,7 @@ mod archive_history;
 mod archive_losses;
 mod backups;
 mod brought_files;
+mod bucket_requests;
 mod buckets;
 mod budget;
 mod busy_machine;

@@ -4,6 +4,7 @@
 use super::{Objects, Stamp, Upload, credentials, transport};
 use bytes::{Buf, Bytes};
 use futures_util::{StreamExt, stream};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::path::Path;
 use object_store::{
     BackoffConfig, GetOptions, GetRange, MultipartUpload, ObjectStore, ObjectStoreExt, PutMode,
@@ -27,16 +28,44 @@ const RANGE_BYTES: u64 = 8 << 20;
 /// How often a wait checks for an interruption.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// The length of a part of an upload. S3 takes 10,000 parts of at least 5 MiB. Some stores want parts of one length, so that changes
-/// only from 80 GB on. The largest object has over a terabyte.
-fn part_bytes(index: usize) -> usize {
-    (16 << 20) << (index / 1000).saturating_sub(4)
+/// The lengths of the parts of an upload. S3 takes 10,000 parts of at least 5 MiB.
+#[derive(Clone, Copy)]
+enum PartLengths {
+    /// They grow from 80 GB on, and the largest object has over a terabyte.
+    Growing,
+    /// Cloudflare R2 demands that of all parts but the last.
+    Equal,
+}
+
+impl PartLengths {
+    fn of(settings: &AmazonS3Builder) -> PartLengths {
+        let keys = [AmazonS3ConfigKey::S3Endpoint, AmazonS3ConfigKey::Endpoint];
+        match keys.iter().find_map(|key| settings.get_config_value(key)) {
+            Some(endpoint) if endpoint.contains(".r2.cloudflarestorage.com") => PartLengths::Equal,
+            _ => PartLengths::Growing,
+        }
+    }
+
+    fn bytes(self, index: usize) -> io::Result<usize> {
+        const FIRST_BYTES: usize = 16 << 20;
+        match (self, index) {
+            (PartLengths::Growing, ..10_000) => Ok(FIRST_BYTES << (index / 1000).saturating_sub(4)),
+            (PartLengths::Equal, ..10_000) => Ok(FIRST_BYTES),
+            (PartLengths::Growing, _) => Err(io::Error::other(
+                "it is too large for the 10,000 parts of an upload",
+            )),
+            (PartLengths::Equal, _) => Err(io::Error::other(
+                "it is too large for Cloudflare R2, which takes 10,000 parts of one length",
+            )),
+        }
+    }
 }
 
 #[derive(Clone)]
 pub(super) struct Bucket {
     store: Arc<dyn ObjectStore>,
     prefix: Path,
+    part_lengths: PartLengths,
     runtime: Handle,
     is_interrupted: fn() -> bool,
     /// The thread of the runtime ends when this is dropped.
@@ -60,6 +89,7 @@ impl Bucket {
             },
         };
         let builder = credentials::configured(&|name| std::env::var(name).ok())?;
+        let part_lengths = PartLengths::of(&builder);
         let builder = builder.with_http_connector(transport::Connector);
         let store = builder.with_bucket_name(bucket).with_retry(retry).build();
         let runtime = runtime::Builder::new_current_thread()
@@ -69,6 +99,7 @@ impl Bucket {
         let bucket = Bucket {
             store: Arc::new(store.map_err(converted)?),
             prefix: Path::parse(prefix).map_err(io::Error::other)?,
+            part_lengths,
             runtime: runtime.handle().clone(),
             is_interrupted,
             _running: Arc::new(running),
@@ -274,10 +305,12 @@ impl Parts {
 
 impl Write for Parts {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.filling.len() == part_bytes(self.count) {
+        let lengths = self.bucket.part_lengths;
+        if self.filling.len() == lengths.bytes(self.count)? {
             self.send_part()?;
         }
-        let count = bytes.len().min(part_bytes(self.count) - self.filling.len());
+        let room = lengths.bytes(self.count)? - self.filling.len();
+        let count = bytes.len().min(room);
         self.filling.extend_from_slice(&bytes[..count]);
         Ok(count)
     }
@@ -325,8 +358,25 @@ mod tests {
 
     #[test]
     fn the_parts_keep_the_limits_of_s3_and_hold_a_terabyte() {
-        let parts = || (0..10_000).map(part_bytes);
-        assert!(parts().all(|bytes| (5 << 20..=5 << 30).contains(&bytes)));
-        assert!(parts().sum::<usize>() > 1_000_000_000_000);
+        let parts = parts_at("https://s3.example");
+        assert_eq!(parts.len(), 10_000);
+        assert!(
+            parts
+                .iter()
+                .all(|bytes| (5 << 20..=5 << 30).contains(bytes))
+        );
+        assert!(parts.iter().sum::<usize>() > 1_000_000_000_000);
+    }
+
+    #[test]
+    fn the_parts_for_r2_have_one_length() {
+        let parts = parts_at("https://account.eu.r2.cloudflarestorage.com");
+        assert_eq!(parts, [16 << 20; 10_000]);
+    }
+
+    /// All parts of the largest object. No request is sent.
+    fn parts_at(endpoint: &str) -> Vec<usize> {
+        let lengths = PartLengths::of(&AmazonS3Builder::new().with_endpoint(endpoint));
+        (0..).map_while(|index| lengths.bytes(index).ok()).collect()
     }
 }

@@ -8,10 +8,14 @@ use object_store::client::{
     ReqwestConnector,
 };
 use std::io;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 
-/// A request has stalled if its response has not begun after so long, and a second more for so many bytes of its body.
+/// A request has stalled if its response has not begun after so long, plus the time that its body takes.
 const STALL_TIME: Duration = Duration::from_secs(10);
+/// The speed that is expected at first. It leaves time to repeat a stalled part of an upload.
+const BYTES_A_SECOND: u64 = 2_000_000;
+/// The speed that is expected after a long body has missed that one.
 const BYTES_A_SECOND_MIN: u64 = 150_000;
 
 #[derive(Debug)]
@@ -19,26 +23,41 @@ pub(super) struct Connector;
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(Transport(
-            ReqwestConnector::default().connect(options)?,
-        )))
+        Ok(HttpClient::new(Transport {
+            client: ReqwestConnector::default().connect(options)?,
+            is_slow: AtomicBool::new(false),
+        }))
     }
 }
 
 #[derive(Debug)]
-struct Transport(HttpClient);
+struct Transport {
+    client: HttpClient,
+    /// The last long body has missed the time for `BYTES_A_SECOND`, or nearly so.
+    is_slow: AtomicBool,
+}
 
 impl Transport {
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         // All requests may be repeated: a conditional write that finds its name taken compares the bytes.
         let repeat = |why: &str| HttpError::new(HttpErrorKind::Request, io::Error::other(why));
-        let sending_s = request.body().content_length() as u64 / BYTES_A_SECOND_MIN;
-        let time_max = match request.method().as_str() {
-            // A store may take minutes to join the parts of an upload.
-            "POST" => Duration::MAX,
-            _ => STALL_TIME + Duration::from_secs(sending_s),
+        let bytes = request.body().content_length() as u64;
+        let time_at = |bytes_a_second| Duration::from_millis(1000 * bytes / bytes_a_second);
+        let time_max = if request.method() == "POST" && bytes > 0 {
+            // A store may take long to join the parts of an upload, or to delete many objects.
+            Duration::MAX
+        } else if self.is_slow.load(Relaxed) {
+            STALL_TIME + time_at(BYTES_A_SECOND_MIN)
+        } else {
+            STALL_TIME + time_at(BYTES_A_SECOND)
         };
-        let answered = tokio::time::timeout(time_max, self.0.execute(request)).await;
+        let began_at = Instant::now();
+        let answered = tokio::time::timeout(time_max, self.client.execute(request)).await;
+        // A shorter body arrives in time at either speed.
+        if time_at(BYTES_A_SECOND_MIN) > STALL_TIME / 2 {
+            let is_slow = began_at.elapsed() > STALL_TIME / 2 + time_at(BYTES_A_SECOND);
+            self.is_slow.store(is_slow, Relaxed);
+        }
         let response = answered.map_err(|_| repeat("the store does not answer"))??;
         if response.status() != 400 {
             return Ok(response);
