@@ -4,7 +4,8 @@
 usage: archive.py [--rounds 3] [--requests 250000] [--parts primary,restore,standby] EAGLEDB_BINARY
 
 The load is SET of 100 bytes to a tenth as many keys as there are requests. The restore is repeated with ten times the writes and keys,
-and with those keys in a snapshot. The table has the median of the rounds and their range. A ratio above 1 is better.
+and with those keys in a snapshot, alone and before a few more writes. The table has the median of the rounds and their range. A ratio
+above 1 is better.
 """
 
 import argparse
@@ -156,8 +157,10 @@ def restore_cost(binary: str, requests: int) -> Iterator[Row]:
     with running(binary, *BACKLOG, *LOGGED) as server:
         large = restore_beside_redis(binary, server, 10 * requests)
         snapshot = restore_beside_redis(binary, server, 0)
+        mixed = restore_beside_redis(binary, server, requests // 10)
     many = f"{10 * requests:,} writes"
-    for name, result in ((f"{requests:,} writes", small), (many, large), (f"a snapshot of {requests:,} keys", snapshot)):
+    names = (f"{requests:,} writes", many, f"a snapshot of {requests:,} keys", f"that snapshot and {requests // 10:,} writes")
+    for name, result in zip(names, (small, large, snapshot, mixed), strict=True):
         yield f"restore of {name}, s", result.seconds, "Redis 8.8 loads them", result.redis_seconds
     yield f"peak memory of `restore`, {many}, MB", large.megabytes, "a tenth of the data", small.megabytes
     yield f"peak memory of `archive run`, {many}, MB", large.archiver_megabytes, "a tenth of the data", small.archiver_megabytes

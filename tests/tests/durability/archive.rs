@@ -5,15 +5,15 @@ use std::path::Path;
 
 use eagledb_tests::admin;
 use eagledb_tests::archives::{
-    assert_same, facts, files, now_ms, restore, shown, standby, start_archiver, start_follower,
-    text, time_after, wait_applied, wait_archived,
+    QUICK, assert_same, facts, files, now_ms, restore, shown, standby, start_archiver,
+    start_follower, text, time_after, wait_applied, wait_archived,
 };
 use eagledb_tests::examples::{EXAMPLES, LIBRARY, SCRIPT, words};
 use eagledb_tests::monitoring::{Watched, metric};
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::replicas::{LONG, fill, follow, generate};
 use eagledb_tests::sketches::must;
-use eagledb_tests::{Launch, Line, Server, wait_until};
+use eagledb_tests::{Client, Launch, Line, Server, wait_until};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -27,6 +27,16 @@ fn value_at(archive: &str, time_ms: u64, key: &str) -> Option<String> {
     let target = Launch::eagledb().start();
     restore(&target, archive, &shown(time_ms), &[]).success();
     get(&target, key)
+}
+
+/// No key may expire between two comparisons.
+fn prolong_lives(client: &mut Client) {
+    let script = "for _, key in ipairs(redis.call('KEYS', '*')) do \
+                  if redis.call('PTTL', key) > 0 then redis.call('PEXPIRE', key, 9000000) end end";
+    for db in 0..16 {
+        must(client, &format!("SELECT {db}"));
+        assert_eq!(client.call(&["EVAL", script, "0"]).error(), None);
+    }
 }
 
 #[test]
@@ -82,13 +92,7 @@ fn every_command_reaches_a_restore_and_a_standby() {
     ] {
         must(&mut client, line);
     }
-    // No key or field may expire between the comparisons.
-    let script = "for _, key in ipairs(redis.call('KEYS', '*')) do \
-                  if redis.call('PTTL', key) > 0 then redis.call('PEXPIRE', key, 9000000) end end";
-    for db in 0..16 {
-        must(&mut client, &format!("SELECT {db}"));
-        assert_eq!(client.call(&["EVAL", script, "0"]).error(), None);
-    }
+    prolong_lives(&mut client);
     wait_applied(&mut second.client());
     let expected = facts([server.client()]);
     assert!(expected.len() > 300, "{}", expected.len());
@@ -151,6 +155,77 @@ fn a_missing_cut_or_altered_object_is_named_before_anything_changes() {
     assert_eq!(target.client().call(&["DBSIZE"]).int(), 1);
     restore(&target, archive, "latest", &["--replace"]).success();
     assert_eq!(get(&target, "count").as_deref(), Some("2"));
+}
+
+/// Takes a snapshot after `before`, and restores it with the writes of `after`. Returns whether an untouched key has come straight from
+/// the snapshot: a private server forgets how often a key was used.
+fn restore_over_snapshot(before: &[Vec<String>], after: &[Vec<String>]) -> bool {
+    let (folder, launch) = (
+        TempDir::new().unwrap(),
+        Launch::eagledb().option("maxmemory-policy", "allkeys-lfu"),
+    );
+    let (server, archive) = (launch.clone().start(), text(folder.path()));
+    let mut client = server.client();
+    client.call(&["SCRIPT", "LOAD", SCRIPT]);
+    client.call(&["FUNCTION", "LOAD", LIBRARY]);
+    must(&mut client, "SET untouched 1");
+    let payload = must(&mut client, "DUMP untouched");
+    let words = [
+        &b"RESTORE"[..],
+        b"untouched",
+        b"0",
+        payload.bytes().unwrap(),
+        b"REPLACE",
+        b"FREQ",
+        b"200",
+    ];
+    client.call(&words).ok();
+    before.iter().for_each(|words| _ = client.call(words));
+    let _archiver = start_archiver(&server, archive, &QUICK);
+    after.iter().for_each(|words| _ = client.call(words));
+    prolong_lives(&mut client);
+    wait_archived(&mut client);
+    let target = launch.start();
+    restore(&target, archive, "latest", &[]).success();
+    let uses = must(&mut target.client(), "OBJECT FREQ untouched").int();
+    assert_same(&facts([server.client()]), &facts([target.client()]));
+    uses > 100
+}
+
+#[test]
+fn only_the_keys_that_the_log_names_go_through_a_private_server() {
+    let (mut before, mut after) = (Vec::new(), Vec::new());
+    for (number, example) in EXAMPLES.iter().enumerate() {
+        let lines = example.split("; ");
+        let mut lines: Vec<_> = lines
+            .map(|line| words(line, |_| format!("{number}:")))
+            .collect();
+        let last = lines.pop().unwrap();
+        if !["SORT", "FT.", "TS."]
+            .iter()
+            .any(|it| last[0].starts_with(it))
+        {
+            after.push(last);
+        }
+        before.extend(lines.into_iter().filter(|it| it[0] != "TS.CREATERULE"));
+    }
+    assert!(restore_over_snapshot(&before, &after));
+}
+
+#[test]
+fn writes_that_reach_keys_without_naming_them_are_restored() {
+    const RULE: &str =
+        "TS.CREATE a; TS.CREATE b; TS.CREATERULE a b AGGREGATION sum 5; TS.ADD a 1 1";
+    let lines =
+        |text: &str| Vec::from_iter(text.split("; ").map(|line| words(line, |_| String::new())));
+    for (before, after) in [
+        ("RPUSH a 1 2; MSET w1 x w2 y", "SORT a GET w* STORE b"),
+        (RULE, "TS.ADD a 9 1"),
+        (RULE, "RENAME b c"),
+        ("SELECT 1; SET a 1", "FLUSHDB"),
+    ] {
+        assert!(!restore_over_snapshot(&lines(before), &lines(after)));
+    }
 }
 
 #[test]

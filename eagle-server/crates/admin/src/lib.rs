@@ -55,7 +55,7 @@ pub fn run(args: &[OsString], classify: Classify) -> ExitCode {
     match command {
         Topic::Cluster(action) => interruptibly(|| cluster::run(&action)),
         Topic::Backup(backup) => interruptibly(|| backup.run()),
-        Topic::Restore(restore) => interruptibly(|| restore.run()),
+        Topic::Restore(restore) => interruptibly(|| restore.run(classify)),
         Topic::Archive(action) => interruptibly(|| action.run(classify)),
         Topic::Standby(action) => interruptibly(|| action.run(classify)),
         Topic::Move(options) => interruptibly(|| moving::run(&options)),

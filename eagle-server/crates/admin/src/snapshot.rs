@@ -19,7 +19,7 @@ use eagle_rdb::array::ARRAY;
 use eagle_rdb::module_type::ModuleType;
 use eagle_rdb::module_value::{AnyValue, ModuleValue};
 use eagle_rdb::read_error::ReadError;
-use eagle_rdb::reader::{AnyRecord, Reader};
+use eagle_rdb::reader::{AnyKey, AnyRecord, Reader};
 use eagle_rdb::{Lack, Value};
 use sha2::{Digest, Sha256};
 use std::io::{self, Read, Write};
@@ -271,16 +271,8 @@ pub fn survey<'w>(
         bytes: 0,
         tally,
     };
-    let wanted = wanted.into();
-    let mut surveyor = Surveyor::default();
-    let mut reader = Reader::begin(&mut input, bytes, true).map_err(explained)?;
-    while let Some(is_key) = reader
-        .next_any(|record| surveyor.take(record, wanted))
-        .map_err(explained)?
-    {
-        tally.keys.fetch_add(is_key?.into(), Relaxed);
-    }
-    let end = reader.position();
+    let contents = sift(&mut input, bytes, wanted.into(), tally, |_| Ok(false))?;
+    let end = contents.bytes;
     if input.read(&mut [0])? > 0 || input.bytes > end {
         return Err(io::Error::other(format!(
             "more bytes follow the end of the snapshot at {end}"
@@ -290,6 +282,29 @@ pub fn survey<'w>(
     Ok(Contents {
         bytes: input.bytes,
         sha256: digest.iter().map(|byte| format!("{byte:02x}")).collect(),
+        ..contents
+    })
+}
+
+/// Reads a snapshot as [`survey`] does, without its SHA-256. A key for which `takes` returns true does not count.
+pub fn sift(
+    input: impl Read,
+    bytes: u64,
+    wanted: Wanted<'_>,
+    tally: &Tally,
+    mut takes: impl FnMut(&AnyKey<'_>) -> io::Result<bool>,
+) -> io::Result<Contents> {
+    let mut surveyor = Surveyor::default();
+    let mut visit = |record: AnyRecord<'_>| match record {
+        AnyRecord::Key(key) if takes(&key)? => Ok(false),
+        record => surveyor.take(record, wanted),
+    };
+    let mut reader = Reader::begin(input, bytes, true).map_err(explained)?;
+    while let Some(is_key) = reader.next_any(&mut visit).map_err(explained)? {
+        tally.keys.fetch_add(is_key?.into(), Relaxed);
+    }
+    Ok(Contents {
+        bytes: reader.position(),
         ..surveyor.contents
     })
 }

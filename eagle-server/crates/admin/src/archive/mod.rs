@@ -10,6 +10,7 @@
 //!   inspect    `list`, `find` and `verify`
 //!   choice     the timeline and the instant that a time stands for
 //!   replay     rebuilds the data of an instant, in servers of its own
+//!   touched    the keys that need those servers
 //!   applier    sends commands to a server in `standby-mode`
 //! ```
 
@@ -24,6 +25,7 @@ mod scratch;
 mod snapshots;
 mod source;
 pub(crate) mod times;
+pub(crate) mod touched;
 mod writer;
 
 pub use scratch::end_with_parent;

@@ -2,13 +2,15 @@
 //!
 //! Each track of the instant gets a [private server](super::scratch), which loads the track's snapshot and runs its stream. So the
 //! server has exactly what the track's primary had, whatever flushes, moves and commands over several keys came in between. The keys
-//! of the track's slots then go into a file.
+//! of the track's slots then go into a file. Where it is safe, the server gets only the keys that [the stream touches](super::touched).
 
+use super::Classify;
 use super::applier::{Applier, Refusal};
 use super::choice::Point;
 use super::inspect::read_showing;
 use super::scratch::Scratch;
 use super::times::{LATEST, shown};
+use super::touched::Touched;
 use crate::backup::{Origin, Stored, StoredFile};
 use crate::outcome::{Failure, warn};
 use crate::parallel::in_parallel;
@@ -24,6 +26,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use tempfile::TempDir;
 
 /// The data of an instant. The files are deleted when this is dropped.
@@ -51,6 +54,7 @@ pub fn replay(
     point: Point,
     writes: Writes,
     pattern: Option<&[u8]>,
+    classify: Classify,
     work_dir: Option<&Path>,
 ) -> Result<Replayed, Failure> {
     let mut lost = None;
@@ -69,7 +73,7 @@ pub fn replay(
         if let Some(failure) = lost {
             warn(&format!("{failure}. An older snapshot is used instead."));
         }
-        match replay_plan(log, &plan, pattern, work_dir) {
+        match replay_plan(log, &plan, pattern, classify, work_dir) {
             Err(failure) if log.state.losses.count() > state.losses.count() => lost = Some(failure),
             replayed => return replayed,
         }
@@ -106,6 +110,7 @@ fn replay_plan(
     log: &mut Log,
     plan: &Plan<'_>,
     pattern: Option<&[u8]>,
+    classify: Classify,
     work_dir: Option<&Path>,
 ) -> Result<Replayed, Failure> {
     let usual = std::env::var_os("TMPDIR").map_or(PathBuf::from("/var/tmp"), PathBuf::from);
@@ -129,6 +134,27 @@ fn replay_plan(
             }
         })?;
     }
+    let mut files = Vec::new();
+    let touched = waiting::showing(
+        || "Finding the keys that have changed".to_owned(),
+        || Touched::find(log, plan, classify),
+    );
+    if let Some(touched) = touched?.map(Arc::new) {
+        let divide = |share: &Share<'_>| {
+            let (folder, slots) = (folder_of(share), &share.slots);
+            let aside = folder.with_extension("snapshot");
+            let rest = touched.divide(&folder.join("dump.rdb"), aside, Wanted { slots, pattern });
+            rest.map_err(|error| format!("{}: {error}", folder.display()))
+        };
+        let divided = waiting::showing(
+            || "Checking the snapshots".to_owned(),
+            || in_parallel(&plan.shares, divide),
+        );
+        waiting::go_on()?;
+        for rest in divided {
+            files.extend(rest?);
+        }
+    }
     let servers = plan.shares.iter().map(|it| Scratch::start(&folder_of(it)));
     let mut servers = servers.collect::<Result<Vec<Scratch>, Failure>>()?;
     waiting::showing(
@@ -151,7 +177,7 @@ fn replay_plan(
         || "Collecting the keys".to_owned(),
         || in_parallel(plan.shares.iter().zip(servers), extract),
     );
-    let (mut files, mut imports) = (Vec::new(), Vec::new());
+    let mut imports = Vec::new();
     for pair in extracted {
         let (owned, imported) = pair?;
         files.push(owned);

@@ -166,28 +166,34 @@ pub fn check_allowed(peer: &mut Peer<'_>, name: &str, words: &[&str]) -> Result<
     }
 }
 
-/// Fails unless the server can load this function library.
-///
-/// The server runs the library's code, and then a call of a name that does not exist. So loading fails at the very end
-/// and changes nothing, and the error shows how far it got.
-pub fn check_library(peer: &mut Peer<'_>, name: &str, code: &[u8]) -> Result<(), Failure> {
-    const END: &str = "eagledb_restore_rehearsal";
+/// The name that a rehearsed library calls at its end.
+pub const REHEARSAL_END: &str = "eagledb_restore_rehearsal";
+
+/// A library's code, and then a call of a name that does not exist. So loading fails at the very end and changes nothing, and the error
+/// shows how far it got.
+pub fn rehearsal_of(code: &[u8]) -> Vec<u8> {
     let (head, body) = code.split_at(memchr::memchr(b'\n', code).map_or(code.len(), |at| at + 1));
-    let code = [
+    [
         head,
         b"(function(...) ",
         body,
         b"\nend)() ",
-        END.as_bytes(),
+        REHEARSAL_END.as_bytes(),
         b"()",
     ]
-    .concat();
-    match peer.try_call(&[&b"FUNCTION"[..], b"LOAD", b"REPLACE", &code])? {
+    .concat()
+}
+
+/// Fails unless the server can load this function library.
+pub fn check_library(peer: &mut Peer<'_>, name: &str, code: &[u8]) -> Result<(), Failure> {
+    match peer.try_call(&[&b"FUNCTION"[..], b"LOAD", b"REPLACE", &rehearsal_of(code)])? {
         // A server that is out of memory rejects the command before it reads the code. Memory is checked separately.
-        Err(refusal) if !refusal.contains(END) && !refusal.starts_with("OOM") => fail(format!(
-            "{} refuses the functions of {name}: {refusal}",
-            peer.address
-        )),
+        Err(refusal) if !refusal.contains(REHEARSAL_END) && !refusal.starts_with("OOM") => {
+            fail(format!(
+                "{} refuses the functions of {name}: {refusal}",
+                peer.address
+            ))
+        }
         _ => Ok(()),
     }
 }

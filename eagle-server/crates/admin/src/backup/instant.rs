@@ -2,10 +2,10 @@
 
 use crate::access::Access;
 use crate::address::Address;
-use crate::archive::Location;
 use crate::archive::choice::{Point, await_time, fork_text, point_at, timelines};
 use crate::archive::replay::{Replayed, Writes, replay};
 use crate::archive::times::{self, LATEST, shown};
+use crate::archive::{Classify, Location};
 use crate::cluster::carried;
 use crate::layout::Layout;
 use crate::outcome::{Failure, counted, fail, say, warn};
@@ -92,6 +92,7 @@ impl InstantOptions {
         &self,
         location: &Path,
         pattern: Option<&[u8]>,
+        classify: Classify,
     ) -> Result<Option<(Replayed, Extras)>, Failure> {
         let Some(time_ms) = self.at else {
             return Ok(None);
@@ -120,6 +121,7 @@ impl InstantOptions {
             point,
             Writes::All,
             pattern,
+            classify,
             self.work_dir.as_deref(),
         )?;
         replayed.stored.revived_from_ms = self.revive.then_some(point.instant_ms);

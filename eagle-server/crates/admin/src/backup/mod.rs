@@ -17,7 +17,7 @@ mod sources;
 mod stored;
 mod take;
 
-pub(crate) use fit::check_standby;
+pub(crate) use fit::{REHEARSAL_END, check_standby, rehearsal_of};
 pub(crate) use indexes::definitions;
 pub(crate) use origin::Origin;
 pub use restore::Restore;

@@ -5,6 +5,7 @@ use super::instant::{Extras, InstantOptions};
 use super::stored::Stored;
 use super::{fit, indexes};
 use crate::access::{Access, LongHelp};
+use crate::archive::Classify;
 use crate::layout::Layout;
 use crate::outcome::{EXIT_CODES, Failure, counted, fail, say, warn};
 use crate::peer::{Peer, text_of};
@@ -79,9 +80,9 @@ struct Destination<'a> {
 }
 
 impl Restore {
-    pub fn run(&self) -> Result<(), Failure> {
+    pub fn run(&self, classify: Classify) -> Result<(), Failure> {
         let (content, mut destination) = self
-            .prepare()
+            .prepare(classify)
             .map_err(|failure| failure.and("Nothing was changed."))?;
         let again = if self.merge { "--merge" } else { "--replace" };
         let (sent, expired) = self.write(&content.stored, &content.libraries, &mut destination).map_err(|failure| {
@@ -108,22 +109,22 @@ impl Restore {
         restored.map_err(|failure| failure.and("The users and settings are NOT COMPLETE."))
     }
 
-    fn prepare(&self) -> Result<(Content, Destination<'_>), Failure> {
+    fn prepare(&self, classify: Classify) -> Result<(Content, Destination<'_>), Failure> {
         // Check the servers before reading the backup, which takes long, and again afterwards, because they may have
         // changed.
         if self.backup.exists() || eagle_archive::store::is_url(&self.backup.to_string_lossy()) {
             self.destination()?;
         }
-        let content = self.content()?;
+        let content = self.content(classify)?;
         let mut destination = self.destination()?;
         self.check_fit(&content.stored, &content.libraries, &mut destination)?;
         waiting::go_on()?;
         Ok((content, destination))
     }
 
-    fn content(&self) -> Result<Content, Failure> {
+    fn content(&self, classify: Classify) -> Result<Content, Failure> {
         let pattern = self.pattern.as_ref().map(|pattern| pattern.as_bytes());
-        let (stored, extras, folder) = match self.instant.replay(&self.backup, pattern)? {
+        let (stored, extras, folder) = match self.instant.replay(&self.backup, pattern, classify)? {
             Some((replayed, extras)) => (replayed.stored, extras, Some(replayed.folder)),
             None => {
                 let stored = Stored::check(&self.backup, self.allow_gaps, pattern)?;

@@ -3,6 +3,7 @@
 use super::folder::PARTIAL;
 use super::manifest::{self, Manifest, ShardSnapshot};
 use super::origin::{Named, Origin};
+use crate::archive::touched::Touched;
 use crate::layout::slots_named;
 use crate::outcome::{Failure, counted, fail};
 use crate::snapshot::{self, Contents, Tally, Wanted};
@@ -14,6 +15,7 @@ use eagle_rdb::reader::{AnyKey, AnyRecord, Reader};
 use std::collections::HashSet;
 use std::io::{self, Read};
 use std::path::Path;
+use std::sync::Arc;
 
 /// The largest manifest accepted, far above any real one.
 const MANIFEST_BYTES_MAX: u64 = 16 << 20;
@@ -39,6 +41,8 @@ pub struct StoredFile {
     pub contents: Contents,
     /// The keys that count from another file instead.
     superseded: HashSet<KeyName>,
+    /// So do these, in all databases.
+    pub touched: Option<Arc<Touched>>,
 }
 
 /// A database and a key.
@@ -218,6 +222,7 @@ impl StoredFile {
             slots,
             contents,
             superseded: HashSet::new(),
+            touched: None,
         }
     }
 
@@ -269,7 +274,8 @@ impl StoredFile {
     }
 
     fn is_superseded(&self, key: &AnyKey<'_>) -> bool {
-        !self.superseded.is_empty() && self.superseded.contains(&(key.db, key.key.to_vec()))
+        self.touched.as_ref().is_some_and(|it| it.has(&key.key))
+            || !self.superseded.is_empty() && self.superseded.contains(&(key.db, key.key.to_vec()))
     }
 
     /// Visits all records but superseded keys. That includes the keys of other slots.

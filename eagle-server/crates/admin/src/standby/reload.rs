@@ -1,15 +1,17 @@
 //! Replaces all data of a standby by those of an instant. The old data are served until the new ones are rebuilt, and
 //! known to fit.
 
-use super::follower::Follower;
+use super::follower::{Follower, Target};
 use super::position::Position;
-use crate::archive::applier::{POSITION_PREFIX, Refusal};
+use crate::archive::applier::{Applier, POSITION_PREFIX, Refusal};
 use crate::archive::choice::Point;
 use crate::archive::replay::{Replayed, Writes, replay};
 use crate::archive::times::{log, shown};
-use crate::backup::{Stored, StoredFile, check_standby, definitions, libraries};
+use crate::backup::{
+    REHEARSAL_END, Stored, StoredFile, check_standby, definitions, libraries, rehearsal_of,
+};
 use crate::layout::slot_ranges;
-use crate::outcome::{Failure, counted};
+use crate::outcome::{Failure, counted, fail};
 use crate::peer::Peer;
 use eagle_core::store::key_slot;
 use eagle_rdb::dump;
@@ -32,16 +34,30 @@ impl Follower<'_> {
             point,
             writes,
             None,
+            self.classify,
             self.options.work_dir.as_deref(),
         )
     }
 
     /// Fails unless all primaries can take these data.
     pub fn check_fit(&self, replayed: &Replayed) -> Result<(), Failure> {
-        self.targets.iter().try_for_each(|target| {
-            let mut peer = Peer::node(&target.applier.address, &self.options.access);
-            check_standby(&mut peer, &target.slots, &replayed.stored)
-        })
+        let (access, libraries) = (&self.options.access, libraries(&replayed.stored));
+        for Target { applier, slots, .. } in &self.targets {
+            let Applier { address, key, .. } = applier;
+            check_standby(&mut Peer::node(address, access), slots, &replayed.stored)?;
+            for (name, code) in &libraries {
+                let mut trial = Applier::connect(address, access, key.clone())?;
+                trial.push_words(0, &[b"FUNCTION", b"LOAD", b"REPLACE", &rehearsal_of(code)]);
+                match trial.run(trial.position().to_vec()) {
+                    Err(Refusal::Diverged(why)) if !why.contains(REHEARSAL_END) => {
+                        return fail(format!("the functions of {name} cannot be loaded: {why}"));
+                    }
+                    Err(Refusal::Other(failure)) => return Err(failure),
+                    _ => {}
+                }
+            }
+        }
+        Ok(())
     }
 
     pub fn load(&mut self, point: Point, replayed: &Replayed) -> Result<(), Failure> {
