@@ -8,7 +8,7 @@ use eagledb_tests::archives::{
     start_archiver, start_follower, stop, text, wait_archived,
 };
 use eagledb_tests::clock::Clock;
-use eagledb_tests::replicas::{LONG, follow};
+use eagledb_tests::replicas::{LONG, follow, wait_linked};
 use eagledb_tests::sketches::must;
 use eagledb_tests::{Launch, Server, wait_for, wait_until};
 use tempfile::TempDir;
@@ -98,6 +98,27 @@ fn clones_old_copies_and_lost_segments_begin_timelines_and_change_no_instant() {
         said.contains("older copy") && said.contains("had lost its last segments"),
         "{said}"
     );
+}
+
+#[test]
+fn a_replica_tells_that_the_archive_was_put_back_while_its_primary_restarted() {
+    let folder = TempDir::new().unwrap();
+    let (mut primary, replica, archive) = (server().start(), server().start(), text(folder.path()));
+    follow(&replica, &primary);
+    let archiver = start_archiver(&primary, archive, &QUICK);
+    let kept = files(folder.path());
+    must(&mut primary.client(), "SET in-the-lost-part 1");
+    wait_archived(&mut replica.client());
+    wait_archived(&mut replica.client());
+    stop(archiver);
+    for path in files(folder.path()).iter().filter(|it| !kept.contains(it)) {
+        fs::remove_file(path).unwrap();
+    }
+    primary.kill9();
+    primary.start();
+    wait_linked(&replica);
+    let said = stop(start_archiver(&primary, archive, &QUICK));
+    assert!(said.contains("had lost its last segments"), "{said}");
 }
 
 #[test]

@@ -4,7 +4,6 @@ use super::Location;
 use super::source::Survey;
 use crate::access::{Access, LongHelp};
 use crate::outcome::{EXIT_CODES, Failure, fail, say, warn};
-use crate::peer::Peer;
 use crate::seed::Seed;
 use clap::Args;
 use eagle_archive::log::Archive;
@@ -32,7 +31,7 @@ pub struct Adopt {
 impl Adopt {
     pub fn run(&self) -> Result<(), Failure> {
         let seed = self.seed.address();
-        let survey = Survey::of(&mut Peer::node(&seed, &self.access))?;
+        let survey = Survey::at_start(&seed, &self.access)?;
         let log = self.location.log()?;
         let archive = &log.archive;
         if !survey.is_source_of(&log.state.catalogue)

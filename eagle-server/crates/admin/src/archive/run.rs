@@ -11,7 +11,6 @@ use super::times::{self, log, shown};
 use super::writer::{Status, Writer};
 use crate::access::{Access, LongHelp};
 use crate::outcome::{EXIT_CODES, Failure};
-use crate::peer::Peer;
 use crate::seed::Seed;
 use crate::waiting::{self, POLL};
 use clap::Args;
@@ -94,7 +93,7 @@ impl Run {
     pub fn run(&self) -> Result<(), Failure> {
         let archive = self.location.archive()?;
         let seed = self.seed.address();
-        let survey = Survey::of(&mut Peer::node(&seed, &self.access))?;
+        let survey = Survey::at_start(&seed, &self.access)?;
         let state = archive.state()?;
         let recorder = recorder_for(&archive, state.as_ref(), &survey, self.adopt)?;
         let archiver = Archiver {

@@ -4,6 +4,7 @@ use super::members::{Members, View};
 use super::run::{Archiver, PENDING_BYTES_MAX};
 use super::snapshots;
 use super::times::{Trouble, log};
+use crate::access::Access;
 use crate::address::Address;
 use crate::cluster::carried;
 use crate::layout::Layout;
@@ -18,6 +19,7 @@ use eagle_cluster::{NodeFlags, SlotSet};
 use eagle_core::resp::Reply;
 use eagle_core::text::human_bytes::human_bytes;
 use std::collections::BTreeSet;
+use std::sync::mpsc;
 use std::thread::Scope;
 use std::time::{Duration, Instant};
 
@@ -51,8 +53,8 @@ pub(crate) struct Survey {
     in_cluster: Option<InCluster>,
     has_archive_mode: bool,
     pub is_standby: bool,
-    /// The short name and the last segment that an archiver has reported to it.
-    reported: [u64; 2],
+    /// The short name and the last segment that an archiver has reported to it, and to the others that were asked.
+    reported: Vec<[u64; 2]>,
 }
 
 struct InCluster {
@@ -81,7 +83,7 @@ impl Survey {
             in_cluster: None,
             has_archive_mode: info.number("archive_mode") == 1,
             is_standby: info.number("standby_mode") == 1,
-            reported: ["archive_id", "archive_last_segment"].map(|name| info.number(name)),
+            reported: vec![["archive_id", "archive_last_segment"].map(|name| info.number(name))],
         };
         if info.is_cluster() {
             survey.look_at_cluster(peer)?;
@@ -97,6 +99,29 @@ impl Survey {
             let named = others.into_iter().map(|it| (it.to_string(), it));
             survey.view.extend(named);
             (survey.view).insert(survey.name.clone(), peer.address.clone());
+        }
+        Ok(survey)
+    }
+
+    /// Also asks the other nodes for the last segment that they have heard of, since a node forgets that when it restarts.
+    pub(super) fn at_start(seed: &Address, access: &Access) -> Result<Survey, Failure> {
+        /// A node that hangs must not keep the archiver from the others' backlogs.
+        const WAIT_MAX: Duration = Duration::from_secs(2);
+        let mut survey = Survey::of(&mut Peer::node(seed, access))?;
+        let (answered, answers) = mpsc::channel();
+        for (_, address) in survey.view.iter().filter(|(name, _)| **name != survey.name) {
+            let (address, access, answered) = (address.clone(), access.clone(), answered.clone());
+            let ask = move || {
+                Survey::of(&mut Peer::node(&address, &access)).map(|it| answered.send(it.reported))
+            };
+            std::thread::Builder::new().spawn(ask)?;
+        }
+        drop(answered);
+        let deadline = Instant::now() + WAIT_MAX;
+        while let Ok(reported) =
+            answers.recv_timeout(deadline.saturating_duration_since(Instant::now()))
+        {
+            survey.reported.extend(reported);
         }
         Ok(survey)
     }
@@ -144,10 +169,13 @@ impl Survey {
         histories.any(|history| self.histories.contains(&history.id))
     }
 
-    /// The last segment of this archive that the node has heard of.
+    /// The last segment of this archive that a node has heard of.
     pub(super) fn last_segment_of(&self, state: &State) -> Option<u64> {
-        let [archive, segment] = self.reported;
-        (archive == short_name(state)).then_some(segment)
+        let own = self
+            .reported
+            .iter()
+            .filter(|[archive, _]| *archive == short_name(state));
+        own.map(|[_, segment]| *segment).max()
     }
 
     pub fn is_source_of(&self, catalogue: &Catalogue) -> bool {
