@@ -50,6 +50,15 @@ fn two_shards(launch: Launch) -> Cluster {
     cluster.without_failures()
 }
 
+fn one_shard(launch: Launch) -> Server {
+    let server = node(launch).start();
+    must(&mut server.client(), "CLUSTER ADDSLOTSRANGE 0 16383");
+    wait_until("the node to serve", LONG, || {
+        server.client().call(&["GET", "key"]).is_nil()
+    });
+    server
+}
+
 fn is_primary(server: &Server) -> bool {
     server.client().info("role") == "master"
 }
@@ -572,4 +581,47 @@ fn a_cluster_that_is_put_back_to_before_a_failover_gets_a_new_timeline() {
         restore(&single, archive, &at, &["--replace"]).success();
         assert_eq!(must(&mut single.client(), "GET b").text(), value);
     }
+}
+
+#[test]
+fn a_standby_gets_the_writes_of_a_shard_that_the_archiver_never_saw() {
+    const SLOT_OF_B: (u16, u16) = (3300, 3300);
+    let folder = TempDir::new().unwrap();
+    let archive = text(folder.path());
+    let launch = Launch::eagledb()
+        .option("archive-mode", "yes")
+        .option("cluster-allow-replica-migration", "no");
+    let (mut cluster, second) = (two_shards(launch.clone()), one_shard(standby()));
+    must(&mut cluster.nodes[0].client(), "SET b old");
+    let archiver = start_archiver(&cluster.nodes[0], archive, &QUICK);
+    let mut follower = start_follower(&second, archive, &[]);
+    follower.wait_said("The standby has 1 key");
+    eagledb_tests::archives::stop(archiver);
+
+    let guest = cluster.add_master(launch);
+    move_slots(&cluster, SLOT_OF_B, 0, guest);
+    must(&mut cluster.nodes[guest].client(), "SET b new");
+    let moved_ms = now_ms();
+    wait_until("more than a break", LONG, || now_ms() > moved_ms + 1200);
+    move_slots(&cluster, SLOT_OF_B, guest, 0);
+    let _archiver = start_archiver(&cluster.nodes[0], archive, &QUICK);
+    wait_applied(&mut second.client());
+    assert_eq!(must(&mut second.client(), "GET b").text(), "new");
+}
+
+#[test]
+fn a_drop_that_a_second_shard_repeats_deletes_no_keys_of_a_temporary_index() {
+    let folder = TempDir::new().unwrap();
+    let archive = text(folder.path());
+    let (first, second) = (two_shards(Launch::eagledb()), one_shard(standby()));
+    let mut client = first.nodes[0].client();
+    must(&mut client, "HSET b title sky");
+    must(&mut client, "FT.CREATE i SCHEMA title TEXT");
+    let _archiver = start_archiver(&first.nodes[0], archive, &[]);
+    let mut follower = start_follower(&second, archive, &[]);
+    follower.wait_said("The standby has 1 key");
+    must(&mut client, "FT.DROPINDEX i");
+    must(&mut client, "FT.CREATE i TEMPORARY 9000 SCHEMA title TEXT");
+    wait_applied(&mut second.client());
+    assert_same(&facts(primaries(&first)), &facts([second.client()]));
 }

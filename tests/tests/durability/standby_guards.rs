@@ -2,7 +2,7 @@
 
 use eagledb_tests::admin;
 use eagledb_tests::archives::{
-    QUICK, assert_same, facts, promote, standby, start_archiver, start_follower, stop, text,
+    QUICK, assert_same, facts, files, promote, standby, start_archiver, start_follower, stop, text,
     wait_applied, wait_archived,
 };
 use eagledb_tests::monitoring::Watched;
@@ -72,6 +72,69 @@ fn a_standby_stops_where_its_source_comes_back_empty_and_where_new_data_do_not_f
     wait_applied(&mut second.client());
     watched.wait_well();
     assert_same(&facts([source.client()]), &facts([second.client()]));
+}
+
+#[test]
+fn a_standby_keeps_writes_that_both_the_archive_and_its_source_have_lost() {
+    let folder = TempDir::new().unwrap();
+    let launch = Launch::eagledb()
+        .option("pool-path", "")
+        .option("archive-mode", "yes");
+    let (mut source, archive) = (launch.start(), text(folder.path()));
+    stop(start_archiver(&source, archive, &QUICK));
+    must(&mut source.client(), "SAVE");
+    let kept = files(folder.path());
+    let (archiver, second) = (start_archiver(&source, archive, &QUICK), standby().start());
+    let follower = start_follower(&second, archive, &[]);
+    must(&mut source.client(), "SET precious 1");
+    wait_applied(&mut second.client());
+    stop(follower);
+    stop(archiver);
+
+    source.kill9();
+    source.start();
+    for path in files(folder.path()).iter().filter(|it| !kept.contains(it)) {
+        std::fs::write(path, "cut short").unwrap();
+    }
+    let mut archiver = start_archiver(&source, archive, &QUICK);
+    archiver.wait_said("Timeline 2 can be restored");
+    let said = promote(&second, archive, &[]).failure();
+    assert!(said.contains("may lack writes"), "{said}");
+    start_follower(&second, archive, &[]).wait_said("has STOPPED");
+
+    stop(archiver);
+    let _archiver = start_archiver(&source, archive, &[&QUICK[..], &["--keep", "1ms"]].concat());
+    wait_until("retention to end the first timeline", LONG, || {
+        kept.iter().all(|path| !path.exists())
+    });
+    let said = promote(&second, archive, &[]).failure();
+    assert!(said.contains("may lack writes"), "{said}");
+    assert!(has(&second, "precious") && !has(&source, "precious"));
+}
+
+#[test]
+fn a_library_that_the_standby_cannot_load_is_not_skipped_and_costs_no_data() {
+    const LIBRARY: &str = "#!lua name=picky\n\
+        redis.register_function(redis.REDIS_VERSION == '7.0.15' and 'picky' or '', function() return 1 end)";
+    let folder = TempDir::new().unwrap();
+    let (source, archive) = (Launch::eagledb().start(), text(folder.path()));
+    must(&mut source.client(), "SET precious 1");
+    let _archiver = start_archiver(&source, archive, &QUICK);
+    let second = standby().option("dialect", "redis-8.0").start();
+    let mut follower = start_follower(&second, archive, &[]);
+    follower.wait_said("The standby has 1 key");
+    assert_eq!(
+        source.client().call(&["FUNCTION", "LOAD", LIBRARY]).error(),
+        None
+    );
+    follower.wait_said("'function|load' has failed");
+    stop(follower);
+    let said = promote(&second, archive, &["--from", &source.address()]).failure();
+    assert!(said.contains("'function|load' has failed"), "{said}");
+
+    accept(&second, archive);
+    start_follower(&second, archive, &[]).wait_said("'function|load' has failed");
+    assert!(has(&second, "precious"));
 }
 
 #[test]

@@ -65,6 +65,8 @@ impl Target {
     /// because they were made already.
     pub fn run_repeated(&mut self, trouble: &mut Trouble) -> Result<(), Refusal> {
         match self.applier.run(self.position.encode()) {
+            // A load would fail at the same change.
+            Err(Refusal::Diverged(why)) if !is_repetition(&why) => Err(Refusal::Other(why.into())),
             Err(Refusal::Diverged(why)) => {
                 trouble.note(format!(
                     "a change is skipped, as if it were a repetition: {why}"
@@ -74,6 +76,18 @@ impl Target {
             other => other,
         }
     }
+}
+
+/// Whether an error says that an index, an alias or a library is there already, or is gone already.
+fn is_repetition(error: &str) -> bool {
+    const PHRASES: [&str; 4] = [
+        "already exists",
+        "library not found",
+        "unknown index name",
+        "an existing index",
+    ];
+    let error = error.to_ascii_lowercase();
+    PHRASES.iter().any(|phrase| error.contains(phrase))
 }
 
 pub(super) struct Follower<'a> {
@@ -249,7 +263,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Why the positions cannot be continued.
-    fn obstacle(&self, state: &State) -> Option<Step> {
+    pub fn obstacle(&self, state: &State) -> Option<Step> {
         self.targets.iter().find_map(|target| {
             let position = &target.position;
             Some(if position.head > state.head {
@@ -258,7 +272,7 @@ impl<'a> Follower<'a> {
                 Step::Reload("it has writes that a failover has discarded".to_owned())
             } else if position.has_other_history(state) {
                 Step::Stop(
-                    "The archive and its source were put back to an earlier time.".to_owned(),
+                    "The archive was put back, and its source may lack writes that the standby has.".to_owned(),
                 )
             } else if position.slots != slot_ranges(&target.slots) {
                 Step::Reload("its slots have moved".to_owned())
@@ -266,6 +280,17 @@ impl<'a> Follower<'a> {
                 return None;
             })
         })
+    }
+
+    /// Stores which primaries have writes that the archive lacks.
+    fn note_lead(&mut self, state: &State) -> Result<(), Failure> {
+        for target in &mut self.targets {
+            if !target.position.is_ahead && target.position.has_other_history(state) {
+                target.position.is_ahead = true;
+                target.store_position()?;
+            }
+        }
+        Ok(())
     }
 
     /// Applies one round of the standby's timeline that ends at `limit_ms` or before.
@@ -285,6 +310,9 @@ impl<'a> Follower<'a> {
             ));
         };
         if let Some(step) = self.obstacle(&state) {
+            if matches!(step, Step::Stop(_)) {
+                self.note_lead(&state)?;
+            }
             return Ok(step);
         }
         let Some(timeline) = state

@@ -32,6 +32,8 @@ pub struct Position {
     pub is_loading: bool,
     /// The archive and the timeline whose data may replace these.
     pub accepted: Option<(String, u32)>,
+    /// The archive was found to lack writes that are here. That still counts when retention has ended their track.
+    pub is_ahead: bool,
     /// The promotion has proved that the data have all writes of the old site.
     pub has_all_writes: bool,
 }
@@ -74,17 +76,20 @@ impl Position {
         };
         self.histories = places.iter().filter_map(history).collect();
         self.places.clone_from(places);
-        self.instant_ms = instant_ms;
+        (self.instant_ms, self.is_ahead) = (instant_ms, false);
     }
 
-    /// Whether the archive now has another stream at the offsets that were passed here.
+    /// Whether no track shows that the source has the part of a stream that was passed here.
     pub(super) fn has_other_history(&self, state: &State) -> bool {
+        let catalogue = &state.catalogue;
         self.places.iter().any(|(id, place)| {
-            let archived = state
-                .catalogue
-                .track(*id)
-                .and_then(|it| it.history_before(place.offset));
-            (self.histories.get(id).zip(archived)).is_some_and(|(own, archived)| own != archived)
+            let is_too_old = *id <= catalogue.tracks_begun && catalogue.track(*id).is_none();
+            let is_archived = |own: &String| {
+                catalogue
+                    .tracks()
+                    .any(|it| it.has_passed(own, place.offset))
+            };
+            (self.is_ahead || !is_too_old) && !self.histories.get(id).is_none_or(is_archived)
         })
     }
 

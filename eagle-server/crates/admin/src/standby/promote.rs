@@ -217,7 +217,10 @@ impl Promote {
                 .point()
                 .is_some_and(|own| own.timeline != point.timeline)
             {
-                break "that instant is of another timeline".to_owned();
+                match follower.obstacle(&state) {
+                    Some(Step::Stop(why)) if !self.is_point_named() => return fail(why),
+                    _ => break "that instant is of another timeline".to_owned(),
+                }
             }
             match follower.advance(instant_ms)? {
                 Step::Advanced => {}

@@ -50,6 +50,16 @@ impl<'c> Round<'c> {
             }
             round.readers.push((track, Cursor::at(place)));
         }
+        let is_unbroken = || {
+            timeline
+                .periods(from_ms)
+                .first()
+                .is_some_and(|it| it.contains(&to_ms))
+        };
+        // In a gap, slots may have been written to at a shard that the archive never saw.
+        if round.has_moves && !is_unbroken() {
+            return Err("slots have moved during a gap");
+        }
         Ok(round)
     }
 

@@ -144,11 +144,26 @@ impl Router<'_> {
         } else if target.applier.lacks_room_for(command.encoded.len()) && !command.is_attached {
             target.send()?;
         }
-        target.applier.push(command.db, command.encoded);
+        match effect {
+            Effect::Indexes => target
+                .applier
+                .push_words(command.db, &keeping_keys(command)),
+            _ => target.applier.push(command.db, command.encoded),
+        }
         target.position.applied.insert(track, command.end);
         if is_repeated {
             target.run_repeated(self.repetitions)?;
         }
         Ok(())
     }
+}
+
+/// A change of an index that deletes no keys; the source sends its deletions itself. When a second shard repeats a drop, the name may
+/// belong to a TEMPORARY index already, which would take its keys with it.
+fn keeping_keys<'c>(command: &Command<'c>) -> Vec<&'c [u8]> {
+    let mut words: Vec<&[u8]> = command.words.iter().collect();
+    if matches!(words[..], [name, _] if name.eq_ignore_ascii_case(b"FT._DROPINDEXIFX")) {
+        words.push(b"_FORCEKEEPDOCS");
+    }
+    words
 }
