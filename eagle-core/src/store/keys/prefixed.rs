@@ -121,7 +121,7 @@ impl<'a> View<'a> {
         })
     }
 
-    fn slot_counts(&self, db: u8, slot: u16) -> Counts {
+    pub(super) fn slot_counts(&self, db: u8, slot: u16) -> Counts {
         let reader = self.reader();
         let array = self.keyspace().array(&reader, db);
         array.map_or_else(Counts::default, |array| counts(&reader, array, slot))

@@ -23,6 +23,9 @@ const DRAWS_MAX: usize = 64;
 /// Draws in a slot before its keys with an expiry are searched for.
 const VOLATILE_DRAWS_MAX: usize = 16;
 
+/// If less than one in so many keys of a large slot has an expiry, a sample searches at once: each draw is a cache miss.
+const SPARSE_ONE_IN: u32 = 16;
+
 /// A sample is made of *stretches*: a random key and its next neighbours in the tables, this many keys in all. Among fewer keys than
 /// the minimum, neighbours are many slots apart, and each key is drawn by itself.
 const STRETCH_KEYS: usize = 8;
@@ -48,6 +51,7 @@ pub enum Among {
 }
 
 impl Among {
+    #[inline]
     fn has(self, record: Record) -> bool {
         self == Among::All || has_ttl(record)
     }
@@ -164,8 +168,12 @@ impl<'a> View<'a> {
         let reader = self.reader();
         let table = self.table(&reader, db, slot);
         let is_among = |record: &Record| among.has(*record);
-        let mut draws =
-            (0..VOLATILE_DRAWS_MAX).map_while(|_| walk::random_spot(&reader, table, rng));
+        let is_sparse = among == Among::Volatile && table.form() == Form::Directory && {
+            let counts = self.slot_counts(db, slot);
+            counts.expires < counts.keys / SPARSE_ONE_IN
+        };
+        let draws_max = if is_sparse { 0 } else { VOLATILE_DRAWS_MAX };
+        let mut draws = (0..draws_max).map_while(|_| walk::random_spot(&reader, table, rng));
         let Some((spot, first)) = draws.find(|(_, record)| is_among(record)) else {
             search(&reader, table, |record| among.has(record), rng)
                 .into_iter()
