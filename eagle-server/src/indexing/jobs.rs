@@ -98,7 +98,7 @@ impl Jobs<'_> {
         };
         std::thread::scope(|scope| {
             let merger = std::thread::Builder::new().name("merger".to_owned());
-            if let Err(error) = merger.spawn_scoped(scope, merge) {
+            if let Err(error) = merger.spawn_scoped(scope, || progress::run("merger", merge)) {
                 tracing::warn!("Can't start the thread that merges search indexes: {error}");
             }
             self.outlast_panics(|| Keeper::new(self).run());
@@ -125,7 +125,10 @@ impl Jobs<'_> {
 
     /// Has each index built anew that has a damaged part.
     pub(super) fn check(self, parts: Vec<(Life, IndexPart)>) {
-        for (life, part) in parts.into_iter().take_while(|_| !self.stop.load(Relaxed)) {
+        for (life, part) in parts
+            .into_iter()
+            .take_while(|_| progress::goes_on(self.stop))
+        {
             if !is_intact(&part) {
                 self.change(|state| state.discard(self.keyspace, life));
                 tracing::warn!("A search index is built anew: a part of it is damaged");
@@ -436,7 +439,7 @@ impl<'n> Keeper<'n> {
             let merged = live
                 .index
                 .plan_merge(false, true, limit.merge_bytes())
-                .and_then(|merge| merge.run(1, stop));
+                .and_then(|merge| merge.run(1, &|| progress::goes_on(stop)));
             let Some(merged) = merged else {
                 continue;
             };

@@ -7,6 +7,7 @@ use super::live::Life;
 use super::reading::CORES;
 use super::shared_map::Tick;
 use super::state::State;
+use eagle_base::progress;
 use eagle_core::store::IndexPart;
 use eagle_search::index::{Merge, Merged};
 use hashbrown::HashMap;
@@ -71,7 +72,7 @@ impl Candidates {
 impl Jobs<'_> {
     pub(super) fn merge_large(self) {
         let (mut candidates, mut merged_bytes) = (Candidates::default(), 0);
-        while !self.stop.load(Relaxed) {
+        while progress::goes_on(self.stop) {
             if self.indexes.is_suspect.swap(false, Relaxed) {
                 self.check(self.stored_parts());
             }
@@ -88,7 +89,7 @@ impl Jobs<'_> {
             let cancel = Arc::new(AtomicBool::new(false));
             *self.indexes.merging.lock() = Some((life, merge.builds_graphs(), cancel.clone()));
             cancel.fetch_or(self.stop.load(Relaxed), Relaxed);
-            let Some(merged) = merge.run(*CORES, &cancel) else {
+            let Some(merged) = merge.run(*CORES, &|| progress::goes_on(&cancel)) else {
                 // Its inputs are free for other merges again.
                 candidates.tick = 0;
                 continue;

@@ -223,3 +223,23 @@ fn a_job_that_is_stuck_is_a_finding() {
     call(&mut client, "FLUSHALL").ok();
     watched.wait_well();
 }
+
+#[test]
+fn the_append_only_writer_and_the_merger_report_their_steps() {
+    let server = Launch::eagledb().option("appendonly", "yes").start();
+    let mut client = server.client();
+    call(&mut client, "FT.CREATE index SCHEMA word TEXT").ok();
+    for job in ["job_append:steps=", "job_merger:steps="] {
+        wait_until(job, PATIENCE, || {
+            let jobs = call(&mut client, "INFO jobs").text();
+            let steps = jobs
+                .split_once(job)
+                .and_then(|(_, rest)| rest.split_once(','));
+            steps.is_some_and(|(steps, _)| steps.parse::<u64>().unwrap() > 1)
+        });
+    }
+    call(&mut client, "CONFIG SET appendonly no").ok();
+    wait_until("the writer's end", PATIENCE, || {
+        !call(&mut client, "INFO jobs").text().contains("job_append")
+    });
+}

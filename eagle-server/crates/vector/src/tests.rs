@@ -1,7 +1,6 @@
 //! Kernels against plain sums, and graphs against a scan of all points.
 
 use std::cell::Cell;
-use std::sync::atomic::AtomicBool;
 
 use crate::distance::portable;
 use crate::hnsw::{self, Graph, GraphMut, random};
@@ -129,7 +128,7 @@ fn build(points: &Points, base: Option<(Packed, &[u32])>, cancel: bool) -> Optio
         ef: 24,
         threads: 2,
         base,
-        cancel: &AtomicBool::new(cancel),
+        goes_on: &|| !cancel,
     }
     .run(points)
 }

@@ -18,6 +18,7 @@ use super::log::{AppendLog, Mode, Terms};
 use super::requests;
 use eagle_base::config::special::os_error_text;
 use eagle_base::config::topic::Fsync;
+use eagle_base::progress;
 use eagle_base::propagation::label;
 use eagle_base::whole_file::disk;
 use eagle_core::store::{Lapped, RingReader};
@@ -75,7 +76,7 @@ pub(super) fn run(log: &AppendLog, reader: RingReader) {
         moved_at: Instant::now(),
         waker: Waker::from(Arc::new(Unpark(std::thread::current()))),
     };
-    writer.run();
+    progress::run("append", || writer.run());
     log.on_disk.forget();
 }
 
@@ -121,6 +122,7 @@ struct Syncing {
 impl AofWriter<'_> {
     fn run(mut self) {
         loop {
+            progress::step();
             let (mode, terms, ends_at, base_at) = {
                 let state = self.log.state.lock();
                 (state.mode, state.terms, state.ends_at, state.base_at)
@@ -363,7 +365,7 @@ impl AofWriter<'_> {
         let (waker, synced) = (self.waker.clone(), file.clone());
         let thread = std::thread::Builder::new().name("append-sync".to_owned());
         let spawned = thread.spawn(move || {
-            let outcome = synced.sync();
+            let outcome = progress::run("append-sync", || synced.sync());
             // In the page cache, the file would push out pages of the pool.
             if outcome.is_ok() {
                 disk::forget(synced.file());

@@ -11,7 +11,7 @@ use crate::{Error, Slots};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// A batch with more estimated bytes becomes several segments.
 const BATCH_BYTES_MAX: usize = 16 << 20;
@@ -150,8 +150,8 @@ impl Index {
         }
         if let Some(start) = policy::fresh_run(&self.segments) {
             let inputs = Arc::make_mut(&mut self.segments).split_off(start);
-            let bytes = Combination::new(&inputs, None, &AtomicBool::new(false))
-                .write(self.schema(), self.context.seed);
+            let bytes =
+                Combination::new(&inputs, None, &|| true).write(self.schema(), self.context.seed);
             self.push(bytes.expect("nothing cancels this merge"));
         }
     }

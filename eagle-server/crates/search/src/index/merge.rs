@@ -6,7 +6,7 @@ use super::{Context, Index, Part, policy};
 use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// A planned merge. No other merge takes its inputs until it, or its result, is dropped.
 pub struct Merge {
@@ -28,10 +28,10 @@ impl Merge {
         self.builds_graphs
     }
 
-    /// Writes the new segment. `None`: `cancel` was set.
-    pub fn run(self, threads: usize, cancel: &AtomicBool) -> Option<Merged> {
+    /// Writes the new segment. Calls `goes_on` for each term and vector; `None` if that has returned false.
+    pub fn run(self, threads: usize, goes_on: &(dyn Fn() -> bool + Sync)) -> Option<Merged> {
         let combination =
-            Combination::new(&self.inputs, self.builds_graphs.then_some(threads), cancel);
+            Combination::new(&self.inputs, self.builds_graphs.then_some(threads), goes_on);
         let bytes = combination.write(&self.context.schema, self.context.seed)?;
         Some(Merged {
             output: Marked::new(&self.context, bytes),

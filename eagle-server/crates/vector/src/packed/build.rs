@@ -1,7 +1,7 @@
 //! Builds a packed graph on several threads.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize};
+use std::sync::atomic::{AtomicU32, AtomicUsize};
 use std::sync::{Mutex, PoisonError};
 
 use super::{Packed, VERSION};
@@ -23,7 +23,8 @@ pub struct Build<'a> {
     /// A graph whose links are kept, and the new number of each of its nodes, or [`NONE`] for a removed one. It is ignored if it has
     /// another `m`, or has lost more than half of its nodes.
     pub base: Option<(Packed<'a>, &'a [u32])>,
-    pub cancel: &'a AtomicBool,
+    /// Called for each node. Once it returns false, the build is cancelled.
+    pub goes_on: &'a (dyn Fn() -> bool + Sync),
 }
 
 impl Build<'_> {
@@ -60,7 +61,7 @@ impl Build<'_> {
         let (first, rest) = new.split_at(ALONE.min(new.len()));
         self.each(first, |node| draft.insert(node))?;
         self.each(rest, |node| draft.insert(node))?;
-        draft.connect(self.cancel)?;
+        draft.connect(self.goes_on)?;
         Some(draft.pack())
     }
 
@@ -87,7 +88,7 @@ impl Build<'_> {
         let next = AtomicUsize::new(0);
         let work = || {
             while let Some(&item) = items.get(next.fetch_add(1, Relaxed)) {
-                if self.cancel.load(Relaxed) {
+                if !(self.goes_on)() {
                     break;
                 }
                 run(item);
@@ -102,7 +103,7 @@ impl Build<'_> {
             }
             work();
         });
-        (!self.cancel.load(Relaxed)).then_some(())
+        (self.goes_on)().then_some(())
     }
 }
 
@@ -246,7 +247,7 @@ impl<'a, S: Space> Draft<'a, S> {
     }
 
     /// Links to each node that cannot be reached from the entry on level 0, from the nearest one that can and has room.
-    fn connect(&self, cancel: &AtomicBool) -> Option<()> {
+    fn connect(&self, goes_on: &dyn Fn() -> bool) -> Option<()> {
         let mut is_reached = vec![false; self.bound() as usize];
         let mut pending = Vec::from_iter(self.entry);
         for node in 0..self.bound() {
@@ -255,7 +256,7 @@ impl<'a, S: Space> Draft<'a, S> {
                     self.links(next, 0, &mut pending);
                 }
             }
-            if cancel.load(Relaxed) {
+            if !goes_on() {
                 return None;
             }
             if is_reached[node as usize] {

@@ -15,7 +15,6 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 pub struct Combination<'a> {
     inputs: &'a [Arc<Marked>],
@@ -23,11 +22,15 @@ pub struct Combination<'a> {
     pub numbers: Vec<Vec<u32>>,
     /// The threads that build graphs. `None`: the segment gets no graphs.
     threads: Option<usize>,
-    cancel: &'a AtomicBool,
+    goes_on: &'a (dyn Fn() -> bool + Sync),
 }
 
 impl<'a> Combination<'a> {
-    pub fn new(inputs: &'a [Arc<Marked>], threads: Option<usize>, cancel: &'a AtomicBool) -> Self {
+    pub fn new(
+        inputs: &'a [Arc<Marked>],
+        threads: Option<usize>,
+        goes_on: &'a (dyn Fn() -> bool + Sync),
+    ) -> Self {
         let mut next = 0..;
         let renumber = |input: &Arc<Marked>| {
             let mut numbers = vec![NONE; input.segment.count as usize];
@@ -40,7 +43,7 @@ impl<'a> Combination<'a> {
             inputs,
             numbers: inputs.iter().map(renumber).collect(),
             threads,
-            cancel,
+            goes_on,
         }
     }
 
@@ -115,7 +118,7 @@ impl<'a> Source for Combination<'a> {
             .filter_map(|input| head(input, 0))
             .collect();
         let mut cursor = Cursor::default();
-        while !self.cancel.load(Relaxed) {
+        while (self.goes_on)() {
             let Some(mut first) = heads.peek_mut() else {
                 return Some(());
             };
@@ -236,7 +239,7 @@ impl<'a> Source for Combination<'a> {
             settings,
             base,
             threads,
-            cancel: self.cancel,
+            goes_on: self.goes_on,
         })
     }
 }

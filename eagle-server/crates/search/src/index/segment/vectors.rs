@@ -10,7 +10,6 @@ use crate::schema::{Algorithm, Element, FieldId, Hnsw, Metric, Source, VectorFie
 use crate::{Error, Keys};
 use eagle_vector::{Build, Near, Packed, Space, Target, prefetch};
 use std::ops::Range;
-use std::sync::atomic::AtomicBool;
 
 /// No graph is planned for fewer vectors: comparing them all is as fast.
 pub const LINKED_MIN: usize = 512;
@@ -194,7 +193,7 @@ pub struct Linking<'a> {
     /// The graph to start from, and the new numbers of its nodes.
     pub base: Option<(Packed<'a>, Vec<u32>)>,
     pub threads: usize,
-    pub cancel: &'a AtomicBool,
+    pub goes_on: &'a (dyn Fn() -> bool + Sync),
 }
 
 impl Linking<'_> {
@@ -209,7 +208,7 @@ impl Linking<'_> {
                 .base
                 .as_ref()
                 .map(|(graph, numbers)| (*graph, &numbers[..])),
-            cancel: self.cancel,
+            goes_on: self.goes_on,
         };
         build.run(space)
     }

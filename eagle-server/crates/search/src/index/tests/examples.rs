@@ -5,7 +5,6 @@ use crate::document::Document;
 use crate::index::{Change, Index, Scope, Wanted};
 use crate::query::{Node, Options, Pattern, Query};
 use crate::{Deadline, examples};
-use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 fn document(index: &Index, number: usize) -> Document {
@@ -218,14 +217,14 @@ fn a_merge_reserves_its_inputs_and_is_installed_once() {
         index.plan_merge(true, true, usize::MAX).unwrap(),
     );
     assert!(earlier.plan_merge(true, false, usize::MAX).is_none());
-    assert!(merge.run(1, &AtomicBool::new(true)).is_none());
+    assert!(merge.run(1, &|| false).is_none());
     assert!(settle(&mut index, true) > 0);
     let parts = index.parts();
     index.install(
         earlier
             .plan_merge(true, false, usize::MAX)
             .unwrap()
-            .run(1, &AtomicBool::new(false))
+            .run(1, &|| true)
             .unwrap(),
     );
     assert_eq!(index.parts(), parts);

@@ -10,7 +10,6 @@ use crate::query::{Node, Query};
 use bytes::Bytes;
 use rand::SeedableRng;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicBool;
 
 const SLOTS: u16 = 7;
 
@@ -167,8 +166,7 @@ impl History {
     fn finish_merge(&mut self) {
         let merge = self.merges.swap_remove(self.dice.below(self.merges.len()));
         let before = self.index.parts();
-        self.index
-            .install(merge.run(1, &AtomicBool::new(false)).unwrap());
+        self.index.install(merge.run(1, &|| true).unwrap());
         assert!(self.index.parts() != before);
     }
 

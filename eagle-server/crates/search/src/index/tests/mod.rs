@@ -9,7 +9,6 @@ mod plain;
 
 use super::{Hit, Index, Order, Scope, Wanted};
 use crate::query::{Node, Query};
-use std::sync::atomic::AtomicBool;
 
 fn query(root: Node) -> Query {
     Query {
@@ -43,7 +42,7 @@ fn settle(index: &mut Index, is_idle: bool) -> usize {
         .plan_merge(is_idle, true, usize::MAX)
         .or_else(|| index.plan_merge(is_idle, false, usize::MAX))
     {
-        let merged = merge.run(1, &AtomicBool::new(false)).unwrap();
+        let merged = merge.run(1, &|| true).unwrap();
         bytes += merged.parts()[0].1.len();
         index.install(merged);
     }
