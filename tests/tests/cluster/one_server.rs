@@ -225,3 +225,24 @@ fn connections_of_other_nodes_leave_maxclients_to_clients() {
         owner.info("rejected_connections") == "1"
     });
 }
+
+#[test]
+fn connections_to_other_nodes_may_exceed_the_soft_limit_of_open_files() {
+    let launch = Launch::eagledb()
+        .under(&["prlimit", "--nofile=64:1000"])
+        .option("maxclients", "20")
+        .option("worker-threads", "1")
+        .option("cluster-routing", "proxy");
+    let cluster = Cluster::create(vec![launch; 3]).without_failures();
+    let mut client = cluster.nodes[0].client();
+    // Each namespace has connections of its own.
+    for number in 0..200 {
+        client
+            .call(&["CLIENT", "NAMESPACE", &format!("app{number}")])
+            .ok();
+        client.call(&["SET", "key", "v"]).ok();
+    }
+    let open = std::fs::read_dir(format!("/proc/{}/fd", cluster.nodes[0].pid().as_raw_pid()));
+    assert!(open.unwrap().count() > 100);
+    assert_eq!(cluster.nodes[0].client().call(&["PING"]).text(), "PONG");
+}
