@@ -14,6 +14,7 @@ mod memory;
 mod monitors;
 mod multi;
 mod offer;
+mod origin;
 mod outbox;
 mod pause;
 mod registry;
@@ -38,6 +39,7 @@ pub(crate) use monitors::Observer;
 pub(crate) use multi::Queue;
 pub use multi::{Multi, Queued};
 pub use offer::{ADDRESS_BYTES_MAX, ReplicaOffer};
+pub(crate) use origin::Origin;
 pub(crate) use outbox::SHARED_BYTES_MIN;
 pub use outbox::{Message, Outbox};
 pub use pause::{Pause, PauseMode, PausedBy};
@@ -162,7 +164,7 @@ pub struct Session {
     pub script_time: Option<std::time::Duration>,
 
     // Replication, slot migration and forwarding.
-    /// The client is the primary that this node follows; its requests are the replication stream.
+    /// The requests are a primary's replication stream, or run like one. The server asks `Session::origin` instead.
     pub is_primary: bool,
     /// The client stands for an append-only file being loaded. It is treated as the primary, except that no pause
     /// holds it and its changes are not logged again.

@@ -179,6 +179,13 @@ fn one_file_calls_handlers() {
     assert!(calls.iter().all(is_allowed), "{calls:#?}");
 }
 
+/// The field does not say which of its meanings a reader relies on.
+#[test]
+fn the_origin_of_a_request_is_asked_named_questions() {
+    let reads = places_in_product(r"(?-u)session\.is_primary\b", "^eagle-core/|/crates/");
+    assert!(reads.is_empty(), "ask `Session::origin`: {reads:#?}");
+}
+
 #[test]
 fn released_items_are_only_exported() {
     let [mut uses, exports] = [

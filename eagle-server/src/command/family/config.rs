@@ -112,7 +112,7 @@ fn set(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         is_loading: cx.node.loading.current().is_some(),
     };
     let session = &*cx.session;
-    let may_wait = !(session.in_exec || session.in_script || session.is_primary || session.is_file);
+    let may_wait = session.origin().may_wait() && !(session.in_exec || session.in_script);
     match cx.node.config.set_many(&pairs, caller) {
         Ok(()) => {
             let names = &mut pairs.iter().map(|(name, _)| name);

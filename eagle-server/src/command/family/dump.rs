@@ -166,7 +166,7 @@ pub(super) fn replicate_copy(
     let value = match module_value::encode_within(of, &cx.view, (cx.db(), entry.key()), BYTES_MAX)?
     {
         Some(value) => value,
-        None if cx.session.is_primary => return Ok(false),
+        None if cx.origin().has_run_before() => return Ok(false),
         None => {
             return Err(CommandError::new(
                 "ERR Redis replicas cannot copy this type, and the value is too large to send to them (repl-modules)",
@@ -255,7 +255,7 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if cx.may_block && payload.len() >= bulk::PAYLOAD_BYTES_MIN {
         return Ok(restore_later(cx, args.argv(), options, ttl));
     }
-    let value = read(cx.node, payload, cx.session.is_primary)?;
+    let value = read(cx.node, payload, cx.origin().has_run_before())?;
     let expiry = options.expiry(ttl, cx.now_ms);
     if matches!(expiry, Ttl::At(at_ms) if cx.is_past(at_ms)) {
         // The new value would have expired already, so only the existing one is deleted.

@@ -30,7 +30,7 @@ const TRIMSLOTS: Command = Command::new(
 fn trimslots(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     const NO_CLUSTER: CommandError =
         CommandError::new("ERR This instance has cluster support disabled");
-    let is_client = !cx.session.is_primary;
+    let is_client = cx.origin().is_client();
     let cluster = match is_client {
         true => Some(cx.node.cluster.as_ref().ok_or(NO_CLUSTER)?),
         false => None,

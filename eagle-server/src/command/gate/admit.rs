@@ -5,7 +5,7 @@
 use super::{checks, disk, headroom, lossless, young_script};
 use crate::command::request::Request;
 use crate::command::request::context::Flow;
-use crate::command::request::errors::{self, CommandError};
+use crate::command::request::errors::CommandError;
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::Flags;
 use crate::command::run::batch::Batch;
@@ -32,7 +32,7 @@ pub(super) fn admit(
     request: &Request<'_>,
 ) -> Result<(), Stop> {
     // A primary has run all of its requests already. Only a pause or a full disk holds them.
-    if !session.is_primary {
+    if !session.origin().has_run_before() {
         pass_gates(batch, session, request).map_err(Stop::Refuse)?;
         admit_here(batch, session, request)?;
         if request.has(Flags::ALLOW_BUSY)
@@ -54,7 +54,7 @@ pub(super) fn admit(
         return Err(Stop::Wait(flow));
     }
     if batch.thread.node.paging.is_on()
-        && !session.is_primary
+        && session.origin().may_wait()
         && let Some(flow) = disk::wait(batch, session, request).map_err(Stop::Refuse)?
     {
         return Err(Stop::Wait(flow));
@@ -140,12 +140,9 @@ fn refuse_unless_elsewhere(
     request: &Request<'_>,
     error: CommandError,
 ) -> Stop {
-    let following = &batch.thread.node.following;
-    // The cluster routes writes here already, but locked slots delay this node's promotion to primary.
-    if error == errors::READ_ONLY && (following.is_recast() || !following.is_replica()) {
-        return Stop::Wait(routing::WAIT);
-    }
-    if is_elsewhere(batch, session, request) {
+    if routing::awaits_promotion(&batch.thread.node, &error) {
+        Stop::Wait(routing::WAIT)
+    } else if is_elsewhere(batch, session, request) {
         Stop::NotHere(error)
     } else {
         Stop::Refuse(error)

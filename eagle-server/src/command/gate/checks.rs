@@ -73,13 +73,8 @@ pub(super) fn allowed_by_rules(
     session: &Session,
     request: &Request<'_>,
 ) -> Checked {
-    let (entry, argv) = (request.entry, request.argv);
-    let Err(denial) = permission::check(session, &batch.config, entry, argv) else {
-        return Ok(());
-    };
-    let (node, context) = (&batch.thread.node, permission::denial_context(session));
-    permission::note_denial(node, session, entry, argv, denial, context, batch.now_ms);
-    Err(permission::refusal(denial, session, &batch.config, entry))
+    let (node, entry, argv) = (&batch.thread.node, request.entry, request.argv);
+    permission::require_of(node, session, &batch.config, entry, argv, batch.now_ms)
 }
 
 /// Some commands name keys outside of the client's namespace.
@@ -105,17 +100,10 @@ pub(super) fn memory_within_limit(
     }
     let thread = batch.thread;
     // While a script on this thread uses the worker, no command that needs memory is served.
-    let Ok(mut worker) = thread.worker.try_borrow_mut() else {
-        return Ok(());
-    };
-    let mut evictor = Evictor {
-        node: &thread.node,
-        worker: &mut worker,
-        candidates: &mut thread.candidates.borrow_mut(),
-        turn: Some(&thread.turn),
-    };
-    let room = evictor.make_room(&batch.config, batch.now_ms);
-    if room == Room::None && denies_oom(batch, session, request) {
+    let room = Evictor::of_thread(thread, |evictor| {
+        evictor.make_room(&batch.config, batch.now_ms)
+    });
+    if room == Some(Room::None) && denies_oom(batch, session, request) {
         thread.node.health.maxmemory_refusals.note(batch.now_ms);
         return Err(errors::OUT_OF_MEMORY);
     }

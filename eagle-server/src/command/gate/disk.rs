@@ -27,15 +27,9 @@ const FOLLOWED_PAGES_MAX: u64 = 256;
 pub(in crate::command) const STREAM_AHEAD: usize = 128;
 
 /// The client is woken when its pages have been read, normally long before this timeout.
-const WAIT_FOR_PAGES: Flow = Flow::Paused(Hold {
-    wait_ms: 1000,
-    ends_with_client: false,
-});
+const WAIT_FOR_PAGES: Flow = Flow::again_after(1000);
 
-const WAIT_FOR_MEMORY: Flow = Flow::Paused(Hold {
-    wait_ms: 1,
-    ends_with_client: false,
-});
+const WAIT_FOR_MEMORY: Flow = Flow::again_after(1);
 
 const WAIT_FOR_ROOM: Flow = Flow::Paused(Hold {
     wait_ms: 100,

@@ -41,16 +41,13 @@ pub(super) fn before(batch: &Batch<'_>, session: &Session, request: &Request<'_>
     if node.pressure.is_idle() {
         return None;
     }
-    let mut evictor = Evictor {
-        node,
-        worker: &mut *thread.worker.try_borrow_mut().ok()?,
-        candidates: &mut thread.candidates.borrow_mut(),
-        turn: Some(&thread.turn),
-    };
     let spent = batch.made_room_for.get();
     if spent < BATCH_TIME {
         let started = Instant::now();
-        if evictor.make_headroom(&batch.config, target, REQUEST_TIME) == Headway::Exhausted {
+        let headway = Evictor::of_thread(thread, |evictor| {
+            evictor.make_headroom(&batch.config, target, REQUEST_TIME)
+        })?;
+        if headway == Headway::Exhausted {
             node.pressure.note_idle();
             return None;
         }
@@ -64,7 +61,7 @@ pub(super) fn before(batch: &Batch<'_>, session: &Session, request: &Request<'_>
     if lacking == 0 {
         return None;
     }
-    evictor.get_ahead(&batch.config, lacking);
+    Evictor::of_thread(thread, |evictor| evictor.get_ahead(&batch.config, lacking))?;
     Some(WAIT_FOR_ROOM)
 }
 

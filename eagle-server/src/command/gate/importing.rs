@@ -4,7 +4,7 @@
 //! ends the import. Only CLUSTER SYNCSLOTS messages go back to the source.
 
 use crate::command::request::Request;
-use crate::command::request::context::{Flow, Hold};
+use crate::command::request::context::Flow;
 use crate::command::request::errors::one_line;
 use crate::command::request::spec::{Flags, Traits};
 use crate::command::request::table::{Entry, Lookup, table};
@@ -18,10 +18,7 @@ use eagle_core::resp::Writer;
 /// How often the source is told that this node is alive, in milliseconds. It sends something at least as often.
 const ACK_PERIOD_MS: u64 = 500;
 
-const WAIT: Flow = Flow::Paused(Hold {
-    wait_ms: 1,
-    ends_with_client: false,
-});
+const WAIT: Flow = Flow::again_after(1);
 
 /// Runs a request of a client that is the connection of an import.
 pub(super) fn run(
@@ -118,17 +115,10 @@ fn has_room(batch: &mut Batch<'_>) -> bool {
     }
     batch.end_section();
     batch.end_passed_on();
-    // A slow script of this thread has the worker.
-    let Ok(mut worker) = thread.worker.try_borrow_mut() else {
-        return true;
-    };
-    let mut evictor = Evictor {
-        node: &thread.node,
-        worker: &mut worker,
-        candidates: &mut thread.candidates.borrow_mut(),
-        turn: Some(&thread.turn),
-    };
-    evictor.make_room(&batch.config, batch.now_ms) != Room::None
+    let room = Evictor::of_thread(thread, |evictor| {
+        evictor.make_room(&batch.config, batch.now_ms)
+    });
+    room != Some(Room::None)
 }
 
 /// Ends the import, unless it has ended, and closes its connection.

@@ -64,7 +64,7 @@ fn run_unknown(
     found: Lookup,
 ) -> Flow {
     let found = match found {
-        Lookup::Unknown if session.is_primary => renamed(session, argv),
+        Lookup::Unknown if !session.origin().is_client() => renamed(session, argv),
         found => found,
     };
     let (entry, error) = match found {

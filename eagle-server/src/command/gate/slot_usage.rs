@@ -89,7 +89,7 @@ pub(super) fn counted_for_slot(
         return None;
     }
     let topology = batch.thread.topology(batch.thread.node.cluster.as_ref()?);
-    let runs_on_replica = session.is_primary || !request.has(Flags::WRITE);
+    let runs_on_replica = session.origin().has_run_before() || !request.has(Flags::WRITE);
     let slot = match request.first_slot() {
         Some(slot) if topology.is_mine(slot) => slot,
         Some(slot) if topology.is_my_primarys(slot) && runs_on_replica => slot,

@@ -3,7 +3,7 @@
 //! Redis reads no request while a script runs, until the script ends or passes `busy-reply-threshold`. So it never
 //! says that no script runs while one does. Here another thread may read the request earlier; then the request waits.
 
-use crate::command::request::context::{Flow, Hold};
+use crate::command::request::context::Flow;
 use crate::command::request::spec::Categories;
 use crate::command::request::table::Entry;
 use crate::node::Node;
@@ -11,10 +11,7 @@ use crate::session::Session;
 use std::time::Instant;
 
 /// The request is checked again soon.
-const WAIT: Flow = Flow::Paused(Hold {
-    wait_ms: 2,
-    ends_with_client: false,
-});
+const WAIT: Flow = Flow::again_after(2);
 
 /// For a command that is allowed while the node is busy: waits for the scripts that were running when it came, until
 /// they have ended or one is slow.

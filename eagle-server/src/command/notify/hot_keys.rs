@@ -9,7 +9,7 @@ use rand::seq::IteratorRandom;
 /// Records a random key of some requests. Call it only while the node's tap is open.
 #[inline(never)]
 pub(in crate::command) fn sample(node: &Node, session: &Session, request: &Request<'_>) {
-    if session.is_primary || !node.tap.pass() || !rand::random_ratio(1, SAMPLED_ONE_IN) {
+    if !session.origin().is_client() || !node.tap.pass() || !rand::random_ratio(1, SAMPLED_ONE_IN) {
         return;
     }
     let is_known = session.authenticated || node.acl.default_user().is_open();

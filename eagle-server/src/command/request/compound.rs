@@ -24,7 +24,7 @@ impl Context<'_> {
     /// Whether the request can still be refused as a whole. A primary's or a file's never is.
     #[inline]
     pub(in crate::command) fn may_abort(&self) -> bool {
-        !self.session.is_primary
+        !self.origin().has_run_before()
             && self
                 .compound
                 .as_ref()

@@ -10,7 +10,7 @@ use super::table::Entry;
 use crate::node::{Node, Thread};
 use crate::pubsub::PublishGuard;
 use crate::repl::Feed;
-use crate::session::{ReadyKey, Session};
+use crate::session::{Origin, ReadyKey, Session};
 use bytes::Bytes;
 use eagle_base::clock::Moment;
 use eagle_base::config::Snapshot;
@@ -37,6 +37,16 @@ pub enum Flow {
     Replica(Box<Feed>),
     /// Clients are paused, or something else is in the way: run the same request again later.
     Paused(Hold),
+}
+
+impl Flow {
+    /// Runs the request again after `wait_ms`, even if the client goes away meanwhile.
+    pub(in crate::command) const fn again_after(wait_ms: u64) -> Flow {
+        Flow::Paused(Hold {
+            wait_ms,
+            ends_with_client: false,
+        })
+    }
 }
 
 /// Why a request is run again later.
@@ -113,6 +123,11 @@ pub struct Context<'a> {
 }
 
 impl Context<'_> {
+    #[inline]
+    pub(crate) fn origin(&self) -> Origin {
+        self.session.origin()
+    }
+
     /// Puts the effects of the command that has ended into the stream of changes; itself, if it `has_changed` something
     /// and has not replaced itself.
     pub fn flow_effects(&mut self, argv: &[&[u8]], has_changed: bool) {
@@ -136,7 +151,7 @@ impl Context<'_> {
     /// Whether what ends at this time has no time left. What comes from a primary always has: it says itself when it goes.
     /// The same holds in `import-mode`.
     pub fn is_past(&self, at_ms: u64) -> bool {
-        at_ms <= self.now_ms && !self.session.is_primary && !self.config.memory.import_mode
+        at_ms <= self.now_ms && self.origin().sees_expiry() && !self.config.memory.import_mode
     }
 
     /// The database the client has selected.

@@ -158,7 +158,7 @@ fn allows_only_key(
     is_allowed
 }
 
-/// Whether the client may run `argv`, which names `entry`. Callers record a denial with [`note_denial`].
+/// Whether the client may run `argv`, which names `entry`. A denial is not recorded.
 pub fn check(
     session: &Session,
     config: &Config,
@@ -226,10 +226,45 @@ pub(in crate::command) fn require(
     entry: &Entry,
     argv: &[&[u8]],
 ) -> Result<(), CommandError> {
-    check(cx.session, &cx.config, entry, argv).map_err(|denial| {
-        let context = denial_context(cx.session);
-        note_denial(cx.node, cx.session, entry, argv, denial, context, cx.now_ms);
-        refusal(denial, cx.session, &cx.config, entry)
+    require_of(cx.node, cx.session, &cx.config, entry, argv, cx.now_ms)
+}
+
+/// The same outside a handler.
+#[inline]
+pub(in crate::command) fn require_of(
+    node: &Node,
+    session: &Session,
+    config: &Config,
+    entry: &Entry,
+    argv: &[&[u8]],
+    now_ms: u64,
+) -> Result<(), CommandError> {
+    check(session, config, entry, argv).map_err(|denial| {
+        note_denial(
+            node,
+            session,
+            entry,
+            argv,
+            denial,
+            denial_context(session),
+            now_ms,
+        );
+        refusal(denial, session, config, entry)
+    })
+}
+
+/// Like [`check`] for a command of a transaction or a script, and records a denial.
+#[inline]
+pub(in crate::command) fn check_nested(
+    cx: &Context<'_>,
+    entry: &Entry,
+    argv: &[&[u8]],
+    context: DenialContext,
+) -> Result<(), Denial> {
+    check(cx.session, &cx.config, entry, argv).inspect_err(|denial| {
+        note_denial(
+            cx.node, cx.session, entry, argv, *denial, context, cx.now_ms,
+        )
     })
 }
 

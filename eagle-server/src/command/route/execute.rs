@@ -12,13 +12,14 @@
 //! A slot changes its owner only under its lock, so the decision holds as long as the command runs. An attempt that is
 //! retried has no visible effect.
 
+use super::dispatch::Dispatch;
 use super::in_cluster::{self, Place, UnlockedRead};
-use super::proxy;
 use crate::command::family::series::by_label::needs_others;
 use crate::command::family::vector_set::surveys;
 use crate::command::notify::lock_wait;
 use crate::command::request::Request;
 use crate::command::request::context::{Again, Flow};
+use crate::command::request::errors::CommandError;
 use crate::command::request::spec::Traits;
 use crate::command::run::batch::{Batch, refuse};
 use crate::command::run::execute::execute_locked;
@@ -30,7 +31,10 @@ use crate::command::run::routing::{self, WAIT};
 use crate::command::run::script::BUSY_SCRIPT;
 use crate::node::Node;
 use crate::session::Session;
+use eagle_cluster::route::TRY_AGAIN;
 use eagle_core::resp::Writer;
+
+const MOVING: CommandError = CommandError::new(TRY_AGAIN);
 
 /// Runs one command, here or at other nodes, and serves the clients blocked on what it changed.
 #[inline]
@@ -46,10 +50,10 @@ pub(in crate::command) fn execute(
             if request.is(Traits::ASKS_ALL_SHARDS)
                 && needs_others(&cluster.topology(), session) =>
         {
-            super::forward::ask_all_shards(cluster, batch, session, out, request)
+            Dispatch::new(batch, session, out, request).ask_all_shards()
         }
-        Some(cluster) if routing::is_on(&batch.config, session) => {
-            proxy::execute(cluster, batch, session, out, request)
+        Some(_) if routing::is_on(&batch.config, session) => {
+            Dispatch::new(batch, session, out, request).proxy()
         }
         _ => run_or_send(batch, session, out, request),
     };
@@ -89,9 +93,10 @@ pub(super) fn run_or_send(
             Again::Alone | Again::WithKeys => Plan::Slots(request.slots()),
             Again::WithAll => Plan::All,
             Again::WithRoom => break full_pool::wait(node, session, request.argv),
-            Again::AfterMove => break in_cluster::refuse_for_now(batch, session, out, request),
+            // As routing does if some of the keys have migrated.
+            Again::AfterMove => break Dispatch::new(batch, session, out, request).refuse(&MOVING),
             Again::AtOwnerOf(slot) => {
-                break in_cluster::send_to_owner(batch, session, out, request, slot);
+                break Dispatch::new(batch, session, out, request).send_to_owner(slot);
             }
         };
     };
@@ -154,14 +159,14 @@ fn attempt(
             return Ok(WAIT);
         }
         if !in_cluster::is_settled(&topology, session, request) {
-            locked = match in_cluster::place(&topology, batch, session, out, request, locked)? {
+            locked = match Dispatch::new(batch, session, out, request).place(&topology, locked)? {
                 Place::Here(locked) => locked,
                 Place::Elsewhere(flow) => return Ok(flow),
             };
         }
         if session.refusal_here.is_some() {
             drop(locked);
-            return Ok(in_cluster::refuse_here(batch, session, out, request));
+            return Ok(Dispatch::new(batch, session, out, request).refuse_here());
         }
     }
     if !plan.is_lock_free() && thread.node.keyspace.snapshot_is_on() {

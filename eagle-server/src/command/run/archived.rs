@@ -3,13 +3,14 @@
 //! Requests with keys run as those of a primary do: nothing expires for them, and no limit of clients applies. Their effects go into
 //! this node's own stream. In a cluster, requests without keys run as a client's do, so that new indexes spread to all nodes.
 
-use super::nested::{self, Origin};
+use super::nested::{self, Caller};
 use crate::command::request::Request;
 use crate::command::request::args::parse_integer;
 use crate::command::request::context::Context;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::Flags;
 use crate::command::request::table::{Lookup, table};
+use crate::session::Origin;
 use eagle_base::propagation::parse_request;
 use eagle_core::resp::{Ahead, Limits};
 use eagle_core::store::{HashedKeys, Intent, PREFETCH_MAX};
@@ -24,7 +25,7 @@ pub(in crate::command) fn timeless<T>(
     let clock_ms = &cx.node.keyspace.settings().timeless_clock_ms;
     clock_ms.store(cx.now_ms, Ordering::Relaxed);
     cx.view.set_now_ms(0);
-    let outcome = nested::enclose(cx, Origin::Archive, work);
+    let outcome = nested::enclose(cx, Caller::Archive, work);
     cx.view.set_now_ms(cx.now_ms);
     outcome
 }
@@ -88,7 +89,14 @@ pub(in crate::command) fn run_request(
         }
     }
     let reply_at = cx.out.mark();
-    nested::call(cx, Origin::Archive, &request);
+    let origin = match cx.node.cluster.is_some() && !request.has_keys() {
+        true => Origin::Client,
+        false => Origin::Primary,
+    };
+    let outer = cx.origin();
+    cx.session.set_origin(origin);
+    nested::call(cx, Caller::Archive, &request);
+    cx.session.set_origin(outer);
     let error = cx.out.since(reply_at).strip_prefix(b"-");
     let error = error.map(|error| errors::one_line(error.trim_ascii_end()));
     cx.out.truncate(reply_at);

@@ -54,13 +54,8 @@ pub(in crate::command) fn execute_locked<'b>(
         series::lend(series, batch);
         let is_run = lender.is_some() || batch.section.is_some();
         let slot = request.only_slot().filter(|_| is_run);
-        (
-            series,
-            Held {
-                slot,
-                section: lender,
-            },
-        )
+        let section = lender;
+        (series, Held { slot, section })
     });
     let is_shared = !is_lock_free && locks.are_shared();
     if is_shared {
@@ -127,7 +122,7 @@ fn stopped_meanwhile(
 ) -> Option<Flow> {
     let node = &*batch.thread.node;
     if gates::is_follower(node)
-        && !session.is_primary
+        && !session.origin().has_run_before()
         && gates::check_client(node, &batch.config, session, request).is_err()
     {
         // The next attempt is refused or redirected.
@@ -147,7 +142,7 @@ fn stopped_meanwhile(
     if let Some(flow) = pause(batch, session, request) {
         return Some(flow);
     }
-    if session.info.is_killed() && !session.is_primary {
+    if session.info.is_killed() && session.origin().is_client() {
         session.closing = true;
         return Some(Flow::Done);
     }
@@ -209,7 +204,7 @@ pub(super) fn in_context<'a, T>(
         publish_guard: None,
         ready: &mut batch.ready,
     };
-    if cx.session.is_primary {
+    if !cx.origin().sees_expiry() {
         // A primary sends the deletions of expired keys itself, and its requests never wait.
         cx.view.set_now_ms(0);
         cx.may_block = false;

@@ -9,7 +9,7 @@
 use super::batch::Batch;
 use super::lock::Plan;
 use crate::command::request::Request;
-use crate::command::request::context::{Again, Context, Flow, Hold};
+use crate::command::request::context::{Again, Context, Flow};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Flags, Traits};
 use crate::command::request::table::Entry;
@@ -20,10 +20,7 @@ use crate::node::Node;
 use crate::session::{Multi, Session};
 
 /// The request is run again soon. Meanwhile its thread must leave the epoch, or freed memory cannot be reused.
-pub(in crate::command) const WAIT_FOR_ROOM: Flow = Flow::Paused(Hold {
-    wait_ms: 1,
-    ends_with_client: false,
-});
+pub(in crate::command) const WAIT_FOR_ROOM: Flow = Flow::again_after(1);
 
 /// Whether a command may use the reserve: it is one that Redis allows above `maxmemory`.
 pub(super) fn frees_room(entry: &Entry) -> bool {
@@ -80,18 +77,8 @@ pub(in crate::command) fn end_resumed(session: &mut Session, flow: &Flow) {
 
 fn is_met(batch: &mut Batch<'_>, demand: &mut Demand) -> bool {
     batch.end_section();
-    let thread = batch.thread;
-    // A script on this thread has the worker, and the request is refused for that.
-    let Ok(mut worker) = thread.worker.try_borrow_mut() else {
-        return true;
-    };
-    let mut evictor = Evictor {
-        node: &thread.node,
-        worker: &mut worker,
-        candidates: &mut thread.candidates.borrow_mut(),
-        turn: Some(&thread.turn),
-    };
-    evictor.meet(&batch.config, demand)
+    // If a script on this thread has the worker, the request is refused for that.
+    Evictor::of_thread(batch.thread, |evictor| evictor.meet(&batch.config, demand)).unwrap_or(true)
 }
 
 /// Notes that a command is refused for room. Returns the error, which says what the pool lacks.

@@ -104,14 +104,11 @@ pub(in crate::command) fn check_client(
             && routing::is_on(config, session);
         let is_aborted = request.is(Traits::RUNS_QUEUE)
             && session.multi.as_ref().is_some_and(|multi| multi.aborted);
-        match forwards && (is_aborted || request.entry.runs_script() && !request.has_keys()) {
-            true => check(
-                node,
-                config,
-                &Request::with_key(request.entry, request.argv, None),
-            ),
-            false => Err(error),
+        if !(forwards && (is_aborted || request.entry.runs_script() && !request.has_keys())) {
+            return Err(error);
         }
+        let undeclared = Request::with_key(request.entry, request.argv, None);
+        check(node, config, &undeclared)
     })
 }
 

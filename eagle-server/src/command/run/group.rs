@@ -34,10 +34,10 @@ pub(super) fn is_short_write(entry: &Entry) -> bool {
 #[inline]
 pub(super) fn admits(cx: &Context<'_>, entry: &Entry, bytes: usize, reply_at: Mark) -> bool {
     // Without the ring, a write by itself has the cheaper commit: one store, for which no reader waits.
-    let is_logged = match cx.session.is_primary {
+    let is_logged = match cx.origin().is_client() {
+        true => cx.stream.is_wanted(),
         // A replica deals with a failed write before it runs another.
-        true => !cx.out.since(reply_at).starts_with(b"-"),
-        false => cx.stream.is_wanted(),
+        false => !cx.out.since(reply_at).starts_with(b"-"),
     };
     is_logged
         && is_short_write(cx.entry)

@@ -292,7 +292,7 @@ fn fail(cx: &mut Context<'_>, entry: &Entry, before: &Before<'_>, mut error: Com
     if error == errors::POOL_FULL {
         cx.stream.refuse();
         error = cx.abort(full_pool::refusal(cx.node, cx.session.granted, cx.now_ms));
-    } else if cx.session.is_primary
+    } else if cx.origin().has_run_before()
         && !cx.session.in_script
         && entry.has(Flags::WRITE)
         && let Some(carried) = cx.stream.carried()

@@ -2,9 +2,9 @@
 
 use super::batch::Batch;
 use super::late_slots;
-use super::section::{self, InRun};
+use super::section;
 use crate::command::request::Request;
-use crate::command::request::context::{Flow, Hold, SLOTS_WAIT_MAX};
+use crate::command::request::context::{Flow, SLOTS_WAIT_MAX};
 use crate::command::request::keys::{self, Slots};
 use crate::command::request::namespace;
 use crate::command::request::spec::{Categories, Flags, Scope, Traits};
@@ -135,10 +135,7 @@ pub(in crate::command) enum NotLocked {
 }
 
 /// The request is run again soon. Meanwhile its thread serves other clients.
-pub(in crate::command) const PUT_OFF: Flow = Flow::Paused(Hold {
-    wait_ms: 1,
-    ends_with_client: false,
-});
+pub(in crate::command) const PUT_OFF: Flow = Flow::again_after(1);
 
 /// For how long a thread does not wait for slots at all, after it has waited in vain.
 const SLOTS_REST: Duration = Duration::from_millis(50);
@@ -167,17 +164,12 @@ pub(in crate::command) fn lock<'b>(
         }
     }
     let slot_in_run = section::slot_in_run(batch, request, plan);
-    let in_run = match slot_in_run {
-        Some(slot) => section::lock(batch, session.db, request, plan, slot, &worker, wait_max),
+    let locks = match slot_in_run {
+        Some(slot) => section::lock(batch, session, request, plan, slot, &worker, wait_max),
         None => {
             batch.end_section();
-            InRun::No
+            lock_alone(batch, session, request, plan, &worker, wait_max)
         }
-    };
-    let locks = match in_run {
-        InRun::No => lock_alone(batch, session, request, plan, &worker, wait_max),
-        InRun::Locked(locks) => Some(locks),
-        InRun::Held => None,
     };
     let Some(locks) = locks else {
         return Err(waited_in_vain(thread, session));
@@ -194,7 +186,7 @@ pub(in crate::command) fn lock<'b>(
 /// Locks the slots of a request that is not part of a run. `None` if another thread holds one for longer than
 /// `wait_max`.
 #[inline(always)]
-fn lock_alone<'b>(
+pub(super) fn lock_alone<'b>(
     batch: &mut Batch<'b>,
     session: &Session,
     request: &Request<'_>,

@@ -17,7 +17,7 @@ use crate::node::Node;
 use crate::session::Rights;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Origin {
+pub(super) enum Caller {
     Transaction,
     Script,
     Archive,
@@ -26,7 +26,7 @@ pub(super) enum Origin {
 /// Lets `work` [call] commands. If this fails, the handler must return the error, so that their changes are undone.
 pub(super) fn enclose<'a, T>(
     cx: &mut Context<'a>,
-    origin: Origin,
+    caller: Caller,
     work: impl FnOnce(&mut Context<'a>) -> Result<T, CommandError>,
 ) -> Result<T, CommandError> {
     let is_outermost = cx.compound.is_none();
@@ -37,7 +37,7 @@ pub(super) fn enclose<'a, T>(
     let (db, stream) = (cx.db(), cx.stream.mark());
     let outer = (cx.entry, cx.may_block, cx.session.in_exec);
     cx.may_block = false;
-    cx.session.in_exec |= origin != Origin::Script;
+    cx.session.in_exec |= caller != Caller::Script;
 
     let outcome = work(cx);
 
@@ -47,7 +47,7 @@ pub(super) fn enclose<'a, T>(
     if is_undone {
         cx.stream.rewind(&stream);
     }
-    if cx.db() != db && (is_undone || origin != Origin::Transaction) {
+    if cx.db() != db && (is_undone || caller != Caller::Transaction) {
         cx.session.select(db);
     }
     if is_outermost {
@@ -67,7 +67,7 @@ fn present_state(cx: &Context<'_>) -> Compound {
         topology_version: topology_version(node),
         ..Compound::default()
     };
-    if cx.session.is_primary {
+    if cx.origin().has_run_before() {
         return open;
     }
     Compound {
@@ -94,29 +94,26 @@ pub(super) fn refusal(cx: &Context<'_>, request: &Request<'_>) -> Option<Command
 
 /// Runs one command, and writes its reply.
 #[inline]
-pub(super) fn call(cx: &mut Context<'_>, origin: Origin, request: &Request<'_>) {
-    let outer = (cx.session.in_script, cx.session.is_primary);
+pub(super) fn call(cx: &mut Context<'_>, caller: Caller, request: &Request<'_>) {
+    let was_in_script = cx.session.in_script;
     // Each command has its secrets at other positions.
     let redacted = cx.session.take_redacted();
     cx.entry = request.entry;
-    cx.session.in_script = origin == Origin::Script;
-    if origin == Origin::Archive {
-        cx.session.is_primary = cx.node.cluster.is_none() || request.has_keys();
-    }
+    cx.session.in_script = caller == Caller::Script;
     let flow = match changes_more_than_keys(request) {
         true => call_irreversible(cx, request),
         false => invoke_within(cx, request),
     };
     if let Flow::Later(_) | Flow::Forwarded(_) = flow {
-        let error = CommandError::new(match origin {
-            Origin::Script => "ERR This Redis command is not allowed from script",
+        let error = CommandError::new(match caller {
+            Caller::Script => "ERR This Redis command is not allowed from script",
             _ => "ERR Command not allowed inside a transaction",
         });
         reply_error(cx.thread, cx.out, &error);
     }
     cx.session.take_redacted();
     cx.session.put_redacted(redacted);
-    (cx.session.in_script, cx.session.is_primary) = outer;
+    cx.session.in_script = was_in_script;
 }
 
 /// Whether a command may change settings, libraries, indexes or another server.

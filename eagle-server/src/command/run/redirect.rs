@@ -22,7 +22,7 @@ pub(in crate::command) fn decide(
     request: &Request<'_>,
     view: &View<'_>,
 ) -> Route {
-    if session.is_primary {
+    if !session.origin().is_routed() {
         return Route::Here;
     }
     let mut home = None;
@@ -53,11 +53,9 @@ pub(in crate::command) fn decide(
         session.in_multi() && request.queue().is_none() && config.has_cluster_databases();
     let is_missing =
         |db, word: &RoutedWord<'_>| names_keys && !is_queued && view.find(db, word.name).is_none();
-    let placing = Placing {
-        home,
-        routed_db: session.db,
-    };
-    by_slots(topology, config, session, request, placing, is_missing)
+    by_slots(
+        topology, config, session, request, home, session.db, is_missing,
+    )
 }
 
 /// Whether a write has no key, and any primary can answer it: it changes an index, or its arguments are invalid.
@@ -80,20 +78,8 @@ pub(super) fn decide_call(
     let is_missing = |db, word: &RoutedWord<'_>| {
         cx.view.covers(word.slot) && cx.view.find(db, word.name).is_none()
     };
-    let placing = Placing {
-        home: None,
-        routed_db: script_db,
-    };
-    by_slots(topology, &cx.config, cx.session, call, placing, is_missing)
-}
-
-/// What routing knows about a request besides its words.
-struct Placing {
-    /// The slot of a request that has no words to be routed by.
-    home: Option<u16>,
-    /// The database that was selected when the client's request was routed. An ASK says nothing about keys of other
-    /// databases that a script selects: these may still be at the source.
-    routed_db: u8,
+    let (config, session) = (&**cx.config, &*cx.session);
+    by_slots(topology, config, session, call, None, script_db, is_missing)
 }
 
 /// The commands of a request, each with the database in which it will run. The first runs in `db`.
@@ -136,14 +122,18 @@ fn names_only_channels(request: &Request<'_>) -> bool {
         || routed.peek().is_some() && routed.all(|command| command.has(Flags::PUBSUB))
 }
 
-/// Routes a request by the slots of its words, or by its home if it has none. `is_missing` is asked only about words in
+/// Routes a request by the slots of its words, or by the slot `home` if it has none. `is_missing` is asked only about words in
 /// slots that are being moved, each with its database.
+///
+/// `routed_db` was selected when the client's request was routed. An ASK says nothing about keys of other databases that a script
+/// selects: these may still be at the source.
 fn by_slots(
     topology: &Topology,
     config: &Config,
     session: &Session,
     request: &Request<'_>,
-    Placing { home, routed_db }: Placing,
+    home: Option<u16>,
+    routed_db: u8,
     is_missing: impl Fn(u8, &RoutedWord<'_>) -> bool,
 ) -> Route {
     let words = request.commands().iter().flat_map(Request::routed);

@@ -2,8 +2,8 @@
 //! The forwarding itself is in `route`.
 
 use crate::command::request::Request;
-use crate::command::request::context::{Context, Flow, Hold};
-use crate::command::request::errors::CommandError;
+use crate::command::request::context::{Context, Flow};
+use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::Entry;
@@ -19,10 +19,7 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// Lets the client's earlier requests be answered first.
-pub(in crate::command) const WAIT: Flow = Flow::Paused(Hold {
-    wait_ms: WAIT_MILLIS,
-    ends_with_client: false,
-});
+pub(in crate::command) const WAIT: Flow = Flow::again_after(WAIT_MILLIS);
 
 pub(in crate::command) const WAIT_MILLIS: u64 = 1;
 
@@ -57,6 +54,11 @@ pub(in crate::command) fn may_choose(config: &Config, session: &Session) -> bool
             RoutingClient::All => true,
             RoutingClient::None => false,
         }
+}
+
+/// Whether a write got `error` only because locked slots delay this node's promotion to primary. The cluster routes writes here already.
+pub(in crate::command) fn awaits_promotion(node: &Node, error: &CommandError) -> bool {
+    *error == errors::READ_ONLY && (node.following.is_recast() || !node.following.is_replica())
 }
 
 /// How the client's requests are to be answered.

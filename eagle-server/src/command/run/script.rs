@@ -6,7 +6,7 @@
 //! seen the first run. Transactions and functions with variables cannot be undone: see
 //! [`late_slots`](super::late_slots).
 
-use super::nested::{self, Origin};
+use super::nested::{self, Caller};
 use super::routing;
 use crate::command::request::Request;
 use crate::command::request::args::Args;
@@ -90,7 +90,7 @@ pub(in crate::command) fn execute(
     run: impl FnOnce(&mut (dyn Host + '_)) -> Result<Finished, ScriptError>,
 ) -> Outcome {
     let (finished, protocol) =
-        nested::enclose(cx, Origin::Script, |cx| run_enclosed(cx, argv, script, run))?;
+        nested::enclose(cx, Caller::Script, |cx| run_enclosed(cx, argv, script, run))?;
     if cx.again.is_none() {
         reply(cx, finished, protocol);
     }
@@ -277,17 +277,14 @@ pub(super) fn told_error<T>(error: &CommandError) -> Result<T, Refusal> {
 
 impl ScriptHost<'_, '_> {
     /// Whether the script may call this command, apart from the state of the node and where its keys are.
-    pub(super) fn admit(
-        &mut self,
-        argv: &[&[u8]],
-    ) -> Result<&'static Entry, (Option<&'static Entry>, Refusal)> {
-        let refuse = |entry, text: &str| Err((entry, Refusal::Told(text.as_bytes().to_vec())));
-        let manners = self.cx.config.manners();
+    pub(super) fn admit(&self, argv: &[&[u8]]) -> Result<&'static Entry, Refusal> {
+        let refuse = |entry, text: &str| Err(self.refused(entry, Refusal::Told(text.into())));
+        let (cx, manners) = (&*self.cx, self.cx.config.manners());
         let entry = match table().lookup(argv) {
             Lookup::Found(entry) => entry,
             Lookup::UnknownSubcommand(container) if manners.script_calls_name_subcommand => {
                 let error = errors::unknown_subcommand(&container.full_name, argv[1]);
-                return Err((None, told_error::<()>(&error).unwrap_err()));
+                return told_error(&error).map_err(|refusal| self.refused(None, refusal));
             }
             _ => return refuse(None, manners.script_calls_unknown),
         };
@@ -295,28 +292,20 @@ impl ScriptHost<'_, '_> {
         if !entry.command.accepts(argv.len()) {
             return refuse(some, manners.script_calls_wrong_arity);
         }
-        let scripts = &self.cx.node.scripts;
         if entry.has(Flags::NOSCRIPT)
             && !(manners.scripts_call_blocking
                 && (entry.has(Flags::BLOCKING) || entry.command.name == "wait"))
-            && !scripts.unrestricted.load(Ordering::Relaxed)
+            && !cx.node.scripts.unrestricted.load(Ordering::Relaxed)
         {
             return refuse(some, manners.script_calls_forbidden);
         }
-        let cx = &mut *self.cx;
-        if let Err(denial) = permission::check(cx.session, &cx.config, entry, argv) {
-            let context = DenialContext::Script;
-            permission::note_denial(cx.node, cx.session, entry, argv, denial, context, cx.now_ms);
-            return refuse(
-                some,
-                &permission::refusal_in_script(denial, cx.session, &cx.config, entry),
-            );
+        if let Err(denial) = permission::check_nested(cx, entry, argv, DenialContext::Script) {
+            let text = permission::refusal_in_script(denial, cx.session, &cx.config, entry);
+            return refuse(some, &text);
         }
         if self.read_only && (entry.has(Flags::WRITE) || entry.has(Flags::MAY_REPLICATE)) {
-            return refuse(
-                some,
-                "Write commands are not allowed from read-only scripts.",
-            );
+            let text = "Write commands are not allowed from read-only scripts.";
+            return refuse(some, text);
         }
         Ok(entry)
     }

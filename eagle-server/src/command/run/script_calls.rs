@@ -1,6 +1,6 @@
 //! The host side of a running script: its calls, and the periodic check of its running time.
 
-use super::nested::{self, Origin};
+use super::nested::{self, Caller};
 use super::script::{ScriptHost, note_error, told, told_error};
 use crate::command::request::Request;
 use crate::command::request::errors::CommandError;
@@ -21,7 +21,7 @@ const SERVE_EVERY: Duration = Duration::from_millis(10);
 
 impl ScriptHost<'_, '_> {
     /// Counts a call that did not run, as the client's own would be.
-    fn refused(&self, entry: Option<&'static Entry>, refusal: Refusal) -> Refusal {
+    pub(super) fn refused(&self, entry: Option<&'static Entry>, refusal: Refusal) -> Refusal {
         let Refusal::Told(text) = &refusal else {
             return refusal;
         };
@@ -47,7 +47,7 @@ impl ScriptHost<'_, '_> {
             self.cx.remember_script_read(self.request, call);
         }
         let before = self.cx.view.touched().len();
-        nested::call(self.cx, Origin::Script, call);
+        nested::call(self.cx, Caller::Script, call);
         if reads && is_locked {
             self.cx.remember_script_read(self.request, call);
         }
@@ -95,9 +95,7 @@ impl ScriptHost<'_, '_> {
         if self.cx.is_abandoned() {
             return Err(Refusal::Stop);
         }
-        let entry = self
-            .admit(argv)
-            .map_err(|(entry, refusal)| self.refused(entry, refusal))?;
+        let entry = self.admit(argv)?;
         // Usually the call's only key is the script's key, which is hashed already.
         let known = entry.only_key.zip(self.cx.view.known());
         let mut words: SmallVec<[&[u8]; 6]>;
@@ -175,13 +173,8 @@ impl Host for ScriptHost<'_, '_> {
         if running.is_ending() {
             // Nothing but the pool outlasts the process, so even an irreversible request is undone.
             let error = CommandError::new("ERR The server is going down");
-            return Some(
-                nested::state(self.cx)
-                    .aborted
-                    .insert(error)
-                    .as_bytes()
-                    .to_vec(),
-            );
+            let error = nested::state(self.cx).aborted.insert(error);
+            return Some(error.as_bytes().to_vec());
         }
         if let Some(run) = &self.run {
             if run.is_killed() {

@@ -133,23 +133,17 @@ impl ScriptHost<'_, '_> {
             let slots = call.slots();
             slots.into_iter().all(|slot| self.extend(Some(slot)))
         };
-        if covered && let Some(slot) = moves::paused_slot(self.cx.node, call) {
-            let again = match self.cx.session.in_exec {
-                true => Again::AfterMove,
-                false => Again::AtOwnerOf(slot),
-            };
-            return self.give_up(
-                again,
-                "ERR A key that the script did not declare is changing its node",
-            );
+        if !covered {
+            let error = "ERR Another client holds a key that the script did not declare";
+            return self.give_up(Again::WithAll, error);
         }
-        if covered {
-            return Ok(());
-        }
-        self.give_up(
-            Again::WithAll,
-            "ERR Another client holds a key that the script did not declare",
-        )
+        let again = match moves::paused_slot(self.cx.node, call) {
+            None => return Ok(()),
+            Some(_) if self.cx.session.in_exec => Again::AfterMove,
+            Some(slot) => Again::AtOwnerOf(slot),
+        };
+        let error = "ERR A key that the script did not declare is changing its node";
+        self.give_up(again, error)
     }
 
     fn give_up(&mut self, again: Again, error: &'static str) -> Result<(), Refusal> {

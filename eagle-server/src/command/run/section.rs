@@ -15,10 +15,11 @@
 //! there is one.
 
 use super::batch::Batch;
-use super::lock::{Plan, SlotLocks};
+use super::lock::{Plan, SlotLocks, lock_alone};
 use crate::command::request::Request;
 use crate::command::request::series::Series;
 use crate::command::request::spec::{Flags, Scope};
+use crate::session::Session;
 use eagle_core::store::{Access, Worker};
 use std::time::Duration;
 
@@ -70,67 +71,52 @@ fn is_plain_read(request: &Request<'_>) -> bool {
     request.entry.command.scope == Scope::LockFree && request.entry.has(Flags::READONLY)
 }
 
-/// Whether a request is part of a run.
-pub(super) enum InRun<'b> {
-    No,
-    Locked(SlotLocks<'b>),
-    /// It is, but another thread holds the slot for long.
-    Held,
-}
-
 /// Locks the slot of a request that is part of a run: by the section of the requests before it, or by a new one that
-/// the following requests will use too.
+/// the following requests will use too. `None` if another thread holds the slot for long.
 #[inline(never)]
 pub(super) fn lock<'b>(
     batch: &mut Batch<'b>,
-    db: u8,
+    session: &Session,
     request: &Request<'_>,
     plan: &Plan,
     slot: u16,
     worker: &Worker,
     wait_max: Duration,
-) -> InRun<'b> {
+) -> Option<SlotLocks<'b>> {
     let keyspace = &batch.thread.node.keyspace;
     let only_looks = plan.is_lock_free();
-    let look = || match keyspace.try_lock(Access::LockFree, wait_max) {
-        Some(locks) => InRun::Locked(SlotLocks::Own(locks)),
-        None => InRun::Held,
+    let look = || {
+        let locks = keyspace.try_lock(Access::LockFree, wait_max);
+        locks.map(SlotLocks::Own)
     };
     if let Some(section) = batch.section.take()
         && section.covers(&[slot])
         && (!section.is_for_reads() || only_looks || is_plain_read(request))
     {
         if section.may_write() {
-            return InRun::Locked(SlotLocks::Section(section));
+            return Some(SlotLocks::Section(section));
         }
         if only_looks {
             batch.section = Some(section);
             return look();
         }
-        let Some(section) = section.upgrade(UPGRADE_WAIT_MAX) else {
-            return InRun::Held;
-        };
-        batch.look_at_clock(db);
-        return InRun::Locked(SlotLocks::Section(section));
+        let section = section.upgrade(UPGRADE_WAIT_MAX)?;
+        batch.look_at_clock(session.db);
+        return Some(SlotLocks::Section(section));
     }
     let end = last_word(request);
     if !batch.known.goes_on(slot, end) {
-        return InRun::No;
+        return lock_alone(batch, session, request, plan, worker, wait_max);
     }
     if only_looks && batch.known.only_reads(slot, end) {
-        let Some(section) = keyspace.reading_section(slot, worker, wait_max) else {
-            return InRun::Held;
-        };
+        let section = keyspace.reading_section(slot, worker, wait_max)?;
         batch.section = Some(Box::new(section));
-        batch.look_at_clock(db);
+        batch.look_at_clock(session.db);
         return look();
     }
     let destinations = &batch.thread.node.blocked.destinations;
-    let Some(locks) = destinations.lock(keyspace, &[slot], wait_max) else {
-        return InRun::Held;
-    };
-    batch.look_at_clock(db);
-    InRun::Locked(SlotLocks::Section(Box::new(
-        keyspace.section(locks, worker),
-    )))
+    let locks = destinations.lock(keyspace, &[slot], wait_max)?;
+    batch.look_at_clock(session.db);
+    let section = keyspace.section(locks, worker);
+    Some(SlotLocks::Section(Box::new(section)))
 }

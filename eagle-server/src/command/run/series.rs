@@ -98,7 +98,7 @@ pub(in crate::command) fn may_begin(
         && is_plain(request.entry)
         && session.reply == ReplyMode::On
         && !(session.asking || session.caching_said || session.imports)
-        && (!session.is_primary || group::is_short_write(request.entry))
+        && (session.origin().is_client() || group::is_short_write(request.entry))
         && session.demand.is_none()
         && session.order.under_way() == 0
         && !node.monitors.any()
@@ -172,7 +172,7 @@ pub(super) fn go_on<'a>(
         group_bytes = bytes + if joins { group_bytes } else { 0 };
         let is_ready = match joins {
             true => begin_joined(cx, &key),
-            false if cx.session.is_primary => false,
+            false if !cx.origin().is_client() => false,
             false if writes => begin_write(cx, &key, held, *reply_at),
             false => begin_read(cx, *reply_at),
         };
@@ -181,7 +181,7 @@ pub(super) fn go_on<'a>(
             break;
         }
         // No key expires by itself for the requests of a primary.
-        if !cx.session.is_primary {
+        if cx.origin().sees_expiry() {
             if writes && held.section.is_none() && cx.node.keyspace.may_expire(cx.db()) {
                 cx.now_ms = unix_ms();
             }
@@ -235,11 +235,11 @@ fn count_for_slot(cx: &mut Context<'_>, slot: u16, since: Moment, bytes: usize, 
     let Some(cluster) = cx.node.cluster.as_deref().filter(|_| is_on) else {
         return;
     };
-    let bytes_out = match cx.session.is_primary {
+    let bytes_out = match cx.origin().is_client() {
+        true => cx.out.since(reply_at).len() + cx.stream.end_request() * cx.node.replicas.len(),
         // The primary is still importing the slot.
-        true if !cx.thread.topology(cluster).is_my_primarys(slot) => return,
-        true => 0,
-        false => cx.out.since(reply_at).len() + cx.stream.end_request() * cx.node.replicas.len(),
+        false if !cx.thread.topology(cluster).is_my_primarys(slot) => return,
+        false => 0,
     };
     let usage = SlotUsage {
         cpu_ns: cx.clock.nanos_since(since),
@@ -265,7 +265,7 @@ fn other_command(
     // The section of a run was locked for the kind of its first request.
     let fits_run = held.slot.is_none() || writes == cx.entry.has(Flags::WRITE);
     // The gates that the earlier commands may not have needed.
-    let is_held = !cx.session.is_primary
+    let is_held = !cx.origin().has_run_before()
         && gates::any_may_be_closed(node, &cx.config)
         && gates::check(node, &cx.config, &Request::with_key(entry, &[], None)).is_err();
     (fits_run && !is_held).then_some(entry)
@@ -327,7 +327,7 @@ fn may_change(cx: &Context<'_>, key: &HashedKey<'_>) -> bool {
     !keyspace.awaited().covers(key.key())
         && !keyspace.snapshot_is_on()
         && !node.slots_in_transfer.any()
-        && (cx.session.is_primary || !gates::is_follower(node))
+        && (cx.origin().has_run_before() || !gates::is_follower(node))
         && !node.has_disk_trouble()
         && !(are_indexes_behind(node, &cx.config) && keyspace.journal_covers(key.key()))
 }
@@ -361,7 +361,7 @@ fn renew<'a>(cx: &mut Context<'a>, locks: Option<Locks<'a>>) {
 fn has_room(cx: &Context<'_>) -> bool {
     let (node, bytes_max) = (cx.node, cx.config.memory.maxmemory);
     bytes_max == 0
-        || cx.session.is_primary
+        || cx.origin().has_run_before()
         || node.bounded_bytes() + cx.view.uncommitted_bytes() <= bytes_max
             && node.keyspace.headroom().free >= headroom::target(node)
 }
@@ -393,7 +393,7 @@ fn is_settled(cx: &Context<'_>, slot: u16) -> bool {
     cluster.is_none_or(|cluster| {
         let gate = &cx.thread.lossless;
         let topology = cx.thread.topology(cluster);
-        if cx.session.is_primary {
+        if !cx.origin().is_routed() {
             return !topology.is_open_in_shard(slot);
         }
         topology.is_settled(slot)

@@ -21,7 +21,7 @@ use eagle_base::clock::{Moment, unix_ms};
 use eagle_cluster::Topology;
 use eagle_cluster::route::{DOWN, Route, UNBOUND, redirection_for};
 use eagle_core::resp::Writer;
-use eagle_core::store::{Kind, Section, key_slot};
+use eagle_core::store::{Kind, Section, View, key_slot};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
@@ -72,6 +72,7 @@ fn serve_key(
     // an extended type, so such a key counts as missing.
     let mut found: Option<Option<Kind>> = None;
     let mut after = 0;
+    let kind_in = |view: &View<'_>| view.find(db, key)?.value_type().kind();
     while let Some(waiter) = node.blocked.next(db, key, after, found) {
         let Some(task) = waiter.task.downcast_ref::<Task>() else {
             return true;
@@ -91,9 +92,7 @@ fn serve_key(
         let mut worker = thread.worker.borrow_mut();
         let (keyspace, guard) = (&node.keyspace, batch.guard);
         let view = keyspace.view_with(section.lend(), &mut worker, guard, now_ms, SLOTS_WAIT_MAX);
-        let holds = view
-            .find(db, key)
-            .and_then(|entry| entry.value_type().kind());
+        let holds = kind_in(&view);
         if !waiter.is_concerned_by(holds) {
             let has_ended = holds.is_none() && view.met_expired();
             drop(view);
@@ -119,13 +118,7 @@ fn serve_key(
         let view = || view;
         let ((served, left), deferred) =
             in_context(batch, &mut session, &mut out, task.entry, view, |cx, _| {
-                let served = run_task(cx, &waiter, task, &words, key);
-                (
-                    served,
-                    cx.view
-                        .find(db, key)
-                        .and_then(|entry| entry.value_type().kind()),
-                )
+                (run_task(cx, &waiter, task, &words, key), kind_in(&cx.view))
             });
         // Its slots were locked, so its events are sent.
         debug_assert!(deferred.is_none());
@@ -164,11 +157,8 @@ fn run_task(
     // The gates may have closed while the client waited.
     let outcome = permission::require(cx, task.entry, argv).and_then(|()| {
         if gates::is_follower(cx.node) && task.entry.has(Flags::WRITE) {
-            gates::check(
-                cx.node,
-                &cx.config,
-                &Request::with_key(task.entry, argv, None),
-            )?;
+            let request = Request::with_key(task.entry, argv, None);
+            gates::check(cx.node, &cx.config, &request)?;
         }
         // The ticket is taken before the waiter is routed: a replaced primary confirms new tickets as a replica does.
         let ticket = task.new_ticket(cx.thread)?;

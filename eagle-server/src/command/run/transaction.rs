@@ -1,7 +1,7 @@
 //! Running the queue of a transaction, inside the view of its EXEC.
 
 use super::full_pool;
-use super::nested::{self, Origin};
+use super::nested::{self, Caller};
 use crate::command::request::Request;
 use crate::command::request::context::{Again, Context, Flow, Outcome, reply_error};
 use crate::command::request::spec::Flags;
@@ -41,7 +41,7 @@ pub(in crate::command) fn run_queue<'a, 'r>(
     if cx.node.cluster.is_some() {
         cx.session.exec_slot = queue.iter().find_map(Request::first_slot);
     }
-    let outcome = nested::enclose(cx, Origin::Transaction, |cx| {
+    let outcome = nested::enclose(cx, Caller::Transaction, |cx| {
         // A gate that has closed since EXEC passed it would refuse the calls of a script, but not the commands around that.
         if let Some(error) = queue
             .iter()
@@ -57,18 +57,16 @@ pub(in crate::command) fn run_queue<'a, 'r>(
         cx.out.array(queue.len());
         for request in queue {
             let (entry, argv) = (request.entry, request.argv);
-            if let Err(denial) = permission::check(cx.session, &cx.config, entry, argv) {
-                let context = DenialContext::Transaction;
-                permission::note_denial(
-                    cx.node, cx.session, entry, argv, denial, context, cx.now_ms,
-                );
+            if let Err(denial) =
+                permission::check_nested(cx, entry, argv, DenialContext::Transaction)
+            {
                 reply_error(cx.thread, cx.out, &permission::refusal_in_exec(denial));
                 continue;
             }
             if let Some(key) = request.only_key() {
                 know(&mut cx.view, *key);
             }
-            nested::call(cx, Origin::Transaction, request);
+            nested::call(cx, Caller::Transaction, request);
             if cx.is_abandoned() {
                 break;
             }

@@ -10,7 +10,7 @@ use crate::command::notify::deliver::publish_event;
 use crate::command::notify::end;
 use crate::command::request::blocking::post_ready;
 use crate::memory::eviction::{Candidate, Candidates, time_max};
-use crate::node::Node;
+use crate::node::{Node, Thread};
 use crate::tracking::TurnChanges;
 use eagle_base::config::special::EventClasses;
 use eagle_base::config::{Config, EvictionPolicy};
@@ -46,6 +46,20 @@ const REAP_BLOCKS: usize = 1024;
 const FRUITLESS_MAX: usize = 1000;
 
 impl Evictor<'_> {
+    /// Lends `work` the evictor of a thread that serves clients; `None` while a script on that thread uses its worker.
+    #[inline]
+    pub(in crate::command) fn of_thread<T>(
+        thread: &Thread,
+        work: impl FnOnce(&mut Evictor<'_>) -> T,
+    ) -> Option<T> {
+        Some(work(&mut Evictor {
+            node: &thread.node,
+            worker: &mut *thread.worker.try_borrow_mut().ok()?,
+            candidates: &mut thread.candidates.borrow_mut(),
+            turn: Some(&thread.turn),
+        }))
+    }
+
     /// Evicts keys until the data fits, nothing more may be deleted, or the time is up.
     pub fn make_room(&mut self, config: &Config, now_ms: u64) -> Room {
         let memory = &config.memory;

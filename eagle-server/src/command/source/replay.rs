@@ -15,7 +15,7 @@ use crate::command::run::batch::Batch;
 use crate::command::service::saving::{self, Present};
 use crate::command::source::failure;
 use crate::node::{Node, Thread, unix_ms};
-use crate::session::{ClientInfo, Routing, Session};
+use crate::session::{ClientInfo, Origin, Routing, Session};
 use eagle_base::config::Config;
 use eagle_base::config::special::os_error_text;
 use eagle_core::resp::{Protocol, Reply, ReplyLimits, Writer};
@@ -326,8 +326,7 @@ fn session(node: &Node) -> Session {
     let info = ClientInfo::new(id, nobody(), nobody(), None, -1, unix_ms());
     let mut session = Session::new(Arc::new(info), &node.acl.primary());
     session.routing = Some(Routing::Redirect);
-    session.is_primary = true;
-    session.is_file = true;
+    session.set_origin(Origin::File);
     session.authenticated = true;
     session
 }

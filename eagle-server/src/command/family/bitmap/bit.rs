@@ -87,7 +87,7 @@ pub(super) fn check_offset(cx: &Context<'_>, offset: i64) -> Result<u64, Command
     u64::try_from(offset)
         .ok()
         .filter(|offset| {
-            cx.session.is_primary || offset >> 3 < cx.config.clients.proto_max_bulk_len
+            cx.origin().has_run_before() || offset >> 3 < cx.config.clients.proto_max_bulk_len
         })
         .ok_or(BAD_OFFSET)
 }

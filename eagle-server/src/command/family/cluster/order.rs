@@ -375,7 +375,7 @@ pub(super) const FAILOVER: Command = order(
 );
 
 fn failover(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    if cx.session.is_primary {
+    if !cx.origin().is_client() {
         return replace_primary(cx, args);
     }
     let cluster = cluster(cx)?;

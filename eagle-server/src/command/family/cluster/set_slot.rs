@@ -43,7 +43,7 @@ fn setslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         }
         action => (action, None),
     };
-    if cx.session.is_primary {
+    if !cx.origin().is_client() {
         // What a file has is older than `nodes.conf`.
         if let Some(cluster) = cx.node.cluster.as_ref().filter(|_| !cx.session.is_file) {
             cluster.act(|state, now_ms| state.follow_set_slot(slot, action, now_ms));

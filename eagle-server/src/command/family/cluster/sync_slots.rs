@@ -17,7 +17,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Flags, Traits};
 use crate::command::service::moves::{self, CAPABILITY, CONFIRMS, UNSAVED, change_copies};
 use crate::node::unix_ms;
-use crate::session::{ReplyMode, Routing};
+use crate::session::{Origin, ReplyMode, Routing};
 use bytes::Bytes;
 use eagle_base::propagation::request;
 use eagle_cluster::moves::{Inbound, Job, Phase, Role, Stage};
@@ -62,8 +62,8 @@ fn syncslots(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     match &*word {
         "ESTABLISH" => establish(cx, &Offer::parse(cx, args)?),
-        "FINISH" if cx.session.is_primary => finish(cx, args),
-        _ if cx.session.is_primary => cx.reply_ok(),
+        "FINISH" if !cx.origin().is_client() => finish(cx, args),
+        _ if !cx.origin().is_client() => cx.reply_ok(),
         "FINISH" => Err(error(
             "CLUSTER SYNCSLOTS FINISH should only be used by a primary",
         )),
@@ -98,7 +98,7 @@ struct Offer {
 
 impl Offer {
     fn parse(cx: &Context<'_>, mut args: Args<'_>) -> Result<Offer, CommandError> {
-        if !cx.session.is_primary {
+        if cx.origin().is_client() {
             cluster(cx)?.look(|state| state.may_move()).map_err(error)?;
         }
         let (mut source, mut name, mut slots) = (None, None, None);
@@ -137,7 +137,7 @@ impl Offer {
 /// Makes the client the connection of an import.
 fn establish(cx: &mut Context<'_>, offer: &Offer) -> Outcome {
     let cluster = cluster(cx)?;
-    if cx.session.is_primary {
+    if !cx.origin().is_client() {
         cluster.jobs.add(&offer.job(offer.name, Role::Replica));
         change_copies(cluster, |copies| copies.union_with(&offer.slots));
         return cx.reply_ok();
@@ -175,7 +175,8 @@ fn establish(cx: &mut Context<'_>, offer: &Offer) -> Outcome {
         return Err(error(why));
     }
     let session = &mut *cx.session;
-    (session.is_primary, session.routing) = (true, Some(Routing::Redirect));
+    session.set_origin(Origin::Import);
+    session.routing = Some(Routing::Redirect);
     session.info.brings_slots.store(true, Relaxed);
     (session.lives_in, session.import) = (None, Some(Box::new(inbound)));
     // Replies are off from this request on, so its own goes as a message.

@@ -179,7 +179,7 @@ impl<'a> Options<'a> {
 
 /// Whether `FIELDS` is searched for in this request, instead of being expected at one place.
 fn searches(cx: &Context<'_>) -> bool {
-    cx.config.manners().searches_for_fields || cx.session.is_primary
+    cx.config.manners().searches_for_fields || cx.origin().has_run_before()
 }
 
 /// Separates the options from `numfields` and the fields, each of which has `field_words` words. Only a primary may put
@@ -194,7 +194,7 @@ fn options_and_fields<'a>(
     let count = counted.peek().and_then(|count| parse_integer(count).ok());
     let len = count.and_then(|count| usize::try_from(count).ok()?.checked_mul(field_words));
     match len {
-        Some(len) if cx.session.is_primary && len < words.len() - 1 => {
+        Some(len) if cx.origin().has_run_before() && len < words.len() - 1 => {
             let (fields, after) = words.split_at(1 + len);
             Ok((Cow::Owned([before, after].concat()), Args::new(fields, 0)))
         }
@@ -315,7 +315,7 @@ fn deadline(word: &[u8], unit: Unit, cx: &Context<'_>) -> Result<u64, CommandErr
     }
     let at_ms = unit.instant(word, cx.now_ms, name)? as u64;
     // What a primary has accepted is not refused.
-    if at_ms > manners.field_time_ms_max && !cx.session.is_primary {
+    if at_ms > manners.field_time_ms_max && !cx.origin().has_run_before() {
         return Err(errors::invalid_expire(name));
     }
     // To the pool, zero means no expiry.

@@ -5,6 +5,7 @@ use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::types::modules::family;
 use crate::indexing::StoredJson;
+use crate::session::Origin;
 use eagle_base::config::{Config, EventClasses};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::types::json::JsonRef;
@@ -38,7 +39,7 @@ pub(super) fn store(
 fn rules(cx: &Context<'_>) -> Rules {
     Rules {
         family: family(&cx.config),
-        is_trusted: cx.session.is_primary,
+        is_trusted: cx.origin().has_run_before(),
     }
 }
 
@@ -96,7 +97,7 @@ pub(super) fn del(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 /// Whether the request comes from a primary or an append-only file.
 fn is_replayed(cx: &Context<'_>) -> bool {
-    cx.session.is_primary && cx.session.import.is_none()
+    matches!(cx.origin(), Origin::Primary | Origin::File)
 }
 
 /// Runs a replayed write that needs a document, which is missing. The write has succeeded at its origin, so that is a Redis

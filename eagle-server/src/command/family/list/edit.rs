@@ -35,7 +35,7 @@ fn lset(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     };
     let len = list.len() as i64;
     let mut index = args.integer()?;
-    if cx.session.is_primary && !(-len..len).contains(&index) {
+    if cx.origin().has_run_before() && !(-len..len).contains(&index) {
         // Redis 8 and Valkey cut the index to 32 bits, and propagate it as it was written.
         index = i64::from(index as i32);
     }
@@ -118,7 +118,9 @@ pub(super) const LREM: Command = Command::new(
 
 fn lrem(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, count, element) = (args.word()?, args.integer()?, args.word()?);
-    if count == i64::MIN && cx.config.manners().lrem_refuses_lowest_count && !cx.session.is_primary
+    if count == i64::MIN
+        && cx.config.manners().lrem_refuses_lowest_count
+        && !cx.origin().has_run_before()
     {
         return Err(COUNT_OUT_OF_RANGE);
     }

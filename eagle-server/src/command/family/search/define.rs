@@ -25,7 +25,7 @@ const ALIAS_BYTES_MAX: usize = 1_024;
 /// Refuses a change that has been made already. The IFNX and IFX forms succeed instead, as does any request of a primary.
 fn redundant(cx: &mut Context<'_>, refusal: CommandError) -> Outcome {
     let name = cx.entry.command.name;
-    match cx.session.is_primary || name.ends_with("ifnx") || name.ends_with("ifx") {
+    match cx.origin().has_run_before() || name.ends_with("ifnx") || name.ends_with("ifx") {
         true => cx.reply_ok(),
         false => Err(refusal),
     }
@@ -33,7 +33,7 @@ fn redundant(cx: &mut Context<'_>, refusal: CommandError) -> Outcome {
 
 /// Fails if the cluster's definitions cannot be changed from here now.
 pub(super) fn check_cluster(cx: &Context<'_>, edits: &[Edit]) -> Result<(), CommandError> {
-    let Some(cluster) = cx.node.cluster.as_ref().filter(|_| !cx.session.is_primary) else {
+    let Some(cluster) = cx.node.cluster.as_ref().filter(|_| cx.origin().is_routed()) else {
         return Ok(());
     };
     let topology = cluster.topology();
@@ -61,7 +61,7 @@ pub(super) fn record(cx: &mut Context<'_>, edits: &[Edit]) -> Result<Vec<u8>, Co
             cx.effects.also(db, words)
         })?;
     }
-    let cluster = cx.node.cluster.as_ref().filter(|_| !cx.session.is_primary);
+    let cluster = cx.node.cluster.as_ref().filter(|_| cx.origin().is_routed());
     let entries = cluster.map(|cluster| definitions::share(cx.node, cluster, edits));
     Ok(entries.unwrap_or_default())
 }
@@ -74,7 +74,7 @@ pub(super) fn change(cx: &mut Context<'_>, args: &Args<'_>, edits: &[Edit]) -> O
 
 pub(super) fn create(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     // EagleDB names all rules that differ from the defaults.
-    let rules = match cx.session.is_primary && cx.node.following.is_from_eagledb() {
+    let rules = match cx.origin().has_run_before() && cx.node.following.is_from_eagledb() {
         true => TermRules::DEFAULT,
         false => TermRules::configured(),
     };
@@ -87,7 +87,7 @@ pub(super) fn create(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 /// FT._RESTOREIFNX SCHEMA version definition: a Redis primary has got an index with slots that it imports.
 pub(super) fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    if !cx.session.is_primary {
+    if cx.origin().is_client() {
         return Err(CommandError::new(
             "ERR Only a primary may send FT._RESTOREIFNX",
         ));
@@ -102,7 +102,7 @@ pub(super) fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 
 /// Fails unless the database has room for another index or dictionary.
 pub(super) fn check_count(cx: &Context<'_>) -> Result<(), CommandError> {
-    if !cx.session.is_primary && indexing::count(&cx.view, cx.db()) >= INDEXES_MAX {
+    if !cx.origin().has_run_before() && indexing::count(&cx.view, cx.db()) >= INDEXES_MAX {
         return Err(CommandError::owned(format!(
             "ERR A database can have at most {INDEXES_MAX} indexes"
         )));
@@ -114,14 +114,15 @@ fn create_from(cx: &mut Context<'_>, args: Args<'_>, schema: Schema) -> Outcome 
     let schema = names::translate(schema, |name| names::stored(cx, name));
     // The stored names must be within the limits too.
     Schema::decode(&schema.encode()).map_err(error)?;
-    let is_taken = |holder: Arc<Schema>| !cx.session.is_primary || holder.name == schema.name;
+    let is_taken =
+        |holder: Arc<Schema>| !cx.origin().has_run_before() || holder.name == schema.name;
     if names::holder(cx, &schema.name).is_some_and(is_taken) {
         return redundant(cx, CommandError::new("Index already exists"));
     }
     check_count(cx)?;
     let schema = Arc::new(schema);
     if schema.idle_seconds_max.is_some()
-        && !cx.session.is_primary
+        && !cx.origin().has_run_before()
         && !Search::of_keys(cx, args.argv(), schema.clone())?.sees_all()
     {
         return Err(CommandError::new(
@@ -166,7 +167,7 @@ fn drop_with(cx: &mut Context<'_>, mut args: Args<'_>, name: &[u8], deletes: boo
     };
     let edit = Edit::drop(cx.db(), &schema);
     // A primary sends the deletions itself.
-    let is_temporary = schema.idle_seconds_max.is_some() && !cx.session.is_primary;
+    let is_temporary = schema.idle_seconds_max.is_some() && cx.origin().sees_expiry();
     if !keeps && (deletes || is_temporary) {
         check_cluster(cx, &[])?;
         let search = Search::of_keys(cx, args.argv(), schema)?;
@@ -306,7 +307,7 @@ pub(super) fn synonyms(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 
 /// FT.INTERNAL_UPDATE: a primary of a Valkey cluster defines or drops an index, in any database.
 pub(super) fn update_from_valkey(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    if !cx.session.is_primary {
+    if cx.origin().is_client() {
         return Err(CommandError::new(
             "ERR Only a primary may send FT.INTERNAL_UPDATE",
         ));

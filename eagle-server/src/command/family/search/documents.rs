@@ -29,7 +29,7 @@ fn with_index(
         .node
         .cluster
         .as_ref()
-        .filter(|_| cx.may_block && !cx.session.is_primary);
+        .filter(|_| cx.may_block && cx.origin().may_wait());
     if cluster.is_some_and(|cluster| spreading::must_wait(cx.thread, &cluster.topology())) {
         return Ok(WAIT);
     }

@@ -92,7 +92,7 @@ pub(super) fn in_place(cx: &mut Context<'_>, search: &Search) -> Result<(), Comm
     let slots = gather::own_share(cx, search)?.map(|share| for_index(&share.slots));
     let keys = {
         // A request of the primary must not fail, however much of the index is still to be built.
-        let deadline = match cx.session.is_primary {
+        let deadline = match cx.origin().has_run_before() {
             true => Deadline::default(),
             false => after(search.catch_up_max()),
         };

@@ -12,7 +12,7 @@ use std::ops::Range;
 /// After a flush, which has emptied the pool: drops from the whole cluster each index that covers a slot of this node. The node
 /// gets the other indexes back. Returns the entries to spread.
 pub(in crate::command::family) fn drop_flushed(cx: &Context<'_>, databases: Range<u8>) -> Vec<u8> {
-    let Some(cluster) = cx.node.cluster.as_ref().filter(|_| !cx.session.is_primary) else {
+    let Some(cluster) = cx.node.cluster.as_ref().filter(|_| cx.origin().is_routed()) else {
         return Vec::new();
     };
     let topology = cluster.topology();

@@ -42,7 +42,7 @@ pub(super) fn only_owner(topology: &Topology, schema: &Schema) -> Option<NodeInd
 
 /// The share of a transaction or a script. Fails unless this node has all keys of the index.
 pub(super) fn own_share(cx: &Context<'_>, search: &Search) -> Result<Option<Share>, CommandError> {
-    let Some(cluster) = cx.node.cluster.as_ref().filter(|_| !cx.session.is_primary) else {
+    let Some(cluster) = cx.node.cluster.as_ref().filter(|_| cx.origin().is_routed()) else {
         return Ok(None);
     };
     let (topology, share) = (cluster.topology(), whole_share(&search.schema));

@@ -32,9 +32,9 @@ pub(super) fn is_visible(prefix: &[u8], schema: &Schema) -> bool {
 
 /// The index with this stored name or alias, visible or not. The requests of a primary concern only the pool.
 pub(super) fn holder(cx: &Context<'_>, name: &[u8]) -> Option<Arc<Schema>> {
-    match cx.session.is_primary {
-        true => cx.node.indexes().schema(&cx.view, cx.db(), name),
-        false => definitions::find(cx.node, &cx.view, cx.db(), name),
+    match cx.origin().is_routed() {
+        true => definitions::find(cx.node, &cx.view, cx.db(), name),
+        false => cx.node.indexes().schema(&cx.view, cx.db(), name),
     }
 }
 
@@ -46,9 +46,9 @@ pub(super) fn find(cx: &Context<'_>, name: &[u8]) -> Option<Arc<Schema>> {
 
 /// The indexes and dictionaries that the client sees in a database.
 pub(super) fn all(cx: &Context<'_>, db: u8) -> Vec<Arc<Schema>> {
-    let mut all = match cx.session.is_primary {
-        true => indexing::definitions(&cx.view, db),
-        false => definitions::all(cx.node, &cx.view, db),
+    let mut all = match cx.origin().is_routed() {
+        true => definitions::all(cx.node, &cx.view, db),
+        false => indexing::definitions(&cx.view, db),
     };
     all.retain(|schema| is_visible(prefix(cx), schema));
     all

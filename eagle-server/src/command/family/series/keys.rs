@@ -122,7 +122,7 @@ impl Keys for Database<'_, '_> {
     }
 
     fn is_following(&self) -> bool {
-        self.cx.session.is_primary
+        self.cx.origin().has_run_before()
     }
 
     fn now(&self) -> u64 {

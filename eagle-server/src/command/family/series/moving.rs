@@ -96,7 +96,7 @@ impl Pieces for Sending {
 
 /// TS.PIECE key number bytes [number bytes ...] -- writes stored pieces. Their bytes are not checked, so clients may not send it.
 pub(super) fn piece(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    if !cx.session.is_primary {
+    if cx.origin().is_client() {
         return Err(CommandError::new(
             "ERR only a slot migration may send this command",
         ));

@@ -124,7 +124,7 @@ fn piece_name(kind: Kind) -> &'static str {
 /// BF.PIECE key type length [offset bytes ...] -- sets the length of a value, and writes parts of its stored bytes. These are not
 /// checked, so clients may not send it.
 pub(super) fn piece(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    if !cx.session.is_primary {
+    if cx.origin().is_client() {
         return Err(CommandError::new(
             "ERR only a slot migration may send this command",
         ));

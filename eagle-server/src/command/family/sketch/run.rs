@@ -133,7 +133,7 @@ fn admit(
     let run_bytes: usize = edit.runs.iter().map(|(_, run)| run.len()).sum();
     eagle_budget::need(run_bytes + UNDO_BYTES * edit.words.len());
     let maxmemory = cx.config.memory.maxmemory;
-    if maxmemory == 0 || cx.session.is_primary {
+    if maxmemory == 0 || cx.origin().has_run_before() {
         return Ok(());
     }
     let earlier = cx.compound.as_ref().map_or(0, |all| all.sketch_growth);
@@ -227,7 +227,7 @@ fn call<'a>(
     let host = Host {
         node: cx.node,
         config: &cx.config,
-        is_following: cx.session.is_primary,
+        is_following: cx.origin().has_run_before(),
     };
     let outcome = command(&mut Call {
         args,

@@ -48,8 +48,9 @@ impl<'a> Options<'a> {
         };
         let may_look_up = |option: &str, pattern: &[u8]| {
             // A primary has already run the request, so its patterns are not checked again.
-            let has_slots =
-                cx.is_clustered() && cx.session.namespace().is_none() && !cx.session.is_primary;
+            let has_slots = cx.is_clustered()
+                && cx.session.namespace().is_none()
+                && !cx.origin().has_run_before();
             let reason = if has_slots && !cx.config.manners().sorts_by_patterns_of_one_slot {
                 "in Cluster mode."
             } else if has_slots

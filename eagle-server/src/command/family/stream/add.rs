@@ -57,7 +57,7 @@ fn xadd(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         if options.id == NewId::Auto {
             match submission.reply_if_repeated(cx)? {
                 Some(flow) => return Ok(flow),
-                None if cx.session.is_primary => return cx.reply_null(),
+                None if cx.origin().has_run_before() => return cx.reply_null(),
                 None => {}
             }
         }
@@ -154,7 +154,12 @@ impl Context<'_> {
         adds: bool,
     ) -> Result<TrimOptions<'a>, CommandError> {
         let node_entries_max = self.config.encoding.stream_node_max_entries;
-        TrimOptions::parse(args, adds, node_entries_max, self.session.is_primary)
+        TrimOptions::parse(
+            args,
+            adds,
+            node_entries_max,
+            self.session.origin().has_run_before(),
+        )
     }
 }
 
@@ -290,7 +295,8 @@ fn xsetid(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     let stream = cx.view.stream(db, key)?.ok_or(errors::NO_SUCH_KEY)?;
     // A primary or a file of an older server may have taken it.
-    let is_strict = cx.config.manners().refuses_last_id_below_deleted && !cx.session.is_primary;
+    let is_strict =
+        cx.config.manners().refuses_last_id_below_deleted && !cx.origin().has_run_before();
     if is_strict && last < stream.max_deleted_id() {
         return Err(BELOW_CURRENT_DELETED);
     }

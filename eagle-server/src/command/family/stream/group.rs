@@ -62,7 +62,7 @@ impl Options {
                 options.read = match parse_integer(args.word()?)? {
                     -1 => None,
                     // The counter of Redis can overflow. That must not cost its replica the group.
-                    ..0 if cx.session.is_primary => None,
+                    ..0 if cx.origin().has_run_before() => None,
                     read => Some(u64::try_from(read).map_err(|_| READ_NEGATIVE)?),
                 };
             } else {

@@ -76,7 +76,7 @@ fn setrange(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 fn check_end(cx: &Context<'_>, offset: u64, patch: &[u8]) -> Result<(), CommandError> {
     offset
         .checked_add(patch.len() as u64)
-        .filter(|end| cx.session.is_primary || *end <= cx.config.clients.proto_max_bulk_len)
+        .filter(|end| cx.origin().has_run_before() || *end <= cx.config.clients.proto_max_bulk_len)
         .map(|_| ())
         .ok_or(errors::STRING_TOO_LONG)
 }

@@ -3,6 +3,7 @@
 //! WAITAOF covers all that a node had written when the connection last sent a command. On a connection that many
 //! clients share, that offset advances with every command, and under steady writes no sync ever catches up with it.
 
+use super::lane::links_max;
 use crate::command::service::confirmation::{Reached, Wanted};
 use crate::command::service::shards::{Call, patience};
 use crate::node::Thread;
@@ -22,9 +23,8 @@ pub(super) async fn await_sync(
 ) -> Option<Reached> {
     let wait = left.map_or(WAIT_MAX, |left| left.min(WAIT_MAX));
     let (begun, patience) = (Instant::now(), patience(thread));
-    let links_max = thread.with_config(|config| config.cluster.cluster_proxy_dedicated_connections);
     let call = Call {
-        in_use_max: links_max as usize,
+        in_use_max: links_max(thread),
         ends_by: begun + wait + patience,
         ..Call::new(peer, Dialect::default(), begun + wait.min(patience))
     };

@@ -4,6 +4,7 @@ use super::await_sync::await_sync;
 use super::lane::Lane;
 use crate::command::request::blocking::wait_refusal;
 use crate::command::request::context::Flow;
+use crate::command::route::dispatch::Dispatch;
 use crate::command::run::batch::Batch;
 use crate::command::run::routing::{WAIT, dialect};
 use crate::command::service::confirmation::{Reached, Wanted};
@@ -14,6 +15,7 @@ use bytes::Bytes;
 use eagle_cluster::proxy::Peer;
 use eagle_cluster::proxy::{Order, encode};
 use eagle_core::resp::Protocol;
+use std::convert::identity;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,52 +24,50 @@ use std::time::{Duration, Instant};
 const REST_MIN: Duration = Duration::from_millis(1);
 const REST_MAX: Duration = Duration::from_millis(50);
 
-/// Replies how many replicas have the client's writes, wherever these went: the fewest of any node. `None`: no other node has
-/// writes of this client, or the arguments are invalid. Then WAIT itself replies.
-pub(in crate::command) fn confirm(
-    batch: &Batch<'_>,
-    session: &Session,
-    protocol: Protocol,
-    argv: &[&[u8]],
-) -> Option<Flow> {
-    if session.order.wrote_at().is_empty() {
-        return None;
-    }
-    let (wanted, timeout) = Wanted::parse(&argv[1..], eagle_base::clock::unix_ms()).ok()?;
-    if session.order.under_way() > 0 {
-        return Some(WAIT);
-    }
-    let written = session.order.wrote_here().then_some(session.written);
-    // A separate session: these queries must not count in the client's own request order, which waits for the reply.
-    let mut own = Session::new(session.info.clone(), &session.user);
-    (own.db, own.authenticated, own.routing) = (session.db, true, Some(Routing::Proxy));
-    let asker = Asker {
-        thread: batch.thread.clone(),
-        session: own,
-        protocol,
-        wanted,
-        written,
-        places: session.order.wrote_at(),
-        order: session.order.clone(),
-    };
-    let mut unblocked = session.info.begin_wait();
-    Some(Flow::Later(Box::pin(async move {
-        let client = &asker.session.info;
-        let mut enough = std::pin::pin!(asker.wait(timeout));
-        loop {
-            tokio::select! {
-                reply = enough.as_mut() => return reply,
-                Ok(why) = &mut unblocked => match why {
-                    // Other nodes still have replicas that acknowledge.
-                    WaitEnd::RoleChanged if written.is_none() => unblocked = client.begin_wait(),
-                    why => match wait_refusal(&asker.thread, client, why) {
-                        Some(error) => return error,
-                        None => return asker.wait(Some(Duration::ZERO)).await,
-                    },
-                },
-            }
+impl Dispatch<'_, '_> {
+    /// Replies how many replicas have the client's writes, wherever these went: the fewest of any node. `None`: no other node has
+    /// writes of this client, or the arguments are invalid. Then WAIT itself replies.
+    pub fn confirm(&self) -> Option<Flow> {
+        let (session, argv) = (&*self.session, self.request.argv);
+        if session.order.wrote_at().is_empty() {
+            return None;
         }
-    })))
+        let (wanted, timeout) = Wanted::parse(&argv[1..], eagle_base::clock::unix_ms()).ok()?;
+        if session.order.under_way() > 0 {
+            return Some(WAIT);
+        }
+        let written = session.order.wrote_here().then_some(session.written);
+        // A separate session: these queries must not count in the client's own request order, which waits for the reply.
+        let mut own = Session::new(session.info.clone(), &session.user);
+        (own.db, own.authenticated, own.routing) = (session.db, true, Some(Routing::Proxy));
+        let asker = Asker {
+            thread: self.batch.thread.clone(),
+            session: own,
+            protocol: self.out.protocol(),
+            wanted,
+            written,
+            places: session.order.wrote_at(),
+            order: session.order.clone(),
+        };
+        let mut unblocked = session.info.begin_wait();
+        Some(Flow::Later(Box::pin(async move {
+            let client = &asker.session.info;
+            let mut enough = std::pin::pin!(asker.wait(timeout));
+            loop {
+                tokio::select! {
+                    reply = enough.as_mut() => return reply,
+                    Ok(why) = &mut unblocked => match why {
+                        // Other nodes still have replicas that acknowledge.
+                        WaitEnd::RoleChanged if written.is_none() => unblocked = client.begin_wait(),
+                        why => match wait_refusal(&asker.thread, client, why) {
+                            Some(error) => return error,
+                            None => return asker.wait(Some(Duration::ZERO)).await,
+                        },
+                    },
+                }
+            }
+        })))
+    }
 }
 
 struct Asker {
@@ -149,14 +149,11 @@ impl Asker {
                 let guard = self.thread.node.keyspace.pin();
                 let lane = Lane {
                     peer: Peer { host, port: *port },
-                    asking: false,
                     dialect: dialect(&self.session, self.protocol),
                     routes: 0,
                 };
                 let batch = Batch::new(&self.thread, &guard);
-                lane.send(&batch, &self.session, encode(words), true, |request| {
-                    request
-                })
+                lane.send(&batch, &self.session, encode(words), true, identity)
             };
             match flow {
                 Flow::Forwarded(reply) => return reply.await,

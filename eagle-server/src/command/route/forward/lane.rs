@@ -4,9 +4,10 @@ use crate::command::request::context::Flow;
 use crate::command::request::errors::CommandError;
 use crate::command::run::batch::Batch;
 use crate::command::run::routing::WAIT;
+use crate::node::Thread;
 use crate::session::Session;
 use bytes::Bytes;
-use eagle_cluster::proxy::{Dialect, ForwardedRequest, Peer, encode};
+use eagle_cluster::proxy::{Dialect, ForwardedRequest, Link, Peer, Redirection, encode};
 use eagle_cluster::route::Route;
 use eagle_cluster::{NodeIndex, Topology};
 use std::time::Duration;
@@ -38,6 +39,19 @@ impl ForwardTarget {
         })
     }
 
+    /// The target that this one's reply names; `None` for TRYAGAIN.
+    pub(super) fn after(&self, redirection: Redirection) -> Option<ForwardTarget> {
+        let (mut host, port, asking) = match redirection {
+            Redirection::Moved { host, port } => (host, port, false),
+            Redirection::Ask { host, port } => (host, port, true),
+            Redirection::TryAgain => return None,
+        };
+        if host.is_empty() {
+            host.clone_from(&self.host);
+        }
+        Some(ForwardTarget { host, port, asking })
+    }
+
     pub(super) fn peer(&self) -> Peer<'_> {
         Peer {
             host: &self.host,
@@ -49,14 +63,29 @@ impl ForwardTarget {
         format!("{}:{}", self.host, self.port)
     }
 
-    /// The request, after ASKING if that is needed, and the number of replies that precede the request's own.
-    pub(super) fn prefixed(&self, request: &[u8]) -> (Bytes, usize) {
-        let asking = if self.asking {
-            encode(&[b"ASKING"])
-        } else {
-            Bytes::new()
-        };
-        ([&asking, request].concat().into(), usize::from(self.asking))
+    /// A connection to the target for one client alone.
+    pub(super) async fn link(
+        &self,
+        thread: &Thread,
+        dialect: Dialect,
+        until: Instant,
+    ) -> Result<Link, String> {
+        let pool = &thread.proxy;
+        let link = pool.take_link(self.peer(), dialect, links_max(thread), until);
+        link.await.map_err(|error| error.to_string())
+    }
+}
+
+/// `cluster-proxy-dedicated-connections`.
+pub(super) fn links_max(thread: &Thread) -> usize {
+    thread.with_config(|config| config.cluster.cluster_proxy_dedicated_connections) as usize
+}
+
+/// The request, after ASKING if that is needed, and the number of replies that precede the request's own.
+pub(super) fn prefixed(asking: bool, request: &[u8]) -> (Vec<u8>, usize) {
+    match asking {
+        true => ([&encode(&[b"ASKING"]), request].concat(), 1),
+        false => (request.to_vec(), 0),
     }
 }
 
@@ -74,16 +103,22 @@ pub(super) const NO_ADDRESS: CommandError = CommandError::new(
 /// The pooled connection a request takes.
 pub(super) struct Lane<'p> {
     pub(super) peer: Peer<'p>,
-    /// The slot is migrating to the peer: send ASKING first.
-    pub(super) asking: bool,
     pub(super) dialect: Dialect,
     /// [`Topology::routes`] of the topology by which the peer was chosen.
     pub(super) routes: u64,
 }
 
-impl Lane<'_> {
+impl<'p> Lane<'p> {
+    pub(super) fn new(topology: &Topology, peer: Peer<'p>, dialect: Dialect) -> Self {
+        Lane {
+            peer,
+            dialect,
+            routes: topology.routes(),
+        }
+    }
+
     /// The number of the client's connection among those to the node.
-    pub(super) fn number(batch: &Batch<'_>, session: &Session) -> u32 {
+    fn number(batch: &Batch<'_>, session: &Session) -> u32 {
         let count = batch.config.cluster.cluster_proxy_connections.max(1);
         (session.info.id % u64::from(count)) as u32
     }
@@ -123,8 +158,7 @@ impl Lane<'_> {
             number,
             session.order.ticket(self.routes, self.dialect),
         );
-        let request = shape(request).asking(self.asking);
-        thread.proxy.submit(peer, request);
+        thread.proxy.submit(peer, shape(request));
         Flow::Forwarded(Box::pin(async {
             // Lanes answer everything; only a thread that ends drops requests.
             reply

@@ -7,20 +7,19 @@
 
 use crate::command::notify::caches::tell_of_elsewhere;
 use crate::command::notify::deliver::{deliver_event, deliver_published};
-use crate::command::request::Request;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::CommandError;
 use crate::command::request::permission::may_access_channel;
-use crate::command::run::batch::Batch;
+use crate::command::route::dispatch::Dispatch;
 use crate::command::run::routing::{WAIT, listen_elsewhere, scope_events};
 use crate::command::service::feeds;
 use crate::node::{Node, Thread};
 use crate::pubsub::{Confirmation, EventChannel, KeyEvent, Topic};
-use crate::session::{ClientInfo, ReplyMode, Session};
+use crate::session::{ClientInfo, ReplyMode};
 use eagle_acl::Identity;
+use eagle_cluster::NodeIndex;
 use eagle_cluster::proxy::{Address, Channel, Host, Login, Owner, Subject, try_to_listen};
 use eagle_cluster::route::{DOWN, UNBOUND};
-use eagle_cluster::{NodeIndex, Topology};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::key_slot;
 use std::rc::Rc;
@@ -28,73 +27,74 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Subscribes to channels of which some are served by other nodes; nothing if the command is to run here, in the
-/// usual way.
-pub(in crate::command) fn listen(
-    batch: &Batch<'_>,
-    session: &Session,
-    protocol: Protocol,
-    request: &Request<'_>,
-) -> Option<Result<Flow, CommandError>> {
-    if session.in_multi() {
-        return None;
+impl Dispatch<'_, '_> {
+    /// Subscribes to channels of which some are served by other nodes; nothing if the command is to run here, in the
+    /// usual way.
+    pub fn listen(&self) -> Option<Result<Flow, CommandError>> {
+        let (batch, session, request) = (&*self.batch, &*self.session, self.request);
+        if session.in_multi() {
+            return None;
+        }
+        let (node, topology) = (&batch.thread.node, self.cluster().topology());
+        let slots = || request.routed().map(|channel| channel.slot);
+        let first = request.first_slot()?;
+        session.info.follows_slots.store(true, Ordering::Relaxed);
+        if topology.is_my_shards(first) && slots().all(|slot| slot == first) {
+            return None;
+        }
+        if !topology.is_ok() && !batch.config.cluster.cluster_allow_pubsubshard_when_down {
+            return Some(Err(CommandError::new(DOWN)));
+        }
+        if slots().any(|slot| topology.owner(slot).is_none()) {
+            return Some(Err(CommandError::new(UNBOUND)));
+        }
+        if session.order.under_way() > 0 {
+            return Some(Ok(WAIT));
+        }
+        let names = request.argv[1..].iter();
+        let abroad = names.filter(|name| !topology.is_my_shards(key_slot(name)));
+        let subjects = abroad.map(|name| Subject::Shard(Channel::from(*name)));
+        scope_events(node, &batch.config, session, Topic::ShardChannel, &[]);
+        Some(Ok(self.subscribe(Topic::ShardChannel, subjects.collect())))
     }
-    let node = &batch.thread.node;
-    let topology = node.cluster.as_ref()?.topology();
-    let names = &request.argv[1..];
-    let slots = || request.routed().map(|channel| channel.slot);
-    let first = request.first_slot()?;
-    session.info.follows_slots.store(true, Ordering::Relaxed);
-    if topology.is_my_shards(first) && slots().all(|slot| slot == first) {
-        return None;
-    }
-    if !topology.is_ok() && !batch.config.cluster.cluster_allow_pubsubshard_when_down {
-        return Some(Err(CommandError::new(DOWN)));
-    }
-    if slots().any(|slot| topology.owner(slot).is_none()) {
-        return Some(Err(CommandError::new(UNBOUND)));
-    }
-    if session.order.under_way() > 0 {
-        return Some(Ok(WAIT));
-    }
-    let names: Vec<Channel> = names.iter().map(|name| Channel::from(*name)).collect();
-    let elsewhere = |name: &&Channel| !topology.is_my_shards(key_slot(name));
-    let abroad: Vec<Channel> = names.iter().filter(elsewhere).cloned().collect();
-    drop(topology);
-    let subjects = abroad.into_iter().map(Subject::Shard).collect();
-    scope_events(node, &batch.config, session, Topic::ShardChannel, &[]);
-    let listener = Listener::of(batch, session, protocol, Topic::ShardChannel, names);
-    Some(Ok(listener.begin(subjects)))
-}
 
-/// Subscribes to channels or patterns that bring keyspace events, for a client that hears those of all nodes; nothing if
-/// the command is to run here, in the usual way.
-pub(in crate::command) fn subscribe_to_events(
-    batch: &Batch<'_>,
-    session: &Session,
-    protocol: Protocol,
-    request: &Request<'_>,
-    are_patterns: bool,
-) -> Option<Flow> {
-    let topic = match are_patterns {
-        true => Topic::Pattern,
-        false => Topic::Channel,
-    };
-    if session.in_multi() {
-        return None;
+    /// Subscribes to channels or patterns that bring keyspace events, for a client that hears those of all nodes; nothing if
+    /// the command is to run here, in the usual way.
+    pub fn subscribe_to_events(&self, are_patterns: bool) -> Option<Flow> {
+        let topic = match are_patterns {
+            true => Topic::Pattern,
+            false => Topic::Channel,
+        };
+        let (batch, session) = (&*self.batch, &*self.session);
+        if session.in_multi() {
+            return None;
+        }
+        let (node, names) = (&batch.thread.node, &self.request.argv[1..]);
+        let kinds = scope_events(node, &batch.config, session, topic, names);
+        let subjects = events_elsewhere(node, &kinds);
+        if subjects.is_empty() {
+            return None;
+        }
+        if session.order.under_way() > 0 {
+            return Some(WAIT);
+        }
+        Some(self.subscribe(topic, subjects))
     }
-    let (node, names) = (&batch.thread.node, &request.argv[1..]);
-    let kinds = scope_events(node, &batch.config, session, topic, names);
-    let subjects = events_elsewhere(node, &kinds);
-    if subjects.is_empty() {
-        return None;
+
+    fn subscribe(&self, topic: Topic, subjects: Vec<Subject>) -> Flow {
+        let (thread, names) = (self.batch.thread, self.request.argv[1..].iter());
+        thread.stats.forwards.add(1);
+        let listener = Listener {
+            thread: thread.clone(),
+            info: self.session.info.clone(),
+            user: self.session.user.clone(),
+            reply_mode: self.session.reply,
+            protocol: self.out.protocol(),
+            topic,
+            names: names.map(|name| Channel::from(*name)).collect(),
+        };
+        Flow::Later(Box::pin(listener.subscribe(subjects)))
     }
-    if session.order.under_way() > 0 {
-        return Some(WAIT);
-    }
-    let names = names.iter().map(|name| Channel::from(*name)).collect();
-    let listener = Listener::of(batch, session, protocol, topic, names);
-    Some(listener.begin(subjects))
 }
 
 /// These keyspace events of all other shards. A replica raises the events of its primary itself.
@@ -127,29 +127,6 @@ struct Listener {
 }
 
 impl Listener {
-    fn of(
-        batch: &Batch<'_>,
-        session: &Session,
-        protocol: Protocol,
-        topic: Topic,
-        names: Vec<Channel>,
-    ) -> Listener {
-        batch.thread.stats.forwards.add(1);
-        Listener {
-            thread: batch.thread.clone(),
-            info: session.info.clone(),
-            user: session.user.clone(),
-            reply_mode: session.reply,
-            protocol,
-            topic,
-            names,
-        }
-    }
-
-    fn begin(self, subjects: Vec<Subject>) -> Flow {
-        Flow::Later(Box::pin(async move { self.subscribe(subjects).await }))
-    }
-
     /// The reply: a confirmation for each name.
     async fn subscribe(self, subjects: Vec<Subject>) -> Vec<u8> {
         let (node, info, topic) = (&*self.thread.node, &self.info, self.topic);
@@ -201,26 +178,19 @@ impl Listener {
 /// This node, as its relay sees it.
 struct RelayHost(Rc<Thread>);
 
-impl RelayHost {
-    fn topology<T>(&self, look: impl FnOnce(&Topology) -> T) -> Option<T> {
-        let cluster = self.0.node.cluster.as_ref()?;
-        Some(look(&cluster.topology()))
-    }
-}
-
 impl Host for RelayHost {
     fn owner(&self, channel: &[u8]) -> Owner {
         let slot = key_slot(channel);
-        let find = |topology: &Topology| {
-            if topology.is_my_shards(slot) {
-                return Owner::Here;
-            }
-            let owner = topology
-                .owner(slot)
-                .and_then(|index| feeds::address(topology, index));
-            owner.map_or(Owner::Nobody, |(host, port)| Owner::At(host, port))
+        let Some(cluster) = &self.0.node.cluster else {
+            return Owner::Nobody;
         };
-        self.topology(find).unwrap_or(Owner::Nobody)
+        let topology = cluster.topology();
+        if topology.is_my_shards(slot) {
+            return Owner::Here;
+        }
+        let owner = topology.owner(slot);
+        let address = owner.and_then(|index| feeds::address(&topology, index));
+        address.map_or(Owner::Nobody, |(host, port)| Owner::At(host, port))
     }
 
     fn listeners(&self, channel: &[u8]) -> usize {

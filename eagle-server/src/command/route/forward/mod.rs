@@ -36,14 +36,7 @@ mod wait_stay;
 mod watch;
 mod whole;
 
-pub(in crate::command) use confirm::confirm;
 pub(in crate::command) use flows::{hung_up_if_lost, silenced};
-pub(in crate::command) use kill::kill;
 pub use listen::serve_relay;
-pub(in crate::command) use listen::{listen, subscribe_to_events};
-pub(in crate::command) use owner::{forward, pass_on, tries_again};
-pub(in crate::command) use split::split;
-pub(in crate::command) use track::{is_tracked, track};
-pub(in crate::command) use transaction::{ExecOutcome, exec, queue};
-pub(in crate::command) use wait::follow;
-pub(in crate::command) use whole::{ask_all_shards, whole};
+pub(super) use track::is_tracked;
+pub(in crate::command) use transaction::queue;

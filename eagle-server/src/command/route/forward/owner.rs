@@ -1,23 +1,22 @@
 //! Sending a command to the one node that has its keys.
 
-use super::flows::alone;
+use super::flows::alone_if;
 use super::lane::{ForwardTarget, Lane, NO_ADDRESS, peer_of};
-use super::{wait, watch};
+use super::wait::Waiting;
 use crate::command::request::Request;
-use crate::command::request::context::{Flow, Hold};
+use crate::command::request::context::Flow;
 use crate::command::request::errors::CommandError;
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::namespace;
 use crate::command::request::spec::{Flags, Traits};
-use crate::command::run::batch::Batch;
-use crate::command::run::redirect;
-use crate::command::run::routing::{WAIT, dialect, is_on};
+use crate::command::route::dispatch::Dispatch;
+use crate::command::run::routing::{WAIT, is_on};
 use crate::node::{Node, Thread};
 use crate::session::Session;
 use eagle_cluster::proxy::{Dialect, ForwardedRequest, NamedScript, as_script, encode};
 use eagle_cluster::route::{Route, TRY_AGAIN};
-use eagle_cluster::{Cluster, Namespace, Topology};
-use eagle_core::resp::Protocol;
+use eagle_cluster::{Namespace, Topology};
+use std::convert::identity;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -29,10 +28,9 @@ pub(super) const TRY_AGAIN_DELAY: Duration = Duration::from_millis(TRY_AGAIN_MIL
 /// other node runs it as the client's user, and applies its own ACL rules for that user.
 pub(super) fn dialect_of_script(
     session: &Session,
-    protocol: Protocol,
+    usual: Dialect,
     runs_script: bool,
 ) -> Result<Dialect, CommandError> {
-    let usual = dialect(session, protocol);
     if !runs_script || usual.namespace.is_some() || session.user.is_unrestricted() {
         return Ok(usual);
     }
@@ -46,152 +44,98 @@ pub(super) fn dialect_of_script(
 const TOO_MANY_USERS: CommandError =
     CommandError::new("ERR cluster-routing proxy: scripts of too many users have been forwarded");
 
-/// Whether the client waits for a slot whose keys are half moved, instead of being told TRYAGAIN.
-pub(in crate::command) fn tries_again(
-    batch: &Batch<'_>,
-    session: &Session,
-    decision: Route,
-) -> Option<Flow> {
-    let order = &session.order;
-    if decision != Route::Refused(TRY_AGAIN) || !is_on(&batch.config, session) {
-        order.stop_retrying();
-        return None;
+impl Dispatch<'_, '_> {
+    /// Whether the client waits for a slot whose keys are half moved, instead of being told TRYAGAIN.
+    pub fn tries_again(&self, decision: Route) -> Option<Flow> {
+        let (config, order) = (&self.batch.config, &self.session.order);
+        if decision != Route::Refused(TRY_AGAIN) || !is_on(config, self.session) {
+            order.stop_retrying();
+            return None;
+        }
+        let time_max = Duration::from_millis(config.cluster.cluster_proxy_timeout);
+        order
+            .may_retry(time_max)
+            .then_some(Flow::again_after(TRY_AGAIN_MILLIS))
     }
-    let time_max = Duration::from_millis(batch.config.cluster.cluster_proxy_timeout);
-    let hold = Hold {
-        wait_ms: TRY_AGAIN_MILLIS,
-        ends_with_client: false,
-    };
-    order.may_retry(time_max).then_some(Flow::Paused(hold))
-}
 
-/// Forwards a command whose only slot is settled at another node. It locks nothing: a wait for this node's lock of that slot would
-/// part the client's packet. `None` if the request needs the full routing decision.
-#[inline]
-pub(in crate::command) fn pass_on(
-    cluster: &Cluster,
-    batch: &mut Batch<'_>,
-    session: &mut Session,
-    protocol: Protocol,
-    request: &Request<'_>,
-) -> Option<Result<Flow, CommandError>> {
-    let (entry, argv) = (request.entry, request.argv);
-    let slot = request.only_slot().or_else(|| {
-        let first = request.keys().next()?.slot;
-        request
-            .routed()
-            .all(|word| word.slot == first)
-            .then_some(first)
-    })?;
-    let topology = batch.thread.topology(cluster);
-    let owner = topology.owner(slot)?;
-    let is_plain = topology.is_ok() && owner != topology.myself() && !topology.is_open(slot);
-    if !is_plain || session.is_primary || session.readonly && topology.is_my_primarys(slot) {
-        return None;
+    /// Forwards a command whose only slot is settled at another node. It locks nothing: a wait for this node's lock of that slot would
+    /// part the client's packet. `None` if the request needs the full routing decision.
+    #[inline]
+    pub fn pass_on(&mut self) -> Option<Result<Flow, CommandError>> {
+        let (session, request) = (&*self.session, self.request);
+        let (entry, argv) = (request.entry, request.argv);
+        let slot = request.only_slot().or_else(|| {
+            let first = request.keys().next()?.slot;
+            request
+                .routed()
+                .all(|word| word.slot == first)
+                .then_some(first)
+        })?;
+        let topology = self.batch.thread.topology(self.cluster());
+        let owner = topology.owner(slot)?;
+        let is_plain = topology.is_ok() && owner != topology.myself() && !topology.is_open(slot);
+        if !is_plain
+            || !session.origin().is_routed()
+            || session.readonly && topology.is_my_primarys(slot)
+        {
+            return None;
+        }
+        let lane = Lane::new(&topology, peer_of(&topology, owner)?, self.dialect());
+        // Nothing may wait while slots are locked.
+        self.batch.end_section();
+        session.order.stop_retrying();
+        if session.order.must_wait(lane.routes, lane.dialect) {
+            return Some(Ok(WAIT));
+        }
+        if request.only_key().is_none()
+            || !matches!(
+                entry.command.forwarding(),
+                Forwarding::Owner | Forwarding::Split { .. }
+            )
+        {
+            return Some(self.forward(&topology, Route::Moved(slot, owner)));
+        }
+        let bytes = match session.namespace() {
+            None => encode(argv),
+            namespace => encode(&namespace::said(namespace, entry, argv)),
+        };
+        let is_read = entry.has(Flags::READONLY);
+        Some(Ok(lane.send(self.batch, session, bytes, is_read, identity)))
     }
-    let lane = Lane {
-        peer: peer_of(&topology, owner)?,
-        asking: false,
-        dialect: dialect(session, protocol),
-        routes: topology.routes(),
-    };
-    // Nothing may wait while slots are locked.
-    batch.end_section();
-    session.order.stop_retrying();
-    if session.order.must_wait(lane.routes, lane.dialect) {
-        return Some(Ok(WAIT));
-    }
-    if request.only_key().is_none()
-        || !matches!(
-            entry.command.forwarding(),
-            Forwarding::Owner | Forwarding::Split { .. }
-        )
-    {
-        return Some(forward(
-            batch,
-            session,
-            protocol,
-            request,
-            &topology,
-            Route::Moved(slot, owner),
-        ));
-    }
-    let bytes = match session.namespace() {
-        None => encode(argv),
-        namespace => encode(&namespace::said(namespace, entry, argv)),
-    };
-    let is_read = entry.has(Flags::READONLY);
-    Some(Ok(lane.send(batch, session, bytes, is_read, |sent| sent)))
-}
 
-/// Forwards a command that belongs elsewhere, as `decision` says; an error if it is not to be forwarded.
-pub(in crate::command) fn forward(
-    batch: &Batch<'_>,
-    session: &mut Session,
-    protocol: Protocol,
-    request: &Request<'_>,
-    topology: &Topology,
-    decision: Route,
-) -> Result<Flow, CommandError> {
-    if let Route::Refused(error) = decision {
-        return Err(CommandError::new(error));
-    }
-    let (entry, argv) = (request.entry, request.argv);
-    let forwarding = entry.command.forwarding();
-    if forwarding == Forwarding::Redirect {
-        return Err(redirect::refusal(
-            batch.thread,
-            &session.info,
-            topology,
-            decision,
-        ));
-    }
-    let target = ForwardTarget::of(topology, decision).ok_or(NO_ADDRESS)?;
-    match forwarding {
-        Forwarding::Transaction => {
-            return watch::watch(batch, session, protocol, request, target);
+    /// Forwards a command that belongs elsewhere, as `decision` says; an error if it is not to be forwarded.
+    pub fn forward(&mut self, topology: &Topology, decision: Route) -> Result<Flow, CommandError> {
+        let (entry, argv) = (self.request.entry, self.request.argv);
+        let forwarding = entry.command.forwarding();
+        if forwarding == Forwarding::Redirect || matches!(decision, Route::Refused(_)) {
+            return Err(self.redirection(topology, decision));
         }
-        Forwarding::Wait(timeout) => {
-            if let Some(at) = wait::timeout_at_word(timeout, argv) {
-                let waiting = wait::Waiting::new(batch, session, protocol, request, at);
-                return Ok(wait::begin(session, waiting, target));
-            }
+        let target = ForwardTarget::of(topology, decision).ok_or(NO_ADDRESS)?;
+        if forwarding == Forwarding::Transaction {
+            return self.watch(target);
         }
-        Forwarding::Errand => {
-            let waiting = wait::Waiting::errand(batch, session, protocol, request);
-            return Ok(wait::begin(session, waiting, target));
+        if let Some(waiting) = Waiting::of(self) {
+            return Ok(waiting.begin(self.session, target));
         }
-        _ => {}
+        let (batch, session, request) = (&*self.batch, &*self.session, self.request);
+        // Like a script, a command on an index finds its keys where it runs.
+        let finds_keys = entry.runs_script() || request.is(Traits::SEARCHES);
+        let dialect = dialect_of_script(session, self.dialect(), finds_keys)?;
+        if session.order.must_wait(topology.routes(), dialect) {
+            return Ok(WAIT);
+        }
+        keep_script(batch.thread, request);
+        let script = named_script(&batch.thread.node, request);
+        let is_read = entry.has(Flags::READONLY);
+        let shape = |sent: ForwardedRequest| match entry.runs_script() {
+            true => as_script(sent).script(script).asking(target.asking),
+            false => sent.asking(target.asking),
+        };
+        let lane = Lane::new(topology, target.peer(), dialect);
+        let bytes = encode(&namespace::said(session.namespace(), entry, argv));
+        let flow = lane.send(batch, session, bytes, is_read, shape);
+        Ok(alone_if(!is_read && request.routed().count() > 1, flow))
     }
-    let runs_script = entry.runs_script();
-    // Like a script, a command on an index finds its keys where it runs.
-    let finds_keys = runs_script || request.is(Traits::SEARCHES);
-    let dialect = dialect_of_script(session, protocol, finds_keys)?;
-    if session.order.must_wait(topology.routes(), dialect) {
-        return Ok(WAIT);
-    }
-    keep_script(batch.thread, request);
-    let script = named_script(&batch.thread.node, request);
-    let is_read = entry.has(Flags::READONLY);
-    let shape = |sent: ForwardedRequest| {
-        if runs_script {
-            as_script(sent).script(script)
-        } else {
-            sent
-        }
-    };
-    let lane = Lane {
-        peer: target.peer(),
-        asking: target.asking,
-        dialect,
-        routes: topology.routes(),
-    };
-    let bytes = encode(&namespace::said(session.namespace(), entry, argv));
-    let flow = lane.send(batch, session, bytes, is_read, shape);
-    Ok(match !is_read && request.routed().count() > 1 {
-        true => alone(flow),
-        false => flow,
-    })
 }
 
 /// Caches the script of an EVAL that runs elsewhere, so that EVALSHA finds it whichever node has its keys.

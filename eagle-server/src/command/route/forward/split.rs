@@ -8,7 +8,7 @@
 //! may be spread over two nodes. The command waits for the migration, but only for a limited time, as the migrating
 //! tool may have stopped. Then the command runs key by key, unless a key by itself may have to wait too.
 
-use super::flows::alone;
+use super::flows::{alone_if, in_turn, reply_of};
 use super::merge::merge_all;
 use crate::command::gate::run_late_part;
 use crate::command::request::Request;
@@ -17,27 +17,25 @@ use crate::command::request::context::Flow;
 use crate::command::request::forwarding::Merge;
 use crate::command::request::spec::{Flags, Traits};
 use crate::command::request::table::Entry;
+use crate::command::route::dispatch::Dispatch;
 use crate::command::route::execute::execute;
 use crate::command::run::batch::Batch;
-use crate::command::run::routing::{WAIT, WAIT_MILLIS, dialect};
+use crate::command::run::routing::{WAIT, WAIT_MILLIS};
 use crate::node::Thread;
 use crate::session::{Routing, Session};
 use bytes::Bytes;
-use eagle_cluster::Cluster;
-use eagle_cluster::proxy::{Order, Redirection};
+use eagle_cluster::proxy::Redirection;
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::key_slot;
+use futures_util::FutureExt;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How long a command waits for the keys of a slot to be on one node, before it runs key by key.
 const MOVE_WAIT_MAX: Duration = Duration::from_secs(1);
-
-type Pending = Pin<Box<dyn Future<Output = Bytes>>>;
 
 /// One slot's share of a command, or one key's.
 #[derive(Debug, PartialEq, Eq)]
@@ -63,19 +61,14 @@ fn parts_of<'k, P: Ord>(
     let mut parts: BTreeMap<P, Part> = BTreeMap::new();
     for (index, group) in rest.chunks(words).enumerate() {
         let part = parts.entry(place(group[0])).or_insert_with(|| Part {
-            argv: head
-                .iter()
-                .map(|word| Bytes::copy_from_slice(word))
-                .collect(),
+            argv: owned(head),
             keys: Vec::new(),
         });
         part.keys.push(index);
-        part.argv
-            .extend(group.iter().map(|word| Bytes::copy_from_slice(word)));
+        part.argv.extend(owned(group));
     }
     for part in parts.values_mut() {
-        part.argv
-            .extend(shared.iter().map(|word| Bytes::copy_from_slice(word)));
+        part.argv.extend(owned(shared));
     }
     (parts.len() > 1).then(|| parts.into_values().collect())
 }
@@ -88,113 +81,136 @@ fn layout(entry: &Entry, words: usize) -> (usize, usize, usize) {
     (count(first), words, count(-last - 1))
 }
 
-/// Runs a command part by part, in which `words` arguments belong to each key. `None` if it can run as a whole.
-pub(in crate::command) fn split(
-    cluster: &Cluster,
-    batch: &mut Batch<'_>,
-    session: &mut Session,
-    out: &mut Writer,
-    request: &Request<'_>,
-    words: usize,
-    merge: Merge,
-) -> Option<Flow> {
-    let (topology, slots) = (batch.thread.topology(cluster), request.slots());
-    if slots.iter().all(|slot| topology.is_settled(*slot)) {
-        return None;
+impl Dispatch<'_, '_> {
+    /// Runs a command part by part, in which `words` arguments belong to each key. `None` if it can run as a whole.
+    pub fn split(&mut self, words: usize, merge: Merge) -> Option<Flow> {
+        let (request, slots) = (self.request, self.request.slots());
+        let topology = self.batch.thread.topology(self.cluster());
+        if slots.iter().all(|slot| topology.is_settled(*slot)) {
+            return None;
+        }
+        if slots.len() > 1
+            && let Some(parts) = parts_of(request.argv, layout(request.entry, words), key_slot)
+        {
+            return Some(self.run_parts(parts, merge));
+        }
+        // A hurried session is that of `run_in_motion`, so it must not go there again.
+        if !topology.is_open(request.first_slot()?)
+            || self.session.order.is_hurried()
+            || request.is(Traits::FOLLOWS_RULES)
+        {
+            return None;
+        }
+        self.run_in_motion(words, merge)
     }
-    if slots.len() > 1
-        && let Some(parts) = parts_of(request.argv, layout(request.entry, words), key_slot)
-    {
-        return Some(run_parts(batch, session, out, request.entry, parts, merge));
-    }
-    // A hurried session is that of `run_in_motion`, so it must not go there again.
-    if !topology.is_open(request.first_slot()?)
-        || session.order.is_hurried()
-        || request.is(Traits::FOLLOWS_RULES)
-    {
-        return None;
-    }
-    run_in_motion(batch, session, out.protocol(), request, words, merge)
-}
 
-/// Runs the parts of a command, one for each slot.
-fn run_parts(
-    batch: &mut Batch<'_>,
-    session: &mut Session,
-    out: &mut Writer,
-    entry: &'static Entry,
-    parts: Vec<Part>,
-    merge: Merge,
-) -> Flow {
-    let protocol = out.protocol();
-    let keys: Vec<Vec<usize>> = parts.iter().map(|part| part.keys.clone()).collect();
-    let mut replies: Vec<Pending> = Vec::new();
-    let mut is_ready = true;
-    let mut has_own_part = false;
-    let mut scratch = Writer::new(protocol);
-    let mut parts = parts.into_iter();
-    let mut late = Vec::new();
-    session.order.split(true);
-    for part in parts.by_ref() {
-        let words = by_ref(&part.argv);
-        let request = Request::read(&batch.thread.node, &mut batch.known, entry, &words);
-        let flow = execute(batch, session, &mut scratch, &request);
-        has_own_part |= matches!(flow, Flow::Done | Flow::Later(_));
-        match flow {
-            Flow::Done => replies.push(Box::pin(std::future::ready(scratch.take()))),
-            Flow::Forwarded(reply) => {
-                is_ready = false;
-                replies.push(reply);
-            }
-            Flow::Later(reply) => {
-                is_ready = false;
-                replies.push(Box::pin(async { Bytes::from(reply.await) }));
-            }
-            Flow::Blocked(blocked) => {
-                is_ready = false;
-                replies.push(Box::pin(async {
-                    Bytes::from(blocked.answer().await.reply)
-                }));
-            }
-            Flow::Replica(_) => unreachable!("only SYNC and PSYNC make replicas"),
-            // Nothing has happened yet, so the whole may be run again.
-            paused @ Flow::Paused { .. } if replies.is_empty() => {
-                session.order.split(false);
-                return paused;
-            }
-            Flow::Paused { .. } => {
-                late.push(part);
-                break;
+    /// Runs the parts of a command, one for each slot.
+    fn run_parts(&mut self, parts: Vec<Part>, merge: Merge) -> Flow {
+        let (batch, session) = (&mut *self.batch, &mut *self.session);
+        let (entry, protocol) = (self.request.entry, self.out.protocol());
+        let merged = merge_parts(entry, merge, &parts);
+        let (mut replies, mut is_ready, mut has_own_part) = (Vec::new(), true, false);
+        let mut scratch = Writer::new(protocol);
+        let mut hold = None;
+        session.order.split(true);
+        for part in &parts {
+            let words = by_ref(&part.argv);
+            let request = Request::read(&batch.thread.node, &mut batch.known, entry, &words);
+            let flow = execute(batch, session, &mut scratch, &request);
+            has_own_part |= matches!(flow, Flow::Done | Flow::Later(_));
+            is_ready &= matches!(flow, Flow::Done);
+            match reply_of(flow, &mut scratch) {
+                Ok(reply) => replies.push(reply),
+                Err(why) => {
+                    hold = Some(why);
+                    break;
+                }
             }
         }
+        session.order.split(false);
+        // Nothing has happened yet, so the whole may be run again.
+        if let Some(hold) = hold.filter(|_| replies.is_empty()) {
+            return Flow::Paused(hold);
+        }
+        if is_ready {
+            // Every part was this node's own.
+            let done = in_turn(replies).now_or_never().unwrap_or_default();
+            self.out.raw(&merged(&done));
+            return Flow::Done;
+        }
+        let own = has_own_part.then(|| Confirmation::of(batch.thread, session));
+        // The part that had to wait, and those behind it.
+        let late = Vec::from_iter(parts.into_iter().skip(replies.len()));
+        let late = hold.map(|_| {
+            self.run_aside(async move |thread, session| {
+                run_each(thread, session, protocol, entry, &late).await
+            })
+        });
+        let flow = Flow::Forwarded(Box::pin(async move {
+            let mut done = in_turn(replies).await;
+            if let Some(late) = late {
+                done.extend(late.await.unwrap_or_else(|| vec![BROKEN_OFF]));
+            }
+            if let Some(own) = own {
+                own.given().await;
+            }
+            merged(&done)
+        }));
+        alone_if(entry.has(Flags::WRITE), flow)
     }
-    session.order.split(false);
-    late.extend(parts);
-    let merged = merge_parts(entry, merge, keys);
-    if is_ready && late.is_empty() {
-        // Every part was this node's own.
-        let done: Vec<Bytes> = replies.into_iter().filter_map(ready).collect();
-        out.raw(&merged(&done));
-        return Flow::Done;
+
+    /// Runs a command with keys of a migrating slot; `None` if it has only one key.
+    fn run_in_motion(&self, words: usize, merge: Merge) -> Option<Flow> {
+        let (entry, argv, protocol) = (self.request.entry, self.request.argv, self.out.protocol());
+        if self.session.order.under_way() > 0 {
+            return Some(WAIT);
+        }
+        let parts = parts_of(argv, layout(entry, words), |key| key)?;
+        let whole = owned(argv);
+        let time_max = Duration::from_millis(self.batch.config.cluster.cluster_proxy_timeout);
+        let until = Instant::now() + time_max.min(MOVE_WAIT_MAX);
+        let reply = self.run_aside(async move |thread, session| {
+            session.order.await_moves_until(until);
+            let reply = run_alone(thread, session, protocol, entry, &whole).await;
+            if !matches!(Redirection::parse(&reply), Some(Redirection::TryAgain)) {
+                return reply;
+            }
+            let replies = run_each(thread, session, protocol, entry, &parts).await;
+            merge_parts(entry, merge, &parts)(&replies)
+        });
+        let flow = Flow::Forwarded(Box::pin(async { reply.await.unwrap_or(BROKEN_OFF) }));
+        Some(alone_if(entry.has(Flags::WRITE), flow))
     }
-    let late = (!late.is_empty()).then(|| run_late(batch, session, protocol, entry, late));
-    let own = has_own_part.then(|| Confirmation::of(batch.thread, session));
-    let flow = Flow::Forwarded(Box::pin(async move {
-        let mut done = Vec::with_capacity(replies.len());
-        for reply in replies {
-            done.push(reply.await);
-        }
-        if let Some(late) = late {
-            done.extend(late.await);
-        }
-        if let Some(own) = own {
-            own.given().await;
-        }
-        merged(&done)
-    }));
-    match entry.has(Flags::WRITE) {
-        true => alone(flow),
-        false => flow,
+
+    /// Runs `work` after the client's earlier requests, and before its later ones. The result is `None` if the task was ended.
+    fn run_aside<T: 'static>(
+        &self,
+        work: impl AsyncFnOnce(&Rc<Thread>, &mut Session) -> T + 'static,
+    ) -> Pin<Box<dyn Future<Output = Option<T>>>> {
+        let (thread, client) = (self.batch.thread.clone(), &*self.session);
+        let order = client.order.clone();
+        let ticket = order.ticket(0, self.dialect());
+        ticket.disturb();
+        // A separate session: the client's own stays in use, and its requests wait for the ticket.
+        let mut session = Session::new(client.info.clone(), &client.user);
+        session.db = client.db;
+        session.lossless = client.lossless;
+        session.authenticated = true;
+        session.routing = Some(Routing::Proxy);
+        session.is_part = true;
+        let task = tokio::task::spawn_local(async move {
+            while order.under_way() > 1 {
+                tokio::time::sleep(Duration::from_millis(WAIT_MILLIS)).await;
+            }
+            let done = work(&thread, &mut session).await;
+            drop(ticket);
+            (done, Confirmation::of(&thread, &session))
+        });
+        Box::pin(async {
+            let (done, confirmation) = task.await.ok()?;
+            confirmation.given().await;
+            Some(done)
+        })
     }
 }
 
@@ -202,8 +218,9 @@ fn run_parts(
 fn merge_parts(
     entry: &'static Entry,
     merge: Merge,
-    keys: Vec<Vec<usize>>,
-) -> impl FnOnce(&[Bytes]) -> Bytes {
+    parts: &[Part],
+) -> impl FnOnce(&[Bytes]) -> Bytes + use<> {
+    let keys = parts.iter().map(|part| part.keys.clone()).collect();
     move |replies| {
         let reply = merge_all(merge, keys)(replies);
         let has_written =
@@ -221,107 +238,24 @@ pub(super) fn by_ref(words: &[Bytes]) -> Vec<&[u8]> {
     words.iter().map(|word| &word[..]).collect()
 }
 
-pub(super) fn ready(reply: Pending) -> Option<Bytes> {
-    let mut reply = reply;
-    let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
-    match reply.as_mut().poll(&mut cx) {
-        std::task::Poll::Ready(bytes) => Some(bytes),
-        std::task::Poll::Pending => None,
-    }
-}
-
-/// Runs a command with keys of a migrating slot; `None` if it has only one key.
-fn run_in_motion(
-    batch: &Batch<'_>,
-    session: &Session,
-    protocol: Protocol,
-    request: &Request<'_>,
-    words: usize,
-    merge: Merge,
-) -> Option<Flow> {
-    let (entry, argv) = (request.entry, request.argv);
-    if session.order.under_way() > 0 {
-        return Some(WAIT);
-    }
-    let parts = parts_of(argv, layout(entry, words), |key| key)?;
-    let whole: Vec<Bytes> = argv
-        .iter()
-        .map(|word| Bytes::copy_from_slice(word))
-        .collect();
-    let time_max = Duration::from_millis(batch.config.cluster.cluster_proxy_timeout);
-    let until = Instant::now() + time_max.min(MOVE_WAIT_MAX);
-    let reply = run_aside(batch, session, protocol, async move |thread, session| {
-        session.order.await_moves_until(until);
-        let reply = run_alone(thread, session, protocol, entry, &whole).await;
-        if !matches!(Redirection::parse(&reply), Some(Redirection::TryAgain)) {
-            return reply;
-        }
-        let keys = parts.iter().map(|part| part.keys.clone()).collect();
-        let mut replies = Vec::with_capacity(parts.len());
-        for part in &parts {
-            replies.push(run_alone(thread, session, protocol, entry, &part.argv).await);
-        }
-        merge_parts(entry, merge, keys)(&replies)
-    });
-    let flow = Flow::Forwarded(Box::pin(async { reply.await.unwrap_or(BROKEN_OFF) }));
-    Some(match entry.has(Flags::WRITE) {
-        true => alone(flow),
-        false => flow,
-    })
+pub(super) fn owned(words: &[&[u8]]) -> Vec<Bytes> {
+    Vec::from_iter(words.iter().map(|word| Bytes::copy_from_slice(word)))
 }
 
 const BROKEN_OFF: Bytes = Bytes::from_static(b"-ERR a part of the command was broken off\r\n");
 
-/// Runs the parts that had to wait when their turn came.
-fn run_late(
-    batch: &Batch<'_>,
-    session: &Session,
+async fn run_each(
+    thread: &Rc<Thread>,
+    session: &mut Session,
     protocol: Protocol,
     entry: &'static Entry,
-    parts: Vec<Part>,
-) -> Pin<Box<dyn Future<Output = Vec<Bytes>>>> {
-    let replies = run_aside(batch, session, protocol, async move |thread, session| {
-        let mut replies = Vec::with_capacity(parts.len());
-        for part in parts {
-            replies.push(run_alone(thread, session, protocol, entry, &part.argv).await);
-        }
-        replies
-    });
-    Box::pin(async { replies.await.unwrap_or_else(|| vec![BROKEN_OFF]) })
-}
-
-/// Runs `work` after the client's earlier requests, and before its later ones. The result is `None` if the task was ended.
-fn run_aside<T: 'static>(
-    batch: &Batch<'_>,
-    session: &Session,
-    protocol: Protocol,
-    work: impl AsyncFnOnce(&Rc<Thread>, &mut Session) -> T + 'static,
-) -> Pin<Box<dyn Future<Output = Option<T>>>> {
-    let thread: Rc<Thread> = batch.thread.clone();
-    let order: Arc<Order> = session.order.clone();
-    let ticket = order.ticket(0, dialect(session, protocol));
-    ticket.disturb();
-    // A separate session: the client's own stays in use, and its requests wait for the ticket.
-    let client = session;
-    let mut session = Session::new(client.info.clone(), &client.user);
-    session.db = client.db;
-    session.lossless = client.lossless;
-    session.authenticated = true;
-    session.routing = Some(Routing::Proxy);
-    session.is_part = true;
-    let task = tokio::task::spawn_local(async move {
-        while order.under_way() > 1 {
-            tokio::time::sleep(Duration::from_millis(WAIT_MILLIS)).await;
-        }
-        let done = work(&thread, &mut session).await;
-        drop(ticket);
-        (done, Confirmation::of(&thread, &session))
-    });
-    Box::pin(async {
-        let (done, confirmation) = task.await.ok()?;
-        confirmation.given().await;
-        Some(done)
-    })
+    parts: &[Part],
+) -> Vec<Bytes> {
+    let mut replies = Vec::with_capacity(parts.len());
+    for part in parts {
+        replies.push(run_alone(thread, session, protocol, entry, &part.argv).await);
+    }
+    replies
 }
 
 /// Runs a command in a separate session, and retries it while it is paused. The caller must await the session's [`Confirmation`].
@@ -347,15 +281,9 @@ pub(super) async fn run_alone(
             // The command has read nothing here, or its answer is confirmed when it is served.
             session.ticket.set(earlier_ticket);
         }
-        match flow {
-            Flow::Done => return out.take(),
-            Flow::Forwarded(reply) => return reply.await,
-            Flow::Later(reply) => return Bytes::from(reply.await),
-            Flow::Blocked(blocked) => return Bytes::from(blocked.answer().await.reply),
-            Flow::Replica(_) => unreachable!("only SYNC and PSYNC make replicas"),
-            Flow::Paused(hold) => {
-                tokio::time::sleep(Duration::from_millis(hold.wait_ms)).await;
-            }
+        match reply_of(flow, &mut out) {
+            Ok(reply) => return reply.await,
+            Err(hold) => tokio::time::sleep(Duration::from_millis(hold.wait_ms)).await,
         }
     }
 }

@@ -8,18 +8,16 @@
 //!    invalidation is sent again, after the reply.
 //! 3. An invalidation also follows a reply that may come from a node without a feed. So no read fails for lack of a feed.
 
-use crate::command::request::blocking::Blocked;
+use super::flows::changed;
 use crate::command::request::context::Flow;
 use crate::command::request::spec::Flags;
 use crate::command::request::{Request, RoutedWord};
-use crate::command::run::batch::Batch;
+use crate::command::route::dispatch::Dispatch;
 use crate::command::run::routing::WAIT;
 use crate::command::service::feeds;
 use crate::node::Node;
 use crate::session::{CachingFlags, ClientInfo, Session};
 use crate::tracking::{Delivery, tell_to_flush};
-use bytes::Bytes;
-use eagle_cluster::Topology;
 use eagle_cluster::proxy::{Order, detours, is_outage};
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -43,59 +41,61 @@ pub(in crate::command) fn is_tracked(session: &Session) -> bool {
         && !session.order.is_split()
 }
 
-/// Lets `run` run such a request, and tracks the keys that it reads at other nodes.
-pub(in crate::command) fn track(
-    topology: &Topology,
-    batch: &mut Batch<'_>,
-    session: &mut Session,
-    request: &Request<'_>,
-    run: impl FnOnce(&mut Batch<'_>, &mut Session) -> Flow,
-) -> Flow {
-    let node = &batch.thread.node;
-    let reads =
-        |command: &&Request<'_>| command.entry.has(Flags::READONLY) || command.entry.runs_script();
-    let keys = || {
-        request
-            .commands()
-            .iter()
-            .filter(reads)
-            .flat_map(Request::keys)
-    };
-    let is_here = |key: &RoutedWord<'_>| topology.is_settled(key.slot);
-    let mut is_heard = true;
-    for key in keys().filter(|key| !is_here(key)) {
-        if !feeds::join(node, &session.info, true) {
-            return WAIT;
+impl Dispatch<'_, '_> {
+    /// Lets `run` run a request that [is tracked](is_tracked), and tracks the keys that it reads at other nodes.
+    pub fn track(&mut self, run: impl FnOnce(&mut Self) -> Flow) -> Flow {
+        let (node, request) = (&self.batch.thread.node, self.request);
+        let (session, topology) = (&*self.session, &*Arc::clone(&self.cluster().topology()));
+        let reads = |command: &&Request<'_>| {
+            command.entry.has(Flags::READONLY) || command.entry.runs_script()
+        };
+        let keys = || {
+            request
+                .commands()
+                .iter()
+                .filter(reads)
+                .flat_map(Request::keys)
+        };
+        let is_here = |key: &RoutedWord<'_>| topology.is_settled(key.slot);
+        let mut is_heard = true;
+        for key in keys().filter(|key| !is_here(key)) {
+            if !feeds::join(node, &session.info, true) {
+                return WAIT;
+            }
+            node.tracking.remember(&session.info, key.name);
+            let ends = [topology.owner(key.slot), topology.migrating_to(key.slot)];
+            is_heard &= ends
+                .into_iter()
+                .flatten()
+                .all(|end| feeds::hears(node, topology, end));
         }
-        node.tracking.remember(&session.info, key.name);
-        let ends = [topology.owner(key.slot), topology.migrating_to(key.slot)];
-        is_heard &= ends
-            .into_iter()
-            .flatten()
-            .all(|end| feeds::hears(node, topology, end));
-    }
-    let before = (topology.version(), detours(&session.order));
-    let flow = run(batch, session);
-    if matches!(flow, Flow::Done | Flow::Paused(_)) {
-        return flow;
-    }
-    let is_broadcast = session.info.caching.flags().has(CachingFlags::BCAST);
-    let hides_keys = |command: &Request<'_>| command.entry.runs_script() && !command.has_keys();
-    let are_known = is_broadcast
-        || batch.config.manners().scripts_track_declared_keys
-        || !request.commands().iter().any(hides_keys);
-    let has_moved = course(node, &session.order) != Some(before);
-    let elsewhere = keys().filter(|key| has_moved || !is_here(key));
-    let tracked = TrackedKeys {
-        node: node.clone(),
-        client: session.info.clone(),
-        order: session.order.clone(),
-        keys: are_known.then(|| elsewhere.map(|key| key.name.into()).collect()),
-        heard_at: is_heard.then_some(before),
-    };
-    match tracked.keys.as_ref().is_some_and(Vec::is_empty) {
-        true => flow,
-        false => tracked.behind(flow),
+        let before = (topology.version(), detours(&session.order));
+        let flow = run(self);
+        let session = &*self.session;
+        if matches!(flow, Flow::Done | Flow::Paused(_)) {
+            return flow;
+        }
+        let is_broadcast = session.info.caching.flags().has(CachingFlags::BCAST);
+        let hides_keys = |command: &Request<'_>| command.entry.runs_script() && !command.has_keys();
+        let are_known = is_broadcast
+            || self.batch.config.manners().scripts_track_declared_keys
+            || !request.commands().iter().any(hides_keys);
+        let has_moved = course(node, &session.order) != Some(before);
+        let elsewhere = keys().filter(|key| has_moved || !is_here(key));
+        let tracked = TrackedKeys {
+            node: node.clone(),
+            client: session.info.clone(),
+            order: session.order.clone(),
+            keys: are_known.then(|| elsewhere.map(|key| key.name.into()).collect()),
+            heard_at: is_heard.then_some(before),
+        };
+        if tracked.keys.as_ref().is_some_and(Vec::is_empty) {
+            return flow;
+        }
+        changed(flow, move |reply| {
+            let told = tracked.invalidation(reply);
+            (!told.is_empty()).then(|| [reply, &told[..]].concat())
+        })
     }
 }
 
@@ -105,30 +105,6 @@ fn course(node: &Node, order: &Order) -> Option<(u64, u64)> {
 }
 
 impl TrackedKeys {
-    /// Wraps the flow of the command, so that invalidations for changed keys follow its reply.
-    fn behind(self, flow: Flow) -> Flow {
-        match flow {
-            Flow::Forwarded(reply) => Flow::Forwarded(Box::pin(async move {
-                let reply = reply.await;
-                match self.invalidation(&reply) {
-                    told if told.is_empty() => reply,
-                    told => Bytes::from([&reply, &told[..]].concat()),
-                }
-            })),
-            Flow::Later(reply) => Flow::Later(Box::pin(async move {
-                let mut reply = reply.await;
-                reply.extend(self.invalidation(&reply));
-                reply
-            })),
-            Flow::Blocked(blocked) => Flow::Blocked(Box::new(Blocked::elsewhere(async move {
-                let mut answer = blocked.answer().await;
-                answer.reply.extend(self.invalidation(&answer.reply));
-                answer
-            }))),
-            other => other,
-        }
-    }
-
     /// The invalidation that must follow the reply; empty if the client may keep all of it.
     fn invalidation(&self, reply: &[u8]) -> Vec<u8> {
         let tracking = &self.node.tracking;

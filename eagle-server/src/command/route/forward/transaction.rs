@@ -22,15 +22,14 @@ use crate::command::request::namespace;
 use crate::command::request::permission;
 use crate::command::request::spec::{Flags, Traits};
 use crate::command::request::table::{Entry, table};
-use crate::command::run::batch::Batch;
-use crate::command::run::routing::{dialect, watched_elsewhere};
+use crate::command::route::dispatch::Dispatch;
+use crate::command::run::routing::{WAIT, watched_elsewhere};
 use crate::node::Node;
 use crate::session::Session;
 use bytes::Bytes;
 use eagle_cluster::proxy::{ForwardedRequest, encode, encode_transaction};
 use eagle_cluster::route::{CROSS_NODE_TRANSACTION, Route, TRY_AGAIN};
 use eagle_cluster::{Namespace, Topology};
-use eagle_core::resp::Protocol;
 
 /// The connection of the WATCH was opened before the script was queued, so not as the client's user.
 const SCRIPT_BEHIND_WATCH: CommandError = CommandError::new(
@@ -135,151 +134,97 @@ fn travels(
     }
     match entry.command.forwarding() {
         Forwarding::Listen | Forwarding::Unlisten | Forwarding::Redirect | Forwarding::Errand => {
-            let when = "in a transaction: run it outside of one";
-            return Err(not_forwarded(entry, when));
+            Err(CommandError::owned(format!(
+                "ERR cluster-routing proxy: '{}' is not forwarded in a transaction: run it outside of one",
+                entry.full_name
+            )))
         }
-        _ => {}
+        _ => Ok(()),
     }
-    Ok(())
 }
 
-/// The error for a command that cannot be forwarded: when, and what to do.
-fn not_forwarded(entry: &Entry, when: &str) -> CommandError {
-    CommandError::owned(format!(
-        "ERR cluster-routing proxy: '{}' is not forwarded {when}",
-        entry.full_name
-    ))
-}
-
-/// The result of routing an EXEC.
-pub(in crate::command) enum ExecOutcome {
-    /// It runs here.
-    Here,
-    /// It runs elsewhere.
-    Elsewhere(Flow),
-    /// EXEC cannot be sent yet; try it again later.
-    Wait,
-    /// A watched key has changed.
-    Changed,
-    Refused(CommandError),
-}
-
-/// Sends the client's transaction to where its keys are, unless that is here.
-pub(in crate::command) fn exec(
-    batch: &Batch<'_>,
-    session: &mut Session,
-    protocol: Protocol,
-    request: &Request<'_>,
-    topology: &Topology,
-    decision: Route,
-) -> ExecOutcome {
-    let Some(multi) = session.multi.as_ref().filter(|multi| !multi.aborted) else {
-        return ExecOutcome::Here;
-    };
-    if let Route::Refused(error) = decision {
-        return ExecOutcome::Refused(CommandError::new(error));
-    }
-    let target = ForwardTarget::of(topology, decision);
-    if target.is_none() && decision != Route::Here {
-        return ExecOutcome::Refused(NO_ADDRESS);
-    }
-    match (&target, watched_elsewhere(session)) {
-        (None, None) => return ExecOutcome::Here,
-        // The slot has moved since a key of it was watched.
-        (Some(_), None) if !session.watched.is_empty() => return ExecOutcome::Changed,
-        (None, Some(_)) if multi.slot.is_some() => return ExecOutcome::Changed,
-        (Some(target), Some(watched)) if !watched.leads_to(&target.host, target.port) => {
-            return ExecOutcome::Changed;
+impl Dispatch<'_, '_> {
+    /// Sends the client's transaction to where its keys are; `None` if it runs here.
+    pub fn exec(&mut self, topology: &Topology, decision: Route) -> Option<Flow> {
+        let session = &*self.session;
+        let multi = session.multi.as_ref().filter(|multi| !multi.aborted)?;
+        if let Route::Refused(error) = decision {
+            return Some(self.refuse(&CommandError::new(error)));
         }
-        (_, Some(watched)) if watched.has_moved() => return ExecOutcome::Changed,
-        _ => {}
-    }
-    let queue = request.commands();
-    match may_be_sent(batch, session, queue, target.as_ref()) {
-        Ok(()) => send(batch, session, protocol, queue, topology, target),
-        Err(error) => ExecOutcome::Refused(errors::exec_aborted(&error)),
-    }
-}
-
-/// Whether all commands of a transaction may go to `target`, or else to the node at which keys are watched.
-fn may_be_sent(
-    batch: &Batch<'_>,
-    session: &Session,
-    queue: &[Request<'_>],
-    target: Option<&ForwardTarget>,
-) -> Result<(), CommandError> {
-    for queued in queue {
-        match target {
-            Some(target) => travels(session, queued, target)?,
-            None => keyless(queued.entry, "another node")?,
+        let target = ForwardTarget::of(topology, decision);
+        if target.is_none() && decision != Route::Here {
+            return Some(self.refuse(&NO_ADDRESS));
         }
-        permission::check(session, &batch.config, queued.entry, queued.argv)
-            .map_err(permission::refusal_in_exec)?;
-    }
-    Ok(())
-}
-
-/// Sends a transaction as one request: on the connection that watches, or else on the pooled one to `target`.
-fn send(
-    batch: &Batch<'_>,
-    session: &mut Session,
-    protocol: Protocol,
-    queue: &[Request<'_>],
-    topology: &Topology,
-    target: Option<ForwardTarget>,
-) -> ExecOutcome {
-    let node = &batch.thread.node;
-    queue
-        .iter()
-        .for_each(|queued| keep_script(batch.thread, queued));
-    let encoded = |queued| command(node, session.namespace(), queued);
-    let commands: Vec<Bytes> = queue.iter().map(encoded).collect();
-    let bytes = encode_transaction(&commands);
-    let is_read = queue.iter().all(|queued| queued.entry.has(Flags::READONLY));
-    let runs_script = queue.iter().any(|queued| queued.entry.runs_script());
-    let usual = dialect(session, protocol);
-    let dialect = match dialect_of_script(session, protocol, runs_script) {
-        Ok(dialect) => dialect,
-        Err(error) => return ExecOutcome::Refused(errors::exec_aborted(&error)),
-    };
-    let Some(watched) = watched_elsewhere(session).cloned() else {
-        let Some(target) = target else {
-            return ExecOutcome::Here;
+        // Whether the slot of a watched key has moved.
+        let has_changed = match (&target, watched_elsewhere(session)) {
+            (None, None) => return None,
+            (Some(_), None) => !session.watched.is_empty(),
+            (None, Some(watched)) => multi.slot.is_some() || watched.has_moved(),
+            (Some(target), Some(watched)) => {
+                !watched.leads_to(&target.host, target.port) || watched.has_moved()
+            }
         };
-        if session.order.must_wait(topology.routes(), dialect) {
-            return ExecOutcome::Wait;
-        }
-        let lane = Lane {
-            peer: target.peer(),
-            asking: target.asking,
-            dialect,
-            routes: topology.routes(),
+        let flow = if has_changed {
+            self.out.null_array();
+            Flow::Done
+        } else {
+            let sent = self.send_transaction(topology, target);
+            sent.unwrap_or_else(|error| self.refuse(&errors::exec_aborted(&error)))
         };
-        let shape = |request: ForwardedRequest| request.transaction(commands.len());
-        let flow = lane.send(batch, session, bytes, is_read, shape);
-        if let Flow::Paused { .. } = flow {
-            return ExecOutcome::Wait;
+        if !matches!(flow, Flow::Paused(_)) {
+            self.end_transaction();
         }
-        session.discard(&node.watch, node.keyspace.watchers());
-        return ExecOutcome::Elsewhere(flow);
-    };
-    if dialect != usual {
-        return ExecOutcome::Refused(errors::exec_aborted(&SCRIPT_BEHIND_WATCH));
+        Some(flow)
     }
-    if session.order.under_way() > 0 {
-        return ExecOutcome::Wait;
+
+    /// Sends a transaction as one request: on the connection that watches, or else on the pooled one to `target`.
+    fn send_transaction(
+        &self,
+        topology: &Topology,
+        target: Option<ForwardTarget>,
+    ) -> Result<Flow, CommandError> {
+        let (batch, session, queue) = (&*self.batch, &*self.session, self.request.commands());
+        for queued in queue {
+            match &target {
+                Some(target) => travels(session, queued, target)?,
+                None => keyless(queued.entry, "another node")?,
+            }
+            permission::check(session, &batch.config, queued.entry, queued.argv)
+                .map_err(permission::refusal_in_exec)?;
+        }
+        for queued in queue {
+            keep_script(batch.thread, queued);
+        }
+        let encoded = |queued| command(&batch.thread.node, session.namespace(), queued);
+        let commands: Vec<Bytes> = queue.iter().map(encoded).collect();
+        let bytes = encode_transaction(&commands);
+        let is_read = queue.iter().all(|queued| queued.entry.has(Flags::READONLY));
+        let runs_script = queue.iter().any(|queued| queued.entry.runs_script());
+        let dialect = dialect_of_script(session, self.dialect(), runs_script)?;
+        let asking = target.as_ref().is_some_and(|target| target.asking);
+        let Some(watched) = watched_elsewhere(session).cloned() else {
+            let target = target.ok_or(NO_ADDRESS)?;
+            if session.order.must_wait(topology.routes(), dialect) {
+                return Ok(WAIT);
+            }
+            let lane = Lane::new(topology, target.peer(), dialect);
+            let shape = |sent: ForwardedRequest| sent.transaction(commands.len()).asking(asking);
+            return Ok(lane.send(batch, session, bytes, is_read, shape));
+        };
+        if dialect != self.dialect() {
+            return Err(SCRIPT_BEHIND_WATCH);
+        }
+        if session.order.under_way() > 0 {
+            return Ok(WAIT);
+        }
+        if let Some(target) = target.filter(|_| !is_read) {
+            session.order.note_write_at(target.peer());
+        }
+        let (sent, answers) = (Watched::new(batch, watched, dialect), commands.len() + 2);
+        Ok(Flow::Later(Box::pin(async move {
+            sent.exec(bytes, answers, asking).await.into()
+        })))
     }
-    batch.thread.stats.forwards.add(1);
-    if let Some(target) = target.as_ref().filter(|_| !is_read) {
-        session.order.note_write_at(target.peer());
-    }
-    let asking = target.is_some_and(|target| target.asking);
-    let sent = Watched::new(batch, watched, dialect);
-    session.discard(&node.watch, node.keyspace.watchers());
-    let answers = commands.len() + 2;
-    ExecOutcome::Elsewhere(Flow::Later(Box::pin(async move {
-        sent.exec(bytes, answers, asking).await.into()
-    })))
 }
 
 /// Encodes a queued command. EVALSHA of a script that this node knows becomes EVAL: the other node could not load the

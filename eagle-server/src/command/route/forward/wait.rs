@@ -17,16 +17,15 @@
 
 use super::lane::ForwardTarget;
 use super::owner::TRY_AGAIN_DELAY;
-use super::split::{by_ref, run_alone};
-use crate::command::request::Request;
+use super::split::{by_ref, owned, run_alone};
 use crate::command::request::blocking::{self, Blocked};
 use crate::command::request::confirmation::Confirmation;
 use crate::command::request::context::Flow;
 use crate::command::request::forwarding::{Forwarding, Timeout};
 use crate::command::request::table::Entry;
 use crate::command::request::{namespace, permission};
-use crate::command::run::batch::Batch;
-use crate::command::run::routing::{WAIT, dialect};
+use crate::command::route::dispatch::Dispatch;
+use crate::command::run::routing::WAIT;
 use crate::node::Thread;
 use crate::session::{Answer, ClientInfo, Routing, Session};
 use bytes::Bytes;
@@ -34,7 +33,6 @@ use eagle_acl::Identity;
 use eagle_base::clock::unix_ms;
 use eagle_cluster::proxy::{Dialect, Fate, Redirection, encode, failure};
 use eagle_cluster::route::Route;
-use eagle_core::resp::Protocol;
 use eagle_core::text::integer;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -109,51 +107,54 @@ pub(super) enum StayOutcome {
 }
 
 impl Waiting {
-    pub fn new(
-        batch: &Batch<'_>,
-        session: &Session,
-        protocol: Protocol,
-        request: &Request<'_>,
-        timeout: TimeoutAt,
-    ) -> Waiting {
-        let word = request.argv[timeout.position];
-        let deadline = if timeout.is_ms {
-            blocking::milliseconds(word, batch.now_ms)
-        } else {
-            blocking::seconds_in(batch.config.manners(), word, batch.now_ms)
+    /// `None` if the command does not wait.
+    pub fn of(dispatch: &Dispatch<'_, '_>) -> Option<Waiting> {
+        let (batch, session, request) = (&*dispatch.batch, &*dispatch.session, dispatch.request);
+        let (entry, argv, now_ms) = (request.entry, request.argv, batch.now_ms);
+        let (timeout, deadline_ms) = match entry.command.forwarding() {
+            Forwarding::Wait(timeout) => {
+                let at = timeout_at_word(timeout, argv)?;
+                let deadline = match at.is_ms {
+                    true => blocking::milliseconds(argv[at.position], now_ms),
+                    false => {
+                        blocking::seconds_in(batch.config.manners(), argv[at.position], now_ms)
+                    }
+                };
+                // The owner rejects an invalid timeout at once.
+                (Some(at), deadline.unwrap_or(Some(now_ms)))
+            }
+            // Its fifth argument says how many milliseconds it may take.
+            Forwarding::Errand => {
+                let time_ms = argv.get(5).and_then(|word| integer::parse_i64(word));
+                let time_ms = u64::try_from(time_ms.unwrap_or(0)).unwrap_or(0);
+                (None, Some(now_ms.saturating_add(time_ms)))
+            }
+            _ => return None,
         };
-        Waiting {
-            timeout: Some(timeout),
-            // The owner rejects an invalid timeout at once.
-            deadline_ms: deadline.unwrap_or(Some(batch.now_ms)),
-            ..Waiting::errand(batch, session, protocol, request)
-        }
-    }
-
-    /// A command whose fifth argument says how many milliseconds it may take.
-    pub fn errand(
-        batch: &Batch<'_>,
-        session: &Session,
-        protocol: Protocol,
-        request: &Request<'_>,
-    ) -> Waiting {
-        let (entry, argv) = (request.entry, request.argv);
-        let time_ms = argv.get(5).and_then(|word| integer::parse_i64(word));
-        let time_ms = u64::try_from(time_ms.unwrap_or(0)).unwrap_or(0);
-        Waiting {
+        Some(Waiting {
             thread: batch.thread.clone(),
             client: session.info.clone(),
             user: session.user.clone(),
-            dialect: dialect(session, protocol),
+            dialect: dispatch.dialect(),
             entry,
-            argv: argv
-                .iter()
-                .map(|word| Bytes::copy_from_slice(word))
-                .collect(),
+            argv: owned(argv),
             slot: request.first_slot().unwrap_or(0),
-            timeout: None,
-            deadline_ms: Some(batch.now_ms.saturating_add(time_ms)),
+            timeout,
+            deadline_ms,
+        })
+    }
+
+    /// Begins the wait at another node, once the client's earlier requests are answered.
+    pub fn begin(self, session: &Session, target: ForwardTarget) -> Flow {
+        if session.order.under_way() > 0 {
+            return WAIT;
         }
+        Flow::Blocked(Box::new(Blocked::elsewhere(async move {
+            Answer {
+                reply: self.reply(target).await.into(),
+                closing: false,
+            }
+        })))
     }
 
     /// Follows redirections until a node gives the final reply.
@@ -199,19 +200,10 @@ impl Waiting {
                 let config = node.config.snapshot();
                 let mut session = Session::new(self.client.clone(), &self.user);
                 session.db = self.dialect.db;
-                let argv = by_ref(&self.argv);
-                if let Err(denial) = permission::check(&session, &config, self.entry, &argv) {
-                    let context = permission::denial_context(&session);
-                    permission::note_denial(
-                        node,
-                        &session,
-                        self.entry,
-                        &argv,
-                        denial,
-                        context,
-                        unix_ms(),
-                    );
-                    let error = permission::refusal(denial, &session, &config, self.entry);
+                let (entry, argv) = (self.entry, by_ref(&self.argv));
+                if let Err(error) =
+                    permission::require_of(node, &session, &config, entry, &argv, unix_ms())
+                {
                     return [b"-", error.as_bytes(), b"\r\n"].concat();
                 }
             }
@@ -252,15 +244,11 @@ impl Waiting {
     /// The node to which this node redirects requests for the slot.
     fn next(&self) -> Option<ForwardTarget> {
         let topology = self.thread.node.cluster.as_ref()?.topology();
-        let target = topology.migrating_to(self.slot);
-        let target = target.filter(|_| topology.is_mine(self.slot));
-        match target {
-            Some(target) => ForwardTarget::of(&topology, Route::Ask(self.slot, target)),
-            None => ForwardTarget::of(
-                &topology,
-                Route::Moved(self.slot, topology.owner(self.slot)?),
-            ),
-        }
+        let route = match topology.migrating_to(self.slot) {
+            Some(target) if topology.is_mine(self.slot) => Route::Ask(self.slot, target),
+            _ => Route::Moved(self.slot, topology.owner(self.slot)?),
+        };
+        ForwardTarget::of(&topology, route)
     }
 
     /// The command, with the time that is left.
@@ -283,12 +271,8 @@ impl Waiting {
 
     /// The command as it is sent.
     pub(super) fn request(&self) -> Bytes {
-        let words = self.words();
-        encode(&namespace::said(
-            self.dialect.namespace,
-            self.entry,
-            &by_ref(&words),
-        ))
+        let (words, namespace) = (self.words(), self.dialect.namespace);
+        encode(&namespace::said(namespace, self.entry, &by_ref(&words)))
     }
 
     /// The slot's current owner, as far as this node knows.
@@ -308,44 +292,22 @@ fn is_timeout(word: &[u8], is_ms: bool) -> bool {
     }
 }
 
-/// Begins a wait at another node, once the client's earlier requests are answered.
-pub(super) fn begin(session: &Session, waiting: Waiting, target: ForwardTarget) -> Flow {
-    if session.order.under_way() > 0 {
-        return WAIT;
+impl Dispatch<'_, '_> {
+    /// Has a client that waits for a key of this node go on elsewhere if the slot leaves.
+    pub fn follow(&self, blocked: Blocked) -> Blocked {
+        let Some(waiting) = Waiting::of(self).filter(|waiting| waiting.timeout.is_some()) else {
+            return blocked;
+        };
+        Blocked::elsewhere(async move {
+            let mut answer = blocked.answer().await;
+            if answer.reply.starts_with(b"-MOVED ")
+                && let Some(target) = waiting.owner()
+            {
+                answer.reply = waiting.reply(target).await.into();
+            }
+            answer
+        })
     }
-    Flow::Blocked(Box::new(Blocked::elsewhere(async move {
-        let reply = waiting.reply(target).await;
-        Answer {
-            reply: reply.into(),
-            closing: false,
-        }
-    })))
-}
-
-/// Has a client that waits for a key of this node go on elsewhere if the slot leaves.
-pub(in crate::command) fn follow(
-    batch: &Batch<'_>,
-    session: &Session,
-    protocol: Protocol,
-    request: &Request<'_>,
-    blocked: Blocked,
-) -> Blocked {
-    let Forwarding::Wait(timeout) = request.entry.command.forwarding() else {
-        return blocked;
-    };
-    let Some(at) = timeout_at_word(timeout, request.argv) else {
-        return blocked;
-    };
-    let waiting = Waiting::new(batch, session, protocol, request, at);
-    Blocked::elsewhere(async move {
-        let mut answer = blocked.answer().await;
-        if answer.reply.starts_with(b"-MOVED ")
-            && let Some(target) = waiting.owner()
-        {
-            answer.reply = waiting.reply(target).await.into();
-        }
-        answer
-    })
 }
 
 #[cfg(test)]

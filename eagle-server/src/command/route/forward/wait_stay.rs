@@ -1,9 +1,10 @@
 //! One stay of a [waiting](super::wait) client at another node: from sending its command to the end of the wait there.
 
-use super::lane::ForwardTarget;
+use super::lane::{ForwardTarget, prefixed};
 use super::wait::{MOVE_GRACE, StayOutcome, Waiting};
 use crate::command::request::blocking::Abroad;
 use crate::command::request::spec::Flags;
+use crate::command::service::shards::patience;
 use crate::node::Node;
 use crate::session::{Answer, Arrival, Awaited, Waiter};
 use bytes::Bytes;
@@ -21,31 +22,24 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 impl Waiting {
     /// Waits at one node.
     pub(super) async fn stay(&self, target: &ForwardTarget) -> StayOutcome {
-        let node = &*self.thread.node;
-        let config = node.config.snapshot();
-        let time_max = Duration::from_millis(config.cluster.cluster_proxy_timeout);
+        let time_max = patience(&self.thread);
         let until = Instant::now() + time_max;
         let failed = |fate, why: &str| {
             let is_read = self.entry.has(Flags::READONLY);
             StayOutcome::Reply(failure(&target.name(), fate, is_read, why))
         };
-        let in_use_max = config.cluster.cluster_proxy_dedicated_connections as usize;
-        let pool = &self.thread.proxy;
-        let mut link = match pool
-            .take_link(target.peer(), self.dialect, in_use_max, until)
-            .await
-        {
+        let mut link = match target.link(&self.thread, self.dialect, until).await {
             Ok(link) => link,
-            Err(error) => return failed(Fate::NotRun, &error.to_string()),
+            Err(why) => return failed(Fate::NotRun, &why),
         };
         if let Err(why) = link.passes_fence(until).await {
-            pool.give_back(link);
+            self.thread.proxy.give_back(link);
             return failed(Fate::NotRun, &why);
         }
         self.thread.stats.forwards.add(1);
         // Register before sending, so that no CLIENT UNBLOCK or topology change is missed.
         let mut blocked = self.timeout.map(|_| self.register());
-        let (bytes, mut skipped) = target.prefixed(&self.request());
+        let (bytes, mut skipped) = prefixed(target.asking, &self.request());
         match timeout_at(until, link.send(&bytes)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
@@ -132,27 +126,16 @@ impl Waiting {
             drop(link);
         }
         let is_nothing = matches!(&reply[..], b"*-1\r\n" | b"$-1\r\n" | b"_\r\n");
-        match told {
-            Some(told)
-                if !told.starts_with(b"-MOVED")
-                    && (is_nothing || reply.starts_with(b"-UNBLOCKED")) =>
-            {
-                return StayOutcome::Reply(told);
-            }
-            _ => {}
+        if let Some(told) = told
+            && !told.starts_with(b"-MOVED")
+            && (is_nothing || reply.starts_with(b"-UNBLOCKED"))
+        {
+            return StayOutcome::Reply(told);
         }
-        let (host, port, asking) = match Redirection::parse(&reply) {
-            None => return StayOutcome::Reply(reply),
-            Some(Redirection::TryAgain) => return StayOutcome::Sent(target.clone(), reply),
-            Some(Redirection::Moved { host, port }) => (host, port, false),
-            Some(Redirection::Ask { host, port }) => (host, port, true),
-        };
-        let host = if host.is_empty() {
-            target.host.clone()
-        } else {
-            host
-        };
-        StayOutcome::Sent(ForwardTarget { host, port, asking }, reply)
+        match Redirection::parse(&reply).map(|redirection| target.after(redirection)) {
+            None => StayOutcome::Reply(reply),
+            Some(next) => StayOutcome::Sent(next.unwrap_or_else(|| target.clone()), reply),
+        }
     }
 
     /// Sends CLIENT UNBLOCK for `link` to the owner.
@@ -165,12 +148,10 @@ impl Waiting {
 
     fn register(&self) -> Registered {
         let node = self.thread.node.clone();
-        let topology = node.cluster.as_ref().map(|cluster| cluster.topology());
-        let owner = topology.as_ref().and_then(|topology| {
-            let owner = topology.owner(self.slot)?;
-            Some(topology.node(owner).id)
+        let owner = node.cluster.as_ref().and_then(|cluster| {
+            let topology = cluster.topology();
+            Some(topology.node(topology.owner(self.slot)?).id)
         });
-        drop(topology);
         let arrival = Arrival {
             client: self.client.clone(),
             db: self.dialect.db,

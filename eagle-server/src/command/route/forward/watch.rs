@@ -1,20 +1,20 @@
 //! WATCH of keys that another node serves, and the EXEC that follows it on the same connection.
 
-use super::lane::{ForwardTarget, SHUTTING_DOWN};
+use super::lane::{ForwardTarget, SHUTTING_DOWN, prefixed};
 use super::owner::TRY_AGAIN_DELAY;
-use crate::command::request::Request;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::CommandError;
 use crate::command::request::namespace;
+use crate::command::route::dispatch::Dispatch;
 use crate::command::run::batch::Batch;
-use crate::command::run::routing::{WAIT, dialect, watched_elsewhere};
+use crate::command::run::routing::{WAIT, watched_elsewhere};
 use crate::node::Thread;
 use crate::session::{Session, WatchedElsewhere};
 use bytes::Bytes;
 use eagle_cluster::proxy::{
     Answered, Dialect, EXEC_ABORTED, Fate, Link, Redirection, encode, failure,
 };
-use eagle_core::resp::{Protocol, Writer};
+use eagle_core::resp::Writer;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -34,40 +34,36 @@ pub(super) fn watched_apart(session: &Session) -> CommandError {
     ))
 }
 
-/// WATCH of keys that another node serves.
-pub(super) fn watch(
-    batch: &Batch<'_>,
-    session: &mut Session,
-    protocol: Protocol,
-    request: &Request<'_>,
-    target: ForwardTarget,
-) -> Result<Flow, CommandError> {
-    let (entry, argv, slots) = (request.entry, request.argv, request.slots());
-    if !session.watched.is_empty() {
-        return Err(watched_apart(session));
-    }
-    if let Some(watched) = watched_elsewhere(session)
-        && !watched.leads_to(&target.host, target.port)
-    {
-        if !slots.iter().any(|slot| watched.covers(*slot)) {
+impl Dispatch<'_, '_> {
+    /// WATCH of keys that another node serves.
+    pub(super) fn watch(&mut self, target: ForwardTarget) -> Result<Flow, CommandError> {
+        let (dialect, session, request) = (self.dialect(), &mut *self.session, self.request);
+        let (entry, argv, slots) = (request.entry, request.argv, request.slots());
+        if !session.watched.is_empty() {
             return Err(watched_apart(session));
         }
-        watched.set_moved();
+        if let Some(watched) = watched_elsewhere(session)
+            && !watched.leads_to(&target.host, target.port)
+        {
+            if !slots.iter().any(|slot| watched.covers(*slot)) {
+                return Err(watched_apart(session));
+            }
+            watched.set_moved();
+        }
+        if session.order.under_way() > 0 {
+            return Ok(WAIT);
+        }
+        let watched = session.watched_elsewhere.get_or_insert_default().clone();
+        let sent = Watched::new(self.batch, watched, dialect);
+        let request = encode(&namespace::said(session.namespace(), entry, argv));
+        let keys = argv.len() - 1;
+        let info = session.info.clone();
+        Ok(Flow::Later(Box::pin(async move {
+            let reply = sent.watch(request, target, &slots, keys).await;
+            info.set_watching(sent.watched.keys());
+            reply.into()
+        })))
     }
-    if session.order.under_way() > 0 {
-        return Ok(WAIT);
-    }
-    let watched = session.watched_elsewhere.get_or_insert_default().clone();
-    batch.thread.stats.forwards.add(1);
-    let sent = Watched::new(batch, watched, dialect(session, protocol));
-    let request = encode(&namespace::said(session.namespace(), entry, argv));
-    let keys = argv.len() - 1;
-    let info = session.info.clone();
-    Ok(Flow::Later(Box::pin(async move {
-        let reply = sent.watch(request, target, &slots, keys).await;
-        info.set_watching(sent.watched.keys());
-        reply.into()
-    })))
 }
 
 /// A request on the connection that watches.
@@ -84,6 +80,7 @@ impl Watched {
         watched: Arc<WatchedElsewhere>,
         dialect: Dialect,
     ) -> Watched {
+        batch.thread.stats.forwards.add(1);
         Watched {
             thread: batch.thread.clone(),
             watched,
@@ -108,15 +105,13 @@ impl Watched {
             let failed = |why: &str| failure(&target.name(), Fate::NotRun, false, why);
             let mut link = match self.watched.take() {
                 Some(link) => link,
-                None => match self.link(&target).await {
+                None => match target.link(&self.thread, self.dialect, self.until).await {
                     Ok(link) => link,
                     Err(why) => return failed(&why),
                 },
             };
-            let (bytes, skipped) = target.prefixed(&request);
-            let (bytes, skipped) = self.selecting(&mut link, &bytes, skipped);
             let reply = match link.passes_fence(self.until).await {
-                Ok(()) => self.ask(&mut link, &bytes, skipped + 1).await,
+                Ok(()) => self.ask(&mut link, target.asking, &request, 1).await,
                 Err(why) => Err(io::Error::other(why)),
             };
             let reply = match reply {
@@ -129,10 +124,10 @@ impl Watched {
                     return failed(&error.to_string());
                 }
             };
-            let (host, port, asking) = match Redirection::parse(&reply) {
-                Some(Redirection::Moved { host, port }) => (host, port, false),
-                Some(Redirection::Ask { host, port }) => (host, port, true),
-                Some(Redirection::TryAgain) if Instant::now() + TRY_AGAIN_DELAY < self.until => {
+            let next = match Redirection::parse(&reply).map(|redirection| target.after(redirection))
+            {
+                Some(Some(next)) => next,
+                Some(None) if Instant::now() + TRY_AGAIN_DELAY < self.until => {
                     self.watched.put(link);
                     sleep(TRY_AGAIN_DELAY).await;
                     continue;
@@ -159,12 +154,7 @@ impl Watched {
             if Instant::now() >= self.until {
                 return failed("redirected too often");
             }
-            let host = if host.is_empty() {
-                target.host.clone()
-            } else {
-                host
-            };
-            target = ForwardTarget { host, port, asking };
+            target = next;
         }
     }
 
@@ -182,14 +172,7 @@ impl Watched {
             let why = failure(&name, Fate::NotRun, false, &why);
             return [EXEC_ABORTED, &why[1..]].concat().into();
         }
-        let prefix = if asking {
-            encode(&[b"ASKING"])
-        } else {
-            Bytes::new()
-        };
-        let bytes = [&prefix[..], &bytes].concat();
-        let (bytes, skipped) = self.selecting(&mut link, &bytes, usize::from(asking));
-        let replies = match self.ask(&mut link, &bytes, skipped + answers).await {
+        let replies = match self.ask(&mut link, asking, &bytes, answers).await {
             Ok(replies) => replies,
             Err(error) => {
                 self.thread.proxy.abandon(link);
@@ -199,7 +182,7 @@ impl Watched {
         self.thread.proxy.give_back(link);
         let mut answered = Answered::default();
         let mut reply = Bytes::new();
-        for answer in replies.into_iter().skip(skipped) {
+        for answer in replies {
             if let Some(last) = answered.take(answers, answer) {
                 reply = last;
             }
@@ -215,34 +198,27 @@ impl Watched {
         }
     }
 
-    /// Prepends SELECT to the requests if the client's database has changed. Also returns the number of replies to
-    /// skip.
-    fn selecting(&self, link: &mut Link, bytes: &[u8], skipped: usize) -> (Vec<u8>, usize) {
-        match link.select(self.dialect.db) {
-            Some(select) => ([&select, bytes].concat(), skipped + 1),
-            None => (bytes.to_vec(), skipped),
+    /// Sends requests, and returns their `count` replies. SELECT goes before them if the client's database has changed.
+    async fn ask(
+        &self,
+        link: &mut Link,
+        asking: bool,
+        requests: &[u8],
+        count: usize,
+    ) -> io::Result<Vec<Bytes>> {
+        let (mut bytes, mut skipped) = prefixed(asking, requests);
+        if let Some(select) = link.select(self.dialect.db) {
+            (bytes, skipped) = ([&select[..], &bytes[..]].concat(), skipped + 1);
         }
-    }
-
-    async fn link(&self, target: &ForwardTarget) -> Result<Link, String> {
-        let config = self.thread.node.config.snapshot();
-        let in_use_max = config.cluster.cluster_proxy_dedicated_connections as usize;
-        let pool = &self.thread.proxy;
-        let link = pool.take_link(target.peer(), self.dialect, in_use_max, self.until);
-        link.await.map_err(|error| error.to_string())
-    }
-
-    /// Sends requests and reads so many replies.
-    async fn ask(&self, link: &mut Link, bytes: &[u8], count: usize) -> io::Result<Vec<Bytes>> {
-        let asking = async {
-            link.send(bytes).await?;
-            let mut replies = Vec::with_capacity(count);
-            for _ in 0..count {
+        let exchange = async {
+            link.send(&bytes).await?;
+            let mut replies = Vec::with_capacity(skipped + count);
+            for _ in 0..skipped + count {
                 replies.push(link.receive().await?);
             }
-            Ok(replies)
+            Ok(replies.split_off(skipped))
         };
-        timeout_at(self.until, asking)
+        timeout_at(self.until, exchange)
             .await
             .unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "no answer in time")))
     }

@@ -6,7 +6,7 @@
 //! and gets only this node's result: see [`sees_one_server`].
 
 use super::exact::{self, Question};
-use super::flows::alone;
+use super::flows::{Pending, alone_if, in_turn};
 use super::gather::{NONSENSE, counts, draw, join, keyspace, names, sum, unless_failed};
 use super::lane::{Lane, NO_ADDRESS, peer_of};
 use super::merge::merge_all;
@@ -22,156 +22,104 @@ use crate::command::request::namespace;
 use crate::command::request::scan::parse_cursor;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::{Lookup, table};
+use crate::command::route::dispatch::Dispatch;
 use crate::command::route::execute::run_or_send;
-use crate::command::run::batch::{Batch, refuse};
-use crate::command::run::routing::{WAIT, dialect, sees_one_server, wants_one_server};
-use crate::session::Session;
+use crate::command::run::routing::{WAIT, sees_one_server, wants_one_server};
 use bytes::Bytes;
 use eagle_cluster::proxy::encode;
-use eagle_cluster::{Cluster, NodeFlags, NodeIndex, Topology};
+use eagle_cluster::{NodeFlags, NodeIndex, Topology};
 use eagle_core::resp::Writer;
+use futures_util::FutureExt;
+use std::convert::identity;
 use std::future::{Future, ready};
-use std::pin::Pin;
 use std::sync::Arc;
 
 const NO_SIZE: CommandError =
     CommandError::new("ERR cluster-routing proxy: RANDOMKEY needs DBSIZE, which has been renamed");
+const NO_SHARD: CommandError =
+    CommandError::new("ERR TSDB: a cluster needs TS.SHARD, which has been renamed");
 
-/// Runs a command about all keys; `None` if for this client it is about this node's only.
-pub(in crate::command) fn whole(
-    cluster: &Cluster,
-    batch: &mut Batch<'_>,
-    session: &mut Session,
-    out: &mut Writer,
-    request: &Request<'_>,
-    gather: Gather,
-) -> Option<Result<Flow, CommandError>> {
-    let (entry, argv) = (request.entry, request.argv);
-    let topology = Arc::clone(&cluster.topology());
-    let is_asked = match gather {
-        // In a namespace, INFO is forwarded like a command with a key. Other sections are about one node.
-        Gather::Keyspace => {
-            let names_it =
-                matches!(argv, [_, section] if section.eq_ignore_ascii_case(b"keyspace"));
-            names_it && session.namespace().is_none()
+impl Dispatch<'_, '_> {
+    /// Runs a command about all keys; `None` if for this client it is about this node's only.
+    pub fn whole(&mut self, gather: Gather) -> Option<Result<Flow, CommandError>> {
+        let (config, session, argv) = (&self.batch.config, &*self.session, self.request.argv);
+        let topology = Arc::clone(&self.cluster().topology());
+        let is_asked = match gather {
+            // In a namespace, INFO is forwarded like a command with a key. Other sections are about one node.
+            Gather::Keyspace => {
+                let names_it =
+                    matches!(argv, [_, section] if section.eq_ignore_ascii_case(b"keyspace"));
+                names_it && session.namespace().is_none()
+            }
+            Gather::Names | Gather::Counts | Gather::Patterns | Gather::First => true,
+            _ => session.namespace().is_none(),
+        };
+        let has_others = match gather {
+            // Nodes without slots have subscribers too.
+            Gather::Names | Gather::Counts | Gather::Patterns => wants_one_server(config, session),
+            _ => sees_one_server(config, session, &topology),
+        };
+        if !is_asked || !has_others {
+            return None;
         }
-        Gather::Names | Gather::Counts | Gather::Patterns | Gather::First => true,
-        _ => session.namespace().is_none(),
-    };
-    let has_others = match gather {
-        // Nodes without slots have subscribers too.
-        Gather::Names | Gather::Counts | Gather::Patterns => {
-            wants_one_server(&batch.config, session)
-        }
-        _ => sees_one_server(&batch.config, session, &topology),
-    };
-    if !is_asked || !has_others {
-        return None;
+        let writes = self.request.entry.has(Flags::WRITE);
+        let asked = self.gather(&topology, gather)?;
+        Some(asked.map(|flow| alone_if(writes, flow)))
     }
-    let mut asker = Asker {
-        batch,
-        session,
-        out,
-        topology: &topology,
-    };
-    let asked = asker.gather(request, gather)?;
-    Some(asked.map(|flow| match flow {
-        Flow::Done => flow,
-        _ if entry.has(Flags::WRITE) => alone(flow),
-        _ => flow,
-    }))
-}
 
-/// Runs a query for time series at all primaries. Every client gets the whole result, as no client could merge groups itself.
-#[inline(never)]
-pub(in crate::command) fn ask_all_shards(
-    cluster: &Cluster,
-    batch: &mut Batch<'_>,
-    session: &mut Session,
-    out: &mut Writer,
-    request: &Request<'_>,
-) -> Flow {
-    let (topology, protocol) = (Arc::clone(&cluster.topology()), out.protocol());
-    let words = [&[&b"TS.SHARD"[..]], request.argv].concat();
-    let asked = merger(
-        session,
-        request.entry,
-        request.argv,
-        protocol,
-        topology.clone(),
-        budget::limits(batch.thread, &batch.config),
-    )
-    .and_then(|merge| {
-        let Lookup::Found(entry) = table().lookup(&words) else {
-            return Err(CommandError::new(
-                "ERR TSDB: a cluster needs TS.SHARD, which has been renamed",
-            ));
-        };
-        let mut asker = Asker {
-            batch,
-            session,
-            out,
-            topology: &topology,
-        };
-        let part = Request::with_key(entry, &words, None);
-        asker.ask(&topology.serving(), &[&part], Box::new(merge))
-    });
-    asked.unwrap_or_else(|error| {
-        refuse(batch, session, out, Some(request.entry), &error);
-        Flow::Done
-    })
-}
+    /// Runs a query for time series at all primaries. Every client gets the whole result, as no client could merge groups itself.
+    #[inline(never)]
+    pub fn ask_all_shards(&mut self) -> Flow {
+        let (entry, argv) = (self.request.entry, self.request.argv);
+        let (topology, protocol) = (Arc::clone(&self.cluster().topology()), self.out.protocol());
+        let words = [&[&b"TS.SHARD"[..]], argv].concat();
+        let limits = budget::limits(self.batch.thread, &self.batch.config);
+        let merge = merger(
+            self.session,
+            entry,
+            argv,
+            protocol,
+            topology.clone(),
+            limits,
+        );
+        let asked = merge.and_then(|merge| {
+            let Lookup::Found(entry) = table().lookup(&words) else {
+                return Err(NO_SHARD);
+            };
+            let part = Request::with_key(entry, &words, None);
+            self.ask(&topology, &topology.serving(), &[&part], Box::new(merge))
+        });
+        asked.unwrap_or_else(|error| self.refuse(&error))
+    }
 
-/// The nodes to which clients may be connected.
-fn with_clients(topology: &Topology) -> Vec<NodeIndex> {
-    let is_there =
-        |flags: NodeFlags| !flags.contains(NodeFlags::FAIL) && !flags.contains(NodeFlags::NOADDR);
-    let nodes = topology.nodes().filter(|(_, node)| is_there(node.flags));
-    nodes.map(|(index, _)| index).collect()
-}
-
-type Pending = Pin<Box<dyn Future<Output = Bytes>>>;
-
-/// Makes the client's reply from one reply for each request, node by node.
-type Merger = Box<dyn FnOnce(&[Bytes]) -> Bytes>;
-
-/// The client that asks, and the topology that names the nodes.
-struct Asker<'s, 'b> {
-    batch: &'s mut Batch<'b>,
-    session: &'s mut Session,
-    out: &'s mut Writer,
-    topology: &'s Arc<Topology>,
-}
-
-impl Asker<'_, '_> {
     /// Asks the nodes that `gather` names, and merges their replies. `None` if the arguments are invalid.
     fn gather(
         &mut self,
-        request: &Request<'_>,
+        topology: &Arc<Topology>,
         gather: Gather,
     ) -> Option<Result<Flow, CommandError>> {
-        let protocol = self.out.protocol();
+        let (request, protocol) = (self.request, self.out.protocol());
         let nodes = match gather {
-            Gather::Names | Gather::Counts | Gather::Patterns => with_clients(self.topology),
+            Gather::Names | Gather::Counts | Gather::Patterns => with_clients(topology),
             // Replication does not carry scripts, and this node loads them wherever it sends EVALSHA.
-            Gather::First if !request.has(Flags::WRITE) || self.topology.my_primary().is_none() => {
-                let mut nodes = self.topology.serving();
-                nodes.push(self.topology.myself());
+            Gather::First if !request.has(Flags::WRITE) || topology.my_primary().is_none() => {
+                let mut nodes = topology.serving();
+                nodes.push(topology.myself());
                 nodes
             }
-            _ => self.topology.serving(),
+            _ => topology.serving(),
         };
         let merge: Merger = match gather {
-            Gather::Scan => return self.scan(request),
+            Gather::Scan => return self.scan(topology),
             Gather::Draw => {
                 let Lookup::Found(size) = table().lookup(&[b"dbsize"]) else {
                     return Some(Err(NO_SIZE));
                 };
                 let size = Request::with_key(size, &[b"DBSIZE"], None);
-                return Some(self.ask(&nodes, &[&size, request], Box::new(draw)));
+                return Some(self.ask(topology, &nodes, &[&size, request], Box::new(draw)));
             }
-            Gather::Keys => return Some(self.ask_exactly(request, join)),
-            Gather::Merged(Merge::Sum) => return Some(self.ask_exactly(request, sum)),
+            Gather::Keys => return Some(self.ask_exactly(topology, join)),
+            Gather::Merged(Merge::Sum) => return Some(self.ask_exactly(topology, sum)),
             Gather::Keyspace => Box::new(move |replies| keyspace(protocol, replies)),
             Gather::First => Box::new(|replies| replies[0].clone()),
             Gather::Names => Box::new(names),
@@ -179,13 +127,14 @@ impl Asker<'_, '_> {
             Gather::Patterns => Box::new(sum),
             Gather::Merged(merge) => Box::new(merge_all(merge, Vec::new())),
         };
-        Some(self.ask(&nodes, &[request], merge))
+        Some(self.ask(topology, &nodes, &[request], merge))
     }
 
     /// With an invalid cursor the command runs here, and its handler replies the error.
-    fn scan(&mut self, request: &Request<'_>) -> Option<Result<Flow, CommandError>> {
+    fn scan(&mut self, topology: &Topology) -> Option<Result<Flow, CommandError>> {
+        let request = self.request;
         let cursor = parse_cursor(request.argv.get(1)?).ok()?;
-        let Some(step) = Step::at(&self.topology.shards(), cursor) else {
+        let Some(step) = Step::at(&topology.shards(), cursor) else {
             self.out.raw(b"*2\r\n$1\r\n0\r\n*0\r\n");
             return Some(Ok(Flow::Done));
         };
@@ -194,63 +143,65 @@ impl Asker<'_, '_> {
         words[1] = at.as_bytes();
         let part = Request::with_key(request.entry, &words, None);
         let merge: Merger = Box::new(move |replies| step.finish(&replies[0]));
-        Some(self.ask(&[step.node], &[&part], merge))
+        Some(self.ask(topology, &[step.node], &[&part], merge))
     }
 
     /// Asks all nodes that serve slots, and merges replies that cover each slot exactly once. The client's later commands wait, as the
     /// request may be sent again.
     fn ask_exactly(
         &mut self,
-        request: &Request<'_>,
+        topology: &Arc<Topology>,
         merge: fn(&[Bytes]) -> Bytes,
     ) -> Result<Flow, CommandError> {
         let question = Question {
             thread: self.batch.thread.clone(),
-            dialect: dialect(self.session, self.out.protocol()),
-            request: encode(request.argv),
+            dialect: self.dialect(),
+            request: encode(self.request.argv),
             merge,
         };
-        let topology = self.topology.clone();
-        let finish = move |replies| question.settle(topology, replies);
-        let nodes = self.topology.serving();
-        self.send(&nodes, &[request], Some(exact::PROBE), finish)
-            .map(alone)
+        let (asked, nodes) = (topology.clone(), topology.serving());
+        let finish = move |replies| question.settle(asked, replies);
+        let sent = self.send(
+            topology,
+            &nodes,
+            &[self.request],
+            Some(exact::PROBE),
+            finish,
+        );
+        sent.map(|flow| alone_if(true, flow))
     }
 
     /// Sends the requests to each of `nodes`, and merges the replies unless one is an error.
     fn ask(
         &mut self,
+        topology: &Topology,
         nodes: &[NodeIndex],
         requests: &[&Request<'_>],
         merge: Merger,
     ) -> Result<Flow, CommandError> {
         let finish = move |replies: Vec<Bytes>| ready(unless_failed(&replies, merge));
-        self.send(nodes, requests, None, finish)
+        self.send(topology, nodes, requests, None, finish)
     }
 
     /// Sends the requests to each of `nodes`, and gives all replies to `finish`. Other nodes get `probe` before and after them. This
     /// node goes first: if a request must wait here, nothing has been sent yet.
     fn send<F: Future<Output = Bytes> + 'static>(
         &mut self,
+        topology: &Topology,
         nodes: &[NodeIndex],
         requests: &[&Request<'_>],
         probe: Option<Bytes>,
         finish: impl FnOnce(Vec<Bytes>) -> F + 'static,
     ) -> Result<Flow, CommandError> {
-        let dialect = dialect(self.session, self.out.protocol());
-        let routes = self.topology.routes();
-        if self.session.order.must_wait(routes, dialect) {
+        let dialect = self.dialect();
+        if self.session.order.must_wait(topology.routes(), dialect) {
             return Ok(WAIT);
         }
-        let is_here = |node: &NodeIndex| *node == self.topology.myself();
+        let is_here = |node: &NodeIndex| *node == topology.myself();
         let mut lanes = Vec::new();
         for node in nodes.iter().filter(|node| !is_here(node)) {
-            let lane = Lane {
-                peer: peer_of(self.topology, *node).ok_or(NO_ADDRESS)?,
-                asking: false,
-                dialect,
-                routes,
-            };
+            let peer = peer_of(topology, *node).ok_or(NO_ADDRESS)?;
+            let lane = Lane::new(topology, peer, dialect);
             if !lane.has_room(self.batch, self.session) {
                 return Ok(WAIT);
             }
@@ -287,9 +238,7 @@ impl Asker<'_, '_> {
         self.session.order.split(true);
         for lane in &lanes {
             for bytes in &encoded {
-                match lane.send(self.batch, self.session, bytes.clone(), is_read, |sent| {
-                    sent
-                }) {
+                match lane.send(self.batch, self.session, bytes.clone(), is_read, identity) {
                     Flow::Forwarded(reply) => replies.push(reply),
                     // The lanes had room just now. The requests already sent are safe to repeat.
                     flow => {
@@ -300,18 +249,22 @@ impl Asker<'_, '_> {
             }
         }
         self.session.order.split(false);
-        let merged = Box::pin(async move {
-            let mut done = Vec::with_capacity(replies.len());
-            for reply in replies {
-                done.push(reply.await);
-            }
-            finish(done).await
-        });
+        let merged = Box::pin(async move { finish(in_turn(replies).await).await });
         if !are_ready {
             return Ok(Flow::Forwarded(merged));
         }
-        self.out
-            .raw(&super::split::ready(merged).unwrap_or(NONSENSE));
+        self.out.raw(&merged.now_or_never().unwrap_or(NONSENSE));
         Ok(Flow::Done)
     }
 }
+
+/// The nodes to which clients may be connected.
+fn with_clients(topology: &Topology) -> Vec<NodeIndex> {
+    let is_there =
+        |flags: NodeFlags| !flags.contains(NodeFlags::FAIL) && !flags.contains(NodeFlags::NOADDR);
+    let nodes = topology.nodes().filter(|(_, node)| is_there(node.flags));
+    nodes.map(|(index, _)| index).collect()
+}
+
+/// Makes the client's reply from one reply for each request, node by node.
+type Merger = Box<dyn FnOnce(&[Bytes]) -> Bytes>;

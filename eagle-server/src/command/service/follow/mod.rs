@@ -14,7 +14,8 @@ use crate::command::request::spec::Flags;
 /// Records what a client has written here, if this node is a replica.
 #[inline]
 pub(in crate::command) fn note_written(cx: &Context<'_>, request: &Request<'_>) {
-    if cx.node.following.is_replica() && request.entry.has(Flags::WRITE) && !cx.session.is_primary {
+    if cx.node.following.is_replica() && request.entry.has(Flags::WRITE) && cx.origin().is_client()
+    {
         own_keys::note(cx.node, &cx.view, cx.db(), request);
     }
 }

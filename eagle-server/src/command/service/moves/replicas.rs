@@ -7,7 +7,7 @@
 use super::listing;
 use crate::node::{Node, unix_ms};
 use crate::repl::Phase;
-use crate::session::{PausedBy, Session};
+use crate::session::{Origin, PausedBy, Session};
 use eagle_base::propagation::request;
 use eagle_cluster::moves::{self, Job, Role, parse_ranges, ranges_text};
 use eagle_cluster::{Cluster, NodeId, SlotSet};
@@ -63,9 +63,7 @@ fn tell(node: &Node, cluster: &Cluster, copies: &SlotSet) -> bool {
 
 /// Takes the news from the argument of a PING, if that comes from this node's primary.
 pub(in crate::command) fn hear_ping(node: &Node, session: &Session, message: &[u8]) {
-    if session.is_primary
-        && !session.is_file
-        && session.import.is_none()
+    if session.origin() == Origin::Primary
         && let Some(cluster) = &node.cluster
         && let Ok(message) = str::from_utf8(message)
     {

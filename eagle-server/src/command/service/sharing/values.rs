@@ -30,7 +30,7 @@ impl<'a> Recorder<'a> {
     /// replace the values of the cluster that it joins.
     pub fn of(cx: &Context<'a>) -> Result<Option<Recorder<'a>>, CommandError> {
         let node = cx.node;
-        let is_replayed = cx.session.is_primary || cx.session.is_file;
+        let is_replayed = cx.origin().has_run_before();
         let Some(cluster) = node
             .cluster
             .as_ref()

@@ -20,7 +20,7 @@ use crate::command::source::primary::{lossless, obstacle};
 use crate::node::{Thread, unix_ms};
 use crate::repl::follow::Wire;
 use crate::repl::{History, Link, selected_word, tells_of_slots};
-use crate::session::{ClientInfo, Routing, Session};
+use crate::session::{ClientInfo, Origin, Routing, Session};
 use eagle_base::propagation::filler::{padding, stand_in};
 use eagle_base::propagation::{Carried, Fate};
 use eagle_core::resp::{Ahead, Protocol, Writer};
@@ -118,7 +118,7 @@ impl<'t> Applier<'t> {
         let info = Arc::new(info);
         node.clients.insert(info.clone(), usize::MAX);
         let mut session = Session::new(info, &node.acl.primary());
-        session.is_primary = true;
+        session.set_origin(Origin::Primary);
         session.authenticated = true;
         session.routing = Some(Routing::Redirect);
         session.select(selected);
