@@ -131,16 +131,18 @@ impl ClusterState {
         }
         // The remaining whole seconds. They shrink each time the news is passed on, so it dies out.
         let left_s = |until_ms: &u64| until_ms.saturating_sub(self.now_ms) / 1000;
-        let forgotten = self
-            .blacklist
-            .iter()
-            .map(|(id, until_ms)| (*id, left_s(until_ms)));
-        extensions.extend(
-            forgotten
-                .filter(|(_, ttl_s)| *ttl_s > 0)
-                .take(FORGOTTEN_MAX)
-                .map(|(id, ttl_s)| Extension::ForgottenNode { id, ttl_s }),
-        );
+        let listed = self.blacklist.iter();
+        let forgotten = listed.map(|(id, until_ms)| (*id, left_s(until_ms)));
+        let mut forgotten = Vec::from_iter(forgotten.filter(|(_, ttl_s)| *ttl_s > 0));
+        if forgotten.len() > FORGOTTEN_MAX {
+            // All entries may end together, so they take turns.
+            let first = xxhash_rust::xxh3::xxh3_64(&self.now_ms.to_le_bytes());
+            let first = first as usize % forgotten.len();
+            forgotten.rotate_left(first);
+            forgotten.truncate(FORGOTTEN_MAX);
+        }
+        let told = forgotten.into_iter();
+        extensions.extend(told.map(|(id, ttl_s)| Extension::ForgottenNode { id, ttl_s }));
         extensions.push(Extension::ShardId(self.shard_of(self.myself)));
         extensions
     }

@@ -290,3 +290,29 @@ fn reset_forgets_and_a_hard_one_forgets_the_name_too() {
     assert_eq!(bench.state.epochs(), (0, 0));
     assert!(bench.state.link_reports().is_empty());
 }
+
+#[test]
+fn all_forgotten_nodes_are_told_although_a_heartbeat_has_room_for_fewer() {
+    const COUNT: usize = 200;
+    let mut bench = three_voters();
+    bench.peers[0].header.message_flags = MessageFlags::EXT_DATA;
+    for number in 0..COUNT {
+        let id = NodeId::parse(format!("{number:040x}").as_bytes()).unwrap();
+        bench.state.blacklist.insert(id, START_MS + 60_000);
+    }
+    let mut told = std::collections::BTreeSet::new();
+    for _ in 0..50 {
+        bench.now_ms += 500;
+        for body in sent(&bench.say(0, &ping())) {
+            let Body::Pong(heartbeat) = body else {
+                continue;
+            };
+            for extension in heartbeat.extensions {
+                if let Extension::ForgottenNode { id, .. } = extension {
+                    told.insert(id);
+                }
+            }
+        }
+    }
+    assert_eq!(told.len(), COUNT);
+}
