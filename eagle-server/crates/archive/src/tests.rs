@@ -6,11 +6,13 @@ use crate::log::{Archive, Log};
 use crate::recorder::{Attachment, Primary, Recorder, Scanned};
 use crate::retention::Retention;
 use crate::store::Store;
+use crate::store::memory::Memory;
 use eagle_base::propagation::request;
 use eagle_cluster::SlotSet;
 use eagle_cluster::marks::{Claim, Mark};
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::atomic::Ordering::Relaxed;
 use tempfile::TempDir;
 
 const OPEN: u64 = u64::MAX;
@@ -305,6 +307,35 @@ fn a_search_begins_at_the_segment_that_has_its_time() {
             }
         );
     }
+}
+
+#[test]
+fn a_search_of_the_last_minutes_of_an_idle_day_reads_few_objects() {
+    const DAY_MS: u64 = 86_400_000;
+    let (mut bench, memory) = (Bench::new(), Memory::default());
+    bench.archive.store = memory.store();
+    let track = bench.begin("a1", "A", 100);
+    bench.append(track, "@0 1:0-16383");
+    for time_ms in (120_000..DAY_MS).step_by(120_000) {
+        bench.append(track, &format!("@{time_ms}"));
+        bench.store();
+    }
+    bench.append(track, &format!("FLUSHALL @{DAY_MS}"));
+    bench.store();
+
+    let mut log = Log::open(bench.archive.clone()).unwrap();
+    let state = log.state.clone();
+    let track = state.catalogue.track(track).unwrap();
+    let start = Cursor::at(track.snapshots[0].place);
+    let (mut readers, mut commands) = ([(track, start, Until::instant(DAY_MS))], 0);
+    skip_until(&log, &mut readers, DAY_MS - 300_000);
+    let visit = |_, _: &crate::cursor::Command<'_>| {
+        commands += 1;
+        Ok::<(), io::Error>(())
+    };
+    read_together(&mut log, &mut readers, visit, |_| Ok(())).unwrap();
+    let reads = memory.reads.load(Relaxed);
+    assert!(commands == 1 && reads <= 30, "{commands}, {reads}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! objects or looks for lost ones.
 
 use super::choice::fork_text;
-use super::run::Archiver;
+use super::run::{Archiver, Run};
 use super::source::short_name;
 use super::times::{Trouble, log, shown};
 use crate::outcome::{Failure, fail, warn};
@@ -56,6 +56,13 @@ fn ms_since(then: Instant) -> u64 {
     then.elapsed().as_millis() as u64
 }
 
+/// The time until the next segment, after so long without a write.
+fn pause_ms(options: &Run, idle_ms: u64) -> u64 {
+    (idle_ms / IDLE_SHARE)
+        .min(options.idle_interval)
+        .max(options.interval)
+}
+
 impl<'a> Writer<'a> {
     /// Stores a first segment, without waiting for the store. That shows whether it works.
     pub fn begin(archiver: &'a Archiver<'a>, stored: State) -> Result<Writer<'a>, Failure> {
@@ -85,7 +92,8 @@ impl<'a> Writer<'a> {
             }
             if !archive.keeps_writers_apart(number, &sealed)? {
                 return fail(format!(
-                    "{} ignores conditional writes (If-None-Match), so it cannot keep two archivers apart",
+                    "{} ignores conditional writes (If-None-Match), so it cannot keep two archivers apart. \
+                     Google Cloud Storage is such a store",
                     archive.store
                 ));
             }
@@ -189,8 +197,7 @@ impl<'a> Writer<'a> {
         drop(recorder);
         if let Some(mut segment) = segment {
             if !is_last {
-                let idle_ms = (ms_since(self.busy_at) / IDLE_SHARE).min(options.idle_interval);
-                segment.header.next_ms = idle_ms.max(options.interval);
+                segment.header.next_ms = pause_ms(options, ms_since(self.busy_at));
             }
             self.store(&segment)?;
         }
@@ -333,5 +340,25 @@ fn look_for_losses(archiver: &Archiver<'_>, audit: &mut Audit, stored: &State) {
             warn(&format!("the archive cannot be checked: {error}"))
         }
         _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::{Args, Command, FromArgMatches};
+
+    /// Each snapshot counts as a write, and each sweep stores a segment.
+    #[test]
+    fn an_idle_week_takes_a_hundredth_of_the_objects_of_a_busy_one() {
+        const WEEK_MS: u64 = 7 * 86_400_000;
+        let matches = Run::augment_args(Command::new("run")).get_matches_from(["run", "place"]);
+        let options = Run::from_arg_matches(&matches).unwrap();
+        let next = |now_ms: &u64| {
+            let due_ms = now_ms + pause_ms(&options, now_ms % options.snapshot_every);
+            Some(due_ms.min((now_ms + 1).next_multiple_of(SWEEP_MS_MAX))).filter(|ms| *ms < WEEK_MS)
+        };
+        let segments = std::iter::successors(Some(0), next).count() as u64;
+        assert!(segments <= WEEK_MS / options.interval / 100, "{segments}");
     }
 }

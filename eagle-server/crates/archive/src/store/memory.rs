@@ -3,15 +3,20 @@
 use super::{Objects, Stamp, Store, Upload};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Read, Write};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::UNIX_EPOCH;
 
 #[derive(Clone, Default)]
-pub(crate) struct Memory(Arc<Mutex<BTreeMap<String, Vec<u8>>>>);
+pub(crate) struct Memory {
+    objects: Arc<Mutex<BTreeMap<String, Vec<u8>>>>,
+    /// The number of objects that were opened.
+    pub reads: Arc<AtomicUsize>,
+}
 
 impl Memory {
     pub fn objects(&self) -> MutexGuard<'_, BTreeMap<String, Vec<u8>>> {
-        self.0.lock().expect("no holder panics")
+        self.objects.lock().expect("no holder panics")
     }
 
     pub fn store(&self) -> Store {
@@ -41,6 +46,7 @@ impl Objects for Memory {
     }
 
     fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)> {
+        self.reads.fetch_add(1, Relaxed);
         let bytes = self.objects().get(name).ok_or(ErrorKind::NotFound)?.clone();
         let len = bytes.len() as u64;
         Ok((Box::new(io::Cursor::new(bytes)), len))
