@@ -1,12 +1,13 @@
 //! Two shards, an archiver and a store, with all that may happen to them. The real recorder and readers run in between.
 //!
 //! - An instant that was once listed restores to the same data. It may fail only after retention has ended it, or an object was lost.
+//! - Retention ends no instant that is younger than the time to keep.
 //! - Each shard's data in an instant are data that the shard has had.
 //! - Once all is calm, the latest instant has the present data.
 
 use super::shard::Shard;
 use crate::audit::Audit;
-use crate::catalogue::{Place, Snapshot};
+use crate::catalogue::{Catalogue, Place, Snapshot, Timeline};
 use crate::cursor::{Command, Cursor, Until, read_together};
 use crate::log::{Archive, Log, segment_name, snapshot_name};
 use crate::recorder::{Attachment, Primary, Recorder, Scanned};
@@ -22,6 +23,9 @@ const BEGIN_MS: u64 = 100_000_000;
 
 /// The number of slots and the data of each shard, by its name.
 type Data = BTreeMap<String, (usize, String)>;
+
+/// A timeline, its beginning, and an instant.
+type Point = (u32, u64, u64);
 
 /// The archiver's work on one shard.
 #[derive(Default)]
@@ -45,8 +49,8 @@ pub(super) struct Model {
     now_ms: u64,
     /// It gives names and epochs.
     counter: u64,
-    /// By timeline, that timeline's beginning, and instant.
-    listed: BTreeMap<(u32, u64, u64), Data>,
+    /// Without those that retention has ended.
+    listed: BTreeMap<Point, Data>,
     had: BTreeSet<String>,
     has_lost_objects: bool,
 }
@@ -262,14 +266,13 @@ impl Model {
         };
         let state = log.state.clone();
         let timeline = &state.catalogue.current;
-        let began_ms = timeline.fork.as_ref().map_or(0, |fork| fork.at_ms);
         let last = timeline.latest_ms().map(|ms| [ms - INSTANT_MS, ms]);
         for instant_ms in last
             .into_iter()
             .flatten()
             .filter(|ms| timeline.plan(*ms).is_some())
         {
-            self.check(&mut log, (timeline.number, began_ms, instant_ms));
+            self.check(&mut log, (timeline.number, began_ms(timeline), instant_ms));
         }
     }
 
@@ -279,7 +282,7 @@ impl Model {
         log.ok()
     }
 
-    fn check(&mut self, log: &mut Log, point: (u32, u64, u64)) {
+    fn check(&mut self, log: &mut Log, point: Point) {
         match restore(log, point.0, point.2) {
             Ok(data) => {
                 assert!(
@@ -300,12 +303,9 @@ impl Model {
         let Some(mut log) = self.log() else {
             return;
         };
-        for point @ (number, began_ms, instant_ms) in Vec::from_iter(self.listed.keys().copied()) {
-            let is_kept = log.state.catalogue.timeline(number).is_some_and(|it| {
-                it.kept_from_ms <= instant_ms
-                    && it.fork.as_ref().map_or(0, |fork| fork.at_ms) == began_ms
-            });
-            if is_kept {
+        for point in Vec::from_iter(self.listed.keys().copied()) {
+            // The number of a lost timeline may have been given to another.
+            if !self.has_lost_objects || is_kept(&log.state.catalogue, point) {
                 self.check(&mut log, point);
             }
         }
@@ -329,10 +329,20 @@ impl Model {
     fn retain(&mut self, keep_ms: u64) {
         self.check_all();
         let (now_ms, lost_snapshots) = (self.now_ms, &self.audit.damage.snapshots);
+        let before = self.recorder.catalogue().clone();
         self.recorder.trim(&Retention {
             now_ms,
             keep_ms,
             lost_snapshots,
+        });
+        let after = self.recorder.catalogue();
+        self.listed.retain(|&point, _| {
+            let is_ended = is_kept(&before, point) && !is_kept(after, point);
+            assert!(
+                !is_ended || age_ms(&before, point, now_ms) > keep_ms,
+                "{point:?}"
+            );
+            !is_ended
         });
         let unfinished = self
             .sources
@@ -384,6 +394,22 @@ impl Model {
             .map(|it| (it.name.clone(), (it.claim.owned.len(), it.data.clone())));
         assert_eq!(latest.expect("the latest instant"), present.collect());
     }
+}
+
+fn began_ms(timeline: &Timeline) -> u64 {
+    timeline.fork.as_ref().map_or(0, |fork| fork.at_ms)
+}
+
+fn is_kept(catalogue: &Catalogue, (number, fork_ms, instant_ms): Point) -> bool {
+    let timeline = catalogue.timeline(number);
+    timeline.is_some_and(|it| it.kept_from_ms <= instant_ms && began_ms(it) == fork_ms)
+}
+
+/// The time from an instant to the last one of its timeline, plus the time since that timeline ended.
+fn age_ms(catalogue: &Catalogue, (number, _, instant_ms): Point, now_ms: u64) -> u64 {
+    let last_ms = catalogue.timeline(number).and_then(Timeline::latest_ms);
+    let next = catalogue.timelines().find(|it| it.number > number);
+    last_ms.unwrap_or(0).saturating_sub(instant_ms) + next.map_or(0, |it| now_ms - began_ms(it))
 }
 
 /// As `eagledb restore` does, it plans again after each lost object.
