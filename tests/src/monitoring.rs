@@ -17,6 +17,7 @@ pub fn page(port: u16, path: &str) -> String {
 #[track_caller]
 pub fn page_with(port: u16, path: &str, headers: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the metrics port is open");
+    stream.set_read_timeout(Some(LONG)).expect("a time above 0");
     // The server may close the connection in the middle of the request, once it has read enough.
     let _ = write!(
         stream,

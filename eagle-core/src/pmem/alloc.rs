@@ -99,6 +99,8 @@ pub struct Heap {
     /// Pages below this were in use at the start. Those from `indexed` on still have to be indexed.
     index_end: u32,
     indexed: Mutex<u32>,
+    /// `indexed` has reached the end. Its lock is held while bitmaps are read from the disk.
+    is_indexed: AtomicBool,
 }
 
 /// Pages and bytes.
@@ -171,6 +173,7 @@ impl Heap {
             found_bytes: AtomicI64::new(found),
             index_end: frontier,
             indexed: Mutex::new(0),
+            is_indexed: AtomicBool::new(frontier == 0),
             medium,
             geometry,
         })
@@ -697,7 +700,9 @@ impl Heap {
                 slabs += 1;
             }
         }
-        *next == self.index_end
+        let is_indexed = *next == self.index_end;
+        self.is_indexed.store(is_indexed, Ordering::Release);
+        is_indexed
     }
 
     /// Creates the twin of a slab that has none.
@@ -728,15 +733,17 @@ impl Heap {
         unsafe { self.slabs.at(page) }.map(|slab| slab.busy_bits(word))
     }
 
-    /// How much space is used.
+    /// How much space is used. Takes no lock.
     pub fn usage(&self) -> HeapUsage {
+        // Read first: it says whether `found_bytes` is exact.
+        let indexed = self.is_indexed.load(Ordering::Acquire);
         HeapUsage {
             pages_max: self.space.pages_max(),
             mapped: self.space.mapped(),
             used: self.space.used(),
             held: self.held.load(Ordering::Relaxed),
             found_bytes: self.found_bytes.load(Ordering::Relaxed),
-            indexed: *self.indexed.lock() == self.index_end,
+            indexed,
         }
     }
 

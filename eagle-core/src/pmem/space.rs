@@ -37,6 +37,9 @@ pub struct Space {
     reach: u32,
     /// The number of accessible pages. Grows under the lock of `frames`.
     mapped: AtomicU32,
+    /// [`Frames::used`], for reports, which must not wait for the disk.
+    used: AtomicU32,
+    /// Held while the medium allocates storage.
     frames: Mutex<Frames>,
     /// Held while storage is being returned; its frames cannot be found meanwhile. Lock it before `frames`.
     trimming: Mutex<()>,
@@ -69,6 +72,7 @@ impl Space {
             pages_max,
             reach: reach.max(mapped),
             mapped: AtomicU32::new(mapped),
+            used: AtomicU32::new(0),
             frames: Mutex::new(Frames {
                 map,
                 reserve: Reserve::default(),
@@ -92,9 +96,9 @@ impl Space {
         self.mapped.load(Ordering::Relaxed)
     }
 
-    /// Frames in use.
+    /// Frames in use. Takes no lock.
     pub fn used(&self) -> u32 {
-        self.frames.lock().used()
+        self.used.load(Ordering::Relaxed)
     }
 
     /// Frames that have storage, besides those of the reserve.
@@ -103,11 +107,12 @@ impl Space {
         frames.map.stored() - frames.reserve.held()
     }
 
-    /// Brings the gauge up to date.
+    /// Updates the figures that are read without the lock.
     fn show(&self, frames: &Frames) {
         let limit = frames.limit.min(frames.disk_limit);
         let ceiling = limit.saturating_sub(frames.reserve.wanted());
         self.gauge.set(ceiling, frames.used());
+        self.used.store(frames.used(), Ordering::Relaxed);
     }
 
     /// Looks how much room the disk has, and sizes the reserve for so many root arrays. Takes no frames.

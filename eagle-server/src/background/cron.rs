@@ -202,10 +202,13 @@ pub struct Background {
 
 impl Background {
     pub fn start(node: &Arc<Node>) -> std::io::Result<Background> {
-        let jobs: [(&str, Job); 9] = [
+        let jobs: [(&str, Job); 10] = [
             ("keyspace", run),
             ("space", |node, stop| give_back::run(node, stop)),
             ("health", |node, stop| health::watch(node, stop)),
+            ("disk-waits", |node, stop| {
+                health::sample_disk_waits(node, stop)
+            }),
             ("moves", moves::watch),
             ("sharing", crate::command::sharing::watch),
             ("definitions", crate::command::search::watch),

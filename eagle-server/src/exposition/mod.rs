@@ -1,4 +1,6 @@
 //! The content of the monitoring pages, computed from this node's counters at every request.
+//!
+//! One thread serves all pages, so none may wait for a disk, or for a lock that is held during disk I/O.
 
 mod archive;
 mod durability;
@@ -8,7 +10,7 @@ mod paging;
 mod replication;
 mod tls;
 
-use crate::command::{self, pool_file};
+use crate::command;
 use crate::node::Node;
 use eagle_base::config::Config;
 use eagle_base::config::command_line::REDIS_VERSION;
@@ -75,9 +77,9 @@ fn node_of(observed: &Observed) -> Option<Arc<Node>> {
 
 fn nodes(node: Option<&Node>) -> String {
     let cluster = node.and_then(|node| node.cluster.as_ref());
-    cluster.map_or_else(String::new, |cluster| {
-        cluster.look(|state| state.nodes_text(false))
-    })
+    cluster
+        .and_then(|cluster| cluster.try_look(|state| state.nodes_text(false)))
+        .unwrap_or_default()
 }
 
 /// The parts of `/metrics`, in the order of the page.
@@ -371,7 +373,9 @@ fn pool(page: &mut Exposition, node: &Node) {
         &[("medium", &report.medium.to_string())],
     );
     let usage = node.keyspace.usage();
-    let room = command::health::pool_room(node, &command::health::measured(node));
+    let measured = command::health::measured(node);
+    let room = command::health::pool_room(node, &measured);
+    let is_lost = measured.pool_loss.is_some() || node.keyspace.sync_error().is_some();
     for (name, help, bytes) in [
         (
             "eagledb_pool_used_bytes",
@@ -405,7 +409,7 @@ fn pool(page: &mut Exposition, node: &Node) {
         MetricKind::Gauge,
         "eagledb_pool_ok",
         "Whether the next start will find all data in the pool.",
-        f64::from(u8::from(pool_file::loss(node).is_none())),
+        f64::from(u8::from(!is_lost)),
     );
     page.value(
         MetricKind::Gauge,
@@ -436,7 +440,8 @@ fn cluster(page: &mut Exposition, node: &Node) {
         "Whether the cluster state is ok, as this node sees it.",
         f64::from(u8::from(cluster.topology().is_ok())),
     );
-    let (info, links) = cluster.look(|state| (state.info_text(), state.link_reports().len()));
+    let found = cluster.try_look(|state| (state.info_text(), state.link_reports().len()));
+    let Some((info, links)) = found else { return };
     page.value(
         MetricKind::Gauge,
         "eagledb_cluster_links",

@@ -230,6 +230,7 @@ fn serve(
     }
     node.saving.begin_at(unix_ms() / 1000);
     scripting::load_libraries(&node);
+    command::health::measure_anew(&node);
     // This is the only place that sets it.
     let _ = observed.set(Arc::downgrade(&node));
     if let Some(cluster) = &node.cluster {

@@ -85,6 +85,7 @@ pub(super) async fn serve_until_shutdown(
                 command::follow::begin(node, link);
             }
             command::standby::start(node);
+            command::health::measure_anew(node);
             node.is_serving.store(true, Ordering::Release);
             log_ready(&settings);
             service_manager.tell_ready(node);

@@ -1,10 +1,15 @@
 //! A disk that loses what was written to it. Linux reports that once, to whoever syncs the file next, and then behaves as
-//! if all were stored.
+//! if all were stored. And a disk that does not answer.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
+
 use std::time::Duration;
 
 use eagledb_tests::disk::Disk;
+use eagledb_tests::monitoring::{Watched, metric, page};
 use eagledb_tests::{Launch, Server, wait_until};
 use tempfile::TempDir;
 
@@ -79,4 +84,82 @@ fn ends_unstored_and_reboots() {
         .start();
     assert!(rebooted.log().contains("it was set aside as"));
     has_all(&rebooted);
+}
+
+/// A file system on which all writes wait. A process of its own thaws it when this is dropped, when the test is killed, or after
+/// five minutes.
+struct Frozen(Child);
+
+impl Frozen {
+    fn new(disk: &Disk) -> Frozen {
+        const SCRIPT: &str = r#"trap '' HUP INT TERM PIPE
+            fsfreeze --freeze "$0" && echo frozen && timeout --signal=KILL 300 cat
+            fsfreeze --unfreeze "$0""#;
+        let mut shell = Command::new("sh");
+        shell.args(["-c", SCRIPT]).arg(disk.dir()).process_group(0);
+        shell.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut frozen = Frozen(shell.spawn().unwrap());
+        let mut lines = BufReader::new(frozen.0.stdout.take().unwrap()).lines();
+        assert_eq!(lines.next().unwrap().unwrap(), "frozen");
+        frozen
+    }
+}
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        // This closes its input first.
+        let _ = self.0.wait();
+    }
+}
+
+/// Sends `request` to a server whose file of `directive` is on a frozen disk.
+fn pages_answer_while_frozen(launch: Launch, directive: &str, request: &[&str]) {
+    let Some(below) = Disk::mount("256m") else {
+        return;
+    };
+    let Some(disk) = Disk::mount_ext4(&below, 200 << 20) else {
+        return;
+    };
+    let file = disk.path("file").display().to_string();
+    let watched = Watched::start(
+        launch
+            .option(directive, &file)
+            .option("worker-threads", "1"),
+    );
+    let (mut client, port) = (watched.server.client(), watched.port());
+    let frozen = Frozen::new(&disk);
+    client.send(request).unwrap();
+    client.flush().unwrap();
+    wait_until("the finding", PATIENCE, || {
+        let answer = page(port, "/readyz");
+        assert!(answer.starts_with("HTTP/1.1"), "no answer");
+        answer.contains("requests wait for the pool's disk")
+    });
+    assert_eq!(
+        metric(port, "eagledb_health_finding{reason=\"disk_slow\"}"),
+        1.0
+    );
+    for path in ["/status.json", "/timeline.json", "/nodes", "/healthz"] {
+        assert!(page(port, path).starts_with("HTTP/1.1 200"), "{path}");
+    }
+    drop(frozen);
+    client.receive().unwrap().ok();
+    wait_until("its end", PATIENCE, || {
+        !client
+            .call(&["INFO", "health"])
+            .text()
+            .contains("disk_slow")
+    });
+}
+
+#[test]
+fn health_reports_a_disk_that_freezes_while_the_pool_grows() {
+    let value = "v".repeat(40 << 20);
+    pages_answer_while_frozen(Launch::eagledb(), "pool-path", &["SET", "key", &value]);
+}
+
+#[test]
+fn health_reports_a_disk_that_freezes_under_the_state_of_the_cluster() {
+    let launch = Launch::eagledb().cluster_node(15_000);
+    pages_answer_while_frozen(launch, "cluster-config-file", &["CLUSTER", "ADDSLOTS", "1"]);
 }

@@ -15,6 +15,8 @@ thread_local! {
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
     pub name: &'static str,
+    /// The kernel's number of the job's thread.
+    pub thread: i32,
     pub steps: u64,
     pub stepped_at: Instant,
 }
@@ -29,6 +31,7 @@ pub fn run<T>(name: &'static str, work: impl FnOnce() -> T) -> T {
     }
     let job = Arc::new(Mutex::new(Progress {
         name,
+        thread: rustix::thread::gettid().as_raw_pid(),
         steps: 0,
         stepped_at: Instant::now(),
     }));

@@ -242,6 +242,13 @@ impl Cluster {
         look(&waiting::lock(&self.inner).state)
     }
 
+    /// Reads the state, unless it stays locked for a moment, as it does while `nodes.conf` is written to a disk that hangs.
+    #[doc(hidden)]
+    pub fn try_look<R>(&self, look: impl FnOnce(&ClusterState) -> R) -> Option<R> {
+        const WAIT_MAX: std::time::Duration = std::time::Duration::from_millis(500);
+        Some(look(&self.inner.try_lock_for(WAIT_MAX)?.state))
+    }
+
     /// Bytes in a link's queue, for CLUSTER LINKS.
     pub fn link_bytes(&self, link: LinkId) -> u64 {
         self.links.queued_bytes(link)

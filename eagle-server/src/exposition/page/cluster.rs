@@ -52,10 +52,10 @@ impl Rounds {
     /// The thread has no reference to the node, so the shutdown need not wait for it.
     fn start(&self, node: &Node, cluster: &Cluster, mut observer: Observer) {
         let (login, shared) = (node.login(), self.state.clone());
-        let nodes = cluster.look(|state| state.nodes_text(login.connector.is_some()));
+        let nodes = cluster.try_look(|state| state.nodes_text(login.connector.is_some()));
         let thread = std::thread::Builder::new().name("overview".into());
         let started = thread.spawn(move || {
-            let overview = observer.ask_as_node(&nodes, &login);
+            let overview = nodes.and_then(|nodes| observer.ask_as_node(&nodes, &login));
             let mut state = shared.lock();
             state.latest = overview.map(|overview| (Instant::now(), Arc::new(overview)));
             (state.is_running, state.observer) = (false, observer);

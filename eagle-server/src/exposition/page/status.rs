@@ -56,7 +56,7 @@ fn describe(records: &Records, node: &Node, shows_keys: bool) -> Value {
     let link = node.following.link();
     let cluster = node.cluster.as_ref().map(|cluster| {
         json!({
-            "nodes": cluster.look(|state| state.nodes_text(false)),
+            "nodes": cluster.try_look(|state| state.nodes_text(false)).unwrap_or_default(),
             "silent": measured.silent_nodes,
             "busiest": busiest_slots(node),
             "overview": records.cluster.look(node, cluster, shows_keys),

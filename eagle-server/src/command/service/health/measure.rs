@@ -25,22 +25,17 @@ const LOGGED: [Reason; 2] = [Reason::DiskNearlyFull, Reason::PoolNearlyFull];
 /// Measures and judges once a second, until `stop` is set. So a finding has its true date when somebody asks.
 pub fn watch(node: &Node, stop: &AtomicBool) {
     let mut measured_at = Instant::now();
-    let (mut samples, mut is_writing) = (super::stalls::DiskSamples::default(), false);
     let mut is_logged = [false; LOGGED.len()];
     while progress::goes_on(stop) {
         std::thread::sleep(STEP);
-        // A write that waits from its start has written nothing, so an idle server is sampled too, less often.
-        let is_due = measured_at.elapsed() >= PERIOD;
-        samples.take(node, is_writing || is_due);
         crate::command::service::standby::drop_outdated_position(node);
-        if !is_due {
+        if measured_at.elapsed() < PERIOD {
             continue;
         }
         measured_at = Instant::now();
         let written = process::written_bytes();
-        is_writing = node.paging.written_bytes.swap(written, Ordering::Relaxed) != written;
-        let measured = measure(node);
-        *node.health.measured.lock() = Some(measured);
+        node.paging.written_bytes.store(written, Ordering::Relaxed);
+        measure_anew(node);
         if let Some(cluster) = &node.cluster {
             let flag = &node.health.is_catching_up;
             flag.store(cluster.look(Rules::is_catching_up), Ordering::Relaxed);
@@ -60,7 +55,13 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
     }
 }
 
-/// The last measurement. In the first second of the server there is none, and the caller makes one.
+/// Replaces the last measurement. This may wait for a disk.
+pub(crate) fn measure_anew(node: &Node) {
+    let measured = measure(node);
+    *node.health.measured.lock() = Some(measured);
+}
+
+/// The last measurement. A server has one from its start; for any other node the caller makes one.
 pub fn measured(node: &Node) -> Measured {
     let last = node.health.measured.lock().clone();
     last.unwrap_or_else(|| measure(node))

@@ -11,8 +11,10 @@ mod room;
 mod stalls;
 
 pub use cluster::address_of;
+pub(crate) use measure::measure_anew;
 pub use measure::{measured, watch};
 pub use room::{PoolRoom, pool_room};
+pub(crate) use stalls::sample_disk_waits;
 
 use crate::node::Node;
 use crate::session::PausedBy;

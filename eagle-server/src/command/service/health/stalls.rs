@@ -1,7 +1,7 @@
 //! Work that does not get ahead: background jobs that are stuck, and workers that wait for the pool's disk.
 //!
 //! The kernel stops a thread that changes pages faster than the disk takes them, and counts that nowhere. So the state of the worker
-//! threads is sampled.
+//! threads is sampled, by a thread that never touches a disk itself.
 
 use super::Case;
 use crate::node::Node;
@@ -9,10 +9,17 @@ use eagle_base::progress;
 use eagle_core::pmem::MediumKind;
 use eagle_metrics::health::{Finding, Reason, listed};
 use rand::seq::IndexedRandom;
-use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 
 const STUCK_AFTER: Duration = Duration::from_secs(30);
+
+/// The time between two samples. A write that waits from its start has written nothing, so an idle server is sampled too.
+const BUSY_PERIOD: Duration = Duration::from_millis(50);
+const IDLE_PERIOD: Duration = Duration::from_secs(1);
+
+/// A job is stalled if no step has ended for so long.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
 
 /// The disk is slow if a worker has waited in so many of the last 128 samples.
 const WAITS_MIN: u32 = 32;
@@ -45,28 +52,52 @@ pub(super) fn disk(case: &Case<'_>) -> Option<Finding> {
     })
 }
 
-/// A bit for each of the last samples: whether a worker waited for the disk.
-#[derive(Default)]
-pub(super) struct DiskSamples(u128);
-
-impl DiskSamples {
-    pub(super) fn take(&mut self, node: &Node, is_wanted: bool) {
-        // A paged pool is meant to wait for its disk, and cannot be in shared memory.
-        let is_due = (is_wanted || self.0 != 0)
-            && node.opened.0.medium == MediumKind::File
-            && !node.keyspace.is_paging();
-        let waits = is_due && {
-            let ids = node.services().worker_ids.lock();
-            ids.split_first().is_some_and(|(first, others)| {
-                let others = others.sample(&mut rand::rng(), OTHERS_SAMPLED);
-                others.chain([first]).any(|id| waits_for_disk(*id))
-            })
-        };
-        self.0 = self.0 << 1 | u128::from(waits);
-        node.services()
-            .disk_waits
-            .store(self.0.count_ones(), Relaxed);
+/// Counts the samples in which workers wait for the pool's disk, until `stop` is set and the thread is unparked.
+pub(crate) fn sample_disk_waits(node: &Node, stop: &AtomicBool) {
+    if node.opened.0.medium != MediumKind::File {
+        return;
     }
+    // A bit for each of the last samples.
+    let mut samples = 0u128;
+    let (mut written, mut wrote_at) = (0, Instant::now());
+    while progress::goes_on(stop) {
+        // A paged pool is meant to wait for its disk, and cannot be in shared memory.
+        let waits = !node.keyspace.is_paging() && (is_worker_waiting(node) || is_job_waiting());
+        samples = samples << 1 | u128::from(waits);
+        let disk_waits = &node.services().disk_waits;
+        disk_waits.store(samples.count_ones(), Relaxed);
+        let now_written = node.paging.written_bytes.load(Relaxed);
+        if now_written != written {
+            (written, wrote_at) = (now_written, Instant::now());
+        }
+        let is_busy = samples != 0 || wrote_at.elapsed() < 2 * IDLE_PERIOD;
+        std::thread::park_timeout(if is_busy { BUSY_PERIOD } else { IDLE_PERIOD });
+    }
+}
+
+fn is_worker_waiting(node: &Node) -> bool {
+    let ids = node.services().worker_ids.lock();
+    ids.split_first().is_some_and(|(first, others)| {
+        let others = others.sample(&mut rand::rng(), OTHERS_SAMPLED);
+        others.chain([first]).any(|id| waits_for_disk(*id))
+    })
+}
+
+/// Whether another thread waits for the disk with locks that workers need. The kernel shows those workers as idle.
+fn is_job_waiting() -> bool {
+    let mut stalled = progress::all();
+    stalled.retain(|job| job.stepped_at.elapsed() >= STALLED_AFTER);
+    stalled.iter().any(|job| match job.name {
+        "keyspace" => waits_for_disk(job.thread),
+        // Their steps take the locks under which any thread may grow the pool, or save the state of the cluster.
+        "space" | "health" => all_threads().any(waits_for_disk),
+        _ => false,
+    })
+}
+
+fn all_threads() -> impl Iterator<Item = i32> {
+    let entries = std::fs::read_dir("/proc/self/task").into_iter().flatten();
+    entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
 }
 
 fn waits_for_disk(thread: i32) -> bool {
