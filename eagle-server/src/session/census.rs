@@ -24,6 +24,8 @@ pub(crate) struct Census {
     pub input_bytes_max: usize,
     pub output_bytes_max: usize,
     pub memory_bytes: usize,
+    /// The part of it that replicas hold.
+    pub replica_bytes: usize,
     pub awaited_keys: usize,
     /// The awaited keys whose removal ends a wait.
     pub keys_awaited_until_loss: usize,
@@ -48,17 +50,28 @@ impl LastCensus {
         Census { clients, ..census }
     }
 
-    /// [`Census::memory_bytes`] alone, which needs no system call.
+    /// [`Census::memory_bytes`] and [`Census::replica_bytes`] alone, which need no system call.
     pub(crate) fn memory_bytes(
         &self,
         registry: &Registry,
         blocked: &BlockedTable,
         own: u64,
-    ) -> usize {
-        match registry.len() <= FEW_CLIENTS {
-            true => registry.sum(ClientInfo::memory_bytes),
-            false => self.get(registry, blocked, own).memory_bytes,
+    ) -> (usize, usize) {
+        if registry.len() <= FEW_CLIENTS {
+            return (
+                registry.sum(ClientInfo::memory_bytes),
+                registry.sum(replica_bytes),
+            );
         }
+        let census = self.get(registry, blocked, own);
+        (census.memory_bytes, census.replica_bytes)
+    }
+}
+
+fn replica_bytes(client: &ClientInfo) -> usize {
+    match client.is_replica.load(Relaxed) {
+        true => client.memory_bytes(),
+        false => 0,
     }
 }
 
@@ -77,6 +90,7 @@ fn count(clients: &[Arc<ClientInfo>], blocked: &BlockedTable) -> Census {
             .output_bytes_max
             .max(client.output_bytes.load(Relaxed));
         census.memory_bytes += client.memory_bytes();
+        census.replica_bytes += replica_bytes(client);
     }
     let waiters = blocked.all();
     let awaited: HashSet<(u8, &[u8])> = waiters

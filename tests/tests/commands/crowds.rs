@@ -2,14 +2,15 @@
 //!
 //! Two servers run the lines of `tests/cases/growth`: one has 1,000 other keys and 100 idle clients, the other 20,000 and 10,000.
 //! The keys are spread over the slots, or all in the namespace of the commands. Steps are counted: see `eagledb_tests::steps`.
+//! Without `EAGLEDB_ALL=1`, each of the two crowds gets another third of the lines.
 
 use std::net::TcpStream;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use eagledb_tests::filling::{call, for_each};
 use eagledb_tests::growing::{Case, cases};
 use eagledb_tests::steps::Counted;
-use eagledb_tests::{Client, wait_until};
+use eagledb_tests::{Client, wait_until, wants_all};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -18,23 +19,23 @@ const PATIENCE: Duration = Duration::from_secs(600);
 const NOISE: u64 = 80_000;
 
 /// Cases with these words are left out: they are about all keys or all clients.
-const OF_ALL: &[&str] = &[
-    "FLUSHALL",
-    "FLUSHDB",
-    "SWAPDB",
-    "> KEYS",
-    "FT.CREATE",
+const OF_ALL: &[&str] = &["FLUSHALL", "FLUSHDB", "SWAPDB", "> KEYS", "FT.CREATE"];
+
+/// These commands share one walk over the clients, at most ten times a second. So their steps depend on the clock.
+const OF_A_CENSUS: &[&str] = &[
+    "INFO everything",
+    "INFO memory",
+    "MEMORY DOCTOR",
     "MEMORY STATS",
 ];
 
-/// These commands share one walk over the clients, at most ten times a second. So their steps depend on the clock;
-/// `tests/bench/lopsided.py` measures INFO.
-const OF_A_CENSUS: &[&str] = &["INFO everything", "INFO memory", "MEMORY DOCTOR"];
+/// The most steps of that walk for each client.
+const CENSUS_STEPS: u64 = 40;
 
 struct Crowd {
     counted: Counted,
     namespace: &'static str,
-    _idle: Vec<TcpStream>,
+    idle: Vec<TcpStream>,
 }
 
 impl Crowd {
@@ -52,7 +53,7 @@ impl Crowd {
         let crowd = Crowd {
             counted,
             namespace,
-            _idle: idle,
+            idle,
         };
         for_each(&mut crowd.client(), 0..keys, "SET crowd# v");
         for_each(&mut crowd.client(), 0..keys / 50, "EXPIRE crowd# 100000");
@@ -92,6 +93,21 @@ impl Crowd {
         }
     }
 
+    /// The steps of one of many calls, without the walks that may be due meanwhile.
+    fn steps_beside_census(&self, line: &str) -> u64 {
+        const CALLS: usize = 40;
+        let (mut client, mut walks) = (self.client(), 0);
+        let requests = vec![Vec::from_iter(line.split(' ')); CALLS];
+        // The first report of a namespace counts its keys.
+        call(&mut client, line);
+        let steps = self.steps(|_| {
+            let began = Instant::now();
+            client.pipeline(&requests);
+            walks = 1 + began.elapsed().as_millis() as u64 / 100;
+        });
+        steps.saturating_sub(walks * CENSUS_STEPS * self.idle.len() as u64) / CALLS as u64
+    }
+
     /// The steps of all background jobs for each round of the one that expires keys.
     fn idle_steps(&self) -> u64 {
         let mut client = self.client();
@@ -129,7 +145,7 @@ fn find(crowds: &[Crowd; 2], cases: &[Case], found: &mut Vec<String>) {
     }
 }
 
-fn commands_ignore_the_crowd(namespace: &'static str, clients: usize) {
+fn commands_ignore_the_crowd(namespace: &'static str, clients: usize, third: usize) {
     let limit = getrlimit(Resource::Nofile);
     setrlimit(
         Resource::Nofile,
@@ -151,26 +167,41 @@ fn commands_ignore_the_crowd(namespace: &'static str, clients: usize) {
             .chain(OF_A_CENSUS)
             .any(|word| case.text.contains(word))
     });
+    if !wants_all() {
+        cases = cases.into_iter().skip(third).step_by(3).collect();
+    }
     cases
         .chunks(16)
         .for_each(|some| find(&crowds, some, &mut found));
+    for line in OF_A_CENSUS {
+        let counts = growth(
+            &crowds,
+            |crowd| crowd.steps_beside_census(line),
+            |small| small + NOISE / 4,
+        );
+        found.extend(counts.map(|counts| format!("{counts:?} {line}")));
+    }
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
 #[test]
 fn commands_ignore_other_clients_and_spread_keys() {
-    commands_ignore_the_crowd("", 10_000);
+    commands_ignore_the_crowd("", 10_000, 1);
 }
 
 #[test]
 fn commands_ignore_other_keys_of_their_slot() {
-    commands_ignore_the_crowd("one", 100);
+    commands_ignore_the_crowd("one", 100, 2);
 }
 
 #[test]
 fn expiry_and_eviction_ignore_the_size_of_a_slot() {
-    for namespace in ["", "one"] {
-        let crowds = [5000, 50_000].map(|keys| (Crowd::new(namespace, keys, 0), keys));
+    let (namespaces, many) = match wants_all() {
+        true => (&["", "one"][..], 50_000),
+        false => (&["one"][..], 25_000),
+    };
+    for &namespace in namespaces {
+        let crowds = [5000, many].map(|keys| (Crowd::new(namespace, keys, 0), keys));
         let (sizes, crowds) = (
             crowds.each_ref().map(|(_, keys)| *keys),
             crowds.map(|(crowd, _)| crowd),

@@ -13,7 +13,6 @@ use crate::command::request::spec::{
 };
 use eagle_core::store::{KeyInfo, Overhead, Usage, View};
 use eagle_metrics::process;
-use std::sync::atomic::Ordering::Relaxed;
 
 pub const FAMILY: Family = Family {
     name: "memory",
@@ -135,13 +134,9 @@ struct Overheads {
 impl Overheads {
     fn of(cx: &Context<'_>) -> Overheads {
         let keyspace = &cx.node.keyspace;
-        let (mut replicas, mut clients) = (0, 0);
-        for client in cx.node.clients.all() {
-            match client.is_replica.load(Relaxed) {
-                true => replicas += client.memory_bytes() as u64,
-                false => clients += client.memory_bytes() as u64,
-            }
-        }
+        let (node, census) = (cx.node, &cx.node.services().census);
+        let (all, replicas) = census.memory_bytes(&node.clients, &node.blocked, cx.session.info.id);
+        let (replicas, clients) = (replicas as u64, all.saturating_sub(replicas) as u64);
         let of_db = |(db, keys)| {
             let mut overhead = keyspace.overhead(db);
             if db == 0 {

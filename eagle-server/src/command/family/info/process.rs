@@ -128,7 +128,9 @@ pub(super) fn clients(report: &mut Report, cx: &Context<'_>) {
 /// Bytes in the buffers of all clients.
 pub(in crate::command::family) fn client_bytes(cx: &Context<'_>) -> u64 {
     let (node, census) = (cx.node, &cx.node.services().census);
-    census.memory_bytes(&node.clients, &node.blocked, cx.session.info.id) as u64
+    census
+        .memory_bytes(&node.clients, &node.blocked, cx.session.info.id)
+        .0 as u64
 }
 
 /// `part` in percent of `whole`; 0 if `whole` is 0.
