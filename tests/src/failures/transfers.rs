@@ -13,7 +13,7 @@ use super::shapes::{Request, request};
 use super::site::{CLIENTS, HEAL_LIMIT, NODES, Site};
 use crate::{KEYS_OF_ALL, Reply, wait_until};
 
-/// How often the administrator makes each change.
+/// How often the administrator makes each change with `EAGLEDB_ALL=1`. Otherwise it is a third.
 const CHANGES: usize = 6;
 
 /// The work between the halves of a transfer: turns of a loop, and copies of a document of 20 KB.
@@ -172,7 +172,15 @@ impl Site {
                     .filter_map(|number| teller.transfer_once(primary, 0, number, LONG))
                     .collect()
             });
-            for change in changes.repeat(CHANGES).iter().chain(&loss) {
+            for change in changes
+                .repeat(if crate::wants_all() {
+                    CHANGES
+                } else {
+                    CHANGES / 3
+                })
+                .iter()
+                .chain(&loss)
+            {
                 let before = attempts.load(Relaxed);
                 wait_until("a script and a transaction", HEAL_LIMIT, || {
                     attempts.load(Relaxed) > before + 2 || transfers.is_finished()

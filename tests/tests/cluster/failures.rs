@@ -1,13 +1,13 @@
 //! A cluster keeps its promises under any settings, while it fails and while an administrator changes it.
 //!
 //! `tests/lab/failures/run.sh` describes the variables for longer runs. Without the permission to create network namespaces, the
-//! network has no faults.
+//! network has no faults. Without those variables and `EAGLEDB_ALL=1`, the clusters with many features have fewer rounds.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 use eagledb_tests::failures::{Coverage, Kind, Plan, Settings, Site, Tally, Work, run};
-use eagledb_tests::number_from_env;
+use eagledb_tests::{number_from_env, wants_all};
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
@@ -24,7 +24,7 @@ fn with_fixed_settings() {
     let mut campaign = Campaign::new();
     let mut site = Site::start("fixed", given_settings().unwrap_or_default(), Work::Lists);
     loop {
-        campaign.run_rounds(&mut site, &Kind::FAULTS);
+        campaign.run_rounds(&mut site, &Kind::FAULTS, Kind::FAULTS.len());
         if campaign.is_over() {
             return println!("{}", campaign.tally);
         }
@@ -34,15 +34,16 @@ fn with_fixed_settings() {
 #[test]
 fn with_all_features_on() {
     let kinds = [
+        Kind::Several,
+        Kind::PowerCut,
         Kind::Pause,
         Kind::Apart,
         Kind::Deaf,
-        Kind::Several,
-        Kind::PowerCut,
         Kind::NewVoters,
     ];
     let mut site = Site::start("all", Settings::all_on(), Work::Everything);
-    Campaign::new().run_rounds(&mut site, &kinds);
+    let rounds = if is_whole() { kinds.len() } else { 2 };
+    Campaign::new().run_rounds(&mut site, &kinds, rounds);
 }
 
 #[test]
@@ -60,7 +61,7 @@ fn with_drawn_settings() {
         kinds.shuffle(&mut campaign.rng);
         let outcome = catch_unwind(AssertUnwindSafe(|| {
             let mut site = Site::start("drawn", settings, Work::Everything);
-            campaign.run_rounds(&mut site, &kinds[..ROUNDS.min(kinds.len())]);
+            campaign.run_rounds(&mut site, &kinds, if is_whole() { ROUNDS } else { 1 });
         }));
         failed.extend(outcome.err().map(|_| settings.to_string()));
         if campaign.is_over() {
@@ -70,6 +71,10 @@ fn with_drawn_settings() {
         }
     }
     assert!(failed.is_empty(), "there are findings with {failed:#?}");
+}
+
+fn is_whole() -> bool {
+    wants_all() || std::env::vars().any(|(name, _)| name.starts_with("EAGLEDB_FAILURE_"))
 }
 
 fn given_settings() -> Option<Settings> {
@@ -104,13 +109,14 @@ impl Campaign {
         self.begun.elapsed() >= self.time
     }
 
-    /// One round of each kind that the site allows.
-    fn run_rounds(&mut self, site: &mut Site, kinds: &[Kind]) {
+    /// One round of each kind that the site allows, up to `rounds_max`.
+    fn run_rounds(&mut self, site: &mut Site, kinds: &[Kind], rounds_max: usize) {
+        let last = self.rounds + rounds_max;
         if site.work == Work::Everything {
             site.change_amid_transfers();
         }
         for kind in kinds {
-            if !kind.is_possible(site) {
+            if self.rounds == last || !kind.is_possible(site) {
                 continue;
             }
             let shards = site.settle();

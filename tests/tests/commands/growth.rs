@@ -10,6 +10,7 @@
 //! ```
 //!
 //! `EAGLEDB_GROWTH` selects the cases that contain this text. With that or with `EAGLEDB_ALL=1`, each is repeated in both ways.
+//! Otherwise the steps of only one case in three are counted.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -171,7 +172,11 @@ fn tasks(cases: &[Case]) -> Vec<(Way, &Case)> {
 #[test]
 fn steps_grow_with_what_there_is_to_do() {
     let few = number_from_env("EAGLEDB_GROWTH_SIZE").map_or(FEW, |size| size as usize);
-    let cases = picked_cases();
+    let mut cases = picked_cases();
+    let is_set = |name| std::env::var_os(name).is_some();
+    if !(wants_all() || is_set("EAGLEDB_GROWTH") || is_set("EAGLEDB_GROWTH_SIZE")) {
+        cases = cases.into_iter().step_by(3).collect();
+    }
     let tasks = tasks(&cases);
     let (next, steep) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     std::thread::scope(|threads| {
