@@ -150,6 +150,7 @@ impl Heap {
                 }
                 PageEntry::Bitmaps { size } => cells.add_page(first / PAGE_FRAMES, size),
                 PageEntry::Runs(run) => found += i64::from(run.frames()) * FRAME_BYTES as i64,
+                PageEntry::Seals { .. } if medium.sealer().seals.are_kept() => {}
                 _ => return Err(format!("frame {first} is {entry:?} after recovery")),
             }
         }
@@ -493,7 +494,7 @@ impl Heap {
 
     /// Takes a chunk of `pages` pages for a log. Returns its first byte.
     pub fn alloc_log_chunk(&self, pages: u32, draw: Draw) -> Result<Offset, OutOfSpace> {
-        let page = self.take_pages(pages, draw)?;
+        let page = self.take_unsealable(pages, draw)?;
         self.set_entry(page, PageEntry::Log { pages });
         self.medium.fence(Site::PageTable);
         Ok(self.geometry.page(page))
@@ -501,7 +502,7 @@ impl Heap {
 
     /// Takes a page for lanes whose logs are empty and have this generation. Returns its first byte.
     pub fn alloc_lanes(&self, generation: u64, draw: Draw) -> Result<Offset, OutOfSpace> {
-        let page = self.take_pages(1, draw)?;
+        let page = self.take_unsealable(1, draw)?;
         for (header, _) in layout::lanes_in(self.geometry.page(page)) {
             // The header, and the place of the first entry.
             let bytes = 2 * layout::LANE_HEADER_BYTES as usize;
@@ -518,7 +519,7 @@ impl Heap {
         Ok(self.geometry.page(page))
     }
 
-    /// Frees a log chunk, or a page of lanes.
+    /// Frees a log chunk, a page of lanes, or a table of seals.
     pub fn free_log_chunk(&self, at: Offset, pages: u32) {
         let page = self
             .geometry
@@ -539,6 +540,14 @@ impl Heap {
     fn take_pages(&self, count: u32, draw: Draw) -> Result<u32, OutOfSpace> {
         let first = self.space.take(self.ground(), count * PAGE_FRAMES, draw)?;
         Ok(first / PAGE_FRAMES)
+    }
+
+    /// Takes pages that are written without a look at seals.
+    pub fn take_unsealable(&self, count: u32, draw: Draw) -> Result<u32, OutOfSpace> {
+        let page = self.take_pages(count, draw)?;
+        let at = |page| self.geometry.page(page).raw();
+        self.medium.sealer().exempt(at(page)..at(page + count));
+        Ok(page)
     }
 
     fn give_pages(&self, first: u32, count: u32) {

@@ -126,7 +126,7 @@ pub fn check(pool: &Pool, reachable: impl IntoIterator<Item = Offset>) -> CheckR
                 let page = first / PAGE_FRAMES;
                 check_slab(pool, &mut report, &mut reached, page, class);
             }
-            Ok((_, _, PageEntry::Bitmaps { .. } | PageEntry::Lanes)) => {}
+            Ok((_, _, PageEntry::Bitmaps { .. } | PageEntry::Lanes | PageEntry::Seals { .. })) => {}
             Ok((first, _, entry)) => report.faults.push(format!("frame {first} is {entry:?}")),
         }
     }

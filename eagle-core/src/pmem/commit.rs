@@ -255,7 +255,7 @@ impl Tx<'_> {
         changes::clear(&mut self.lane.names);
         self.lane.names_logged = 0;
         self.lane.identity.generation += 1;
-        medium.store(self.lane.header, self.lane.identity.generation);
+        medium.store_unsealable(self.lane.header, self.lane.identity.generation);
         medium.flush(self.lane.header, 8, Site::Generation);
         medium.fence(Site::Generation);
         self.lane.rewind();

@@ -65,7 +65,7 @@ impl Lanes {
             counters,
             counters_used: AtomicUsize::new(0),
             hash_seed: superblock.hash_seed,
-            first_generation: superblock.sequence.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 1,
+            first_generation: superblock.fresh_generation(),
         }
     }
 

@@ -18,9 +18,12 @@ use super::{Offset, class};
 /// First eight bytes of both superblocks.
 pub const MAGIC: [u8; 8] = *b"EAGLPOOL";
 
-/// Version of this layout. Every pool gets it when it is opened, as the keyspace then stores packed forms that programs of
-/// earlier versions would misread.
-pub const FORMAT_VERSION: u32 = 6;
+/// Version of this layout. A pool has it while it has [seals](super::seals), which programs of earlier versions would not keep.
+pub const FORMAT_VERSION: u32 = 7;
+
+/// The version of a pool without seals. Every older pool gets it when it is opened, as the keyspace then stores packed forms that
+/// programs of earlier versions would misread.
+pub const FORMAT_VERSION_UNSEALED: u32 = 6;
 
 /// The version whose number says that slabs may have their bitmaps apart. Later ones have a flag for it.
 pub const FORMAT_VERSION_PAGED: u32 = 5;
@@ -214,6 +217,8 @@ pub enum PageEntry {
     Bitmaps { size: u8 },
     /// A page of lanes beyond those of the geometry. Only an open pool has any.
     Lanes,
+    /// The table of seals of a region, with its own checksum or 0.
+    Seals { region: u32, sum: u32 },
 }
 
 const KIND_SLAB: u64 = 1;
@@ -223,6 +228,7 @@ const KIND_LOG: u64 = 4;
 const KIND_RUNS: u64 = 5;
 const KIND_BITMAPS: u64 = 6;
 const KIND_LANES: u64 = 7;
+const KIND_SEALS: u64 = 8;
 
 /// In the word of a slab: the offset of its cell, in units of [`CELL_BYTES_MIN`]; 0 if it has its own bitmap.
 const CELL_SHIFT: u32 = 16;
@@ -308,6 +314,9 @@ impl PageEntry {
             PageEntry::Log { pages } => KIND_LOG | u64::from(pages) << 32,
             PageEntry::Bitmaps { size } => KIND_BITMAPS | u64::from(size) << 8,
             PageEntry::Lanes => KIND_LANES,
+            PageEntry::Seals { region, sum } => {
+                KIND_SEALS | u64::from(region) << 8 | u64::from(sum) << 32
+            }
         }
     }
 
@@ -325,9 +334,19 @@ impl PageEntry {
             KIND_LOG if count > 0 => PageEntry::Log { pages: count },
             KIND_BITMAPS if class <= CELL_SIZE_MAX => PageEntry::Bitmaps { size: class },
             KIND_LANES => PageEntry::Lanes,
+            KIND_SEALS => {
+                let (region, sum) = PageEntry::seals_in(word)?;
+                PageEntry::Seals { region, sum }
+            }
             _ => return None,
         };
         (entry.encode() == word).then_some(entry)
+    }
+
+    /// The region and the checksum in the word of a table of seals; `None` for any other word.
+    #[inline]
+    pub fn seals_in(word: u64) -> Option<(u32, u32)> {
+        (word & 0xff == KIND_SEALS).then_some((word as u32 >> 8, (word >> 32) as u32))
     }
 }
 
@@ -414,6 +433,10 @@ mod tests {
             PageEntry::Log { pages: 1 },
             PageEntry::Bitmaps { size: 4 },
             PageEntry::Lanes,
+            PageEntry::Seals {
+                region: 1 << 17,
+                sum: u32::MAX,
+            },
         ] {
             assert_eq!(PageEntry::decode(entry.encode()), Some(entry));
             let class = match entry {
@@ -424,7 +447,7 @@ mod tests {
         }
         let overlapping = Runs::one(0, 16).0 | Runs::one(12, 9).0;
         for word in [
-            8,
+            9,
             KIND_LANES | 1 << 8,
             KIND_BITMAPS | 5 << 8,
             KIND_RUNS | 1 << 8,

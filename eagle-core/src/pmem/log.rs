@@ -324,7 +324,7 @@ mod tests {
     fn medium() -> Medium {
         let map = Mapping::anonymous(65536).unwrap();
         map.map(0, 65536).unwrap();
-        Medium::new(map, 65536)
+        Medium::new(map, 65536).unwrap()
     }
 
     fn identity(lane: usize, generation: u64) -> Identity {

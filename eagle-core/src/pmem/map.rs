@@ -109,6 +109,10 @@ impl Mapping {
             )?
         };
         let on_disk = file.as_ref().filter(|_| kind == MediumKind::File);
+        if let Some(file) = on_disk {
+            // Otherwise `read` would bring in large folios, each of which is written whole for any change.
+            let _ = fs::fadvise(file, 0, None, fs::Advice::Random);
+        }
         Ok(Mapping {
             base: base.cast(),
             reserved,
@@ -263,6 +267,34 @@ impl Mapping {
                 self.write(at, &ZEROS[..ZEROS.len().min((run.end - at) as usize)]);
             }
         }
+    }
+
+    /// Reads bytes by a system call, which returns an error where a load would end the process.
+    pub fn read(&self, at: u64, into: &mut [u8]) -> io::Result<()> {
+        let file = self.file.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+        (file.read_exact_at(into, at)).inspect_err(|_| self.note_unreadable(at))
+    }
+
+    /// Like [`Mapping::load`], for any range of a file on a disk. Does nothing on other media.
+    pub fn load_around(&self, bytes: Range<u64>) -> io::Result<()> {
+        for run in self.absent(bytes) {
+            self.begin_reading(run.clone());
+            self.load(run)?;
+        }
+        Ok(())
+    }
+
+    /// The pages around a range that are only on the disk.
+    pub fn absent(&self, bytes: Range<u64>) -> Vec<Range<u64>> {
+        let pages = pages_around(bytes, self.page_bytes);
+        let runs = (self.kind == MediumKind::File).then(|| self.runs(pages, false).ok());
+        runs.flatten().unwrap_or_default()
+    }
+
+    /// Whether anything was ever written to a range of the file, and not discarded.
+    pub fn has_data(&self, bytes: &Range<u64>) -> bool {
+        let data = |file| fs::seek(file, SeekFrom::Data(bytes.start));
+        (self.file.as_ref()).is_some_and(|file| data(file).is_ok_and(|at| at < bytes.end))
     }
 
     /// Writes bytes by a system call, which returns an error where a store would end the process.

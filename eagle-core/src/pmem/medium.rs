@@ -11,19 +11,27 @@
 //! Accesses are checked against the mapped end: an offset outside causes a panic (and the transaction rolls back), not
 //! an access to other memory. Shared words are accessed only with atomics. Plain copies are for memory that only one
 //! owner can reach, and for blobs, which do not change once published.
+//!
+//! Accesses also obey the [seals](super::seals). A load from a damaged frame unwinds, and so does a write to a fresh block there.
+//! The other stores are those of commits and rollbacks, which must go on.
+
+mod short_copy;
 
 use super::{
     MediumKind, Offset, dax,
+    layout::FRAME_BYTES,
     map::Mapping,
     paging::{Pager, Paging, PagingCounts},
+    seals::{Damaged, Pass, Sealer, Seals},
     sim::{Part, Recorder},
 };
 use crate::sync::prefetch;
 use parking_lot::Mutex;
+use short_copy::copy;
 #[cfg(test)]
 use std::panic::Location;
 use std::{
-    ptr,
+    io, ptr,
     sync::OnceLock,
     sync::atomic::{AtomicBool, AtomicU64, Ordering, compiler_fence},
 };
@@ -78,11 +86,14 @@ pub struct Medium {
     map: Mapping,
     /// Bytes that may be accessed. Only grows.
     end: AtomicU64,
-    /// Bytes that may be accessed without more ado: all of them, or none while the pool is paged.
+    /// Bytes that may be read without more ado: those whose seals were checked, and none while the pool is paged or damaged.
     plain_end: AtomicU64,
+    /// All bytes are such, also those that the pool grows by.
+    is_plain: AtomicBool,
     is_paging: AtomicBool,
-    /// Held while any of the three above changes.
-    changing: Mutex<()>,
+    /// Locked while any of the four above changes.
+    pass: Mutex<Pass>,
+    seals: Seals,
     /// Made when it is first turned on.
     paging: OnceLock<Box<Paging>>,
     mode: Mode,
@@ -91,22 +102,26 @@ pub struct Medium {
 
 impl Medium {
     /// Wraps a mapping whose first `end` bytes are accessible.
-    pub fn new(map: Mapping, end: u64) -> Medium {
+    pub fn new(map: Mapping, end: u64) -> io::Result<Medium> {
         assert!(end.is_multiple_of(8), "a medium has whole words");
         let mode = match map.kind() {
             MediumKind::Dax => Mode::Dax(dax::WriteBack::detect()),
             _ => Mode::Coherent,
         };
-        Medium {
+        let seals = Seals::new(map.reserved())?;
+        seals.states.extend(end)?;
+        Ok(Medium {
             map,
             end: AtomicU64::new(end),
             plain_end: AtomicU64::new(end),
+            is_plain: AtomicBool::new(true),
             is_paging: AtomicBool::new(false),
-            changing: Mutex::new(()),
+            pass: Mutex::new(Pass::DONE),
+            seals,
             paging: OnceLock::new(),
             mode,
             recorder: None,
-        }
+        })
     }
 
     /// The same medium, recorded by the simulator from now on.
@@ -138,26 +153,60 @@ impl Medium {
     }
 
     /// Raises the accessible end after the mapping has grown.
-    pub fn raise_end(&self, end: u64) {
+    pub fn raise_end(&self, end: u64) -> io::Result<()> {
         assert!(end.is_multiple_of(8), "a medium has whole words");
-        let _alone = self.changing.lock();
-        self.end.store(end, Ordering::Release);
-        if !self.is_paging.load(Ordering::Relaxed) {
-            self.plain_end.store(end, Ordering::Release);
-        }
+        self.change_pass(|_| {
+            self.seals.states.extend(end)?;
+            self.end.store(end, Ordering::Release);
+            Ok(())
+        })
     }
 
     /// Turns [paging](super::paging) on or off. Returns whether it is on.
     pub fn set_paging(&self, is_wanted: bool) -> bool {
-        let _alone = self.changing.lock();
         let is_on = is_wanted && self.kind() == MediumKind::File;
         if is_on {
             self.paging.get_or_init(|| Box::new(Paging::new(&self.map)));
         }
-        self.is_paging.store(is_on, Ordering::Relaxed);
-        let plain_end = if is_on { 0 } else { self.end() };
-        self.plain_end.store(plain_end, Ordering::Release);
+        self.change_pass(|pass| {
+            let was_on = self.is_paging.swap(is_on, Ordering::Relaxed);
+            if let Some(first) = self.seals.first_sealable().filter(|_| was_on != is_on) {
+                pass.restart(first);
+            }
+        });
         is_on
+    }
+
+    /// How far the seals have been checked.
+    pub(super) fn pass(&self) -> Pass {
+        *self.pass.lock()
+    }
+
+    /// Makes a change, and then decides anew which accesses are plain.
+    pub(super) fn change_pass<T>(&self, change: impl FnOnce(&mut Pass) -> T) -> T {
+        let pass = &mut *self.pass.lock();
+        let result = change(pass);
+        let is_guarded = self.is_paging.load(Ordering::Relaxed) || self.seals.damage().is_some();
+        let checked_end = if is_guarded { 0 } else { pass.at };
+        self.plain_end
+            .store(self.end().min(checked_end), Ordering::Release);
+        self.is_plain
+            .store(checked_end == u64::MAX, Ordering::Relaxed);
+        result
+    }
+
+    /// Whether no access can find damage.
+    #[inline]
+    pub fn is_plain(&self) -> bool {
+        self.is_plain.load(Ordering::Relaxed)
+    }
+
+    #[inline]
+    pub(super) fn sealer(&self) -> Sealer<'_> {
+        Sealer {
+            medium: self,
+            seals: &self.seals,
+        }
     }
 
     /// The pager, while the pool is paged.
@@ -170,7 +219,7 @@ impl Medium {
     /// The pager, if the pool was ever paged.
     #[inline]
     pub fn last_pager(&self) -> Option<Pager<'_>> {
-        Some(self.paging.get()?.of(&self.map, self.end()))
+        Some(self.paging.get()?.of(self))
     }
 
     pub fn paging_counts(&self) -> PagingCounts {
@@ -188,30 +237,92 @@ impl Medium {
         );
     }
 
-    /// Comes before an access that is not plain: the pool is paged, or the range is out of bounds.
+    /// Comes before an access that is not plain: checks its bounds, and tells the pager.
     #[cold]
     #[inline(never)]
-    fn prepare_access(&self, at: Offset, len: usize) {
+    fn note_access(&self, at: Offset, len: usize) {
         self.check_bounds(at, len);
         if let Some(pager) = self.pager() {
             pager.note_access(at.raw(), len as u64);
         }
     }
 
+    #[cold]
+    #[inline(never)]
+    fn prepare_read(&self, at: Offset, len: usize) {
+        self.note_access(at, len);
+        let checked = self.sealer().check(at.raw()..at.raw() + len as u64);
+        checked.unwrap_or_else(Damaged::unwind);
+    }
+
+    /// Damage is noted in any case. The write is unwound for it only if it `is_fresh`.
+    #[cold]
+    #[inline(never)]
+    fn prepare_write(&self, at: Offset, len: usize, is_fresh: bool) {
+        self.note_access(at, len);
+        match self.sealer().open(at.raw()..at.raw() + len as u64) {
+            Err(damaged) if is_fresh => damaged.unwind(),
+            _ => {}
+        }
+    }
+
+    #[inline]
+    fn is_plain_range(&self, at: Offset, len: usize) -> bool {
+        let end = self.plain_end.load(Ordering::Relaxed);
+        at.raw() <= end && len as u64 <= end - at.raw()
+    }
+
+    /// Checks the seals of a range, unless that was done.
+    #[inline]
+    pub fn check(&self, at: Offset, len: usize) -> Result<(), Damaged> {
+        if self.is_plain_range(at, len) {
+            return Ok(());
+        }
+        self.check_bounds(at, len);
+        self.sealer().check(at.raw()..at.raw() + len as u64)
+    }
+
+    /// The address of a range that is about to be read.
     #[inline]
     fn range(&self, at: Offset, len: usize) -> *mut u8 {
-        let end = self.plain_end.load(Ordering::Relaxed);
-        if at.raw() > end || len as u64 > end - at.raw() {
-            self.prepare_access(at, len);
+        if !self.is_plain_range(at, len) {
+            self.prepare_read(at, len);
         }
         // SAFETY: `at` is within the mapping: neither end ever exceeds the mapped bytes.
+        unsafe { self.map.base().add(at.raw() as usize) }
+    }
+
+    /// The address of a range that is about to be written.
+    #[inline]
+    fn range_to_write(&self, at: Offset, len: usize, is_fresh: bool) -> *mut u8 {
+        let states = &self.seals.states;
+        let is_open = self.is_plain_range(at, len)
+            && len as u64 <= FRAME_BYTES
+            // SAFETY: both ends are in bounds (above).
+            && unsafe { states.is_open_at(at.raw()) && states.is_open_at(at.raw() + len as u64) };
+        if !is_open {
+            self.prepare_write(at, len, is_fresh);
+        }
+        // SAFETY: as in `range`.
         unsafe { self.map.base().add(at.raw() as usize) }
     }
 
     #[inline]
     fn word(&self, at: Offset) -> &AtomicU64 {
         if at.raw() >= self.plain_end.load(Ordering::Relaxed) {
-            self.prepare_access(at, 8);
+            self.prepare_read(at, 8);
+        }
+        // SAFETY: it begins in bounds (above).
+        unsafe { self.word_unchecked(at) }
+    }
+
+    #[inline]
+    fn word_to_write(&self, at: Offset) -> &AtomicU64 {
+        let is_open = at.raw() < self.plain_end.load(Ordering::Relaxed)
+            // SAFETY: it is in bounds (above).
+            && unsafe { self.seals.states.is_open_at(at.raw()) };
+        if !is_open {
+            self.prepare_write(at, 8, false);
         }
         // SAFETY: it begins in bounds (above).
         unsafe { self.word_unchecked(at) }
@@ -230,7 +341,7 @@ impl Medium {
         unsafe { AtomicU64::from_ptr(self.map.base().add(at.raw() as usize).cast()) }
     }
 
-    /// Loads a word, which does not count as a use of its page. Any offset is allowed: where there is no word, it is 0.
+    /// Loads a word, which neither counts as a use of its page nor checks its seal. Any offset is allowed: where there is no word, it is 0.
     #[inline]
     pub fn peek(&self, at: Offset) -> u64 {
         if at.raw() >= self.end() || !at.raw().is_multiple_of(8) {
@@ -243,15 +354,23 @@ impl Medium {
     /// Adjacent words. Their bounds are checked once for all.
     #[inline]
     pub fn words(&self, at: Offset, len: usize) -> &[AtomicU64] {
-        let start = self.range(at, len * 8).cast::<AtomicU64>();
+        self.range(at, len * 8);
+        // SAFETY: in bounds (above).
+        unsafe { self.words_unchecked(at, len) }
+    }
+
+    /// # Safety
+    /// The words are in bounds.
+    #[inline]
+    unsafe fn words_unchecked(&self, at: Offset, len: usize) -> &[AtomicU64] {
         assert!(
             at.raw().is_multiple_of(8),
             "pool word access is not aligned: {at:?}"
         );
-        // SAFETY: in bounds (above), aligned (the base is page aligned), and the mapping lives as long as `self`. An
-        // atomic word has the size and alignment of a plain one, any bits are a value of it, and words that may be
+        // SAFETY: in bounds (promised by the caller), aligned (the base is page aligned), and the mapping lives as long as
+        // `self`. An atomic word has the size and alignment of a plain one, any bits are a value of it, and words that may be
         // shared are accessed as atomics only.
-        unsafe { std::slice::from_raw_parts(start, len) }
+        unsafe { std::slice::from_raw_parts(self.map.base().add(at.raw() as usize).cast(), len) }
     }
 
     /// Loads a word.
@@ -263,14 +382,25 @@ impl Medium {
     /// Stores a word with release ordering.
     #[inline]
     pub fn store(&self, at: Offset, value: u64) {
-        self.word(at).store(value, Ordering::Release);
+        self.word_to_write(at).store(value, Ordering::Release);
+        self.record(at, 8);
+    }
+
+    /// Like [`Medium::store`], for a word that never has a seal: before the heap, in a log or in a table of seals.
+    #[inline]
+    pub fn store_unsealable(&self, at: Offset, value: u64) {
+        if at.raw() >= self.plain_end.load(Ordering::Relaxed) {
+            self.note_access(at, 8);
+        }
+        // SAFETY: it begins in bounds (above).
+        unsafe { self.word_unchecked(at) }.store(value, Ordering::Release);
         self.record(at, 8);
     }
 
     /// Sets bits of a word. Returns its previous value.
     #[inline]
     pub fn set_bits(&self, at: Offset, bits: u64) -> u64 {
-        let former = self.word(at).fetch_or(bits, Ordering::AcqRel);
+        let former = self.word_to_write(at).fetch_or(bits, Ordering::AcqRel);
         self.record(at, 8);
         former
     }
@@ -278,7 +408,7 @@ impl Medium {
     /// Clears bits of a word. Returns its previous value.
     #[inline]
     pub fn clear_bits(&self, at: Offset, bits: u64) -> u64 {
-        let former = self.word(at).fetch_and(!bits, Ordering::AcqRel);
+        let former = self.word_to_write(at).fetch_and(!bits, Ordering::AcqRel);
         self.record(at, 8);
         former
     }
@@ -294,6 +424,40 @@ impl Medium {
         unsafe { std::slice::from_raw_parts(start, len) }
     }
 
+    /// Like [`Medium::slice`], without a check of seals, and without telling the pager.
+    ///
+    /// # Safety
+    /// Nobody writes to the range while the result is in use.
+    pub unsafe fn slice_unchecked(&self, at: Offset, len: usize) -> &[u8] {
+        self.check_bounds(at, len);
+        // SAFETY: in bounds (above); not written (promised by the caller).
+        unsafe { std::slice::from_raw_parts(self.map.base().add(at.raw() as usize), len) }
+    }
+
+    /// Like [`Medium::slice`], for bytes whose seals the caller has checked once.
+    ///
+    /// # Safety
+    /// Nobody writes to the range while the result is in use.
+    #[inline]
+    pub unsafe fn slice_checked_before(&self, at: Offset, len: usize) -> &[u8] {
+        if !self.is_plain_range(at, len) {
+            self.note_access(at, len);
+        }
+        // SAFETY: the caller's promise.
+        unsafe { self.slice_unchecked(at, len) }
+    }
+
+    /// Copies whole words that others may be writing, without a check of seals. Returns an error where an access would be a SIGBUS.
+    pub fn read_unchecked(&self, at: u64, into: &mut [u8]) -> io::Result<()> {
+        if self.map.file_mapped().is_some() {
+            return self.map.read(at, into);
+        }
+        for (bytes, at) in into.as_chunks_mut().0.iter_mut().zip((at..).step_by(8)) {
+            *bytes = self.peek(Offset::from_raw(at)).to_le_bytes();
+        }
+        Ok(())
+    }
+
     /// Writes bytes that only the caller can reach.
     ///
     /// # Safety
@@ -301,7 +465,7 @@ impl Medium {
     #[inline]
     pub unsafe fn write_owned(&self, at: Offset, bytes: &[u8]) {
         if bytes.len() < LONG_BYTES_MIN || !self.write_long(at, bytes) {
-            let start = self.range(at, bytes.len());
+            let start = self.range_to_write(at, bytes.len(), true);
             // SAFETY: in bounds (above), unshared (promised by the caller), and `bytes` is not pool
             // memory of the same range, because it is borrowed.
             unsafe { copy(bytes.as_ptr(), start, bytes.len()) };
@@ -313,6 +477,8 @@ impl Medium {
     #[cold]
     fn write_long(&self, at: Offset, bytes: &[u8]) -> bool {
         self.check_bounds(at, bytes.len());
+        let opened = self.sealer().open(at.raw()..at.raw() + bytes.len() as u64);
+        opened.unwrap_or_else(Damaged::unwind);
         let is_written = self.map.write(at.raw(), bytes);
         if let Some(pager) = self.pager().filter(|_| is_written) {
             pager.note_written(at.raw(), bytes.len() as u64);
@@ -341,7 +507,7 @@ impl Medium {
             }
             return len;
         }
-        let mut to = self.range(at, len);
+        let mut to = self.range_to_write(at, len, true);
         for piece in pieces {
             // SAFETY: all pieces together are in bounds (above; slices are too short for the sum to
             // wrap), unshared (promised by the caller), and borrowed, hence not this range.
@@ -401,7 +567,7 @@ impl Medium {
     /// No other thread accesses the range during the call.
     #[inline]
     pub unsafe fn zero_owned(&self, at: Offset, len: usize) {
-        let start = self.range(at, len);
+        let start = self.range_to_write(at, len, true);
         // SAFETY: in bounds (above) and unshared (promised by the caller).
         unsafe { ptr::write_bytes(start, 0, len) };
         self.record(at, len);
@@ -413,7 +579,7 @@ impl Medium {
     /// No other thread accesses the range during the call.
     #[inline]
     pub unsafe fn write_words_owned<const N: usize>(&self, at: Offset, words: [u64; N]) {
-        let start = self.range(at, N * 8).cast::<[u64; N]>();
+        let start = self.range_to_write(at, N * 8, true).cast::<[u64; N]>();
         debug_assert!(at.raw().is_multiple_of(8));
         // SAFETY: in bounds (above), aligned, unshared (promised by the caller).
         unsafe { start.write(words) };
@@ -426,7 +592,9 @@ impl Medium {
     /// No other thread accesses the range during the call.
     #[inline]
     pub unsafe fn write_run_owned(&self, at: Offset, words: &[u64]) {
-        let start = self.range(at, size_of_val(words)).cast::<u64>();
+        let start = self
+            .range_to_write(at, size_of_val(words), true)
+            .cast::<u64>();
         debug_assert!(at.raw().is_multiple_of(8));
         // SAFETY: in bounds (above), aligned, unshared (promised by the caller), and `words` is borrowed, hence not this
         // range.
@@ -437,7 +605,10 @@ impl Medium {
     /// Stores adjacent words, each like [`Medium::store`].
     #[inline]
     pub fn store_run(&self, at: Offset, words: &[u64]) {
-        for (cell, &word) in self.words(at, words.len()).iter().zip(words) {
+        self.range_to_write(at, size_of_val(words), false);
+        // SAFETY: in bounds (above).
+        let cells = unsafe { self.words_unchecked(at, words.len()) };
+        for (cell, &word) in cells.iter().zip(words) {
             cell.store(word, Ordering::Release);
         }
         self.record(at, size_of_val(words));
@@ -446,28 +617,36 @@ impl Medium {
     /// Writes bytes that others may be reading: word by word, so that a reader sees each word either old or new. The
     /// caller must be the only writer of all words involved.
     pub fn write_shared(&self, at: Offset, bytes: &[u8]) {
-        self.range(at, bytes.len());
+        self.range_to_write(at, bytes.len(), false);
         let (before, whole) = split_words(at, bytes.len());
         let (first, rest) = bytes.split_at(before);
         let (middle, last) = rest.split_at(8 * whole);
         let start = at.plus(before as u64);
-        self.write_within_word(at, first);
-        if whole > 0 {
-            for (word, bytes) in self.words(start, whole).iter().zip(middle.as_chunks().0) {
-                word.store(u64::from_le_bytes(*bytes), Ordering::Release);
+        // SAFETY: all three parts are in bounds (above).
+        unsafe {
+            self.write_within_word(at, first);
+            if whole > 0 {
+                let words = self.words_unchecked(start, whole).iter();
+                for (word, bytes) in words.zip(middle.as_chunks().0) {
+                    word.store(u64::from_le_bytes(*bytes), Ordering::Release);
+                }
             }
+            self.write_within_word(start.plus(8 * whole as u64), last);
         }
-        self.write_within_word(start.plus(8 * whole as u64), last);
         self.record(at, bytes.len());
     }
 
     /// Writes some bytes of one word.
-    fn write_within_word(&self, at: Offset, bytes: &[u8]) {
+    ///
+    /// # Safety
+    /// They are in bounds.
+    unsafe fn write_within_word(&self, at: Offset, bytes: &[u8]) {
         if bytes.is_empty() {
             return;
         }
         let skip = (at.raw() & 7) as usize;
-        let cell = self.word(Offset::from_raw(at.raw() & !7));
+        // SAFETY: the caller's promise.
+        let cell = unsafe { self.word_unchecked(Offset::from_raw(at.raw() & !7)) };
         // In registers: a word that is loaded right after a store of some of its bytes waits for that store.
         let new = (bytes.iter().rev()).fold(0, |word, byte| word << 8 | u64::from(*byte));
         let mask = u64::MAX >> (64 - 8 * bytes.len());
@@ -503,6 +682,13 @@ impl Medium {
         into.copy_from_slice(&value[skip..skip + into.len()]);
     }
 
+    /// Prepares a range whose content nobody needs any more, so that stores to it need not wait for the disk. The caller is pinned.
+    pub fn expect_overwrite(&self, at: Offset, len: u64) {
+        let bytes = at.raw()..at.raw() + len;
+        self.sealer().reuse(bytes.clone());
+        self.map.expect_overwrite(bytes);
+    }
+
     /// Hints that a line will be read soon. Any offset is allowed.
     #[inline]
     pub fn prefetch(&self, at: Offset) {
@@ -522,7 +708,8 @@ impl Medium {
         if len == 0 {
             return;
         }
-        let start = self.range(at, len);
+        self.check_bounds(at, len);
+        let start = self.map.base().wrapping_add(at.raw() as usize);
         match (self.mode, &self.recorder) {
             (Mode::Dax(write_back), _) => write_back.lines(start, len),
             (_, Some(recorder)) => recorder.flush(at.raw(), len as u64, site),
@@ -559,10 +746,7 @@ impl Medium {
         let first = at.raw() & !7;
         let last = (at.raw() + len as u64).next_multiple_of(8);
         for position in (first..last).step_by(8) {
-            let word = self
-                .word(Offset::from_raw(position))
-                .load(Ordering::Relaxed);
-            recorder.store(position, word);
+            recorder.store(position, self.peek(Offset::from_raw(position)));
         }
     }
 
@@ -599,94 +783,5 @@ fn split_words(at: Offset, len: usize) -> (usize, usize) {
     (before, (len - before) / 8)
 }
 
-/// Copies bytes. Up to 32 bytes, as in most keys and values, are copied by two loads that may overlap. For so few,
-/// `memcpy` takes longer to choose its method than to copy.
-///
-/// # Safety
-/// As for [`ptr::copy_nonoverlapping`].
-#[inline]
-unsafe fn copy(from: *const u8, to: *mut u8, len: usize) {
-    /// Copies the first and the last `size_of::<T>()` bytes.
-    ///
-    /// # Safety
-    /// As for the caller, and `len` is that much at least, and twice that much at most.
-    #[inline(always)]
-    unsafe fn ends<T>(from: *const u8, to: *mut u8, len: usize) {
-        let last = len - size_of::<T>();
-        // SAFETY: both ends are within the ranges; neither side need be aligned.
-        unsafe {
-            let head = from.cast::<T>().read_unaligned();
-            let tail = from.add(last).cast::<T>().read_unaligned();
-            to.cast::<T>().write_unaligned(head);
-            to.add(last).cast::<T>().write_unaligned(tail);
-        }
-    }
-    // SAFETY: the caller's promise, and the lengths.
-    unsafe {
-        match len {
-            8..=16 => ends::<u64>(from, to, len),
-            17..=32 => ends::<[u64; 2]>(from, to, len),
-            4..=7 => ends::<u32>(from, to, len),
-            2..=3 => ends::<u16>(from, to, len),
-            1 => to.write(from.read()),
-            _ => ptr::copy_nonoverlapping(from, to, len),
-        }
-    }
-}
-
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn shared_bytes_begin_and_end_anywhere() {
-        let map = Mapping::anonymous(65536).unwrap();
-        map.map(0, 65536).unwrap();
-        let medium = Medium::new(map, 65536);
-        for at in 4096..4104 {
-            for len in 0..40 {
-                medium.write_shared(Offset::from_raw(4096), &[0xee; 64]);
-                let bytes: Vec<u8> = (1..=len).collect();
-                medium.write_shared(Offset::from_raw(at), &bytes);
-                let mut read = vec![0; usize::from(len)];
-                medium.read_shared(Offset::from_raw(at), &mut read);
-                assert_eq!(read, bytes);
-                let mut around = [0; 64];
-                medium.read_shared(Offset::from_raw(4096), &mut around);
-                let skip = (at - 4096) as usize;
-                let untouched = around[..skip].iter().chain(&around[skip + bytes.len()..]);
-                assert!(untouched.copied().all(|byte| byte == 0xee));
-            }
-        }
-    }
-
-    #[test]
-    fn bytes_of_any_length_are_copied_and_none_beside_them() {
-        let map = Mapping::anonymous(65536).unwrap();
-        map.map(0, 65536).unwrap();
-        let medium = Medium::new(map, 65536);
-        let bytes: Vec<u8> = (1..=100).collect();
-        for len in 0..=100 {
-            let at = Offset::from_raw(4096 + 3);
-            // SAFETY: the medium is this test's own.
-            unsafe {
-                medium.zero_owned(Offset::from_raw(4096), 256);
-                medium.write_owned(at, &bytes[..len]);
-            }
-            let mut found = [0; 256];
-            medium.read_shared(Offset::from_raw(4096), &mut found);
-            let mut wanted = [0; 256];
-            wanted[3..3 + len].copy_from_slice(&bytes[..len]);
-            assert_eq!(found, wanted, "{len}");
-            let split = len / 3;
-            // SAFETY: the medium is this test's own.
-            unsafe {
-                medium.zero_owned(Offset::from_raw(4096), 256);
-                let pieces = [&bytes[..split], &[], &bytes[split..len]];
-                assert_eq!(medium.write_pieces_owned(at, pieces), len);
-            }
-            medium.read_shared(Offset::from_raw(4096), &mut found);
-            assert_eq!(found, wanted, "{len} in pieces");
-        }
-    }
-}
+mod tests;

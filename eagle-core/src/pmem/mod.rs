@@ -6,6 +6,7 @@
 //! - `map` reserves addresses and maps the file; `medium` is the only access to what is mapped. `dax` and `sim` are
 //!   two special kinds of medium: persistent memory, and a simulation for crash tests.
 //! - `paging` keeps only a part of a file in memory.
+//! - `seals` are checksums, which find damage on the disk; `pool_seals` is their owner's side.
 //! - `pool_disk` keeps a pool whole while its disk fails; `own_blocks` keeps a full disk from failing a store.
 //! - `layout`, `superblock` and `class` say where things are; `file_id` tells a pool's file from copies.
 //! - `log` is the undo log of a `lane`; `lanes` hands these out.
@@ -54,6 +55,7 @@ mod pages;
 mod paging;
 mod pool;
 mod pool_disk;
+mod pool_seals;
 mod ptr;
 mod recovery;
 #[cfg(test)]
@@ -63,6 +65,7 @@ pub mod ring;
 #[cfg(test)]
 mod ring_tests;
 mod room;
+mod seals;
 pub mod sim;
 mod sim_image;
 mod slab;
@@ -88,9 +91,12 @@ pub(crate) use outside::LastingBytes;
 pub use paging::{Lacking, Pager, PagingCounts, Passing, Swept, Worth, try_reading};
 pub use pool::{MediumKind, Pool, Usage};
 pub use pool_disk::{DiskState, PoolDisk, Rewrite};
+pub use pool_seals::PoolSeals;
 pub use ptr::{GRANULE, GRANULE_BITS, Offset};
 pub use ring::{ANY_STATE, Lapped, Rebased, RingReader, RingRecord, RingState};
 pub use room::{Headroom, Lack};
+pub use seals::{Damaged, try_undamaged};
 pub use sim::Sim;
-pub use summary::{Summary, distrust, is_unstored, rename};
+pub(crate) use summary::is_sealed;
+pub use summary::{Summary, closing_note, distrust, is_unstored, rename};
 pub use tx::Tx;

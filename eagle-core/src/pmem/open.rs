@@ -21,6 +21,7 @@ use super::{
     own_blocks::{self, Provenance},
     pool::MediumKind,
     recovery,
+    seals::{Damaged, HeadSums, renew_lanes, try_undamaged},
     sim::Sim,
     space::{self, allocate_page_table},
     summary::mark_unstored,
@@ -163,7 +164,7 @@ fn create_anonymous(
     let reserved = geometry.heap() + geometry.pages() * PAGE_BYTES;
     let map = Mapping::anonymous(reserved).map_err(mapping)?;
     map.map(0, geometry.heap()).map_err(mapping)?;
-    let medium = Medium::new(map, geometry.heap());
+    let medium = Medium::new(map, geometry.heap()).map_err(mapping)?;
     let superblock = new_superblock(options, geometry, FileId::default());
     assemble(medium, superblock, 0, pages_max, Found::Created)
 }
@@ -215,7 +216,7 @@ fn fill_file(
     map.allocate(0, geometry.page_table())
         .map_err(io("allocating space for the pool"))?;
     map.map(0, geometry.heap()).map_err(mapping)?;
-    let medium = Medium::new(map, geometry.heap());
+    let medium = Medium::new(map, geometry.heap()).map_err(mapping)?;
     let superblock = new_superblock(options, geometry, id);
     let made = assemble(medium, superblock, 0, pages_max, Found::Created)?;
     faults::call()
@@ -289,7 +290,7 @@ fn open_file(
     let map = Mapping::file(file, reserved).map_err(mapping)?;
     let end = geometry.heap() + mapped * PAGE_BYTES;
     map.map(0, end).map_err(mapping)?;
-    let medium = Medium::new(map, end);
+    let medium = Medium::new(map, end).map_err(mapping)?;
     own_blocks::claim(&medium, geometry, frontier as u32, provenance)
         .map_err(io("allocating space for the pool"))?;
     let superblock = Superblock {
@@ -328,7 +329,7 @@ pub(super) fn simulated(sim: &Sim) -> Result<(Pool, OpenReport), OpenError> {
     let end = geometry.heap() + pages_max * PAGE_BYTES;
     let map = Mapping::anonymous(end).map_err(mapping)?;
     map.map(0, end).map_err(mapping)?;
-    let medium = Medium::new(map, end);
+    let medium = Medium::new(map, end).map_err(mapping)?;
     for (at, line) in sim.image.iter() {
         // SAFETY: nobody else knows this mapping yet.
         unsafe { medium.write_words_owned(Offset::from_raw(at), *line) };
@@ -373,8 +374,12 @@ fn assemble(
         error,
     };
     let geometry = superblock.geometry;
-    let logs = recovery::read_logs(&medium, geometry, &superblock.hash_seed)
-        .map_err(OpenError::Damaged)?;
+    if superblock.has_seals {
+        adopt_seals(&medium, &mut superblock)?;
+    }
+    let logs = try_undamaged(|| recovery::read_logs(&medium, geometry, &superblock.hash_seed));
+    let logs = logs.map_err(|_| OpenError::Damaged("a table of seals".into()))?;
+    let logs = logs.map_err(OpenError::Damaged)?;
     if found == Found::Existing && mapped > 0 {
         // The file may be a copy that has holes where the page table is all zeros.
         allocate_page_table(&medium, geometry, 0, mapped).map_err(mapping)?;
@@ -408,6 +413,28 @@ fn assemble(
     Ok((pool, report))
 }
 
+/// Checks the areas before the heap, if the pool was closed, and finds the seals of the heap.
+fn adopt_seals(medium: &Medium, superblock: &mut Superblock) -> Result<(), OpenError> {
+    let geometry = superblock.geometry;
+    if superblock.clean {
+        let found = HeadSums::of(medium, geometry).map_err(|error| OpenError::Io {
+            doing: "reading the pool",
+            error,
+        })?;
+        if found.roots != superblock.head_sums.roots {
+            let what = "its roots or its page table do not match their checksum";
+            return Err(OpenError::Damaged(what.into()));
+        }
+        if found.lanes != superblock.head_sums.lanes {
+            renew_lanes(medium, geometry, superblock.fresh_generation());
+        }
+    }
+    let (sealer, frontier) = (medium.sealer(), medium.peek(FRONTIER) as u32);
+    let adopted = sealer.adopt(geometry, frontier, superblock.damaged_at);
+    superblock.damaged_at = sealer.seals.damage().map_or(0, Damaged::offset);
+    adopted.map_err(OpenError::Damaged)
+}
+
 fn new_superblock(options: &PoolOptions, geometry: Geometry, file: FileId) -> Superblock {
     Superblock {
         has_bitmaps_apart: false,
@@ -421,6 +448,10 @@ fn new_superblock(options: &PoolOptions, geometry: Geometry, file: FileId) -> Su
         origin: [0; 16],
         left: [0; 3],
         file,
+        has_seals: false,
+        head_sums: HeadSums::default(),
+        damaged_at: 0,
+        closing_note: 0,
     }
 }
 

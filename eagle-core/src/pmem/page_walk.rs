@@ -53,7 +53,9 @@ impl<'m> PageWalk<'m> {
                 ));
             }
             PageEntry::Slab { class } => (TABLE[usize::from(class)].pages * PAGE_FRAMES, entry),
-            PageEntry::Bitmaps { .. } | PageEntry::Lanes => (PAGE_FRAMES, entry),
+            PageEntry::Bitmaps { .. } | PageEntry::Lanes | PageEntry::Seals { .. } => {
+                (PAGE_FRAMES, entry)
+            }
             PageEntry::Run { pages } | PageEntry::Log { pages } => {
                 (pages.saturating_mul(PAGE_FRAMES), entry)
             }

@@ -33,11 +33,13 @@ impl Pool {
         self.medium().paging_counts()
     }
 
-    /// Loads a word if it is in memory. Else it is 0, and added to `lacking`. Any offset is allowed.
+    /// Loads a word if it is in memory. Else it is 0, and added to `lacking`. Any offset is allowed; a damaged word is 0.
     #[inline]
     pub fn peek(&self, at: Offset, worth: Worth, lacking: &mut Lacking) -> u64 {
-        match self.has(at.raw(), 8, worth, lacking) {
-            true => self.medium().peek(at),
+        let medium = self.medium();
+        let is_sound = || at.raw() <= medium.end() - 8 && medium.check(at, 8).is_ok();
+        match self.has(at.raw(), 8, worth, lacking) && is_sound() {
+            true => medium.peek(at),
             false => 0,
         }
     }

@@ -160,8 +160,9 @@ impl Pool {
         }
         shared.heap.close();
         let medium = &shared.heap.medium;
-        let synced = medium.map().sync(0, medium.end());
         let mut superblock = self.superblock();
+        let sealed = self.seal_for_closing(&mut superblock);
+        let synced = medium.map().sync(0, medium.end()).and(sealed);
         superblock.clean = synced.is_ok();
         // After a failure this is for the next process: the system has told the error to this one, and to nobody else.
         let written = open::write_superblock(medium, &mut superblock);
@@ -242,7 +243,7 @@ impl Pool {
     /// Changes the superblock. It is no error if the disk is failing: the next start then does not serve the pool, and a
     /// snapshot must not fail for that, as it is what will be served instead. But it is an error if pages may have been lost:
     /// a snapshot of such a pool must not replace a sound one.
-    fn note_down(&self, change: impl FnOnce(&mut Superblock)) -> io::Result<()> {
+    pub(super) fn note_down(&self, change: impl FnOnce(&mut Superblock)) -> io::Result<()> {
         if self.disk().check(true) == DiskState::Lost {
             return Err(io::Error::other("the pool may have lost pages"));
         }
@@ -268,7 +269,7 @@ impl Pool {
         written
     }
 
-    fn superblock(&self) -> MutexGuard<'_, Superblock> {
+    pub(super) fn superblock(&self) -> MutexGuard<'_, Superblock> {
         self.shared
             .superblock
             .lock()

@@ -40,7 +40,7 @@ mod rescue;
 pub use reader::RingReader;
 
 use super::{
-    Lane, Offset, OutOfSpace, Pool, Tx,
+    Damaged, Lane, Offset, OutOfSpace, Pool, Tx,
     layout::{
         PAGE_BYTES, RING_BLOCK, RING_BYTES, RING_FLOOR, RING_HEAD, RING_LABEL, RING_LABEL_BYTES,
     },
@@ -101,7 +101,7 @@ impl<'r> RingRecord<'r> {
     }
 }
 
-/// What the reader had to read next was overwritten, or the ring was removed.
+/// What the reader had to read next was overwritten or is damaged, or the ring was removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lapped;
 
@@ -182,7 +182,17 @@ impl Place {
         (self.data.plus(skip), len.min(self.bytes - skip))
     }
 
-    /// Copies stream bytes out.
+    /// Checks the seals of stream bytes.
+    fn check(self, medium: &Medium, mut at: u64, end: u64) -> Result<(), Damaged> {
+        while at < end {
+            let (from, len) = self.stretch(at, end - at);
+            medium.check(from, len as usize)?;
+            at += len;
+        }
+        Ok(())
+    }
+
+    /// Copies stream bytes out. The caller has checked them.
     fn read(self, medium: &Medium, mut at: u64, into: &mut [u8]) {
         let mut rest = into;
         while !rest.is_empty() {
@@ -243,6 +253,16 @@ impl Ring {
             producer: Mutex::new(producer),
             space: Condvar::new(),
         })
+    }
+
+    /// Checks the seals of the last bytes, and of the next one.
+    pub fn check_end(&self, medium: &Medium) -> Result<(), Damaged> {
+        let producer = self.producer.lock();
+        let start = producer.floor.max(producer.head.saturating_sub(PAGE_BYTES));
+        match producer.place.bytes {
+            0 => Ok(()),
+            _ => producer.place.check(medium, start, producer.head + 1),
+        }
     }
 
     /// Starts to append a record; `None` if there is no ring. Waits for readers that hold.
@@ -313,7 +333,7 @@ impl Ring {
         medium.fence(Site::Ring);
         if floor <= producer.head {
             let (at, len) = producer.place.stretch(before, floor - before);
-            medium.map().expect_overwrite(at.raw()..at.raw() + len);
+            medium.expect_overwrite(at, len);
         }
     }
 }
@@ -327,7 +347,7 @@ impl Producer {
     fn checksum(&self, medium: &Medium, piece: u64) -> u64 {
         let (at, len) = self.place.stretch(piece * PIECE_BYTES, PIECE_BYTES);
         // SAFETY: only the thread that has locked the producer writes to the ring, and that is this thread.
-        let bytes = unsafe { medium.slice(at, len as usize) };
+        let bytes = unsafe { medium.slice_checked_before(at, len as usize) };
         u64::from(crc32c::crc32c(bytes)) << 32 | piece & 0xffff_ffff
     }
 
@@ -404,7 +424,7 @@ impl Append<'_> {
     /// Stores the new head: the commit point. The caller has fenced. Returns the head.
     #[inline]
     pub fn publish(mut self) -> u64 {
-        self.medium.store(RING_HEAD, self.head);
+        self.medium.store_unsealable(RING_HEAD, self.head);
         self.medium.flush(RING_HEAD, 8, Site::Publish);
         self.producer.head = self.head;
         if self.leaves != ANY_STATE {
@@ -449,6 +469,7 @@ impl Pool {
 
     /// Appends a record that belongs to no transaction. Returns the head after it.
     pub fn ring_append(&self, record: &RingRecord<'_>) -> Option<u64> {
+        let _pinned = crate::sync::pin();
         let mut append = self.ring().begin(self.medium(), record)?;
         append.write(record);
         self.medium().fence(Site::Commit);
@@ -501,9 +522,12 @@ impl Pool {
             tx.use_reserve(old.bytes == 0 && bytes == KEPT_BYTES_MIN + STEP_BYTES);
             new.data = tx.alloc(block_bytes(bytes) as usize)?;
             if old.bytes != 0 {
-                floor = producer
-                    .floor
-                    .max(producer.head.saturating_sub(bytes - STEP_BYTES));
+                let block = block_bytes(old.bytes) as usize;
+                if self.medium().check(old.data, block).is_ok() {
+                    floor = producer
+                        .floor
+                        .max(producer.head.saturating_sub(bytes - STEP_BYTES));
+                }
                 self.copy_ring(&mut tx, old, new, floor, producer.head);
                 producer.rescue_below(self.medium(), floor);
             }

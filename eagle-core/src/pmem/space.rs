@@ -16,6 +16,7 @@ use super::{
 };
 use parking_lot::Mutex;
 use std::io;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// How many pages a heap may spread over if `pages_max` of them may be in use: eight times as many, or twice as many
@@ -167,10 +168,12 @@ impl Space {
             let _trimmed = self.trimming.lock();
             self.try_take(on, count, draw)
         });
-        taken.map_err(|lack| {
+        let first = taken.map_err(|lack| {
             self.gauge.set_lack(lack);
             OutOfSpace
-        })
+        })?;
+        on.medium.sealer().reuse(on.bytes(first, count));
+        Ok(first)
     }
 
     fn try_take(&self, on: Ground<'_>, count: u32, draw: Draw) -> Result<u32, Lack> {
@@ -332,7 +335,7 @@ impl Space {
         allocate_page_table(on.medium, on.geometry, mapped, end)?;
         on.medium.map().allocate_more(from, to - from)?;
         on.medium.map().map(from, to - from)?;
-        on.medium.raise_end(to);
+        on.medium.raise_end(to)?;
         frames.map.extend(end);
         self.mapped.store(end, Ordering::Release);
         Ok(())
@@ -368,6 +371,11 @@ pub struct Ground<'m> {
 }
 
 impl Ground<'_> {
+    fn bytes(self, first: u32, count: u32) -> Range<u64> {
+        let at = self.geometry.frame(first).raw();
+        at..at + u64::from(count) * FRAME_BYTES
+    }
+
     /// Makes the medium allocate storage for frames.
     fn allocate(self, first: u32, count: u32) -> io::Result<()> {
         let at = self.geometry.frame(first).raw();
@@ -377,9 +385,9 @@ impl Ground<'_> {
 
     /// Returns the storage of frames to the operating system. Returns whether that worked.
     fn discard(self, first: u32, count: u32) -> bool {
-        let at = self.geometry.frame(first).raw();
-        let map = self.medium.map();
-        map.discard(at, u64::from(count) * FRAME_BYTES).is_ok()
+        let Range { start, end } = self.bytes(first, count);
+        self.medium.sealer().exempt(start..end);
+        self.medium.map().discard(start, end - start).is_ok()
     }
 }
 

@@ -67,6 +67,21 @@ pub fn is_unstored(path: &Path) -> bool {
     superblock.is_some_and(|superblock| superblock.unstored)
 }
 
+/// The owner's [last word](super::PoolSeals::set_closing_note) in the pool at `path`; 0 unless the pool was closed cleanly. It can
+/// be read even if the pool is too damaged to be opened.
+pub fn closing_note(path: &Path) -> u64 {
+    closed_superblock(path).map_or(0, |superblock| superblock.closing_note)
+}
+
+/// Whether the file at `path` is a closed pool with checksums.
+pub(crate) fn is_sealed(path: &Path) -> bool {
+    closed_superblock(path).is_some_and(|superblock| superblock.has_seals)
+}
+
+fn closed_superblock(path: &Path) -> Option<Superblock> {
+    superblock_of(&File::open(path).ok()?).filter(|superblock| superblock.clean)
+}
+
 /// Notes in the pool at `path`, unless it was closed, that its disk has failed to write some of it. This is for a failure that
 /// the disk could not store itself. No process may have the pool open.
 pub fn distrust(path: &Path) -> Result<(), OpenError> {

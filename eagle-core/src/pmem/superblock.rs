@@ -14,7 +14,10 @@
 //! 88   [u8; 16]  origin: what the pool's data was loaded from, zero if it grew here
 //! 104  [u64; 3]  left: what the server notes of the snapshot files it has written
 //! 128  [u64; 4]  the file: when it was created, its inode number, its volume, its mark; see `file_id.rs`
-//! 160  ...       zero
+//! 160  [u32; 2]  checksums of the areas before the heap; see `seals/head.rs`
+//! 168  u64       where damage was found, or zero
+//! 176  u64       the owner's last word before closing
+//! 184  ...       zero
 //! 248  u32       CRC-32C of bytes 0..248
 //! ```
 
@@ -22,9 +25,10 @@ use super::{
     OpenError,
     file_id::FileId,
     layout::{
-        FORMAT_VERSION, FORMAT_VERSION_MIN, FORMAT_VERSION_PAGED, Geometry, LANES_MAX, MAGIC,
-        PAGES_MAX, SUPERBLOCK_BYTES,
+        FORMAT_VERSION, FORMAT_VERSION_MIN, FORMAT_VERSION_PAGED, FORMAT_VERSION_UNSEALED,
+        Geometry, LANES_MAX, MAGIC, PAGES_MAX, SUPERBLOCK_BYTES,
     },
+    seals::HeadSums,
 };
 
 /// Bytes of a copy that are in use.
@@ -60,6 +64,14 @@ pub struct Superblock {
     pub left: [u64; 3],
     /// The file that the pool lay in when it was opened last.
     pub file: FileId,
+    /// The pool has seals. The version says it.
+    pub has_seals: bool,
+    /// They count if the pool has seals and was closed cleanly.
+    pub head_sums: HeadSums,
+    /// The offset of the first damage that is known, or 0.
+    pub damaged_at: u64,
+    /// The owner's word. It counts if the pool was closed cleanly.
+    pub closing_note: u64,
 }
 
 impl Superblock {
@@ -68,11 +80,20 @@ impl Superblock {
         self.sequence % 2 * SUPERBLOCK_BYTES
     }
 
+    /// A generation for lanes that no earlier opening has used.
+    pub fn fresh_generation(&self) -> u64 {
+        self.sequence.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 1
+    }
+
     /// The bytes of a copy.
     pub fn encode(&self) -> [u8; ENCODED_BYTES] {
         let mut bytes = [0; ENCODED_BYTES];
         bytes[0..8].copy_from_slice(&MAGIC);
-        bytes[8..12].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
+        let version = match self.has_seals {
+            true => FORMAT_VERSION,
+            false => FORMAT_VERSION_UNSEALED,
+        };
+        bytes[8..12].copy_from_slice(&version.to_le_bytes());
         let flag = |is_set, flag| if is_set { flag } else { 0 };
         let flags = flag(self.clean, FLAG_CLEAN)
             | flag(self.unstored, FLAG_UNSTORED)
@@ -91,8 +112,10 @@ impl Superblock {
             self.file.volume,
             self.file.mark,
         ];
-        let words = self.left.into_iter().chain(file);
-        for (place, word) in bytes[104..160].chunks_exact_mut(8).zip(words) {
+        let sums = u64::from(self.head_sums.roots) | u64::from(self.head_sums.lanes) << 32;
+        let of_seals = [sums, self.damaged_at, self.closing_note];
+        let words = self.left.into_iter().chain(file).chain(of_seals);
+        for (place, word) in bytes[104..184].chunks_exact_mut(8).zip(words) {
             place.copy_from_slice(&word.to_le_bytes());
         }
         let sum = crc32c::crc32c(&bytes[..CHECK_AT]);
@@ -189,6 +212,13 @@ impl Superblock {
                 volume: u64_at(144),
                 mark: u64_at(152),
             },
+            has_seals: found > FORMAT_VERSION_UNSEALED,
+            head_sums: HeadSums {
+                roots: u32_at(160),
+                lanes: u32_at(164),
+            },
+            damaged_at: u64_at(168),
+            closing_note: u64_at(176),
         })
     }
 }
@@ -215,6 +245,13 @@ mod tests {
                 volume: 10,
                 mark: 1,
             },
+            has_seals: sequence.is_multiple_of(4),
+            head_sums: HeadSums {
+                roots: 11,
+                lanes: 12,
+            },
+            damaged_at: 13,
+            closing_note: 14,
         }
     }
 
@@ -278,7 +315,8 @@ mod tests {
             (4, true),
             (5, true),
             (6, true),
-            (7, false),
+            (7, true),
+            (8, false),
         ] {
             let mut other = sample(5).encode();
             other[8] = version;
@@ -287,6 +325,7 @@ mod tests {
             let read = Superblock::decode(&other);
             let due = Superblock {
                 has_bitmaps_apart: version == 5,
+                has_seals: version == 7,
                 ..sample(5)
             };
             assert_eq!(read.is_ok_and(|block| block == due), is_read, "{version}");

@@ -13,13 +13,13 @@ use super::entry::{TypeCode, ValueType};
 use super::keyspace::journal::JOURNAL_BYTES;
 use super::keyspace::{Keyspace, counts};
 use super::locks::Access;
-use super::open::OpenError;
+use super::open::{OpenError, open_for_tool};
 use super::root::{self, ARRAY_BYTES, Counts, TRASH_LISTS};
 use super::staging::staged;
 use super::trash::{self, HEADER_BYTES, TrashKind};
 use super::types::{self, Type};
 use super::{DATABASES_MAX, SLOTS, catalogue, key_slot};
-use crate::pmem::{self, Offset, Pool};
+use crate::pmem::{self, Offset};
 
 impl Keyspace {
     /// Checks the whole keyspace, with all slots locked. Meant for an idle server and for tests.
@@ -287,18 +287,21 @@ impl Checker<'_> {
 }
 
 /// Checks a pool file that no process has open. Opens it like a start of the server, which settles what a crash has
-/// interrupted, checks everything, and closes it again. `boot_id` is this boot of the machine.
+/// interrupted, checks its checksums and then everything else, and closes it again. `boot_id` is this boot of the machine.
 pub fn check(path: &Path, boot_id: [u8; 16]) -> Result<CheckReport, OpenError> {
-    let size = std::fs::metadata(path).map_err(OpenError::Io)?.len();
-    let options = pmem::PoolOptions {
-        path: Some(path.to_owned()),
-        size_max: size,
-        lanes: 1,
-        boot_id,
-        hash_seed: [0; 16],
-        pool_id: [0; 16],
-    };
-    let (pool, _) = Pool::open(&options)?;
+    let pool = open_for_tool(path, boot_id)?;
+    while pool.seals().check_step().map_err(OpenError::Io)? {}
+    if let Some(damaged) = pool.seals().damage() {
+        let (bytes, at) = (pool.seals().damaged_bytes(), damaged.offset());
+        pool.close().map_err(OpenError::Io)?;
+        let faults = vec![format!(
+            "{bytes} bytes do not match their checksums, the first at offset {at}"
+        )];
+        return Ok(CheckReport {
+            faults,
+            ..CheckReport::default()
+        });
+    }
     // A reference that leads out of the pool panics here as it would in a command: report it as a fault.
     let walked = catch_unwind(AssertUnwindSafe(|| {
         let keyspace = Keyspace::found_in(pool)?;

@@ -13,7 +13,8 @@
 //! large: a file that adds methods to one of them stands on the floor of what these do.
 //!
 //! ```text
-//! open  check  snapshot  staging  expiry  reaper  defrag      work on the whole keyspace
+//! open  check  salvage                                        the pool as a file
+//! snapshot  staging  expiry  reaper  defrag                   work on the whole keyspace
 //! keys  catalogue  definitions                                keys of any type, whole databases; what is no key
 //! types                                                       one folder for each type, and the table of them
 //! mover                                                       tools for moving the blocks of a value
@@ -52,6 +53,7 @@ mod open;
 mod reaper;
 mod released;
 mod root;
+mod salvage;
 mod snapshot;
 mod staging;
 #[cfg(test)]
@@ -84,8 +86,9 @@ pub use locks::several::RightOfWay;
 pub use locks::sharing::SlotShared;
 pub use locks::{Access, Locks};
 pub use mover::Moved;
-pub use open::{OpenError, OpenReport, PoolOptions, read_ring};
+pub use open::{OpenError, OpenReport, PoolOptions, Refusal, read_ring};
 pub use reaper::TrashLeft;
+pub use salvage::{Lost, Salvage};
 pub use snapshot::names::Names;
 pub use snapshot::{SNAPSHOTS_MAX, Snapshot, SnapshotSink};
 pub use staging::staged;

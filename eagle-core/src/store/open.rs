@@ -10,7 +10,8 @@ use super::root::{
     self, SUBTYPE_NAME_BYTES, SUBTYPES, VERSION, VERSION_MIN, VERSION_NAMED_INDEXES,
 };
 use super::types;
-use crate::pmem::{self, Offset, OutOfSpace, Pool};
+use super::view::View;
+use crate::pmem::{self, Damaged, Offset, OutOfSpace, Pool, try_undamaged};
 use crate::sync::primitive::Ordering;
 
 /// Lanes of a new pool. More are added while more workers exist.
@@ -82,6 +83,35 @@ impl fmt::Display for OpenError {
 
 impl std::error::Error for OpenError {}
 
+/// Why [`Keyspace::open_undamaged`] has failed.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Refusal {
+    /// The pool is cut, or is damaged where every use needs it. The text says more.
+    Damaged(String),
+    Other(OpenError),
+}
+
+impl From<pmem::OpenError> for Refusal {
+    fn from(error: pmem::OpenError) -> Refusal {
+        match error {
+            pmem::OpenError::Damaged(_) | pmem::OpenError::Truncated { .. } => {
+                Refusal::Damaged(error.to_string())
+            }
+            other => Refusal::Other(other.into()),
+        }
+    }
+}
+
+impl From<Refusal> for OpenError {
+    fn from(refusal: Refusal) -> OpenError {
+        match refusal {
+            Refusal::Damaged(why) => OpenError::Invalid(why),
+            Refusal::Other(error) => error,
+        }
+    }
+}
+
 impl From<pmem::OpenError> for OpenError {
     fn from(error: pmem::OpenError) -> OpenError {
         match error {
@@ -102,6 +132,11 @@ impl Keyspace {
     /// Opens or makes the pool and finishes or undoes what a crash interrupted. A pool that cannot be trusted
     /// (the machine was restarted under it, or it was copied while it was open) is set aside, and a new one made.
     pub fn open(options: &PoolOptions) -> Result<(Keyspace, OpenReport), OpenError> {
+        Ok(Keyspace::open_undamaged(options)?)
+    }
+
+    /// Like [`Keyspace::open`], and tells damage from other errors.
+    pub fn open_undamaged(options: &PoolOptions) -> Result<(Keyspace, OpenReport), Refusal> {
         let pool_options = pmem::PoolOptions {
             path: options.path.clone(),
             size_max: options.size,
@@ -118,7 +153,8 @@ impl Keyspace {
                 Err(pmem::OpenError::Unclean(locked) | pmem::OpenError::Copied(locked)),
                 Some(path),
             ) => {
-                quarantined = Some(pmem::quarantine(path).map_err(OpenError::Io)?);
+                let aside = pmem::quarantine(path).map_err(OpenError::Io);
+                quarantined = Some(aside.map_err(Refusal::Other)?);
                 drop(locked);
                 Pool::open(&pool_options)?
             }
@@ -132,19 +168,35 @@ impl Keyspace {
             medium: report.medium,
             path: options.path.clone(),
         };
-        Ok((Keyspace::on(pool)?, report))
+        let keyspace = Keyspace::on(pool)?;
+        // It spoke of the data as they were.
+        keyspace.seals().set_closing_note(0);
+        Ok((keyspace, report))
     }
 
     /// The keyspace in an open pool.
-    pub(super) fn on(pool: Pool) -> Result<Keyspace, OpenError> {
+    pub(super) fn on(pool: Pool) -> Result<Keyspace, Refusal> {
         // A reference that leads out of the pool panics. Here that means that the pool is damaged.
         let found = catch_unwind(AssertUnwindSafe(|| Keyspace::found_in(pool)));
-        let damaged = || OpenError::Invalid("a root refers to no place in the pool".to_owned());
+        let damaged = || Refusal::Damaged("a root refers to no place in the pool".to_owned());
         found.unwrap_or_else(|_| Err(damaged()))
     }
 
     /// The same. Panics if a root leads out of the pool.
-    pub(super) fn found_in(pool: Pool) -> Result<Keyspace, OpenError> {
+    pub(super) fn found_in(pool: Pool) -> Result<Keyspace, Refusal> {
+        let keyspace = Keyspace::unread_in(pool).map_err(Refusal::Other)?;
+        match try_undamaged(|| keyspace.read_roots()).flatten() {
+            Ok(read) => read.map(|()| keyspace).map_err(Refusal::Other),
+            Err(damaged) => {
+                // So it stays trusted, and keeps the owner's note.
+                let _ = keyspace.close();
+                Err(Refusal::Damaged(damaged.to_string()))
+            }
+        }
+    }
+
+    /// The keyspace in an open pool, of whose heap nothing has been read: its counts are zero.
+    pub(super) fn unread_in(pool: Pool) -> Result<Keyspace, OpenError> {
         let version_at = pool.root();
         let version = pool.load_u64(version_at, Ordering::Acquire);
         if let Some(why) = refusal(&pool, version) {
@@ -159,14 +211,39 @@ impl Keyspace {
             tx.publish_u64(version_at, VERSION)?;
             tx.commit();
         }
-        let keyspace = Keyspace::new(pool, maker);
-        keyspace
-            .drop_staged()
-            .map_err(|error| OpenError::Invalid(error.to_string()))?;
-        keyspace.count();
-        keyspace.fit_journal(&keyspace.reader(&keyspace.pin()));
-        Ok(keyspace)
+        Ok(Keyspace::new(pool, maker))
     }
+
+    /// Reads what every start of the owner needs, so that damage there is found before anything is served.
+    fn read_roots(&self) -> Result<Result<(), OpenError>, Damaged> {
+        self.seals().check_ring_end()?;
+        if let Err(error) = self.drop_staged() {
+            return Ok(Err(OpenError::Invalid(error.to_string())));
+        }
+        self.count();
+        let guard = self.pin();
+        self.fit_journal(&self.reader(&guard));
+        View::new(self, None, &guard, self.slots().none(), 0, None).catalogue();
+        Ok(Ok(()))
+    }
+}
+
+/// Opens a pool file for a tool, as a start of the server would. `boot_id` is this boot of the machine's.
+pub(super) fn open_for_tool(path: &Path, boot_id: [u8; 16]) -> Result<Pool, pmem::OpenError> {
+    let size = std::fs::metadata(path).map_err(|error| pmem::OpenError::Io {
+        doing: "opening the pool",
+        error,
+    })?;
+    let options = pmem::PoolOptions {
+        path: Some(path.to_owned()),
+        // A file that was cut must still get as far as the error that says so.
+        size_max: size.len().max(1 << 16),
+        lanes: 1,
+        boot_id,
+        hash_seed: [0; 16],
+        pool_id: [0; 16],
+    };
+    Ok(Pool::open(&options)?.0)
 }
 
 /// Why this program cannot use a keyspace with this layout version; `None` if it can. Reads the root area only.
@@ -195,16 +272,7 @@ fn refusal(pool: &Pool, version: u64) -> Option<String> {
 /// Reads the log ring of a pool file that no process has open: the position of its first byte, and its bytes. Opens the
 /// pool as a start of the server would, and closes it again. `boot_id` is this boot of the machine's.
 pub fn read_ring(path: &Path, boot_id: [u8; 16]) -> Result<(u64, Vec<u8>), OpenError> {
-    let size = std::fs::metadata(path).map_err(OpenError::Io)?.len();
-    let options = pmem::PoolOptions {
-        path: Some(path.to_owned()),
-        size_max: size,
-        lanes: 1,
-        boot_id,
-        hash_seed: [0; 16],
-        pool_id: [0; 16],
-    };
-    let (pool, _) = Pool::open(&options)?;
+    let pool = open_for_tool(path, boot_id)?;
     let state = pool.ring_state();
     let mut bytes = vec![0; (state.head - state.floor) as usize];
     if let Some(mut reader) = pool.ring_reader(state.floor, false) {

@@ -54,6 +54,7 @@ fn locate_elsewhere(
         | PageEntry::Free
         | PageEntry::Log { .. }
         | PageEntry::Lanes
+        | PageEntry::Seals { .. }
         | PageEntry::Bitmaps { .. } => None,
     }
 }

@@ -2,6 +2,7 @@
 
 use super::Pager;
 use super::marks::Mark;
+use crate::pmem::try_undamaged;
 use std::cell::Cell;
 use std::io;
 use std::ops::Range;
@@ -17,14 +18,16 @@ struct Unreadable(io::Error);
 
 /// Runs `read`, which reads a paged pool and commits nothing. If it meets a page that the disk cannot read, it is unwound, and
 /// the error is returned. A pool that is not paged does not know which of its pages are in memory, and is not protected.
+/// Damage in any pool is an error of the kind `InvalidData`.
 pub fn try_reading<T>(read: impl FnOnce() -> T) -> io::Result<T> {
     let outer = READABLE.replace(Some((0, 0)));
-    let outcome = catch_unwind(AssertUnwindSafe(read));
+    let outcome = catch_unwind(AssertUnwindSafe(|| try_undamaged(read)));
     READABLE.set(outer);
-    outcome.map_err(|payload| match payload.downcast::<Unreadable>() {
+    let outcome = outcome.map_err(|payload| match payload.downcast::<Unreadable>() {
         Ok(unreadable) => unreadable.0,
         Err(other) => resume_unwind(other),
-    })
+    });
+    Ok(outcome??)
 }
 
 impl Pager<'_> {

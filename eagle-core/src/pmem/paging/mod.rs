@@ -24,7 +24,7 @@ mod fallible;
 mod marks;
 mod sweep;
 
-use super::map::Mapping;
+use super::{map::Mapping, medium::Medium};
 pub use fallible::try_reading;
 use marks::{Mark, Marks};
 use parking_lot::Mutex;
@@ -141,13 +141,13 @@ impl Paging {
         }
     }
 
-    /// For a mapping whose first `end` bytes are accessible.
+    /// For the bytes of a medium that are accessible now.
     #[inline]
-    pub fn of<'m>(&'m self, map: &'m Mapping, end: u64) -> Pager<'m> {
+    pub fn of<'m>(&'m self, medium: &'m Medium) -> Pager<'m> {
         Pager {
             paging: self,
-            map,
-            end,
+            medium,
+            end: medium.end(),
         }
     }
 
@@ -164,7 +164,7 @@ impl Paging {
 #[derive(Clone, Copy, Debug)]
 pub struct Pager<'m> {
     paging: &'m Paging,
-    map: &'m Mapping,
+    medium: &'m Medium,
     end: u64,
 }
 
@@ -183,6 +183,10 @@ impl Pager<'_> {
             true => at >> shift..((end - 1) >> shift) + 1,
             false => 0..0,
         }
+    }
+
+    fn map(&self) -> &Mapping {
+        self.medium.map()
     }
 
     fn bytes(&self, pages: &Range<u64>) -> Range<u64> {
@@ -238,7 +242,8 @@ impl Pager<'_> {
     }
 
     fn wait_for(&self, pages: Range<u64>) -> io::Result<()> {
-        let loaded = self.map.load(self.bytes(&pages));
+        let (bytes, sealer) = (self.bytes(&pages), self.medium.sealer());
+        let loaded = (self.map().load(bytes.clone())).and_then(|()| sealer.check_arrived(bytes));
         for page in pages {
             self.paging.marks.change(page, |mark| match loaded {
                 Ok(()) => mark.arrived(),
@@ -269,7 +274,7 @@ impl Pager<'_> {
         }
         if count > 0 {
             self.paging.counts.read.fetch_add(count, Relaxed);
-            self.map.begin_reading(self.bytes(&span));
+            self.map().begin_reading(self.bytes(&span));
         }
         count
     }
@@ -302,6 +307,13 @@ impl Pager<'_> {
             for page in pages {
                 marks.change(page, Mark::used);
             }
+        }
+    }
+
+    /// Notes an access to a table of seals, which every read from the disk needs.
+    pub(super) fn note_table(&self, at: u64, len: u64) {
+        for page in self.pages(at, len) {
+            (self.paging.marks).change(page, |mark| mark.used().found(Worth::Table as u8));
         }
     }
 

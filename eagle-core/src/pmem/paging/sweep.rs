@@ -3,7 +3,7 @@
 //! A sweep drops all of these in its step, and not only as many as are too many. One pair of system calls then covers
 //! a range from one hot page to the next, which takes a third of the time of single pages.
 //!
-//! A page that has changed is written first, and the step waits for that. A page that the system does not drop stays
+//! A page that has changed is [sealed](crate::pmem::seals) and written first, and the step waits for that. A page that the system does not drop stays
 //! *leaving*, like those that walks have brought. While there are many of them, a second hand goes round for these only. It
 //! takes no heat from the others, so a walk costs no hot page its place.
 
@@ -65,8 +65,11 @@ impl Pager<'_> {
             return swept;
         }
         let runs = self.leaving_runs(step.clone(), ages);
+        let leaving = step.clone().filter(|page| marks.get(*page).is_leaving());
+        let leaving = leaving.map(|page| self.bytes(&(page..page + 1)));
+        self.medium.sealer().seal_beside_writers(leaving);
         let ranges: Vec<_> = runs.iter().map(|run| self.bytes(run)).collect();
-        self.map.drop_cached(&ranges, give_way);
+        self.map().drop_cached(&ranges, give_way);
         if ages {
             self.compare(step, &runs, &mut swept);
         } else {
@@ -84,6 +87,26 @@ impl Pager<'_> {
         let step = self.advance(&mut self.paging.hands.lock().of_check, STEP_PAGES_MAX);
         self.compare(step.clone(), &[], &mut Swept::default());
         step.end == self.end >> self.paging.shift
+    }
+
+    /// Drops the pages of some ranges that a walk has read past the pager, unless a client has used them since.
+    pub(in crate::pmem) fn drop_unused(&self, ranges: &[Range<u64>]) {
+        let (marks, shift) = (&self.paging.marks, self.paging.shift);
+        let mut unused: Vec<Range<u64>> = Vec::new();
+        for bytes in ranges {
+            let Ok(cached) = self.map().cached(bytes.clone()) else {
+                continue;
+            };
+            for (page, is_cached) in (bytes.start >> shift..).zip(cached) {
+                let bytes = self.bytes(&(page..page + 1));
+                match unused.last_mut() {
+                    _ if !is_cached || marks.get(page).is_present() => {}
+                    Some(run) if run.end == bytes.start => run.end = bytes.end,
+                    _ => unused.push(bytes),
+                }
+            }
+        }
+        self.map().drop_cached(&unused, || ());
     }
 
     /// Moves a hand by about `pages`. Returns the pages that it has passed.
@@ -119,15 +142,19 @@ impl Pager<'_> {
     /// Sets the marks of `pages` by what the system has. It was asked to drop `runs`, which are among them.
     fn compare(&self, pages: Range<u64>, runs: &[Range<u64>], swept: &mut Swept) {
         let marks = &self.paging.marks;
-        let Ok(cached) = self.map.cached(self.bytes(&pages)) else {
+        let Ok(cached) = self.map().cached(self.bytes(&pages)) else {
             swept.refused += runs.len() as u64;
             return;
         };
         let mut runs = runs.iter().peekable();
         for (page, is_cached) in pages.zip(cached) {
             runs.next_if(|run| run.end <= page);
-            if !is_cached && marks.get(page) == Mark::ABSENT {
-                continue;
+            if !is_cached {
+                let bytes = self.bytes(&(page..page + 1));
+                self.medium.sealer().note_absent(bytes);
+                if marks.get(page) == Mark::ABSENT {
+                    continue;
+                }
             }
             let run = runs.peek().filter(|run| run.contains(&page));
             let before = marks.change(page, |mark| corrected(mark, is_cached, run.is_some()));
@@ -139,7 +166,7 @@ impl Pager<'_> {
             // Only at its ends can a range have covered a part of a unit.
             let is_end = page == run.start || page + 1 == run.end;
             if is_cached && is_end && before.count() >= REFUSALS_TO_SPLIT {
-                self.map.split_cached(page << self.paging.shift);
+                self.map().split_cached(page << self.paging.shift);
             }
         }
     }

@@ -145,7 +145,10 @@ impl RingReader {
                 (producer.place, producer.head)
             };
             let len = (head - self.position).min(into.len() as u64) as usize;
-            place.read(&self.shared.heap.medium, self.position, &mut into[..len]);
+            let medium = &self.shared.heap.medium;
+            let end = self.position + len as u64;
+            place.check(medium, self.position, end).or(Err(Lapped))?;
+            place.read(medium, self.position, &mut into[..len]);
             fence(Ordering::Acquire);
             if self.shared.ring.floor.load(Ordering::Relaxed) <= self.position {
                 return Ok((len, false));

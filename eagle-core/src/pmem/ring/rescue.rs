@@ -113,7 +113,7 @@ impl Producer {
                 rescue.hold = rescue.hold.map(|at| at.max(floor.min(head)));
                 return true;
             }
-            if !rescue.may_reach(head) {
+            if !rescue.may_reach(head) || place.check(medium, rescue.end, head).is_err() {
                 return false;
             }
             let mut bytes = vec![0; (head - rescue.end) as usize];

@@ -10,7 +10,9 @@
 use std::cell::RefCell;
 
 use super::{Guard, Keyspace};
-use crate::pmem::{Lacking, Offset, Pager, PagingCounts, Passing, Pool, PoolDisk, Worth};
+use crate::pmem::{
+    Lacking, Offset, Pager, PagingCounts, Passing, Pool, PoolDisk, PoolSeals, Worth,
+};
 use crate::store::blocks::{Blob, Reader};
 use crate::store::dash::hash::Hash;
 use crate::store::dash::layout::{NodeRef, Record};
@@ -92,6 +94,12 @@ impl Keyspace {
     #[inline]
     pub fn disk(&self) -> PoolDisk<'_> {
         self.pool.disk()
+    }
+
+    /// The pool's checksums.
+    #[inline]
+    pub fn seals(&self) -> PoolSeals<'_> {
+        self.pool.seals()
     }
 
     /// What paging has done since the pool was opened.

@@ -26,6 +26,7 @@
 use smallvec::SmallVec;
 
 use super::{Guard, Keyspace};
+use crate::pmem::try_undamaged;
 use crate::store::blocks::{Blob, Reader};
 use crate::store::dash::bucket::{Group, Shape};
 use crate::store::dash::hash::Hash;
@@ -165,14 +166,17 @@ impl Keyspace {
         if self.is_paging() {
             return;
         }
-        // A small collection is replaced as a whole when a member changes.
-        follow(&reader, &mut chains, intent);
-        if intent == Intent::Read || !members.is_empty() {
-            chains.iter().for_each(|chain| chain.prefetch_rest(&reader));
-        }
-        if !members.is_empty() {
-            self.prefetch_members(&reader, db, &chains, &members, intent);
-        }
+        // Damage must fail only the request that needs it.
+        let _ = try_undamaged(|| {
+            // A small collection is replaced as a whole when a member changes.
+            follow(&reader, &mut chains, intent);
+            if intent == Intent::Read || !members.is_empty() {
+                chains.iter().for_each(|chain| chain.prefetch_rest(&reader));
+            }
+            if !members.is_empty() {
+                self.prefetch_members(&reader, db, &chains, &members, intent);
+            }
+        });
     }
 
     /// Prefetches these keys, at most [`PREFETCH_MAX`], whose hashes are known.
@@ -189,10 +193,12 @@ impl Keyspace {
             self.slots().prefetch(key.slot());
             chains.push(Chain::new(key.hash(), at));
         }
-        follow(&reader, &mut chains, intent);
-        if intent == Intent::Read {
-            chains.iter().for_each(|chain| chain.prefetch_rest(&reader));
-        }
+        let _ = try_undamaged(|| {
+            follow(&reader, &mut chains, intent);
+            if intent == Intent::Read {
+                chains.iter().for_each(|chain| chain.prefetch_rest(&reader));
+            }
+        });
     }
 
     /// Prefetches the next keys of a row whenever all that were prefetched have been looked up.

@@ -216,7 +216,7 @@ impl Snapshot<'_> {
     }
 
     /// Hands over about `buckets_max` more buckets of keys, or a piece of a large key; whether there is more. Call it
-    /// until there is none.
+    /// until there is none. If the pool is damaged, a step [unwinds](crate::pmem::try_undamaged), the last one at the latest.
     pub fn step(&mut self, buckets_max: usize) -> bool {
         self.step_within(buckets_max, None).unwrap_or(false)
     }
@@ -259,6 +259,10 @@ impl Snapshot<'_> {
                     break;
                 }
             }
+        }
+        // A writer that has met damage may have left a key half handed over.
+        if let Some(damaged) = keyspace.seals().damage() {
+            damaged.unwind();
         }
         // Writers may have begun large keys during this step.
         Some(self.run.first_unfinished().is_some())

@@ -1,0 +1,48 @@
+//! How an access to a damaged frame ends: it unwinds, which also undoes its transaction.
+
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::{fmt, io};
+
+/// Some bytes of the pool do not match their checksum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Damaged {
+    pub(super) at: u64,
+}
+
+impl Damaged {
+    /// Where they begin in the pool's file.
+    pub fn offset(self) -> u64 {
+        self.at
+    }
+
+    /// Unwinds to [`try_undamaged`], without the message of a panic. A thread that unwinds already goes on with that.
+    #[cold]
+    pub(crate) fn unwind(self) {
+        if !std::thread::panicking() {
+            resume_unwind(Box::new(self));
+        }
+    }
+}
+
+impl fmt::Display for Damaged {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the pool is damaged at offset {}", self.at)
+    }
+}
+
+impl std::error::Error for Damaged {}
+
+impl From<Damaged> for io::Error {
+    fn from(damaged: Damaged) -> io::Error {
+        io::Error::new(io::ErrorKind::InvalidData, damaged)
+    }
+}
+
+/// Runs `work`, which is unwound if it needs damaged bytes of a pool. A commit is never unwound once it has taken effect.
+#[inline(always)]
+pub fn try_undamaged<T>(work: impl FnOnce() -> T) -> Result<T, Damaged> {
+    catch_unwind(AssertUnwindSafe(work)).map_err(|payload| match payload.downcast() {
+        Ok(damaged) => *damaged,
+        Err(other) => resume_unwind(other),
+    })
+}

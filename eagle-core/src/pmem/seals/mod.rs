@@ -1,0 +1,252 @@
+//! Seals: checksums of the frames that do not change, so that damage on the disk is noticed.
+//!
+//! A frame is sealed when the pool is closed, and when paging takes it out of memory. Its seal is checked before its first
+//! use, and removed before its first change. So a seal that exists is valid, also after kill -9. The seals are in
+//! [tables] in the heap, and each frame has a volatile [state](states):
+//!
+//! ```text
+//!                 its seal differs
+//!   damaged <------------------------ unknown <-------------------+
+//!                          no seal    |     | its seal matches    | it has left the memory
+//!                      +--------------+     +----------> checked -+
+//!                      v            a change                |  ^
+//!                    open <---------------------------------+  | no writer has come
+//!                    ^  |                                      |
+//!           a change |  +------------------------> sealing ----+
+//!                    +-----------------------------+
+//! ```
+//!
+//! 1. Only an open frame is written. The medium tests that before each store.
+//! 2. A frame and its seal change their state under the lock of their table. The two exceptions go between unknown and
+//!    checked, which have the same seal.
+//! 3. A writer holds an epoch pin from its test of the state until its store, unless the frame is never sealed. So after a
+//!    grace period, a frame that is still sealing has no writer.
+//! 4. Frames that the allocator hands out, or whose storage it returns, lose their seals unchecked.
+//!
+//! Reads pay nothing once the [pass] has checked all frames. Until then, and while the pool is paged or damaged, they
+//! take the medium's slow path.
+
+mod damage;
+mod head;
+mod pass;
+mod sealing;
+mod states;
+mod tables;
+#[cfg(test)]
+mod tests;
+
+pub use damage::{Damaged, try_undamaged};
+pub(super) use head::{HeadSums, renew_lanes};
+pub(super) use pass::Pass;
+
+use super::layout::{FRAME_BYTES, Geometry};
+use super::{Offset, medium::Medium};
+use parking_lot::Mutex;
+use states::{FrameState, FrameStates};
+use std::io;
+use std::ops::Range;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use tables::Tables;
+
+/// So many frames are read by one call, into a buffer that stays in the processor's cache.
+const READ_FRAMES_MAX: u64 = 64;
+
+/// The volatile state of a medium's seals.
+#[derive(Debug)]
+pub(super) struct Seals {
+    pub states: FrameStates,
+    /// Set once the pool has seals.
+    geometry: OnceLock<Geometry>,
+    /// False again once they are taken away.
+    are_kept: AtomicBool,
+    tables: Tables,
+    /// Held by the one thread that seals.
+    sealing: Mutex<sealing::Grace>,
+    damaged_bytes: AtomicU64,
+    /// The first damage that was found; 0 if there is none.
+    damaged_at: AtomicU64,
+}
+
+impl Seals {
+    /// For a medium that may grow to `reserved` bytes.
+    pub fn new(reserved: u64) -> io::Result<Seals> {
+        Ok(Seals {
+            states: FrameStates::new(reserved)?,
+            geometry: OnceLock::new(),
+            are_kept: AtomicBool::new(false),
+            tables: Tables::default(),
+            sealing: Mutex::default(),
+            damaged_bytes: AtomicU64::new(0),
+            damaged_at: AtomicU64::new(0),
+        })
+    }
+
+    /// The first damage that was found.
+    #[inline]
+    pub fn damage(&self) -> Option<Damaged> {
+        let at = self.damaged_at.load(Relaxed);
+        (at != 0).then_some(Damaged { at })
+    }
+
+    pub fn are_kept(&self) -> bool {
+        self.are_kept.load(Relaxed)
+    }
+
+    pub fn damaged_bytes(&self) -> u64 {
+        self.damaged_bytes.load(Relaxed)
+    }
+
+    /// Where the heap begins, if the pool has seals.
+    pub fn first_sealable(&self) -> Option<u64> {
+        self.geometry.get().map(Geometry::heap)
+    }
+}
+
+/// Checks, sets and removes the seals of a medium. All ranges are accessible bytes; frames are numbered from the start of the
+/// medium.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sealer<'m> {
+    pub medium: &'m Medium,
+    pub seals: &'m Seals,
+}
+
+/// The frames that overlap some bytes.
+#[inline]
+fn frames_around(bytes: &Range<u64>) -> Range<u64> {
+    match bytes.is_empty() {
+        true => 0..0,
+        false => bytes.start / FRAME_BYTES..bytes.end.div_ceil(FRAME_BYTES),
+    }
+}
+
+fn bytes_of(frames: &Range<u64>) -> Range<u64> {
+    frames.start * FRAME_BYTES..frames.end * FRAME_BYTES
+}
+
+/// Joins adjacent frames into ranges of at most [`READ_FRAMES_MAX`].
+fn runs_of(frames: impl Iterator<Item = u64>) -> Vec<Range<u64>> {
+    let mut runs: Vec<Range<u64>> = Vec::new();
+    for frame in frames {
+        match runs.last_mut() {
+            Some(run) if run.end == frame && frame - run.start < READ_FRAMES_MAX => run.end += 1,
+            _ => runs.push(frame..frame + 1),
+        }
+    }
+    runs
+}
+
+/// The seal of some bytes. It is never 0, which stands for none.
+fn seal_of(bytes: &[u8]) -> u32 {
+    crc32c::crc32c(bytes).max(1)
+}
+
+impl Sealer<'_> {
+    #[inline]
+    fn state(&self, frame: u64) -> FrameState {
+        self.seals.states.get(frame)
+    }
+
+    /// Makes sure that bytes may be read.
+    #[inline]
+    pub fn check(&self, bytes: Range<u64>) -> Result<(), Damaged> {
+        frames_around(&bytes)
+            .filter(|frame| !self.state(*frame).is_sound())
+            .try_for_each(|frame| self.settle(frame, false))
+    }
+
+    /// Makes sure that bytes may be written. A damaged frame keeps its seal, and so stays damaged.
+    pub fn open(&self, bytes: Range<u64>) -> Result<(), Damaged> {
+        frames_around(&bytes)
+            .filter(|frame| !self.state(*frame).is_open())
+            .map(|frame| self.settle(frame, true))
+            .fold(Ok(()), Result::and)
+    }
+
+    /// Checks a frame unless that was done, and removes its seal if it `is_changed`.
+    #[cold]
+    #[inline(never)]
+    fn settle(&self, frame: u64, is_changed: bool) -> Result<(), Damaged> {
+        let (at, states) = (Offset::from_raw(frame * FRAME_BYTES), &self.seals.states);
+        let Some(region) = self.region_of(frame) else {
+            states.set(frame, FrameState::Open);
+            return Ok(());
+        };
+        // Waits for the disk before the lock.
+        std::hint::black_box(self.medium.peek(at));
+        let mut table = self.lock_table(region);
+        let mut state = self.state(frame);
+        if state == FrameState::Unknown {
+            // SAFETY: only an open frame is written, and this one cannot be opened while its table is locked.
+            let bytes = unsafe { self.medium.slice_unchecked(at, FRAME_BYTES as usize) };
+            state = match table.seal(frame) {
+                0 if !table.is_broken() => FrameState::Open,
+                seal if seal == seal_of(bytes) => FrameState::Checked,
+                _ => {
+                    self.note_damage(at.raw(), FRAME_BYTES);
+                    FrameState::Damaged
+                }
+            };
+        }
+        if is_changed && matches!(state, FrameState::Checked | FrameState::Sealing) {
+            table.unseal(frame..frame + 1);
+            state = FrameState::Open;
+        }
+        states.set(frame, state);
+        match state {
+            FrameState::Damaged => Err(Damaged { at: at.raw() }),
+            _ => Ok(()),
+        }
+    }
+
+    fn note_damage(&self, at: u64, bytes: u64) {
+        self.seals.damaged_bytes.fetch_add(bytes, Relaxed);
+        let _ = (self.seals.damaged_at).compare_exchange(0, at, Relaxed, Relaxed);
+        self.medium.change_pass(|_| ());
+    }
+
+    /// Opens the whole frames within `bytes`, whose content is of no use any more, for new content.
+    pub fn reuse(&self, bytes: Range<u64>) {
+        self.forget(bytes, FrameState::Open);
+    }
+
+    /// Like [`Sealer::reuse`], and the frames are not sealed until they are reused again: they become a hole, a log or a table.
+    pub fn exempt(&self, bytes: Range<u64>) {
+        self.forget(bytes, FrameState::Exempt);
+    }
+
+    fn forget(&self, bytes: Range<u64>, state: FrameState) {
+        let frames = bytes.start.div_ceil(FRAME_BYTES)..bytes.end / FRAME_BYTES;
+        let set = |frames: Range<u64>| frames.for_each(|frame| self.seals.states.set(frame, state));
+        if self.seals.geometry.get().is_none() {
+            return set(frames);
+        }
+        for (region, frames) in self.by_region(frames) {
+            let mut table = self.lock_table(region);
+            if state == FrameState::Open {
+                table.note_change();
+            }
+            table.unseal(frames.clone());
+            set(frames);
+        }
+    }
+
+    /// Notes that bytes have left the memory, so that they are checked when they come back.
+    pub fn note_absent(&self, bytes: Range<u64>) {
+        for frame in frames_around(&bytes) {
+            (self.seals.states).replace(frame, FrameState::Checked, FrameState::Unknown);
+        }
+    }
+
+    /// Checks bytes that a paged pool has just read, which spares the request that needs them a wait for their seals. Fails only
+    /// if the disk cannot read these.
+    pub fn check_arrived(&self, bytes: Range<u64>) -> io::Result<()> {
+        for (region, frames) in self.by_region(frames_around(&bytes)) {
+            if (frames.clone()).any(|frame| self.state(frame) == FrameState::Unknown) {
+                self.load_table(region, &frames)?;
+                let _ = self.check(bytes_of(&frames));
+            }
+        }
+        Ok(())
+    }
+}
