@@ -2,7 +2,8 @@
 //! also counts towards `maxmemory`.
 //!
 //! A connection reports its memory after each batch of requests; periodic work does so for idle ones. Nothing is
-//! counted without a limit. Above the limit, the connections that use most are closed until the sum is below it.
+//! counted without a limit. Above the limit, the connections that use most are closed until the sum is below it. If those
+//! that may not be closed exceed the limit by themselves, ordinary connections stay: otherwise nobody could connect to end that.
 
 use super::hangup::hung_up;
 use super::{ClientInfo, ClientKind, Registry};
@@ -20,6 +21,9 @@ const ENTRY_BYTES: usize = 96;
 
 /// Before closing any client, check whether this many of the largest ones have disconnected already.
 const LOOKED_AT_MAX: usize = 128;
+
+/// A client with less than this has only the buffers of any connection.
+const ORDINARY_BYTES: u64 = 64 << 10;
 
 /// What one client adds to the sum.
 #[derive(Default)]
@@ -136,20 +140,26 @@ impl Registry {
             self.forget_memory(client);
         }
         // Do not use the shared sum: it may still include a client that another thread is removing.
-        let share = |client: &ClientInfo| client.share.bytes.load(RELAXED) as u64;
+        let share = |client: &ClientInfo| match client.share.has_left.load(SeqCst) {
+            true => 0,
+            false => client.share.bytes.load(RELAXED) as u64,
+        };
+        let is_protected = |client: &ClientInfo| {
+            client.no_evict.load(RELAXED)
+                || matches!(client.kind(), ClientKind::Replica | ClientKind::Master)
+        };
         let clients: Vec<_> = clients
             .iter()
             .map(|client| (client, share(client)))
             .collect();
         let mut held: u64 = clients.iter().map(|(_, bytes)| bytes).sum();
+        let protected = clients.iter().filter(|(client, _)| is_protected(client));
+        let is_futile = protected.map(|(_, bytes)| bytes).sum::<u64>() > bytes_max;
         for (client, bytes) in clients {
             if held <= bytes_max {
                 return;
             }
-            if client.no_evict.load(RELAXED)
-                || client.is_killed()
-                || matches!(client.kind(), ClientKind::Replica | ClientKind::Master)
-            {
+            if is_protected(client) || client.is_killed() || is_futile && bytes < ORDINARY_BYTES {
                 continue;
             }
             let is_evicted = self.end(client);
@@ -255,11 +265,24 @@ mod tests {
         let large = client_at(&registry, 300_000, far.as_raw_fd());
         large.no_evict.store(true, RELAXED);
         registry.count_memory(&large, 200_000);
-        let small = client(&registry, 1000);
+        let small = client(&registry, 100_000);
         drop(near);
         registry.count_memory(&small, 200_000);
         assert!(!small.is_killed() && !large.is_killed());
         assert_eq!(registry.counted_memory(), small.memory_bytes() as u64);
+    }
+
+    /// The end of a connection may also arrive after the first request of a later one.
+    #[test]
+    fn ordinary_clients_stay_if_protected_ones_exceed_the_limit() {
+        let registry = Registry::default();
+        let clients = [300_000, 100_000, 20_000].map(|bytes| client(&registry, bytes));
+        clients[0].no_evict.store(true, RELAXED);
+        for client in &clients {
+            registry.count_memory(client, 200_000);
+        }
+        let killed = clients.each_ref().map(|client| client.is_killed());
+        assert_eq!(killed, [false, true, false]);
     }
 
     /// A new client must not be closed because of a removed client whose memory is about to be subtracted.
