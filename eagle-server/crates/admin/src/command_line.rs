@@ -1,6 +1,6 @@
 //! The command line of the administrative commands, and help for users who mistype it.
 
-use crate::{archive, backup, cluster, moving, pool, seed, standby};
+use crate::{archive, backup, cluster, comparison, moving, pool, seed, standby};
 use clap::error::ErrorKind;
 use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
@@ -33,6 +33,7 @@ pub enum Topic {
     #[command(subcommand)]
     Standby(standby::Action),
     Move(moving::Move),
+    Compare(comparison::Compare),
     /// Inspect the pool file of a server that is not running.
     #[command(subcommand)]
     Pool(pool::Action),
@@ -47,7 +48,14 @@ pub fn commands() -> Command {
 pub fn is_subcommand(word: &[u8]) -> bool {
     matches!(
         word,
-        b"cluster" | b"backup" | b"restore" | b"archive" | b"standby" | b"move" | b"pool"
+        b"cluster"
+            | b"backup"
+            | b"restore"
+            | b"archive"
+            | b"standby"
+            | b"move"
+            | b"compare"
+            | b"pool"
     )
 }
 

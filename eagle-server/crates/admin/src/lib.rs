@@ -1,4 +1,5 @@
-//! Administrative commands of the binary: `eagledb cluster`, `backup`, `restore`, `archive`, `standby`, `move` and `pool`, and system checks.
+//! Administrative commands of the binary: `eagledb cluster`, `backup`, `restore`, `archive`, `standby`, `move`, `compare` and `pool`, and system
+//! checks.
 //!
 //! The commands that talk to servers build on `layout` (a cluster), `peer` (one server), `access` (authentication, TLS)
 //! and `client` (the connection). `command_line` parses the arguments, `waiting` handles Ctrl-C, and `outcome` messages
@@ -15,6 +16,7 @@ mod backup;
 mod client;
 mod cluster;
 mod command_line;
+mod comparison;
 mod diagnose;
 mod footprint;
 mod full_copy;
@@ -29,6 +31,7 @@ mod pool;
 mod release;
 mod reshape;
 mod seed;
+mod site;
 mod snapshot;
 mod standby;
 mod system;
@@ -59,6 +62,7 @@ pub fn run(args: &[OsString], classify: Classify) -> ExitCode {
         Topic::Archive(action) => interruptibly(|| action.run(classify)),
         Topic::Standby(action) => interruptibly(|| action.run(classify)),
         Topic::Move(options) => interruptibly(|| moving::run(&options)),
+        Topic::Compare(compare) => interruptibly(|| compare.run()),
         Topic::Pool(action) => pool::run(action),
     }
 }

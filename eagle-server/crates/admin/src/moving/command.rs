@@ -81,7 +81,7 @@ impl Move {
         if self.no_compare {
             Ok(())
         } else {
-            super::compare::run(old, new)
+            crate::comparison::before_handover(old, new)
         }
     }
 

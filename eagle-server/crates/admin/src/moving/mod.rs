@@ -6,12 +6,10 @@
 mod checks;
 mod cluster;
 mod command;
-mod compare;
 mod follow;
 mod handover;
 mod modules;
 mod single;
-mod summary;
 mod versions;
 
 pub use command::Move;

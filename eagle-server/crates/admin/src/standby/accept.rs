@@ -3,11 +3,11 @@
 
 use super::follower::Target;
 use super::name_the_standby;
-use super::site::Site;
 use crate::access::{Access, LongHelp};
 use crate::archive::Location;
 use crate::outcome::{EXIT_CODES, Failure, say};
 use crate::seed::Seed;
+use crate::site::Site;
 use clap::Args;
 
 /// Let a standby that has stopped REPLACE its data by those of the archive's newest timeline.

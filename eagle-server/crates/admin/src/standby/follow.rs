@@ -3,7 +3,6 @@
 use super::Options;
 use super::follower::{Follower, Step};
 use super::position::Stage;
-use super::site::{Reporter, Site};
 use crate::address::Address;
 use crate::archive::Classify;
 use crate::archive::choice::Point;
@@ -11,6 +10,7 @@ use crate::archive::replay::Writes;
 use crate::archive::times::{self, Trouble, log, shown};
 use crate::outcome::{EXIT_CODES, Failure, fail, program, warn};
 use crate::peer::Peer;
+use crate::site::{Reporter, Site};
 use crate::waiting;
 use clap::Args;
 use eagle_archive::log::Log;

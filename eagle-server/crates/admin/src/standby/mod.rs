@@ -1,7 +1,6 @@
 //! `eagledb standby`: a second server or cluster that follows an archive.
 //!
 //! ```text
-//!   site      the nodes of the standby, and the reports to them
 //!   position  how far each primary has come; it is stored with the data
 //!   follower  applies the archive from one instant to a later one
 //!   router    gives each command to the primaries that need it
@@ -22,7 +21,6 @@ mod promote;
 mod reload;
 mod round;
 mod router;
-mod site;
 
 pub use position::Position as StandbyPosition;
 

@@ -1,6 +1,5 @@
 //! The site that a promotion leaves. Offsets prove that an instant has all its writes; no clock is asked.
 
-use super::site::Site;
 use crate::access::Access;
 use crate::archive::Piece;
 use crate::archive::applier::Applier;
@@ -8,6 +7,7 @@ use crate::archive::choice::Point;
 use crate::archive::times::LATEST;
 use crate::outcome::{Failure, fail, warn};
 use crate::peer::Peer;
+use crate::site::Site;
 use crate::waiting::wait_for;
 use eagle_archive::log::Log;
 use eagle_archive::timeline::{Plan, Share};

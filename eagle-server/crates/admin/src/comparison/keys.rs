@@ -6,11 +6,13 @@
 
 use super::summary::{Reader, Summary};
 use crate::full_copy::wait_for_offset;
-use crate::outcome::{Failure, Progress, counted, fail, percent, say, warn};
+use crate::outcome::{Failure, Progress, fail, percent};
 use crate::peer::{Peer, items_of, number_of, request, strings_of, text_of};
 use crate::snapshot::{SomeKeys, shown_key};
 use crate::waiting;
+use eagle_cluster::SlotSet;
 use eagle_core::resp::Reply;
+use eagle_core::store::key_slot;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -18,46 +20,61 @@ const BATCH_KEYS: usize = 250;
 /// How often the suspects are read together, before each is watched.
 const ROUNDS: usize = 5;
 const CATCH_UP_MAX: Duration = Duration::from_secs(300);
-/// The comparison ends when it has found so many differences.
+/// So many differences are described.
 const DIFFERENCES_MAX: usize = 10;
+
+/// How far a comparison goes if it finds differences.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Extent {
+    FirstKeys,
+    AllSlots,
+}
+
+#[derive(Default)]
+pub struct Findings {
+    pub equal: u64,
+    /// The keys that kept changing, and those that a server did not show.
+    pub busy: SomeKeys,
+    pub refused: SomeKeys,
+    /// The first keys that differ, and how.
+    pub differences: Vec<String>,
+    /// The slots with a key that differs.
+    pub slots: SlotSet,
+}
+
+impl Findings {
+    pub fn is_list_full(&self) -> bool {
+        self.differences.len() >= DIFFERENCES_MAX
+    }
+}
 
 struct Comparison<'r, 'a> {
     old: Reader<'r, 'a>,
     new: Reader<'r, 'a>,
     /// A second connection to the old server.
     watcher: Peer<'a>,
+    extent: Extent,
     /// The keys that seemed to differ, perhaps because the replica was behind.
     suspects: Vec<Vec<u8>>,
-    equal: u64,
-    /// The keys that kept changing, and those that a server did not show.
-    busy: SomeKeys,
-    refused: SomeKeys,
-    differences: Vec<String>,
+    found: Findings,
 }
 
-/// Fails if the data of `new` differ from those of its primary. Warns of keys that cannot be compared.
-pub fn run<'a>(old: &mut Peer<'a>, new: &mut Peer<'a>) -> Result<(), Failure> {
-    for peer in [&mut *old, &mut *new] {
-        if let Err(refusal) = peer.try_call(&["SCAN", "0", "COUNT", "1"])? {
-            warn(&format!(
-                "the data are NOT COMPARED, as {} refuses SCAN: {refusal}",
-                peer.address
-            ));
-            return Ok(());
-        }
-    }
+/// Compares the replica `new` with its primary `old`.
+pub fn compare<'a>(
+    old: &mut Peer<'a>,
+    new: &mut Peer<'a>,
+    extent: Extent,
+) -> Result<Findings, Failure> {
     let mut comparison = Comparison {
         watcher: Peer::new(&old.address, old.access),
         old: Reader::new(old)?,
         new: Reader::new(new)?,
+        extent,
         suspects: Vec::new(),
-        equal: 0,
-        busy: SomeKeys::default(),
-        refused: SomeKeys::default(),
-        differences: Vec::new(),
+        found: Findings::default(),
     };
     comparison.compare_all()?;
-    comparison.report()
+    Ok(comparison.found)
 }
 
 /// The keys at `cursor`, which is advanced; `None` after the last batch.
@@ -96,8 +113,12 @@ impl Comparison<'_, '_> {
                 && let Some(keys) = scan(&mut self.old, &mut cursor)?
             {
                 self.compare(keys)?;
-                progress
-                    .show(|| format!("Comparing the keys: {}", percent(self.equal, old.keys())));
+                progress.show(|| {
+                    format!(
+                        "Comparing the keys: {}",
+                        percent(self.found.equal, old.keys())
+                    )
+                });
             }
             cursor = Some("0".to_owned());
             while !self.has_enough()
@@ -119,7 +140,13 @@ impl Comparison<'_, '_> {
     }
 
     fn has_enough(&self) -> bool {
-        self.differences.len() >= DIFFERENCES_MAX
+        self.extent == Extent::FirstKeys && self.found.is_list_full()
+    }
+
+    /// Whether a difference in this key would add to the findings.
+    fn matters(&self, key: &[u8]) -> bool {
+        !self.found.is_list_full()
+            || (self.extent == Extent::AllSlots && !self.found.slots.contains(key_slot(key)))
     }
 
     fn read(&mut self, keys: &[Vec<u8>]) -> Result<Vec<(Summary, Summary)>, Failure> {
@@ -136,7 +163,8 @@ impl Comparison<'_, '_> {
         Ok(old.into_iter().zip(self.new.summaries(keys)?).collect())
     }
 
-    fn compare(&mut self, keys: Vec<Vec<u8>>) -> Result<(), Failure> {
+    fn compare(&mut self, mut keys: Vec<Vec<u8>>) -> Result<(), Failure> {
+        keys.retain(|key| self.matters(key));
         if keys.is_empty() {
             return Ok(());
         }
@@ -158,9 +186,9 @@ impl Comparison<'_, '_> {
             if old.difference(&new).is_some() {
                 self.suspects.push(key);
             } else if old.is_refused || new.is_refused {
-                self.refused.add(&key);
+                self.found.refused.add(&key);
             } else {
-                self.equal += 1;
+                self.found.equal += 1;
             }
         }
     }
@@ -172,7 +200,7 @@ impl Comparison<'_, '_> {
             self.classify(keys, summaries);
         }
         for key in std::mem::take(&mut self.suspects) {
-            if !self.has_enough() {
+            if self.matters(&key) {
                 self.compare_watched(key)?;
             }
         }
@@ -192,47 +220,16 @@ impl Comparison<'_, '_> {
             client.request(&["EXEC"])
         })?;
         match old.difference(&new) {
-            None => self.equal += 1,
+            None => self.found.equal += 1,
             Some(how) if is_stable && matches!(outcome, Reply::Array(_) | Reply::Error(_)) => {
-                self.differences
-                    .push(format!("{} of database {db} {how}", shown_key(&key)));
+                self.found.slots.insert(key_slot(&key));
+                if !self.found.is_list_full() {
+                    let line = format!("{} of database {db} {how}", shown_key(&key));
+                    self.found.differences.push(line);
+                }
             }
-            Some(_) => self.busy.add(&key),
+            Some(_) => self.found.busy.add(&key),
         }
-        Ok(())
-    }
-
-    fn report(&self) -> Result<(), Failure> {
-        let new = &self.new.peer.address;
-        if !self.differences.is_empty() {
-            return fail(format!(
-                "the data of {new} differ from those of {}{}:\n- {}\nWrite these keys again at the old server, or start the new one \
-                 afresh with an empty directory. --no-compare accepts the differences",
-                self.old.peer.address,
-                if self.has_enough() {
-                    ", at least in these keys"
-                } else {
-                    ""
-                },
-                self.differences.join("\n- ")
-            ));
-        }
-        for (keys, reason) in [
-            (&self.busy, "clients kept writing"),
-            (&self.refused, "a server refused a read"),
-        ] {
-            if keys.count > 0 {
-                warn(&format!(
-                    "{} could not be compared, such as {}: {reason}.",
-                    counted(keys.count, "key"),
-                    keys.first
-                ));
-            }
-        }
-        say(&format!(
-            "Compared {} of {new}, and found no difference.",
-            counted(self.equal, "key")
-        ));
         Ok(())
     }
 }

@@ -78,7 +78,7 @@ impl Summary {
             _ if self.expires_soon || new.expires_soon => None,
             ("none", "none") => None,
             (_, "none") => Some("is missing"),
-            ("none", _) => Some("is only at the new server"),
+            ("none", _) => Some("is only at the replica"),
             (before, after) if before != after => Some("has another type"),
             _ if differ(&self.expires, &new.expires) => Some("expires at only one server"),
             _ if differ(&self.length, &new.length) => Some("has another length"),
