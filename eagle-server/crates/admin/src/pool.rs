@@ -1,22 +1,34 @@
-//! `eagledb pool check FILE`, `eagledb pool log FILE`.
+//! `eagledb pool check FILE`, `eagledb pool salvage FILE SNAPSHOT`, `eagledb pool log FILE`.
 
 use clap::Subcommand;
 use eagle_base::process::boot_id;
 use eagle_base::propagation;
-use eagle_core::store;
+use eagle_core::store::{self, Lost, Salvage};
 use eagle_persist::failure_note::FailureNote;
+use eagle_persist::salvage::Salvaged;
 use eagle_persist::shm_pool::{self, Found};
+use eagle_rdb::Format;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+/// The version of a salvaged snapshot, which is that of the default dialect. Every dialect loads it.
+const RDB_VERSION: u16 = 10;
+
 #[derive(Subcommand)]
 pub enum Action {
-    /// Check a pool file: every allocated block must be reachable exactly once, and the counters and tables must be
-    /// consistent.
+    /// Check a pool file: its bytes must match their checksums, every allocated block must be reachable exactly once, and the
+    /// counters and tables must be consistent.
     Check {
         /// The pool file.
         file: PathBuf,
+    },
+    /// Write all that can still be read of a damaged pool file into a snapshot, and list what is lost.
+    Salvage {
+        /// The pool file.
+        file: PathBuf,
+        /// The snapshot to write. It must not exist.
+        snapshot: PathBuf,
     },
     /// Print the replication stream that a pool file keeps: one command per line, after its offset.
     Log {
@@ -29,8 +41,13 @@ pub enum Action {
 }
 
 pub fn run(action: Action) -> ExitCode {
+    if !matches!(action, Action::Log { .. }) {
+        // Damage that no checksum covers ends a walk by a panic, which these two report in their own words.
+        std::panic::set_hook(Box::new(|_| ()));
+    }
     match action {
         Action::Check { file } => check(&file),
+        Action::Salvage { file, snapshot } => salvage(&file, &snapshot),
         Action::Log { file, raw } => log(&file, raw),
     }
 }
@@ -144,4 +161,74 @@ fn check(file: &Path) -> ExitCode {
             }
         }
     }
+}
+
+fn salvage(file: &Path, snapshot: &Path) -> ExitCode {
+    if snapshot.symlink_metadata().is_ok() {
+        eprintln!("{} exists already.", snapshot.display());
+        return ExitCode::FAILURE;
+    }
+    let pool = match on_pool(file, Salvage::open) {
+        Ok(pool) => pool,
+        Err(error) => {
+            eprintln!("{}: {error}", file.display());
+            return ExitCode::FAILURE;
+        }
+    };
+    if !pool.has_checksums() {
+        println!("The pool has no checksums, so damaged values may be taken for sound ones.");
+    }
+    let written = eagle_persist::salvage::write(&pool, snapshot, Format::whole(RDB_VERSION));
+    if let Err(error) = pool.close() {
+        eprintln!("Can't close {}: {error}", file.display());
+    }
+    match written {
+        Ok(salvaged) => {
+            // The snapshot is complete even if nobody reads this.
+            let _ = io::stdout().write_all(&report(&salvaged, snapshot));
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("Can't write {}: {error}", snapshot.display());
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// A line for each loss, and the totals.
+fn report(salvaged: &Salvaged, snapshot: &Path) -> Vec<u8> {
+    let (mut text, mut keys, mut slots) = (Vec::new(), 0, 0);
+    for (db, lost) in &salvaged.lost {
+        text.extend(format!("lost: database {db}, ").bytes());
+        match lost {
+            Lost::Key(key) => {
+                keys += 1;
+                text.extend(b"key ");
+                quote(key, &mut text);
+            }
+            Lost::Unnamed { slot, keys: count } => {
+                keys += u64::from(*count);
+                text.extend(format!("slot {slot}, {count} keys and their names").bytes());
+            }
+            Lost::Slot(slot) => {
+                slots += 1;
+                text.extend(format!("slot {slot}, any keys").bytes());
+            }
+            _ => text.extend(b"some keys"),
+        }
+        text.push(b'\n');
+    }
+    for db in &salvaged.lost_definitions {
+        text.extend(format!("lost: database {db}, any definitions of search indexes\n").bytes());
+    }
+    if salvaged.has_lost_functions {
+        text.extend(b"lost: the function libraries\n");
+    }
+    let (snapshot, written) = (snapshot.display(), salvaged.keys);
+    text.extend(format!("{snapshot} has {written} keys. {keys} keys are lost").bytes());
+    if slots > 0 {
+        text.extend(format!(", and any keys of {slots} slots").bytes());
+    }
+    text.extend(b".\n");
+    text
 }

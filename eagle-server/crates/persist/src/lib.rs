@@ -14,6 +14,7 @@ pub mod load;
 pub mod loading;
 pub mod member_expiry;
 pub mod pace;
+pub mod salvage;
 pub mod saving;
 pub mod shm_pool;
 mod sink;
