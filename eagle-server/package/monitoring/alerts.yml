@@ -57,6 +57,14 @@ groups:
         expr: eagledb_health_finding{reason="pool_lost"} > 0
         labels: {severity: critical}
         annotations: {summary: "The next start of {{ $labels.instance }} may not find its data: see its log"}
+      - alert: EagledbPoolDamaged
+        expr: eagledb_health_finding{reason="pool_damaged"} > 0
+        labels: {severity: critical}
+        annotations: {summary: "The pool of {{ $labels.instance }} is damaged, and takes no writes"}
+      - alert: EagledbPoolReplaced
+        expr: eagledb_pool_replaced > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} has replaced a damaged pool: check its disk"}
       - alert: EagledbSnapshotFailed
         expr: eagledb_health_finding{reason="snapshot_failed"} > 0
         labels: {severity: warning}

@@ -1,6 +1,7 @@
 //! Periodic work. Work on clients runs with the control tasks. Work on the keyspace has its own thread, so that it
 //! never delays a heartbeat of the cluster bus.
 
+use crate::background::damage;
 use crate::background::defrag::{self, Defragmenter};
 use crate::background::give_back;
 use crate::background::memory_bound;
@@ -25,6 +26,7 @@ use eagle_base::clock::unix_ms;
 use eagle_base::config::Config;
 use eagle_base::process::affinity::Work;
 use eagle_base::progress;
+use eagle_core::pmem::try_undamaged;
 use eagle_core::store::{Passing, View, Worker};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -219,15 +221,16 @@ impl Background {
         Background::of(node, &jobs)
     }
 
-    /// Starts the threads of [`memory_bound`] and [`pool_disk`], and that of the search indexes,
+    /// Starts the threads of [`memory_bound`], [`pool_disk`] and [`damage`], and that of the search indexes,
     /// which must already run while a file is being loaded.
     pub fn keep_memory(node: &Arc<Node>) -> std::io::Result<Background> {
         // A query may come before the thread of the indexes has run.
         let limit = node.search_limit();
         node.indexes().memory.set_limit(&node.keyspace, limit);
-        let jobs: [(&str, Job); 3] = [
+        let jobs: [(&str, Job); 4] = [
             ("memory", |node, stop| memory_bound::run(node, stop)),
             ("disk", |node, stop| pool_disk::run(node, stop)),
+            ("checksums", |node, stop| damage::run(node, stop)),
             ("indexes", |node, stop| {
                 let (indexes, keyspace, pressure) =
                     (node.indexes(), &node.keyspace, &node.pressure);
@@ -253,9 +256,8 @@ impl Background {
         for &(name, run) in jobs {
             let (node, stop) = (node.clone(), background.stop.clone());
             let thread = std::thread::Builder::new().name(name.into());
-            match thread
-                .spawn(Work::Background.pinned(move || progress::run(name, || run(&node, &stop))))
-            {
+            let work = move || progress::run(name, || outlast_damage(run, &node, &stop));
+            match thread.spawn(Work::Background.pinned(work)) {
                 Ok(thread) => background.threads.push(thread),
                 Err(error) => {
                     background.join();
@@ -272,6 +274,14 @@ impl Background {
             thread.thread().unpark();
             let _ = thread.join();
         }
+    }
+}
+
+/// Runs a job, and again if it has met damage.
+fn outlast_damage(run: Job, node: &Arc<Node>, stop: &AtomicBool) {
+    while try_undamaged(|| run(node, stop)).is_err() && progress::goes_on(stop) {
+        node.saving.note_damage();
+        std::thread::park_timeout(period(&node.config.load()));
     }
 }
 
@@ -315,6 +325,10 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
         node.pressure.next_round();
         node.follow_ring();
         let period = period(&node.config.load());
+        if node.is_damaged() {
+            node.pressure.sleep(period);
+            continue;
+        }
         let started = Instant::now();
         let budget = period / DUTY;
         let mut busy = !node.cron_paused.load(Ordering::Relaxed);

@@ -402,6 +402,16 @@ fn pool(page: &mut Exposition, node: &Node) {
             "Freed, but still waiting for readers to leave the epoch.",
             usage.retired,
         ),
+        (
+            "eagledb_pool_unchecked_bytes",
+            "Pool space that the background check of checksums has yet to go through.",
+            node.keyspace.seals().unchecked_bytes(),
+        ),
+        (
+            "eagledb_pool_damaged_bytes",
+            "Pool space that was found not to match its checksums.",
+            node.keyspace.seals().damaged_bytes(),
+        ),
     ] {
         page.value(MetricKind::Gauge, name, help, bytes as f64);
     }
@@ -409,7 +419,14 @@ fn pool(page: &mut Exposition, node: &Node) {
         MetricKind::Gauge,
         "eagledb_pool_ok",
         "Whether the next start will find all data in the pool.",
-        f64::from(u8::from(!is_lost)),
+        f64::from(u8::from(!is_lost && !node.is_damaged())),
+    );
+    let is_replaced = node.services().is_pool_replaced.load(Ordering::Relaxed);
+    page.value(
+        MetricKind::Gauge,
+        "eagledb_pool_replaced",
+        "Whether this process has set a damaged pool aside.",
+        f64::from(u8::from(is_replaced)),
     );
     page.value(
         MetricKind::Gauge,

@@ -10,6 +10,7 @@ use super::{Indexes, Limit, after};
 use crate::memory::pressure::Pressure;
 use eagle_base::clock::unix_ms;
 use eagle_base::progress;
+use eagle_core::pmem::try_undamaged;
 use eagle_core::store::{IndexPart, Keyspace, Worker};
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeSet;
@@ -93,7 +94,7 @@ impl Jobs<'_> {
         // Taken before the keeper merges any of them, which would hide their damage.
         let found = self.stored_parts();
         let merge = move || {
-            self.check(found);
+            let _ = try_undamaged(|| self.check(found));
             self.outlast_panics(|| self.merge_large());
         };
         std::thread::scope(|scope| {
@@ -113,7 +114,9 @@ impl Jobs<'_> {
     /// Runs a job again after a panic, whose cause may be a damaged part.
     pub(super) fn outlast_panics(self, job: impl Fn()) {
         while catch_unwind(AssertUnwindSafe(&job)).is_err() && !self.stop.load(Relaxed) {
-            self.check(self.stored_parts());
+            if self.keyspace.seals().damage().is_none() {
+                let _ = try_undamaged(|| self.check(self.stored_parts()));
+            }
             std::thread::park_timeout(PANIC_PAUSE);
         }
     }

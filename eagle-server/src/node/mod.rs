@@ -272,7 +272,13 @@ impl Node {
     /// Whether the writes that no client asks for must wait, such as expiry and eviction.
     pub(crate) fn holds_own_writes(&self, now_ms: u64) -> bool {
         // In this order, since the pause of a failover ends after the demotion.
-        self.pause.current(now_ms).is_some() || self.is_demoted()
+        self.pause.current(now_ms).is_some() || self.is_demoted() || self.is_damaged()
+    }
+
+    /// Whether damage was found in the pool.
+    #[inline]
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.keyspace.seals().damage().is_some()
     }
 
     /// Whether the last snapshot has failed, or the append-only file or the pool cannot be written.

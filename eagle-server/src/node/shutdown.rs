@@ -85,11 +85,14 @@ struct Schedule {
     kept_open: Vec<Socket>,
     /// Set while the server is about to end, so that no slow command holds that up.
     stopping: Option<eagle_budget::Shutdown>,
+    /// See [`Shutdown::begin_restart`].
+    restarts: bool,
 }
 
 impl Schedule {
     /// Schedules a shutdown, or returns the present one.
     fn add(&mut self) -> Scheduled {
+        self.restarts = false;
         if let Some(present) = self.present {
             return present;
         }
@@ -111,8 +114,25 @@ impl Schedule {
 impl Shutdown {
     /// Ends the server, whatever is scheduled.
     pub fn begin(&self) {
-        self.schedule.lock().stopping = Some(eagle_budget::Shutdown::begin());
+        let mut schedule = self.schedule.lock();
+        (schedule.stopping, schedule.restarts) = (Some(eagle_budget::Shutdown::begin()), false);
         self.token.cancel();
+    }
+
+    /// Ends the node, so that the process starts another. Returns false if a shutdown has come first. A later one wins too.
+    pub(crate) fn begin_restart(&self) -> bool {
+        let mut schedule = self.schedule.lock();
+        let restarts = schedule.present.is_none() && !self.is_requested();
+        if restarts {
+            (schedule.stopping, schedule.restarts) = (Some(eagle_budget::Shutdown::begin()), true);
+            self.token.cancel();
+        }
+        restarts
+    }
+
+    /// Whether the process goes on after the node has ended.
+    pub(crate) fn restarts(&self) -> bool {
+        self.schedule.lock().restarts
     }
 
     /// Schedules a shutdown, which can be cancelled until `Shutdown::finish`.

@@ -11,17 +11,20 @@
 //! renamed, never deleted, and a new one is filled from the file.
 
 mod append_only;
+mod damaged;
 mod own_pool;
 mod place;
 mod shm;
 
+use crate::command::own_files;
 use crate::command::saving::{self, Present};
 use crate::node::Node;
 use append_only::Files;
-use eagle_base::config::Config;
+pub use damaged::refusal;
+use eagle_base::config::{Config, Settings};
 use eagle_base::process::boot_id;
 use eagle_core::pmem::{MediumKind, Mover, addressable, is_unstored, moved_by, set_aside};
-use eagle_core::store::{Keyspace, OpenError, OpenReport, PoolOptions};
+use eagle_core::store::{Keyspace, OpenError, OpenReport, PoolOptions, Refusal};
 use eagle_persist::aof::found_files::ns;
 use eagle_persist::failure_note::FailureNote;
 use eagle_persist::lineage::{self, LOADING};
@@ -44,6 +47,10 @@ pub struct Opened {
     pub source: Option<Source>,
     /// Set if the pool lies in shared memory.
     pub shm: Option<Arc<ShmPool>>,
+    /// A damaged pool was set aside.
+    pub is_replaced: bool,
+    /// The files had all writes of this pool when it was closed.
+    pub is_held_by_files: bool,
 }
 
 /// The file to load.
@@ -59,8 +66,9 @@ pub struct Snapshot {
     replaces_pool: bool,
 }
 
-/// Opens the pool and decides what to load.
-pub fn open(settings: &Config) -> Result<Opened, String> {
+/// Opens the pool and decides what to load. `is_damaged`: the pool is to be set aside, as a good copy exists.
+pub fn open(settings: &Settings, is_damaged: bool) -> Result<Opened, String> {
+    let (settings, has_checksums) = (&settings.config, settings.added.pool.pool_checksums);
     let started = Instant::now();
     own_pool::take_over(settings)?;
     let home = place::pool_file(settings);
@@ -70,10 +78,12 @@ pub fn open(settings: &Config) -> Result<Opened, String> {
     let uses_shm = place::wants_shm(settings) || shm.is_some() || lost.is_some();
     let home = if uses_shm { target } else { home };
     let pool = shm.as_ref().map(|shm| shm.file()).or(home.clone());
-    let mut opened = choose(settings, pool, shm)?;
+    let mut opened = choose(settings, pool, shm, is_damaged)?;
     if let Some(home) = &home {
         opened = shm::settle(settings, home, place::wants_shm(settings), opened)?;
     }
+    (opened.keyspace.seals().keep(has_checksums))
+        .map_err(|error| format!("Can't write the pool: {error}"))?;
     opened.took = started.elapsed();
     let report = &mut opened.report;
     log_opened(report, opened.took.as_millis());
@@ -96,6 +106,7 @@ fn choose(
     settings: &Config,
     pool: Option<PathBuf>,
     shm: Option<Arc<ShmPool>>,
+    is_damaged: bool,
 ) -> Result<Opened, String> {
     let used_at = pool.as_ref().and_then(|pool| pool.metadata().ok());
     let used_at_ns = used_at.map_or(0, |pool| ns(pool.mtime(), pool.mtime_nsec()));
@@ -103,22 +114,43 @@ fn choose(
         FailureNote::apply(pool)
             .map_err(|error| format!("Can't open the pool '{}': {error}", pool.display()))?;
     }
-    let (mut keyspace, mut report) = open_pool(settings, pool.as_deref())?;
     let not_aside = |error| format!("Can't set the pool aside: {error}");
-    if let (Some(shm), Some(aside)) = (&shm, &mut report.quarantined) {
-        *aside = shm.set_aside(aside, "unclean").map_err(not_aside)?;
-    }
-    let reopen = |keyspace: Keyspace, reason: &str| {
+    let replace = |reason: &str| {
         let pool = pool.as_deref().expect("only a file is opened again");
-        if let Err(error) = keyspace.close() {
-            tracing::warn!("The pool that is set aside may not be complete on the disk: {error}");
-        }
         let aside = match &shm {
             Some(shm) => shm.set_aside(pool, reason),
             None => set_aside(pool, reason),
         };
         let aside = aside.map_err(not_aside)?;
         Ok::<_, String>((open_pool(settings, Some(pool))?, aside))
+    };
+    let is_held_by_files =
+        (pool.as_deref()).is_some_and(|it| damaged::is_held_by_files(settings, it));
+    let tried = (!is_damaged).then(|| try_pool(settings, pool.as_deref()));
+    let is_replaced = !matches!(tried, Some(Ok(Ok(_))));
+    let (mut keyspace, mut report) = match tried.transpose()? {
+        Some(Ok(opened)) => opened,
+        refused => {
+            if let Some(Err(why)) = refused {
+                let source = pool
+                    .as_deref()
+                    .and_then(|it| damaged::other_source(settings, it));
+                let source = source.ok_or_else(|| damaged::refusal(settings, &why))?;
+                tracing::error!("The pool cannot be opened: {why}. {source}");
+            }
+            let (opened, aside) = replace("damaged")?;
+            tracing::warn!("The damaged pool was set aside as {}", aside.display());
+            opened
+        }
+    };
+    if let (Some(shm), Some(aside)) = (&shm, &mut report.quarantined) {
+        *aside = shm.set_aside(aside, "unclean").map_err(not_aside)?;
+    }
+    let reopen = |keyspace: Keyspace, reason: &str| {
+        if let Err(error) = keyspace.close() {
+            tracing::warn!("The pool that is set aside may not be complete on the disk: {error}");
+        }
+        replace(reason)
     };
     if keyspace.origin() == LOADING {
         let ((empty, made), aside) = reopen(keyspace, "partial")?;
@@ -212,8 +244,10 @@ fn choose(
         keyspace,
         report,
         took: Duration::ZERO,
+        is_held_by_files: is_held_by_files && source.is_none(),
         source,
         shm,
+        is_replaced,
     })
 }
 
@@ -251,6 +285,9 @@ impl Source {
             Source::Files(files) => files.load_into(node)?,
         }
         node.forgive_changes(node.changes());
+        if let Source::Snapshot(_) = self {
+            own_files::note_snapshot(node, &node.config.load(), node.loading.count());
+        }
         Ok(())
     }
 }
@@ -267,7 +304,14 @@ impl Snapshot {
     }
 }
 
-fn open_pool(settings: &Config, path: Option<&Path>) -> Result<(Keyspace, OpenReport), String> {
+type OpenPool = (Keyspace, OpenReport);
+
+fn open_pool(settings: &Config, path: Option<&Path>) -> Result<OpenPool, String> {
+    try_pool(settings, path)?.map_err(|why| damaged::refusal(settings, &why))
+}
+
+/// The inner error describes the damage of a pool that cannot be opened.
+fn try_pool(settings: &Config, path: Option<&Path>) -> Result<Result<OpenPool, String>, String> {
     let name = &settings.pool.pool_path;
     let options = PoolOptions {
         path: path.map(Path::to_owned),
@@ -275,13 +319,18 @@ fn open_pool(settings: &Config, path: Option<&Path>) -> Result<(Keyspace, OpenRe
         boot_id: boot_id(),
         seed: rand::random(),
     };
-    let (keyspace, report) = Keyspace::open(&options).map_err(|error| {
-        let hint = match error {
-            OpenError::InUse => "; each server needs a 'dir' of its own",
-            _ => "",
-        };
-        format!("Can't open the pool '{name}': {error}{hint}")
-    })?;
+    let (keyspace, report) = match Keyspace::open_undamaged(&options) {
+        Ok(opened) => opened,
+        Err(Refusal::Damaged(why)) => return Ok(Err(why)),
+        Err(refusal) => {
+            let error = OpenError::from(refusal);
+            let hint = match error {
+                OpenError::InUse => "; each server needs a 'dir' of its own",
+                _ => "",
+            };
+            return Err(format!("Can't open the pool '{name}': {error}{hint}"));
+        }
+    };
     if report.created || report.quarantined.is_some() {
         // Allocate now, so that a user who looks at an empty server sees its basic memory use.
         keyspace
@@ -289,7 +338,7 @@ fn open_pool(settings: &Config, path: Option<&Path>) -> Result<(Keyspace, OpenRe
             .map_err(|error| format!("Can't write the pool '{name}': {error}"))?;
     }
     keyspace.survey();
-    Ok((keyspace, report))
+    Ok(Ok((keyspace, report)))
 }
 
 /// `pool-size`, or else as much as the disk could hold and the process can map. Space is allocated only as the

@@ -8,6 +8,7 @@
 //!   keyspace        active expiry, freeing of large deletes                 (no runtime)
 //!   health          measures disks, and judges once a second                (no runtime)
 //!   disk            notices when the pool's disk fails                      (no runtime)
+//!   checksums       checks the pool after a start, and mends damage         (no runtime)
 //!   indexes, merger keep the search indexes up to date, stored and merged   (no runtime)
 //! ```
 
@@ -48,11 +49,13 @@ use eagle_base::process::affinity;
 use eagle_base::process::proc_title::ProcTitle;
 use eagle_base::process::reconfigure;
 use eagle_cluster as cluster;
+use eagle_core::pmem::try_undamaged;
 use eagle_core::process::Signals;
 use eagle_tls::LiveTls;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 use zeroize::Zeroize;
 
@@ -145,13 +148,23 @@ fn load_users(settings: &Config, lines: &[Vec<Vec<u8>>]) -> Result<Acl, String> 
     Ok(acl)
 }
 
+/// What a node takes over from the process, or from the node before it.
+struct Inheritance {
+    config: Live,
+    config_file: Option<PathBuf>,
+    acl: Arc<Acl>,
+    signals: Option<Signals>,
+    /// The pool is damaged, and a good copy exists.
+    sets_pool_aside: bool,
+}
+
+/// Runs a node, and another one each time that a damaged pool is replaced.
 fn serve(
     config: Live,
     config_file: Option<PathBuf>,
     acl: Acl,
     signals: Option<Signals>,
 ) -> Result<(), String> {
-    let started = Instant::now();
     let settings = config.snapshot();
     tracing::warn!("EagleDB is starting");
     tracing::warn!(
@@ -172,7 +185,35 @@ fn serve(
     eagle_cluster::outbound::follow_source(&config);
     write_pidfile(&settings);
     let service_manager = ServiceManager::find(&settings);
+    let mut next = Some(Inheritance {
+        config,
+        config_file,
+        acl: Arc::new(acl),
+        signals,
+        sets_pool_aside: false,
+    });
+    while let Some(inheritance) = next {
+        let ended = try_undamaged(|| run_node(inheritance, &tls, &service_manager));
+        next = ended.map_err(|damaged| opening::refusal(&settings, &damaged.to_string()))??;
+    }
+    Ok(())
+}
 
+/// Runs a node to its end. Returns the inheritance of the next one, if there is to be one.
+fn run_node(
+    inheritance: Inheritance,
+    tls: &Arc<LiveTls>,
+    service_manager: &ServiceManager,
+) -> Result<Option<Inheritance>, String> {
+    let Inheritance {
+        config,
+        config_file,
+        acl,
+        signals,
+        sets_pool_aside,
+    } = inheritance;
+    let (started, settings) = (Instant::now(), config.snapshot());
+    let lasting_hooks = config.hook_count();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -193,18 +234,18 @@ fn serve(
     }
     let observed = Observed::default();
     bus_error::report(&observed, !settings.process.logfile.is_empty());
-    let monitoring = exposition::start(&settings, &observed, &tls)?;
+    let monitoring = exposition::start(&settings, &observed, tls)?;
     // As in Redis, this line comes before any error about the data. Scripts wait for it.
     tracing::warn!("Server initialized");
     opening::settle_place(&config)?;
-    let opened = opening::open(&config.snapshot())?;
+    let opened = opening::open(&config.settings(), sets_pool_aside)?;
     let keyspace = Arc::new(opened.keyspace);
 
     let mut running = None;
     if settings.cluster.cluster_enabled {
         let _inside = runtime.enter();
         let started = cluster::start::start(&settings, &keyspace)?;
-        started.use_tls(&tls);
+        started.use_tls(tls);
         running = Some(started);
     }
     let of_cluster = running.as_ref().map(|running| running.cluster.clone());
@@ -221,7 +262,13 @@ fn serve(
         (opened.report, opened.took),
         started,
     );
+    let tls = tls.clone();
     let node = Arc::new(Node { tls, ..node });
+    let is_replaced = &node.services().is_pool_replaced;
+    is_replaced.store(opened.is_replaced, Ordering::Relaxed);
+    if opened.is_held_by_files {
+        command::own_files::note_snapshot(&node, &settings, 0);
+    }
     if let Some(shm) = opened.shm {
         node.services().shm_pool.get_or_init(|| shm);
     }
@@ -252,7 +299,7 @@ fn serve(
         listeners,
         opened.source,
         running.as_mut(),
-        &service_manager,
+        service_manager,
     );
     let outcome = runtime.block_on(serving);
     drop(runtime);
@@ -261,19 +308,42 @@ fn serve(
     }
     // These connections must stay open until the process ends.
     std::mem::forget(node.shutdown.take_open());
-    let ended = take_down(node, running);
-    remove_pidfile(&settings);
-    outcome.and(ended)
+    node.config.keep_hooks(lasting_hooks);
+    let restarts = outcome.is_ok() && node.shutdown.restarts();
+    // A last write or a promotion may have come since the decision. Then the next node opens the same pool.
+    let sets_pool_aside = outcome == Ok(true) || node.following.is_replica();
+    let ended = take_down(node, running, restarts);
+    if !restarts || ended.is_err() {
+        remove_pidfile(&settings);
+    }
+    let (config, config_file, acl) = outcome.and(ended)?;
+    Ok(restarts.then(|| Inheritance {
+        config,
+        config_file,
+        acl,
+        // They are blocked already, so none is lost.
+        signals: Signals::take(&SIGNALS).ok(),
+        sets_pool_aside,
+    }))
 }
 
-/// Completes the shutdown: closes the pool cleanly once nothing uses it.
-fn take_down(node: Arc<Node>, running: Option<cluster::start::Running>) -> Result<(), String> {
+/// Completes the shutdown: closes the pool cleanly once nothing uses it. Returns the settings, their file and the users.
+fn take_down(
+    node: Arc<Node>,
+    running: Option<cluster::start::Running>,
+    restarts: bool,
+) -> Result<(Live, Option<PathBuf>, Arc<Acl>), String> {
     const IN_USE: &str =
         "The pool is still in use at shutdown; it will be recovered at the next start";
     let note = opening::failure_note(&node);
     let shm = node.services().shm_pool.get().cloned();
     let Node {
-        keyspace, cluster, ..
+        keyspace,
+        cluster,
+        config,
+        config_file,
+        acl,
+        ..
     } = Arc::into_inner(node).ok_or(IN_USE)?;
     drop(cluster);
     if let Some(running) = running {
@@ -285,9 +355,11 @@ fn take_down(node: Arc<Node>, running: Option<cluster::start::Running>) -> Resul
     }
     let closed = keyspace.close();
     closed.map_err(|error| format!("Can't close the pool: {error}"))?;
-    if let Some(shm) = shm {
-        opening::move_home(&shm)?;
+    if !restarts {
+        if let Some(shm) = shm {
+            opening::move_home(&shm)?;
+        }
+        tracing::warn!("EagleDB is now ready to exit, bye bye...");
     }
-    tracing::warn!("EagleDB is now ready to exit, bye bye...");
-    Ok(())
+    Ok((config, config_file, acl))
 }

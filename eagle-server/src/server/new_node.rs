@@ -20,7 +20,7 @@ impl Node {
     pub(crate) fn new(
         config: Live,
         config_file: Option<PathBuf>,
-        acl: Acl,
+        acl: impl Into<Arc<Acl>>,
         keyspace: Arc<Keyspace>,
         cluster: Option<Arc<Cluster>>,
         opened: (OpenReport, Duration),
@@ -32,7 +32,7 @@ impl Node {
         Node {
             config,
             config_file,
-            acl: Arc::new(acl),
+            acl: acl.into(),
             tls: Default::default(),
             keyspace,
             cluster,

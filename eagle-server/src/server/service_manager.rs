@@ -102,6 +102,14 @@ impl ServiceManager {
         }
     }
 
+    /// Reports that the node begins anew in this process. From now on this module holds no reference to the old one.
+    pub fn tell_restarting(&self) {
+        if let Some(link) = &self.0 {
+            *link.phase.lock() = Phase::Starting;
+            link.send("STATUS=Replacing a damaged pool");
+        }
+    }
+
     /// Reports that the shutdown can no longer be cancelled. From now on this module holds no reference to the node.
     pub fn tell_ending(&self) {
         if let Some(link) = &self.0 {

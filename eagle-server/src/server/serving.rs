@@ -2,7 +2,7 @@
 
 use crate::background::cron;
 use crate::command;
-use crate::command::append_log;
+use crate::command::{append_log, own_files};
 use crate::net::{Listener, Listening, Pool};
 use crate::node::Node;
 use crate::opening::Source;
@@ -19,13 +19,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+/// Returns whether the node's files have all its writes.
 pub(super) async fn serve_until_shutdown(
     node: &Arc<Node>,
     listeners: Vec<Listener>,
     source: Option<Source>,
     bus: Option<&mut cluster::start::Running>,
     service_manager: &ServiceManager,
-) -> Result<(), String> {
+) -> Result<bool, String> {
     let settings = node.config.snapshot();
     let pool = Pool::start(node, reserve_workers(node, worker_count(&settings)))
         .map_err(|error| format!("Can't start the workers: {error}"))?;
@@ -99,7 +100,10 @@ pub(super) async fn serve_until_shutdown(
     node.saving.close();
     node.append_log.give_up_rewrite();
     node.syncs.cancel();
-    service_manager.tell_ending();
+    match node.shutdown.restarts() {
+        true => service_manager.tell_restarting(),
+        false => service_manager.tell_ending(),
+    }
     listening.ended().await;
     // The signal task was kept until here to handle a second SIGINT.
     signals.abort();
@@ -117,9 +121,13 @@ pub(super) async fn serve_until_shutdown(
     node.following.join();
     // No thread is left that could start another snapshot or change anything.
     node.saving.join();
+    let is_held = node.is_serving.load(Ordering::Acquire) && own_files::have_all_writes(node);
     node.append_log.close();
+    let print = is_held.then(|| own_files::print(&node.config.load()));
+    let note = print.flatten().unwrap_or(0);
+    node.keyspace.seals().set_closing_note(note);
     memory.join();
-    outcome
+    outcome.map(|()| note != 0)
 }
 
 /// Logs the lines that start scripts wait for, worded as in Redis.

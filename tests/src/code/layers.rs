@@ -111,7 +111,7 @@ pub const FLOORS: &[Floors] = &[
             &["released"],
             // What works on the whole keyspace, mostly beside commands.
             &[
-                "check", "defrag", "expiry", "open", "reaper", "snapshot", "staging",
+                "check", "defrag", "expiry", "open", "reaper", "salvage", "snapshot", "staging",
             ],
             // What commands do with keys of any type, and with what is no key.
             &["definitions", "keys"],

@@ -36,6 +36,9 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
             "Check the space and the permissions of 'dir', then send BGREWRITEAOF."
         }
         Reason::TooFewReplicas => "Bring the replicas back, or lower min-replicas-to-write.",
+        Reason::PoolDamaged => {
+            "Fail over, or restore a backup, or stop the server and run `eagledb pool salvage`. Then check the disk."
+        }
         Reason::PoolLost => {
             "Keep the server running. Take a backup with `eagledb backup`, and then check the disk."
         }

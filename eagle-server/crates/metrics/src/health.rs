@@ -65,6 +65,7 @@ reasons! {
     ClusterDown "cluster_down" "the cluster is down",
     SlotsUnserved "slots_unserved" "slots are not served",
     PrimaryLost "primary_lost" "the primary is not connected",
+    PoolDamaged "pool_damaged" "the pool is damaged",
     PoolFull "pool_full" "the pool is full",
     MaxmemoryReached "maxmemory_reached" "maxmemory is reached",
     SnapshotFailed "snapshot_failed" "the last snapshot failed",

@@ -25,6 +25,7 @@ pub struct Loading {
     /// The dataset is built beside the one being served.
     is_aside: AtomicBool,
     shown: watch::Sender<bool>,
+    count: AtomicU64,
 }
 
 /// A file being loaded.
@@ -71,6 +72,7 @@ pub struct LoadGuard<'l>(&'l Loading);
 impl Loading {
     /// Starts to load a file of `total_bytes`. Clients are refused once `quiet_bytes` have been read.
     pub fn begin(&self, total_bytes: u64, quiet_bytes: u64, now_s: u64) -> LoadGuard<'_> {
+        self.count.fetch_add(1, Relaxed);
         self.read_bytes.store(0, Relaxed);
         *self.state.lock() = Some(Progress {
             started_at_s: now_s,
@@ -87,6 +89,11 @@ impl Loading {
     pub fn begin_aside(&self, total_bytes: u64, now_s: u64) -> LoadGuard<'_> {
         self.is_aside.store(true, Relaxed);
         self.begin(total_bytes, u64::MAX, now_s)
+    }
+
+    /// How many loads have begun.
+    pub fn count(&self) -> u64 {
+        self.count.load(Relaxed)
     }
 
     /// Whether a dataset is being built beside the one being served.

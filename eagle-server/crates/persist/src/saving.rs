@@ -27,6 +27,8 @@ const SNAPSHOT: u8 = 1;
 const LOG: u8 = 2;
 /// The disk of the pool fails, or has no room for changes.
 const POOL: u8 = 4;
+/// The pool is damaged.
+const DAMAGE: u8 = 8;
 
 #[derive(Default)]
 struct SavingState {
@@ -213,6 +215,11 @@ impl Saving {
     /// Records whether the pool can be written.
     pub fn note_pool(&self, is_failing: bool) {
         self.set_trouble(POOL, is_failing);
+    }
+
+    /// Records that the pool is damaged, which never ends.
+    pub fn note_damage(&self) {
+        self.set_trouble(DAMAGE, true);
     }
 
     fn set_trouble(&self, bit: u8, is_there: bool) {

@@ -17,6 +17,7 @@ use super::staged::Staged;
 use crate::indexes;
 use eagle_base::propagation::label;
 use eagle_base::whole_file::{Draft, sync_folder};
+use eagle_core::pmem::try_undamaged;
 use eagle_core::store::{DATABASES_MAX, Keyspace, RING_LABEL_BYTES, Snapshot};
 use eagle_rdb::writer::Use;
 use eagle_rdb::{Compression, Format, LeftOut};
@@ -185,7 +186,21 @@ pub fn stream<W: Write + Send + 'static>(
 }
 
 /// Like [`stream`], with the temporary file in `dir`. Also returns the keys that the format could not fully represent.
+/// A snapshot of a damaged pool is never completed.
 pub fn stream_in<W: Write>(
+    dir: &Path,
+    keyspace: &Keyspace,
+    form: &Form,
+    progress: &Arc<Progress>,
+    out: W,
+    at_cut: impl FnOnce(&Snapshot<'_>) -> io::Result<Notes>,
+    pause: impl FnMut(&mut W) -> io::Result<Option<Pause>>,
+) -> io::Result<(W, LeftOut)> {
+    keyspace.seals().damage().map_or(Ok(()), Err)?;
+    try_undamaged(|| walk(dir, keyspace, form, progress, out, at_cut, pause))?
+}
+
+fn walk<W: Write>(
     dir: &Path,
     keyspace: &Keyspace,
     form: &Form,

@@ -10,6 +10,7 @@ use crate::command::request::spec::{Flags, KeyFlags, Traits};
 use crate::command::request::table::Entry;
 use crate::session::Observer;
 use eagle_base::config::EvictionPolicy;
+use eagle_core::pmem::try_undamaged;
 use eagle_core::store::KeyInfo;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -108,7 +109,7 @@ impl Context<'_> {
     pub(in crate::command) fn count_last_use(&self, request: &Request<'_>) {
         if let Some(key) = request.only_key() {
             let clock = lru_clock(self.now_ms);
-            self.view.note_used_at(self.db(), key.key(), clock);
+            let _ = try_undamaged(|| self.view.note_used_at(self.db(), key.key(), clock));
         }
     }
 
@@ -130,7 +131,8 @@ impl Context<'_> {
     pub(in crate::command) fn note_uses<'k>(&self, keys: impl IntoIterator<Item = &'k [u8]>) {
         if !self.node.monitors.is_on(Observer::Modifications) {
             let next = |clock| self.clock_after(clock);
-            self.view.note_uses(self.db(), keys, next);
+            // The handler reports damage.
+            let _ = try_undamaged(|| self.view.note_uses(self.db(), keys, next));
         }
     }
 

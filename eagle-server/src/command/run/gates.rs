@@ -8,7 +8,7 @@ use crate::command::request::compound::ClosedGates;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Flags, Traits};
 use crate::command::service::replication::lacks_replicas;
-use crate::command::service::saving;
+use crate::command::service::{pool_file, saving};
 use crate::node::Node;
 use crate::session::Session;
 use eagle_base::config::{Config, Differences};
@@ -23,13 +23,17 @@ struct Gate {
 const STANDBY: CommandError = CommandError::new("READONLY You can't write against a standby.");
 
 /// A client learns of the first that refuses. A new gate needs its quick test in [`any_may_be_closed`].
-const GATES: [Gate; 8] = [
+const GATES: [Gate; 9] = [
     Gate {
         applies: |request, _| request.has(Flags::WRITE),
         refusal: |node, config| {
             node.has_disk_trouble()
                 .then(|| saving::write_refusal(node, config))?
         },
+    },
+    Gate {
+        applies: |request, _| request.is(Traits::SEARCHES),
+        refusal: |node, _| pool_file::refusal_for_damage(node),
     },
     Gate {
         applies: |request, _| request.has(Flags::WRITE),

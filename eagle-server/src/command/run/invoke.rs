@@ -16,7 +16,7 @@ use crate::command::service::follow;
 use crate::command::service::pool_file;
 use crate::session::CachingFlags;
 use eagle_base::clock::Moment;
-use eagle_core::pmem::try_reading;
+use eagle_core::pmem::{try_reading, try_undamaged};
 use eagle_core::resp::Mark;
 use eagle_core::store::{Savepoint, SlotHeld, SlotShared};
 use eagle_metrics::Counter;
@@ -229,23 +229,35 @@ fn call_within_budget(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
 
 #[inline(always)]
 fn call_directly(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
-    if cx.node.paging.is_on() {
-        return call_paged(cx, request);
+    if cx.node.keyspace.seals().may_unwind() {
+        return call_guarded(cx, request);
     }
     let entry = request.entry;
     (entry.command.handler)(cx, Args::new(request.argv, entry.name_words()))
 }
 
-/// Calls the handler while the pool is paged. A command that only reads fails if the disk cannot read its data.
+/// Calls the handler while the pool is paged, or not known to be sound. A command fails if its data are damaged. One that only reads
+/// also fails if the disk cannot read them.
 #[cold]
 #[inline(never)]
-fn call_paged(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
+fn call_guarded(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
     let entry = request.entry;
-    let mut call = || (entry.command.handler)(cx, Args::new(request.argv, entry.name_words()));
-    if !entry.has(Flags::READONLY) || entry.has(Flags::MAY_REPLICATE) || entry.runs_script() {
-        return call();
-    }
-    try_reading(call).unwrap_or_else(|error| Err(cx.abort(pool_file::unreadable(&error))))
+    let only_reads =
+        entry.has(Flags::READONLY) && !entry.has(Flags::MAY_REPLICATE) && !entry.runs_script();
+    let may_fail = only_reads && cx.node.paging.is_on();
+    let mut call = || {
+        try_undamaged(|| (entry.command.handler)(cx, Args::new(request.argv, entry.name_words())))
+    };
+    let called = match may_fail {
+        true => try_reading(call),
+        false => Ok(call()),
+    };
+    let error = match called {
+        Ok(Ok(outcome)) => return outcome,
+        Ok(Err(damaged)) => pool_file::damaged(cx.node, damaged),
+        Err(error) => pool_file::unreadable(&error),
+    };
+    Err(cx.abort(error))
 }
 
 /// Adds a call to the statistics of its command.

@@ -154,7 +154,7 @@ pub fn follow(node: &Arc<Node>) {
     let config = node.config.load();
     let log = &node.append_log;
     log.set_terms(terms(node, &config));
-    if node.loading.current().is_some() || node.saving.in_background() {
+    if node.loading.current().is_some() || node.saving.in_background() || node.is_damaged() {
         return;
     }
     let persistence = &config.persistence;

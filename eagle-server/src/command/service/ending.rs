@@ -41,7 +41,7 @@ fn has_data(node: &Node) -> bool {
 
 /// Whether a snapshot is asked for.
 pub(in crate::command) fn wants_snapshot(node: &Node, request: ShutdownRequest) -> bool {
-    let is_default = !node.config.load().persistence.save.is_empty();
+    let is_default = !node.config.load().persistence.save.is_empty() && !node.is_damaged();
     has_data(node) && request.save.unwrap_or(is_default)
 }
 
@@ -135,6 +135,7 @@ fn place_without_snapshot(node: &Node, request: ShutdownRequest) -> Option<Strin
         return None;
     }
     match loss_after_sync(node) {
+        None if node.is_damaged() => Some("But for its damage, the pool".to_owned()),
         None => Some("The pool".to_owned()),
         // As redis-server, which writes its snapshot to the renamed folder.
         Some(Loss::Renamed { to, .. }) if node.keyspace.sync().is_ok() => {

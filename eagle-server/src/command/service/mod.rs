@@ -15,6 +15,7 @@ pub mod key_sizes;
 pub mod libraries;
 pub mod moves;
 pub(crate) mod older_replicas;
+pub(crate) mod own_files;
 pub mod pool_file;
 pub mod replication;
 pub mod saving;

@@ -6,7 +6,7 @@
 
 use crate::command::request::errors::CommandError;
 use crate::node::Node;
-use eagle_core::pmem::MediumKind;
+use eagle_core::pmem::{Damaged, MediumKind};
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
@@ -96,6 +96,22 @@ pub(crate) fn refusal(node: &Node) -> Option<CommandError> {
             "MISCONF The disk of the pool is nearly full, and each change needs new blocks",
         )
     })
+}
+
+/// The reply to a write or a search while the pool is damaged. An index may have followed only a part of the keys.
+#[cold]
+pub(crate) fn refusal_for_damage(node: &Node) -> Option<CommandError> {
+    let damaged = node.keyspace.seals().damage()?;
+    Some(CommandError::owned(format!(
+        "MISCONF Only keys can be read: {damaged}"
+    )))
+}
+
+/// The reply to a request whose data are damaged.
+#[cold]
+pub(crate) fn damaged(node: &Node, damaged: Damaged) -> CommandError {
+    node.saving.note_damage();
+    CommandError::owned(format!("IOERR The data cannot be read: {damaged}"))
 }
 
 /// The reply to a request whose data the disk cannot read.

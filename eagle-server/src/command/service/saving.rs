@@ -4,7 +4,7 @@
 use crate::command::notify::clock::{CLOCK_MASK, idle_s, lfu_clock, lru_clock};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::service::libraries::load_libraries;
-use crate::command::service::pool_file;
+use crate::command::service::{own_files, pool_file};
 use crate::node::{Node, unix_ms};
 use crate::repl::{Batch, Job};
 use eagle_base::config::topic::VersionCheck;
@@ -87,11 +87,12 @@ pub fn instead(node: &Node) -> Result<(), SaveError> {
 pub(super) fn write(node: &Node, guard: SaveGuard<'_>, at_cut: impl FnOnce()) -> io::Result<()> {
     let config = node.config.snapshot();
     // Later changes may be missing in the snapshot, so they still count as unsaved.
-    let changes = node.changes();
+    let (changes, loads) = (node.changes(), node.loading.count());
     let started = Instant::now();
     let written = snapshot::write(&node.keyspace, &plan(&config), &guard.progress, at_cut);
     match &written {
         Ok(()) => {
+            own_files::note_snapshot(node, &config, loads);
             node.forgive_changes(changes);
             guard.succeed(unix_ms() / 1000);
             tracing::info!(
@@ -187,7 +188,7 @@ pub fn follow_save_points(node: &Arc<Node>) {
     let config = node.config.load();
     let points = &config.persistence.save;
     let changes = node.changes();
-    if node.loading.current().is_some() {
+    if node.loading.current().is_some() || node.is_damaged() {
         return;
     }
     if let Some(point) = node.saving.due(points, changes, unix_ms() / 1000) {
@@ -345,7 +346,9 @@ pub(in crate::command) fn log_unreachable(node: &Node, config: &Config) {
 
 /// The error for a write while snapshots, the append-only file or the pool fail.
 pub(in crate::command) fn write_refusal(node: &Node, config: &Config) -> Option<CommandError> {
-    file_failure(node, config).or_else(|| pool_file::refusal(node))
+    (pool_file::refusal_for_damage(node))
+        .or_else(|| file_failure(node, config))
+        .or_else(|| pool_file::refusal(node))
 }
 
 /// The same without the pool.

@@ -1,8 +1,10 @@
-//! SHUTDOWN SAFE and FAILOVER: what a primary of a cluster does about its slots when it ends.
+//! SHUTDOWN SAFE and FAILOVER: what a primary of a cluster does about its slots when it ends, or when its pool is
+//! damaged.
 
 use super::replication;
-use crate::node::Node;
 use crate::node::shutdown::{Scheduled, ShutdownRequest};
+use crate::node::{Node, unix_ms};
+use crate::session::{PauseMode, PausedBy};
 use eagle_core::store::SLOTS;
 use std::time::{Duration, Instant};
 
@@ -35,25 +37,54 @@ pub fn keeps_from_ending(node: &Node, request: ShutdownRequest) -> bool {
 
 /// Has a replica take the slots now, and not only after `cluster-node-timeout`. Writes must be paused.
 pub fn hand_over(node: &Node, scheduled: Scheduled) {
-    let Some(cluster) = node.cluster.as_ref().filter(|_| has_slots(node)) else {
-        return;
-    };
     let stands = || node.shutdown.stands(scheduled);
-    let head = node.keyspace.ring_head();
-    replication::ask_for_acks(node, head);
-    let is_in_step = || node.replicas.count_acked(head) > 0;
-    if node.replicas.is_empty() || !wait_until(ANSWER_MAX, is_in_step) {
+    if !has_slots(node) {
+        return;
+    }
+    if !has_successor(node) {
         tracing::warn!(
             "Unable to find a replica to perform the auto failover on shutdown: none has all changes."
         );
-        return;
+    } else if stands() {
+        tracing::info!("Asking the cluster for a failover before exiting.");
+        await_election(node, stands);
     }
-    if !stands() {
-        return;
+}
+
+/// The same for a primary whose pool is damaged. Returns whether it has asked for a failover.
+pub(crate) fn yield_slots(node: &Node) -> bool {
+    if !has_slots(node) || node.replicas.is_empty() {
+        return false;
     }
-    tracing::info!("Asking the cluster for a failover before exiting.");
-    cluster.act(|state, _| state.announce_own_end());
-    if !wait_until(ELECTION_MAX, || !has_slots(node) || !stands()) {
+    // A shutdown pauses the writers too, and ends its pause.
+    let _held = node.shutdown.hold_dataset();
+    if node.shutdown.is_scheduled() {
+        return false;
+    }
+    let pause = &node.pause;
+    pause.start(PausedBy::Server, u64::MAX, PauseMode::Write, unix_ms());
+    let asks = has_successor(node);
+    if asks {
+        tracing::warn!("Asking the cluster for a failover, as the pool is damaged");
+        await_election(node, || !node.shutdown.is_scheduled());
+    }
+    pause.end(PausedBy::Server);
+    asks
+}
+
+/// Whether a replica says in time that it has all changes.
+fn has_successor(node: &Node) -> bool {
+    let head = node.keyspace.ring_head();
+    replication::ask_for_acks(node, head);
+    !node.replicas.is_empty() && wait_until(ANSWER_MAX, || node.replicas.count_acked(head) > 0)
+}
+
+/// Asks for a failover, and waits for it as long as that `is_wanted`.
+fn await_election(node: &Node, is_wanted: impl Fn() -> bool) {
+    if let Some(cluster) = &node.cluster {
+        cluster.act(|state, _| state.announce_own_end());
+    }
+    if !wait_until(ELECTION_MAX, || !has_slots(node) || !is_wanted()) {
         tracing::warn!("No replica has been elected yet.");
     }
 }

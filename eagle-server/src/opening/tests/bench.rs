@@ -25,9 +25,10 @@ pub fn start(dir: &Path, pool: Option<&Path>, fsync: Fsync) -> Result<Arc<Node>,
     config.persistence.appendonly = true;
     config.persistence.appendfsync = fsync;
     config.persistence.save.clear();
-    let opened = opening::open(&config)?;
+    let config = Live::new(config);
+    let opened = opening::open(&config.settings(), false)?;
     let node = Arc::new(Node::new(
-        Live::new(config),
+        config,
         None,
         Acl::new(command::acl_catalogue()),
         Arc::new(opened.keyspace),

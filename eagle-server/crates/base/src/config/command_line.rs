@@ -182,7 +182,8 @@ pub fn help_text(program: &str) -> String {
          \x20      standby follow|promote       keep a standby site from an archive, or let it take over\n\
          \x20      standby accept               let a standby that has stopped give up its data\n\
          \x20      move                         move a running Redis, Valkey or KeyDB to EagleDB, or back\n\
-         \x20      pool check|log               inspect the pool file of a server that is not running\n\
+         \x20      compare                      compare each primary with its replicas\n\
+         \x20      pool check|salvage|log       inspect the pool file of a server that is not running\n\
          \n\
          Every directive of the configuration file is an option: --name value ..., or --name=value\n\
          \n\

@@ -255,6 +255,16 @@ impl Live {
         work();
     }
 
+    /// The number of hooks so far.
+    pub fn hook_count(&self) -> usize {
+        self.hooks.read().len()
+    }
+
+    /// Removes all hooks but the first `count`.
+    pub fn keep_hooks(&self, count: usize) {
+        self.hooks.write().truncate(count);
+    }
+
     /// Runs the hooks for the directives of the change. If one refuses, also returns its first directive.
     fn run_hooks(
         &self,

@@ -302,7 +302,8 @@ pub(super) fn keyspace(report: &mut Report, cx: &Context<'_>) {
     for (db, keys) in databases(cx) {
         let expires = cx.node.keyspace.expires(db);
         let name = cx.config.manners().expiring_hashes_in_info;
-        let hashes = name.map(|name| format!(",{name}={}", cx.view.hashes_that_expire(db)));
+        let count = || try_reading(|| cx.view.hashes_that_expire(db)).ok();
+        let hashes = name.and_then(|name| Some(format!(",{name}={}", count()?)));
         report.field(
             &format!("db{db}"),
             format_args!(
@@ -356,7 +357,9 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
     };
     report.field("pool_kind", kind);
     report.field("pool_shm_path", shm.unwrap_or_default().display());
-    let status = pool_file::loss(cx.node).map_or("ok".to_owned(), |loss| loss.to_string());
+    let damage = cx.node.keyspace.seals().damage().map(|it| it.to_string());
+    let status = damage.or_else(|| Some(pool_file::loss(cx.node)?.to_string()));
+    let status = status.unwrap_or_else(|| "ok".to_owned());
     report.field("pool_status", status.replace(['\r', '\n'], "?"));
     let stats = &cx.node.stats;
     report.integers(&[
@@ -370,6 +373,16 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
         ("pool_open_usec", took.as_micros() as u64),
         ("lock_waits", stats.sum(|w| &w.lock_waits)),
         ("lock_wait_usec", stats.sum(|w| &w.lock_wait_ns) / 1000),
+    ]);
+    let (seals, is_replaced) = (
+        cx.node.keyspace.seals(),
+        &cx.node.services().is_pool_replaced,
+    );
+    report.integers(&[
+        ("pool_checksums", seals.are_kept().into()),
+        ("pool_unchecked_bytes", seals.unchecked_bytes()),
+        ("pool_damaged_bytes", seals.damaged_bytes()),
+        ("pool_replaced", is_replaced.load(Ordering::Relaxed).into()),
     ]);
     let (disk, shared) = (cx.node.keyspace.disk(), &cx.node.paging.shared_bytes);
     report.integers(&[

@@ -18,6 +18,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::forwarding::{Forwarding, Gather};
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Traits};
+use eagle_core::pmem::try_undamaged;
 use eagle_metrics::info::Report;
 
 pub const FAMILY: Family = Family {
@@ -157,7 +158,10 @@ fn info(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let mut report = Report::default();
     for section in select(args.rest(), cx.config.manners().info_has_key_sizes) {
         report.section(section.title);
-        (section.write)(&mut report, cx);
+        // The other sections tell of the damage.
+        if try_undamaged(|| (section.write)(&mut report, cx)).is_err() {
+            report.field(&format!("{}_unreadable", section.name), 1);
+        }
     }
     cx.out.verbatim(b"txt", report.into_text());
     Ok(Flow::Done)

@@ -39,6 +39,7 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     script,
     snapshots,
     append_log,
+    damage,
     pool_file,
     clients,
     pause,
@@ -140,6 +141,15 @@ fn append_log(case: &Case<'_>) -> Option<Finding> {
     let detail = "The last rewrite failed. The log has the cause.";
     let has_failed = case.config.persistence.appendonly && log.figures().past.has_failed;
     has_failed.then(|| Finding::warning(Reason::AofFailing, detail))
+}
+
+fn damage(case: &Case<'_>) -> Option<Finding> {
+    let seals = case.node.keyspace.seals();
+    let (at, bytes) = (seals.damage()?.offset(), size(seals.damaged_bytes()));
+    let detail = format!(
+        "{bytes} do not match their checksums, the first at offset {at}. Requests that need them get IOERR, and writes MISCONF."
+    );
+    Some(Finding::critical(Reason::PoolDamaged, detail))
 }
 
 fn pool_file(case: &Case<'_>) -> Option<Finding> {

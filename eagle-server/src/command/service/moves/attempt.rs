@@ -9,6 +9,7 @@ use crate::node::{Node, unix_ms};
 use eagle_cluster::Cluster;
 use eagle_cluster::moves::{Job, Phase};
 use eagle_cluster::state::NOT_NOW;
+use eagle_core::pmem::try_undamaged;
 use eagle_core::resp::Reply;
 use eagle_persist::pace::Pace;
 use std::sync::Arc;
@@ -119,7 +120,10 @@ impl<'a> Attempt<'a> {
 
     /// Sends the slots and grants them. Returns the connection then.
     pub fn run(mut self) -> Result<Link<'a>, Failure> {
-        match self.send_all().and_then(|()| self.grant()) {
+        let sent = try_undamaged(|| self.send_all());
+        let sent = sent.and_then(|sent| self.node.keyspace.seals().damage().map_or(Ok(sent), Err));
+        let sent = sent.map_err(|damaged| Failure::Lasting(format!("Stopped, as {damaged}")))?;
+        match sent.and_then(|()| self.grant()) {
             Ok(()) => Ok(self.link),
             Err(Failure::Passing(cause, why)) if !self.heard.capability => {
                 Err(self.judge(cause, why))

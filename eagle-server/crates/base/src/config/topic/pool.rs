@@ -1,7 +1,7 @@
 //! The pool: the persistent memory that holds the keyspace.
 
 use crate::config::directive::topic;
-use crate::config::kind::{LONG_MAX, OneOf, TEXT, choices, memory};
+use crate::config::kind::{LONG_MAX, OneOf, TEXT, YesNo, choices, memory};
 use xxhash_rust::xxh3::xxh3_64;
 
 choices! {
@@ -51,4 +51,6 @@ topic! {
     /// How much of the stream to keep at least; never less than `repl-backlog-size`.
     pool_log_size: u64 = 16 << 20, "pool-log-size", memory(1 << 16, 512 << 20), OWN;
     @end_of_config
+    /// Keep checksums in the pool, so that damage on the disk is noticed. Without them, release 0.2.0 can open it.
+    pool_checksums: bool = true, "pool-checksums", YesNo, IMMUTABLE, OWN;
 }
