@@ -17,6 +17,7 @@ pub mod cluster;
 pub mod code;
 pub mod contents;
 pub mod crash;
+pub mod damage;
 pub mod differential;
 pub mod disk;
 pub mod examples;

@@ -15,6 +15,8 @@ mod busy_machine;
 mod chance;
 mod copied_pools;
 mod damaged_append_only;
+mod damaged_pools;
+mod damages;
 mod disk_wear;
 mod eviction;
 mod extremes;

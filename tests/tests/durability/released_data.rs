@@ -1,6 +1,7 @@
 //! The files of every release give the data that the release had, and that data can be changed.
 
 use eagledb_tests::binary::workspace;
+use eagledb_tests::damage::{PoolImage, flip};
 use eagledb_tests::released::Recording;
 use eagledb_tests::server::check_pool;
 use eagledb_tests::{Launch, Server, admin, archives};
@@ -36,7 +37,14 @@ fn read_change_and_kill(recording: &Recording, server: &mut Server) {
 #[test]
 fn a_released_pool_is_served() {
     for recording in all_but(&[]) {
-        read_change_and_kill(&recording, &mut start(&recording, "no", &["eagle.pool"]));
+        let mut server = start(&recording, "no", &["eagle.pool"]);
+        read_change_and_kill(&recording, &mut server);
+        // It has got checksums, also for the values that have not changed.
+        let pool = server.dir().join("eagle.pool");
+        let frames = PoolImage::read(&pool).frames;
+        flip(&pool, *frames.keys().nth(frames.len() / 2).unwrap());
+        let report = admin::run(&["pool", "check", pool.to_str().unwrap()]).failure();
+        assert!(report.contains("checksum"), "{report}");
     }
 }
 

@@ -387,11 +387,17 @@ fn a_full_pool_is_searched_and_emptied() {
     check_pool(&pool);
 }
 
+/// Without the pool's checksums, as after kill -9, those of an index find its damage.
+fn unsealed() -> Launch {
+    let launch = launch().option("pool-size", "16mb");
+    launch.option("pool-checksums", "no")
+}
+
 #[test]
 fn an_index_with_a_damaged_part_is_built_anew() {
     // A small part is checked before its first use, and a large one in the background.
     for padding in [0, 300_000] {
-        let mut server = launch().option("pool-size", "16mb").start();
+        let mut server = unsealed().start();
         let (pool, client) = (server.pool_path().expect("a pool"), &mut server.client());
         call(
             client,
@@ -419,7 +425,7 @@ fn an_index_with_a_damaged_part_is_built_anew() {
 
 #[test]
 fn indexes_with_a_damaged_list_of_parts_are_built_anew() {
-    let mut server = launch().option("pool-size", "16mb").start();
+    let mut server = unsealed().start();
     let (pool, client) = (server.pool_path().expect("a pool"), &mut server.client());
     call(client, "FT.CREATE i SCHEMA tag TAG");
     call(client, "HSET k tag a");

@@ -1,0 +1,71 @@
+//! Damaging the pool file of a server, as a disk does.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use rustix::fs::{SeekFrom, seek};
+
+pub const FRAME_BYTES: u64 = 4096;
+
+/// The content of a pool file.
+#[derive(Clone, Debug)]
+pub struct PoolImage {
+    pub len: u64,
+    /// The frames that are not all zeros, by their offsets.
+    pub frames: BTreeMap<u64, Vec<u8>>,
+}
+
+impl PoolImage {
+    pub fn read(path: &Path) -> PoolImage {
+        let file = File::open(path).expect("there is a pool");
+        let (mut frames, mut at) = (BTreeMap::new(), 0);
+        while let Ok(data) = seek(&file, SeekFrom::Data(at)) {
+            let mut frame = vec![0; FRAME_BYTES as usize];
+            file.read_exact_at(&mut frame, data).expect("whole frames");
+            if frame != [0; FRAME_BYTES as usize] {
+                frames.insert(data, frame);
+            }
+            at = data + FRAME_BYTES;
+        }
+        let len = file.metadata().expect("it is open").len();
+        PoolImage { len, frames }
+    }
+
+    /// Writes the frames below the length into a new file.
+    pub fn write(&self, path: &Path) {
+        let _ = std::fs::remove_file(path);
+        let file = File::create_new(path).expect("the directory is writable");
+        for (at, frame) in self.frames.range(..self.len) {
+            file.write_all_at(frame, *at).expect("the disk has room");
+        }
+        file.set_len(self.len).expect("the disk has room");
+    }
+
+    /// The offset of each place within a frame that has `text`.
+    pub fn places_of(&self, text: &str) -> Vec<u64> {
+        let places = self.frames.iter().flat_map(|(at, frame)| {
+            memchr::memmem::find_iter(frame, text).map(move |inside| at + inside as u64)
+        });
+        places.collect()
+    }
+}
+
+/// Flips a bit in each copy of `text` in a pool file.
+#[track_caller]
+pub fn flip_text(pool: &Path, text: &str) {
+    let places = PoolImage::read(pool).places_of(text);
+    assert!(!places.is_empty(), "the pool lacks {text}");
+    for at in places {
+        flip(pool, at);
+    }
+}
+
+/// Flips a bit of the byte at `at`.
+pub fn flip(path: &Path, at: u64) {
+    let file = File::options().read(true).write(true).open(path);
+    let (file, mut byte) = (file.expect("the file exists"), [0]);
+    file.read_exact_at(&mut byte, at).expect("it is so long");
+    file.write_all_at(&[byte[0] ^ 8], at).expect("writable");
+}

@@ -1,0 +1,309 @@
+//! A law over seeded damages of a stopped pool that has all types and a search index: a flipped bit, a zeroed frame, a frame of an
+//! older copy, or a cut file. No reply is wrong, no snapshot is bad, and salvage accounts for every key.
+//!
+//! `EAGLEDB_DAMAGES=1000` sets their number, and `EAGLEDB_DAMAGE_SEED` the first seed.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use eagledb_tests::damage::{FRAME_BYTES, PoolImage};
+use eagledb_tests::filling::{call, for_each};
+use eagledb_tests::replicas::{digest, fill, number};
+use eagledb_tests::server::{Launch, Server};
+use eagledb_tests::{Client, Reply, admin, number_from_env, wait_until};
+use rand::rngs::StdRng;
+use rand::seq::IteratorRandom;
+use rand::{RngExt, SeedableRng};
+
+const LONG: Duration = Duration::from_secs(120);
+
+/// Each is sent for so many numbers.
+const WRITES: [(usize, &str); 17] = [
+    (600, "SET string:# value:#"),
+    (100, "SET lasting:# # EX 1000000"),
+    (40, "SETRANGE long:# 100000 #"),
+    (200, "HSET doc:# title word# n #"),
+    (50, "RPUSH list:# a b #"),
+    (50, "SADD set:# a b #"),
+    (50, "ZADD zset:# 1 a 2 #"),
+    (50, "PFADD counted #"),
+    (300, "ARSET array # element:#"),
+    (50, "JSON.SET json:# $ {\"n\":#}"),
+    (500, "BF.ADD bloom #"),
+    (200, "CF.ADD cuckoo #"),
+    (200, "CMS.INCRBY sketch # 1"),
+    (200, "TOPK.ADD top #"),
+    (200, "TDIGEST.ADD digest #"),
+    (2000, "TS.ADD series 1# #"),
+    (200, "VADD vectors VALUES 2 1 # element:#"),
+];
+
+/// Besides these, each key is read. `~` stands for a space within a word.
+const QUESTIONS: [&str; 13] = [
+    "DBSIZE",
+    "KEYS string:5?",
+    "SCAN 0 MATCH list:1? COUNT 100000",
+    "MGET string:1 string:200 string:599",
+    "ZRANGE big:zset 0 -1 WITHSCORES",
+    "XRANGE big:stream - +",
+    "FCALL f 0",
+    "EVAL return(redis.call('LRANGE','big:list',0,-1)) 0",
+    "FT.SEARCH index @n:[10~150] SORTBY n LIMIT 0 200",
+    "JSON.GET json:7 $.n",
+    "BF.EXISTS bloom 77",
+    "TS.RANGE series - +",
+    "VSIM vectors VALUES 2 1 50 COUNT 5 TRUTH",
+];
+
+/// A sound pool, and what a server with it replies.
+struct Original {
+    image: PoolImage,
+    older: PoolImage,
+    requests: Vec<Vec<String>>,
+    replies: Vec<Reply>,
+    digest: String,
+    /// Of each key in database 0.
+    digests: BTreeMap<String, Reply>,
+}
+
+fn launch() -> Launch {
+    Launch::eagledb()
+        .option("pool-log", "yes")
+        .option("pool-log-size", "1mb")
+}
+
+fn key_digests(client: &mut Client) -> BTreeMap<String, Reply> {
+    let keys = call(client, "KEYS *");
+    let keys = Vec::from_iter(keys.items().iter().map(Reply::text));
+    let mut request = vec!["DEBUG", "DIGEST-VALUE"];
+    request.extend(keys.iter().map(String::as_str));
+    let digests = client.call(&request).items().to_vec();
+    assert_eq!(digests.len(), keys.len());
+    keys.into_iter().zip(digests).collect()
+}
+
+fn original() -> Original {
+    let mut server = launch().start();
+    let pool = server.pool_path().unwrap();
+    let mut client = server.client();
+    for line in [
+        "FT.CREATE index PREFIX 1 doc: SCHEMA title TEXT n NUMERIC",
+        "CMS.INITBYDIM sketch 500 4",
+        "TOPK.RESERVE top 10",
+        "TDIGEST.CREATE digest",
+    ] {
+        call(&mut client, line).ok();
+    }
+    let write = |client: &mut Client, half: usize| {
+        for (count, line) in WRITES {
+            for_each(client, half * count / 2..(half + 1) * count / 2, line);
+        }
+    };
+    write(&mut client, 0);
+    assert!(server.stop().success());
+    let older = PoolImage::read(&pool);
+    server.start();
+    let mut client = server.client();
+    write(&mut client, 1);
+    fill(&server);
+    // More than the least memory of a paged pool.
+    for_each(
+        &mut client,
+        0..1200,
+        &format!("SET wide:# {}#", "x".repeat(3500)),
+    );
+    call(&mut client, "HEXPIRE big:hash 1000000 FIELDS 1 member:1");
+    let digests = key_digests(&mut client);
+    let words = |line: &str| Vec::from_iter(line.split(' ').map(|word| word.replace('~', " ")));
+    let mut requests = Vec::from_iter(QUESTIONS.map(words));
+    for key in digests.keys() {
+        requests.push(words(&format!("DUMP {key}")));
+        requests.push(words(&format!("PEXPIRETIME {key}")));
+    }
+    let replies = client.pipeline(&requests);
+    assert_eq!(replies.iter().find_map(Reply::error), None);
+    let digest = digest(&server);
+    assert!(server.stop().success());
+    Original {
+        image: PoolImage::read(&pool),
+        older,
+        requests,
+        replies,
+        digest,
+        digests,
+    }
+}
+
+/// A damaged image, and a description of the damage.
+fn damaged(original: &Original, seed: u64) -> (PoolImage, String) {
+    let (mut image, mut rng) = (original.image.clone(), StdRng::seed_from_u64(seed));
+    let old = |at: &u64| original.older.frames.get(at);
+    let is_eligible =
+        |at: &&u64| seed % 4 != 2 || old(at).is_some_and(|it| *it != image.frames[at]);
+    let at = *image
+        .frames
+        .keys()
+        .filter(is_eligible)
+        .choose(&mut rng)
+        .unwrap();
+    let kind = match seed % 4 {
+        0 => {
+            let frame = image.frames.get_mut(&at).unwrap();
+            frame[rng.random_range(0..FRAME_BYTES as usize)] ^= 1 << rng.random_range(0..8);
+            "a flipped bit in the frame"
+        }
+        1 => {
+            image.frames.remove(&at);
+            "zeros in the frame"
+        }
+        2 => {
+            image.frames.insert(at, old(&at).unwrap().clone());
+            "an older copy of the frame"
+        }
+        _ => {
+            image.len = at + rng.random_range(0..FRAME_BYTES);
+            "a cut in the frame"
+        }
+    };
+    (image, format!("seed {seed}: {kind} at {at}"))
+}
+
+/// The replies to all requests; `None` for one that has closed its connection.
+fn ask(server: &Server, requests: &[Vec<String>]) -> Vec<Option<Reply>> {
+    let (mut replies, mut client, mut at_once) = (Vec::new(), server.client(), 200);
+    while replies.len() < requests.len() {
+        let batch = &requests[replies.len()..requests.len().min(replies.len() + at_once)];
+        let sent = batch.iter().try_for_each(|request| client.send(request));
+        let received = (sent.and_then(|()| client.flush()))
+            .and_then(|()| batch.iter().map(|_| client.receive().map(Some)).collect());
+        at_once = match received {
+            Ok(all) => {
+                replies.extend::<Vec<_>>(all);
+                200.min(2 * at_once)
+            }
+            Err(_) => {
+                replies.extend((at_once == 1).then_some(None));
+                client = server.client();
+                1
+            }
+        };
+    }
+    replies
+}
+
+/// Checks the replies and the snapshot of a running server. Returns whether it has found damage.
+fn examine(server: &Server, original: &Original, case: &str) -> bool {
+    let mut refused = 0;
+    let asked = original.requests.iter().zip(&original.replies);
+    for ((request, right), reply) in asked.zip(ask(server, &original.requests)) {
+        if reply.as_ref() != Some(right) {
+            let error = reply.as_ref().map(Reply::error);
+            assert!(error != Some(None), "{case}: {request:?} got {reply:?}");
+            refused += 1;
+        }
+    }
+    let mut client = server.client();
+    wait_until("the pool to be checked", LONG, || {
+        number(&mut client, "pool_unchecked_bytes") == 0
+    });
+    let is_damaged = number(&mut client, "pool_damaged_bytes") > 0;
+    assert!(is_damaged || refused == 0, "{case}: {refused} refused");
+    assert!(
+        refused < original.requests.len() / 2 || is_table(server),
+        "{case}: {refused} refused"
+    );
+    let is_saved = client.call(&["SAVE"]).error().is_none();
+    assert_eq!(is_saved, !is_damaged, "{case}");
+    assert_eq!(is_saved, server.dir().join("dump.rdb").exists(), "{case}");
+    match is_damaged {
+        true => assert!(client.info("health_status") != "ok", "{case}"),
+        false => assert_eq!(digest(server), original.digest, "{case}"),
+    }
+    is_damaged
+}
+
+/// Whether a table of checksums is damaged, which vouches for many frames.
+fn is_table(server: &Server) -> bool {
+    number(&mut server.client(), "pool_damaged_bytes") >= 1 << 16
+}
+
+/// Checks that a salvaged snapshot has only right values, and that the report counts all other keys.
+fn examine_salvage(server: &mut Server, pool: &Path, original: &Original, case: &str) {
+    let snapshot = server.dir().join("dump.rdb");
+    let paths = [pool, &snapshot].map(|path| path.to_str().unwrap());
+    let salvage = admin::run(&["pool", "salvage", paths[0], paths[1]]).in_time();
+    if salvage.code != 0 {
+        let is_head = [
+            "roots or its page table",
+            "truncated",
+            "not an EagleDB pool",
+        ];
+        assert!(
+            is_head.iter().any(|it| salvage.text.contains(it)),
+            "{case}: {salvage:?}"
+        );
+        return;
+    }
+    std::fs::remove_file(pool).unwrap();
+    server.start();
+    let found = key_digests(&mut server.client());
+    for (key, digest) in &found {
+        assert_eq!(original.digests.get(key), Some(digest), "{case}: {key}");
+    }
+    let lines = salvage.text.lines();
+    let losses = lines.filter_map(|line| line.strip_prefix("lost: database 0, "));
+    let counts = losses.map(|loss| match Vec::from_iter(loss.split(' '))[..] {
+        ["key", _] => Some(1),
+        ["slot", _, "any", "keys"] => None,
+        ["slot", _, keys, ..] => keys.parse().ok(),
+        _ => Some(0),
+    });
+    if let Some(lost) = counts.sum::<Option<usize>>() {
+        assert_eq!(found.len() + lost, original.digests.len(), "{case}");
+    }
+    server.kill9();
+}
+
+#[test]
+fn no_damage_gives_a_wrong_reply_or_a_bad_copy() {
+    let original = original();
+    let first = number_from_env("EAGLEDB_DAMAGE_SEED").unwrap_or(0);
+    let count = number_from_env("EAGLEDB_DAMAGES").unwrap_or(16);
+    let mut outcomes = BTreeMap::<&str, u64>::new();
+    for seed in first..first + count {
+        let (image, case) = damaged(&original, seed);
+        let memory = ["0", "4mb"][(seed / 4 % 2) as usize];
+        let policy = ["noeviction", "allkeys-lru", "allkeys-lfu"][(seed % 3) as usize];
+        let launch = launch().option("pool-memory", memory);
+        let mut server = launch.option("maxmemory-policy", policy).settle();
+        let pool = server.dir().join("eagle.pool");
+        image.write(&pool);
+        server.spawn();
+        let outcome = match server.wait_ready_or_end() {
+            Err(status) => {
+                assert_eq!(status.code(), Some(1), "{case}");
+                assert!(server.log().contains("Can't open the pool"), "{case}");
+                "refused at the start"
+            }
+            // Without its newer superblock, the file counts as a copy of an open pool.
+            Ok(()) if server.log().contains("was set aside") => continue,
+            Ok(()) => {
+                let is_damaged = examine(&server, &original, &case);
+                server.kill9();
+                ["unused bytes", "found while serving"][usize::from(is_damaged)]
+            }
+        };
+        *outcomes.entry(outcome).or_default() += 1;
+        image.write(&pool);
+        let check = admin::run(&["pool", "check", pool.to_str().unwrap()]).in_time();
+        let code = i32::from(outcome != "unused bytes");
+        assert_eq!(check.code, code, "{case}: {outcome}, {check:?}");
+        if code != 0 {
+            examine_salvage(&mut server, &pool, &original, &case);
+        }
+    }
+    println!("{outcomes:?}");
+    let served = outcomes.get("found while serving").copied().unwrap_or(0);
+    assert!(served >= count / 4, "{outcomes:?}");
+}
