@@ -145,7 +145,9 @@ fn a_field_that_is_added_with_skipinitialscan_has_only_later_writes() {
 #[test]
 fn a_damaged_index_leaves_skipped_keys_out_while_the_journal_has_all_writes() {
     for (later_writes, count) in [(1, 2), (300, 302)] {
-        let mut server = launch().option("pool-size", "32mb").start();
+        // The pool's checksums would find the damage first.
+        let launch = launch().option("pool-checksums", "no");
+        let mut server = launch.option("pool-size", "32mb").start();
         let (pool, client) = (server.pool_path().expect("a pool"), &mut server.client());
         expect(
             client,
