@@ -70,7 +70,9 @@ fn check(mut server: Server) {
 #[test]
 fn a_cache_takes_values_of_changing_sizes_and_so_does_its_replica() {
     let primary = cache(small_pool(), 60).start();
-    let replica = small_pool().start();
+    // A replica cannot evict, and the primary exceeds `maxmemory` by the log ring and its last value.
+    let replica = small_pool().option("pool-size", &(POOL_BYTES + 2 * MIB).to_string());
+    let replica = replica.start();
     follow(&replica, &primary);
     // It may fall behind, but must not need another snapshot for lack of room.
     primary
