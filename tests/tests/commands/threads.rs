@@ -362,8 +362,12 @@ fn threads_run_on_the_processors_that_are_named() {
         .start();
     clients::<1>(&server);
     let processors = |name| status(&server, &[name], "Cpus_allowed_list:");
-    // One worker for each processor.
-    assert_eq!(processors("worker"), [first]);
+    // One worker for each processor, unless `EAGLEDB_ARGS` names a number.
+    let mut workers = processors("worker");
+    if server.is_started_with("worker-threads") {
+        workers.dedup();
+    }
+    assert_eq!(workers, [first]);
     wait_until("the keyspace thread to move", PATIENCE, || {
         processors("keyspace") == [last.as_str()]
     });

@@ -52,6 +52,8 @@ impl Subject {
     /// Starts a server whose data leave room below `maxmemory` for the values and the request of a case.
     fn start(timeout_ms: &str) -> Subject {
         let launch = Launch::eagledb().under(&["prlimit", "--data=1073741824"]);
+        // The limit counts the whole stack of each thread.
+        let launch = launch.option("worker-threads", "2");
         let server = launch.option("maxmemory", &MAXMEMORY.to_string()).start();
         let mut client = server.client();
         run(&mut client, "SELECT 1").ok();

@@ -20,6 +20,7 @@ use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use tokio::io::unix::AsyncFd;
+use tokio::runtime::Runtime;
 use tokio::task::{LocalSet, spawn_local};
 
 /// An accepted connection on its way to a worker.
@@ -102,6 +103,23 @@ impl Spare {
     }
 }
 
+/// The runtime of a thread that may fail to start. Dropping a runtime in the usual way panics inside a task.
+struct Unstarted(Option<Runtime>);
+
+impl Unstarted {
+    fn take(&mut self) -> Runtime {
+        self.0.take().expect("a thread starts once")
+    }
+}
+
+impl Drop for Unstarted {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
 /// Dropping a worker tells its thread to end.
 struct Worker {
     member: Arc<Member>,
@@ -114,8 +132,9 @@ impl Worker {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
+        let mut runtime = Unstarted(Some(runtime));
         let group = {
-            let _entered = runtime.enter();
+            let _entered = runtime.0.as_ref().map(Runtime::enter);
             Reactor::watch(member.group.clone())?
         };
         let is_first = name == "worker-0";
@@ -123,6 +142,7 @@ impl Worker {
             .name(name)
             .stack_size(STACK_BYTES)
             .spawn(move || {
+                let runtime = runtime.take();
                 let mut ids = node.services().worker_ids.lock();
                 let place = if is_first { 0 } else { ids.len() };
                 ids.insert(place, rustix::thread::gettid().as_raw_pid());
