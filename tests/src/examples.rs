@@ -237,6 +237,8 @@ pub const EXAMPLES: &[&str] = &[
     "ZADD <a> 1 x; ZADD <b> 2 x; ZINTERCARD 2 <a> <b>",
     "ZADD <a> 1 x; ZADD <b> 2 x; ZINTERSTORE <c> 2 <a> <b> WEIGHTS 2 3",
     "ZADD <a> 0 x 0 y; ZLEXCOUNT <a> - (y",
+    "ZADD <a> 1 x 2 y 3 z; ZMOVE <a> <b> MAX COUNT 2",
+    "ZADD <a> 1 x 2 y 3 z; ZMOVEMEMBER <a> <b> NX MEMBERS 2 x z",
     "ZADD <b> 0 x 0 y; ZMPOP 2 <a> <b> MIN COUNT 2",
     "ZADD <a> 1 x; ZMSCORE <a> x y",
     "ZADD <a> 1 x 2 y; ZPOPMAX <a>",

@@ -50,7 +50,7 @@ impl Peer {
         Some(Launch::redis().program(program.clone()))
     }
 
-    /// The `dialect` in which EagleDB is closest to this server.
+    /// A `dialect` in which EagleDB has the digests of this server.
     pub fn dialect(self) -> &'static str {
         match self {
             Peer::Redis70 => "redis-7.0",

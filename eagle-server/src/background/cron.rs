@@ -18,6 +18,7 @@ use crate::command::pool_file;
 use crate::command::publish_expired;
 use crate::command::replication::Rounds;
 use crate::command::saving;
+use crate::command::sentinel;
 use crate::memory::eviction::Candidates;
 use crate::node::Node;
 use crate::node::spare_time::SpareTime;
@@ -49,6 +50,7 @@ pub async fn clients(node: Arc<Node>) {
                 let now_ms = unix_ms();
                 close_idle(&node, now_ms);
                 look_after_memory(&node, now_ms);
+                sentinel::follow(&node);
                 shape.follow(&node);
                 let keys_max = node.config.load().clients.tracking_table_max_keys;
                 node.tell_caches(|tracking, to| tracking.limit(keys_max, to));

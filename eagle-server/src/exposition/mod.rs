@@ -103,9 +103,7 @@ const TOPICS: &[fn(&mut Exposition, &Node)] = &[
 
 fn scrape(node: Option<&Node>) -> Exposition {
     let mut page = Exposition::default();
-    let redis_version = node.map_or(REDIS_VERSION, |node| {
-        node.config.load().manners().redis_version
-    });
+    let redis_version = node.map_or(REDIS_VERSION, |node| node.dialect().redis_version);
     page.facts(
         "eagledb_build_info",
         "Version of EagleDB, and of the Redis it is compatible with.",

@@ -6,7 +6,9 @@ use super::cursors::Cursors;
 use super::search_threads::SearchThreads;
 use super::series_counts::SeriesCounts;
 use crate::indexing::Indexes;
+use eagle_base::config::Differences;
 use eagle_cluster::sharing::{Spread, Subject, file::Log};
+use eagle_cluster::{NodeIndex, Topology};
 use eagle_persist::shm_pool::ShmPool;
 use eagle_search::schema::Schema;
 use parking_lot::{Mutex, RwLock};
@@ -22,6 +24,7 @@ pub(crate) struct Services {
     pub saved: Mutex<Option<(u64, u64)>>,
     /// This process has set a damaged pool aside.
     pub is_pool_replaced: AtomicBool,
+    pub sentinel_clients: Mutex<SentinelClients>,
     pub archiving: Archiving,
     pub indexes: Indexes,
     pub cursors: Cursors,
@@ -67,7 +70,24 @@ impl Default for Shared {
     }
 }
 
+/// The state of the clients of Sentinel.
+#[derive(Default)]
+pub(crate) struct SentinelClients {
+    /// The topology and the primary, as subscribers were last told.
+    pub view: Option<(Arc<Topology>, NodeIndex)>,
+    /// They take this node for the primary.
+    pub is_served_here: bool,
+    /// Some were refused, and must be closed.
+    pub has_refused: bool,
+}
+
 impl Node {
+    /// The rows of the dialect. Unlike the configuration's `manners`, this tells Redis 8.8 from 8.0.
+    #[inline]
+    pub(crate) fn dialect(&self) -> &'static Differences {
+        Differences::served_by(&self.config)
+    }
+
     /// `Paging` carries them only because it is a part of `Node` that can have private fields.
     pub(crate) fn services(&self) -> &Services {
         &self.paging.services

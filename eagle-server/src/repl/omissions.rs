@@ -7,15 +7,18 @@
 //! The account outlives the connection, as a partial synchronisation continues the old data. If the primary has no
 //! account of a replica that continues, as after a restart or a failover, it searches its keyspace for such keys.
 //!
-//! `repl-modules` may have named fewer modules before that restart, or at the former primary. So such a replica is *in doubt*
-//! while the directive names any: it does not count, and gets a snapshot if the search finds a key of a module.
+//! Before that restart, or at the former primary, the replica may have been taken for a server without modules, or for an older
+//! one. If so, it is *in doubt*: it does not count, and gets a snapshot if the search finds a key that such a server would lack.
+//!
+//! Sentinels and clusters ask the replica itself whether it may be promoted. So the primary sends it a [`Bar`].
 
-use eagle_rdb::module_type::changes_at_replicas;
+use eagle_rdb::module_type::{Recipient, changes_at_replicas};
 use eagle_rdb::{Lack, LeftOut};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// How many replicas are remembered.
 const ACCOUNTS_MAX: usize = 256;
@@ -30,7 +33,7 @@ pub(crate) struct Omissions {
     lacks: Vec<Lack>,
     /// The search of the keyspace has not ended.
     pub is_searching: bool,
-    /// The replica may lack the keys of modules that it is now assumed to have.
+    /// The replica may lack keys that it is now assumed to hold.
     is_in_doubt: bool,
     /// The replica lacks data, but a new snapshot would make it complete.
     pub needs_snapshot: bool,
@@ -62,26 +65,69 @@ impl Omissions {
     }
 }
 
+/// The setting that keeps a replica from being promoted automatically.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Bar {
+    ForSentinels,
+    ForElections,
+}
+
+impl Bar {
+    /// The length of a PING in whose place the request fits, with its padding.
+    pub const PING_BYTES: usize = 96;
+
+    pub fn setting(self) -> (&'static str, &'static str) {
+        // The old names, which all versions know.
+        match self {
+            Bar::ForSentinels => ("slave-priority", "0"),
+            Bar::ForElections => ("cluster-slave-no-failover", "yes"),
+        }
+    }
+
+    pub(super) fn request(self) -> [&'static [u8]; 4] {
+        let (name, value) = self.setting();
+        ["CONFIG", "SET", name, value].map(str::as_bytes)
+    }
+}
+
 /// The account of one connection of a replica.
 #[derive(Debug)]
 pub(crate) struct Account {
     /// The replica's address.
     name: String,
-    /// The RDB version that the replica is assumed to read.
-    pub version: u16,
+    /// The RDB version that the replica is assumed to read, and its modules.
+    pub recipient: Recipient,
     /// How often `repl-modules` had changed when the replica connected.
     module_changes: u64,
     omissions: Mutex<Omissions>,
+    is_barred: AtomicBool,
+    /// The bar that is still to be sent.
+    bar: Mutex<Option<Bar>>,
 }
 
 impl Account {
-    pub(super) fn new(name: String, version: u16) -> Arc<Account> {
+    pub(super) fn new(name: String, recipient: Recipient) -> Arc<Account> {
         Arc::new(Account {
             name,
-            version,
+            recipient,
             module_changes: changes_at_replicas(),
             omissions: Mutex::default(),
+            is_barred: AtomicBool::new(false),
+            bar: Mutex::default(),
         })
+    }
+
+    /// Orders the bar if the replica lacks data, once. Returns whether it has. Then a PING must be added to the stream.
+    pub fn order_bar(&self, bar: Bar) -> bool {
+        let is_due = !self.omissions.lock().is_empty() && !self.is_barred.swap(true, Relaxed);
+        if is_due {
+            *self.bar.lock() = Some(bar);
+        }
+        is_due
+    }
+
+    pub(super) fn take_bar(&self) -> Option<Bar> {
+        self.bar.lock().take()
     }
 
     /// Whether `repl-modules` has changed since the replica connected.
@@ -139,8 +185,8 @@ impl Account {
 
     /// Records the keys of the primary that the replica cannot hold. `was_whole`: nothing was known to be left out when
     /// the search began. Returns whether the replica must be disconnected, to get a snapshot.
-    pub fn end_search(&self, found: &Omissions, has_module_keys: bool, was_whole: bool) -> bool {
-        let may_lack = !was_whole || has_module_keys && self.omissions.lock().is_in_doubt;
+    pub fn end_search(&self, found: &Omissions, has_doubtful_keys: bool, was_whole: bool) -> bool {
+        let may_lack = !was_whole || has_doubtful_keys && self.omissions.lock().is_in_doubt;
         let needs_snapshot = may_lack && found.is_empty();
         self.change(|own| {
             own.is_in_doubt &= needs_snapshot;
@@ -153,12 +199,12 @@ impl Account {
         needs_snapshot
     }
 
-    /// Whether the replica may continue by a partial synchronisation, now that it is assumed to read `version`. It may
+    /// Whether the replica may continue by a partial synchronisation, now that it is assumed to be `recipient`. It may
     /// not if a snapshot could give it the missing data.
-    pub fn may_continue(&self, version: Option<u16>) -> bool {
+    pub fn may_continue(&self, recipient: Option<Recipient>) -> bool {
         let own = self.omissions.lock();
         let may_lack = !own.is_empty() || own.is_searching;
-        let is_unchanged = version == Some(self.version) && !self.has_other_modules();
+        let is_unchanged = recipient == Some(self.recipient) && !self.has_other_modules();
         !own.needs_snapshot && (!may_lack || is_unchanged)
     }
 
@@ -189,6 +235,10 @@ pub(crate) struct Accounts {
 impl Accounts {
     pub fn note_primary(&self, address: SocketAddr) {
         *self.origin.lock() = Some(format!("{}:{}", address.ip(), address.port()));
+    }
+
+    pub fn is_origin(&self, name: &str) -> bool {
+        self.origin.lock().as_deref() == Some(name)
     }
 
     /// Whether the replica `name` was this node's primary until now.

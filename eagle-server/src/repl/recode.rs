@@ -10,12 +10,15 @@
 //! | a command of a data type | the result of the [`Rule`] that the type's entry has for the command |
 //! | RESTORE | the value in a form that the replica reads; DEL if there is no such form |
 //! | Valkey's reports on slots that move | nothing |
+//! | the next long PING, once it lacks data | the [setting](super::omissions::Bar) that keeps it from being promoted |
 //!
 //! A replica that loses data in this way is [not a full copy](super::omissions).
 
+use super::omissions::Bar;
 use eagle_base::propagation::filler::{padded_request, stand_in};
 use eagle_base::propagation::{parse_request, request};
-use eagle_rdb::{Format, Lack, LeftOut, VERSION_VALKEY, convert};
+use eagle_rdb::module_type::Recipient;
+use eagle_rdb::{Format, Lack, LeftOut, VERSION_VALKEY, convert, dump};
 use std::sync::OnceLock;
 
 /// A request has no form of the same length that the replica can take. The replica needs a full synchronisation.
@@ -43,10 +46,10 @@ pub(crate) struct Replacement<'w> {
 /// Command names with their rules. Other commands pass.
 pub(crate) type Rules = Vec<(&'static [u8], Rule)>;
 
-static RULES_FOR: OnceLock<fn(Format) -> Rules> = OnceLock::new();
+static RULES_FOR: OnceLock<fn(Recipient) -> Rules> = OnceLock::new();
 
-/// Registers the function that gives the rules for a replica that reads a format. Later calls have no effect.
-pub(crate) fn register_rules(rules_for: fn(Format) -> Rules) {
+/// Registers the function that gives the rules for a replica. Later calls have no effect.
+pub(crate) fn register_rules(rules_for: fn(Recipient) -> Rules) {
     RULES_FOR.get_or_init(|| rules_for);
 }
 
@@ -56,6 +59,7 @@ enum Treatment {
     Rule(Rule),
     Restore,
     Cluster,
+    Ping,
 }
 
 const PASS: Treatment = Treatment::Rule(Rule::Pass);
@@ -75,7 +79,9 @@ pub fn tells_of_slots(words: &[&[u8]]) -> bool {
 
 /// Rewrites a stream, piece by piece. Only requests that may change are kept in memory as a whole.
 pub(crate) struct Recoder {
-    format: Format,
+    to: Recipient,
+    /// The replica gets this in place of the next PING that is long enough.
+    pub(super) bar: Option<Bar>,
     /// The commands whose requests may change.
     treated: Vec<(&'static [u8], Treatment)>,
     scanner: Scanner,
@@ -87,20 +93,22 @@ pub(crate) struct Recoder {
 }
 
 impl Recoder {
-    /// A recoder for a replica that reads `format`. The stream must begin at the start of a request.
-    pub fn new(format: Format) -> Recoder {
+    /// A recoder for a replica. The stream must begin at the start of a request.
+    pub fn new(to: Recipient) -> Recoder {
         let rules_for = RULES_FOR.get().expect("the types are registered at start");
-        let rules = rules_for(format).into_iter();
+        let rules = rules_for(to).into_iter();
         let mut treated: Vec<_> = rules
             .map(|(name, rule)| (name, Treatment::Rule(rule)))
             .collect();
         treated.push((b"restore", Treatment::Restore));
         treated.push((b"restore-asking", Treatment::Restore));
-        if format.version != VERSION_VALKEY {
+        treated.push((b"ping", Treatment::Ping));
+        if to.format.version != VERSION_VALKEY {
             treated.push((b"cluster", Treatment::Cluster));
         }
         Recoder {
-            format,
+            to,
+            bar: None,
             treated,
             scanner: Scanner::default(),
             treatment: None,
@@ -187,9 +195,16 @@ impl Recoder {
                 out.extend(stand_in(len).ok_or(DoesNotFit)?)
             }
             Treatment::Restore
-                if words.len() > 3 && !convert::is_readable(words[3], self.format) =>
+                if words.len() > 3
+                    && !convert::is_readable(words[3], self.format_for(words[3])) =>
             {
                 self.rewrite_restore(&words, len, out)?;
+            }
+            Treatment::Ping => {
+                let is_sent = |bar: &mut Bar| padded_request(out, &bar.request(), len);
+                if self.bar.take_if(is_sent).is_none() {
+                    out.extend_from_slice(bytes);
+                }
             }
             Treatment::Rule(Rule::Pass) | Treatment::Cluster | Treatment::Restore => {
                 out.extend_from_slice(bytes)
@@ -198,16 +213,24 @@ impl Recoder {
         Ok(())
     }
 
+    /// The format to convert a payload to. It is no limit for the value of a module that the replica has.
+    fn format_for(&self, payload: &[u8]) -> Format {
+        match dump::module_value_in(payload) {
+            Some((of, _)) if (of.lack)(self.to).is_none() => Format::whole(self.to.format.version),
+            _ => self.to.format,
+        }
+    }
+
     fn rewrite_restore(
         &mut self,
         words: &[&[u8]],
         len: usize,
         out: &mut Vec<u8>,
     ) -> Result<(), DoesNotFit> {
-        match convert::convert(words[3], self.format) {
+        match convert::convert(words[3], self.format_for(words[3])) {
             Ok(converted) => {
                 self.note(converted.lack);
-                let payload = convert::padded(converted.value, words[3].len(), self.format);
+                let payload = convert::padded(converted.value, words[3].len(), self.to.format);
                 let payload = payload.ok_or(DoesNotFit)?;
                 request(out, &[&words[..3], &[&payload[..]], &words[4..]].concat());
             }
@@ -224,7 +247,7 @@ impl Recoder {
 
     fn note(&mut self, lack: Option<Lack>) {
         if let Some(lack) = lack {
-            self.left_out.note(lack, self.format);
+            self.left_out.note(lack, self.to.format);
         }
     }
 }

@@ -16,10 +16,13 @@
 //! threads that serve clients cannot do that: they may be the ones that are blocked.
 
 use super::omissions::{Account, Accounts};
+use super::releases::Releases;
 use super::source::{Barrier, Recoding};
 use super::unsent::Unsent;
 use crate::session::{ClientInfo, ReplicaOffer};
 use eagle_base::progress;
+use eagle_rdb::Format;
+use eagle_rdb::module_type::Recipient;
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
@@ -82,11 +85,22 @@ impl Replica {
         self.offer.is_eagledb || self.offer.valkey_major >= Some(8)
     }
 
-    fn new(client: Arc<ClientInfo>, offer: ReplicaOffer, acknowledges: bool) -> Replica {
+    fn new(
+        client: Arc<ClientInfo>,
+        offer: ReplicaOffer,
+        acknowledges: bool,
+        releases: &Releases,
+    ) -> Replica {
+        let account = |version| {
+            let name = offer.name(&client);
+            let recipient = Recipient {
+                format: Format::limited(version),
+                modules: releases.modules_of(&name),
+            };
+            Account::new(name, recipient)
+        };
         Replica {
-            account: offer
-                .limit
-                .map(|version| Account::new(offer.name(&client), version)),
+            account: offer.limit.map(account),
             client,
             offer,
             acknowledges,
@@ -216,6 +230,7 @@ pub struct Replicas {
     pub barrier: Barrier,
     /// The omissions of recoded replicas, also of those that are not connected now.
     pub(crate) accounts: Accounts,
+    pub(crate) releases: Releases,
     /// Number of full, partial, and refused partial synchronisations.
     pub full: AtomicU64,
     pub partial: AtomicU64,
@@ -243,6 +258,7 @@ impl Replicas {
             left_at_s: AtomicU64::new(now_s),
             barrier: Barrier::default(),
             accounts: Accounts::default(),
+            releases: Releases::default(),
             full: AtomicU64::new(0),
             partial: AtomicU64::new(0),
             refused: AtomicU64::new(0),
@@ -264,7 +280,12 @@ impl Replicas {
         offer: ReplicaOffer,
         acknowledges: bool,
     ) -> Membership {
-        let replica = Arc::new(Replica::new(client.clone(), offer, acknowledges));
+        let replica = Arc::new(Replica::new(
+            client.clone(),
+            offer,
+            acknowledges,
+            &self.releases,
+        ));
         if let Some(account) = &replica.account {
             let recoding = Recoding::new(account, &self.barrier);
             replica.unsent.lock().recoding = Some(recoding);

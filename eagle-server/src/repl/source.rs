@@ -6,7 +6,7 @@ use super::recode::{DoesNotFit, Recoder};
 use crate::session::ReplicaOffer;
 use eagle_base::config::topic::OldestRedis;
 use eagle_core::store::{Lapped, RingReader};
-use eagle_rdb::{Format, VERSION, VERSION_ACTIVE, VERSION_MAX, VERSION_TIMED, VERSION_VALKEY};
+use eagle_rdb::{VERSION, VERSION_ACTIVE, VERSION_MAX, VERSION_TIMED, VERSION_VALKEY};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::task::Waker;
@@ -18,7 +18,7 @@ const PIECE_BYTES: usize = 64 << 10;
 ///
 /// Valkey announces its version since 8.0. Redis does not, but since 8.0 it offers a second connection for the
 /// snapshot, unless that is switched off. Any other replica is assumed to be the `oldest` Redis that the operator has
-/// configured.
+/// configured, or the later one that it has [reported](super::releases).
 pub fn limit_of(offer: &ReplicaOffer, oldest: OldestRedis) -> Option<u16> {
     match (offer.valkey_major, oldest) {
         _ if offer.is_eagledb => None,
@@ -57,7 +57,7 @@ pub(super) struct Recoding {
 impl Recoding {
     pub fn new(account: &Arc<Account>, barrier: &Barrier) -> Box<Recoding> {
         Box::new(Recoding {
-            recoder: Recoder::new(Format::limited(account.version)),
+            recoder: Recoder::new(account.recipient),
             account: account.clone(),
             barrier: barrier.clone(),
             piece: vec![0; PIECE_BYTES],
@@ -89,6 +89,8 @@ impl Recoding {
         self.ready.shrink_to(2 * PIECE_BYTES);
         self.taken = 0;
         let len = ring.read(&mut self.piece)?;
+        // After the read: the account has the bar before the ring has the PING for it.
+        self.recoder.bar = self.recoder.bar.or_else(|| self.account.take_bar());
         let before = self.recoder.left_out().count();
         let outcome = self.recoder.recode(&self.piece[..len], &mut self.ready);
         // Record omissions before the bytes are sent, or the replica's ACK for them would still count for WAIT.

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use eagle_base::process::affinity::Work;
 use eagle_core::store::{Keyspace, Snapshot};
 use eagle_persist::snapshot::{self, Form, Notes, Parts, Pause, Progress};
+use eagle_rdb::module_type::Modules;
 use eagle_rdb::{Format, LeftOut, VERSION_TIMED};
 use parking_lot::Mutex;
 use std::fs::File;
@@ -55,6 +56,11 @@ impl Member {
             Some(version) => Some(Format::limited(version)),
             None => offer.is_eagledb.then_some(Format::whole(VERSION_TIMED)),
         }
+    }
+
+    fn modules(&self) -> Modules {
+        let account = self.replica.account.as_deref();
+        account.map_or_else(Modules::default, |account| account.recipient.modules)
     }
 
     /// Which parts of the dataset it wants.
@@ -206,8 +212,10 @@ impl Syncs {
 fn next_batch(waiting: &mut Vec<Member>, terms: Terms, now_ms: u64) -> Option<Batch> {
     waiting.retain(|member| !member.is_gone());
     let parts = waiting.first()?.parts();
-    let format = waiting[0].format();
-    let is_meant = |member: &Member| member.parts() == parts && member.format() == format;
+    let (format, modules) = (waiting[0].format(), waiting[0].modules());
+    let is_meant = |member: &Member| {
+        member.parts() == parts && member.format() == format && member.modules() == modules
+    };
     let meant = || waiting.iter().filter(|member| is_meant(member));
     let is_diskless = (terms.diskless || parts != Parts::ALL)
         && meant().all(|member| member.replica.offer.takes_marks);
@@ -270,6 +278,12 @@ impl Job<'_> {
         Ok(())
     }
 
+    /// All members have the same modules.
+    fn form_and_modules(&self) -> (&Form, Modules) {
+        let first = self.batch.members.first();
+        (&self.form, first.map(Member::modules).unwrap_or_default())
+    }
+
     fn end(&self, end: End) {
         for member in &self.batch.members {
             member.transfer.end(end);
@@ -293,10 +307,10 @@ impl Job<'_> {
             let (members, progress) = (self.batch.members.clone(), self.progress.clone());
             Ok(Some(Box::new(move || hand_on(&members, &bytes, &progress))))
         };
-        let (form, progress) = (&self.form, self.progress);
+        let (form, progress) = (self.form_and_modules(), self.progress);
         let (dir, out) = (&self.dir, Vec::new());
         let (mut rest, left_out) =
-            snapshot::stream_in(dir, self.keyspace, form, progress, out, at_cut, pause)?;
+            snapshot::stream_for(dir, self.keyspace, form, progress, out, at_cut, pause)?;
         self.note_left_out(&left_out);
         rest.extend_from_slice(mark.as_bytes());
         hand_on(&self.batch.members, &rest.into(), progress)
@@ -306,8 +320,8 @@ impl Job<'_> {
         let file = BufWriter::with_capacity(256 << 10, nameless(&self.dir)?);
         let at_cut = |snapshot: &Snapshot<'_>| self.open_transfers(snapshot);
         let pause = |_: &mut BufWriter<File>| self.look_for_members().map(|()| None);
-        let (form, progress) = (&self.form, self.progress);
-        let (file, left_out) = snapshot::stream_in(
+        let (form, progress) = (self.form_and_modules(), self.progress);
+        let (file, left_out) = snapshot::stream_for(
             &self.dir,
             self.keyspace,
             form,

@@ -170,7 +170,7 @@ fn serve(
     tracing::warn!(
         "EagleDB version={}, Redis compatibility={}, bits=64, commit={}, pid={}",
         env!("CARGO_PKG_VERSION"),
-        settings.manners().redis_version,
+        eagle_base::config::Differences::served_by(&config).redis_version,
         eagle_base::build::commit(),
         std::process::id()
     );

@@ -28,7 +28,7 @@ impl Node {
     ) -> Node {
         let history = History::open(&keyspace);
         let append_log = AppendLog::new(keyspace.clone());
-        let manners = config.load().manners();
+        let manners = eagle_base::config::Differences::served_by(&config);
         Node {
             config,
             config_file,

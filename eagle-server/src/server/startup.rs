@@ -6,7 +6,7 @@ use eagle_acl::{Acl, Declaration, RuleError, syntax_error_cause};
 use eagle_admin as admin;
 use eagle_base::config::Added;
 use eagle_base::config::command_line::{
-    Invocation, Sources, help_text, test_memory_usage, version_text_of,
+    Invocation, Sources, help_text, test_memory_usage, version_text_for,
 };
 use eagle_base::config::file::{self, ConfigError, Startup, Surroundings};
 use eagle_base::log;
@@ -59,7 +59,7 @@ pub fn main() -> ExitCode {
             let mut sources = Sources::from_args(&words[1..]);
             sources.defaults = std::env::var_os(DEFAULTS).unwrap_or_default().into_vec();
             // Scripts read the first line and close the pipe, which is no error.
-            let text = version_text_of(sources.dialect()) + "\n";
+            let text = version_text_for(&sources) + "\n";
             let _ = io::Write::write_all(&mut io::stdout(), text.as_bytes());
         }
         Invocation::Help => print!("{}", help_text(&program)),

@@ -135,6 +135,8 @@ pub struct Session {
     pub routing: Option<Routing>,
     /// The client has run a CLUSTER command, so it knows that there are other nodes.
     pub knows_cluster: Cell<bool>,
+    /// The node answers as a sentinel. Unless the client knows the cluster, it takes this node for a single server.
+    pub(crate) may_use_sentinel: bool,
     /// The one slot that the present script has used, for CLUSTER SLOT-STATS.
     pub(crate) script_slot: Cell<Option<u16>>,
     /// For the same: the bytes that the present request has added to the replication stream.
@@ -252,6 +254,7 @@ impl Session {
             is_part: false,
             refusal_here: None,
             knows_cluster: Cell::new(false),
+            may_use_sentinel: false,
             script_slot: Cell::new(None),
             streamed_bytes: Cell::new(0),
             ends_multi: Cell::new(false),

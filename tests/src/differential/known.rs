@@ -3,7 +3,7 @@
 //! Each rule names the request and both replies, in the patterns of `rule.rs`, and has an example. Every run checks that
 //! the example makes the rule fire, and fails without the rule.
 
-use super::Reference::{self, Redis70, Redis80, Valkey91};
+use super::Reference::{self, Redis70, Redis80, Redis88, Valkey91};
 use super::payloads::is_dump;
 use super::reference::is_odd_number;
 use super::rule::{Case, Effect, Known, Part};
@@ -11,8 +11,8 @@ use super::script::embedded;
 use super::{Compare, is_unsound, same};
 use crate::Reply;
 
-const ALL: &[Reference] = &[Redis70, Redis80, Valkey91];
-const LATER: &[Reference] = &[Redis80, Valkey91];
+const ALL: &[Reference] = &[Redis70, Redis80, Redis88, Valkey91];
+const LATER: &[Reference] = &[Redis80, Redis88, Valkey91];
 
 /// A difference in the reply alone. Each rule gives the empty fields itself.
 const REPLY: Known = Known {
@@ -102,6 +102,33 @@ pub(super) const KNOWN: &[Known] = &[
     },
     // Both servers refuse the request, with different errors.
     Known {
+        name: "commands on expiring fields have the errors of Redis 8.0 for wrong arguments",
+        references: &[Redis88],
+        requests: &[
+            "hexpire* *",
+            "hpexpire* *",
+            "hsetex *",
+            "hgetex *",
+            "httl *",
+            "hpttl *",
+            "hpersist *",
+            "hgetdel *",
+        ],
+        ours: &["-ERR *"],
+        theirs: &["-ERR *"],
+        example: "HSET k f v ; HPEXPIRE k 100000 NX FIELDS 2 f",
+        ..REPLY
+    },
+    Known {
+        name: "CLUSTER SYNCSLOTS cannot be part of a transaction",
+        references: &[Redis88],
+        requests: &["cluster syncslots *"],
+        ours: &["-ERR Command not allowed inside a transaction"],
+        theirs: &["+QUEUED"],
+        example: "MULTI ; CLUSTER SYNCSLOTS FAIL a",
+        ..STATE
+    },
+    Known {
         name: "COMMAND GETKEYS needs a command with an argument, as in 7.0",
         references: LATER,
         requests: &["command getkeys*"],
@@ -158,7 +185,7 @@ pub(super) const KNOWN: &[Known] = &[
     },
     Known {
         name: "CLUSTER REPLICATE also takes NO ONE, so it counts a script's arguments itself",
-        references: &[Redis70, Redis80],
+        references: &[Redis70, Redis80, Redis88],
         requests: &["cluster replicate * *"],
         ours: &["-ERR wrong number of arguments for 'cluster|replicate' command"],
         theirs: &[SCRIPT_ARITY],
@@ -294,7 +321,7 @@ pub(super) const KNOWN: &[Known] = &[
     },
     Known {
         name: "rights are checked for the key of a PFMERGE without sources",
-        references: LATER,
+        references: &[Redis80, Valkey91],
         requests: &["pfmerge *", "acl dryrun * pfmerge *"],
         ours: NO_KEY_ACCESS,
         theirs: &["+OK", "+QUEUED", "-WRONGTYPE *"],
@@ -309,7 +336,7 @@ pub(super) const KNOWN: &[Known] = &[
     },
     Known {
         name: "rights are checked for the second of two STOREDIST, which is written",
-        references: &[Redis80],
+        references: &[Redis80, Redis88],
         requests: &[
             "georadius * storedist * storedist *",
             "acl dryrun * georadius * storedist * storedist *",
@@ -389,7 +416,7 @@ pub(super) const KNOWN: &[Known] = &[
     // Only the reference refuses the request.
     Known {
         name: "HSETEX takes Valkey's NX and XX",
-        references: &[Redis80],
+        references: &[Redis80, Redis88],
         requests: &["hsetex * nx *", "hsetex * xx *"],
         ours: &[
             ":0",
@@ -430,7 +457,7 @@ pub(super) const KNOWN: &[Known] = &[
     },
     Known {
         name: "scores and ranges may have every spelling that strtod reads",
-        references: LATER,
+        references: &[Redis80, Valkey91],
         requests: &["z*", "geo*"],
         ours: &[":*", "[*]", "\"*\"", ",*", "nil", WRONG_TYPE],
         theirs: &[
@@ -449,7 +476,7 @@ pub(super) const KNOWN: &[Known] = &[
     },
     Known {
         name: "SORT takes the weights that 7.0 takes: hexadecimal, after a space, empty",
-        references: LATER,
+        references: &[Redis80, Valkey91],
         requests: &["sort *", "sort_ro *"],
         ours: &["[*]", ":*"],
         theirs: &["-ERR One or more scores can't be converted into double"],
@@ -474,7 +501,7 @@ pub(super) const KNOWN: &[Known] = &[
     // Both servers run the request, with different results.
     Known {
         name: "a negative offset of LIMIT leaves nothing, in a large sorted set too",
-        references: LATER,
+        references: &[Redis80, Valkey91],
         requests: &["zr* limit -*"],
         ours: &["[]", ":0"],
         theirs: &["[\"*]", "[[\"*]]", ":*"],
@@ -597,7 +624,7 @@ pub(super) const KNOWN: &[Known] = &[
     },
     Known {
         name: "a caching client is told of its own flush after the reply",
-        references: &[Redis80],
+        references: &[Redis80, Redis88],
         part: Part::Told,
         requests: &["flushdb*", "flushall*"],
         ours: &["[]"],

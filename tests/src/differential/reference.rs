@@ -11,6 +11,7 @@ pub enum Reference {
     #[default]
     Redis70,
     Redis80,
+    Redis88,
     Valkey91,
 }
 
@@ -20,10 +21,16 @@ impl Reference {
         let Ok(name) = std::env::var("EAGLEDB_DIFF_REFERENCE") else {
             return Reference::default();
         };
-        let mut all = [Reference::Redis70, Reference::Redis80, Reference::Valkey91].into_iter();
+        let mut all = [
+            Reference::Redis70,
+            Reference::Redis80,
+            Reference::Redis88,
+            Reference::Valkey91,
+        ]
+        .into_iter();
         all.find(|reference| reference.dialect() == name)
             .unwrap_or_else(|| {
-                panic!("EAGLEDB_DIFF_REFERENCE is redis-7.0, redis-8.0 or valkey-9.1, not {name}")
+                panic!("EAGLEDB_DIFF_REFERENCE is redis-7.0, redis-8.0, redis-8.8 or valkey-9.1, not {name}")
             })
     }
 
@@ -32,6 +39,7 @@ impl Reference {
         match self {
             Reference::Redis70 => "redis-7.0",
             Reference::Redis80 => "redis-8.0",
+            Reference::Redis88 => "redis-8.8",
             Reference::Valkey91 => "valkey-9.1",
         }
     }
@@ -50,6 +58,7 @@ impl Reference {
         let peer = match self {
             Reference::Redis70 => return Some(Launch::redis()),
             Reference::Redis80 => Peer::Redis80,
+            Reference::Redis88 => Peer::Redis88,
             Reference::Valkey91 => Peer::Valkey91,
         };
         match std::env::var_os("EAGLEDB_DIFF_SERVER") {
@@ -64,7 +73,7 @@ impl Reference {
     pub(super) fn rules(self) -> Vec<&'static Rule> {
         match self {
             Reference::Redis70 => Vec::new(),
-            Reference::Redis80 => BOTH.iter().collect(),
+            Reference::Redis80 | Reference::Redis88 => BOTH.iter().collect(),
             Reference::Valkey91 => BOTH.iter().chain(VALKEY).collect(),
         }
     }
@@ -111,7 +120,8 @@ impl Reference {
     /// Whether the step gets no reply if it fails while other replies are unsent, as in a pipeline or a transaction.
     /// Redis 8.0 then takes those for the reply of a module that has refused the login.
     pub(super) fn may_swallow(self, step: &Step) -> bool {
-        self == Reference::Redis80 && (step.is("auth") || step.is("hello") && step.has("auth"))
+        matches!(self, Reference::Redis80 | Reference::Redis88)
+            && (step.is("auth") || step.is("hello") && step.has("auth"))
     }
 }
 

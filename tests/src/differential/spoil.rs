@@ -9,7 +9,7 @@ impl Generator {
     /// Spoils a command: removes, replaces or adds a word. Avoids known differences between the servers.
     pub(super) fn spoil(&mut self, args: &mut Vec<Vec<u8>>) {
         /// Commands that accept more arguments than in 7.0.15, and how many words they have there.
-        const EXTENDED: &[(&[u8], usize)] = &[(b"zrank", 3), (b"zrevrank", 3)];
+        const EXTENDED: &[(&[u8], usize)] = &[(b"move", 3), (b"zrank", 3), (b"zrevrank", 3)];
         // Without its count, it would return a random member.
         if args[0].eq_ignore_ascii_case(b"spop") {
             return;

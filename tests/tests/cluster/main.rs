@@ -54,6 +54,7 @@ mod replica_validity;
 mod reshape;
 mod search;
 mod search_amid_changes;
+mod sentinel_view;
 mod sharing;
 mod sketches;
 mod slot_moves;

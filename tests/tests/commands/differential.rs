@@ -1,8 +1,8 @@
 //! EagleDB and redis-server 7.0.15 give the same reply to the same command, byte for byte where the reply is not random
-//! or timed. Generated commands also meet Redis 8.0 and Valkey 9.1, each with EagleDB in its dialect.
+//! or timed. Generated commands also meet Redis 8.0 and 8.8 and Valkey 9.1, each with EagleDB in its dialect.
 //!
 //! `EAGLEDB_DIFF_SECONDS` asks for a longer run; `EAGLEDB_SEED` is the first seed. `EAGLEDB_DIFF_REFERENCE`
-//! (`redis-8.0`, `valkey-9.1`) replaces Redis 7.0 in the first test, and `EAGLEDB_DIFF_FAMILIES` (groups of
+//! (`redis-8.0`, `redis-8.8`, `valkey-9.1`) replaces Redis 7.0 in the first test, and `EAGLEDB_DIFF_FAMILIES` (groups of
 //! `COMMAND DOCS`, and `dump`) limits the commands.
 
 use std::collections::btree_map::Entry;
@@ -48,6 +48,11 @@ fn generated_commands_get_the_same_replies() {
 #[test]
 fn redis_8_0_gives_the_same_replies() {
     compare_with(Reference::Redis80, LATER_SEQUENCES);
+}
+
+#[test]
+fn redis_8_8_gives_the_same_replies() {
+    compare_with(Reference::Redis88, LATER_SEQUENCES);
 }
 
 #[test]
@@ -258,6 +263,7 @@ const EXTENDED: &[&str] = &[
     "geosearch",
     "geosearchstore",
     "hscan",
+    "move",
     "set",
     "shutdown",
     "xadd",

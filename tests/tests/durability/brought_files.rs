@@ -329,6 +329,7 @@ fn refusals_name_the_cause() {
             b"REDIS0099\xfa\x09redis-ver\x0512.0.\xff",
             "version 99 (the file was written by Redis 12.0.)",
         ),
+        (b"VCS\x01\x01\0\x01\0\0\0", "set 'rdbcompression yes' there"),
         (
             b"REDIS0012\xfa\x09redis-ver\x058.0.1\xfe\0\x63\x01k",
             "unknown record 99 (the file was written by Redis 8.0.1)",

@@ -157,8 +157,6 @@ fn all_obstacles_are_named_and_nothing_is_changed() {
             "-replconf",
         ])
         .ok();
-    let mut sentinel = old.client();
-    sentinel.call(&["SUBSCRIBE", "__sentinel__:hello"]);
     let new = Launch::eagledb()
         .option("databases", "1")
         .config_file("rename-command RPUSH \"\"\n")
@@ -171,7 +169,7 @@ fn all_obstacles_are_named_and_nothing_is_changed() {
     )
     .failure();
     let causes = [
-        "sentinels",
+        "--by-scan",
         "has 1 key",
         "does not allow replication",
         "write with RPUSH",

@@ -71,20 +71,22 @@ fn record_243_is_read_by_the_family_of_the_file() {
 }
 
 #[test]
-fn later_versions_are_read_only_if_the_check_is_relaxed() {
+fn the_version_check_concerns_payloads_and_in_valkeys_dialect_files() {
     const VERSION_222: &[u8] = b"\0\x03bar\xde\0\x0fYUza\xd3\xec\xe0";
-    let file = dump("VALKEY081", &[b"\0\x01a\x011"]);
-    assert!(refusal(&file).contains("version 81"));
-    let server = start_with(
-        Launch::eagledb().option("rdb-version-check", "relaxed"),
-        &file,
-    );
+    let file = dump("VALKEY082", &[b"\0\x01a\x011"]);
+    let server = start_with(Launch::eagledb(), &file);
     let mut client = server.client();
-    restore(&mut client, "b", VERSION_222).ok();
-    assert_eq!(client.call(&["EXISTS", "a", "b"]).int(), 2);
-    client
-        .call(&["CONFIG", "SET", "rdb-version-check", "strict"])
-        .ok();
     let text = restore(&mut client, "b", VERSION_222).expect_error();
     assert_eq!(text, "ERR DUMP payload version or checksum are wrong");
+    client
+        .call(&["CONFIG", "SET", "rdb-version-check", "relaxed"])
+        .ok();
+    restore(&mut client, "b", VERSION_222).ok();
+    assert_eq!(client.call(&["EXISTS", "a", "b"]).int(), 2);
+
+    let mut valkey = Launch::eagledb().option("dialect", "valkey-9.1").settle();
+    std::fs::write(valkey.dir().join("dump.rdb"), file).unwrap();
+    valkey.spawn();
+    assert!(valkey.wait_ready_or_end().is_err());
+    assert!(valkey.log().contains("version 82"), "{}", valkey.log());
 }

@@ -43,7 +43,7 @@ impl Release {
     /// Whether this release loads the snapshots and MIGRATE payloads of `writer`. EagleDB reads all, and writes for its reader.
     pub(crate) fn reads(self, writer: Release) -> bool {
         // The releases whose RDB version is newer than that of Redis 7.0, in order. The two products part after Redis 7.2.
-        const REDIS_STEPS: [(u32, u32); 4] = [(7, 2), (7, 4), (8, 6), (8, 8)];
+        const REDIS_STEPS: [(u32, u32); 6] = [(7, 2), (7, 4), (8, 6), (8, 8), (8, 10), (8, 12)];
         let steps = |version| REDIS_STEPS.iter().filter(|step| **step <= version).count();
         match (self, writer) {
             (Release::EagleDb, _) | (_, Release::EagleDb) => true,
@@ -70,6 +70,8 @@ impl Release {
         match self {
             Release::EagleDb => None,
             Release::Valkey(..) => Some("valkey-9.1"),
+            // An application for Redis 8.2 to 8.6 may use commands that clients do not offer for 8.0.
+            Release::Redis(major, minor) if (major, minor) > (8, 0) => Some("redis-8.8"),
             Release::Redis(8.., _) => Some("redis-8.0"),
             Release::Redis(..) => Some("redis-7.0"),
         }

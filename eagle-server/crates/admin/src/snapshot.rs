@@ -18,9 +18,9 @@ use eagle_persist::transfer::{AS_VALKEY, Length};
 use eagle_rdb::array::ARRAY;
 use eagle_rdb::module_type::ModuleType;
 use eagle_rdb::module_value::{AnyValue, ModuleValue};
-use eagle_rdb::read_error::ReadError;
+use eagle_rdb::read_error::{ReadError, unsupported_data};
 use eagle_rdb::reader::{AnyKey, AnyRecord, Reader};
-use eagle_rdb::{Lack, Value};
+use eagle_rdb::{Lack, Value, Versions};
 use sha2::{Digest, Sha256};
 use std::io::{self, Read, Write};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -299,7 +299,7 @@ pub fn sift(
         AnyRecord::Key(key) if takes(&key)? => Ok(false),
         record => surveyor.take(record, wanted),
     };
-    let mut reader = Reader::begin(input, bytes, true).map_err(explained)?;
+    let mut reader = Reader::begin_of(Versions::Any, input, bytes, true).map_err(explained)?;
     while let Some(is_key) = reader.next_any(&mut visit).map_err(explained)? {
         tally.keys.fetch_add(is_key?.into(), Relaxed);
     }
@@ -313,6 +313,7 @@ pub fn sift(
 fn explained(error: ReadError) -> io::Error {
     let damaged = |how: String| io::Error::other(format!("the snapshot is damaged: {how}"));
     match error {
+        _ if unsupported_data(&error).is_some() => io::Error::other(error),
         ReadError::Damaged { at, error } => damaged(format!("{error}, in the record at byte {at}")),
         ReadError::Unknown { at, opcode, writer } => io::Error::other(format!(
             "the snapshot is damaged, or of a later version: unknown record {opcode} at byte {at}{writer}"

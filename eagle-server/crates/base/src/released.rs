@@ -18,6 +18,9 @@ impl Settings {
         if load != config.replication.repl_diskless_load {
             added.replication.repl_diskless_load = same_name(config.replication.repl_diskless_load);
         }
+        if added.process.dialect.view() != config.process.dialect {
+            added.process.dialect = same_name(config.process.dialect);
+        }
         Settings { config, added }
     }
 
@@ -25,6 +28,7 @@ impl Settings {
         let (policy, load) = views(&self.added);
         self.config.memory.maxmemory_policy = policy;
         self.config.replication.repl_diskless_load = load;
+        self.config.process.dialect = self.added.process.dialect.view();
     }
 }
 

@@ -3,6 +3,7 @@
 use super::aof::requests;
 use eagle_core::store::{Encoding, KeyInfo, StoreError, ValueType, View};
 use eagle_rdb::keyspace::{write_text, write_value_for};
+use eagle_rdb::module_type::{ModuleType, Modules, Recipient};
 use eagle_rdb::piece_writer::{self, Wrote};
 use eagle_rdb::pieces::{Budget, LOCKED};
 use eagle_rdb::writer::{self, RdbWriter, Use};
@@ -29,6 +30,8 @@ const WHOLE_STRING_BYTES_MAX: u64 = 256 << 10;
 pub(super) struct Encoder {
     is_rdb: bool,
     format: Format,
+    /// The modules of the reader, if its format is a limit.
+    modules: Modules,
     compression: Compression,
     left_out: Mutex<LeftOut>,
 }
@@ -44,9 +47,15 @@ impl Encoder {
         Encoder {
             is_rdb: !matches!(spelling, Spelling::Requests { .. }),
             format,
+            modules: Modules::default(),
             compression,
             left_out: Mutex::default(),
         }
+    }
+
+    /// For a reader that has these modules besides the declared ones.
+    pub fn with_modules(self, modules: Modules) -> Encoder {
+        Encoder { modules, ..self }
     }
 
     /// Appends the opcode or SELECT that sets the database of the following keys.
@@ -74,7 +83,7 @@ impl Encoder {
             write_text(buffer, text, self.compression);
         } else {
             let lack = write_value_for(buffer, view, db, entry, self.format, self.compression)?;
-            if self.is_left_out(lack) {
+            if self.is_left_out(entry, lack) {
                 return Ok(None);
             }
         }
@@ -104,7 +113,7 @@ impl Encoder {
         }
         let (writer, lack) =
             piece_writer::PieceWriter::begin(view, db, entry, self.format, self.compression)?;
-        Ok((!self.is_left_out(lack)).then_some(PieceWriter::Rdb(writer)))
+        Ok((!self.is_left_out(entry, lack)).then_some(PieceWriter::Rdb(writer)))
     }
 
     /// Appends the head of a key whose last piece is encoded.
@@ -128,7 +137,12 @@ impl Encoder {
     }
 
     /// Records what the target format cannot represent. Returns whether the whole value must be left out.
-    fn is_left_out(&self, lack: Option<Lack>) -> bool {
+    fn is_left_out(&self, entry: &KeyInfo<'_>, lack: Option<Lack>) -> bool {
+        let (format, modules) = (self.format, self.modules);
+        let lack = lack.and_then(|lack| match ModuleType::of(entry) {
+            Ok(Some(of)) => (of.lack)(Recipient { format, modules }),
+            _ => Some(lack),
+        });
         if let Some(lack) = lack {
             self.left_out.lock().note(lack, self.format);
         }

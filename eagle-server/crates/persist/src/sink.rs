@@ -17,6 +17,7 @@ use super::spool::Spool;
 use eagle_budget::exempt;
 use eagle_core::store::{KeyInfo, Keyspace, SnapshotSink, StoreError, View};
 use eagle_rdb::LeftOut;
+use eagle_rdb::module_type::Modules;
 use eagle_rdb::piece_writer::Wrote;
 use eagle_rdb::pieces::Budget;
 use eagle_rdb::writer::Use;
@@ -84,11 +85,17 @@ struct LargeValue {
 
 impl Sink {
     /// For the calling thread, which walks the keyspace. The spool's file is created in `dir`.
-    pub fn new(keyspace: &Keyspace, form: &Form, progress: &Arc<Progress>, dir: &Path) -> Sink {
+    pub fn new(
+        keyspace: &Keyspace,
+        (form, modules): (&Form, Modules),
+        progress: &Arc<Progress>,
+        dir: &Path,
+    ) -> Sink {
         Sink {
             form: form.clone(),
             progress: progress.clone(),
-            encoder: Encoder::new(form.spelling, form.format, form.compression),
+            encoder: Encoder::new(form.spelling, form.format, form.compression)
+                .with_modules(modules),
             spool: Spool::new(dir),
             finished: Mutex::default(),
             unfinished: Mutex::default(),

@@ -19,6 +19,7 @@ use eagle_base::propagation::label;
 use eagle_base::whole_file::{Draft, sync_folder};
 use eagle_core::pmem::try_undamaged;
 use eagle_core::store::{DATABASES_MAX, Keyspace, RING_LABEL_BYTES, Snapshot};
+use eagle_rdb::module_type::Modules;
 use eagle_rdb::writer::Use;
 use eagle_rdb::{Compression, Format, LeftOut};
 use std::io::{self, Write};
@@ -196,6 +197,20 @@ pub fn stream_in<W: Write>(
     at_cut: impl FnOnce(&Snapshot<'_>) -> io::Result<Notes>,
     pause: impl FnMut(&mut W) -> io::Result<Option<Pause>>,
 ) -> io::Result<(W, LeftOut)> {
+    let form = (form, Modules::default());
+    stream_for(dir, keyspace, form, progress, out, at_cut, pause)
+}
+
+/// Like [`stream_in`], for a reader that has these modules besides the declared ones.
+pub fn stream_for<W: Write>(
+    dir: &Path,
+    keyspace: &Keyspace,
+    form: (&Form, Modules),
+    progress: &Arc<Progress>,
+    out: W,
+    at_cut: impl FnOnce(&Snapshot<'_>) -> io::Result<Notes>,
+    pause: impl FnMut(&mut W) -> io::Result<Option<Pause>>,
+) -> io::Result<(W, LeftOut)> {
     keyspace.seals().damage().map_or(Ok(()), Err)?;
     try_undamaged(|| walk(dir, keyspace, form, progress, out, at_cut, pause))?
 }
@@ -203,7 +218,7 @@ pub fn stream_in<W: Write>(
 fn walk<W: Write>(
     dir: &Path,
     keyspace: &Keyspace,
-    form: &Form,
+    (form, modules): (&Form, Modules),
     progress: &Arc<Progress>,
     out: W,
     at_cut: impl FnOnce(&Snapshot<'_>) -> io::Result<Notes>,
@@ -216,7 +231,7 @@ fn walk<W: Write>(
         form.compression,
         form.is_checked,
     )?;
-    let sink = Arc::new(Sink::new(keyspace, form, progress, dir));
+    let sink = Arc::new(Sink::new(keyspace, (form, modules), progress, dir));
     // Hold clients back, so that they do not write far beyond the cut before the readers that follow the log ring from
     // the cut are registered.
     let (mut snapshot, notes) = sink.holding_clients(|| {

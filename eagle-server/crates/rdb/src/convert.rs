@@ -65,6 +65,10 @@ pub fn convert(payload: &[u8], format: Format) -> Result<Converted, Lack> {
                     Compression::Lzf,
                 );
             }
+            Ok(Value::Hash(pairs)) => {
+                let pairs = pairs.iter().map(|(name, value)| (&name[..], &value[..]));
+                value::write_hash(&mut out, pairs, HashForm::Table, Compression::Lzf);
+            }
             Ok(Value::TimedHash(fields)) => {
                 let fields = fields.iter().map(|(name, value, ttl_at)| HashField {
                     name,
@@ -103,6 +107,10 @@ pub fn with_room(payload: &[u8], value: &Value<'_>) -> Option<Vec<u8>> {
     let elements: usize = match value {
         _ if version_of(kind) == VERSION => return None,
         Value::Set(members) => members.iter().map(|member| string_bytes(member)).sum(),
+        Value::Hash(pairs) => pairs
+            .iter()
+            .map(|(name, value)| string_bytes(name) + string_bytes(value))
+            .sum(),
         Value::TimedHash(fields) => fields
             .iter()
             .map(|(name, value, _)| string_bytes(name) + string_bytes(value) + NUMBER_BYTES)

@@ -120,6 +120,12 @@ pub fn version(payload: &[u8]) -> Option<u16> {
     Some(u16::from_le_bytes([trailer[0], trailer[1]]))
 }
 
+/// The name of the data in a payload, if a later server has them and EagleDB has not.
+pub fn unsupported_data(payload: &[u8]) -> Option<&'static str> {
+    let kind = read_type_byte(&mut Cursor::new(payload)).ok()?;
+    super::format::unsupported_data(kind, version(payload)?)
+}
+
 /// The name that Redis gives to the damaged part, by the payload's first byte.
 pub fn form_name(payload: &[u8]) -> &'static str {
     match payload.first() {
@@ -179,7 +185,7 @@ pub fn open_of(versions: Versions, payload: &[u8]) -> Result<&[u8], DumpError> {
 mod tests {
     use super::super::timed_hash::HASH_TIMED_VALKEY;
     use super::super::value::{self, HashForm, SET_LISTPACK};
-    use super::super::{Compression, VERSION_MAX};
+    use super::super::{Compression, VERSION_READ_MAX};
     use super::*;
     use proptest::prelude::*;
 
@@ -232,7 +238,7 @@ mod tests {
         }
         let (body, _) = good.split_last_chunk::<10>().unwrap();
         assert_eq!(
-            read(&sealed_as(VERSION_MAX + 1, body)),
+            read(&sealed_as(VERSION_READ_MAX + 1, body)),
             Err(DumpError::VersionOrChecksum)
         );
         assert!(read(&sealed_as(6, body)).is_ok());

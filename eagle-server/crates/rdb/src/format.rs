@@ -7,12 +7,19 @@
 //! | 12 | Redis 7.4 to 8.4 | hashes with expiring fields |
 //! | 13 | Redis 8.6 | idempotent producers of streams, metadata of keys |
 //! | 14 | Redis 8.8 | entries given back by XNACK, arrays |
+//! | 15 | Redis 8.10 | hashes that share a template of field names |
+//! | 16, 17 | Redis 8.12 | only data that are refused by name |
 //! | 80 | Valkey 9 | hashes with expiring fields, in another form; none of the features of 12 to 79 |
+//! | 81 | Valkey 9.2 | only data that are refused by name |
 
 use super::array::ARRAY;
+use super::template;
 use super::timed_hash::{HASH_LISTPACK_TIMED, HASH_TIMED, HASH_TIMED_VALKEY};
 use super::value::{SET_LISTPACK, STREAM_3, STREAM_4, STREAM_5};
-use super::{VERSION, VERSION_ACTIVE, VERSION_MAX, VERSION_TIMED, VERSION_VALKEY};
+use super::{
+    VERSION, VERSION_ACTIVE, VERSION_MAX, VERSION_READ_MAX, VERSION_TIMED, VERSION_VALKEY,
+    VERSION_VALKEY_READ_MAX,
+};
 
 /// The format to write for a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,15 +103,30 @@ pub(super) fn version_of(kind: u8) -> u16 {
         HASH_TIMED | HASH_LISTPACK_TIMED => VERSION_TIMED,
         STREAM_4 => 13,
         STREAM_5 | ARRAY => 14,
+        template::PACKED..=template::PLAIN_BY_ID => 15,
         HASH_TIMED_VALKEY => VERSION_VALKEY,
         _ => VERSION,
     }
 }
 
+/// The data that a type byte or opcode stands for in this version, if a later server has them and EagleDB has not.
+pub fn unsupported_data(byte: u8, version: u16) -> Option<&'static str> {
+    Some(match (version, byte) {
+        (VERSION_VALKEY.., 23) => "path hashes",
+        (VERSION_VALKEY.., 242) => "commands amid a snapshot",
+        (VERSION_VALKEY.., _) => return None,
+        (15, 33) | (16.., 36) => "GCRA rate limiters",
+        (16.., 33) => "compressed bitmaps",
+        (16.., 34 | 35) => "sets with expiring members",
+        (16.., 241) => "keys that BLESS protects from eviction",
+        _ => return None,
+    })
+}
+
 /// Which versions are read (directive `rdb-version-check`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Versions {
-    /// The versions of Redis up to [`VERSION_MAX`], and [`VERSION_VALKEY`].
+    /// The versions of Redis up to 8.12, and of Valkey up to 9.2.
     Known,
     /// Later versions too, as long as the data has only known types and records.
     Any,
@@ -112,7 +134,8 @@ pub enum Versions {
 
 impl Versions {
     pub fn include(self, version: u16) -> bool {
-        self == Versions::Any || version <= VERSION_MAX || version == VERSION_VALKEY
+        self == Versions::Any
+            || matches!(version, 0..=VERSION_READ_MAX | VERSION_VALKEY..=VERSION_VALKEY_READ_MAX)
     }
 }
 
@@ -186,8 +209,8 @@ impl LeftOut {
             Lack::Type(_) => "It does not get these keys",
         };
         tracing::warn!(
-            "Left out for a replica that reads RDB version {}: {}. {outcome}. If it is a later Redis, set repl-oldest-redis. \
-             If it has the module, set repl-modules",
+            "Left out for a replica that reads RDB version {}: {}. {outcome}. If it could not be asked for its version, and is a \
+             later Redis, set repl-oldest-redis. If it has the module, set repl-modules",
             format.version,
             lack.name()
         );

@@ -1,4 +1,4 @@
-//! RDB encodings as pure functions over byte slices. All versions of Redis up to 8.8 and of Valkey up to 9 are read.
+//! RDB encodings as pure functions over byte slices. All versions of Redis up to 8.12 and of Valkey up to 9.2 are read.
 //! `format` says which version is written for which reader.
 //!
 //! Layers, lowest first: `cursor` (bounded reading), `length`, `lzf`, `packed_string`, `string`, `double`
@@ -48,6 +48,7 @@ pub mod search_record;
 pub mod stream;
 pub mod stream_reader;
 pub mod string;
+mod template;
 pub mod timed_hash;
 pub mod value;
 pub mod writer;
@@ -69,8 +70,12 @@ pub const VERSION_ACTIVE: u16 = 11;
 /// The version of Redis 7.4, the first with expiring fields of hashes.
 pub const VERSION_TIMED: u16 = 12;
 
-/// The newest version of Redis that is known, that of 8.8.
+/// The newest version of Redis that is written, that of 8.8.
 pub const VERSION_MAX: u16 = 14;
+
+/// The newest versions whose records are known: those of Redis 8.12 and Valkey 9.2.
+const VERSION_READ_MAX: u16 = 17;
+const VERSION_VALKEY_READ_MAX: u16 = 81;
 
 /// The version of Valkey 9. It is version 11, plus a type byte of its own for hashes with expiring fields.
 pub const VERSION_VALKEY: u16 = 80;

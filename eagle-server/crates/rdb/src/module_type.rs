@@ -119,10 +119,49 @@ impl Module {
     pub fn is_among(self, names: &str) -> bool {
         names.split(' ').any(|name| self.is_called(name))
     }
+}
 
-    /// Whether all Redis and Valkey replicas have the module.
-    pub fn is_at_replicas(self) -> bool {
-        self.is_among(&at_replicas().0)
+/// Some of the [`modules`], such as those that a Redis or Valkey has loaded.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Modules(u32);
+
+impl Modules {
+    /// Those among these names, which are separated by spaces.
+    pub fn named(names: &str) -> Modules {
+        let found = registered().iter().enumerate();
+        let found = found.filter(|(_, of)| of.codec.module.is_among(names));
+        Modules(found.fold(0, |bits, (at, _)| bits | 1 << at))
+    }
+
+    /// Those that all Redis and Valkey replicas have, by `repl-modules`.
+    pub fn declared() -> Modules {
+        Modules::named(&at_replicas().0)
+    }
+
+    pub fn with(self, others: Modules) -> Modules {
+        Modules(self.0 | others.0)
+    }
+
+    pub fn has(self, module: Module) -> bool {
+        let at = registered().iter().position(|of| of.codec.module == module);
+        at.is_some_and(|at| self.0 >> at & 1 != 0)
+    }
+}
+
+/// A Redis or Valkey that gets data from this server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Recipient {
+    pub format: Format,
+    pub modules: Modules,
+}
+
+impl Recipient {
+    /// A reader of `format` with the declared modules.
+    pub fn of(format: Format) -> Recipient {
+        Recipient {
+            format,
+            modules: Modules::declared(),
+        }
     }
 }
 
@@ -143,8 +182,8 @@ pub fn has_module(name: &str) -> bool {
 pub struct ModuleType {
     pub id: ValueType,
     pub codec: &'static Codec,
-    /// What a Redis or Valkey that reads this format lacks of the type.
-    pub lack: fn(Format) -> Option<Lack>,
+    /// What a Redis or Valkey lacks of the type.
+    pub lack: fn(Recipient) -> Option<Lack>,
 }
 
 static TYPES: OnceLock<Vec<ModuleType>> = OnceLock::new();
@@ -187,6 +226,8 @@ impl ModuleType {
 
     /// Why values of this type must be left out for a reader of `format`, if they must.
     pub fn lack_of(&self, format: Format) -> Option<Lack> {
-        (self.lack)(format).filter(|_| format.is_limit)
+        format
+            .is_limit
+            .then(|| (self.lack)(Recipient::of(format)))?
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io;
 
-use super::{DecodeError, module};
+use super::{DecodeError, format, module};
 
 /// Why a file cannot be read.
 #[derive(Debug)]
@@ -44,7 +44,11 @@ pub enum ReadError {
 
 /// The server that wrote a file, if the file says so.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FileAuthor(Option<String>);
+pub struct FileAuthor {
+    name: Option<String>,
+    /// The file's RDB version.
+    pub(super) version: u16,
+}
 
 impl FileAuthor {
     /// Takes the server's name and version from a note (AUX field), if the note has them.
@@ -54,22 +58,36 @@ impl FileAuthor {
             b"valkey-ver" => "Valkey",
             _ => return,
         };
-        self.0 = Some(format!("{name} {}", value.escape_ascii()));
+        self.name = Some(format!("{name} {}", value.escape_ascii()));
     }
 }
 
 impl fmt::Display for FileAuthor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0 {
+        match &self.name {
             Some(name) => write!(f, " (the file was written by {name})"),
             None => Ok(()),
         }
     }
 }
 
+/// The name of the data of a later server that have caused the error, if they are known.
+pub fn unsupported_data(error: &ReadError) -> Option<&'static str> {
+    match error {
+        ReadError::Unknown { opcode, writer, .. } => {
+            format::unsupported_data(*opcode, writer.version)
+        }
+        _ => None,
+    }
+}
+
 /// What kind of file starts like this, if it is not an RDB file.
 pub fn guess(head: &[u8]) -> Option<&'static str> {
-    const KINDS: [(&[u8], &str); 7] = [
+    const KINDS: [(&[u8], &str); 8] = [
+        (
+            b"VCS",
+            "Valkey 9.2 has compressed it as a whole; set 'rdbcompression yes' there, and save again",
+        ),
         (b"\x1f\x8b", "it is compressed; unpack it with gunzip first"),
         (
             b"\x28\xb5\x2f\xfd",
@@ -116,11 +134,17 @@ impl fmt::Display for ReadError {
                     "Internal error in RDB reading offset {at}: {error}. The snapshot is damaged or incomplete"
                 )
             }
-            ReadError::Unknown { at, opcode, writer } => write!(
-                f,
-                "Internal error in RDB reading offset {at}: unknown record {opcode}{writer}. The snapshot is damaged, \
-                 or of a later version"
-            ),
+            ReadError::Unknown { at, opcode, writer } => match unsupported_data(self) {
+                Some(data) => write!(
+                    f,
+                    "The RDB file contains {data}{writer}, and EagleDB does not have them"
+                ),
+                None => write!(
+                    f,
+                    "Internal error in RDB reading offset {at}: unknown record {opcode}{writer}. The snapshot is damaged, \
+                     or of a later version"
+                ),
+            },
             ReadError::Module { name, key } => {
                 let known_as = module::explained(name);
                 write!(

@@ -7,12 +7,13 @@ use super::cursor::{Cursor, TOO_LARGE};
 use super::module_type::ModuleType;
 use super::module_value::{AnyValue, ModuleValue};
 use super::read_error::{self, FileAuthor, ReadError};
+use super::template::{self, Template, Templates};
 use super::timed_hash::HASH_TIMED_VALKEY;
-use super::value::Value;
+use super::value::{self, HashForm, Value};
 use super::writer::{AUX, END, EXPIRES_MS, EXPIRES_S, FREQUENCY, IDLE, RESIZE_DB, SELECT_DB, Use};
 use super::{
-    DecodeError, VERSION_VALKEY, Versions, crc64, function, length, module, piece_reader,
-    search_record, stream, string,
+    Compression, DecodeError, VERSION_VALKEY, Versions, crc64, format, function, length, module,
+    piece_reader, search_record, stream, string,
 };
 
 /// Valkey has its own signature for its own version numbers.
@@ -54,7 +55,8 @@ pub struct Key<'a> {
     pub value: Value<'a>,
     /// The type byte of the value.
     pub kind: u8,
-    /// The value as it is in the file. After its type byte, that is the body of a DUMP payload.
+    /// The value as it is in the file. After its type byte, that is the body of a DUMP payload. A hash with a template has
+    /// the type byte and the encoding of an ordinary hash.
     pub encoded: &'a [u8],
 }
 
@@ -152,6 +154,9 @@ pub struct Reader<R> {
     db: u64,
     writer: FileAuthor,
     is_in_search_record: bool,
+    templates: Templates,
+    /// The last hash with a template, encoded without it.
+    plain_hash: Vec<u8>,
 }
 
 impl<R: Read> Reader<R> {
@@ -179,6 +184,8 @@ impl<R: Read> Reader<R> {
             db: 0,
             writer: FileAuthor::default(),
             is_in_search_record: false,
+            templates: Templates::default(),
+            plain_hash: Vec::new(),
         };
         reader.fill()?;
         let unlike = || ReadError::Signature(read_error::guess(&reader.window));
@@ -193,6 +200,7 @@ impl<R: Read> Reader<R> {
         let version = std::str::from_utf8(digits).ok();
         let version: u16 = version.and_then(|digits| digits.parse().ok()).unwrap_or(0);
         reader.version = version.into();
+        reader.writer.version = version;
         reader.pass(head.len());
         if !family.contains(&version) || !versions.include(version) {
             // In all versions so far, the first note names the server that wrote the file.
@@ -251,7 +259,7 @@ impl<R: Read> Reader<R> {
             let mut db = self.db;
             let parsed = match self.is_in_search_record {
                 true => search_record::next(&mut cursor).map(Parsed::Search),
-                false => parse(&mut cursor, &mut db, self.version, mode),
+                false => parse(&mut cursor, &mut db, self.version, &self.templates, mode),
             };
             let len = bytes.len() - cursor.remaining();
             let at = self.window_at + self.passed as u64;
@@ -264,6 +272,27 @@ impl<R: Read> Reader<R> {
                     self.db = db;
                     self.pass(len);
                     return Ok(Next::Taken(taken));
+                }
+                Ok(Parsed::Templated(key)) => {
+                    let plain = &mut self.plain_hash;
+                    plain.clear();
+                    if let AnyValue::Redis(Value::Hash(pairs)) = &key.value {
+                        let pairs = pairs.iter().map(|(name, value)| (&name[..], &value[..]));
+                        value::write_hash(plain, pairs, HashForm::Table, Compression::Off);
+                    }
+                    let (kind, encoded) = (plain[0], &plain[1..]);
+                    let taken = take(AnyRecord::Key(AnyKey {
+                        kind,
+                        encoded,
+                        ..key
+                    }));
+                    self.pass(len);
+                    return Ok(Next::Taken(taken));
+                }
+                Ok(Parsed::Template(template)) => {
+                    let added = self.templates.add(template);
+                    added.map_err(|error| ReadError::Damaged { at, error })?;
+                    self.pass(len);
                 }
                 Ok(Parsed::Search((name, value))) => {
                     let taken = take(AnyRecord::Note(name.into(), value));
@@ -398,6 +427,9 @@ impl<R: Read> Reader<R> {
 enum Parsed<'a> {
     Record(AnyRecord<'a>),
     Large(LargeKey),
+    Template(Template),
+    /// A hash with a template. Its `encoded` is not set.
+    Templated(AnyKey<'a>),
     Search(search_record::Note<'a>),
     /// A record that can be ignored.
     Hint,
@@ -412,6 +444,7 @@ fn parse<'a>(
     cursor: &mut Cursor<'a>,
     db: &mut u64,
     version: u32,
+    templates: &'a Templates,
     mode: Mode,
 ) -> Result<Parsed<'a>, DecodeError> {
     let (mut expires_at_ms, mut last_use) = (None, Use::Unknown);
@@ -492,6 +525,27 @@ fn parse<'a>(
             }
             // Release candidates of Redis 7.4 used this type byte for another form.
             HASH_TIMED_VALKEY if !is_of_valkey => return Ok(Parsed::Unknown(opcode)),
+            // Valkey gives these type bytes meanings of its own. In version 80 only EagleDB writes them, with those of Redis.
+            23.. if version > VERSION_VALKEY.into() => return Ok(Parsed::Unknown(opcode)),
+            _ if format::unsupported_data(opcode, version as u16).is_some() => {
+                return Ok(Parsed::Unknown(opcode));
+            }
+            template::OPCODE => {
+                *cursor = behind_opcode;
+                return Template::read(cursor).map(Parsed::Template);
+            }
+            kind @ template::PACKED..=template::PLAIN_BY_ID => {
+                *cursor = behind_opcode;
+                return Ok(Parsed::Templated(AnyKey {
+                    db: *db,
+                    key: string::read(cursor)?,
+                    expires_at_ms,
+                    last_use,
+                    value: AnyValue::Redis(Value::Hash(templates.read_hash(kind, cursor)?)),
+                    kind,
+                    encoded: &[],
+                }));
+            }
             kind => {
                 *cursor = behind_opcode;
                 return parse_key(cursor, kind, *db, expires_at_ms, last_use, mode);
@@ -581,164 +635,4 @@ fn parse_key<'a>(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::writer::RdbWriter;
-    use super::super::{Compression, value};
-    use super::*;
-    use proptest::prelude::*;
-    use std::io;
-
-    /// Database, key, expiry, value.
-    type Entry = (u8, Vec<u8>, Option<u64>, Vec<u8>);
-
-    fn file(values: &[Entry]) -> Vec<u8> {
-        let mut writer = RdbWriter::begin(Vec::new(), Compression::Lzf, true).unwrap();
-        writer.note("redis-ver", b"7.0.15").unwrap();
-        writer.sizes(0, values.len() as u64, 0).unwrap();
-        for (db, key, expires_at_ms, bytes) in values {
-            let mut spelled = Vec::new();
-            value::write_string(&mut spelled, bytes, Compression::Lzf);
-            let last_use = if key.len().is_multiple_of(2) {
-                Use::Idle(300)
-            } else {
-                Use::Frequency(7)
-            };
-            writer
-                .key(*db, key, *expires_at_ms, last_use, &spelled)
-                .unwrap();
-        }
-        writer.finish().unwrap()
-    }
-
-    /// Reads all strings of a file that arrives a few bytes at a time.
-    fn read(bytes: &[u8]) -> Result<Vec<Entry>, ReadError> {
-        let mut found = Vec::new();
-        let mut reader = Reader::begin(bytes, bytes.len() as u64, true)?;
-        while reader
-            .next(|record| {
-                if let Record::Key(key) = record {
-                    let Value::String(value) = key.value else {
-                        panic!("only strings were written")
-                    };
-                    let key_bytes = key.key.into_owned();
-                    found.push((
-                        key.db as u8,
-                        key_bytes,
-                        key.expires_at_ms,
-                        value.into_owned(),
-                    ));
-                }
-            })?
-            .is_some()
-        {}
-        Ok(found)
-    }
-
-    proptest! {
-        #[test]
-        fn what_was_written_is_read(
-            values in proptest::collection::vec((
-                0..3u8,
-                proptest::collection::vec(any::<u8>(), 1..30),
-                proptest::option::of(1..u64::MAX / 2),
-                prop_oneof![
-                    proptest::collection::vec(any::<u8>(), 0..200),
-                    (0..700_000usize).prop_map(|len| vec![b'x'; len]),
-                    Just(b"12345".to_vec()),
-                ],
-            ), 0..6),
-            cut: proptest::sample::Index,
-        ) {
-            let bytes = file(&values);
-            prop_assert_eq!(read(&bytes).unwrap(), values);
-            let cut = cut.index(bytes.len());
-            prop_assert!(read(&bytes[..cut]).is_err(), "a file cut at {} is not whole", cut);
-        }
-
-        #[test]
-        fn any_bytes_are_survived(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
-            let forged = [b"REDIS0010", &bytes[..]].concat();
-            let _ = read(&bytes);
-            if let Ok(mut reader) = Reader::begin(&forged[..], forged.len() as u64, true) {
-                while let Ok(Some(())) = reader.next(|_| ()) {}
-            }
-        }
-    }
-
-    /// Returns a few bytes at a time, and fails at one of the calls.
-    struct Failing<'b> {
-        bytes: &'b [u8],
-        calls_left: usize,
-    }
-
-    impl Read for Failing<'_> {
-        fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-            const EIO: i32 = 5;
-            if self.calls_left == 0 {
-                return Err(io::Error::from_raw_os_error(EIO));
-            }
-            self.calls_left -= 1;
-            let count = into.len().min(7_000);
-            self.bytes.read(&mut into[..count])
-        }
-    }
-
-    #[test]
-    fn a_file_that_cannot_be_read_is_not_taken_for_whole() {
-        let value = |number: u64| -> Vec<u8> {
-            let mix = |n: u64| (n * number).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56;
-            (0..90_000).map(|n| mix(n) as u8).collect()
-        };
-        let values = [1, 3, 5].map(|number| (0, b"key".to_vec(), None, value(number)));
-        let bytes = file(&values);
-        let mut failures = 0;
-        for calls_left in 0.. {
-            let failing = Failing {
-                bytes: &bytes,
-                calls_left,
-            };
-            let read = || {
-                let mut reader = Reader::begin(failing, bytes.len() as u64, true)?;
-                let mut count = 0;
-                while reader
-                    .next(|record| count += usize::from(matches!(record, Record::Key(_))))?
-                    .is_some()
-                {}
-                Ok(count)
-            };
-            match read() {
-                Ok(count) => {
-                    assert_eq!(count, 3);
-                    break;
-                }
-                Err(ReadError::Io(error)) => assert_eq!(error.raw_os_error(), Some(5)),
-                Err(error) => panic!("{error}"),
-            }
-            failures += 1;
-        }
-        assert!(failures > 10, "{failures}");
-    }
-
-    #[test]
-    fn heads_and_checksums_are_checked() {
-        let good = file(&[(0, b"key".to_vec(), None, b"value".to_vec())]);
-        assert!(matches!(
-            read(b"RUBIS0010\xff"),
-            Err(ReadError::Signature(None))
-        ));
-        assert!(matches!(read(b"REDIS"), Err(ReadError::Signature(None))));
-        assert!(matches!(
-            read(b"REDIS0099\xff"),
-            Err(ReadError::Version { version: 99, .. })
-        ));
-        // Versions before 5 have no checksum.
-        assert!(read(b"REDIS0004\xff").unwrap().is_empty());
-        let mut wrong = good.clone();
-        let at = wrong.len() - 12;
-        wrong[at] ^= 1;
-        assert!(matches!(read(&wrong), Err(ReadError::Checksum { .. })));
-        let end = wrong.len();
-        wrong[end - 8..].fill(0);
-        assert!(read(&wrong).is_ok(), "a checksum of zero was not computed");
-    }
-}
+mod tests;

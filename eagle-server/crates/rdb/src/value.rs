@@ -23,6 +23,7 @@
 //! 20  set: string with a listpack (only read: later versions write it)
 //! 22, 24, 25  hash whose fields expire: see `timed_hash` (versions 80 and 12)
 //! 28  array: see `array` (version 14)
+//! 29, 31  hash with a template (only read): see `template`
 //! ```
 
 use std::borrow::Cow;
@@ -40,7 +41,7 @@ use super::string::{self, Compression, Whole};
 use super::timed_hash::{self, HASH_LISTPACK_TIMED, HASH_TIMED, HASH_TIMED_VALKEY, TimedField};
 use super::{
     DecodeError, Format, Lack, double, integer, intset, length, listpack, older_stream, stream,
-    ziplist, zipmap, zset,
+    template, ziplist, zipmap, zset,
 };
 
 pub(super) const STRING: u8 = 0;
@@ -181,6 +182,9 @@ impl<'a> Value<'a> {
                 .map(Value::PackedHash),
             kind @ (HASH_TIMED | HASH_LISTPACK_TIMED | HASH_TIMED_VALKEY) => {
                 timed_hash::read(kind, cursor).map(Value::TimedHash)
+            }
+            template::PACKED | template::PLAIN => {
+                template::read_with_names(kind, cursor).map(Value::Hash)
             }
             ZSET_TEXT => zset::read(cursor, double::read_text).map(Value::Zset),
             ZSET => zset::read(cursor, double::read_binary).map(Value::Zset),
@@ -357,7 +361,7 @@ pub(super) fn set_of(members: Vec<Cow<'_, [u8]>>) -> Result<Value<'_>, DecodeErr
     Ok(Value::Set(members))
 }
 
-fn read_members<'a>(cursor: &mut Cursor<'a>) -> Result<Vec<Cow<'a, [u8]>>, DecodeError> {
+pub(super) fn read_members<'a>(cursor: &mut Cursor<'a>) -> Result<Vec<Cow<'a, [u8]>>, DecodeError> {
     const MEMBER_BYTES_MIN: usize = 1;
     let count = length::read_count(cursor, MEMBER_BYTES_MIN)?;
     // The vector grows as members are read, so that a forged count reserves no memory.

@@ -238,7 +238,7 @@ fn hello(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         cx.out.set_protocol(protocol);
         cx.session.info.set_protocol(protocol);
     }
-    let product = cx.config.product();
+    let product = cx.node.dialect().product_in(&cx.config);
     let has_zone = !cx.config.process.availability_zone.is_empty();
     cx.out.map(7 + usize::from(has_zone));
     cx.out.bulk("server");

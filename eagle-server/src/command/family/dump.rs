@@ -14,7 +14,6 @@ use crate::command::request::spec::{
 use crate::command::run::bulk::{self, Author, Changed};
 use crate::command::service::saving;
 use crate::node::{Node, unix_ms};
-use crate::repl::limit_of;
 use bytes::Bytes;
 use eagle_base::config::Config;
 use eagle_base::config::special::EventClasses;
@@ -64,7 +63,7 @@ fn dump_command(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if cx.may_block && cx.view.is_bulky(cx.db(), key) {
         return Ok(dump_later(cx, key.to_vec()));
     }
-    let format = saving::format(&cx.config);
+    let format = saving::format(cx.node);
     let dump = || payload_for(&cx.view, cx.db(), &entry, format, cx.compression());
     let payload = eagle_budget::run(dump_limits(cx), dump)
         .map_err(|exceeded| cx.abort(budget::refusal(exceeded)))??;
@@ -84,7 +83,7 @@ fn dump_limits(cx: &Context<'_>) -> Limits {
 /// DUMP of a large value.
 fn dump_later(cx: &Context<'_>, key: Vec<u8>) -> Flow {
     let (node, db, compression) = (cx.thread.node.clone(), cx.db(), cx.compression());
-    let (protocol, format) = (cx.out.protocol(), saving::format(&cx.config));
+    let (protocol, format) = (cx.out.protocol(), saving::format(cx.node));
     let limits = dump_limits(cx);
     Flow::Later(Box::pin(async move {
         let dumped = bulk::run(&node, move |node, worker| {
@@ -155,9 +154,14 @@ pub(super) fn replicate_copy(
 ) -> Result<bool, CommandError> {
     const BYTES_MAX: usize = 64 << 20;
     let is_lost_at_redis = |of: &&ModuleType| {
-        let version = limit_of(&Default::default(), cx.config.replication.repl_oldest_redis);
-        !of.codec.module_copies
-            && version.is_some_and(|version| of.lack_of(Format::limited(version)).is_none())
+        let oldest = cx.config.replication.repl_oldest_redis;
+        let mut recipients = cx
+            .node
+            .replicas
+            .releases
+            .redis_recipients(oldest)
+            .into_iter();
+        !of.codec.module_copies && recipients.any(|to| (of.lack)(to).is_none())
     };
     let lost = ModuleType::of(entry)?.filter(is_lost_at_redis);
     let Some(of) = lost.filter(|_| cx.effects.are_wanted()) else {
@@ -292,16 +296,18 @@ const BUSY_KEY: CommandError = CommandError::new("BUSYKEY Target key name alread
 
 /// The value in a payload. Details of errors are only in the log.
 ///
-/// A payload `from_primary` may have zero in place of its checksum. Redis 8.8 sends those while it moves slots.
+/// A payload `from_primary` may have any version, and zero in place of its checksum. Redis sends those while it moves slots,
+/// and for HIMPORT.
 fn read<'p>(
     node: &Node,
     payload: &'p [u8],
     from_primary: bool,
 ) -> Result<AnyValue<'p>, CommandError> {
-    let versions = saving::versions(&node.config.load());
-    let has_no_checksum = from_primary
-        && payload.ends_with(&[0; 8])
-        && dump::version(payload).is_some_and(|version| versions.include(version));
+    let versions = match from_primary {
+        true => eagle_rdb::Versions::Any,
+        false => saving::versions(&node.config.load()),
+    };
+    let has_no_checksum = from_primary && payload.ends_with(&[0; 8]);
     let value = if has_no_checksum || node.forged_payloads.load(Ordering::Relaxed) {
         dump::read_any_unchecked(payload)
     } else {
@@ -312,6 +318,9 @@ fn read<'p>(
         .map_err(|error| match error {
             DumpError::VersionOrChecksum => {
                 CommandError::new("ERR DUMP payload version or checksum are wrong")
+            }
+            DumpError::Value(_) if let Some(data) = dump::unsupported_data(payload) => {
+                CommandError::owned(format!("ERR Bad data format: EagleDB does not have {data}"))
             }
             DumpError::Value(error) => {
                 let form = dump::form_name(payload);

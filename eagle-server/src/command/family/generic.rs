@@ -339,7 +339,7 @@ fn copy(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 /// MOVE key db -- moves a key to another database, unless it exists there.
 const MOVE: Command = Command::new(
     "move",
-    3,
+    -3,
     move_key,
     Docs::new(
         "generic",
@@ -347,13 +347,18 @@ const MOVE: Command = Command::new(
         "Transfer a key to a database that does not have it",
     )
     .complexity("O(1); O(N) if the value's N bytes are stored in one block with the key")
-    .syntax("key db"),
+    .syntax("key db [REPLACE]"),
 )
 .flags(&[Flags::WRITE, Flags::FAST])
 .family(Categories::KEYSPACE)
 .keys(UPDATED_KEY);
 
 fn move_key(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    let replaces = match args.rest() {
+        [_, _] => false,
+        [_, _, option] if option.eq_ignore_ascii_case(b"replace") => true,
+        _ => return Err(errors::wrong_arity("move")),
+    };
     if cx.has_one_database() {
         return Err(CommandError::new("ERR MOVE is not allowed in cluster mode"));
     }
@@ -363,10 +368,14 @@ fn move_key(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return Err(errors::SAME_OBJECT);
     }
     let entry = cx.view.find(from_db, key);
-    let Some(entry) = entry.filter(|_| cx.view.find(to_db, key).is_none()) else {
+    let Some(entry) = entry.filter(|_| replaces || cx.view.find(to_db, key).is_none()) else {
         return cx.reply_integer(0);
     };
-    if cx.may_block && long_value::is_long_to_rename(&entry) {
+    if replaces {
+        // Only Valkey 9.2 knows the option.
+        cx.effects.removal_instead(to_db, key, false);
+        cx.effects.instead(from_db, &args.argv()[..3]);
+    } else if cx.may_block && long_value::is_long_to_rename(&entry) {
         let from_to = [(from_db, key), (to_db, key)];
         return Ok(long_value::later(
             cx,

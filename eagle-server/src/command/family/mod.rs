@@ -42,6 +42,7 @@ mod pubsub;
 mod replication;
 pub mod scripting;
 mod search;
+mod sentinel;
 pub(in crate::command) mod series;
 mod server;
 mod set;
@@ -102,6 +103,7 @@ const TABLE: &[Part] = &[
     Commands(&debug::FAMILY),
     Commands(&scripting::FAMILY),
     Commands(&persistence::FAMILY),
+    Commands(&sentinel::FAMILY),
     Commands(&server::FAMILY),
     Commands(&trim_slots::FAMILY),
     Commands(&archive::FAMILY),

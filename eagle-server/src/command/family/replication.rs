@@ -13,7 +13,7 @@ use crate::command::service::failover;
 use crate::command::service::follow;
 use crate::command::service::older_replicas;
 use crate::command::service::replication;
-use crate::repl::{Feed, Handover, HandoverPhase, Member, Phase, Start, Transfer, limit_of};
+use crate::repl::{Feed, Handover, HandoverPhase, Member, Phase, Start, Transfer};
 use crate::session::ADDRESS_BYTES_MAX;
 use eagle_base::config::special::PrimaryAddress;
 use eagle_core::store::Access;
@@ -104,9 +104,9 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
     }
     let mut offer = cx.session.offer.clone();
     // Tools that keep a snapshot or show the stream use SYNC, and get everything.
-    if from.is_some() && !offer.snapshot_only {
-        offer.limit = limit_of(&offer, cx.config.replication.repl_oldest_redis);
-    }
+    let recipient = older_replicas::recipient(cx.node, &info, &offer)
+        .filter(|_| from.is_some() && !offer.snapshot_only);
+    offer.limit = recipient.map(|to| to.format.version);
     if offer.is_filtered && !offer.takes_marks {
         return Err(CommandError::new(
             "ERR Filtered replica requires EOF capability",
@@ -132,7 +132,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
         let earlier = replicas.accounts.find(&offer.name(&info));
         if earlier
             .as_ref()
-            .is_none_or(|earlier| earlier.may_continue(offer.limit))
+            .is_none_or(|earlier| earlier.may_continue(recipient))
             && let Some(start) = partial(cx, id, offset, offer.limit.is_some())
         {
             replicas.partial.fetch_add(1, Relaxed);
@@ -315,6 +315,7 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     if !words.len().is_multiple_of(2) {
         return Err(errors::SYNTAX);
     }
+    let had_capabilities = cx.session.offer.takes_new_ids;
     for (at, pair) in words.chunks_exact(2).enumerate() {
         let (option, value) = (pair[0], pair[1]);
         let offer = &mut cx.session.offer;
@@ -371,6 +372,17 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
                 ]));
             }
         }
+    }
+    // A replica has told its port by now, and waits for this reply before it sends PSYNC.
+    if cx.may_block
+        && !had_capabilities
+        && let Some(asking) =
+            older_replicas::ask(&cx.thread.node, &cx.session.info, &cx.session.offer)
+    {
+        return Ok(Flow::Later(Box::pin(async move {
+            asking.await;
+            b"+OK\r\n".to_vec()
+        })));
     }
     cx.reply_ok()
 }

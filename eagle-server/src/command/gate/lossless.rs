@@ -7,6 +7,7 @@ use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Flags, Traits};
 use crate::command::run::batch::Batch;
 use crate::command::run::routing;
+use crate::command::service::sentinel;
 use crate::session::Session;
 use eagle_cluster::lossless::Admission;
 
@@ -25,6 +26,7 @@ pub(super) fn admit(
     let ticket = gate.ticket();
     match gate.admit(|| request.only_slot()) {
         Admission::Refuse(reason) => {
+            sentinel::send_away(node, &session.info);
             return Err(Stop::Refuse(CommandError::owned(format!(
                 "CLUSTERDOWN {reason}"
             ))));

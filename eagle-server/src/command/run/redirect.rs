@@ -6,13 +6,18 @@ use crate::command::request::errors::CommandError;
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Flags, Traits};
 use crate::command::request::{Request, RoutedWord, databases, namespace};
+use crate::command::service::sentinel;
 use crate::node::Thread;
 use crate::session::{ClientInfo, Session};
 use eagle_base::config::Config;
-use eagle_cluster::route::{Route, RoutedCommand, TRY_AGAIN, redirection_for, route_joining};
+use eagle_cluster::route::{
+    DOWN, DOWN_READ_ONLY, Route, RoutedCommand, TRY_AGAIN, redirection_for, route_joining,
+};
 use eagle_cluster::{Entrance, Topology};
 use eagle_core::store::{DATABASES_MAX, SLOTS, View};
 use smallvec::SmallVec;
+
+const READ_ONLY: &str = "READONLY You can't write against a read only replica.";
 
 /// Where a request belongs. A transaction is judged by all that was queued.
 pub(in crate::command) fn decide(
@@ -145,13 +150,18 @@ fn by_slots(
         };
         slots.push(home);
     }
+    // For a client of Sentinel, a replica serves reads and refuses writes.
+    let is_plain_replica = session.may_use_sentinel
+        && !session.knows_cluster.get()
+        && topology.my_primary().is_some()
+        && !is_on(config, session);
     let command = RoutedCommand {
         slots: &slots,
         several_keys: routed_db != session.db
             || words.iter().any(|word| word.name != words[0].name),
         is_write: request.has(Flags::WRITE),
         asking: session.asking || request.has(Flags::ASKING),
-        readonly: session.readonly,
+        readonly: session.readonly || is_plain_replica,
         is_migrate: request.is(Traits::SENDS_KEYS),
         allow_reads_when_down: config.cluster.cluster_allow_reads_when_down,
         is_shard_channel: names_only_channels(request),
@@ -175,9 +185,12 @@ fn by_slots(
         && slots.iter().any(|slot| topology.is_open(*slot))
         && config.has_cluster_databases()
         && commands().any(|(db, command)| crosses_databases(topology, db, command));
-    match must_wait {
-        true => Route::Refused(TRY_AGAIN),
-        false => route,
+    match route {
+        _ if must_wait => Route::Refused(TRY_AGAIN),
+        Route::Moved(slot, _) if is_plain_replica && topology.is_my_primarys(slot) => {
+            Route::Refused(READ_ONLY)
+        }
+        route => route,
     }
 }
 
@@ -189,6 +202,11 @@ pub(in crate::command) fn refusal(
     decision: Route,
 ) -> CommandError {
     if let Route::Refused(error) = decision {
+        match error {
+            READ_ONLY => sentinel::refuse_write(&thread.node),
+            DOWN | DOWN_READ_ONLY => sentinel::send_away(&thread.node, client),
+            _ => {}
+        }
         return CommandError::new(error);
     }
     thread.stats.redirects.add(1);

@@ -115,7 +115,7 @@ pub fn start(node: &Arc<Node>) -> Result<(), String> {
     let rewrite_guard = log
         .begin_rewrite()
         .expect("nobody else rewrites before the start");
-    rewrite_guard.run(&job(&config)).map_err(fail)?;
+    rewrite_guard.run(&job(node, &config)).map_err(fail)?;
     if let Ok(Some(manifest)) = Manifest::read(&place) {
         for (kind, part) in ["base", "incr"].into_iter().zip(manifest.live()) {
             let name = part.name.display();
@@ -174,7 +174,7 @@ pub fn in_background(node: &Arc<Node>, config: &Config) -> io::Result<bool> {
     let Some(rewrite_guard) = node.append_log.begin_rewrite() else {
         return Ok(false);
     };
-    let (owner, job) = (node.clone(), job(config));
+    let (owner, job) = (node.clone(), job(node, config));
     let thread = std::thread::Builder::new().name("rewrite".to_owned());
     let thread = thread.spawn(move || {
         Work::Rewrite.pin();
@@ -191,7 +191,7 @@ pub fn in_background(node: &Arc<Node>, config: &Config) -> io::Result<bool> {
     Ok(true)
 }
 
-fn job(config: &Config) -> Job {
+fn job(node: &Node, config: &Config) -> Job {
     let persistence = &config.persistence;
     Job {
         place: AofPlace::of(config),
@@ -203,7 +203,7 @@ fn job(config: &Config) -> Job {
                 },
             },
             is_followed: true,
-            ..saving::form(config, Parts::ALL)
+            ..saving::form(node, config, Parts::ALL)
         },
         incremental_fsync: persistence.aof_rewrite_incremental_fsync,
         keeps_history: persistence.aof_disable_auto_gc,

@@ -20,6 +20,7 @@ pub mod pool_file;
 pub mod replication;
 pub mod saving;
 pub(crate) mod search;
+pub(crate) mod sentinel;
 pub(crate) mod shards;
 pub(crate) mod sharing;
 pub(crate) mod standby;

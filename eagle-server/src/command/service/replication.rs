@@ -34,7 +34,18 @@ impl Rounds {
             // The first ping comes a period after the first replica.
             self.pinged_at_s = now_s;
         }
-        if now_s == self.looked_at_s || node.replicas.is_empty() {
+        if node.replicas.is_empty() {
+            return;
+        }
+        // A replica's stream is that of its primary, which has pings already. And during a FAILOVER the stream must
+        // not grow, as its length has been announced.
+        let is_quiet = node.pause.is_asked_by(PausedBy::Failover, unix_ms())
+            || node.is_demoted()
+            || node.following.is_replica();
+        if !is_quiet {
+            older_replicas::bar_incomplete(node);
+        }
+        if now_s == self.looked_at_s {
             return;
         }
         self.looked_at_s = now_s;
@@ -43,11 +54,6 @@ impl Rounds {
         older_replicas::reconnect_outdated(node);
         let period_s = u64::from(replication.repl_ping_replica_period);
         let is_due = now_s.saturating_sub(self.pinged_at_s) >= period_s;
-        // A replica's stream is that of its primary, which has pings already. And during a FAILOVER the stream must
-        // not grow, as its length has been announced.
-        let is_quiet = node.pause.is_asked_by(PausedBy::Failover, unix_ms())
-            || node.is_demoted()
-            || node.following.is_replica();
         if node.replicas.follow() && is_due && !is_quiet {
             self.pinged_at_s = now_s;
             let mut ping = Vec::new();

@@ -7,6 +7,7 @@ use crate::command::service::libraries::load_libraries;
 use crate::command::service::{own_files, pool_file};
 use crate::node::{Node, unix_ms};
 use crate::repl::{Batch, Job};
+use eagle_base::config::Differences;
 use eagle_base::config::topic::VersionCheck;
 use eagle_base::config::{Config, EvictionPolicy};
 use eagle_base::process::affinity::Work;
@@ -89,7 +90,12 @@ pub(super) fn write(node: &Node, guard: SaveGuard<'_>, at_cut: impl FnOnce()) ->
     // Later changes may be missing in the snapshot, so they still count as unsaved.
     let (changes, loads) = (node.changes(), node.loading.count());
     let started = Instant::now();
-    let written = snapshot::write(&node.keyspace, &plan(&config), &guard.progress, at_cut);
+    let written = snapshot::write(
+        &node.keyspace,
+        &plan(node, &config),
+        &guard.progress,
+        at_cut,
+    );
     match &written {
         Ok(()) => {
             own_files::note_snapshot(node, &config, loads);
@@ -108,13 +114,13 @@ pub(super) fn write(node: &Node, guard: SaveGuard<'_>, at_cut: impl FnOnce()) ->
     written
 }
 
-fn plan(config: &Config) -> Plan {
+fn plan(node: &Node, config: &Config) -> Plan {
     Plan {
         path: file(config),
         // Random, as a pool may be copied together with the numbers it has noted.
         number: rand::random_range(1..u64::MAX),
         incremental_fsync: config.persistence.rdb_save_incremental_fsync,
-        form: form(config, Parts::ALL),
+        form: form(node, config, Parts::ALL),
     }
 }
 
@@ -130,8 +136,8 @@ pub(super) fn transfer_job<'a>(
         history: &node.history,
         form: Form {
             is_followed: true,
-            format: batch.format.unwrap_or(format(config)),
-            ..form(config, batch.parts)
+            format: batch.format.unwrap_or(format(node)),
+            ..form(node, config, batch.parts)
         },
         dir: PathBuf::from(&config.process.dir),
         batch,
@@ -140,12 +146,12 @@ pub(super) fn transfer_job<'a>(
 }
 
 /// The format of snapshots under this configuration.
-pub(in crate::command) fn form(config: &Config, parts: Parts) -> Form {
+pub(in crate::command) fn form(node: &Node, config: &Config, parts: Parts) -> Form {
     let persistence = &config.persistence;
     Form {
         parts,
         spelling: Spelling::Snapshot,
-        format: format(config),
+        format: format(node),
         is_followed: false,
         compression: if persistence.rdbcompression {
             Compression::Lzf
@@ -165,12 +171,12 @@ pub(in crate::command) fn form(config: &Config, parts: Parts) -> Form {
     }
 }
 
-/// The format of files and of DUMP's payloads under this configuration.
-pub(in crate::command) fn format(config: &Config) -> Format {
-    Format::whole(config.manners().rdb_version)
+/// The format of files and of DUMP's payloads.
+pub(in crate::command) fn format(node: &Node) -> Format {
+    Format::whole(node.dialect().rdb_version)
 }
 
-/// The versions of files and payloads that are read under this configuration.
+/// The versions of clients' payloads that are read under this configuration.
 pub(in crate::command) fn versions(config: &Config) -> Versions {
     match config.persistence.rdb_version_check {
         VersionCheck::Strict => Versions::Known,
@@ -287,7 +293,10 @@ pub(in crate::command) fn load_options(config: &Config) -> Options {
     Options {
         now_ms: unix_ms(),
         databases: u64::from(config.process.databases),
-        versions: versions(config),
+        versions: match Differences::of(config).checks_version_of_files {
+            true => versions(config),
+            false => Versions::Any,
+        },
         is_checked: config.persistence.rdbchecksum,
         clock: if config.memory.maxmemory_policy.is_lfu() {
             |last_use, now_ms| match last_use {

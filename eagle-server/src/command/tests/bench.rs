@@ -182,7 +182,7 @@ impl Server {
         let form = Form {
             spelling,
             format,
-            ..saving::form(&self.node.config.load(), Parts::ALL)
+            ..saving::form(&self.node, &self.node.config.load(), Parts::ALL)
         };
         let (dir, keyspace) = (tempfile::tempdir().unwrap(), &self.node.keyspace);
         let saved = snapshot::stream_in(

@@ -6,6 +6,7 @@ use crate::command::request::types::DataType;
 use crate::repl::Recoder;
 use eagle_core::store::Access;
 use eagle_persist::encoder::Spelling;
+use eagle_rdb::module_type::Recipient;
 use eagle_rdb::reader::{AnyRecord, Reader};
 use eagle_rdb::{
     Format, Lack, VERSION, VERSION_ACTIVE, VERSION_MAX, VERSION_TIMED, VERSION_VALKEY, convert,
@@ -29,7 +30,8 @@ fn declared_lack(server: &Server, of: &DataType, format: Format) -> Option<Lack>
     let keyspace = &server.node.keyspace;
     let (mut worker, guard) = (keyspace.worker(), keyspace.pin());
     let view = keyspace.view(&mut worker, &guard, Access::All, 0);
-    (of.followers.lack)(format).filter(|_| (of.followers.is_affected)(&view, 0, b"k"))
+    (of.followers.lack)(Recipient::of(format))
+        .filter(|_| (of.followers.is_affected)(&view, 0, b"k"))
 }
 
 /// Asserts that the replica has the primary's value, unless something is recorded as left out; and that a replica
@@ -42,7 +44,7 @@ fn assert_accounted(
     name: &str,
 ) {
     let [primary, replica] = servers;
-    if let Some(lack) = of.missing_in(format) {
+    if let Some(lack) = of.missing_in(Recipient::of(format)) {
         assert_eq!(lacks, [lack], "{name}");
         assert!(!replica.has_key(), "{name}");
     } else if lacks.is_empty() {
@@ -54,7 +56,7 @@ fn assert_accounted(
 
 /// The stream as a replica gets it, and the features that were left out of it.
 fn recoded(stream: &[u8], format: Format, name: &str) -> (Vec<u8>, Vec<Lack>) {
-    let (mut recoder, mut out) = (Recoder::new(format), Vec::new());
+    let (mut recoder, mut out) = (Recoder::new(Recipient::of(format)), Vec::new());
     assert_eq!(recoder.recode(stream, &mut out), Ok(()), "{name}");
     assert_eq!(out.len(), stream.len(), "{name}: the offsets differ");
     (out, recoder.left_out().lacks().to_vec())
@@ -73,7 +75,7 @@ fn is_known(argv: &[&[u8]], format: Format) -> bool {
     };
     let name = entry.full_name.split('|').next().unwrap();
     match TYPES.iter().find(|of| of.has_command(name)) {
-        Some(of) if of.missing_in(format).is_some() => false,
+        Some(of) if of.missing_in(Recipient::of(format)).is_some() => false,
         // Modules and Valkey number their versions in their own way.
         Some(of) if of.id.kind().is_none() => true,
         _ if format.version == VERSION_VALKEY => true,

@@ -149,7 +149,10 @@ fn admit(thread: &Rc<Thread>, info: Arc<ClientInfo>) -> Option<Connection> {
         thread.stats.connections_rejected.add(1);
         return None;
     }
-    let session = Admitted::new(Session::new(info, node.acl.default_user()), node.clone());
+    let mut session = Session::new(info, node.acl.default_user());
+    session.may_use_sentinel =
+        thread.with_added(|added| !added.sentinel.cluster_sentinel_name.is_empty());
+    let session = Admitted::new(session, node.clone());
     Some(attach(thread, Idle::new(session, CREDIT_MAX)))
 }
 

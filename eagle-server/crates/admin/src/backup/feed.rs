@@ -18,7 +18,7 @@ use eagle_persist::member_expiry;
 use eagle_rdb::module_value::AnyValue;
 use eagle_rdb::reader::{AnyKey, AnyRecord};
 use eagle_rdb::writer::Use;
-use eagle_rdb::{Compression, Format, convert, dump, value};
+use eagle_rdb::{Compression, Format, Lack, convert, dump, value};
 
 const BATCH_BYTES: usize = 256 << 10;
 const BATCH_REQUESTS: usize = 1000;
@@ -144,19 +144,63 @@ impl<'a> Target<'a> {
         {
             return Ok(dump::seal(value.with_linked_prefix(namespace.prefix())));
         }
-        let payload = dump::seal([&[key.kind], key.encoded].concat());
-        let Some(format) = self.format.filter(|format| !format.knows(key.kind)) else {
-            return Ok(payload);
+        // A backup that would lose data in the conversion was rejected earlier: see `fit`.
+        let (payload, _) = self.readable([&[key.kind], key.encoded].concat())?;
+        Ok(payload)
+    }
+
+    /// A payload for this server from a type byte and a value, and the feature that is lost in it.
+    fn readable(&self, value: Vec<u8>) -> Result<(Vec<u8>, Option<Lack>), Failure> {
+        let (kind, payload) = (value[0], dump::seal(value));
+        let Some(format) = self.format.filter(|format| !format.knows(kind)) else {
+            return Ok((payload, None));
         };
-        // A backup that would lose data in this conversion was rejected earlier: see `fit`.
         match convert::convert(&payload, format) {
-            Ok(converted) => Ok(dump::seal(converted.value)),
-            Err(lack) => fail(format!(
-                "{} does not have {}",
-                self.peer.address,
-                lack.name()
-            )),
+            Ok(converted) => Ok((dump::seal(converted.value), converted.lack)),
+            Err(lack) => self.lacks(lack),
         }
+    }
+
+    fn lacks<T>(&self, lack: Lack) -> Result<T, Failure> {
+        fail(format!(
+            "{} does not have {}",
+            self.peer.address,
+            lack.name()
+        ))
+    }
+
+    /// The payload for this server from a type byte and a value. Fails if anything would be lost.
+    pub(crate) fn whole_payload(&self, value: &[u8]) -> Result<Vec<u8>, Failure> {
+        match self.readable(value.to_vec())? {
+            (payload, None) => Ok(payload),
+            (_, Some(lack)) => self.lacks(lack),
+        }
+    }
+
+    /// Stores a key in place of any other. `ttl_ms` is 0 if it does not expire.
+    pub(crate) fn put(
+        &mut self,
+        db: u64,
+        key: &[u8],
+        ttl_ms: u64,
+        payload: &[u8],
+    ) -> Result<(), Failure> {
+        let ttl = ttl_ms.to_string();
+        self.add(
+            db,
+            &[b"RESTORE", key, ttl.as_bytes(), payload, b"REPLACE"],
+            &[],
+        )
+    }
+
+    pub(crate) fn remove(&mut self, db: u64, key: &[u8]) -> Result<(), Failure> {
+        self.add(db, &[b"UNLINK", key], &[])
+    }
+
+    /// Returns when all requests so far are acknowledged.
+    pub(crate) fn finish(&mut self) -> Result<(), Failure> {
+        self.send()?;
+        self.send()
     }
 
     /// Lets the server check that it would accept `key`, without storing it.

@@ -4,7 +4,7 @@
 //! manifest is written last: a folder without one is no backup.
 
 mod cut;
-mod feed;
+pub(crate) mod feed;
 mod fit;
 mod folder;
 mod indexes;

@@ -285,7 +285,9 @@ impl StoredFile {
     ) -> Result<(), E> {
         let unreadable = |error| Failure::from(format!("{}: {error}", self.origin));
         let (input, _) = self.origin.open().map_err(Failure::from)?;
-        let mut reader = Reader::begin(input, self.contents.bytes, true).map_err(unreadable)?;
+        let mut reader =
+            Reader::begin_of(eagle_rdb::Versions::Any, input, self.contents.bytes, true)
+                .map_err(unreadable)?;
         let mut visit = |record: AnyRecord<'_>| match record {
             AnyRecord::Key(key) if self.is_superseded(&key) => Ok(()),
             record => visit(record),

@@ -34,7 +34,8 @@ pub fn form(settings: &Settings, manifest: &Manifest) -> Result<(), Failure> {
             .call(&["CLUSTER", "MEET", "127.0.0.1", &first])?;
     }
     let primaries: Vec<u16> = manifest.ports().take(manifest.nodes.into()).collect();
-    let replicas = || manifest.ports().skip(primaries.len());
+    let is_replica = |port: &u16| Some(*port) != manifest.witness_port();
+    let replicas = || manifest.ports().skip(primaries.len()).filter(is_replica);
     for (replica, primary) in replicas().zip(primaries.iter().cycle()) {
         let id = settings.peer(*primary).text(&["CLUSTER", "MYID"])?;
         let mut replica = settings.peer(replica);

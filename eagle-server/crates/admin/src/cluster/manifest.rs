@@ -3,7 +3,8 @@
 //! ```text
 //! magic "EAGLELC2" (8)   crc32 of the body, little-endian (4)   body: `Manifest` in bincode
 //! ```
-//! The last character of the magic is the version of the body. Version 1 has no replicas; it can be read.
+//! The last character of the magic is the version of the body. Version 1 has no replicas; it can be read. Version 3
+//! has the body of version 2, and is written for a cluster with a witness.
 
 use crc::{CRC_32_ISO_HDLC, Crc};
 use eagle_base::whole_file::{Draft, sync_folder};
@@ -12,6 +13,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 const MAGIC: &[u8; 8] = b"EAGLELC2";
+const MAGIC_WITH_WITNESS: &[u8; 8] = b"EAGLELC3";
 const MAGIC_WITHOUT_REPLICAS: &[u8; 8] = b"EAGLELC1";
 const CRC: Crc<u32> = Crc::<u32>::new(&CRC_32_ISO_HDLC);
 /// The largest file accepted, far above any real one.
@@ -25,16 +27,23 @@ pub struct Manifest {
     pub base_port: u16,
     /// Replicas of each primary.
     pub replicas: u16,
+    /// One more node is a witness.
+    #[serde(skip)]
+    pub has_witness: bool,
 }
 
 impl Manifest {
-    /// The ports of all nodes, primaries first.
+    /// The ports of all nodes: primaries, replicas and the witness.
     pub fn ports(&self) -> impl Iterator<Item = u16> + use<> {
         (self.base_port..).take(self.node_count() as usize)
     }
 
     pub fn node_count(&self) -> u32 {
-        u32::from(self.nodes) * (1 + u32::from(self.replicas))
+        u32::from(self.nodes) * (1 + u32::from(self.replicas)) + u32::from(self.has_witness)
+    }
+
+    pub fn witness_port(&self) -> Option<u16> {
+        self.ports().last().filter(|_| self.has_witness)
     }
 
     /// Reads the manifest; `None` if there is none.
@@ -58,7 +67,12 @@ impl Manifest {
 
     fn encode(&self) -> io::Result<Vec<u8>> {
         let body = bincode::serialize(self).map_err(io::Error::other)?;
-        Ok([MAGIC.as_slice(), &CRC.checksum(&body).to_le_bytes(), &body].concat())
+        let magic = if self.has_witness {
+            MAGIC_WITH_WITNESS
+        } else {
+            MAGIC
+        };
+        Ok([magic.as_slice(), &CRC.checksum(&body).to_le_bytes(), &body].concat())
     }
 
     fn decode(bytes: &[u8]) -> io::Result<Manifest> {
@@ -74,12 +88,17 @@ impl Manifest {
         let unreadable = |error: bincode::Error| damaged(&error.to_string());
         match magic {
             MAGIC => bincode::deserialize(body).map_err(unreadable),
+            MAGIC_WITH_WITNESS => Ok(Manifest {
+                has_witness: true,
+                ..bincode::deserialize(body).map_err(unreadable)?
+            }),
             MAGIC_WITHOUT_REPLICAS => {
                 let (nodes, base_port) = bincode::deserialize(body).map_err(unreadable)?;
                 Ok(Manifest {
                     nodes,
                     base_port,
                     replicas: 0,
+                    has_witness: false,
                 })
             }
             _ => Err(damaged("not a manifest that this version knows")),
@@ -105,12 +124,13 @@ mod tests {
             nodes: 3,
             base_port: 7000,
             replicas: 1,
+            has_witness: false,
         };
         let bytes = manifest.encode().unwrap();
         assert_eq!(Manifest::decode(&bytes).unwrap(), manifest);
         for index in 0..bytes.len() {
             let mut bad = bytes.clone();
-            bad[index] ^= 1;
+            bad[index] ^= 4;
             assert!(Manifest::decode(&bad).is_err(), "byte {index}");
             assert!(Manifest::decode(&bytes[..index]).is_err(), "cut at {index}");
         }
@@ -127,6 +147,7 @@ mod tests {
             nodes: 5,
             base_port: 7100,
             replicas: 0,
+            has_witness: false,
         };
         assert_eq!(found, wanted);
     }
@@ -140,6 +161,7 @@ mod tests {
                 nodes: 3,
                 base_port: 7000 + number as u16,
                 replicas: 0,
+                has_witness: false,
             };
             manifest.write(&path)
         });
@@ -154,6 +176,7 @@ mod tests {
             nodes: 5,
             base_port: 9000,
             replicas: 2,
+            has_witness: true,
         };
         manifest.write(&path).unwrap();
         assert_eq!(Manifest::read(&path).unwrap(), Some(manifest));

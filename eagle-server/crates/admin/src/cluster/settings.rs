@@ -36,6 +36,7 @@ pub struct Settings {
     pub has_login: bool,
     /// The offset from a node's client port to its metrics port.
     pub metrics_offset: Option<i32>,
+    pub witness_port: Option<u16>,
     /// Configuration lines shared by all nodes.
     lines: Zeroizing<Vec<u8>>,
 }
@@ -80,6 +81,7 @@ impl Settings {
             node_timeout: Duration::from_millis(startup.config.cluster.cluster_node_timeout),
             has_login: has_login(&startup),
             metrics_offset: None,
+            witness_port: None,
             lines,
         })
     }
@@ -109,6 +111,9 @@ impl Settings {
         add(&mut text, "repl-diskless-sync-delay", b"0");
         text.extend_from_slice(&self.lines);
         add(&mut text, "daemonize", b"no");
+        if self.witness_port == Some(port) {
+            add(&mut text, "cluster-witness", b"yes");
+        }
         if let Some(offset) = self.metrics_offset {
             add(
                 &mut text,

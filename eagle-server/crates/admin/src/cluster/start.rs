@@ -33,6 +33,10 @@ pub struct Start {
     /// The number of replicas of each primary. Default: as at the last start, or 0.
     #[arg(long, value_parser = clap::value_parser!(u16).range(0..=10))]
     replicas: Option<u16>,
+    /// Start a primary, a replica and a witness with lossless failover, which answer clients of Sentinel for a service of
+    /// this name. Default: as at the last start.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["nodes", "replicas"], value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    sentinel: Option<String>,
     /// The directory for the data and logs of the nodes.
     #[arg(long, default_value = DEFAULT_DIR)]
     dir: PathBuf,
@@ -66,8 +70,9 @@ impl Start {
                 "the directory cannot hold a Unix socket, so `cluster stop` and `cluster restart` will not work.",
             );
         }
-        let mut settings =
-            Settings::new(&self.dir, manifest.base_port, &self.options, &self.access)?;
+        let options = [self.service_options(&manifest)?, self.options.clone()].concat();
+        let mut settings = Settings::new(&self.dir, manifest.base_port, &options, &self.access)?;
+        settings.witness_port = manifest.witness_port();
         settings.metrics_offset = self
             .metrics_port
             .map(|first| i32::from(first) - i32::from(manifest.base_port));
@@ -171,6 +176,35 @@ impl Start {
         Ok(())
     }
 
+    /// The name for clients of Sentinel, if the cluster has one. A file keeps it for the next start.
+    fn service(&self, manifest: &Manifest) -> Result<Option<String>, Failure> {
+        let file = self.dir.join("sentinel-name");
+        let name = match &self.sentinel {
+            _ if !manifest.has_witness => return Ok(None),
+            Some(name) => std::fs::write(&file, name).map(|()| name.clone()),
+            None => std::fs::read_to_string(&file),
+        };
+        let name = name.map_err(|error| format!("{}: {error}", file.display()))?;
+        Ok(Some(name.trim().to_owned()))
+    }
+
+    fn service_options(&self, manifest: &Manifest) -> Result<Vec<String>, Failure> {
+        let options = |name: String| {
+            [
+                "--cluster-sentinel-name",
+                &name,
+                "--cluster-lossless",
+                "yes",
+            ]
+            .map(str::to_owned)
+        };
+        Ok(self
+            .service(manifest)?
+            .into_iter()
+            .flat_map(options)
+            .collect())
+    }
+
     fn manifest_path(&self) -> PathBuf {
         self.dir.join("cluster.manifest")
     }
@@ -185,15 +219,18 @@ impl Start {
             nodes: 3,
             base_port: 7000,
             replicas: 0,
+            has_witness: false,
         });
+        let one = self.sentinel.as_ref().map(|_| 1);
         let wanted = Manifest {
-            nodes: self.nodes.unwrap_or(base.nodes),
+            nodes: self.nodes.or(one).unwrap_or(base.nodes),
             base_port: self.base_port.unwrap_or(base.base_port),
-            replicas: self.replicas.unwrap_or(base.replicas),
+            replicas: self.replicas.or(one).unwrap_or(base.replicas),
+            has_witness: base.has_witness || one.is_some(),
         };
         if found.is_some() && wanted != base {
             return fail(format!(
-                "{} holds a cluster of {} from port {}; start it without --nodes, --replicas and --base-port, \
+                "{} holds a cluster of {} from port {}; start it without --nodes, --replicas, --sentinel and --base-port, \
                  or choose another --dir",
                 self.dir.display(),
                 members(&base),
@@ -213,11 +250,18 @@ impl Start {
         let options = settings.access.options_to_type();
         let last_port = manifest.ports().last().unwrap_or(port);
         let order = |order: &str| control::command_line(&format!("{order} {last_port}"), &self.dir);
-        let mut lines = vec![
-            (
+        let first = match self.service(manifest) {
+            Ok(Some(name)) => (
+                format!("redis-cli -p {port}{options} sentinel get-master-addr-by-name {name}"),
+                "find the primary; each port is a sentinel",
+            ),
+            _ => (
                 format!("redis-cli -c -p {port}{options}"),
                 "connect; any of the ports will do",
             ),
+        };
+        let mut lines = vec![
+            first,
             (
                 format!("{} cluster status -p {port}{options}", program()),
                 "show roles, load and health",
@@ -258,6 +302,7 @@ impl Start {
 
 fn members(manifest: &Manifest) -> String {
     match manifest.replicas {
+        _ if manifest.has_witness => "a primary with a replica and a witness".to_owned(),
         0 => format!("{} nodes", manifest.nodes),
         1 => format!("{} nodes, each with a replica", manifest.nodes),
         replicas => format!("{} nodes, each with {replicas} replicas", manifest.nodes),

@@ -48,7 +48,11 @@ impl Findings {
     }
 }
 
-struct Comparison<'r, 'a> {
+/// Brings a copy that is no replica up to date with all writes so far.
+pub type CatchUp<'c> = &'c mut dyn FnMut() -> Result<(), Failure>;
+
+struct Comparison<'r, 'a, 'c> {
+    catch_up: Option<CatchUp<'c>>,
     old: Reader<'r, 'a>,
     new: Reader<'r, 'a>,
     /// A second connection to the old server.
@@ -59,13 +63,15 @@ struct Comparison<'r, 'a> {
     found: Findings,
 }
 
-/// Compares the replica `new` with its primary `old`.
+/// Compares the replica `new` with its primary `old`. With `catch_up`, it is another kind of copy.
 pub fn compare<'a>(
     old: &mut Peer<'a>,
     new: &mut Peer<'a>,
     extent: Extent,
+    catch_up: Option<CatchUp<'_>>,
 ) -> Result<Findings, Failure> {
     let mut comparison = Comparison {
+        catch_up,
         watcher: Peer::new(&old.address, old.access),
         old: Reader::new(old)?,
         new: Reader::new(new)?,
@@ -78,7 +84,7 @@ pub fn compare<'a>(
 }
 
 /// The keys at `cursor`, which is advanced; `None` after the last batch.
-fn scan(
+pub fn scan(
     reader: &mut Reader<'_, '_>,
     cursor: &mut Option<String>,
 ) -> Result<Option<Vec<Vec<u8>>>, Failure> {
@@ -100,7 +106,7 @@ fn scan(
     Ok(Some(strings_of(keys).map(<[u8]>::to_vec).collect()))
 }
 
-impl Comparison<'_, '_> {
+impl Comparison<'_, '_, '_> {
     fn compare_all(&mut self) -> Result<(), Failure> {
         let old = self.old.peer.section("keyspace")?;
         let new = self.new.peer.section("keyspace")?;
@@ -154,16 +160,25 @@ impl Comparison<'_, '_> {
             return Ok(Vec::new());
         }
         let old = self.old.summaries(keys)?;
-        let offset = self
-            .old
-            .peer
-            .section("replication")?
-            .number("master_repl_offset");
-        wait_for_offset(self.new.peer, offset, CATCH_UP_MAX)?;
+        match &mut self.catch_up {
+            Some(catch_up) => catch_up()?,
+            None => {
+                let offset = self
+                    .old
+                    .peer
+                    .section("replication")?
+                    .number("master_repl_offset");
+                wait_for_offset(self.new.peer, offset, CATCH_UP_MAX)?;
+            }
+        }
         Ok(old.into_iter().zip(self.new.summaries(keys)?).collect())
     }
 
     fn compare(&mut self, mut keys: Vec<Vec<u8>>) -> Result<(), Failure> {
+        // Nothing else keeps such a copy from falling behind.
+        if let Some(catch_up) = &mut self.catch_up {
+            catch_up()?;
+        }
         keys.retain(|key| self.matters(key));
         if keys.is_empty() {
             return Ok(());

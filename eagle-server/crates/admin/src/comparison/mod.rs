@@ -11,7 +11,9 @@ use crate::peer::Peer;
 use crate::seed::Seed;
 use crate::site::Site;
 use clap::Args;
-use keys::{Extent, Findings};
+pub use keys::scan;
+use keys::{CatchUp, Extent, Findings};
+pub use summary::Reader;
 
 /// Compare each primary with its replicas while they serve, and name the slots that differ.
 ///
@@ -69,7 +71,7 @@ impl Compare {
         if !replica_peer.section("replication")?.is_linked() {
             return fail(format!("{replica} has no link to its primary"));
         }
-        let found = keys::compare(&mut primary_peer, &mut replica_peer, Extent::AllSlots)?;
+        let found = keys::compare(&mut primary_peer, &mut replica_peer, Extent::AllSlots, None)?;
         if !found.slots.is_empty() {
             return fail(format!(
                 "the data of {replica} differ from those of its primary {primary} in {}: {}\nThe first keys:\n- {}",
@@ -86,8 +88,13 @@ impl Compare {
     }
 }
 
-/// Fails if the data of `new` differ from those of its primary `old`. Warns of keys that cannot be compared.
-pub fn before_handover<'a>(old: &mut Peer<'a>, new: &mut Peer<'a>) -> Result<(), Failure> {
+/// Fails if the data of `new` differ from those of `old`. Warns of keys that cannot be compared. Without `catch_up`, `new` is a
+/// replica of `old`.
+pub fn before_handover<'a>(
+    old: &mut Peer<'a>,
+    new: &mut Peer<'a>,
+    catch_up: Option<CatchUp<'_>>,
+) -> Result<(), Failure> {
     for peer in [&mut *old, &mut *new] {
         if let Err(refusal) = peer.try_call(&["SCAN", "0", "COUNT", "1"])? {
             warn(&format!(
@@ -97,7 +104,7 @@ pub fn before_handover<'a>(old: &mut Peer<'a>, new: &mut Peer<'a>) -> Result<(),
             return Ok(());
         }
     }
-    let found = keys::compare(old, new, Extent::FirstKeys)?;
+    let found = keys::compare(old, new, Extent::FirstKeys, catch_up)?;
     if found.differences.is_empty() {
         report_equal(&found, &new.address);
         return Ok(());

@@ -43,15 +43,7 @@ impl Findings {
 
     /// Checks that `new` can follow `old`, and serve its clients afterwards.
     pub fn check_pair(&mut self, old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
-        let (old_info, new_info) = (old.info()?, new.info()?);
         self.check_replication(old)?;
-        self.check_commands(old, new)?;
-        super::modules::check(self, old, new)?;
-        self.check_users(old, new)?;
-        if Release::of(&old_info) == Release::EagleDb && Release::of(&new_info) != Release::EagleDb
-        {
-            self.check_indexes(old, &old_info)?;
-        }
         // Both must match, because each server replicates from the other at some stage.
         for name in ["tls-replication", "tls-cluster"] {
             if old.is_on(name)? != new.is_on(name)? {
@@ -60,6 +52,24 @@ impl Findings {
                     old.address, new.address
                 ));
             }
+        }
+        self.check_successor(old, new)
+    }
+
+    /// Checks that `new` can hold the data of `old`, and serve its clients.
+    pub fn check_successor(
+        &mut self,
+        old: &mut Peer<'_>,
+        new: &mut Peer<'_>,
+    ) -> Result<(), Failure> {
+        let (old_info, new_info) = (old.info()?, new.info()?);
+        self.check_commands(old, new)?;
+        super::modules::check(self, old, new)?;
+        self.check_users(old, new)?;
+        if Release::of(&old_info) == Release::EagleDb && Release::of(&new_info) != Release::EagleDb
+        {
+            // These do not read the definitions in a snapshot of EagleDB.
+            self.check_indexes(old, &old_info, "to Redis or Valkey")?;
         }
         let last_db = old_info.numbered("db").map(|(db, _)| db).max().unwrap_or(0);
         if !new.has_database(last_db)? {
@@ -117,15 +127,13 @@ impl Findings {
         old: (&mut Peer<'_>, &Info),
         new: (&mut Peer<'_>, &Info),
     ) -> Result<(), Failure> {
-        let advice = match Release::of(new.1) {
-            Release::EagleDb => {
-                " Start the new server with the other `dialect` if clients depend on it."
-            }
-            _ => "",
-        };
         if let (Some(before), Some(after)) = (dialect_of(old.0, old.1)?, dialect_of(new.0, new.1)?)
             && before != after
         {
+            let advice = match Release::of(new.1) {
+                Release::EagleDb => format!(" `dialect {before}` at the new server fits."),
+                _ => String::new(),
+            };
             self.warning(format!(
                 "the old server answers in the dialect {before}, and the new one in {after}: some replies, errors and \
                  defaults differ.{advice}"
@@ -140,7 +148,7 @@ impl Findings {
         if !is_allowed || matches!(flags_of(old, "psync")?, Known::No) {
             self.obstacle(format!(
                 "{address} does not allow replication: the user needs +psync +replconf, and neither may be renamed. \
-                 Managed services forbid them; take an RDB file from there, and use `restore`"
+                 Managed services forbid them; --by-scan moves a single server without them"
             ));
         }
         if let Ok(modules) = old.try_call(&["MODULE", "LIST"])? {
@@ -165,8 +173,13 @@ impl Findings {
         Ok(())
     }
 
-    /// Redis and Valkey do not read the index definitions in a snapshot of EagleDB.
-    fn check_indexes(&mut self, old: &mut Peer<'_>, info: &Info) -> Result<(), Failure> {
+    /// Warns that search indexes are not moved `how`.
+    pub fn check_indexes(
+        &mut self,
+        old: &mut Peer<'_>,
+        info: &Info,
+        how: &str,
+    ) -> Result<(), Failure> {
         let mut names = Vec::new();
         // Database 0 comes last, so that it stays selected.
         let others = info.numbered("db").map(|(db, _)| db).filter(|db| *db != 0);
@@ -183,7 +196,7 @@ impl Findings {
         }
         if !names.is_empty() {
             self.warning(format!(
-                "search indexes are not moved to Redis or Valkey, though their keys are. After the handover, use FT.CREATE \
+                "search indexes are not moved {how}, though their keys are. After the handover, use FT.CREATE \
                  for those that FT._LIST of the new server lacks: {}.",
                 names.join(", ")
             ));
@@ -208,7 +221,7 @@ impl Findings {
         {
             let dialect = match before {
                 "json" => "valkey-9.1",
-                _ => "redis-8.0",
+                _ => "redis-8.8",
             };
             self.obstacle(format!(
                 "clients of {} use the module {before}, but {} runs JSON commands as the module {after} does, so \

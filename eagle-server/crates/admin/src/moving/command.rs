@@ -17,6 +17,8 @@ use eagle_base::config::Secret;
 /// For a cluster, --from is any of its nodes, and --to lists new, empty nodes with cluster-enabled: one for each
 /// primary, and more to be their replicas. Clients of a cluster are redirected; clients of a single server need the new
 /// address. Users and the configuration are not moved.
+///
+/// If sentinels watch the old server, the command finds them, and has them announce the new one.
 #[derive(Args)]
 #[command(
     after_help = "Examples: eagledb move --from 6379 --to 6380\n          \
@@ -38,13 +40,17 @@ pub struct Move {
     pub yes: bool,
     /// Do not compare the keys of the two servers before the handover.
     #[arg(long)]
-    no_compare: bool,
+    pub(super) no_compare: bool,
     /// DELETE the existing keys of the new server.
     #[arg(long)]
     pub replace: bool,
     /// The address at which the new server reaches the old one. The default is --from.
     #[arg(long, value_name = "HOST:PORT")]
     pub follow: Option<Address>,
+    /// Copy the keys by SCAN and DUMP, and follow their changes, if the old server forbids replication. You must stop the
+    /// writers when the command says so, and there is no way back.
+    #[arg(long, conflicts_with = "follow")]
+    pub by_scan: bool,
     #[command(flatten)]
     pub access: Access,
     /// The ACL user at the new server, if it differs from the user at the old one.
@@ -55,6 +61,11 @@ pub struct Move {
     #[arg(long, value_name = "PASSWORD", help_heading = "Authentication")]
     #[arg(value_parser = secret, allow_hyphen_values = true)]
     to_pass: Option<Secret>,
+    /// The password of the sentinels' default user. The default is the environment variable EAGLEDB_SENTINEL_AUTH, or
+    /// else the login of the old server.
+    #[arg(long, value_name = "PASSWORD", help_heading = "Authentication")]
+    #[arg(value_parser = secret, allow_hyphen_values = true)]
+    sentinel_pass: Option<Secret>,
 }
 
 impl Move {
@@ -72,6 +83,16 @@ impl Move {
         })
     }
 
+    /// The credentials for the sentinels.
+    pub(super) fn sentinel_access(&self) -> Access {
+        let mut access = self.access.clone();
+        let own = self.sentinel_pass.clone();
+        if let Some(pass) = own.or_else(|| secret_in("EAGLEDB_SENTINEL_AUTH")) {
+            (access.user, access.pass) = (None, Some(pass));
+        }
+        access
+    }
+
     /// Fails if the data of `new` differ from those of its primary, unless --no-compare was given.
     pub(super) fn compare<'a>(
         &self,
@@ -81,7 +102,7 @@ impl Move {
         if self.no_compare {
             Ok(())
         } else {
-            crate::comparison::before_handover(old, new)
+            crate::comparison::before_handover(old, new, None)
         }
     }
 

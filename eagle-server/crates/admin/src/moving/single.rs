@@ -4,10 +4,11 @@ use super::checks::{self, Findings, Known, flags_of};
 use super::command::Move;
 use super::follow::{self, Changed};
 use super::handover;
+use super::sentinels::Sentinel;
 use super::{modules, versions};
 use crate::address::Address;
 use crate::outcome::{Failure, counted, fail, program, say, warn};
-use crate::peer::{Info, Peer, items_of};
+use crate::peer::{Info, Peer};
 use crate::release::Release;
 use crate::waiting::{self, wait_for};
 use std::time::Duration;
@@ -19,6 +20,7 @@ struct Single<'a> {
     new: Peer<'a>,
     /// Where the new server finds the old one.
     old_at: &'a Address,
+    sentinel: Option<Sentinel<'a>>,
 }
 
 /// How far an earlier run has come.
@@ -31,11 +33,13 @@ enum Stage {
 
 pub fn run<'a>(options: &'a Move, old: Peer<'a>, new: Peer<'a>) -> Result<(), Failure> {
     let old_at = options.follow.as_ref().unwrap_or(&options.from);
+    let sentinel_access = options.sentinel_access();
     let mut single = Single {
         options,
         old,
         new,
         old_at,
+        sentinel: None,
     };
     let stage = single
         .check()
@@ -45,6 +49,8 @@ pub fn run<'a>(options: &'a Move, old: Peer<'a>, new: Peer<'a>) -> Result<(), Fa
         single.tell_the_way_back();
         return Ok(());
     }
+    single.sentinel = Sentinel::of(&mut single.old, &mut single.new, &sentinel_access)
+        .map_err(|failure| failure.and("Nothing was changed."))?;
     if options.check {
         let keys = counted(single.read_all_data()?, "key");
         say(&format!(
@@ -61,10 +67,9 @@ pub fn run<'a>(options: &'a Move, old: Peer<'a>, new: Peer<'a>) -> Result<(), Fa
     }
     single.tell_versions(stage)?;
     single.follow(stage)?;
-    single
-        .agree()
+    let known_as = (single.agree().and_then(|()| single.prepare_sentinel()))
         .map_err(|failure| failure.and(single.still_following()))?;
-    waiting::uninterrupted(|| single.hand_over())
+    waiting::uninterrupted(|| single.hand_over(known_as))
 }
 
 impl Single<'_> {
@@ -126,13 +131,6 @@ impl Single<'_> {
                 "{address} has the role '{role}'. Replicating from KeyDB's active replicas is unsupported: make one \
                  of them the only primary first"
             )),
-        }
-        let hellos = old.try_call(&["PUBSUB", "CHANNELS", "__sentinel__:hello"])?;
-        if hellos.is_ok_and(|channels| !items_of(&channels).is_empty()) {
-            findings.obstacle(format!(
-                "sentinels watch {address}, and would undo the handover. Start the new server as its replica with \
-                 `replica-priority 1`, and let them do it: SENTINEL FAILOVER"
-            ));
         }
         let needs_config =
             self.new.has_password() || !matches!(flags_of(old, "failover")?, Known::Yes(_));
@@ -200,6 +198,9 @@ impl Single<'_> {
         if stage == Stage::Apart {
             waiting::go_on()?;
             waiting::uninterrupted(|| {
+                if let Some(sentinel) = &self.sentinel {
+                    sentinel.hold_back(&mut self.new)?;
+                }
                 changed.give_login(&mut self.new, follow::login_at(&self.old))?;
                 handover::replicate(&mut self.new, self.old_at)
             })?;
@@ -236,8 +237,12 @@ impl Single<'_> {
         self.options.compare(&mut self.old, &mut self.new)?;
         let keys = counted(self.new.section("keyspace")?.keys(), "key");
         say(&format!("{new} is in sync, with {keys}."));
+        let clients = match self.sentinel {
+            Some(_) => "the sentinels send clients to",
+            None => "clients must use",
+        };
         self.options.agree(&format!(
-            "After the handover {old} refuses writes, and clients must use {new}. Hand over now?"
+            "After the handover {old} refuses writes, and {clients} {new}. Hand over now?"
         ))?;
         // Reconnect: the operator may have taken hours to answer.
         self.old.close();
@@ -253,11 +258,26 @@ impl Single<'_> {
         Ok(())
     }
 
-    fn hand_over(&mut self) -> Result<(), Failure> {
+    /// Returns the address by which the sentinels know the new server, if there are any.
+    fn prepare_sentinel(&mut self) -> Result<Option<[String; 2]>, Failure> {
+        let sentinel = self.sentinel.as_mut();
+        sentinel
+            .map(|sentinel| sentinel.prefer(&mut self.new))
+            .transpose()
+    }
+
+    fn hand_over(&mut self, known_as: Option<[String; 2]>) -> Result<(), Failure> {
         const LINK_TIMEOUT: Duration = Duration::from_secs(15);
         handover::exchange(&mut self.old, &mut self.new, self.old_at)?;
+        let clients = match self.sentinel.as_mut().zip(known_as) {
+            Some((sentinel, known_as)) => {
+                sentinel.announce(&mut self.new, &known_as)?;
+                "The sentinels announce it."
+            }
+            None => "Give clients this address now.",
+        };
         say(&format!(
-            "Handed over: {} is the primary. Give clients this address now.",
+            "Handed over: {} is the primary. {clients}",
             self.new.address
         ));
         let linked = wait_for(
@@ -292,6 +312,13 @@ impl Single<'_> {
             Some(_) => " (with the two logins exchanged)".to_owned(),
             None => self.options.access.options_to_type(),
         };
+        if self.sentinel.is_some() {
+            return say(&format!(
+                "{old} replicates from it.\nTo go back:  {} move --from {new} --to {old}{login}\nTo stay:     add EagleDB \
+                 replicas, stop the old servers, and send SENTINEL RESET to each sentinel",
+                program()
+            ));
+        }
         say(&format!(
             "{old} replicates from it, and refuses writes until it is restarted: then it is a primary again, with old \
              data.\nTo go back:  {} move --from {new} --to {old}{login}\nTo stay:     stop the old server and keep it \

@@ -5,6 +5,7 @@
 //! two dashes; later arguments that start with two dashes begin the next option. Only `--save` may have no value.
 //! `--name=value` means `--name value`. Administrative subcommands are parsed elsewhere.
 
+use super::Imitated;
 use super::kind::choice;
 use super::{Dialect, Product};
 use eagle_core::text::split_args::{quote_into, split_args};
@@ -116,6 +117,10 @@ impl Sources {
 
     /// The dialect that the defaults and the options name. No file is read for it.
     pub fn dialect(&self) -> Dialect {
+        self.imitated().view()
+    }
+
+    fn imitated(&self) -> Imitated {
         let lines = [&self.defaults, &self.options].map(|text| text.split(|byte| *byte == b'\n'));
         let mut named =
             lines
@@ -125,7 +130,7 @@ impl Sources {
                     [name, value] if name.eq_ignore_ascii_case(b"dialect") => choice(value).ok(),
                     _ => None,
                 });
-        named.next_back().unwrap_or(Dialect::Redis70)
+        named.next_back().unwrap_or(Imitated::Redis70)
     }
 }
 
@@ -145,11 +150,20 @@ pub fn version_text() -> String {
 
 /// The output of `--version` for a server in this dialect.
 pub fn version_text_of(dialect: Dialect) -> String {
+    version_text_as(dialect.manners().product)
+}
+
+/// The output of `--version` for the dialect that the defaults and the options name.
+pub fn version_text_for(sources: &Sources) -> String {
+    version_text_as(sources.imitated().differences().product)
+}
+
+fn version_text_as(product: Product) -> String {
     let Product {
         title,
         version: theirs,
         ..
-    } = dialect.manners().product;
+    } = product;
     let version = env!("CARGO_PKG_VERSION");
     let commit = crate::build::commit();
     let bits = usize::BITS;

@@ -4,6 +4,9 @@
 //! same request with different replies. A handler reads a row of [`Differences`], and never checks which dialect is active.
 //! A new row is one line at the end of this file.
 //!
+//! A [`Config`](super::Config) cannot tell Redis 8.8 from 8.0. So a row in which these two differ must be read from
+//! [`Differences::served_by`].
+//!
 //! No row may reject a write from a primary or an append-only file, or change its effect: a server of any dialect may
 //! have accepted that write. A handler that rejects a request because of a row first checks `Session::is_primary`.
 
@@ -14,6 +17,16 @@ use eagle_protocol::Family;
 
 choices! {
     /// The server whose replies EagleDB imitates.
+    pub enum Imitated {
+        Redis70 = "redis-7.0",
+        Redis80 = "redis-8.0",
+        Redis88 = "redis-8.8",
+        Valkey91 = "valkey-9.1",
+    }
+}
+
+choices! {
+    /// A view of the directive `dialect`, in which `redis-8.8` is `redis-8.0`.
     pub enum Dialect {
         Redis70 = "redis-7.0",
         Redis80 = "redis-8.0",
@@ -73,12 +86,14 @@ const VALKEY_DEFAULTS: &[(&str, &str)] = &[
     ("syslog-ident", "valkey"),
 ];
 
-/// Makes the table of rows `name: Type = [Redis 7.0, Redis 8.0, Valkey 9.1];`.
+/// Makes the table of rows `name: Type = [Redis 7.0, Redis 8.0, Valkey 9.1];`. Where Redis 8.8 differs from 8.0, the row ends
+/// with `, redis_8_8 value`.
 macro_rules! differences {
+    (@first $value:expr $(, $other:expr)?) => { $value };
     (
-        $($(#[$old_doc:meta])* $old:ident: $old_type:ty = [$old70:expr, $old80:expr, $old91:expr $(,)?];)+
+        $($(#[$old_doc:meta])* $old:ident: $old_type:ty = [$old70:expr, $old80:expr, $old91:expr $(,)?] $(, redis_8_8 $old88:expr)?;)+
         @end_of_manners
-        $($(#[$doc:meta])* $name:ident: $type:ty = [$redis70:expr, $redis80:expr, $valkey91:expr $(,)?];)+
+        $($(#[$doc:meta])* $name:ident: $type:ty = [$redis70:expr, $redis80:expr, $valkey91:expr $(,)?] $(, redis_8_8 $redis88:expr)?;)+
     ) => {
         /// A view of the first rows of a dialect's column. It is released, so it cannot grow.
         #[derive(Debug)]
@@ -88,15 +103,28 @@ macro_rules! differences {
         #[derive(Debug)]
         pub struct Differences { manners: Manners, $($(#[$doc])* pub $name: $type,)+ }
 
+        /// In the order of [`Dialect`].
         pub(crate) static COLUMNS: [Differences; 3] = [
             Differences { manners: Manners { $($old: $old70,)+ }, $($name: $redis70,)+ },
             Differences { manners: Manners { $($old: $old80,)+ }, $($name: $redis80,)+ },
             Differences { manners: Manners { $($old: $old91,)+ }, $($name: $valkey91,)+ },
         ];
+
+        static REDIS_8_8: Differences = Differences {
+            manners: Manners { $($old: differences!(@first $($old88,)? $old80),)+ },
+            $($name: differences!(@first $($redis88,)? $redis80),)+
+        };
     };
 }
 
 impl Differences {
+    /// The column of the dialect that a server runs in.
+    #[inline]
+    pub fn served_by(config: &super::Live) -> &'static Differences {
+        config.dialect
+    }
+
+    /// The same, except that Redis 8.0 stands for 8.8.
     #[inline]
     pub fn of(config: &super::Config) -> &'static Differences {
         Differences::column(config.process.dialect)
@@ -105,6 +133,33 @@ impl Differences {
     #[inline]
     pub fn column(dialect: Dialect) -> &'static Differences {
         &COLUMNS[dialect as usize]
+    }
+
+    /// The name and version that the server reports. With `extended-redis-compatibility`, the name is Redis in every
+    /// dialect.
+    pub fn product_in(&self, config: &super::Config) -> Product {
+        match config.process.extended_redis_compatibility {
+            true => Product::redis(self.redis_version),
+            false => self.product,
+        }
+    }
+}
+
+impl Imitated {
+    /// The nearest value that the released enumeration has.
+    pub fn view(self) -> Dialect {
+        match self {
+            Imitated::Redis70 => Dialect::Redis70,
+            Imitated::Redis80 | Imitated::Redis88 => Dialect::Redis80,
+            Imitated::Valkey91 => Dialect::Valkey91,
+        }
+    }
+
+    pub fn differences(self) -> &'static Differences {
+        match self {
+            Imitated::Redis88 => &REDIS_8_8,
+            other => Differences::column(other.view()),
+        }
     }
 }
 
@@ -129,11 +184,11 @@ differences! {
     // How the server describes itself.
 
     /// `redis_version` in INFO.
-    redis_version: &'static str = ["7.0.15", "8.0.6", "7.2.4"];
+    redis_version: &'static str = ["7.0.15", "8.0.6", "7.2.4"], redis_8_8 "8.8.0";
     /// Patterns of CONFIG GET find the directives and names that came after 7.0.
     lists_later_directives: bool = [false, true, true];
     /// The name and version in HELLO, LOLWUT, `--version` and errors; see [`Config::product`](super::Config::product).
-    product: Product = [Product::redis("7.0.15"), Product::redis("8.0.6"), VALKEY];
+    product: Product = [Product::redis("7.0.15"), Product::redis("8.0.6"), VALKEY], redis_8_8 Product::redis("8.8.0");
     /// The directives whose defaults differ from those in the directive table.
     defaults: &'static [(&'static str, &'static str)] = [&[], &[], VALKEY_DEFAULTS];
     /// CONFIG GET sorts directives by name.
@@ -209,7 +264,7 @@ differences! {
     // Scripts and functions.
 
     /// `REDIS_VERSION` in scripts.
-    version_in_scripts: &'static str = ["7.0.15", "8.0.6", "7.2.4"];
+    version_in_scripts: &'static str = ["7.0.15", "8.0.6", "7.2.4"], redis_8_8 "8.8.0";
     /// `SERVER_NAME` and `VALKEY_VERSION` in scripts, if the dialect defines them.
     valkey_in_scripts: Option<(&'static str, &'static str)> = [None, None, Some(("valkey", "9.1.2"))];
     /// Scripts have the table `os`, with `clock` alone.
@@ -395,7 +450,7 @@ differences! {
     // Files, payloads and replication.
 
     /// The RDB version of snapshot files, and of the payloads of DUMP and FUNCTION DUMP.
-    rdb_version: u16 = [10, 12, 80];
+    rdb_version: u16 = [10, 12, 80], redis_8_8 14;
     /// When RESTORE replaces a key with an already expired one, the deletion follows `lazyfree-lazy-server-del`, on
     /// replicas too.
     restore_deletes_lazily: bool = [false, true, true];
@@ -442,4 +497,8 @@ differences! {
     ];
     /// The column in the table for JSON and Bloom filters.
     modules: Family = [Family::Redis, Family::Redis, Family::Valkey];
+    /// `rdb-version-check` also refuses files by their version, whatever their records are.
+    checks_version_of_files: bool = [false, false, true];
+    /// XINFO STREAM has the figures of idempotent producers even if the stream has none, and with FULL it has `nacked-count`.
+    stream_info_has_all_counts: bool = [false, false, false], redis_8_8 true;
 }

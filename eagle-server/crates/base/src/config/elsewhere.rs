@@ -8,14 +8,20 @@ pub(super) enum Later {
     Is(&'static str),
     /// The directive has no effect. It is logged, unless it has its default value.
     Inert,
+    /// It would be unsafe to ignore the directive, so only its default value is accepted. The text says what to do instead.
+    Unsupported(&'static str),
 }
 
-/// Directives of Redis 7.2 to 8.6 and Valkey 7.2 to 9.1 that 7.0.15 does not have, sorted.
+/// Directives of Redis 7.2 to 8.12 and Valkey 7.2 to 9.2 that 7.0.15 does not have, sorted.
 const DIRECTIVES: &[(&str, Later)] = &[
     ("aof-rewrite-cpulist", Later::Is("aof_rewrite_cpulist")),
+    ("backup-sealed-ttl", Later::Inert),
+    ("backupdirname", Later::Inert),
     ("bgsave-cpulist", Later::Is("bgsave_cpulist")),
     ("bio-cpulist", Later::Is("bio_cpulist")),
+    ("bitmap-default-roaring", Later::Inert),
     ("cluster-config-save-behavior", Later::Inert),
+    ("cluster-replica-priority", Later::Inert),
     (
         "commandlog-execution-slower-than",
         Later::Is("slowlog-log-slower-than"),
@@ -25,20 +31,79 @@ const DIRECTIVES: &[(&str, Later)] = &[
         Later::Is("slowlog-max-len"),
     ),
     ("events-per-io-thread", Later::Inert),
+    ("forkless-infrastructure-enabled", Later::Inert),
+    ("forkless-policy", Later::Inert),
+    ("hash-max-template-entries", Later::Inert),
+    ("hash-min-template-entries", Later::Inert),
+    ("hash-rdb-load-max-template-entries", Later::Inert),
+    ("hash-rdb-load-min-template-entries", Later::Inert),
+    ("hash-rdb-load-template-disassembly-threshold", Later::Inert),
+    ("hotkeys-sampling-percentage", Later::Inert),
+    ("hotkeys-top-k", Later::Inert),
+    ("hotkeys-window-seconds", Later::Inert),
+    (
+        "json-auto-create-deep-paths",
+        Later::Unsupported("Clients must create the parents of a path"),
+    ),
+    ("json-legacy-rdb-depth-limit", Later::Inert),
+    ("maxclients-reserved", Later::Inert),
+    ("maxmemory-scripts", Later::Inert),
+    (
+        "preload-file",
+        Later::Unsupported("Put the file into dir, as dbfilename"),
+    ),
     ("primaryauth", Later::Is("masterauth")),
     ("primaryuser", Later::Is("masteruser")),
+    ("priority-preemptive-poll-interval-us", Later::Inert),
+    ("priority-subnets", Later::Inert),
+    ("repl-compression", Later::Inert),
+    ("repl-throttling-enabled", Later::Inert),
     ("server-cpulist", Later::Is("server_cpulist")),
+    ("stream-stats", Later::Inert),
+    ("tls-alt-cert-file", Later::Inert),
+    ("tls-alt-key-file", Later::Inert),
+    ("tls-alt-key-file-pass", Later::Inert),
+    (
+        "tls-expected-peer-name",
+        Later::Unsupported("Use a CA that signs only the certificates of your servers"),
+    ),
+    ("tls-groups", Later::Inert),
 ];
 
 /// The defaults of the later directives, where they are not empty. A stock configuration file spells some of them out.
-const DEFAULTS: &[(&str, &str)] = &[("cluster-config-save-behavior", "sync")];
+const DEFAULTS: &[(&str, &str)] = &[
+    ("backup-sealed-ttl", "0"),
+    ("backupdirname", "backupdir"),
+    ("bitmap-default-roaring", "no"),
+    ("cluster-config-save-behavior", "sync"),
+    ("cluster-replica-priority", "0"),
+    ("forkless-infrastructure-enabled", "no"),
+    ("forkless-policy", "require-fork"),
+    ("hash-max-template-entries", "0"),
+    ("hash-min-template-entries", "0"),
+    ("hash-rdb-load-max-template-entries", "0"),
+    ("hash-rdb-load-min-template-entries", "0"),
+    ("hash-rdb-load-template-disassembly-threshold", "0"),
+    ("hotkeys-top-k", "0"),
+    ("json-auto-create-deep-paths", "no"),
+    ("json-legacy-rdb-depth-limit", "no"),
+    ("maxclients-reserved", "0"),
+    ("maxmemory-scripts", "0"),
+    ("repl-compression", "no"),
+    ("repl-throttling-enabled", "no"),
+    ("stream-stats", "no"),
+];
 
 /// Commands of Redis and Valkey that are missing here or were at some time, sorted. Configurations may forbid or
 /// rename them.
 const COMMANDS: &[&str] = &[
+    "backup",
     "bgrewriteaof",
+    "bless",
+    "bzmove",
     "commandlog",
     "failover",
+    "himport",
     "sentinel",
     "vadd",
     "vcard",
@@ -122,10 +187,13 @@ mod tests {
         assert!(DIRECTIVES.is_sorted_by_key(|(name, _)| *name) && COMMANDS.is_sorted());
         for (name, later) in DIRECTIVES {
             let found = find(name.as_bytes()).map(|directive| directive.name);
-            assert_eq!(found.map_or(Later::Inert, Later::Is), *later, "{name}");
+            match later {
+                Later::Is(own) => assert_eq!(found, Some(*own), "{name}"),
+                _ => assert_eq!(found, None, "{name}"),
+            }
         }
         for (name, _) in DEFAULTS {
-            assert_eq!(directive(name.as_bytes()), Some((*name, Later::Inert)));
+            assert!(directive(name.as_bytes()).is_some(), "{name}");
         }
         assert!(has_command(b"BgRewriteAof") && has_command(b"commandlog|get"));
         assert!(!has_command(b"bgrewrite") && !has_command(b""));

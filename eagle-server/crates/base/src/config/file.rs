@@ -170,6 +170,17 @@ pub fn load_all(
     } = loader;
     let dialect = settings.config.process.dialect;
     settings.take_defaults(dialect, |name| !named.contains(&name));
+    if !settings.added.sentinel.cluster_sentinel_name.is_empty() {
+        settings.take(super::topic::sentinel::DEFAULTS, |name| {
+            !named.contains(&name)
+        });
+        if !settings.config.cluster.cluster_enabled {
+            return Err(ConfigError::Whole(
+                "cluster-sentinel-name needs cluster-enabled yes".into(),
+            ));
+        }
+    }
+    super::topic::bus_secret::check_protection(&settings).map_err(ConfigError::Whole)?;
     startup.config = settings.config;
     if !named.contains(&"pool-path") {
         startup.config.pool.pool_path = pool_beside(&startup.config.persistence.dbfilename);
@@ -247,8 +258,15 @@ impl Loader<'_, '_> {
         if let Some(directive) = find(&name) {
             return Ok(self.assign(directive, values)?);
         }
-        if let Some((name, Later::Inert)) = elsewhere::directive(&name) {
-            self.set_inert(name, elsewhere::is_default(name, &values.join(&b' ')));
+        if let Some((name, later)) = elsewhere::directive(&name) {
+            let is_default = elsewhere::is_default(name, &values.join(&b' '));
+            if let (Later::Unsupported(instead), false) = (later, is_default) {
+                return Err(Reject::from(format!(
+                    "EagleDB does not have this directive. {instead}"
+                ))
+                .into());
+            }
+            self.set_inert(name, is_default);
             return Ok(());
         }
         match (name.as_slice(), values) {

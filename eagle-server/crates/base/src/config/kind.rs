@@ -112,6 +112,24 @@ impl ValueSyntax<bool> for YesNo {
     }
 }
 
+/// Yes or no, or a word of a later server that means one of them here.
+pub struct YesNoOr(pub &'static [(&'static str, bool)]);
+
+impl ValueSyntax<bool> for YesNoOr {
+    fn read(&self, words: &[&[u8]], current: &bool) -> Result<bool, Reject> {
+        let word = only(words)?;
+        let mut later = self.0.iter();
+        match later.find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes())) {
+            Some((_, value)) => Ok(*value),
+            None => YesNo.read(words, current),
+        }
+    }
+
+    fn show(&self, value: &bool) -> Vec<u8> {
+        YesNo.show(value)
+    }
+}
+
 /// The integer types of directives.
 pub trait Number: Copy + PartialEq + TryFrom<i128> + Into<i128> {}
 impl<T: Copy + PartialEq + TryFrom<i128> + Into<i128>> Number for T {}

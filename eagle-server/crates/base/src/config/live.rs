@@ -21,7 +21,7 @@ use super::directive::{Directive, Flags, all, find};
 use super::elsewhere::later_names;
 use super::kind::Reject;
 use super::rewrite::rewrite_all;
-use super::{Added, Config, Manners, Settings};
+use super::{Added, Config, Differences, Manners, Settings};
 use crate::shared::{Copied, Shared};
 
 /// A change that is about to be published.
@@ -116,6 +116,8 @@ pub struct Live {
     current: Shared<Config>,
     /// Published just before `current`.
     added: Shared<Added>,
+    /// The directive `dialect` is immutable.
+    pub(super) dialect: &'static Differences,
     writing: Mutex<()>,
     hooks: RwLock<Vec<Hook>>,
 }
@@ -130,6 +132,7 @@ impl Live {
         let Settings { config, added } = Settings::new(config, added);
         Live {
             current: Shared::new(config.derive()),
+            dialect: added.process.dialect.differences(),
             added: Shared::new(added),
             writing: Mutex::new(()),
             hooks: RwLock::new(Vec::new()),
@@ -222,6 +225,10 @@ impl Live {
                 .map_err(|reason| refusal(name, reason))?;
         }
         new.config.settle();
+        if let Some((name, _)) = pairs.first() {
+            super::topic::bus_secret::check_protection(&new)
+                .map_err(|reason| refusal(name, reason))?;
+        }
         self.run_hooks(&old, &mut new, &directives).map_err(|(culprit, reason)| {
             tracing::warn!("Failed applying new configuration. Possibly related to new {culprit} setting. Restoring previous settings.");
             refusal(culprit.as_bytes(), reason)

@@ -14,8 +14,12 @@ pub struct Settings {
 impl Settings {
     /// Applies the dialect's own defaults to the directives whose names satisfy `is_unset`.
     pub(super) fn take_defaults(&mut self, dialect: Dialect, is_unset: impl Fn(&str) -> bool) {
-        let defaults = dialect.manners().defaults.iter();
-        for (name, value) in defaults.filter(|(name, _)| is_unset(name)) {
+        self.take(dialect.manners().defaults, is_unset);
+    }
+
+    /// Assigns the values whose names satisfy `is_unset`.
+    pub(super) fn take(&mut self, defaults: &[(&str, &str)], is_unset: impl Fn(&str) -> bool) {
+        for (name, value) in defaults.iter().filter(|(name, _)| is_unset(name)) {
             let directive = find(name.as_bytes());
             let taken = directive.map(|directive| self.assign(directive, &[value.as_bytes()]));
             debug_assert_eq!(taken, Some(Ok(())), "{name}");

@@ -181,6 +181,7 @@ mod tests {
             cluster_bus_secret: first.as_bytes().into(),
             cluster_bus_second_secret: second.as_bytes().into(),
             cluster_bus_secret_required: true,
+            cluster_bus_port_protected_mode: false,
         }
     }
 

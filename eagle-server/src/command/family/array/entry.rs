@@ -24,7 +24,7 @@ pub(in crate::command) const TYPE: DataType = DataType {
     digest,
     pieces: || Box::<Elements>::default(),
     followers: Followers {
-        lack: |format| format.lack_of(ARRAY),
+        lack: |to| to.format.lack_of(ARRAY),
         is_affected: |_, _, _| true,
         rule: |_, _| Rule::Pass,
     },

@@ -32,7 +32,7 @@ pub(in crate::command) const TYPE: DataType = DataType {
     digest,
     pieces: Members::<Fields>::begin,
     followers: Followers {
-        lack: |format| (!format.keeps_field_expiry()).then_some(Lack::FieldExpiry),
+        lack: |to| (!to.format.keeps_field_expiry()).then_some(Lack::FieldExpiry),
         is_affected: |view, db, key| {
             let hash = view.hash(db, key).ok().flatten();
             hash.is_some_and(|hash| hash.first_expiry().is_some())

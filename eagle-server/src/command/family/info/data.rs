@@ -272,7 +272,7 @@ fn older_replica(report: &mut Report, cx: &Context<'_>, index: usize, replica: &
     let omissions = account.omissions();
     let is_open = replica.phase() != Phase::Online
         || omissions.is_searching
-        || older_replicas::is_outdated(replica, &cx.config);
+        || older_replicas::is_outdated(cx.node, replica);
     let copy = match (is_open, omissions.is_empty()) {
         (true, _) => "checking",
         (false, true) => "whole",
@@ -283,7 +283,7 @@ fn older_replica(report: &mut Report, cx: &Context<'_>, index: usize, replica: &
         format_args!(
             "client_id={},rdb_version={},copy={copy},keys_left_out={},writes_left_out={},lacks={}",
             replica.client.id,
-            account.version,
+            account.recipient.format.version,
             omissions.keys,
             omissions.writes,
             omissions.names(),

@@ -8,7 +8,7 @@ use eagle_metrics::info::Report;
 use std::sync::atomic::Ordering::Relaxed;
 
 pub(super) fn versions(report: &mut Report, cx: &Context<'_>) {
-    let manners = cx.config.manners();
+    let manners = cx.node.dialect();
     report.field("redis_version", manners.redis_version);
     if manners.info_has_valkey_fields {
         report.field("server_name", manners.product.name);

@@ -32,7 +32,7 @@ pub(in crate::command) const TYPE: DataType = DataType {
     },
     pieces: || Box::new(Sending::default()),
     followers: Followers {
-        lack: |_| (!MODULE.is_at_replicas()).then_some(Lack::Type("JSON documents")),
+        lack: |to| (!to.modules.has(MODULE)).then_some(Lack::Type("JSON documents")),
         is_affected: |_, _, _| true,
         // The stream has only requests that both modules know.
         rule: |_, _| Rule::Pass,

@@ -333,7 +333,7 @@ fn dump(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     for library in cx.node.scripts.functions.snapshot().iter() {
         function::write(&mut bytes, &library.code, compression);
     }
-    cx.reply_bulk(&dump::seal_for(bytes, saving::format(&cx.config)))
+    cx.reply_bulk(&dump::seal_for(bytes, saving::format(cx.node)))
 }
 
 /// FUNCTION RESTORE serialized-value [FLUSH | APPEND | REPLACE]

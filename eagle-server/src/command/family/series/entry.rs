@@ -32,7 +32,7 @@ pub(in crate::command) const TYPE: DataType = DataType {
     },
     pieces: || Box::new(Sending::default()),
     followers: Followers {
-        lack: |_| (!CODEC.module.is_at_replicas()).then_some(LACK),
+        lack: |to| (!to.modules.has(CODEC.module)).then_some(LACK),
         is_affected: |_, _, _| true,
         rule: |name, _| match name {
             // The module has no such request, so the replica gets a snapshot.

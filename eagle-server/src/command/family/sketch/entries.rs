@@ -10,6 +10,7 @@ use crate::command::request::types::Samples;
 use crate::command::request::types::{DataType, Followers, stored_encoding};
 use crate::repl::{Replacement, Rule};
 use eagle_base::config::EventClasses;
+use eagle_rdb::module_type::Recipient;
 use eagle_rdb::module_type::{Codec, Coding, Module};
 use eagle_rdb::{Format, Lack, VERSION_VALKEY};
 use eagle_sketch::Kind;
@@ -82,7 +83,7 @@ const fn entry<const KIND: usize>(family: &'static Family) -> DataType {
         digest: |digest, view, db, key, _| files::digest(digest, view, db, key),
         pieces: || Box::new(Sending::default()),
         followers: Followers {
-            lack: |format| lack(KINDS[KIND], format),
+            lack: |to| lack(KINDS[KIND], to),
             is_affected: |_, _, _| true,
             rule: |name, format| rule(KINDS[KIND], name, format),
         },
@@ -104,9 +105,9 @@ const fn name_of(kind: Kind) -> Lack {
 }
 
 /// Valkey's module has only its own Bloom filters, and Redis's has all other types.
-fn lack(kind: Kind, format: Format) -> Option<Lack> {
-    let is_of_reader = (kind == Kind::ValkeyBloom) == (format.version == VERSION_VALKEY);
-    (!is_of_reader || !MODULE.is_at_replicas()).then_some(name_of(kind))
+fn lack(kind: Kind, to: Recipient) -> Option<Lack> {
+    let is_of_reader = (kind == Kind::ValkeyBloom) == (to.format.version == VERSION_VALKEY);
+    (!is_of_reader || !to.modules.has(MODULE)).then_some(name_of(kind))
 }
 
 fn rule(kind: Kind, name: &str, _: Format) -> Rule {

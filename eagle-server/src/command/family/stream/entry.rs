@@ -26,7 +26,7 @@ pub(in crate::command) const TYPE: DataType = DataType {
     digest,
     pieces: || Box::<Entries>::default(),
     followers: Followers {
-        lack: |format| (!format.keeps_producers()).then_some(Lack::PRODUCERS),
+        lack: |to| (!to.format.keeps_producers()).then_some(Lack::PRODUCERS),
         is_affected: |view, db, key| {
             let stream = view.stream(db, key).ok().flatten();
             let producers = stream.and_then(|stream| stream.producers());

@@ -188,15 +188,19 @@ fn replicate_retention(effects: &mut Effects, db: u8, key: &[u8], retention: Ret
 }
 
 /// The fields of XINFO STREAM.
-pub(super) fn figures(all: &ProducersRef<'_>, now_ms: u64) -> [(&'static str, u64); 6] {
-    let (producers, messages) = all.live_counts(now_ms);
+pub(super) fn figures(
+    cx: &Context<'_>,
+    all: Option<&ProducersRef<'_>>,
+) -> [(&'static str, u64); 6] {
+    let (producers, messages) = all.map_or((0, 0), |all| all.live_counts(cx.now_ms));
+    let retention = all.map_or_else(|| configured(cx), ProducersRef::retention);
     [
-        ("idmp-duration", all.retention().duration_s.into()),
-        ("idmp-maxsize", all.retention().size_max.into()),
+        ("idmp-duration", retention.duration_s.into()),
+        ("idmp-maxsize", retention.size_max.into()),
         ("pids-tracked", producers),
         ("iids-tracked", messages),
-        ("iids-added", all.added()),
-        ("iids-duplicates", all.duplicates()),
+        ("iids-added", all.map_or(0, ProducersRef::added)),
+        ("iids-duplicates", all.map_or(0, ProducersRef::duplicates)),
     ]
 }
 

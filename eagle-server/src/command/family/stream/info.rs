@@ -8,6 +8,7 @@ use crate::command::request::errors::{self, subcommand_syntax};
 use crate::command::request::spec::{
     Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope, help_row,
 };
+use eagle_base::config::Differences;
 use eagle_base::config::dialect::Manners;
 use eagle_core::resp::Writer;
 use eagle_core::store::{GroupRef, RELEASED, StreamId, StreamRef};
@@ -166,11 +167,10 @@ fn stream(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             Some(count) => usize::try_from(parse_integer(count)?).unwrap_or(COUNT_DEFAULT),
         });
     }
+    let (dialect, producers) = (cx.node.dialect(), stream.producers());
+    let figures = (dialect.stream_info_has_all_counts || producers.is_some())
+        .then(|| idempotent::figures(cx, producers.as_ref()));
     let out = &mut *cx.out;
-    // No dialect has these fields, so only a stream that uses the feature shows them.
-    let figures = stream
-        .producers()
-        .map(|all| idempotent::figures(&all, cx.now_ms));
     let figures = figures.as_ref().map_or(&[][..], |figures| figures);
     out.map(figures.len() + if full.is_some() { 9 } else { 10 });
     out.bulk("length");
@@ -223,7 +223,7 @@ fn stream(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             let groups = stream.groups();
             out.array(groups.len());
             for group in &groups {
-                full_group(out, &stream, group, count, cx.config.manners());
+                full_group(out, &stream, group, count, dialect);
             }
         }
     }
@@ -236,14 +236,19 @@ fn full_group(
     stream: &StreamRef<'_>,
     group: &GroupRef<'_>,
     count: usize,
-    manners: &Manners,
+    manners: &Differences,
 ) {
-    out.map(7);
+    out.map(7 + usize::from(manners.stream_info_has_all_counts));
     out.bulk("name");
     out.bulk(group.name());
     progress(out, stream, group, manners);
     out.bulk("pel-count");
     out.integer(group.pending_len() as i64);
+    if manners.stream_info_has_all_counts {
+        out.bulk("nacked-count");
+        let released = group.consumer(RELEASED);
+        out.integer(released.map_or(0, |all| all.pending_len() as i64));
+    }
     out.bulk("pending");
     let header = out.deferred();
     let mut shown = 0;

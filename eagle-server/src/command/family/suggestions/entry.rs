@@ -31,7 +31,7 @@ pub(in crate::command) const TYPE: DataType = DataType {
     },
     pieces: || Box::new(Position::default()),
     followers: Followers {
-        lack: |format| (!replica_has_search(format.version)).then_some(Lack::Type("suggestions")),
+        lack: |to| (!replica_has_search(to)).then_some(Lack::Type("suggestions")),
         is_affected: |_, _, _| true,
         rule: |_, _| Rule::Pass,
     },

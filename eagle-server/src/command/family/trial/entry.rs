@@ -27,7 +27,7 @@ pub(in crate::command) const TYPE: DataType = DataType {
     pieces: || Box::new(Position(0)),
     followers: Followers {
         // As if Redis 8.8 had the type.
-        lack: |format| (format.version != VERSION_MAX).then_some(Lack::Type("trial values")),
+        lack: |to| (to.format.version != VERSION_MAX).then_some(Lack::Type("trial values")),
         is_affected: |_, _, _| true,
         rule: |_, _| Rule::Pass,
     },

@@ -42,7 +42,7 @@ pub(in crate::command) const TYPE: DataType = DataType {
     pieces: || Box::new(Sending::default()),
     followers: Followers {
         // Redis 8.0 has the type too, but shares its RDB version with 7.4.
-        lack: |format| (format.version != VERSION_MAX && !MODULE.is_at_replicas()).then_some(LACK),
+        lack: |to| (to.format.version != VERSION_MAX && !to.modules.has(MODULE)).then_some(LACK),
         is_affected: |_, _, _| true,
         rule: |name, _| match name {
             // Redis has no such request, so the replica gets a snapshot.

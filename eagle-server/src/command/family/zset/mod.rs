@@ -12,6 +12,7 @@ mod remove;
 pub(super) mod reply;
 mod score;
 pub(super) mod store;
+mod transfer;
 
 pub(super) use entry::TYPE;
 
@@ -33,6 +34,8 @@ const FAMILY: Family = Family {
         &algebra::ZINTERCARD,
         &algebra::ZINTERSTORE,
         &range::ZLEXCOUNT,
+        &transfer::ZMOVE,
+        &transfer::ZMOVEMEMBER,
         &pop::ZMPOP,
         &score::ZMSCORE,
         &pop::ZPOPMAX,

@@ -17,7 +17,7 @@ use crate::repl::{self, Rule, Rules};
 use eagle_base::config::{EventClasses, Manners};
 use eagle_core::store::{KeyInfo, StoreError, ValueType, View};
 use eagle_metrics::key_sizes;
-use eagle_rdb::module_type::{self, Coding, ModuleType};
+use eagle_rdb::module_type::{self, Coding, ModuleType, Recipient};
 use eagle_rdb::{Format, Lack};
 use std::sync::LazyLock;
 
@@ -53,11 +53,11 @@ pub(in crate::command) struct DataType {
 /// Adds the value at a database and key to a digest, as the server of a dialect does.
 type DigestValue = fn(&mut Digest, &View<'_>, u8, &[u8], &Manners) -> Result<(), StoreError>;
 
-/// What a Redis or Valkey replica gets of a type, by the RDB format that the replica reads.
+/// What a Redis or Valkey replica gets of a type, by the RDB format that the replica reads and by its modules.
 pub(in crate::command) struct Followers {
     /// The feature of stored values that the replica lacks, if any. If that [omits keys](Lack::omits_key), it gets neither the keys nor
     /// the commands of the type.
-    pub lack: fn(Format) -> Option<Lack>,
+    pub lack: fn(Recipient) -> Option<Lack>,
     /// Whether a value uses that feature.
     pub is_affected: fn(&View<'_>, u8, &[u8]) -> bool,
     /// What a replica that has the type gets for a command of the family, by the command's declared name.
@@ -107,16 +107,16 @@ pub(crate) fn register() {
     repl::register_rules(rules_for);
 }
 
-/// The commands that a replica which reads `format` does not get as they are, under all their names.
-fn rules_for(format: Format) -> Rules {
+/// The commands that a replica does not get as they are, under all their names.
+fn rules_for(to: Recipient) -> Rules {
     let rule = |(name, command): (&'static [u8], &Command)| {
-        if let Some(rule) = modules::search_rule(command, format.version) {
+        if let Some(rule) = modules::search_rule(command, to) {
             return Some((name, rule));
         }
         // Of two types with the same commands, the one that the replica has decides.
         let types = TYPES.iter().filter(|of| of.has_command(command.name));
-        let of = types.min_by_key(|of| of.missing_in(format).is_some())?;
-        match of.rule(command.name, format) {
+        let of = types.min_by_key(|of| of.missing_in(to).is_some())?;
+        match of.rule(command.name, to) {
             Rule::Pass => None,
             rule => Some((name, rule)),
         }
@@ -131,16 +131,16 @@ impl DataType {
         commands.any(|command| command.name == name)
     }
 
-    /// The feature that a reader of `format` lacks, if that is the whole type.
-    pub fn missing_in(&self, format: Format) -> Option<Lack> {
-        (self.followers.lack)(format).filter(|lack| lack.omits_key())
+    /// The feature that the recipient lacks, if that is the whole type.
+    pub fn missing_in(&self, to: Recipient) -> Option<Lack> {
+        (self.followers.lack)(to).filter(|lack| lack.omits_key())
     }
 
-    /// What a replica that reads `format` gets for the command that is declared as `name`.
-    pub fn rule(&self, name: &str, format: Format) -> Rule {
-        match self.missing_in(format) {
+    /// What a replica gets for the command that is declared as `name`.
+    pub fn rule(&self, name: &str, to: Recipient) -> Rule {
+        match self.missing_in(to) {
             Some(lack) => Rule::LeaveOut(Some(lack)),
-            None => (self.followers.rule)(name, format),
+            None => (self.followers.rule)(name, to.format),
         }
     }
 

@@ -5,6 +5,7 @@ use crate::command::request::table::TYPES;
 use crate::repl::{Replacement, Rule};
 use eagle_base::config::{Config, Differences};
 use eagle_protocol::Family;
+use eagle_rdb::module_type::Recipient;
 use eagle_rdb::module_type::{Coding, Module};
 use eagle_search::schema::TermRules;
 
@@ -61,10 +62,10 @@ pub(in crate::command) fn is_for_nodes(row: &Command) -> bool {
     row.docs.is_internal && (is_search(row) || row.docs.group == "module")
 }
 
-/// The rule for a command of search that a Redis or Valkey replica with this RDB version does not get as it is.
-pub(super) fn search_rule(row: &Command, version: u16) -> Option<Rule> {
+/// The rule for a command of search that a Redis or Valkey replica does not get as it is.
+pub(super) fn search_rule(row: &Command, to: Recipient) -> Option<Rule> {
     match row.name {
-        _ if is_search(row) && !replica_has_search(version) => Some(Rule::LeaveOut(None)),
+        _ if is_search(row) && !replica_has_search(to) => Some(Rule::LeaveOut(None)),
         // Redis takes these rules from its directives.
         "ft._createifnx" => Some(Rule::Replace(|words| {
             let mut words = words.to_vec();
@@ -75,7 +76,7 @@ pub(super) fn search_rule(row: &Command, version: u16) -> Option<Rule> {
     }
 }
 
-/// Whether a Redis or Valkey replica that reads this RDB version takes definitions of indexes. Valkey lacks their commands.
-pub(in crate::command) fn replica_has_search(version: u16) -> bool {
-    version != eagle_rdb::VERSION_VALKEY && SEARCH_MODULE.is_at_replicas()
+/// Whether a Redis or Valkey replica takes definitions of indexes. Valkey lacks their commands.
+pub(in crate::command) fn replica_has_search(to: Recipient) -> bool {
+    to.format.version != eagle_rdb::VERSION_VALKEY && to.modules.has(SEARCH_MODULE)
 }

@@ -405,7 +405,9 @@ fn write_whole(
 fn note_type(view: &View<'_>, db: u8, entry: &KeyInfo<'_>, out: &mut Outgoing) {
     let lack = || {
         let followers = &types::of(entry).followers;
-        let lack = (followers.lack)(Format::limited(VERSION_VALKEY));
+        let lack = (followers.lack)(eagle_rdb::module_type::Recipient::of(Format::limited(
+            VERSION_VALKEY,
+        )));
         lack.filter(|lack| lack.omits_key() || (followers.is_affected)(view, db, entry.key()))
     };
     out.valkey_lacks = out.valkey_lacks.or_else(lack);

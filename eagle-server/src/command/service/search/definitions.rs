@@ -188,13 +188,10 @@ fn commands_can_change(old: &Schema, new: &Schema) -> bool {
 
 fn warn_of_replicas(node: &Node, name: &[u8]) {
     for replica in node.replicas.all() {
-        if replica
-            .offer
-            .limit
-            .is_some_and(|version| !modules::replica_has_search(version))
-        {
+        let account = replica.account.as_deref();
+        if account.is_some_and(|account| !modules::replica_has_search(account.recipient)) {
             tracing::warn!(
-                "Replica {} does not get the search index '{}': only EagleDB does, and Redis if repl-modules names search",
+                "Replica {} does not get the search index '{}': only EagleDB does, and Redis with the module search",
                 replica.name(),
                 user_data(name.escape_ascii())
             );

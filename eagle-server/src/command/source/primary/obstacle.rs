@@ -57,7 +57,7 @@ pub(super) fn in_request(argv: &[&[u8]], config: &Config) -> Option<String> {
                 Err(error @ DecodeError::Module(_)) if dump::module_value_in(payload).is_none() => {
                     Some(error.to_string())
                 }
-                _ => None,
+                _ => dump::unsupported_data(payload).map(str::to_owned),
             }
         }
         _ => None,

@@ -1,5 +1,6 @@
 //! The secret that admits nodes to the cluster bus.
 
+use crate::config::Settings;
 use crate::config::directive::topic;
 use crate::config::kind::{Line, Password, Reject, Secret, ValueSyntax, YesNo};
 
@@ -16,6 +17,8 @@ topic! {
     cluster_bus_second_secret: Secret = Secret::default(), "cluster-bus-second-secret", LongSecret, SENSITIVE, OWN;
     /// With `no`, the bus also admits nodes without the secret, while the secret is being switched on or off.
     cluster_bus_secret_required: bool = true, "cluster-bus-secret-required", YesNo, OWN;
+    /// With `yes`, a cluster node needs `tls-cluster` or a required secret.
+    cluster_bus_port_protected_mode: bool = false, "cluster-bus-port-protected-mode", YesNo, LATER;
 }
 
 /// A secret that is long enough, or none.
@@ -38,5 +41,17 @@ impl ValueSyntax<Secret> for LongSecret {
 
     fn lines(&self, value: &Secret, default: &Secret) -> Vec<Line> {
         Password.lines(value, default)
+    }
+}
+
+/// Fails if `cluster-bus-port-protected-mode` forbids these settings, as any host could use the bus.
+pub(in crate::config) fn check_protection(settings: &Settings) -> Result<(), Reject> {
+    let (config, own) = (&settings.config, &settings.added.bus_secret);
+    let has_secret =
+        own.cluster_bus_secret_required && !own.cluster_bus_secret.as_bytes().is_empty();
+    let is_open = config.cluster.cluster_enabled && !config.tls.tls_cluster && !has_secret;
+    match is_open && own.cluster_bus_port_protected_mode {
+        true => Err("cluster-bus-port-protected-mode yes needs tls-cluster yes, or a required cluster-bus-secret".into()),
+        false => Ok(()),
     }
 }

@@ -3,7 +3,7 @@
 use crate::config::client_networks::{ClientNetwork, ClientNetworks, is_address_byte};
 use crate::config::directive::topic;
 use crate::config::kind::{
-    INT_MAX, LONG_MAX, OneOf, PORT, SIZE_MAX, TEXT, Text, YesNo, choices, int, memory,
+    INT_MAX, LONG_MAX, OneOf, PORT, SIZE_MAX, TEXT, Text, YesNo, YesNoOr, choices, int, memory,
 };
 use crate::config::special::{UserNamespace, UserNamespaces};
 
@@ -91,7 +91,7 @@ topic! {
     cluster_allow_replica_migration: bool = true, "cluster-allow-replica-migration", YesNo;
     /// As a replica, never start a failover automatically.
     cluster_replica_no_failover: bool = false,
-        "cluster-replica-no-failover" | "cluster-slave-no-failover", YesNo;
+        "cluster-replica-no-failover" | "cluster-slave-no-failover", YesNoOr(&[("if-empty", false)]);
     /// Answer reads while the cluster is down.
     cluster_allow_reads_when_down: bool = false, "cluster-allow-reads-when-down", YesNo;
     /// Deliver sharded messages while the cluster is down.

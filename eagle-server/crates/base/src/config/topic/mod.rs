@@ -25,6 +25,7 @@ pub mod rebalancing;
 mod replication;
 pub mod search;
 mod security;
+pub mod sentinel;
 pub mod series;
 pub mod sharing;
 mod tls;
@@ -61,5 +62,5 @@ macro_rules! topics {
 
 topics! {
     network clients tls security process memory pool persistence replication cluster encoding monitoring debug inert
-    budget bus_secret filters forming heartbeats lossless moves rebalancing series search sharing archive
+    budget bus_secret filters forming heartbeats lossless moves rebalancing series search sharing archive sentinel
 }

@@ -1,7 +1,7 @@
 //! Snapshots and the append-only file.
 
 use crate::config::directive::topic;
-use crate::config::kind::{INT_MAX, LONG_MAX, OneOf, Text, YesNo, choices, int, memory};
+use crate::config::kind::{INT_MAX, LONG_MAX, OneOf, Text, YesNo, YesNoOr, choices, int, memory};
 use crate::config::special::{SavePoint, SavePoints};
 use crate::config::topic::SNAPSHOT_NAME;
 
@@ -37,11 +37,10 @@ topic! {
     /// Name of the snapshot file in `dir`.
     dbfilename: String = SNAPSHOT_NAME.to_owned(), "dbfilename", Text { check: check_dbfilename }, PROTECTED;
     /// Compress strings in snapshots.
-    rdbcompression: bool = true, "rdbcompression", YesNo;
+    rdbcompression: bool = true, "rdbcompression", YesNoOr(&[("lzf", true), ("lz4", true), ("zstd", true)]);
     /// Write and check the checksum of snapshots.
     rdbchecksum: bool = true, "rdbchecksum", YesNo, IMMUTABLE;
-    /// Whether RDB files and DUMP payloads of unknown versions are rejected. The versions of Redis and Valkey are
-    /// known.
+    /// Whether RESTORE rejects a client's payload of an unknown version. In Valkey's dialect, this also goes for files.
     rdb_version_check: VersionCheck = VersionCheck::Strict, "rdb-version-check", OneOf, LATER;
     /// Remove snapshot files that only served replication.
     rdb_del_sync_files: bool = false, "rdb-del-sync-files", YesNo, INERT;

@@ -1,6 +1,6 @@
 //! The process: working directory, logs, signals, threads and operating system settings.
 
-use crate::config::dialect::Dialect;
+use crate::config::dialect::{Dialect, Imitated};
 use crate::config::directive::topic;
 use crate::config::kind::{INT_MAX, LONG_MAX, OneOf, OneOfFirst, TEXT, Text, YesNo, choices, int};
 use crate::config::special::{Directory, OomScores, ShutdownWords, SignalShutdown};
@@ -121,7 +121,7 @@ topic! {
     aof_rewrite_cpulist: String = String::new(), "aof_rewrite_cpulist", TEXT, IMMUTABLE;
     /// Like `bio_cpulist`, for writing snapshots to a file or to replicas.
     bgsave_cpulist: String = String::new(), "bgsave_cpulist", TEXT, IMMUTABLE;
-    /// The server to imitate where Redis 7.0, Redis 8.0 and Valkey 9.1 differ.
+    /// The server to imitate where the versions of Redis and Valkey differ.
     dialect: Dialect = Dialect::Redis70, "dialect", OneOf, IMMUTABLE, OWN;
     /// In Valkey's dialect, use Redis's name where clients may look for it.
     extended_redis_compatibility: bool = false, "extended-redis-compatibility", YesNo, LATER;
@@ -179,6 +179,7 @@ topic! {
     /// Names of start-up warnings not to print.
     ignore_warnings: String = String::new(), "ignore-warnings", TEXT, INERT;
     @end_of_config
+    dialect: Imitated = Imitated::Redis70, "dialect", OneOf, IMMUTABLE, OWN;
 }
 
 /// Variables a process title template may contain.

@@ -64,8 +64,8 @@ topic! {
     repl_diskless_load: DisklessLoad = DisklessLoad::Disabled, "repl-diskless-load", OneOf, DENY_LOADING;
     /// Let the kernel delay small packets to replicas.
     repl_disable_tcp_nodelay: bool = false, "repl-disable-tcp-nodelay", YesNo;
-    /// The oldest Redis version among the replicas. Redis does not report its version to its primary, so Redis replicas
-    /// get only what this version supports.
+    /// The oldest Redis version among the replicas. A Redis replica that cannot be asked for its version
+    /// gets only what this version supports.
     repl_oldest_redis: OldestRedis = OldestRedis::Redis70, "repl-oldest-redis", OneOf, OWN;
     /// Skip writes from the primary that this server cannot run, as Redis does, instead of closing the link. Also load
     /// append-only files with writes that fail.
@@ -104,8 +104,12 @@ topic! {
     @end_of_config
     repl_diskless_load: SyncLoad = SyncLoad::Disabled, "repl-diskless-load", OneOfFirst(3), DENY_LOADING;
     /// The modules that all Redis and Valkey replicas have loaded, by their names in MODULE LIST, separated by spaces. Such
-    /// replicas get the keys of no other module.
+    /// a replica gets the keys of other modules only if it has reported those.
     repl_modules: String = String::new(), "repl-modules", TEXT, OWN;
+    /// Connect to each Redis or Valkey replica, and ask for its version and modules.
+    repl_ask_replicas: bool = true, "repl-ask-replicas", YesNo, OWN;
+    /// Configure a Redis or Valkey replica that lacks data so that no sentinel or election promotes it.
+    repl_bar_incomplete: bool = true, "repl-bar-incomplete", YesNo, OWN;
 }
 
 /// The primary writes the address into a line of INFO, which sentinels split at commas.

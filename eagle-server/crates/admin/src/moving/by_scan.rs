@@ -1,0 +1,379 @@
+//! `eagledb move --by-scan`: a move from a server that forbids replication.
+//!
+//! ```text
+//!   1. collect the names of the keys that change   3. copy those keys again and again, and compare both servers
+//!   2. copy all keys, by SCAN, DUMP and RESTORE    4. the writers stop; copy the rest
+//! ```
+//! A key is read after its change was reported, so its last copy has its last value. Until the writers have stopped, the copies of
+//! two keys may be of different moments. The old server is only read.
+
+use super::changes::{Changes, Source};
+use super::checks::{self, Findings};
+use super::command::Move;
+use crate::backup::feed::Target;
+use crate::client::append_request;
+use crate::comparison::{self, Reader, scan};
+use crate::outcome::{Failure, Progress, counted, fail, percent, say};
+use crate::peer::{Info, Peer, text_of};
+use crate::snapshot::shown_key;
+use crate::waiting;
+use eagle_cluster::{SLOT_COUNT, SlotSet};
+use eagle_core::resp::{Protocol, Reply, Writer};
+use eagle_rdb::module_value::AnyValue;
+use eagle_rdb::{Value, Versions, dump};
+use std::collections::BTreeSet;
+use std::sync::mpsc::{self, TryRecvError};
+use std::time::{Duration, Instant};
+
+/// The keys of one pipeline. The old server keeps their payloads until they are read.
+const BATCH_KEYS: usize = 64;
+/// While all keys are copied, so many changed ones may wait.
+const WAITING_KEYS_MAX: usize = 100_000;
+/// Without a write for so long, the writers count as stopped.
+const QUIET: Duration = Duration::from_secs(2);
+/// The same if nobody has said so, and how long writes may go on after somebody has.
+const QUIET_UNASKED: Duration = Duration::from_secs(10);
+
+const AGAIN: &str = "The old server was not changed. The new one has only a part of the data: repeat the command with --replace.";
+
+pub fn run<'a>(options: &'a Move, mut old: Peer<'a>, mut new: Peer<'a>) -> Result<(), Failure> {
+    let unchanged = |failure: Failure| failure.and("Nothing was changed.");
+    check(options, &mut old, &mut new).map_err(unchanged)?;
+    let mut copier = Copier::begin(&old, &new, options.check).map_err(unchanged)?;
+    if options.check {
+        let keys = counted(copier.copy_all().map_err(unchanged)?, "key");
+        say(&format!(
+            "It can be moved, with its {keys}. Nothing was changed."
+        ));
+        return Ok(());
+    }
+    if options.replace {
+        new.call(&["FLUSHALL"])?;
+    }
+    transfer(options, &mut copier, &mut old, &mut new).map_err(|failure| failure.and(AGAIN))?;
+    say(&format!(
+        "Moved: {} has all writes that {} has acknowledged so far. Give clients this address now.\nThe old server still accepts \
+         writes, and those are not copied any more. It does not get the writes of the new one.",
+        new.address, old.address
+    ));
+    Ok(())
+}
+
+fn check(options: &Move, old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
+    let (old_info, new_info) = (old.info()?, new.info()?);
+    if old_info.text("run_id") == new_info.text("run_id") {
+        return fail("--from and --to are the same server");
+    }
+    checks::introduce("From", old, &old_info);
+    checks::introduce("To  ", new, &new_info);
+    let (mut findings, address) = (Findings::default(), new.address.clone());
+    if !old_info.is_primary() {
+        findings.obstacle(format!("{} is a replica; move its primary", old.address));
+    }
+    if !new_info.is_primary() {
+        findings.obstacle(format!("{address} is a replica of {}", new_info.primary()));
+    } else if new_info.is_cluster() && !has_all_slots(new)? {
+        findings.obstacle(format!(
+            "{address} is a node of a cluster, and does not have all slots"
+        ));
+    } else if new_info.keys() > 0 && !options.replace {
+        findings.obstacle(format!(
+            "{address} has {}. Are --from and --to the right way round? --replace deletes them",
+            counted(new_info.keys(), "key")
+        ));
+    }
+    findings.check_successor(old, new)?;
+    findings.check_indexes(old, &old_info, "by --by-scan")?;
+    findings.tell()
+}
+
+fn has_all_slots(node: &mut Peer<'_>) -> Result<bool, Failure> {
+    let layout = crate::layout::Layout::of(node)?;
+    Ok(layout.myself().line.slots.len() == usize::from(SLOT_COUNT))
+}
+
+fn transfer<'a>(
+    options: &Move,
+    copier: &mut Copier<'a>,
+    old: &mut Peer<'a>,
+    new: &mut Peer<'a>,
+) -> Result<(), Failure> {
+    let mut compare = |copier: &mut Copier<'a>| match options.no_compare {
+        true => Ok(()),
+        false => comparison::before_handover(old, new, Some(&mut || copier.catch_up())),
+    };
+    let keys = counted(copier.copy_all()?, "key");
+    say(&format!("Copied {keys}. Changes are copied as they come."));
+    compare(copier)?;
+    say(
+        "Do not use the new server yet: it shows transactions only in part. STOP ALL WRITERS of the old server now.",
+    );
+    if options.yes {
+        say(&format!(
+            "The move ends when nothing was written for {} seconds.",
+            QUIET_UNASKED.as_secs()
+        ));
+        copier.follow_until_quiet(QUIET_UNASKED, None)?;
+    } else {
+        copier.follow_until_agreed("Have all writers stopped?")?;
+        copier.follow_until_quiet(QUIET, Some(Instant::now() + QUIET_UNASKED))?;
+    }
+    copier.copy_unreported()?;
+    if copier.changes.source == Source::Events {
+        compare(copier)?;
+    }
+    if let Some(key) = copier.copy_changed(true)? {
+        return fail(format!(
+            "a client has written again, to {}",
+            shown_key(&key)
+        ));
+    }
+    copier.changes.check_complete(&mut copier.old)
+}
+
+/// Copies keys from the old server to the new one, on connections of its own.
+struct Copier<'a> {
+    old: Peer<'a>,
+    new: Target<'a>,
+    /// For questions: `new` may await replies, and selects other databases.
+    inspector: Peer<'a>,
+    changes: Changes<'a>,
+    /// Nothing is sent to the new server.
+    is_check: bool,
+    /// The streams, with their databases. No server reports all changes of consumer groups.
+    streams: BTreeSet<(u64, Vec<u8>)>,
+}
+
+/// What a key was at the old server.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Found {
+    /// It is gone, or it has fields that expire. So the server may have changed it by itself.
+    MayHaveExpired,
+    Written,
+}
+
+impl<'a> Copier<'a> {
+    fn begin(old: &Peer<'a>, new: &Peer<'a>, is_check: bool) -> Result<Copier<'a>, Failure> {
+        let second = |peer: &Peer<'a>| Peer::new(&peer.address, peer.access);
+        let mut old = second(old);
+        Ok(Copier {
+            changes: Changes::begin(&mut old)?,
+            old,
+            new: Target::new(second(new), SlotSet::full())?,
+            inspector: second(new),
+            is_check,
+            streams: BTreeSet::new(),
+        })
+    }
+
+    /// Returns the number of keys.
+    fn copy_all(&mut self) -> Result<u64, Failure> {
+        let keyspace = self.old.section("keyspace")?;
+        let mut scanned = Peer::new(&self.old.address, self.old.access);
+        let mut reader = Reader::new(&mut scanned)?;
+        let (mut copied, mut progress) = (0, Progress::begin());
+        for db in databases(&keyspace) {
+            reader.db = db;
+            let mut cursor = Some("0".to_owned());
+            while let Some(keys) = scan(&mut reader, &mut cursor)? {
+                self.copy(db, &keys)?;
+                copied += keys.len() as u64;
+                progress.show(|| format!("Reading the keys: {}", percent(copied, keyspace.keys())));
+                if self.changes.collect()? > WAITING_KEYS_MAX {
+                    self.catch_up()?;
+                }
+            }
+        }
+        self.catch_up()?;
+        Ok(copied)
+    }
+
+    /// Copies all writes that were acknowledged before this call.
+    fn catch_up(&mut self) -> Result<(), Failure> {
+        self.copy_changed(false).map(drop)
+    }
+
+    /// The same. With `seeks_writer`, it returns a key that a client has changed, and not only the passing of time.
+    fn copy_changed(&mut self, seeks_writer: bool) -> Result<Option<Vec<u8>>, Failure> {
+        waiting::go_on()?;
+        self.new.finish()?;
+        if self.changes.collect()? == 0 {
+            return Ok(None);
+        }
+        let (keys, mut written) = (self.changes.take(), None);
+        // A report does not name the database.
+        let mut all = databases(&self.old.section("keyspace")?);
+        all.extend(databases(&self.inspector.section("keyspace")?));
+        for db in all {
+            if seeks_writer && written.is_none() {
+                written = self.first_different(db, &keys[..keys.len().min(BATCH_KEYS)])?;
+            }
+            let found = self.copy(db, &keys)?;
+            let at = found.iter().position(|found| *found == Found::Written);
+            written = written.or(at.map(|at| keys[at].clone()));
+        }
+        self.new.finish()?;
+        Ok(written.filter(|_| seeks_writer))
+    }
+
+    /// Expiry makes no difference, as it works at both servers.
+    fn first_different(&mut self, db: u64, keys: &[Vec<u8>]) -> Result<Option<Vec<u8>>, Failure> {
+        let summaries = |peer: &mut Peer<'a>| {
+            let mut reader = Reader::new(peer)?;
+            reader.db = db;
+            reader.summaries(keys)
+        };
+        let (old, new) = (summaries(&mut self.old)?, summaries(&mut self.inspector)?);
+        let differs = |at: &usize| old[*at].difference(&new[*at]).is_some();
+        Ok((0..keys.len()).find(differs).map(|at| keys[at].clone()))
+    }
+
+    fn copy(&mut self, db: u64, keys: &[Vec<u8>]) -> Result<Vec<Found>, Failure> {
+        let mut found = Vec::with_capacity(keys.len());
+        for keys in keys.chunks(BATCH_KEYS) {
+            let mut requests = Writer::new(Protocol::Resp2);
+            if db != 0 {
+                append_request(&mut requests, &["SELECT", &db.to_string()]);
+            }
+            for key in keys {
+                append_request(&mut requests, &[&b"PTTL"[..], key]);
+                append_request(&mut requests, &[&b"DUMP"[..], key]);
+            }
+            self.old.send(requests.as_bytes())?;
+            if db != 0 {
+                self.reply("SELECT")?;
+            }
+            for key in keys {
+                let one = self.copy_next(db, key);
+                found.push(one.map_err(|failure| {
+                    failure.and(format!("The key is {} of database {db}.", shown_key(key)))
+                })?);
+            }
+            if db != 0 {
+                self.old.call(&["SELECT", "0"])?;
+            }
+        }
+        Ok(found)
+    }
+
+    fn reply(&mut self, command: &str) -> Result<Reply, Failure> {
+        match self.old.with(|client| client.receive())? {
+            Reply::Error(text) => fail(format!(
+                "{} refuses {command}: {}",
+                self.old.address,
+                text.escape_ascii()
+            )),
+            reply => Ok(reply),
+        }
+    }
+
+    /// Reads the replies to PTTL and DUMP of `key`. If the key has changed between the two, that is reported.
+    fn copy_next(&mut self, db: u64, key: &[u8]) -> Result<Found, Failure> {
+        let (Reply::Integer(ttl_ms @ -1..), Reply::Bulk(payload)) =
+            (self.reply("PTTL")?, self.reply("DUMP")?)
+        else {
+            self.streams.remove(&(db, key.to_vec()));
+            if !self.is_check {
+                self.new.remove(db, key)?;
+            }
+            return Ok(Found::MayHaveExpired);
+        };
+        if let Some(data) = dump::unsupported_data(&payload) {
+            return fail(format!("EagleDB does not have {data}"));
+        }
+        let unreadable = |error: dump::DumpError| format!("its value cannot be read: {error}");
+        let value = dump::open_of(Versions::Any, &payload).map_err(unreadable)?;
+        let found = match dump::read_any_unchecked(&payload).map_err(unreadable)? {
+            AnyValue::Redis(Value::TimedHash(_)) => Found::MayHaveExpired,
+            AnyValue::Redis(Value::Stream(_)) | AnyValue::Produced(..) => {
+                self.streams.insert((db, key.to_vec()));
+                Found::Written
+            }
+            _ => Found::Written,
+        };
+        let payload = self.new.whole_payload(value)?;
+        if !self.is_check {
+            // For RESTORE, 0 means that the key does not expire.
+            let ttl_ms = u64::try_from(ttl_ms).map_or(0, |ttl_ms| ttl_ms.max(1));
+            self.new.put(db, key, ttl_ms, &payload)?;
+        }
+        Ok(found)
+    }
+
+    /// Copies what may have changed without a report: the streams, and the functions.
+    fn copy_unreported(&mut self) -> Result<(), Failure> {
+        let streams = Vec::from_iter(std::mem::take(&mut self.streams));
+        for of_db in streams.chunk_by(|one, other| one.0 == other.0) {
+            let keys: Vec<Vec<u8>> = of_db.iter().map(|(_, key)| key.clone()).collect();
+            self.copy(of_db[0].0, &keys)?;
+        }
+        self.new.finish()?;
+        match self.old.try_call(&["FUNCTION", "DUMP"])? {
+            Ok(Reply::Bulk(payload)) => {
+                let libraries = dump::open_of(Versions::Any, &payload)
+                    .map_err(|error| format!("FUNCTION DUMP: {error}"))?;
+                if libraries.is_empty() {
+                    return Ok(());
+                }
+                let words: [&[u8]; 4] = [
+                    b"FUNCTION",
+                    b"RESTORE",
+                    &dump::seal(libraries.to_vec()),
+                    b"REPLACE",
+                ];
+                let restored = self.inspector.try_call(&words)?;
+                restored.map(drop).or_else(|refusal| {
+                    fail(format!("the new server refuses the functions: {refusal}"))
+                })
+            }
+            other => {
+                let cause = other.map_or_else(|refusal| refusal, |reply| text_of(&reply));
+                crate::outcome::warn(&format!(
+                    "functions are not copied, if there are any: {cause}"
+                ));
+                Ok(())
+            }
+        }
+    }
+
+    fn follow_until_agreed(&mut self, question: &'static str) -> Result<(), Failure> {
+        let (sender, answer) = mpsc::channel();
+        // Not joined: after a failure, the command ends while this thread waits for the operator.
+        std::thread::spawn(move || sender.send(waiting::agrees(question)));
+        loop {
+            self.catch_up()?;
+            match answer.try_recv() {
+                Ok(agrees) if agrees.as_ref().is_ok_and(|agrees| *agrees) => return Ok(()),
+                Err(TryRecvError::Empty) => waiting::pause()?,
+                Ok(Err(failure)) => return Err(failure),
+                _ => return Err(Failure::declined("not moved")),
+            }
+        }
+    }
+
+    /// Follows until no client has written for `quiet`. Fails at a write after `deadline`.
+    fn follow_until_quiet(
+        &mut self,
+        quiet: Duration,
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        let mut written_at = Instant::now();
+        while written_at.elapsed() < quiet {
+            match self.copy_changed(true)? {
+                Some(key) if deadline.is_some_and(|deadline| Instant::now() > deadline) => {
+                    return fail(format!(
+                        "clients still write, to {} for example",
+                        shown_key(&key)
+                    ));
+                }
+                Some(_) => written_at = Instant::now(),
+                None => waiting::pause()?,
+            }
+        }
+        Ok(())
+    }
+}
+
+fn databases(keyspace: &Info) -> BTreeSet<u64> {
+    keyspace.numbered("db").map(|(db, _)| db).collect()
+}

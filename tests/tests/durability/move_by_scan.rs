@@ -1,0 +1,190 @@
+//! `eagledb move --by-scan`, from a Redis that forbids replication and CONFIG, as managed services do.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use eagledb_tests::admin::{self, Running};
+use eagledb_tests::replicas::{LONG, digest, fill};
+use eagledb_tests::{Client, Launch, Server, wait_until};
+
+const QUESTION: &str = "Have all writers stopped?";
+
+fn call(client: &mut Client, line: &str) {
+    assert_eq!(
+        client.call(&Vec::from_iter(line.split(' '))).error(),
+        None,
+        "{line}"
+    );
+}
+
+/// A source whose user `shop` may not run the commands in `denied` either, and an empty target.
+fn servers(denied: &str) -> (Server, Server) {
+    let old = Launch::redis().start();
+    fill(&old);
+    call(
+        &mut old.client(),
+        &format!("ACL SETUSER shop on >secret ~* &* +@all -psync -sync -replconf -config {denied}"),
+    );
+    (old, Launch::eagledb().start())
+}
+
+fn line(old: &Server, new: &Server, more: &str) -> Vec<String> {
+    let (from, to) = (old.address(), new.address());
+    let line =
+        format!("move --from {from} --to {to} --user shop --pass secret --to-user default {more}");
+    line.split_whitespace().map(str::to_owned).collect()
+}
+
+fn begin(old: &Server, new: &Server, more: &str) -> Running {
+    Running::start(&Vec::from_iter(
+        line(old, new, more).iter().map(String::as_str),
+    ))
+}
+
+/// Changes keys of several types and databases until `stop` is set.
+fn write(old: &Server, stop: &AtomicBool) {
+    let mut client = old.client();
+    for turn in (0..).take_while(|_| !stop.load(Relaxed)) {
+        for line in [
+            format!("SELECT {}", turn % 2),
+            format!("SET key:{} {turn} EX 9999", turn % 300),
+            format!("DEL key:{}", turn * 7 % 300),
+            format!("HSET big:hash member:{} {turn}", turn % 700),
+            format!("RPUSH queue {turn}"),
+            "LTRIM queue -400 -1".to_owned(),
+            format!("SET brief:{turn} v PX 20"),
+        ] {
+            call(&mut client, &line);
+        }
+        std::thread::sleep(std::time::Duration::from_millis(2));
+    }
+}
+
+/// Moves while `write` runs, and does `last` after it. Returns the command's output.
+fn move_amid_writes(old: &Server, new: &Server, last: &str) -> String {
+    let stop = AtomicBool::new(false);
+    let mut running = std::thread::scope(|scope| {
+        scope.spawn(|| write(old, &stop));
+        let asked = catch_unwind(AssertUnwindSafe(|| {
+            let mut running = begin(old, new, "--by-scan");
+            running.wait_said(QUESTION);
+            running
+        }));
+        stop.store(true, Relaxed);
+        asked.unwrap()
+    });
+    call(&mut old.client(), last);
+    running.answer("yes");
+    let said = running.finish().success();
+    wait_until("equal data", LONG, || digest(old) == digest(new));
+    said
+}
+
+#[test]
+fn a_move_amid_writers_leaves_equal_data() {
+    let (old, new) = servers("");
+    let mut client = old.client();
+    call(&mut client, "XGROUP CREATE big:stream late 0");
+    let run = |more| {
+        admin::run(&Vec::from_iter(
+            line(&old, &new, more).iter().map(String::as_str),
+        ))
+    };
+    assert!(
+        run("--yes")
+            .failure()
+            .contains("--by-scan moves a single server")
+    );
+    assert!(
+        run("--by-scan --check")
+            .success()
+            .contains("It can be moved")
+    );
+    assert_eq!(new.client().call(&["DBSIZE"]).int(), 0);
+
+    // No server reports this change.
+    let said = move_amid_writes(
+        &old,
+        &new,
+        "XREADGROUP GROUP late c COUNT 3 STREAMS big:stream >",
+    );
+    assert!(
+        said.contains("STOP ALL WRITERS") && said.contains("found no difference"),
+        "{said}"
+    );
+    let mut copy = new.client();
+    assert_eq!(
+        copy.call(&["XPENDING", "big:stream", "late"]).items()[0].int(),
+        3
+    );
+    assert_eq!(copy.call(&["FUNCTION", "LIST"]).items().len(), 1);
+    assert!(
+        run("--by-scan --yes")
+            .failure()
+            .contains("--replace deletes them")
+    );
+}
+
+#[test]
+fn keyspace_events_serve_where_tracking_is_forbidden() {
+    let (old, new) = servers("-client");
+    // Without events, only the comparison notices a change.
+    let mut running = begin(&old, &new, "--by-scan");
+    running.wait_said(QUESTION);
+    call(&mut old.client(), "SET unreported 1");
+    running.answer("yes");
+    let said = running.finish().failure();
+    assert!(
+        said.contains("cannot check that")
+            && said.contains("\"unreported\" of database 0 is missing"),
+        "{said}"
+    );
+
+    call(&mut new.client(), "FLUSHALL");
+    call(&mut old.client(), "CONFIG SET notify-keyspace-events EA");
+    move_amid_writes(&old, &new, "SET last 1");
+}
+
+#[test]
+fn what_cannot_be_followed_ends_the_move_with_its_cause() {
+    for (trouble, cause) in [
+        ("CLIENT KILL USER shop", "some may have been missed"),
+        ("FLUSHDB", "FLUSHALL or FLUSHDB"),
+        ("SWAPDB 0 1", "SWAPDB"),
+    ] {
+        let (old, new) = servers("");
+        let mut running = begin(&old, &new, "--by-scan");
+        running.wait_said(QUESTION);
+        call(&mut old.client(), trouble);
+        // Otherwise the command ends by itself.
+        if cause == "SWAPDB" {
+            running.answer("yes");
+        }
+        let said = running.finish().failure();
+        assert!(said.contains(cause) && said.contains("--replace"), "{said}");
+    }
+    let (old, new) = servers("-dump");
+    assert!(
+        begin(&old, &new, "--by-scan --yes")
+            .finish()
+            .failure()
+            .contains("refuses DUMP")
+    );
+}
+
+#[test]
+fn writers_that_go_on_are_noticed() {
+    let ((old, new), stop) = (servers(""), AtomicBool::new(false));
+    let finished = std::thread::scope(|scope| {
+        scope.spawn(|| write(&old, &stop));
+        let finished = catch_unwind(AssertUnwindSafe(|| {
+            let mut running = begin(&old, &new, "--by-scan");
+            running.wait_said(QUESTION);
+            running.answer("yes");
+            running.finish()
+        }));
+        stop.store(true, Relaxed);
+        finished.unwrap()
+    });
+    assert!(finished.failure().contains("clients still write"));
+}

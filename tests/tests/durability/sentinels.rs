@@ -1,0 +1,289 @@
+//! Moving in and out under real sentinels, and what a Redis replica gets without any directive.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use eagledb_tests::admin;
+use eagledb_tests::replicas::{LONG, follow, wait_linked, wait_online};
+use eagledb_tests::{Client, Launch, Peer, Reply, Server, wait_until};
+
+/// Each write with a read of its key. `#` makes the keys of two rounds differ.
+const TYPES: [(&str, &str); 12] = [
+    ("SET string# v", "GET string#"),
+    ("RPUSH list# a b", "LRANGE list# 0 -1"),
+    ("SADD set# a", "SMEMBERS set#"),
+    ("ZADD zset# 1 a", "ZRANGE zset# 0 -1 WITHSCORES"),
+    ("HSET hash# f v", "HGETALL hash#"),
+    (
+        "HSETEX timed# PXAT 4102444800000 FIELDS 1 f v",
+        "HPEXPIRETIME timed# FIELDS 1 f",
+    ),
+    ("XADD stream# 1-1 f v", "XRANGE stream# - +"),
+    ("XADD produced# IDMP p m * f v", "XLEN produced#"),
+    ("PFADD log# a b", "PFCOUNT log#"),
+    ("VADD vectors# VALUES 2 1 0 a", "VCARD vectors#"),
+    ("ARSET array# 3 x", "ARGET array# 3"),
+    ("GEOADD places# 1 2 a", "GEOHASH places# a"),
+];
+
+/// A sentinel disconnects the clients of a server that it reconfigures.
+fn call(server: &Server, line: &str) -> Reply {
+    let mut reply = None;
+    wait_until(line, LONG, || {
+        reply = server
+            .client()
+            .try_call(&Vec::from_iter(line.split(' ')))
+            .ok();
+        reply.is_some()
+    });
+    reply.unwrap()
+}
+
+/// Writes a key of each type, and returns the reads with their replies.
+fn write_all_types(primary: &Server, round: &str) -> Vec<(String, Reply)> {
+    let one = |(write, read): &(&str, &str)| {
+        assert_eq!(
+            call(primary, &write.replace('#', round)).error(),
+            None,
+            "{write}"
+        );
+        let read = read.replace('#', round);
+        let reply = call(primary, &read);
+        (read, reply)
+    };
+    TYPES.iter().map(one).collect()
+}
+
+#[track_caller]
+fn wait_has(server: &Server, reads: &[(String, Reply)]) {
+    for (read, reply) in reads {
+        wait_until(read, LONG, || call(server, read) == *reply);
+    }
+}
+
+fn start(launch: Launch) -> Server {
+    launch
+        .option("repl-diskless-sync-delay", "0")
+        .config_file("")
+        .start()
+}
+
+fn watch(primary: &Server, more: &str) -> Server {
+    let port = primary.port();
+    let config = format!(
+        "sentinel monitor data 127.0.0.1 {port} 1\nsentinel failover-timeout data 10000\n{more}"
+    );
+    Launch::sentinel(&config).start()
+}
+
+fn named_port(sentinel: &Server) -> u16 {
+    let address = call(sentinel, "SENTINEL GET-MASTER-ADDR-BY-NAME data");
+    address.items()[1].text().parse().unwrap()
+}
+
+fn wait_follows(replica: &Server, primary: &Server) {
+    wait_until("the replica to follow", LONG, || {
+        let info = call(replica, "INFO replication").text();
+        info.contains(&format!(
+            "master_port:{}\r\nmaster_link_status:up",
+            primary.port()
+        ))
+    });
+}
+
+#[test]
+fn failovers_between_redis_8_8_and_eagledb_keep_every_type() {
+    let Some(redis) = Peer::Redis88.launch() else {
+        return;
+    };
+    // Without that channel, its handshake is that of Redis 7.
+    let redis = start(redis.option("repl-rdb-channel", "no"));
+    let ours = start(Launch::eagledb());
+    let mut reads = write_all_types(&redis, "0");
+    follow(&ours, &redis);
+    wait_online(&redis);
+    let sentinel = watch(&redis, "");
+    for (round, old, new) in [
+        ("1", &redis, &ours),
+        ("2", &ours, &redis),
+        ("3", &redis, &ours),
+    ] {
+        wait_until("the failover", LONG, || {
+            call(&sentinel, "SENTINEL FAILOVER data");
+            named_port(&sentinel) == new.port()
+        });
+        // The sentinel would wait some seconds before it does this.
+        call(old, &format!("REPLICAOF 127.0.0.1 {}", new.port()));
+        wait_follows(old, new);
+        reads.extend(write_all_types(new, round));
+        wait_has(new, &reads);
+        wait_has(old, &reads);
+    }
+    assert!(ours.client().info("older_replica0").contains("copy=whole"));
+}
+
+#[test]
+fn no_sentinel_promotes_a_replica_that_lacks_keys() {
+    let (ours, old) = (start(Launch::eagledb()), start(Launch::redis()));
+    let priority = || call(&old, "CONFIG GET replica-priority").items()[1].text();
+    follow(&old, &ours);
+    call(&ours, "SET plain 1");
+    wait_until("the key", LONG, || !call(&old, "GET plain").is_nil());
+    assert_eq!(priority(), "100");
+    call(&ours, "ARSET array 0 x");
+    wait_until("the priority of a stream", LONG, || priority() == "0");
+
+    call(&old, "REPLICAOF NO ONE");
+    call(&old, "CONFIG SET replica-priority 1");
+    call(&old, "SET own 1");
+    follow(&old, &ours);
+    wait_until("the priority after a snapshot", LONG, || priority() == "0");
+    let sentinel = watch(&ours, "");
+    wait_until("the sentinel to hear from the replica", LONG, || {
+        format!("{:?}", call(&sentinel, "SENTINEL REPLICAS data")).contains("\"ok\"")
+    });
+    let refusal = call(&sentinel, "SENTINEL FAILOVER data").expect_error();
+    assert!(refusal.starts_with("NOGOODSLAVE"), "{refusal}");
+    // The offsets have stayed equal.
+    call(&ours, "CLIENT KILL TYPE replica");
+    call(&ours, "SET last 1");
+    wait_until("the last key", LONG, || !call(&old, "GET last").is_nil());
+    assert_eq!(ours.client().info("sync_full"), "2");
+}
+
+#[test]
+fn each_replica_gets_what_it_has_reported_also_behind_a_password() {
+    let Some(redis) = Peer::Redis88.launch() else {
+        return;
+    };
+    let ours = start(Launch::eagledb());
+    let (new, old) = (start(redis), start(Launch::redis()));
+    let mut clients = [&ours, &new, &old].map(Server::client);
+    let reads = write_all_types(&ours, "0");
+    for client in &mut clients {
+        client
+            .call(&[
+                "CONFIG",
+                "SET",
+                "requirepass",
+                "secret",
+                "masterauth",
+                "secret",
+            ])
+            .ok();
+    }
+    let [primary, new_client, old_client] = &mut clients;
+    for replica in [&mut *old_client, &mut *new_client] {
+        replica
+            .call(&["REPLICAOF", "127.0.0.1", &ours.port().to_string()])
+            .ok();
+        wait_until("the link", LONG, || {
+            replica.info("master_link_status") == "up"
+        });
+    }
+    primary.call(&["COPY", "vectors0", "copy"]);
+    assert_eq!(primary.call(&["WAIT", "1", "60000"]).int(), 1);
+    assert_eq!(new_client.call(&["DBSIZE"]).int(), reads.len() as i64 + 1);
+    assert!(
+        primary
+            .info("older_replica0")
+            .contains("rdb_version=10,copy=incomplete")
+    );
+    assert!(
+        primary
+            .info("older_replica1")
+            .contains("rdb_version=14,copy=whole")
+    );
+}
+
+#[test]
+fn a_replica_that_was_taken_for_less_gets_a_snapshot_after_a_restart() {
+    let Some(redis) = Peer::Redis88.launch() else {
+        return;
+    };
+    let (mut ours, redis) = (
+        start(Launch::eagledb().option("repl-ask-replicas", "no")),
+        start(redis),
+    );
+    follow(&redis, &ours);
+    let reads = write_all_types(&ours, "0");
+    wait_until("the last key", LONG, || {
+        call(&redis, "EXISTS places0").int() == 1
+    });
+    assert_eq!(call(&redis, "EXISTS array0").int(), 0);
+    ours.kill9();
+    ours.set_option("repl-ask-replicas", "yes");
+    ours.start();
+    wait_linked(&redis);
+    wait_has(&redis, &reads);
+}
+
+/// Counts up at the primary that the sentinel names. Returns the last value that was acknowledged.
+fn count_up(sentinel: &Server, stop: &AtomicBool) -> i64 {
+    let mut last = 0;
+    while !stop.load(Relaxed) {
+        let Ok(mut client) = Client::connect(named_port(sentinel)) else {
+            continue;
+        };
+        while let (false, Ok(Reply::Int(value))) =
+            (stop.load(Relaxed), client.try_call(&["INCR", "counter"]))
+        {
+            assert!(value > last, "{value} after {last}");
+            last = value;
+            std::thread::sleep(std::time::Duration::from_millis(2));
+        }
+        std::thread::sleep(std::time::Duration::from_millis(20));
+    }
+    last
+}
+
+#[test]
+fn move_goes_in_and_back_under_a_sentinel_without_losing_a_write() {
+    let Some(launch) = Peer::Redis88.launch() else {
+        return;
+    };
+    let (redis, other, ours) = (
+        start(launch.clone()),
+        start(launch),
+        start(Launch::eagledb()),
+    );
+    let mut reads = write_all_types(&redis, "0");
+    follow(&other, &redis);
+    let sentinel = watch(&redis, "");
+    wait_until("the sentinel to subscribe", LONG, || {
+        !call(&redis, "PUBSUB CHANNELS __sentinel__:hello")
+            .items()
+            .is_empty()
+    });
+    let stop = AtomicBool::new(false);
+    let last = std::thread::scope(|scope| {
+        let writer = scope.spawn(|| count_up(&sentinel, &stop));
+        let moves = scope.spawn(|| {
+            for (round, old, new) in [("1", &redis, &ours), ("2", &ours, &redis)] {
+                let said = admin::run(&[
+                    "move",
+                    "--from",
+                    &old.address(),
+                    "--to",
+                    &new.address(),
+                    "--yes",
+                ])
+                .success();
+                assert!(said.contains("The sentinels announce it"), "{said}");
+                assert_eq!(named_port(&sentinel), new.port());
+                assert_eq!(
+                    call(new, "CONFIG GET replica-priority").items()[1].text(),
+                    "100"
+                );
+                wait_follows(&other, new);
+                reads.extend(write_all_types(new, round));
+            }
+        });
+        let moved = moves.join();
+        stop.store(true, Relaxed);
+        moved.and(writer.join()).unwrap()
+    });
+    assert!(last > 0 && call(&redis, "GET counter").text().parse::<i64>().unwrap() >= last);
+    for server in [&redis, &other, &ours] {
+        wait_has(server, &reads);
+    }
+}
