@@ -6,6 +6,14 @@ imagePullSecrets: []
 shards: 3
 replicas: 1
 
+# The name of a service for clients of Redis Sentinel. It needs `shards: 1` and `replicas: 1`, and adds a third pod, the witness. Each pod
+# answers as a sentinel. Choose this at the installation.
+sentinel: ""
+
+# The server that replies follow, such as redis-8.8. Empty is redis-7.0, as in earlier releases of the chart. Clients offer commands by
+# its version, so choose redis-8.8 or valkey-9.1 for a new installation.
+dialect: ""
+
 # A cache has neither lossless failover nor append-only files, and evicts keys at maxmemory. It is faster, and can lose writes.
 cache: false
 

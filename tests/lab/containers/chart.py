@@ -215,6 +215,26 @@ def cache(kubelet: Kubelet) -> Release:
     return db
 
 
+def sentinel(kubelet: Kubelet) -> Release:
+    db = Release(kubelet, {"sentinel": "main", "shards": 1, "dialect": "redis-8.8", "passwordSecret": "first", "busSecret": "first"})
+
+    def primary() -> str:
+        found = db.connect("db-2").call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main") or [""]
+        return next((name for name, pod in kubelet.nodes().items() if pod.address == found[0]), "")
+
+    run("helm test db")
+    assert db.setting("dialect") == {"redis-8.8"}
+    first = primary()
+    assert db.connect(first).call("SET", "kept", "1") == "OK"
+    assert db.evict(first)
+    wait_for("another primary", lambda: primary() not in ("", first))
+    db.wait_ready()
+    db.upgrade("busSecret=second")
+    run("helm test db")
+    assert db.connect(primary()).call("GET", "kept") == "1"
+    return db
+
+
 def start_store() -> None:
     """Starts SeaweedFS on the pods' bridge, with a bucket and the Secret `store`."""
     identity = {"name": "lab", "credentials": [{"accessKey": "lab", "secretKey": "lab"}], "actions": ["Admin", "Read", "Write", "List"]}
@@ -262,7 +282,7 @@ def archive(kubelet: Kubelet) -> Release:
 
 
 def main() -> None:
-    parts = {part.__name__: part for part in (secrets, scaling, failures, upgrade, cache, archive)}
+    parts = {part.__name__: part for part in (secrets, scaling, failures, upgrade, cache, sentinel, archive)}
     run("helm lint --strict chart --set serviceMonitor.enabled=true")
     kubelet = Kubelet()
     make_secrets()

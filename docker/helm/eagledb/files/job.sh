@@ -3,6 +3,7 @@
 #
 #   prepare   before an upgrade: gives the nodes the new secrets, and drains the pods that will be deleted
 #   reshape   after an upgrade: makes shards of the new pods
+#   witness   after the installation for clients of Sentinel: adds the witness
 #   check     helm test
 #   run       waits for the cluster, and runs the command of eagledb that follows
 #
@@ -202,7 +203,19 @@ is_up() {
   [[ $(field cluster_state 0 cluster info) == ok ]]
 }
 
+# The witness is the pod after those with data.
+has_witness() {
+  obstacle="$NAME-$count has not joined as the witness."
+  [[ $(field cluster_known_nodes "$count" cluster info) != 1 ]] ||
+    eagledb cluster add "$NAME-$count.$DOMAIN:6379" --yes --host "$NAME-0.$DOMAIN" --port 6379 "${tls[@]}" || return 1
+  [[ $(call "$count" sentinel ckquorum "$SENTINEL") == OK* ]]
+}
+
 case $1 in
+  witness)
+    wait_for 3600 is_up
+    wait_for 3600 has_witness
+    ;;
   run)
     wait_for 3600 is_up
     exec eagledb "${@:2}" --host "$NAME-0.$DOMAIN" --port 6379 "${tls[@]}"
@@ -216,18 +229,24 @@ case $1 in
     [[ -z ${MAXMEMORY:-} ]] || check_memory
     [[ -z $password ]] || change_password
     [[ -z ${BUS_SECRET:-} ]] || change_bus_secret
-    ((members[-1] < count)) || scale
+    [[ -n ${SENTINEL:-} ]] || ((members[-1] < count)) || scale
     ;;
   reshape)
     has_shape || wait_for 3600 is_at_rest
     has_shape || scale
+    [[ -z ${SENTINEL:-} ]] || wait_for 600 has_witness
     ;;
   check)
     wait_for 120 all_are_ready
     wait_for 60 has_shape
     eagledb cluster status --host "$NAME-0.$DOMAIN" --port 6379 "${tls[@]}"
-    key=helm-test:$RANDOM$RANDOM
-    [[ $(call 0 -c set "$key" written nx ex 60) == OK && $(call $((count - 1)) -c getdel "$key") == written ]] ||
+    key=helm-test:$RANDOM$RANDOM pods=(0 $((count - 1)))
+    if [[ -n ${SENTINEL:-} ]]; then
+      wait_for 60 has_witness
+      # A replica would refuse the writes. The witness redirects them.
+      pods=("$count" "$count")
+    fi
+    [[ $(call "${pods[0]}" -c set "$key" written nx ex 60) == OK && $(call "${pods[1]}" -c getdel "$key") == written ]] ||
       fail "A key could not be written and read."
     ;;
 esac

@@ -14,8 +14,13 @@ app.kubernetes.io/name: eagledb-job
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
-{{- define "eagledb.pods" -}}
+{{- define "eagledb.dataPods" -}}
 {{- mul .Values.shards (add1 .Values.replicas) -}}
+{{- end -}}
+
+{{/* The witness is the last pod. */}}
+{{- define "eagledb.pods" -}}
+{{- add (include "eagledb.dataPods" .) (empty .Values.sentinel | ternary 0 1) -}}
 {{- end -}}
 
 {{/* A pod's host name is its own name in this domain. */}}
@@ -43,6 +48,13 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- define "eagledb.args" -}}
 {{- $start := `case $POD_IP in *:*) all=:: ;; *) all=0.0.0.0 ;; esac; exec docker-entrypoint.sh eagledb --metrics-bind $all "$@"` -}}
 {{- $args := list "sh" "-c" $start "sh" "--metrics-port" "9121" "--cluster-enabled" "yes" "--cluster-form $(CLUSTER_FORM)" -}}
+{{- with .Values.sentinel -}}
+{{- $role := `case $POD_NAME in *-2) set -- --cluster-witness yes "$@" ;; *) set -- "--cluster-form $CLUSTER_FORM" "$@" ;; esac; ` -}}
+{{- $args = list "sh" "-c" (print $role $start) "sh" "--metrics-port" "9121" "--cluster-sentinel-name" . -}}
+{{- end -}}
+{{- with .Values.dialect -}}
+{{- $args = concat $args (list "--dialect" .) -}}
+{{- end -}}
 {{- $host := printf "$(POD_NAME).%s" (include "eagledb.domain" .) -}}
 {{- $args = concat $args (list "--cluster-announce-ip" "$(POD_IP)" "--cluster-announce-hostname" $host) -}}
 {{- $args = concat $args (list "--availability-zone" "$(ZONE)" "--shutdown-on-sigterm" "failover") -}}

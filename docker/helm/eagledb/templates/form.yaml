@@ -10,6 +10,6 @@ metadata:
 data:
   line: >-
     {{ .Values.shards }} {{ .Values.replicas }}
-    {{- range until (include "eagledb.pods" . | int) }}
+    {{- range until (include "eagledb.dataPods" . | int) }}
     {{ include "eagledb.name" $ }}-{{ . }}.{{ include "eagledb.domain" $ }}
     {{- end }}

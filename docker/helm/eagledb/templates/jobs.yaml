@@ -1,14 +1,21 @@
 {{- if not (include "eagledb.hasOwnAccess" .) }}
-{{- range $task, $hooks := dict "prepare" "pre-upgrade,pre-rollback" "reshape" "post-upgrade,post-rollback" "check" "test" }}
+{{- $tasks := dict "prepare" "pre-upgrade,pre-rollback" "reshape" "post-upgrade,post-rollback" "check" "test" }}
+{{- /* No hook: `helm install --wait` would run it only once the witness is ready, which needs this job. */}}
+{{- if and .Values.sentinel .Release.IsInstall }}
+{{- $_ := set $tasks "witness" "" }}
+{{- end }}
+{{- range $task, $hooks := $tasks }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ include "eagledb.name" $ }}-{{ $task }}
   labels: {{- include "eagledb.jobLabels" $ | nindent 4 }}
+  {{- with $hooks }}
   annotations:
-    helm.sh/hook: {{ $hooks }}
+    helm.sh/hook: {{ . }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  {{- end }}
 spec:
   backoffLimit: 0
   template:
@@ -26,6 +33,9 @@ spec:
             - {name: DOMAIN, value: {{ include "eagledb.domain" $ | quote }}}
             - {name: SHARDS, value: {{ $.Values.shards | quote }}}
             - {name: REPLICAS, value: {{ $.Values.replicas | quote }}}
+            {{- with $.Values.sentinel }}
+            - {name: SENTINEL, value: {{ . | quote }}}
+            {{- end }}
             {{- if not $.Values.cache }}
             - {name: MAXMEMORY, value: {{ include "eagledb.maxmemory" $ | quote }}}
             {{- end }}

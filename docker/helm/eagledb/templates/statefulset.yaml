@@ -2,6 +2,12 @@
 {{- if and (include "eagledb.hasOwnAccess" .) (gt (dig "spec" "replicas" 0 $running | int) (include "eagledb.pods" . | int)) -}}
 {{- fail "extraArgs change how to connect, so the chart cannot drain pods. Run `eagledb cluster scale` and `kubectl scale` first." -}}
 {{- end -}}
+{{- if and .Values.sentinel (or (ne (int .Values.shards) 1) (ne (int .Values.replicas) 1)) -}}
+{{- fail "sentinel needs shards=1 and replicas=1." -}}
+{{- end -}}
+{{- if and $running (eq (toJson $running.spec | contains "--cluster-witness yes") (empty .Values.sentinel)) -}}
+{{- fail "sentinel cannot be turned on or off in a running cluster." -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
