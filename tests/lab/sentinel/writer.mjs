@@ -8,7 +8,7 @@ const [library, ...hosts] = process.argv.slice(2);
 const sentinels = hosts.map((host) => ({ host, port: 6379 }));
 const password = process.env.PASSWORD;
 const tls = process.env.CERTIFICATE && { ca: readFileSync(process.env.CERTIFICATE) };
-const report = (error) => console.log("error", error.message.slice(0, 80));
+const report = (error) => console.log("error", String(error.message ?? error).slice(0, 80));
 
 const libraries = {
   async ioredis() {
