@@ -14,6 +14,21 @@ use crate::Reply;
 const ALL: &[Reference] = &[Redis70, Redis80, Redis88, Valkey91];
 const LATER: &[Reference] = &[Redis80, Redis88, Valkey91];
 
+/// The refusals of wrong arguments by commands on expiring fields.
+const FIELD_ARGUMENT_ERRORS: &[&str] = &[
+    "-ERR *FIELDS *",
+    "-ERR *`numfields`*",
+    "-ERR *`numFields`*",
+    "-ERR *umber of fields*",
+    "-ERR * expire time*",
+    "-ERR Multiple condition flags specified",
+    "-ERR Only one of *",
+    "-ERR syntax error",
+    "-ERR unknown argument: *",
+    "-ERR value is not an integer or out of range",
+    "-ERR wrong number of arguments*",
+];
+
 /// A difference in the reply alone. Each rule gives the empty fields itself.
 const REPLY: Known = Known {
     name: "",
@@ -114,8 +129,8 @@ pub(super) const KNOWN: &[Known] = &[
             "hpersist *",
             "hgetdel *",
         ],
-        ours: &["-ERR *"],
-        theirs: &["-ERR *"],
+        ours: FIELD_ARGUMENT_ERRORS,
+        theirs: FIELD_ARGUMENT_ERRORS,
         example: "HSET k f v ; HPEXPIRE k 100000 NX FIELDS 2 f",
         ..REPLY
     },
