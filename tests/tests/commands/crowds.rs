@@ -18,8 +18,15 @@ const PATIENCE: Duration = Duration::from_secs(600);
 /// The further steps that the large server may take. A look at each of its keys or clients takes more.
 const NOISE: u64 = 80_000;
 
-/// Cases with these words are left out: they are about all keys or all clients.
-const OF_ALL: &[&str] = &["FLUSHALL", "FLUSHDB", "SWAPDB", "> KEYS", "FT.CREATE"];
+/// Cases with these words are left out: they are about all keys or all clients. ACL DELUSER looks at the user of each client.
+const OF_ALL: &[&str] = &[
+    "FLUSHALL",
+    "FLUSHDB",
+    "SWAPDB",
+    "> KEYS",
+    "FT.CREATE",
+    "ACL DELUSER",
+];
 
 /// These commands share one walk over the clients, at most ten times a second. So their steps depend on the clock.
 const OF_A_CENSUS: &[&str] = &[

@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 use eagledb_tests::differential::docs::{self, Documented};
 use eagledb_tests::differential::{
-    Coverage, Families, Generator, Mismatch, POLICIES, Pair, Reference, Tally, payloads,
+    Compare, Coverage, Families, Generator, Mismatch, POLICIES, Pair, Reference, Step, Tally,
+    payloads,
 };
 use eagledb_tests::prose::without_prose;
 use eagledb_tests::server::check_pool;
@@ -25,6 +26,18 @@ const SHOWN_MAX: usize = 12;
 /// The sequences of a short run, beside Redis 7.0 and beside a later server.
 const SEQUENCES: u64 = 40;
 const LATER_SEQUENCES: u64 = 16;
+
+/// The generator has a rule for MSETEX only beside Valkey.
+const MSETEX_OF_REDIS: &[&str] = &[
+    "MSETEX 2 a 1 b 2 XX EX 100000",
+    "MSETEX 2 a 1 b 2 NX EX 100000",
+    "MSETEX 2 a 3 c 4 NX",
+    "MSETEX 1 a 5 XX KEEPTTL",
+    "MSETEX 1 b 6",
+    "MGET a b c",
+    "PERSIST a",
+    "PERSIST b",
+];
 
 fn servers() -> (Server, Server) {
     (start(Launch::eagledb()), start(Launch::redis()))
@@ -121,7 +134,11 @@ fn compare_with(reference: Reference, sequences: u64) {
     if families.has_all() && mismatches.is_empty() {
         // The commands that chance has left out.
         let seed = seeds.first() + seeds.taken();
-        let steps = generator(seed).sequence_of(tally.coverage().missing(&table));
+        let mut steps = generator(seed).sequence_of(tally.coverage().missing(&table));
+        if reference == Reference::Redis88 {
+            let step = |line: &&str| Step::new(0, &Vec::from_iter(line.split(' ')), Compare::Exact);
+            steps.splice(..0, MSETEX_OF_REDIS.iter().map(step));
+        }
         let outcome = pair.compare(&steps);
         tally.add(&steps, &outcome);
         mismatches.extend(
