@@ -18,7 +18,7 @@ const PIECE_BYTES: usize = 64 << 10;
 ///
 /// Valkey announces its version since 8.0. Redis does not, but since 8.0 it offers a second connection for the
 /// snapshot, unless that is switched off. Any other replica is assumed to be the `oldest` Redis that the operator has
-/// configured, or the later one that it has [reported](super::releases).
+/// configured, or the later one that it has reported.
 pub fn limit_of(offer: &ReplicaOffer, oldest: OldestRedis) -> Option<u16> {
     match (offer.valkey_major, oldest) {
         _ if offer.is_eagledb => None,
