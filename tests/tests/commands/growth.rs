@@ -224,16 +224,25 @@ fn memory_grows_with_what_there_is_to_do() {
         .option("busy-reply-threshold", "0")
         .start();
     let cases = picked_cases();
+    let sent = || {
+        server
+            .client()
+            .info_number("stats", "total_net_output_bytes")
+            .expect("a count")
+    };
     let mut large = Vec::new();
     for (way, case) in tasks(&cases) {
         let mut client = client(&server, case);
         let Some(request) = way.request(case, &mut client, THINGS) else {
             continue;
         };
+        let sent_before = sent();
         let bytes = memory::growth(&server, || {
             run(&mut client, way, case, &request);
         }) / THINGS;
-        if bytes > BYTES_MAX {
+        // A reply buffer that grows may be copied, so a long reply can be in memory twice.
+        let reply = (sent().saturating_sub(sent_before) / THINGS).min(BYTES_MAX);
+        if bytes > BYTES_MAX.max(2 * reply) {
             large.push(format!("{bytes} {way:?}: {}", case.text));
         }
     }
