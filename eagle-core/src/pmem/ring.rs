@@ -143,7 +143,9 @@ struct Producer {
     head: u64,
     floor: u64,
     state: u32,
-    wakers: Vec<Waker>,
+    /// At most one for each reader, with the reader's number.
+    wakers: Vec<(u64, Waker)>,
+    readers_made: u64,
     /// One for each reader that holds, and for each rescued one that was not lapped.
     rescues: Vec<Rescue>,
     rescues_made: u64,
@@ -340,7 +342,7 @@ impl Ring {
 
 impl Producer {
     fn wake(&mut self) {
-        self.wakers.drain(..).for_each(Waker::wake);
+        self.wakers.drain(..).for_each(|(_, waker)| waker.wake());
     }
 
     /// The word that belongs at [`Place::check_at`].

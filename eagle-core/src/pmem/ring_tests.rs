@@ -4,6 +4,7 @@ use super::{ANY_STATE, Lapped, Pool, PoolOptions, RING_LABEL_BYTES, RingRecord, 
 use crate::sync::pin;
 use std::{
     path::PathBuf,
+    sync::Arc,
     sync::atomic::{AtomicBool, Ordering},
     task::Waker,
     time::Duration,
@@ -143,6 +144,27 @@ fn a_reader_does_not_go_on_in_the_next_ring() {
         assert!(pool.ring_append(&record(b"later")).is_some());
         assert_eq!(reader.read(&mut [0; 9]), Err(Lapped));
     }
+}
+
+#[test]
+fn an_idle_ring_keeps_one_waker_for_each_living_reader() {
+    struct Idle;
+    impl std::task::Wake for Idle {
+        fn wake(self: Arc<Self>) {}
+    }
+    let (pool, idle) = (pool(), Arc::new(Idle));
+    pool.ring_resize(&mut pool.lane(), &pin(), Some(2000))
+        .unwrap();
+    let reader = || pool.ring_reader(pool.ring_state().head, false).unwrap();
+    let (stays, leaves) = (reader(), reader());
+    for reader in [&stays, &leaves] {
+        assert!(!reader.poll(&idle.clone().into()));
+    }
+    assert_eq!(Arc::strong_count(&idle), 3);
+    drop(leaves);
+    assert_eq!(Arc::strong_count(&idle), 2);
+    assert!(!stays.poll(Waker::noop()));
+    assert_eq!(Arc::strong_count(&idle), 1);
 }
 
 #[test]

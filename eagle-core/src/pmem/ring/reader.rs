@@ -66,8 +66,10 @@ impl Pool {
         if archives {
             producer.archiver = rescue;
         }
+        producer.readers_made += 1;
         Some(RingReader {
             shared: self.shared().clone(),
+            number: producer.readers_made,
             position: from,
             archives,
             rescue,
@@ -80,6 +82,7 @@ impl Pool {
 #[derive(Debug)]
 pub struct RingReader {
     shared: Arc<Shared>,
+    number: u64,
     position: u64,
     /// It is the archiver: see [`Pool::ring_archiver`].
     archives: bool,
@@ -198,14 +201,16 @@ impl RingReader {
         producer.head > self.position || self.has_lost(&producer)
     }
 
-    /// The same; if there is nothing yet, `waker` is woken when there is.
+    /// The same; if there is nothing yet, `waker` is woken when there is. It replaces the waker of an earlier call.
     pub fn poll(&self, waker: &Waker) -> bool {
         let mut producer = self.shared.ring.producer.lock();
         if producer.head > self.position || self.has_lost(&producer) {
             return true;
         }
-        if !producer.wakers.iter().any(|known| known.will_wake(waker)) {
-            producer.wakers.push(waker.clone());
+        let wakers = &mut producer.wakers;
+        match wakers.iter_mut().find(|(of, _)| *of == self.number) {
+            Some((_, known)) => known.clone_from(waker),
+            None => wakers.push((self.number, waker.clone())),
         }
         false
     }
@@ -229,9 +234,10 @@ impl RingReader {
 
 impl Drop for RingReader {
     fn drop(&mut self) {
+        let ring = &self.shared.ring;
+        let mut producer = ring.producer.lock();
+        producer.wakers.retain(|(of, _)| *of != self.number);
         if let Some(number) = self.rescue {
-            let ring = &self.shared.ring;
-            let mut producer = ring.producer.lock();
             producer.rescues.retain(|rescue| rescue.number != number);
             producer.archiver.take_if(|archiver| *archiver == number);
             drop(producer);
