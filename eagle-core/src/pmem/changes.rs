@@ -5,7 +5,7 @@
 //! it is first needed.
 
 use super::{Offset, alloc::Block};
-use std::collections::HashSet;
+use hashbrown::HashSet;
 use std::ops::Index;
 
 /// Up to this length the list is searched without an index.
@@ -77,8 +77,8 @@ impl Changes {
     pub fn clear(&mut self) {
         clear(&mut self.list);
         if self.indexed > 0 {
-            // Replaced, not only emptied: there may never be such a large transaction again.
-            self.index = HashSet::new();
+            self.index.clear();
+            self.index.shrink_to(ROOM_MAX / 2);
             self.indexed = 0;
         }
     }
