@@ -75,10 +75,13 @@ impl Meta {
     }
 }
 
+/// The meta bit of a record whose entry has an expiry.
+pub(in crate::store) const HAS_TTL: u8 = 1;
+
 /// Whether the entry of a record has an expiry; needs no look at the blob.
 #[inline]
 pub(in crate::store) fn has_ttl(record: Record) -> bool {
-    record.meta() & 1 == 1
+    record.meta() & HAS_TTL != 0
 }
 
 /// Whether the blob of a record has the short header.

@@ -4,6 +4,6 @@ mod blob;
 mod reader;
 mod writer;
 
-pub(super) use blob::{Blob, Draft, entry_of, has_ttl, write_lean};
+pub(super) use blob::{Blob, Draft, HAS_TTL, entry_of, has_ttl, write_lean};
 pub(super) use reader::{Pending, Reader};
 pub(super) use writer::{PoolWriter, WriterState};

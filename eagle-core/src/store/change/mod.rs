@@ -297,8 +297,11 @@ impl<'a> Change<'_, 'a> {
     fn count(&mut self, place: &Place<'_>, keys: i32, expires: i32) -> Result<Counts, StoreError> {
         let at = place.slot_at + 8;
         let counts = Counts::from_raw(self.writer.load(at)).plus(keys, expires);
-        if keys > 0 && counts.keys == 1 {
-            self.keyspace.totals(place.db).mark_filled(place.slot);
+        match counts.keys {
+            // The count has wrapped: a slot has room for no more keys.
+            0 if keys > 0 => return Err(StoreError::OutOfSpace),
+            1 if keys > 0 => self.keyspace.totals(place.db).mark_filled(place.slot),
+            _ => {}
         }
         if keys != 0 || expires != 0 {
             self.writer.store_apart(at, counts.raw())?;

@@ -217,6 +217,20 @@ impl Group {
         &found[..len]
     }
 
+    /// A bit set that has the records with all the `meta` bits. Others may be in it too, so the caller must check each.
+    #[inline]
+    pub(crate) fn marked<W: Words>(self, words: &W, meta: u8) -> u32 {
+        if meta == 0 || !words.has_live_runs() {
+            return u32::MAX;
+        }
+        words.run(self.record_at(0), self.shape.records() as usize, |run| {
+            run.iter().rev().fold(0, |set, word| {
+                let record = Record::from_raw(word.load(Ordering::Relaxed));
+                set << 1 | u32::from(record.meta() & meta == meta)
+            })
+        })
+    }
+
     /// Fingerprint of record `i`.
     #[cfg(not(loom))]
     pub(crate) fn fingerprint<W: Words>(self, words: &W, i: u32) -> u8 {

@@ -143,6 +143,32 @@ pub(crate) fn scan_reading<W: Words>(
     if let Some(next) = homes.foreign {
         visit_group(words, next, Some(Which::Foreign), &is_read, visit);
     }
+    after_bucket(node, position)
+}
+
+/// A cheaper step than [`scan`], for samples: it visits the records that lie in the bucket, whatever their home, and may leave out
+/// those without the `meta` bits. So a walk can miss records if the table changes its form.
+pub(crate) fn skim<W: Words>(
+    words: &W,
+    root: NodeRef,
+    position: u64,
+    meta: u8,
+    visit: impl FnMut(Record),
+) -> Option<u64> {
+    let node = node_at(words, root, position);
+    if node.form() == Form::Empty {
+        return None;
+    }
+    let group = Homes::of(node, position).native;
+    prefetch_bucket(words, node, group.at, 2);
+    let set = group.shape.allocated(group.ctl(words)) & group.marked(words, meta);
+    records(words, group, set).for_each(visit);
+    after_bucket(node, position)
+}
+
+/// The first position of the next bucket; `None` after the last.
+#[inline]
+fn after_bucket(node: NodeRef, position: u64) -> Option<u64> {
     let shift = POSITION_BITS - bucket_bits(node);
     let next = ((position >> shift) + 1) << shift;
     (next >> POSITION_BITS == 0).then_some(next)

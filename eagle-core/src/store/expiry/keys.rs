@@ -1,26 +1,39 @@
 //! The expiry cycle of keys.
+//!
+//! Each database has a cursor that goes round its slots, and the databases share the budget of a step. A cursor may stay in a large slot
+//! for hours. Meanwhile each step also *glances* at another place, drawn by the slots' counts. So expired keys do not pile up behind
+//! a large slot or a large database whose own keys live long.
 
+use smallvec::SmallVec;
 use std::time::Duration;
 
 use crate::store::blocks::{Blob, Reader, has_ttl};
+use crate::store::dash::hash::POSITION_BITS;
 use crate::store::dash::layout::{NodeRef, Record};
 use crate::store::dash::{Words, walk};
+use crate::store::keyspace::cursors::Cursor;
 use crate::store::keyspace::totals::GROUP_SLOTS;
 use crate::store::keyspace::{Guard, Keyspace, Worker, counts};
 use crate::store::locks::Access;
 use crate::store::root::{self};
 use crate::store::view::View;
-use crate::store::{DATABASES_MAX, SLOTS};
+use crate::store::{Among, DATABASES_MAX, SLOTS};
 
 /// The budget counts buckets. A key with an expiry, whose blob is a cache miss, counts as this many.
 const KEY_COST: usize = 16;
+
+/// A glance takes one part in this many of a step's budget. The share of a database is no smaller.
+const GLANCE_SHARE: usize = 10;
+
+/// If more than one in so many keys has expired, a walk goes on with the whole budget.
+const RICH_ONE_IN: usize = 4;
 
 /// Keys whose slot is locked for longer, as by a slow script, are left for the next round.
 const LOCK_WAIT_MAX: Duration = Duration::from_millis(500);
 
 impl Keyspace {
-    /// Removes expired keys. Looks at about `budget` keys with an expiry at most, and only at slots that have such
-    /// keys.
+    /// Removes expired keys. Looks at about `budget` keys with an expiry, or at a tenth of that in each database if there are many,
+    /// and only at slots that have such keys. Where many have expired it looks at more, until it has removed about `budget`.
     ///
     /// `commit` gets each view that has removed some ([`View::expired`]) before this becomes visible, with the slot
     /// locked, and returns whether it has committed the view. Returns the number of keys removed. The next call
@@ -32,38 +45,140 @@ impl Keyspace {
         budget: usize,
         commit: &mut dyn FnMut(View<'_>) -> bool,
     ) -> usize {
-        let (mut cursor, mut position) = *self.expire_cursor.lock();
+        let first = self.expire_cursors.lock().first;
+        let databases = (first..first + DATABASES_MAX).map(|db| (db % DATABASES_MAX) as u8);
+        let databases: SmallVec<[u8; 16]> = databases
+            .filter(|db| self.totals(*db).expires() > 0)
+            .collect();
+        let glance = budget.div_ceil(GLANCE_SHARE);
+        let share = glance.max(budget / databases.len().max(1));
+        let mut step = Step {
+            keyspace: self,
+            worker,
+            now_ms,
+            budget,
+            commit,
+            removed: 0,
+            is_locked_out: false,
+        };
+        for db in databases {
+            let from = self.expire_cursors.lock().of_database[usize::from(db)];
+            let to = step.walk_on(db, from, share);
+            let mut cursors = self.expire_cursors.lock();
+            cursors.of_database[usize::from(db)] = to;
+            cursors.first = usize::from(db) + 1;
+            drop(cursors);
+            let stays = to.slot == from.slot && to.position > from.position;
+            if stays
+                && !step.is_over()
+                && let Some(drawn) = self.draw_glance(db)
+            {
+                step.walk_on(db, drawn, glance);
+            }
+            if step.is_over() {
+                break;
+            }
+        }
+        step.removed
+    }
+
+    /// The place of the next glance. Multiples of the golden ratio spread evenly, and need no random numbers.
+    fn draw_glance(&self, db: u8) -> Option<Cursor> {
+        const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
+        let mut cursors = self.expire_cursors.lock();
+        cursors.glance = cursors.glance.wrapping_add(GOLDEN);
+        let scaled = u128::from(cursors.glance) * u128::from(self.totals(db).expires());
+        drop(cursors);
+        let (nth, rest) = ((scaled >> 64) as u64, scaled as u64);
+        let guard = self.pin();
+        Some(Cursor {
+            slot: self.slot_of_nth(&self.reader(&guard), db, Among::Volatile, nth)?,
+            position: rest >> (64 - POSITION_BITS),
+        })
+    }
+}
+
+/// One call of [`Keyspace::expire_step`].
+struct Step<'s> {
+    keyspace: &'s Keyspace,
+    worker: &'s mut Worker,
+    now_ms: u64,
+    budget: usize,
+    commit: &'s mut dyn FnMut(View<'_>) -> bool,
+    removed: usize,
+    /// A slot could not be locked in time.
+    is_locked_out: bool,
+}
+
+impl Step<'_> {
+    fn is_over(&self) -> bool {
+        self.removed >= self.budget || self.is_locked_out
+    }
+
+    /// Looks at `share` keys, and at the rest of the budget if many of them have expired. Returns where it has stopped.
+    fn walk_on(&mut self, db: u8, from: Cursor, share: usize) -> Cursor {
+        let before = self.removed;
+        let to = self.walk(db, from, share);
+        match (self.removed - before) * RICH_ONE_IN > share && !self.is_over() {
+            true => self.walk(db, to, self.budget - share),
+            false => to,
+        }
+    }
+
+    /// Looks at about `keys` keys, but at each slot only once. Returns where it has stopped.
+    fn walk(&mut self, db: u8, from: Cursor, keys: usize) -> Cursor {
+        let (keyspace, totals) = (self.keyspace, self.keyspace.totals(db));
+        let (mut cursor, mut position) = (usize::from(from.slot), from.position);
         // A round that begins inside a slot ends with that slot.
-        let end = cursor + DATABASES_MAX * SLOTS + usize::from(position != 0);
-        let (mut left, mut removed) = (budget.saturating_mul(KEY_COST), 0);
-        while left > 0 && cursor < end {
-            let (db, slot) = (
-                (cursor / SLOTS % DATABASES_MAX) as u8,
-                (cursor % SLOTS) as u16,
-            );
-            let (totals, from) = (self.totals(db), std::mem::take(&mut position));
+        let end = cursor + SLOTS + usize::from(position != 0);
+        let mut left = keys.saturating_mul(KEY_COST);
+        while left > 0 && cursor < end && !self.is_locked_out {
+            let at = Cursor {
+                slot: (cursor % SLOTS) as u16,
+                position: std::mem::take(&mut position),
+            };
             cursor += 1;
-            if totals.expires() == 0 {
-                cursor = cursor.next_multiple_of(SLOTS);
-            } else if totals.group_expires(slot) == 0 {
+            if totals.group_expires(at.slot) == 0 {
                 cursor = cursor.next_multiple_of(GROUP_SLOTS);
-            } else if !self.is_hidden(slot) {
-                let guard = self.pin();
-                let (due, next) = due(self, &guard, (db, slot, from), now_ms, &mut left);
+            } else if !keyspace.is_hidden(at.slot) {
+                let guard = keyspace.pin();
+                let (due, next) = due(keyspace, &guard, db, at, self.now_ms, &mut left);
                 if !due.is_empty() {
-                    let access = Access::Slots(&[slot]);
-                    match self.try_view(worker, &guard, access, now_ms, LOCK_WAIT_MAX) {
-                        Some(view) => removed += expire_keys(view, db, &due, commit),
-                        None => left = 0,
-                    }
+                    self.remove(&guard, (db, at.slot), &due);
                 }
                 if let Some(next) = next {
                     (cursor, position) = (cursor - 1, next);
                 }
             }
         }
-        *self.expire_cursor.lock() = (cursor % (DATABASES_MAX * SLOTS), position);
-        removed
+        Cursor {
+            slot: (cursor % SLOTS) as u16,
+            position,
+        }
+    }
+
+    /// Removes those of the keys that are still expired.
+    fn remove(&mut self, guard: &Guard, (db, slot): (u8, u16), keys: &[&[u8]]) {
+        let (slots, now_ms) = ([slot], self.now_ms);
+        let access = Access::Slots(&slots);
+        let Some(mut view) =
+            self.keyspace
+                .try_view(self.worker, guard, access, now_ms, LOCK_WAIT_MAX)
+        else {
+            self.is_locked_out = true;
+            return;
+        };
+        view.use_reserve(true);
+        for key in keys {
+            // A large key stays until the snapshots have taken it.
+            if view.hand_over_piece(db, key) && view.remove_if_expired(db, key).is_err() {
+                break;
+            }
+        }
+        let removed = view.expired().len();
+        if removed > 0 && (self.commit)(view) {
+            self.removed += removed;
+        }
     }
 }
 
@@ -72,7 +187,8 @@ impl Keyspace {
 fn due<'a>(
     keyspace: &'a Keyspace,
     guard: &'a Guard,
-    (db, slot, position): (u8, u16, u64),
+    db: u8,
+    Cursor { slot, position }: Cursor,
     now_ms: u64,
     left: &mut usize,
 ) -> (Vec<&'a [u8]>, Option<u64>) {
@@ -94,30 +210,6 @@ fn due<'a>(
         *left = left.saturating_sub(cost.max(1));
     }
     (due, next)
-}
-
-/// Removes those of the keys that are still expired. Returns their number.
-fn expire_keys(
-    mut view: View<'_>,
-    db: u8,
-    keys: &[&[u8]],
-    commit: &mut dyn FnMut(View<'_>) -> bool,
-) -> usize {
-    view.use_reserve(true);
-    for key in keys {
-        // `remove` returns false for an expired key. A key that has got a later expiry meanwhile is left alone.
-        // A large key stays until the snapshots have taken it.
-        let may_go = view.find(db, key).is_none() && view.hand_over_piece(db, key);
-        if may_go && view.remove(db, key).is_err() {
-            break;
-        }
-    }
-    let removed = view.expired().len();
-    if removed > 0 && commit(view) {
-        removed
-    } else {
-        0
-    }
 }
 
 fn due_key<'a>(reader: &Reader<'a>, record: Record, now_ms: u64) -> Option<&'a [u8]> {

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use super::sample::random_record;
+use super::sample::{Among, random_record};
 use crate::store::entry::KeyInfo;
 use crate::store::error::StoreError;
 use crate::store::key_slot;
@@ -62,6 +62,7 @@ impl<'a> View<'a> {
             random_record(
                 reader,
                 self.table(reader, db, slot),
+                Among::All,
                 is_wanted,
                 &mut **rng.borrow_mut(),
             )

@@ -6,14 +6,14 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::pmem::Offset;
 use crate::store::SLOTS;
-use crate::store::blocks::{Reader, has_ttl};
+use crate::store::blocks::{HAS_TTL, Reader};
 use crate::store::dash::Words;
 use crate::store::dash::hash::POSITION_BITS;
 use crate::store::dash::layout::{Form, NodeRef, Record};
 use crate::store::dash::walk::{self, Spot};
 use crate::store::entry::KeyInfo;
-use crate::store::keyspace::counts;
 use crate::store::keyspace::totals::GROUP_SLOTS;
+use crate::store::keyspace::{Keyspace, counts};
 use crate::store::root::{self, Counts};
 use crate::store::view::View;
 
@@ -31,8 +31,10 @@ const SPARSE_ONE_IN: u32 = 16;
 const STRETCH_KEYS: usize = 8;
 const STRETCH_TOTAL_MIN: u64 = SLOTS as u64 / 4;
 
-/// A stretch ends early after so many slots, so many buckets of a search, or so many records.
-const STRETCH_BUCKETS_MAX: usize = 256;
+/// For each key that a sample asks for, its searches may read so many buckets. Then it ends as soon as it has one key.
+const BUCKETS_PER_KEY: usize = 32;
+
+/// A stretch ends early after so many slots, or so many records.
 const STRETCH_SLOTS_MAX: u16 = 64;
 const STRETCH_LOOKS_MAX: usize = 64;
 
@@ -51,9 +53,18 @@ pub enum Among {
 }
 
 impl Among {
+    /// The meta bits that the records of these keys have.
+    #[inline]
+    fn meta(self) -> u8 {
+        match self {
+            Among::All => 0,
+            Among::Volatile => HAS_TTL,
+        }
+    }
+
     #[inline]
     fn has(self, record: Record) -> bool {
-        self == Among::All || has_ttl(record)
+        record.meta() & self.meta() == self.meta()
     }
 }
 
@@ -98,12 +109,7 @@ impl<'a> View<'a> {
         let rng = RefCell::new(rng);
         let record = self.read_if_open(slot, |reader| {
             let table = self.table(reader, db, slot);
-            random_record(
-                reader,
-                table,
-                |record| among.has(record),
-                &mut **rng.borrow_mut(),
-            )
+            random_record(reader, table, among, |_| true, &mut **rng.borrow_mut())
         })??;
         Some(self.entry(&self.reader(), record))
     }
@@ -124,7 +130,8 @@ impl<'a> View<'a> {
             _ => STRETCH_KEYS,
         };
         let (reader, mut left) = (self.reader(), count);
-        while left > 0 {
+        let mut buckets_left = count * BUCKETS_PER_KEY;
+        while left > 0 && buckets_left > 0 {
             let slots: SmallVec<[u16; STRETCHES_MAX]> =
                 (0..left.div_ceil(stretch).min(STRETCHES_MAX))
                     .filter_map(|_| self.random_slot(db, among, rng))
@@ -135,8 +142,11 @@ impl<'a> View<'a> {
                     .collect();
             let mut records = Records::new();
             for slot in slots {
+                if buckets_left == 0 {
+                    break;
+                }
                 let end = left.min(records.len() + stretch);
-                self.add_stretch(db, slot, among, rng, &mut |record| {
+                self.add_stretch((db, slot), among, rng, &mut buckets_left, &mut |record| {
                     // The header and the start of the key.
                     reader.prefetch(record.blob());
                     reader.prefetch(record.blob() + 32);
@@ -159,10 +169,10 @@ impl<'a> View<'a> {
     /// Calls `add` with a random record of `slot`, and with those that follow it as long as `add` returns true.
     fn add_stretch(
         &self,
-        db: u8,
-        slot: u16,
+        (db, slot): (u8, u16),
         among: Among,
         rng: &mut dyn FnMut() -> u64,
+        buckets_left: &mut usize,
         add: &mut impl FnMut(Record) -> bool,
     ) {
         let reader = self.reader();
@@ -175,7 +185,7 @@ impl<'a> View<'a> {
         let draws_max = if is_sparse { 0 } else { VOLATILE_DRAWS_MAX };
         let mut draws = (0..draws_max).map_while(|_| walk::random_spot(&reader, table, rng));
         let Some((spot, first)) = draws.find(|(_, record)| is_among(record)) else {
-            search(&reader, table, |record| among.has(record), rng)
+            search(&reader, table, among, |_| true, rng, buckets_left)
                 .into_iter()
                 .all(add);
             return;
@@ -210,7 +220,9 @@ impl<'a> View<'a> {
 
     fn random_slot(&self, db: u8, among: Among, rng: &mut dyn FnMut() -> u64) -> Option<u16> {
         let total = Some(self.total(db, among)).filter(|total| *total > 0)?;
-        let slot = self.slot_of_nth(db, among, rng() % total)?;
+        let slot = self
+            .keyspace()
+            .slot_of_nth(&self.reader(), db, among, rng() % total)?;
         match self.keyspace().is_hidden(slot) {
             true => self.shown_slot(db, among, rng),
             false => Some(slot),
@@ -232,12 +244,19 @@ impl<'a> View<'a> {
             .map(|turn| ((first + turn * step) % SLOTS) as u16)
             .find(|slot| !keyspace.is_hidden(*slot) && has_keys(*slot))
     }
+}
 
+impl Keyspace {
     /// The slot of the `n`-th key in the order of slots.
-    fn slot_of_nth(&self, db: u8, among: Among, mut n: u64) -> Option<u16> {
-        let reader = self.reader();
-        let array = self.keyspace().array(&reader, db)?;
-        let totals = self.keyspace().totals(db);
+    pub(in crate::store) fn slot_of_nth(
+        &self,
+        reader: &Reader<'_>,
+        db: u8,
+        among: Among,
+        mut n: u64,
+    ) -> Option<u16> {
+        let array = self.array(reader, db)?;
+        let totals = self.totals(db);
         for group in (0..SLOTS).step_by(GROUP_SLOTS) {
             let keys = match among {
                 Among::All => totals.group_keys(group as u16),
@@ -266,26 +285,35 @@ impl<'a> View<'a> {
     }
 }
 
-/// A record of `table` that `is_wanted`. The draw is uniform, unless the table is large and few of its records are wanted.
+/// A record of `table` that is `among` those keys and `is_wanted`. The draw is uniform, unless the table is large and few of its records
+/// are wanted.
 pub(super) fn random_record(
     reader: &Reader<'_>,
     table: NodeRef,
+    among: Among,
     is_wanted: impl Fn(Record) -> bool,
     rng: &mut dyn FnMut() -> u64,
 ) -> Option<Record> {
     let mut draws = (0..VOLATILE_DRAWS_MAX).map_while(|_| walk::random(reader, table, rng));
-    let drawn = draws.find(|record| is_wanted(*record));
-    drawn.or_else(|| search(reader, table, is_wanted, rng).first().copied())
+    let drawn = draws.find(|record| among.has(*record) && is_wanted(*record));
+    drawn.or_else(|| {
+        let mut buckets = STRETCH_KEYS * BUCKETS_PER_KEY;
+        search(reader, table, among, is_wanted, rng, &mut buckets)
+            .first()
+            .copied()
+    })
 }
 
-/// A stretch of wanted records, for a table that has few. It is empty only if the table has none.
+/// A stretch of wanted records, for a table that has few. It is empty only if the table has none, whatever `buckets_left` is.
 ///
 /// A large table is walked from a random position, so the time depends on the share of wanted records, and not on its size.
 fn search(
     reader: &Reader<'_>,
     table: NodeRef,
+    among: Among,
     is_wanted: impl Fn(Record) -> bool,
     rng: &mut dyn FnMut() -> u64,
+    buckets_left: &mut usize,
 ) -> Records {
     let is_large = table.form() == Form::Directory;
     let start = if is_large {
@@ -293,19 +321,22 @@ fn search(
     } else {
         0
     };
-    let (mut found, mut buckets) = (Records::new(), 0);
+    let mut found = Records::new();
     // Positions go on past the end of the table, to its start.
     let (mut position, lap) = (start, 1 << POSITION_BITS);
-    while position < start + lap
-        && !(is_large && (found.len() >= STRETCH_KEYS || buckets >= STRETCH_BUCKETS_MAX))
-    {
-        let next = walk::scan_reading(reader, table, position % lap, |_| false, &mut |record| {
-            if is_wanted(record) {
+    while position < start + lap {
+        let next = walk::skim(reader, table, position % lap, among.meta(), |record| {
+            if among.has(record) && is_wanted(record) {
                 found.push(record);
             }
         });
         position += next.unwrap_or(lap) - position % lap;
-        buckets += usize::from(!found.is_empty());
+        if is_large {
+            *buckets_left = buckets_left.saturating_sub(1);
+            if found.len() >= STRETCH_KEYS || *buckets_left == 0 && !found.is_empty() {
+                break;
+            }
+        }
     }
     let first = (rng() as usize).checked_rem(found.len());
     found.rotate_left(first.unwrap_or(0));

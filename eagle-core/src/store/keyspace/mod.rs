@@ -1,6 +1,7 @@
 //! What all threads share of the open pool: slot locks, counts, settings, and the handles of single threads.
 
 mod arrays;
+pub(super) mod cursors;
 mod hidden;
 pub(super) mod interest;
 pub(super) mod journal;
@@ -34,6 +35,7 @@ use super::{DATABASES_MAX, SLOTS};
 use crate::pmem::{Lane, NOTE_WORDS, Pool};
 pub use crate::sync::Guard;
 pub(super) use arrays::counts;
+use cursors::Cursors;
 use hidden::HiddenSlots;
 use interest::Interest;
 pub(super) use settings::FreshClock;
@@ -86,8 +88,7 @@ pub struct Keyspace {
     pub(super) series_tags: tags::Tags,
     expired_keys: AtomicU64,
     expired_fields: AtomicU64,
-    /// Where the expiry cycle of keys continues: database and slot, and the position in the slot.
-    pub(super) expire_cursor: Mutex<(usize, u64)>,
+    pub(super) expire_cursors: Mutex<Cursors>,
     /// Where the expiry cycle of fields continues: database and group of slots.
     pub(super) field_cursor: AtomicUsize,
     /// The locks of the trash lists.
@@ -141,7 +142,7 @@ impl Keyspace {
             series_tags: Default::default(),
             expired_keys: AtomicU64::new(0),
             expired_fields: AtomicU64::new(0),
-            expire_cursor: Mutex::default(),
+            expire_cursors: Mutex::default(),
             field_cursor: AtomicUsize::new(0),
             trash: std::array::from_fn(|_| Mutex::new(())),
             has_new_trash: std::array::from_fn(|_| AtomicBool::new(false)),

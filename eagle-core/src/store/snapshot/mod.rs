@@ -132,7 +132,7 @@ impl Keyspace {
         self.cut(Some(slots.into()), sink, None)
     }
 
-    /// Like [`Keyspace::begin_snapshot`], but returns `None` also if a slot cannot be locked within `wait_max`.
+    /// Like [`Keyspace::begin_snapshot`], but returns `None` also if a slot cannot be locked within `wait_max`, or if half of the snapshots are taken.
     pub(super) fn begin_look(
         &self,
         sink: Arc<dyn SnapshotSink>,
@@ -154,7 +154,9 @@ impl Keyspace {
             Some(wait_max) => self.slots().lock_within(access, wait_max)?,
         };
         let mut runs = self.snapshots().write();
-        if runs.len() == SNAPSHOTS_MAX {
+        // Looks can do without a snapshot, so they leave room for files and replicas.
+        let runs_max = wait_max.map_or(SNAPSHOTS_MAX, |_| SNAPSHOTS_MAX / 2);
+        if runs.len() >= runs_max {
             return None;
         }
         let reader = self.reader(&guard);

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use std::collections::BTreeSet;
 
 use super::{Fixture, commit};
-use crate::store::{Among, StringForm, Ttl, View, key_slot};
+use crate::store::{Among, StoreError, StringForm, Ttl, View, key_slot, root};
 
 const PREFIXES: [&[u8]; 2] = [b"{t}:", b"{t}other"];
 
@@ -35,6 +35,51 @@ fn keys_expire_in_small_commits() {
         assert!(removed < 160, "{removed}");
     }
     assert_eq!((f.keyspace.len(0), f.keyspace.expires(0)), (10_000, 0));
+    f.check();
+}
+
+#[test]
+fn keys_expire_behind_a_large_slot_and_a_large_database() {
+    let mut f = filled(20_000, 1);
+    // The first step enters the large slot, and a hundred more would not leave it.
+    f.keyspace
+        .expire_step(&mut f.worker, 1000, 100, &mut commit);
+    for (db, number) in (0..2).flat_map(|db| (0..5000).map(move |number| (db, number))) {
+        let key = format!("{{brief}}{number}").into_bytes();
+        f.one(&key, |view| {
+            view.set_string(db, &key, b"v", StringForm::Auto, Ttl::At(1200))
+                .unwrap()
+        });
+    }
+    for _ in 0..100 {
+        f.keyspace
+            .expire_step(&mut f.worker, 1500, 100, &mut commit);
+    }
+    assert_eq!(f.keyspace.len(1), 0);
+    let left = f.keyspace.len(0) - 20_000;
+    assert!(left < 4500, "{left}");
+    f.check();
+}
+
+#[test]
+fn a_slot_refuses_the_key_that_its_count_has_no_room_for() {
+    let mut f = filled(1, 1);
+    let set_count = |f: &mut Fixture, keys| {
+        let array = f.keyspace.array(&f.keyspace.reader(&f.guard), 0).unwrap();
+        let at = root::slot_at(array, key_slot(PREFIXES[0])) + 8;
+        let counts = root::Counts { keys, expires: 1 };
+        f.keyspace.reader(&f.guard).store_hint(at, counts.raw());
+    };
+    set_count(&mut f, u32::MAX);
+    let mut set = |key: &[u8]| {
+        f.one(key, |view| {
+            view.set_string(0, key, b"w", StringForm::Auto, Ttl::Keep)
+                .map(drop)
+        })
+    };
+    assert_eq!(set(b"{t}:new"), Err(StoreError::OutOfSpace));
+    assert_eq!(set(b"{t}:0"), Ok(()));
+    set_count(&mut f, 1);
     f.check();
 }
 

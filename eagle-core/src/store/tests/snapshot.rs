@@ -410,7 +410,11 @@ fn what_follows_the_cut_says_its_state_again() {
 fn snapshots_under_way_are_bounded() {
     let keyspace = super::open(8 << 20);
     let begin = || keyspace.begin_snapshot_of(&[3, 7], Arc::new(Collector::default()));
-    let mut running: Vec<_> = (0..SNAPSHOTS_MAX).map(|_| begin().unwrap()).collect();
+    let look = || keyspace.names(0, 0, |_| true, 100, Duration::from_secs(60));
+    assert!(look().is_some());
+    let mut running: Vec<_> = (0..SNAPSHOTS_MAX / 2).map(|_| begin().unwrap()).collect();
+    assert!(look().is_none(), "KEYS leaves room for files and replicas");
+    running.extend((0..SNAPSHOTS_MAX / 2).map(|_| begin().unwrap()));
     assert!(begin().is_none());
     assert!(!running[0].step(3) && running[0].slots_done() == 2);
     running.pop();

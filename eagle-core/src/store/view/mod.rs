@@ -445,6 +445,17 @@ impl<'a> View<'a> {
         })
     }
 
+    /// Removes `key` if it has expired.
+    pub(super) fn remove_if_expired(&mut self, db: u8, key: &[u8]) -> Result<(), StoreError> {
+        self.change(|change| {
+            let place = change.place(db, key);
+            match place.live() {
+                Some(_) => Ok(()),
+                None => change.remove(&place, Contents::Discard).map(drop),
+            }
+        })
+    }
+
     /// Sets (Unix milliseconds) or clears the expiry of `key`; whether the key exists.
     pub fn set_ttl(&mut self, db: u8, key: &[u8], at_ms: Option<u64>) -> Result<bool, StoreError> {
         self.change_live(db, key, |change, place, here| {
