@@ -16,6 +16,7 @@ use eagle_base::config::special::EventClasses;
 use eagle_base::config::{Config, EvictionPolicy};
 use eagle_core::store::{Access, Among, HashedKeys, Intent, KeyInfo, TrashLeft, Worker};
 use rand::Rng;
+use rand::seq::IteratorRandom;
 use std::cell::RefCell;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -232,12 +233,8 @@ impl Evictor<'_> {
         } else {
             Among::All
         };
-        let is_random = matches!(
-            policy,
-            EvictionPolicy::AllkeysRandom | EvictionPolicy::VolatileRandom
-        );
         let chosen = |best: Candidate| (best.db, best.key, best.score);
-        if !is_random && let Some(best) = self.candidates.take() {
+        if let Some(best) = self.candidates.take() {
             return Some(chosen(best));
         }
         let keyspace = &self.node.keyspace;
@@ -245,27 +242,30 @@ impl Evictor<'_> {
         let view = keyspace.view(self.worker, &guard, Access::LockFree, now_ms);
         let mut rng = rand::rng();
         let databases = config.databases() as u8;
-        if is_random {
-            // Random policies go round the databases, as Redis does.
-            let first = rng.next_u64() as u8 % databases.max(1);
-            return (0..databases)
-                .map(|i| (first + i) % databases)
-                .find_map(|db| {
-                    let entry = view.draw(db, among, &mut || rng.next_u64())?;
-                    Some((db, entry.key().into(), 0))
-                });
-        }
         let keys_of = |db| match among {
             Among::All => keyspace.len(db),
             Among::Volatile => keyspace.expires(db),
         };
+        // A random policy takes each key that is sampled, and gives each database the same chance, as Redis does.
+        let (first, samples) = match is_random(policy) {
+            true => (
+                (0..databases)
+                    .filter(|db| keys_of(*db) > 0)
+                    .choose(&mut rng)?,
+                1,
+            ),
+            false => (0, memory.maxmemory_samples as usize),
+        };
         let keys = (0..databases).map(keys_of).sum();
-        let samples = (self.candidates).begin_round(keys, memory.maxmemory_samples as usize);
-        for db in 0..databases {
+        let samples = self.candidates.begin_round(keys, samples);
+        for db in (first..databases).chain(0..first) {
             view.sample(db, among, samples, &mut || rng.next_u64(), |entry| {
                 let score = score(policy, entry, now_ms, memory.lfu_decay_time);
                 self.candidates.offer(score, db, entry.key());
             });
+            if is_random(policy) && !self.candidates.coming().is_empty() {
+                break;
+            }
         }
         // To remove a key also takes the lock of its slot, and the bit of its block.
         for victims in self.candidates.coming().chunk_by(|a, b| a.db == b.db) {
@@ -297,10 +297,18 @@ fn is_in_force(node: &Node, config: &Config) -> bool {
     (now.maxmemory, now.maxmemory_policy) == (then.maxmemory, then.maxmemory_policy)
 }
 
+fn is_random(policy: EvictionPolicy) -> bool {
+    matches!(
+        policy,
+        EvictionPolicy::AllkeysRandom | EvictionPolicy::VolatileRandom
+    )
+}
+
 /// How good a candidate a key is: the highest score is evicted first.
 fn score(policy: EvictionPolicy, entry: &KeyInfo<'_>, now_ms: u64, decay_minutes: u32) -> u64 {
     match policy {
         EvictionPolicy::VolatileTtl => u64::MAX - entry.ttl_at().unwrap_or(u64::MAX),
+        _ if is_random(policy) => 0,
         _ if policy.is_lfu() => 255 - u64::from(lfu_decayed(entry.clock(), now_ms, decay_minutes)),
         _ => u64::from(idle_s(entry.clock(), now_ms)),
     }
