@@ -29,6 +29,8 @@ pub struct Peer<'a> {
     client: Option<Client>,
     /// When the last request was sent.
     sent_at: Instant,
+    /// See [`Peer::keep_open`].
+    is_kept: bool,
     /// The last CLUSTER subcommand that `ask_cluster` sent. Each new connection repeats it, because a proxying node
     /// reports only its own keys after a CLUSTER command.
     cluster_question: Option<&'static str>,
@@ -47,6 +49,7 @@ impl<'a> Peer<'a> {
             access,
             client: None,
             sent_at: Instant::now(),
+            is_kept: false,
             cluster_question: None,
             is_node: false,
             has_password: false,
@@ -107,9 +110,15 @@ impl<'a> Peer<'a> {
 
     /// Call it before each request.
     fn close_if_idle(&mut self) {
-        if std::mem::replace(&mut self.sent_at, Instant::now()).elapsed() > IDLE_MAX {
+        let idle = std::mem::replace(&mut self.sent_at, Instant::now()).elapsed();
+        if idle > IDLE_MAX && !self.is_kept {
             self.close();
         }
+    }
+
+    /// Whether the connection is used again after a pause or a slow reply, because the server holds something for it.
+    pub(crate) fn keep_open(&mut self, is_kept: bool) {
+        self.is_kept = is_kept;
     }
 
     /// Leaves the user's namespace before the first CLUSTER command.

@@ -291,6 +291,7 @@ pub(super) fn follow<'s>(
                 trouble.note(failure);
             }
         }
+        source.peer.keep_open(source.reading.is_some());
         std::thread::sleep(next_survey.saturating_duration_since(Instant::now()));
         if source.reading.is_none() && archiver.members.lock().all().get(name) != Some(address) {
             return;
@@ -397,6 +398,8 @@ impl Source<'_> {
         if survey.in_cluster.as_ref().is_some_and(|it| !it.is_ok) {
             return Ok(());
         }
+        // The node keeps commits that are larger than its backlog for the connection that reads it.
+        self.peer.keep_open(true);
         let Some(head) = Piece::read(&mut self.peer, None, 0)? else {
             return Ok(());
         };
