@@ -223,6 +223,10 @@ pub(super) fn write_file(path: &str, lines: &[Vec<u8>]) -> io::Result<()> {
         text.extend_from_slice(line);
         text.push(b'\n');
     }
+    // The next start would refuse the file.
+    if text.len() as u64 > FILE_BYTES_MAX {
+        return Err(io::Error::from_raw_os_error(libc::EFBIG));
+    }
     let target = Path::new(path);
     let beside = PathBuf::from(format!("{path}.tmp-{}", std::process::id()));
     let mode = target
@@ -239,6 +243,18 @@ pub(super) fn write_file(path: &str, lines: &[Vec<u8>]) -> io::Result<()> {
 mod tests {
     use super::*;
     use eagle_base::whole_file::testing::{every_call_fails, folder};
+
+    #[test]
+    fn a_file_that_could_not_be_read_again_is_not_written() {
+        let folder = folder();
+        let path = folder.path().join("users.acl");
+        let lines = [vec![b'a'; FILE_BYTES_MAX as usize]];
+        let error = write_file(path.to_str().unwrap(), &lines).unwrap_err();
+        assert_eq!(
+            (error.kind(), path.exists()),
+            (io::ErrorKind::FileTooLarge, false)
+        );
+    }
 
     #[test]
     fn whatever_fails_the_file_is_whole() {

@@ -17,7 +17,7 @@ use eagle_core::text::split_args::split_args;
 use hashbrown::HashMap;
 
 use super::directive::{all, find};
-use super::file::trimmed;
+use super::file::{TEXT_BYTES_MAX, trimmed};
 use super::kind::Line;
 use super::topic::pool_beside;
 use super::{Config, Settings};
@@ -160,6 +160,10 @@ impl Page {
 /// Replaces the file at `path` by one with `text`, and keeps its permissions. A symbolic link stays a link.
 fn replace_file(path: &Path, text: &[u8]) -> io::Result<()> {
     const NEW_FILE_MODE: u32 = 0o644;
+    // The next start would refuse the file.
+    if text.len() as u64 > TEXT_BYTES_MAX {
+        return Err(io::Error::from_raw_os_error(libc::EFBIG));
+    }
     let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_path_buf());
     let mode = fs::metadata(&target).map_or(NEW_FILE_MODE, |meta| meta.permissions().mode());
     let mut name = target
