@@ -22,7 +22,7 @@ use crate::command::sentinel;
 use crate::memory::eviction::Candidates;
 use crate::node::Node;
 use crate::node::spare_time::SpareTime;
-use crate::session::ClientKind;
+use crate::session::{ClientInfo, ClientKind, Turns};
 use eagle_base::clock::unix_ms;
 use eagle_base::config::Config;
 use eagle_base::process::affinity::Work;
@@ -39,7 +39,7 @@ pub async fn clients(node: Arc<Node>) {
     let mut ticks = tokio::time::interval(Duration::from_millis(100));
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (mut shape, mut rounds) = (Shape::default(), Rounds::default());
-    let mut pool_file = pool_file::Watch::default();
+    let (mut pool_file, mut turns) = (pool_file::Watch::default(), Turns::default());
     loop {
         tokio::select! {
             () = node.shutdown.requested() => return,
@@ -48,8 +48,9 @@ pub async fn clients(node: Arc<Node>) {
                     continue;
                 }
                 let now_ms = unix_ms();
-                close_idle(&node, now_ms);
-                look_after_memory(&node, now_ms);
+                let clients = turns.next(&node.clients);
+                close_idle(&node, &clients, now_ms);
+                look_after_memory(&node, &clients, now_ms);
                 sentinel::follow(&node);
                 shape.follow(&node);
                 let keys_max = node.config.load().clients.tracking_table_max_keys;
@@ -84,12 +85,12 @@ pub async fn certificates(node: Arc<Node>) {
 
 /// Closes clients that have been idle for longer than `timeout`, except those that only listen (pub/sub and the
 /// like).
-fn close_idle(node: &Node, now_ms: u64) {
+fn close_idle(node: &Node, clients: &[Arc<ClientInfo>], now_ms: u64) {
     let idle_max_ms = u64::from(node.config.load().clients.timeout) * 1000;
     if idle_max_ms == 0 {
         return;
     }
-    for client in node.clients.all() {
+    for client in clients {
         let idle_ms = now_ms.saturating_sub(client.last_active_ms());
         let may_be_silent = client.kind() != ClientKind::Normal
             || client.monitors.load(Ordering::Relaxed)
@@ -135,14 +136,14 @@ impl Shape {
 }
 
 /// Releases the read buffers of idle clients, and closes clients that use too much memory.
-fn look_after_memory(node: &Node, now_ms: u64) {
+fn look_after_memory(node: &Node, clients: &[Arc<ClientInfo>], now_ms: u64) {
     /// The idle time after which a read buffer is released.
     const SILENT_MS: u64 = 2000;
     /// Smaller buffers are kept.
     const ROOM_BYTES_MIN: usize = 4096;
     let config = node.config.load();
     let bytes_max = config.client_bytes_max();
-    for client in node.clients.all() {
+    for client in clients {
         let silent_ms = now_ms.saturating_sub(client.last_active_ms());
         let room = client.query_room_bytes.load(Ordering::Relaxed);
         if silent_ms > SILENT_MS && room > ROOM_BYTES_MIN {
@@ -152,11 +153,11 @@ fn look_after_memory(node: &Node, now_ms: u64) {
         }
         // A soft limit can be exceeded for too long even if nothing more is written.
         let limits = &config.clients.client_output_buffer_limit;
-        node.clients.enforce_output_limit(&client, limits);
+        node.clients.enforce_output_limit(client, limits);
     }
     if let Some(bytes_max) = bytes_max {
         let limits = &config.clients.client_output_buffer_limit;
-        node.clients.recount_memory(bytes_max, limits);
+        node.clients.recount(clients, bytes_max, limits);
     }
 }
 

@@ -10,6 +10,7 @@ use super::{ClientInfo, ClientKind, Registry};
 use eagle_base::config::OutputLimits;
 use parking_lot::Mutex;
 use std::cmp::Reverse;
+use std::sync::Arc;
 use std::sync::atomic::{
     AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering, Ordering::SeqCst,
 };
@@ -77,11 +78,21 @@ impl Registry {
     /// Counts all clients, then closes the largest ones if the sum is above `bytes_max`. Clients over their own
     /// output limit are closed first.
     pub fn recount_memory(&self, bytes_max: u64, limits: &OutputLimits) {
-        for client in self.all() {
-            if self.enforce_output_limit(&client, limits) {
-                self.forget_memory(&client);
+        self.recount(&self.all(), bytes_max, limits);
+    }
+
+    /// The same, but counts only `clients` anew.
+    pub(crate) fn recount(
+        &self,
+        clients: &[Arc<ClientInfo>],
+        bytes_max: u64,
+        limits: &OutputLimits,
+    ) {
+        for client in clients {
+            if self.enforce_output_limit(client, limits) {
+                self.forget_memory(client);
             } else {
-                self.count(&client);
+                self.count(client);
             }
         }
         if self.memory.bytes() > bytes_max {

@@ -20,6 +20,7 @@ mod pause;
 mod registry;
 mod rights;
 mod subscriptions;
+mod turns;
 mod watch;
 mod watch_elsewhere;
 
@@ -48,6 +49,7 @@ pub use registry::{
 };
 pub(crate) use rights::Rights;
 pub use subscriptions::{EventScope, Subscriptions, Topics};
+pub(crate) use turns::Turns;
 pub use watch::{WatchFlag, WatchTable, Watched};
 pub use watch_elsewhere::WatchedElsewhere;
 

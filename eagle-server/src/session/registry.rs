@@ -633,6 +633,13 @@ impl Registry {
         named.cloned().collect()
     }
 
+    /// Up to `count` clients whose ids follow `id`, in their order.
+    pub(super) fn after(&self, id: u64, count: usize) -> Vec<Arc<ClientInfo>> {
+        let clients = self.clients.read();
+        let later = clients.range(id + 1..).map(|(_, client)| client);
+        later.take(count).cloned().collect()
+    }
+
     /// The sum of a figure of all clients.
     pub(crate) fn sum(&self, figure: impl Fn(&ClientInfo) -> usize) -> usize {
         self.clients

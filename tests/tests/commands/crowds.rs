@@ -18,15 +18,8 @@ const PATIENCE: Duration = Duration::from_secs(600);
 /// The further steps that the large server may take. A look at each of its keys or clients takes more.
 const NOISE: u64 = 80_000;
 
-/// Cases with these words are left out: they are about all keys or all clients. ACL DELUSER looks at the user of each client.
-const OF_ALL: &[&str] = &[
-    "FLUSHALL",
-    "FLUSHDB",
-    "SWAPDB",
-    "> KEYS",
-    "FT.CREATE",
-    "ACL DELUSER",
-];
+/// Cases with these words are left out: they are about all keys or all clients.
+const OF_ALL: &[&str] = &["FLUSHALL", "FLUSHDB", "SWAPDB", "> KEYS", "FT.CREATE"];
 
 /// These commands share one walk over the clients, at most ten times a second. So their steps depend on the clock.
 const OF_A_CENSUS: &[&str] = &[
@@ -38,6 +31,9 @@ const OF_A_CENSUS: &[&str] = &[
 
 /// The most steps of that walk for each client.
 const CENSUS_STEPS: u64 = 40;
+
+/// The most steps of all background jobs for each client, in a tenth of a second. They look at a client about once a second.
+const IDLE_STEPS: u64 = 6;
 
 struct Crowd {
     counted: Counted,
@@ -188,6 +184,13 @@ fn commands_ignore_the_crowd(namespace: &'static str, clients: usize, third: usi
         );
         found.extend(counts.map(|counts| format!("{counts:?} {line}")));
     }
+    for crowd in &crowds {
+        call(&mut crowd.client(), "DEBUG PAUSE-CRON 0").ok();
+    }
+    let counts = growth(&crowds, Crowd::idle_steps, |small| {
+        2 * small + IDLE_STEPS * clients as u64
+    });
+    found.extend(counts.map(|counts| format!("{counts:?} the background jobs")));
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 

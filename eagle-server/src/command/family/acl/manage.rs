@@ -7,6 +7,7 @@ use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::spec::{Command, Docs};
 use crate::command::service::sharing::{Recorder, apply_values, is_hearing_too_much};
 use crate::node::Node;
+use crate::session::ClientInfo;
 use bytes::Bytes;
 use eagle_acl::{Acl, Identity, User};
 use eagle_base::config::topic::PubsubDefault;
@@ -164,13 +165,16 @@ fn deluser(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 /// Disconnects the clients of deleted users. The client that runs this command gets its reply first.
 fn end_connections(cx: &mut Context<'_>, gone: &[Arc<Identity>]) {
-    if gone.is_empty() {
+    // Each connection holds its user, so most deletions need no walk over the clients.
+    let held = Vec::from_iter(
+        gone.iter()
+            .filter(|identity| Arc::strong_count(identity) > 1),
+    );
+    if held.is_empty() {
         return;
     }
-    for client in cx.node.clients.all() {
-        if !gone.iter().any(|identity| client.is_user(identity)) {
-            continue;
-        }
+    let is_gone = |client: &ClientInfo| held.iter().any(|identity| client.is_user(identity));
+    for client in cx.node.clients.all_if(is_gone) {
         if client.id == cx.session.info.id {
             cx.session.log_out(cx.node.acl.default_user());
             cx.session.closing = true;
