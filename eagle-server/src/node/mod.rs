@@ -33,6 +33,7 @@ use eagle_base::shared::{Copied, Local};
 use eagle_cluster::migrate::{SlotsInTransfer, SocketCache};
 use eagle_cluster::proxy::{Login, Pool, ProxyShared, Relay};
 use eagle_cluster::{Cluster, Topology, lossless};
+use eagle_core::pmem::ring::KEPT_BYTES_MAX;
 use eagle_core::store::{Keyspace, Lack, OpenReport, ReadSet, Worker};
 use eagle_metrics::DefragStats;
 use eagle_metrics::health::Signs;
@@ -331,7 +332,7 @@ impl Node {
                     self.replicas.follow() || is_kept
                 }
             };
-            let kept_bytes = is_wanted.then(|| config.kept_log_bytes());
+            let kept_bytes = is_wanted.then_some(self.ring_bytes(&config));
             let room = self.keyspace.headroom();
             // Room is made for the ring as for a write, but a cache is not emptied for it.
             let may_ask = |bytes: &u64| self.history.lacks_room() && *bytes <= room.ceiling / 2;
@@ -340,6 +341,20 @@ impl Node {
             }
             kept_bytes
         });
+    }
+
+    /// The size that the log ring can have of the configured one. Logs once if that is less.
+    fn ring_bytes(&self, config: &Config) -> u64 {
+        let (wanted, told) = (
+            config.kept_log_bytes(),
+            &self.services().oversized_ring_bytes,
+        );
+        if wanted > KEPT_BYTES_MAX && told.swap(wanted, Ordering::Relaxed) != wanted {
+            tracing::warn!(
+                "The backlog holds at most {KEPT_BYTES_MAX} bytes, not the {wanted} of 'repl-backlog-size' or 'pool-log-size'"
+            );
+        }
+        wanted.min(KEPT_BYTES_MAX)
     }
 
     /// Notes that a write has failed because the pool cannot grow. Logs it at most every 30 s, as clients keep trying.

@@ -6,14 +6,17 @@ use super::cursors::Cursors;
 use super::search_threads::SearchThreads;
 use super::series_counts::SeriesCounts;
 use crate::indexing::Indexes;
+use bytes::Bytes;
 use eagle_base::config::Differences;
 use eagle_cluster::sharing::{Spread, Subject, file::Log};
-use eagle_cluster::{NodeIndex, Topology};
+use eagle_cluster::{Entrance, NodeIndex, Topology};
+use eagle_core::resp::Protocol;
+use eagle_metrics::health::Refusals;
 use eagle_persist::shm_pool::ShmPool;
 use eagle_search::schema::Schema;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU32};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 #[derive(Default)]
@@ -34,6 +37,11 @@ pub(crate) struct Services {
     pub worker_ids: Mutex<Vec<i32>>,
     /// In so many of the last samples, a worker waited for the disk.
     pub disk_waits: AtomicU32,
+    /// Connections that could not be accepted for lack of a descriptor.
+    pub descriptor_shortage: Refusals,
+    /// The last size that was configured for the log ring, and is above its limit.
+    pub oversized_ring_bytes: AtomicU64,
+    pub slots_replies: Mutex<SlotsReplies>,
     pub census: crate::session::LastCensus,
     /// Slots are locked before this lock, never after it.
     pub definitions: RwLock<Shared>,
@@ -68,6 +76,22 @@ impl Default for Shared {
             unapplied: None,
         }
     }
+}
+
+/// The replies to CLUSTER SLOTS since the last change of the cluster's state.
+#[derive(Default)]
+pub(crate) struct SlotsReplies {
+    /// The cluster's count of changes, for which they hold.
+    pub changes: u64,
+    pub replies: Vec<(SlotsAudience, Bytes)>,
+}
+
+/// All that the reply to CLUSTER SLOTS depends on, besides the state.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct SlotsAudience {
+    pub entrance: Entrance,
+    pub protocol: Protocol,
+    pub shows_zones: bool,
 }
 
 /// The state of the clients of Sentinel.

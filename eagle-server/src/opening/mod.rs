@@ -92,6 +92,7 @@ pub fn open(settings: &Settings, is_damaged: bool) -> Result<Opened, String> {
         None => log_medium(report.medium),
     }
     warn_of_power_cuts(settings, report);
+    warn_of_capacity(settings, opened.keyspace.usage().capacity);
     if let Some(pool) = &report.path {
         warn_of_full_disks(pool);
     }
@@ -390,6 +391,17 @@ fn log_opened(report: &OpenReport, took_ms: u128) {
         tracing::info!("Pool recovered in {took_ms} ms");
     } else {
         tracing::info!("Pool opened in {took_ms} ms");
+    }
+}
+
+/// A pool's file has a table for 1 TiB, or for its first `pool-size` if that was more.
+fn warn_of_capacity(settings: &Config, capacity: u64) {
+    const ROUNDING_MAX: u64 = 1 << 30;
+    if settings.pool.pool_size > capacity + ROUNDING_MAX {
+        tracing::warn!(
+            "This pool can grow to {capacity} bytes only, which is less than 'pool-size'. For more, copy the data to a new pool, \
+             by a replica or a snapshot"
+        );
     }
 }
 

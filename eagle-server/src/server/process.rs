@@ -10,15 +10,13 @@ pub(super) fn raise_descriptor_limit(config: &Live) -> Result<(), String> {
     let own = own_descriptors(&settings);
     let wanted = u64::from(settings.clients.maxclients) + own;
     let mut limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
-    // The connections between nodes grow with nodes, threads and namespaces, and must not use up those of clients.
-    if settings.cluster.cluster_enabled {
-        let all = rustix::process::Rlimit {
-            current: limit.maximum,
-            ..limit
-        };
-        if rustix::process::setrlimit(rustix::process::Resource::Nofile, all).is_ok() {
-            limit = all;
-        }
+    // Connections to other nodes and for metrics grow with nodes, threads and namespaces, and must not use up those of clients.
+    let all = rustix::process::Rlimit {
+        current: limit.maximum,
+        ..limit
+    };
+    if rustix::process::setrlimit(rustix::process::Resource::Nofile, all).is_ok() {
+        limit = all;
     }
     let allowed = limit.current.unwrap_or(u64::MAX);
     if allowed >= wanted {

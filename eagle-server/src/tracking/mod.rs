@@ -41,8 +41,10 @@ use table::Table;
 /// The channel that sends invalidations to RESP2 clients.
 const CHANNEL: &str = "__redis__:invalidate";
 
-/// Keys forgotten in one go when too many are remembered.
-const FORGET_MAX: usize = 100;
+/// Keys forgotten in one go when too many are remembered: this many, or one part in [`EXCESS_SHARE`] of the excess if that is more.
+/// A fixed number would not keep up with commands that read more keys.
+const FORGET_MIN: u64 = 100;
+const EXCESS_SHARE: u64 = 16;
 
 /// All clients that track keys, and the keys they may cache.
 #[derive(Default)]
@@ -267,7 +269,8 @@ impl Tracking {
         if keys_max == 0 {
             return;
         }
-        for _ in 0..FORGET_MAX {
+        let excess = (self.table.keys() as u64).saturating_sub(keys_max);
+        for _ in 0..FORGET_MIN.max(excess / EXCESS_SHARE) {
             if self.table.keys() as u64 <= keys_max {
                 return;
             }

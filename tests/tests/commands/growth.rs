@@ -223,6 +223,8 @@ fn memory_grows_with_what_there_is_to_do() {
         .option("slowlog-log-slower-than", "-1")
         .option("busy-reply-threshold", "0")
         .start();
+    // The first reset copies the counters of each worker, which may be many.
+    server.client().call(&["CONFIG", "RESETSTAT"]).ok();
     let cases = picked_cases();
     let sent = || {
         server

@@ -1,4 +1,4 @@
-//! Many threads, one slot with all the keys, and commits that are larger than the log ring.
+//! Many threads, one slot with all the keys, commits that are larger than the log ring, and sizes beyond fixed limits.
 
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use eagledb_tests::released::Recording;
 use eagledb_tests::replicas::{assert_same, digest, follow, number, wait_online};
 use eagledb_tests::server::check_pool;
 use eagledb_tests::{Launch, Server, wait_until};
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, prlimit};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -137,6 +138,25 @@ fn commits_larger_than_the_ring_reach_a_chain_of_replicas_the_files_and_the_arch
 }
 
 #[test]
+fn a_large_commit_waits_for_an_archiver_that_stalls() {
+    let server = Launch::eagledb().option("pool-log-size", "1mb").start();
+    let folder = tempfile::TempDir::new().unwrap();
+    let archiver = start_archiver(&server, text(folder.path()), &[]);
+    let mut client = server.client();
+    wait_archived(&mut client);
+    archiver.signal(Signal::STOP);
+    wait_until("the archiver to be idle", PATIENCE, || {
+        let clients = call(&mut client, "CLIENT LIST").text();
+        let idle_s = |line: &str| line.split_once(" idle=")?.1.split(' ').next()?.parse().ok();
+        clients.lines().any(|line| idle_s(line) >= Some(2_u64))
+    });
+    client.call(&["SET", "large", &"x".repeat(3 << 20)]).ok();
+    archiver.signal(Signal::CONT);
+    wait_archived(&mut client);
+    assert_eq!(client.info_number("archive", "archive_gaps"), Some(0));
+}
+
+#[test]
 fn the_ring_displaces_no_key() {
     for policy in ["allkeys-lru", "noeviction"] {
         let server = Launch::eagledb()
@@ -242,4 +262,107 @@ fn the_append_only_writer_and_the_merger_report_their_steps() {
     wait_until("the writer's end", PATIENCE, || {
         !call(&mut client, "INFO jobs").text().contains("job_append")
     });
+}
+
+#[test]
+fn a_worker_takes_little_heap() {
+    /// As `memory.md` says.
+    const WORKER_BYTES_MAX: usize = 600 << 10;
+    let [few, many] = [2, 130].map(|threads| {
+        let server = with_threads(threads).start();
+        for _ in 0..threads {
+            call(&mut server.client(), "SET key v").ok();
+        }
+        let mut client = server.client();
+        call(&mut client, "CONFIG RESETSTAT").ok();
+        client.info_number("memory", "used_memory_heap").unwrap()
+    });
+    assert!(many < few + 128 * WORKER_BYTES_MAX, "{few} and {many}");
+}
+
+#[test]
+fn all_clients_connect_beside_the_descriptors_of_many_workers() {
+    let launch = with_threads(128).under(&["prlimit", "--nofile=1500:1500"]);
+    let server = launch.start();
+    let mut clients = vec![server.client()];
+    let clients_max = call(&mut clients[0], "CONFIG GET maxclients").items()[1].text();
+    clients.extend((1..clients_max.parse().unwrap()).map(|_| server.client()));
+    for client in &mut clients {
+        call(client, "INCR clients").int();
+    }
+    call(&mut clients[0], "SAVE").ok();
+}
+
+#[test]
+fn a_lack_of_descriptors_is_a_finding() {
+    let server = Launch::eagledb().start();
+    let mut client = server.client();
+    call(&mut client, "PING");
+    let set_limit = |files| {
+        let limit = Rlimit {
+            current: files,
+            ..getrlimit(Resource::Nofile)
+        };
+        prlimit(Some(server.pid()), Resource::Nofile, limit).unwrap()
+    };
+    let before = set_limit(Some(3));
+    let mut waits = server.client();
+    wait_until("the finding", PATIENCE, || {
+        call(&mut client, "INFO health")
+            .text()
+            .contains("maxclients_near")
+    });
+    set_limit(before.current);
+    assert_eq!(call(&mut waits, "PING").text(), "PONG");
+    assert_eq!(server.log().matches("Accepting client").count(), 1);
+}
+
+#[test]
+fn a_worker_that_cannot_start_ends_the_server_with_an_error() {
+    // The stacks of all workers would take 16 GiB of addresses.
+    let launch = with_threads(1024)
+        .option("pool-size", "64mb")
+        .option("maxclients", "10");
+    let mut server = launch.under(&["prlimit", "--as=4000000000"]).settle();
+    server.spawn();
+    assert_eq!(server.wait_exit().code(), Some(1));
+    assert!(
+        server.log().contains("Can't start the workers"),
+        "{}",
+        server.log()
+    );
+}
+
+#[test]
+fn sizes_beyond_the_limits_of_ring_and_pool_are_logged() {
+    let mut server = Launch::eagledb().option("pool-size", "1gb").start();
+    let mut client = server.client();
+    call(&mut client, "CONFIG SET repl-backlog-size 2gb").ok();
+    assert_eq!(number(&mut client, "repl_backlog_size"), 512 << 20);
+    wait_until("the warning", PATIENCE, || {
+        server.log().contains("The backlog holds at most")
+    });
+    assert!(server.stop().success());
+    assert!(!server.log().contains("This pool can grow"));
+    server.set_option("pool-size", "2048gb");
+    server.start();
+    assert!(
+        server
+            .log()
+            .contains("This pool can grow to 1099511627776 bytes only")
+    );
+}
+
+#[test]
+fn reads_of_many_keys_do_not_outgrow_the_tracking_table() {
+    let server = Launch::eagledb()
+        .option("tracking-table-max-keys", "1000")
+        .start();
+    let mut client = server.client();
+    call(&mut client, "CLIENT TRACKING ON").ok();
+    for first in (0..100_000).step_by(1000) {
+        let keys = Vec::from_iter((first..first + 1000).map(|key| key.to_string()));
+        call(&mut client, &format!("MGET {}", keys.join(" "))).items();
+    }
+    assert!(number(&mut client, "tracking_total_keys") < 20_000);
 }

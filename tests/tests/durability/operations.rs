@@ -344,7 +344,7 @@ fn no_more_clients_are_let_in_than_there_are_descriptors() {
         Client::connect(port.number()).ok()
     });
     let allowed = client.call(&["CONFIG", "GET", "maxclients"]);
-    assert_eq!(allowed.items()[1].text(), "152");
+    assert_eq!(allowed.items()[1].text(), "148");
     assert!(client.try_call(&["SHUTDOWN", "NOSAVE"]).is_err());
     assert!(server.wait().unwrap().success());
 }

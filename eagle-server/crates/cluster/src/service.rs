@@ -37,6 +37,8 @@ const SLOW_SAVE: Duration = Duration::from_millis(500);
 pub struct Cluster {
     topology: Shared<Topology>,
     inner: Mutex<Inner>,
+    /// See [`Cluster::changes`].
+    changes: AtomicU64,
     links: Links,
     cleaner: SlotCleaner,
     /// The jobs of atomic slot migrations.
@@ -119,6 +121,7 @@ impl Cluster {
                 store,
                 latest_ms: 0,
             }),
+            changes: AtomicU64::new(0),
             links: Links::default(),
             cleaner,
             jobs: Jobs::default(),
@@ -184,6 +187,7 @@ impl Cluster {
     /// Like `act`, but does not notify clients; the next `act` delivers the queued events.
     fn act_quietly<R>(self: &Arc<Self>, change: impl FnOnce(&mut ClusterState, u64) -> R) -> R {
         let mut inner = waiting::lock(&self.inner);
+        self.changes.fetch_add(1, Ordering::SeqCst);
         let Inner {
             state,
             store,
@@ -240,6 +244,13 @@ impl Cluster {
     /// Reads the state.
     pub fn look<R>(&self, look: impl FnOnce(&ClusterState) -> R) -> R {
         look(&waiting::lock(&self.inner).state)
+    }
+
+    /// A count that grows, with the state locked, before each step that may change it. While the count is the one that a
+    /// [`look`](Cluster::look) has seen, the state is too.
+    #[doc(hidden)]
+    pub fn changes(&self) -> u64 {
+        self.changes.load(Ordering::SeqCst)
     }
 
     /// Reads the state, unless it stays locked for a moment, as it does while `nodes.conf` is written to a disk that hangs.

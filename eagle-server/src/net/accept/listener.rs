@@ -1,7 +1,7 @@
 //! Listening sockets: TCP on every bind address, and the unix socket.
 
 use crate::net::workers::worker::{Incoming, Pool};
-use crate::node::Node;
+use crate::node::{Node, unix_ms};
 use eagle_base::config::Config;
 use eagle_base::config::special::BindAddress;
 use socket2::{Socket, TcpKeepalive};
@@ -204,8 +204,16 @@ async fn accept_from(
             // CONFIG SET of a port or of `bind` has shut the socket down.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => return Ok(()),
             Err(error) => {
-                // Out of descriptors: the connection stays in the backlog, so do not spin on it.
-                tracing::warn!("Accepting client connection: {error}");
+                let (shortage, now_ms) = (&node.services().descriptor_shortage, unix_ms());
+                let lacks_descriptors =
+                    matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE));
+                if !(lacks_descriptors && shortage.are_recent(now_ms)) {
+                    tracing::warn!("Accepting client connection: {error}");
+                }
+                if lacks_descriptors {
+                    shortage.note(now_ms);
+                }
+                // The connection stays in the backlog, so do not spin on it.
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         }

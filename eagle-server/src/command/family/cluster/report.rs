@@ -8,7 +8,10 @@ use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Command, Docs, Flags, Handler, Traits};
 use crate::command::run::redirect::entrance;
 use crate::command::service::shards::slots_text;
+use crate::node::services::SlotsAudience;
+use bytes::Bytes;
 use eagle_base::config::Differences;
+use eagle_cluster::Cluster;
 use eagle_cluster::state::{Direction, NodeEndpoint, ShardNode};
 use eagle_core::resp::Writer;
 use eagle_core::store::{SLOTS, key_slot};
@@ -139,35 +142,69 @@ pub(super) const SLOTS_REPORT: Command = {
     report("slots", 2, slots, docs).tips(NONDETERMINISTIC)
 };
 
+/// All clients ask at once after a failover, so the reply is kept until the state changes, at the latest by the next tick.
 fn slots(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    let client = entrance(&cx.session.info);
-    let shows_zones = Differences::of(&cx.config).shows_zones;
-    let report = cluster(cx)?.look(|state| {
-        let mut report = state.slots_report(client);
-        for node in report.servers.iter_mut().flatten().filter(|_| shows_zones) {
+    const AUDIENCES_MAX: usize = 16;
+    let audience = SlotsAudience {
+        entrance: entrance(&cx.session.info),
+        protocol: cx.out.protocol(),
+        shows_zones: Differences::of(&cx.config).shows_zones,
+    };
+    let (cluster, kept) = (cluster(cx)?, &cx.node.services().slots_replies);
+    let known = {
+        let kept = kept.lock();
+        let known = kept.replies.iter().find(|(of, _)| *of == audience);
+        known
+            .filter(|_| kept.changes == cluster.changes())
+            .map(|(_, reply)| reply.clone())
+    };
+    let reply = known.unwrap_or_else(|| {
+        let (changes, reply) = slots_reply(cluster, audience);
+        let mut kept = kept.lock();
+        if kept.changes != changes || kept.replies.len() == AUDIENCES_MAX {
+            kept.changes = changes;
+            kept.replies.clear();
+        }
+        kept.replies.push((audience, reply.clone()));
+        reply
+    });
+    cx.out.raw(&reply);
+    Ok(Flow::Done)
+}
+
+/// The cluster's count of changes, and the reply at that count.
+fn slots_reply(cluster: &Cluster, audience: SlotsAudience) -> (u64, Bytes) {
+    let (changes, report) = cluster.look(|state| {
+        let mut report = state.slots_report(audience.entrance);
+        for node in report
+            .servers
+            .iter_mut()
+            .flatten()
+            .filter(|_| audience.shows_zones)
+        {
             let zone = state.zone_of(&node.id);
             node.metadata
                 .extend(zone.map(|zone| (ZONE, zone.to_owned())));
         }
-        report
+        (cluster.changes(), report)
     });
     // Each server is formatted once and then copied: a cluster that was often resharded has thousands of ranges.
-    let protocol = cx.out.protocol();
     let servers = report.servers.iter().map(|nodes| {
-        let mut out = Writer::new(protocol);
+        let mut out = Writer::new(audience.protocol);
         nodes.iter().for_each(|node| write_endpoint(&mut out, node));
         (nodes.len(), out)
     });
     let servers: Vec<(usize, Writer)> = servers.collect();
-    cx.out.array(report.ranges.len());
+    let mut out = Writer::new(audience.protocol);
+    out.array(report.ranges.len());
     for range in report.ranges {
         let (count, nodes) = &servers[range.servers];
-        cx.out.array(2 + count);
-        cx.out.integer(range.first.into());
-        cx.out.integer(range.last.into());
-        cx.out.raw(nodes.as_bytes());
+        out.array(2 + count);
+        out.integer(range.first.into());
+        out.integer(range.last.into());
+        out.raw(nodes.as_bytes());
     }
-    Ok(Flow::Done)
+    (changes, Bytes::copy_from_slice(out.as_bytes()))
 }
 
 fn write_endpoint(out: &mut Writer, node: &NodeEndpoint) {

@@ -5,6 +5,7 @@ use crate::command::request::context::Context;
 use crate::command::service::{health, older_replicas, pool_file};
 use crate::repl::{Link, LinkPhase, Phase, Replica};
 use eagle_cluster::{Topology, TopologyNode};
+use eagle_core::pmem::ring::KEPT_BYTES_MAX;
 use eagle_core::pmem::try_reading;
 use eagle_core::store::DATABASES_MAX;
 use eagle_metrics::info::Report;
@@ -248,7 +249,7 @@ pub(super) fn replication(report: &mut Report, cx: &Context<'_>) {
     let ring = cx.node.keyspace.ring_state();
     report.field("master_repl_offset", ring.head);
     report.field("second_repl_offset", end.map_or(-1, |end| end as i64));
-    let size = cx.config.replication.repl_backlog_size;
+    let size = KEPT_BYTES_MAX.min(cx.config.replication.repl_backlog_size);
     let is_on = ring.kept_bytes > 0;
     // The ring may keep more than the configured backlog.
     let kept = (ring.head - ring.floor.min(ring.head)).min(size);

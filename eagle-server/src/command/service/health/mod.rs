@@ -173,6 +173,11 @@ fn pool_file(case: &Case<'_>) -> Option<Finding> {
 }
 
 fn clients(case: &Case<'_>) -> Option<Finding> {
+    if (case.node.services().descriptor_shortage).are_recent(case.now_ms) {
+        let detail =
+            "New connections wait, as the server can open no more files. Raise 'ulimit -n'.";
+        return Some(Finding::critical(Reason::MaxclientsNear, detail));
+    }
     let count = (case.node.clients.len()).saturating_sub(case.node.clients.uncounted()) as u64;
     let max = u64::from(case.config.clients.maxclients);
     if count >= max {
