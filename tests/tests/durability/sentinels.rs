@@ -80,6 +80,19 @@ fn named_port(sentinel: &Server) -> u16 {
     address.items()[1].text().parse().unwrap()
 }
 
+/// A sentinel connects anew at the end of a failover, and `move` finds it by its subscription.
+fn wait_watches(sentinel: &Server, primary: &Server) {
+    wait_until("the sentinel to subscribe", LONG, || {
+        let state = call(sentinel, "INFO sentinel").text();
+        let is_known = state.contains(&format!("status=ok,address={},", primary.address()));
+        let fields = call(sentinel, "SENTINEL MASTER data");
+        let is_settled = (fields.items().chunks(2))
+            .any(|pair| pair[0].text() == "flags" && pair[1].text() == "master");
+        let channels = call(primary, "PUBSUB CHANNELS __sentinel__:hello");
+        is_known && is_settled && !channels.items().is_empty()
+    });
+}
+
 fn wait_follows(replica: &Server, primary: &Server) {
     wait_until("the replica to follow", LONG, || {
         let info = call(replica, "INFO replication").text();
@@ -249,16 +262,12 @@ fn move_goes_in_and_back_under_a_sentinel_without_losing_a_write() {
     let mut reads = write_all_types(&redis, "0");
     follow(&other, &redis);
     let sentinel = watch(&redis, "");
-    wait_until("the sentinel to subscribe", LONG, || {
-        !call(&redis, "PUBSUB CHANNELS __sentinel__:hello")
-            .items()
-            .is_empty()
-    });
     let stop = AtomicBool::new(false);
     let last = std::thread::scope(|scope| {
         let writer = scope.spawn(|| count_up(&sentinel, &stop));
         let moves = scope.spawn(|| {
             for (round, old, new) in [("1", &redis, &ours), ("2", &ours, &redis)] {
+                wait_watches(&sentinel, old);
                 let said = admin::run(&[
                     "move",
                     "--from",

@@ -140,6 +140,8 @@ impl<'a> Sentinel<'a> {
                 shell_word(&self.service)
             ))
         })?;
+        // The sentinel has closed all clients of the server that it has promoted.
+        new.close();
         new.set(PRIORITY, self.priority.to_string().as_bytes())?;
         // The sentinel has had the server save the priority 1. A server without a file refuses.
         new.try_call(&["CONFIG", "REWRITE"]).map(drop)
