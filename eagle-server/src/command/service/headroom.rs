@@ -46,6 +46,9 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// How long it waits for what other threads have freed or keep, when nothing else is to come.
 const LAST_PATIENCE: Duration = Duration::from_millis(5);
 
+/// The same on a replica, where a refusal ends the link and may cost a full synchronisation. Those threads may get no processor for a while.
+const LAST_PATIENCE_OF_REPLICA: Duration = Duration::from_secs(1);
+
 /// How far the search for free pages has come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Headway {
@@ -132,6 +135,9 @@ impl Evictor<'_> {
             Headway::Working => true,
             Headway::Coming => waited < PATIENCE || pressure.walk.is_urgent.load(Relaxed),
             Headway::Exhausted if keyspace.has_trash() => waited < PATIENCE,
+            Headway::Exhausted if self.node.following.is_replica() => {
+                waited < LAST_PATIENCE_OF_REPLICA
+            }
             Headway::Exhausted => waited < LAST_PATIENCE,
         };
         demand.is_last = !waits || self.node.shutdown.is_requested();
