@@ -164,11 +164,6 @@ fn heap_growth(process: Pid, work: impl FnOnce()) -> usize {
     })
 }
 
-/// Each worker allocates its counters while it starts, which may be after the server is ready.
-fn with_two_workers() -> Launch {
-    Launch::eagledb().option("worker-threads", "2")
-}
-
 fn rewrite(client: &mut Client) {
     client.call(&["CONFIG", "SET", "appendonly", "yes"]).ok();
     wait_until("the base to be written", LONG, || {
@@ -180,7 +175,7 @@ fn rewrite(client: &mut Client) {
 #[test]
 fn saving_and_loading_take_a_bounded_heap() {
     for of_type @ (key, _) in TYPES {
-        let mut server = with_two_workers()
+        let mut server = Launch::eagledb()
             .option("aof-use-rdb-preamble", "no")
             .option("rdbchecksum", "no")
             .option("rdbcompression", "no")
@@ -210,14 +205,18 @@ fn saving_and_loading_take_a_bounded_heap() {
 /// A start also looks at the head of the file, where the large key comes first.
 #[test]
 fn a_start_takes_a_bounded_heap() {
-    let launch = || with_two_workers().option("rdbchecksum", "no");
+    let launch = || {
+        Launch::eagledb()
+            .option("worker-threads", "2")
+            .option("rdbchecksum", "no")
+    };
     let server = launch().option("rdbcompression", "no").start();
     fill(&server, &TYPES[1..2], 3000, 14_000);
     let mut loaded = launch().settle();
     fs::write(loaded.dir().join("dump.rdb"), saved(&server)).unwrap();
     loaded.spawn();
     let process = loaded.pid();
-    // This includes the heap of an empty server.
+    // This includes the heap of an empty server, which grows with its workers.
     let growth = heap_growth(process, || loaded.wait_ready());
     assert!(growth < GROWTH_MAX + 8 * MIB, "{} MiB", growth / MIB);
     assert_eq!(lengths(&loaded), lengths(&server));

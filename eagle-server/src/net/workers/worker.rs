@@ -13,11 +13,12 @@ use crate::net::workers::watchdog::Watchdog;
 use crate::node::{Node, Parked, Thread};
 use eagle_base::config::topic::Assignment;
 use parking_lot::Mutex;
+use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Weak, mpsc};
 use std::thread::JoinHandle;
 use tokio::io::unix::AsyncFd;
 use tokio::runtime::Runtime;
@@ -34,6 +35,9 @@ pub enum Incoming {
 /// Stack size of a worker. Scripts recurse deeply. Memory is used only for the part that is touched.
 const STACK_BYTES: usize = 16 << 20;
 
+/// A worker drops this when it has started.
+type Starting = mpsc::Sender<Infallible>;
+
 /// The worker threads.
 pub struct Pool {
     team: Arc<Team>,
@@ -42,7 +46,7 @@ pub struct Pool {
 }
 
 impl Pool {
-    /// Starts `count` workers.
+    /// Starts `count` workers, and waits until each has its memory and its log.
     pub fn start(node: &Arc<Node>, count: usize) -> io::Result<Arc<Pool>> {
         let assignment = node.config.load().process.worker_assignment;
         let is_on_demand = assignment == Assignment::OnDemand && count > 1;
@@ -51,12 +55,20 @@ impl Pool {
             worker: Mutex::new(None),
         };
         let team = Arc::new(Team::new(count, is_on_demand, spare)?);
+        let (starting, started) = mpsc::channel();
         let members = team.members().iter().enumerate();
         let workers = members.map(|(index, member)| {
             let seat = Seat::new(member.clone(), Some((team.clone(), index)));
-            Worker::start(node.clone(), seat, format!("worker-{index}"))
+            Worker::start(
+                node.clone(),
+                seat,
+                format!("worker-{index}"),
+                Some(starting.clone()),
+            )
         });
         let workers = workers.collect::<io::Result<_>>()?;
+        drop(starting);
+        let Err(mpsc::RecvError) = started.recv();
         let watchdog = is_on_demand.then(|| Watchdog::start(team.clone()));
         Ok(Arc::new(Pool {
             watchdog: watchdog.transpose()?,
@@ -97,7 +109,8 @@ impl Spare {
         let mut worker = self.worker.lock();
         if worker.is_none() {
             let seat = Seat::new(Member::new().ok()?, None);
-            *worker = Worker::start(self.node.upgrade()?, seat, "worker-spare".to_owned()).ok();
+            *worker =
+                Worker::start(self.node.upgrade()?, seat, "worker-spare".to_owned(), None).ok();
         }
         worker.as_ref().map(|worker| worker.member.clone())
     }
@@ -127,7 +140,12 @@ struct Worker {
 }
 
 impl Worker {
-    fn start(node: Arc<Node>, seat: Seat, name: String) -> io::Result<Worker> {
+    fn start(
+        node: Arc<Node>,
+        seat: Seat,
+        name: String,
+        starting: Option<Starting>,
+    ) -> io::Result<Worker> {
         let member = seat.member.clone();
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -148,7 +166,7 @@ impl Worker {
                 ids.insert(place, rustix::thread::gettid().as_raw_pid());
                 drop(ids);
                 let (seat, tasks) = (Rc::new(seat), LocalSet::new());
-                let mut serving = pin!(tasks.run_until(serve(node, seat.clone(), group)));
+                let mut serving = pin!(tasks.run_until(serve(node, seat.clone(), group, starting)));
                 runtime.block_on(poll_fn(|cx| seat.while_busy(|| serving.as_mut().poll(cx))));
             })?;
         Ok(Worker {
@@ -187,7 +205,12 @@ async fn give_back_when_asked(thread: Rc<Thread>) {
     thread.node.surrender.obey(|| thread.give_back()).await;
 }
 
-async fn serve(node: Arc<Node>, seat: Rc<Seat>, group: AsyncFd<Arc<Group>>) {
+async fn serve(
+    node: Arc<Node>,
+    seat: Rc<Seat>,
+    group: AsyncFd<Arc<Group>>,
+    starting: Option<Starting>,
+) {
     let member = &seat.member;
     let mut thread = Thread::new(node.clone());
     thread.stuck = member.stuck.clone();
@@ -201,6 +224,7 @@ async fn serve(node: Arc<Node>, seat: Rc<Seat>, group: AsyncFd<Arc<Group>>) {
     spawn_local(reactor.clone().send_held());
     spawn_local(reactor.timeouts.clone().run(node.clone()));
     spawn_local(give_back_when_asked(thread.clone()));
+    drop(starting);
     let mut debug_sleep = pin!(node.halt.obey());
     let mut shutdown = pin!(node.shutdown.requested());
     let mut dismissal = pin!(member.is_dismissed.notified());
