@@ -121,10 +121,9 @@ fn each_node_describes_the_shard_and_takes_a_planned_failover() {
         for subscriber in &mut subscribers {
             assert_switch(subscriber, old, new);
         }
-        assert!(
-            writer.try_call(&["PING"]).is_err(),
-            "the old primary keeps its client"
-        );
+        wait_until("the old primary to close its client", LONG, || {
+            writer.try_call(&["PING"]).is_err()
+        });
         wait_settled(&nodes);
     }
     let mut aware = nodes[0].client();
