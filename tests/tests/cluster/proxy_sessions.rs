@@ -269,6 +269,8 @@ fn a_wait_ends_with_an_owner_that_is_silent() {
         .unwrap()
         .expect_error();
     assert!(ended.starts_with("CLUSTERDOWN "), "{ended}");
+    // The owner may have popped an element before it fell silent.
+    assert!(ended.ends_with("was executed is unknown"), "{ended}");
     cluster.nodes[2].signal(Signal::CONT);
 }
 

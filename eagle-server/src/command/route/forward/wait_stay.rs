@@ -63,7 +63,7 @@ impl Waiting {
                     Err(error) => {
                         self.abandon(link);
                         return match told {
-                            Some(told) if told.starts_with(b"-CLUSTERDOWN") => StayOutcome::Reply(told),
+                            Some(told) if told.starts_with(b"-CLUSTERDOWN") => self.unanswered(told),
                             _ => failed(Fate::Unknown, &error.to_string()),
                         };
                     }
@@ -97,11 +97,21 @@ impl Waiting {
                             Some(owner) => StayOutcome::Sent(owner, told),
                             None => StayOutcome::Reply(Bytes::from(format!("-{UNBOUND}\r\n"))),
                         },
-                        Some(told) => StayOutcome::Reply(told),
+                        Some(told) => self.unanswered(told),
                     };
                 }
             }
         }
+    }
+
+    /// This node's own reply to a wait that the owner has not ended. Plain CLUSTERDOWN would say that nothing was popped.
+    fn unanswered(&self, told: Bytes) -> StayOutcome {
+        const DOUBT: &[u8] = b"; whether the command was executed is unknown\r\n";
+        let is_in_doubt = told.starts_with(b"-CLUSTERDOWN") && !self.entry.has(Flags::READONLY);
+        StayOutcome::Reply(match is_in_doubt {
+            true => [told.trim_ascii_end(), DOUBT].concat().into(),
+            false => told,
+        })
     }
 
     /// Drops a link on which the owner has not answered. A write may still run at the owner.
