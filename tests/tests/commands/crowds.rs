@@ -35,6 +35,9 @@ const CENSUS_STEPS: u64 = 40;
 /// The most steps of all background jobs for each client, in a tenth of a second. They look at a client about once a second.
 const IDLE_STEPS: u64 = 6;
 
+/// The steps of a round of expiry that uses its whole budget. The small server has too few keys for that.
+const EXPIRY_STEPS: u64 = 20_000;
+
 struct Crowd {
     counted: Counted,
     namespace: &'static str,
@@ -188,7 +191,7 @@ fn commands_ignore_the_crowd(namespace: &'static str, clients: usize, third: usi
         call(&mut crowd.client(), "DEBUG PAUSE-CRON 0").ok();
     }
     let counts = growth(&crowds, Crowd::idle_steps, |small| {
-        2 * small + IDLE_STEPS * clients as u64
+        2 * small + IDLE_STEPS * clients as u64 + EXPIRY_STEPS
     });
     found.extend(counts.map(|counts| format!("{counts:?} the background jobs")));
     assert!(found.is_empty(), "{}", found.join("\n"));
