@@ -121,9 +121,17 @@ impl Cluster {
         let mut source = self.nodes[from].client();
         let mut target = self.nodes[to].client();
         let port = self.nodes[to].port().to_string();
-        target
-            .call(&["CLUSTER", "SETSLOT", &text, "IMPORTING", &from_id])
-            .ok();
+        // A target that has just lost the slot by an atomic migration refuses it until its copies of the keys are deleted.
+        wait_until("the target to take the slot", AGREE_TIMEOUT, || {
+            let reply = target.call(&["CLUSTER", "SETSLOT", &text, "IMPORTING", &from_id]);
+            let is_early = reply
+                .error()
+                .is_some_and(|error| error == "ERR Slot import in progress.");
+            if !is_early {
+                reply.ok();
+            }
+            !is_early
+        });
         source
             .call(&["CLUSTER", "SETSLOT", &text, "MIGRATING", &to_id])
             .ok();
