@@ -255,23 +255,45 @@ fn blocked_clients_wait_at_the_owner() {
 /// The owner is running but does not respond. The wait must end when the other nodes agree that it has failed.
 #[test]
 fn a_wait_ends_with_an_owner_that_is_silent() {
+    let ended = wait_at_silent_owner(|_, _| {});
+    assert!(ended.starts_with("CLUSTERDOWN "), "{ended}");
+}
+
+#[test]
+fn a_pop_does_not_go_on_at_a_new_owner_while_the_former_one_is_silent() {
+    wait_at_silent_owner(|near, _| {
+        let id = near.call(&["CLUSTER", "MYID"]).text();
+        near.call(&["CLUSTER", "SETSLOT", "12182", "NODE", &id])
+            .ok();
+    });
+}
+
+#[test]
+fn a_pop_that_is_unblocked_while_its_owner_is_silent_is_not_called_empty() {
+    wait_at_silent_owner(|near, id| drop(near.call(&["CLIENT", "UNBLOCK", id])));
+}
+
+/// Returns the error of the waiting client, whose ID `then` gets.
+fn wait_at_silent_owner(then: impl FnOnce(&mut Client, &str)) -> String {
     let cluster = Cluster::forwarding();
     let mut near = cluster.nodes[0].client();
     let mut waiting = cluster.nodes[0].client();
+    let id = waiting.call(&["CLIENT", "ID"]).int().to_string();
     waiting.send(&["BLPOP", "foo", "0"]).unwrap();
     waiting.flush().unwrap();
     wait_until("the client to block", WAIT, || {
         near.info("blocked_clients") == "1"
     });
     cluster.nodes[2].signal(Signal::STOP);
+    then(&mut near, &id);
     let ended = waiting
         .receive_within(Duration::from_secs(60))
         .unwrap()
         .expect_error();
-    assert!(ended.starts_with("CLUSTERDOWN "), "{ended}");
     // The owner may have popped an element before it fell silent.
     assert!(ended.ends_with("was executed is unknown"), "{ended}");
     cluster.nodes[2].signal(Signal::CONT);
+    ended
 }
 
 /// Slots move while clients are blocked on their keys or use them in transactions, on this node and on others.

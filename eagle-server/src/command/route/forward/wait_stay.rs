@@ -24,10 +24,9 @@ impl Waiting {
     pub(super) async fn stay(&self, target: &ForwardTarget) -> StayOutcome {
         let time_max = patience(&self.thread);
         let until = Instant::now() + time_max;
-        let failed = |fate, why: &str| {
-            let is_read = self.entry.has(Flags::READONLY);
-            StayOutcome::Reply(failure(&target.name(), fate, is_read, why))
-        };
+        let is_read = self.entry.has(Flags::READONLY);
+        let failed =
+            |fate, why: &str| StayOutcome::Reply(failure(&target.name(), fate, is_read, why));
         let mut link = match target.link(&self.thread, self.dialect, until).await {
             Ok(link) => link,
             Err(why) => return failed(Fate::NotRun, &why),
@@ -75,7 +74,9 @@ impl Waiting {
                                 blocked = Some(self.register());
                                 continue;
                             }
-                            _ => limit = Some(Instant::now() + MOVE_GRACE),
+                            _ if is_read => limit = Some(Instant::now() + MOVE_GRACE),
+                            // Only the former owner knows whether it has popped an element.
+                            _ => limit = Some(Instant::now() + time_max),
                         }
                     } else {
                         // The owner may have served the client just now. If the cluster is down, the owner may be the
@@ -92,12 +93,12 @@ impl Waiting {
                 () = sleep_until(limit.unwrap_or(far)), if limit.is_some() => {
                     self.abandon(link);
                     return match told {
-                        None => failed(Fate::Unknown, "no answer in time"),
-                        Some(told) if told.starts_with(b"-MOVED") => match self.owner() {
+                        Some(told) if is_read && told.starts_with(b"-MOVED") => match self.owner() {
                             Some(owner) => StayOutcome::Sent(owner, told),
                             None => StayOutcome::Reply(Bytes::from(format!("-{UNBOUND}\r\n"))),
                         },
-                        Some(told) => self.unanswered(told),
+                        Some(told) if is_read || told.starts_with(b"-CLUSTERDOWN") => self.unanswered(told),
+                        _ => failed(Fate::Unknown, "no answer in time"),
                     };
                 }
             }
@@ -107,10 +108,9 @@ impl Waiting {
     /// This node's own reply to a wait that the owner has not ended. Plain CLUSTERDOWN would say that nothing was popped.
     fn unanswered(&self, told: Bytes) -> StayOutcome {
         const DOUBT: &[u8] = b"; whether the command was executed is unknown\r\n";
-        let is_in_doubt = told.starts_with(b"-CLUSTERDOWN") && !self.entry.has(Flags::READONLY);
-        StayOutcome::Reply(match is_in_doubt {
-            true => [told.trim_ascii_end(), DOUBT].concat().into(),
-            false => told,
+        StayOutcome::Reply(match self.entry.has(Flags::READONLY) {
+            true => told,
+            false => [told.trim_ascii_end(), DOUBT].concat().into(),
         })
     }
 
