@@ -143,8 +143,8 @@ struct Producer {
     head: u64,
     floor: u64,
     state: u32,
-    /// At most one for each reader, with the reader's number.
-    wakers: Vec<(u64, Waker)>,
+    /// At most one of each kind for each reader.
+    sleepers: Vec<Sleeper>,
     readers_made: u64,
     /// One for each reader that holds, and for each rescued one that was not lapped.
     rescues: Vec<Rescue>,
@@ -155,6 +155,16 @@ struct Producer {
     waiting: usize,
     /// How often the ring was removed, or the stream replaced. Changes made before the next ring are in none.
     given_up: u64,
+}
+
+/// A thread or task that waits for the stream to grow.
+#[derive(Debug)]
+struct Sleeper {
+    reader: u64,
+    is_alarm: bool,
+    /// It is woken when the head passes this position.
+    position: u64,
+    waker: Waker,
 }
 
 /// Where the ring's bytes are.
@@ -342,7 +352,14 @@ impl Ring {
 
 impl Producer {
     fn wake(&mut self) {
-        self.wakers.drain(..).for_each(|(_, waker)| waker.wake());
+        self.wake_before(u64::MAX);
+    }
+
+    #[inline(never)]
+    fn wake_before(&mut self, head: u64) {
+        for sleeper in self.sleepers.extract_if(.., |one| one.position < head) {
+            sleeper.waker.wake();
+        }
     }
 
     /// The word that belongs at [`Place::check_at`].
@@ -433,8 +450,9 @@ impl Append<'_> {
             self.producer.state = self.leaves;
         }
         self.ring.head.store(self.head, Ordering::Release);
-        if !self.producer.wakers.is_empty() {
-            self.producer.wake();
+        let mut sleepers = self.producer.sleepers.iter();
+        if sleepers.any(|sleeper| sleeper.position < self.head) {
+            self.producer.wake_before(self.head);
         }
         self.head
     }

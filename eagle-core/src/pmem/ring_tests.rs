@@ -168,6 +168,38 @@ fn an_idle_ring_keeps_one_waker_for_each_living_reader() {
 }
 
 #[test]
+fn an_alarm_rings_when_its_share_of_the_ring_is_unread_or_a_writer_waits() {
+    struct Rings(std::sync::mpsc::Sender<()>);
+    impl std::task::Wake for Rings {
+        fn wake(self: Arc<Self>) {
+            self.0.send(()).unwrap();
+        }
+    }
+    let (pool, (sender, rings)) = (pool(), std::sync::mpsc::channel());
+    let alarm = Waker::from(Arc::new(Rings(sender)));
+    pool.ring_resize(&mut pool.lane(), &pin(), Some(2000))
+        .unwrap();
+    let mut reader = pool.ring_reader(0, true).unwrap();
+    let size = reader.behind().1 as usize;
+    reader.set_alarm(2, &alarm);
+    assert!(!reader.poll(Waker::noop()));
+    pool.ring_append(&record(&vec![0; size / 2]));
+    assert!(rings.try_recv().is_err());
+    pool.ring_append(&record(b"x"));
+    assert_eq!(rings.try_iter().count(), 1);
+    reader.set_alarm(2, &alarm);
+    assert_eq!(rings.try_iter().count(), 1, "it is due already");
+
+    reader.read(&mut vec![0; size / 2]).unwrap();
+    reader.set_alarm(2, &alarm);
+    std::thread::scope(|scope| {
+        scope.spawn(|| pool.ring_append(&record(&vec![0; size])));
+        rings.recv().unwrap();
+        assert_eq!(reader.read(&mut [0; 2]), Ok(1));
+    });
+}
+
+#[test]
 fn the_label_and_a_head_from_elsewhere_last() {
     let directory = tempfile::tempdir().unwrap();
     let options = options(Some(directory.path().join("pool")));

@@ -4,6 +4,9 @@
 
 use parking_lot::{Mutex, MutexGuard};
 use std::cell::Cell;
+use std::sync::Arc;
+use std::task::{Wake, Waker};
+use std::thread::Thread;
 use std::time::Instant;
 
 thread_local! {
@@ -31,6 +34,18 @@ pub fn counted<T>(wait: impl FnOnce() -> T) -> T {
 #[inline]
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.try_lock().unwrap_or_else(|| counted(|| mutex.lock()))
+}
+
+/// A waker that unparks the calling thread.
+#[doc(hidden)]
+pub fn unparker() -> Waker {
+    struct Unpark(Thread);
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+    Waker::from(Arc::new(Unpark(std::thread::current())))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@
 //!                           <--- its socket is full, or much comes at once ---
 //! ```
 //!
-//! Some changes are followed by no reply, such as those of active expiry. The [thread](super::replicas) that looks
+//! Some changes are followed by no reply, such as those of active expiry. The [thread](super::keeper) that looks
 //! after slow replicas notices them, and wakes the replica's task to send them.
 
 use super::replicas::Replicas;

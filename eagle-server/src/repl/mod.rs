@@ -6,6 +6,7 @@ mod feed;
 pub mod follow;
 mod history;
 mod in_step;
+mod keeper;
 mod omissions;
 mod recode;
 mod releases;

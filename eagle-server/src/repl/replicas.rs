@@ -11,22 +11,18 @@
 //!
 //! A client is a replica from the moment its SYNC or PSYNC is accepted until it disconnects, as long as its
 //! [`Membership`] exists. Its [`Feed`](super::Feed) has the data to send.
-//!
-//! While there are replicas, a separate thread makes sure that a slow one does not block writers ([`Unsent`]). The
-//! threads that serve clients cannot do that: they may be the ones that are blocked.
 
 use super::omissions::{Account, Accounts};
 use super::releases::Releases;
 use super::source::{Barrier, Recoding};
 use super::unsent::Unsent;
 use crate::session::{ClientInfo, ReplicaOffer};
-use eagle_base::progress;
 use eagle_rdb::Format;
 use eagle_rdb::module_type::Recipient;
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::thread::Thread;
 use tokio::sync::Notify;
 
 const RELAXED: Ordering = Ordering::Relaxed;
@@ -216,10 +212,10 @@ pub struct Replicas {
     pub(super) sent_to: AtomicU64,
     /// How many replicas receive the stream, or will.
     followers: AtomicUsize,
-    /// The thread that empties the ring for slow replicas is running.
-    is_kept_up: Mutex<bool>,
+    /// The [thread](super::keeper) that empties the ring for slow replicas, while it runs.
+    pub(super) keeper: Mutex<Option<Thread>>,
     /// The memory for the streams of all slow replicas. The rest waits in temporary files.
-    spool_bytes_max: AtomicUsize,
+    pub(super) spool_bytes_max: AtomicUsize,
     /// Signals every acknowledgement.
     pub acknowledged: Notify,
     /// The stream position just after the last REPLCONF GETACK.
@@ -251,7 +247,7 @@ impl Replicas {
             list: RwLock::default(),
             sent_to: AtomicU64::new(0),
             followers: AtomicUsize::new(0),
-            is_kept_up: Mutex::new(false),
+            keeper: Mutex::default(),
             spool_bytes_max: AtomicUsize::new(usize::MAX),
             acknowledged: Notify::new(),
             asked_at: AtomicU64::new(0),
@@ -292,53 +288,15 @@ impl Replicas {
         }
         if !replica.offer.snapshot_only {
             self.followers.fetch_add(1, Ordering::AcqRel);
-            self.keep_up();
         }
         client.is_replica.store(true, RELAXED);
         self.list.write().push(replica.clone());
+        if !replica.offer.snapshot_only {
+            self.keep_up();
+        }
         Membership {
             replicas: self.clone(),
             replica,
-        }
-    }
-
-    /// Starts the thread that empties the ring for slow replicas. It runs while there are any.
-    fn keep_up(self: &Arc<Self>) {
-        /// Writers may have to wait this long for room in the ring.
-        const PERIOD: Duration = Duration::from_millis(5);
-        let mut runs = self.is_kept_up.lock();
-        if *runs {
-            return;
-        }
-        let replicas = self.clone();
-        let thread = std::thread::Builder::new().name("replicas".to_owned());
-        let work = move || {
-            loop {
-                progress::step();
-                // Include killed replicas: they hold the ring until their threads notice.
-                let listed = replicas.list.read().clone();
-                let bytes_max = replicas.spool_bytes_max.load(RELAXED) / listed.len().max(1);
-                for replica in listed {
-                    let mut unsent = replica.unsent.lock();
-                    unsent.keep_up();
-                    if let Some(spool) = unsent.spool() {
-                        // Threads that reply to clients take this lock.
-                        drop(unsent);
-                        spool.trim(bytes_max);
-                    }
-                }
-                let mut runs = replicas.is_kept_up.lock();
-                if !replicas.follow() {
-                    *runs = false;
-                    return;
-                }
-                drop(runs);
-                std::thread::sleep(PERIOD);
-            }
-        };
-        match thread.spawn(|| progress::run("replicas", work)) {
-            Ok(_) => *runs = true,
-            Err(error) => tracing::error!("Can't start a thread for the replicas: {error}"),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The part of the replication stream that one replica has not been sent yet.
 //!
 //! It is read from the log ring. The ring overwrites nothing that a replica has not read, so writers would have to
-//! wait for a slow one. Therefore a [thread](super::replicas) checks every few milliseconds. If a replica is halfway
+//! wait for a slow one. Therefore a [thread](super::keeper) looks after them. If a replica is halfway
 //! to blocking the ring, or a writer already waits, the thread moves the replica's part to a spool, within
 //! `client-output-buffer-limit replica`.
 
@@ -103,6 +103,13 @@ impl Unsent {
     pub fn poll(&self, waker: &Waker) -> bool {
         let has_more = |reader: &Source| reader.poll(waker);
         self.is_lost || !self.held.is_empty() || self.reader.as_ref().is_some_and(has_more)
+    }
+
+    /// Wakes `waker` once more than one part in `share` of the ring is unread, or a writer waits.
+    pub(super) fn set_alarm(&self, share: u64, waker: &Waker) {
+        if let Some(reader) = &self.reader {
+            reader.ring.set_alarm(share, waker);
+        }
     }
 
     /// Moves bytes to `out` until that has about `len_max`. Fails if some were lost.

@@ -2,14 +2,14 @@
 
 use super::super::pool::{Pool, Shared};
 use super::rescue::{Chunk, Rescue};
-use super::{Lapped, Producer};
+use super::{Lapped, Producer, Sleeper};
+use crate::sync::waiting::unparker;
 use std::{
     sync::{
         Arc,
         atomic::{Ordering, fence},
     },
-    task::{Wake, Waker},
-    thread::Thread,
+    task::Waker,
     time::{Duration, Instant},
 };
 
@@ -207,17 +207,39 @@ impl RingReader {
         if producer.head > self.position || self.has_lost(&producer) {
             return true;
         }
-        let wakers = &mut producer.wakers;
-        match wakers.iter_mut().find(|(of, _)| *of == self.number) {
-            Some((_, known)) => known.clone_from(waker),
-            None => wakers.push((self.number, waker.clone())),
-        }
+        self.sleep(&mut producer, false, self.position, waker);
         false
+    }
+
+    /// Wakes `waker` once more than one part in `share` of the ring is unread, or an appending thread waits for room. That may be
+    /// now. It replaces the waker of an earlier call, but not that of [`RingReader::poll`].
+    #[doc(hidden)]
+    pub fn set_alarm(&self, share: u64, waker: &Waker) {
+        let mut producer = self.shared.ring.producer.lock();
+        let position = match producer.waiting {
+            0 => self.position + producer.place.bytes / share,
+            _ => self.position,
+        };
+        match producer.head > position {
+            true => waker.wake_by_ref(),
+            false => self.sleep(&mut producer, true, position, waker),
+        }
+    }
+
+    fn sleep(&self, producer: &mut Producer, is_alarm: bool, position: u64, waker: &Waker) {
+        let (reader, sleepers) = (self.number, &mut producer.sleepers);
+        sleepers.retain(|known| (known.reader, known.is_alarm) != (reader, is_alarm));
+        sleepers.push(Sleeper {
+            reader,
+            is_alarm,
+            position,
+            waker: waker.clone(),
+        });
     }
 
     /// Waits until there is something to read, for at most `timeout`. Returns whether there is.
     pub fn wait(&self, timeout: Duration) -> bool {
-        let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
+        let waker = unparker();
         let deadline = Instant::now() + timeout;
         loop {
             if self.poll(&waker) {
@@ -236,20 +258,12 @@ impl Drop for RingReader {
     fn drop(&mut self) {
         let ring = &self.shared.ring;
         let mut producer = ring.producer.lock();
-        producer.wakers.retain(|(of, _)| *of != self.number);
+        producer.sleepers.retain(|one| one.reader != self.number);
         if let Some(number) = self.rescue {
             producer.rescues.retain(|rescue| rescue.number != number);
             producer.archiver.take_if(|archiver| *archiver == number);
             drop(producer);
             ring.space.notify_all();
         }
-    }
-}
-
-struct Unpark(Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
     }
 }

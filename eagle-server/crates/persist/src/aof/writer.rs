@@ -7,7 +7,7 @@
 //! | `appendfsync` | written | synced |
 //! |---|---|---|
 //! | `always` | at once | before replies are sent: [`Durable`](super::durable::Durable) |
-//! | `everysec` | at once if the stream was idle, else within milliseconds | within a second, by another thread |
+//! | `everysec` | at once if the stream was idle, else within 25 ms | within a second, by another thread |
 //! | `no` | the same | when the kernel decides |
 //!
 //! Without a persistent pool (`pool-path ""`), replies wait until the stream is written, whatever the policy.
@@ -22,11 +22,12 @@ use eagle_base::progress;
 use eagle_base::propagation::label;
 use eagle_base::whole_file::disk;
 use eagle_core::store::{Lapped, RingReader};
+use eagle_core::sync::waiting::unparker;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::{Wake, Waker};
-use std::thread::{JoinHandle, Thread};
+use std::task::Waker;
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// The most to read from the ring at once. Usually that is everything, so the file ends between two records.
@@ -37,15 +38,9 @@ const CACHED_BYTES: u64 = 4 << 20;
 const ROOM_BYTES: usize = 2 << 20;
 /// How often to check a busy stream if no reply waits for the disk. Being woken for each change would slow down the
 /// clients that make them.
-const LOOK: Duration = Duration::from_millis(1);
-/// The interval when each check finds at least `MUCH_BYTES`, since a check costs as much as many changes.
-const LOOK_LONG: Duration = Duration::from_millis(10);
-const MUCH_BYTES: u64 = 4 << 10;
-/// The long interval is used only if the ring has room for this many times the bytes just read, because clients must
-/// wait when it is full.
-const ROOM_TIMES: u64 = 40;
-/// After this time without changes the stream counts as idle.
-const FLOWS: Duration = Duration::from_millis(20);
+const LOOK: Duration = Duration::from_millis(25);
+/// The check comes earlier if one part in this many of the ring is unread, because clients must wait when it is full.
+const UNREAD_SHARE: u64 = 4;
 /// Time between two syncs, and between two attempts to write.
 const SECOND: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 1000 });
 /// Log syncs that take longer.
@@ -73,19 +68,10 @@ pub(super) fn run(log: &AppendLog, reader: RingReader) {
         syncing: None,
         synced_at: Instant::now(),
         stamped_s: 0,
-        moved_at: Instant::now(),
-        waker: Waker::from(Arc::new(Unpark(std::thread::current()))),
+        waker: unparker(),
     };
     progress::run("append", || writer.run());
     log.on_disk.forget();
-}
-
-struct Unpark(Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
-    }
 }
 
 struct AofWriter<'l> {
@@ -104,8 +90,6 @@ struct AofWriter<'l> {
     synced_at: Instant,
     /// The second of the last time stamp.
     stamped_s: u64,
-    /// When the stream last changed.
-    moved_at: Instant,
     waker: Waker,
 }
 
@@ -462,17 +446,13 @@ impl AofWriter<'_> {
     }
 
     /// Waits for more of the stream.
-    fn rest(&mut self, read: u64) {
-        if read > 0 {
-            self.moved_at = Instant::now();
-        }
-        let is_awaited = self.log.durable.is_awaited();
-        if read == CHUNK_BYTES || (is_awaited && read > 0) {
+    fn rest(&self, read: u64) {
+        if read == CHUNK_BYTES || (read > 0 && self.log.durable.is_awaited()) {
             return;
         }
-        if !is_awaited && self.moved_at.elapsed() < FLOWS {
-            let is_much = read >= MUCH_BYTES && self.reader.behind().1 / ROOM_TIMES > read;
-            std::thread::park_timeout(if is_much { LOOK_LONG } else { LOOK });
+        if read > 0 {
+            self.reader.set_alarm(UNREAD_SHARE, &self.waker);
+            std::thread::park_timeout(LOOK);
         } else if !self.reader.poll(&self.waker) {
             let since_sync = self.synced_at.elapsed();
             let left = SECOND.saturating_sub(since_sync);
