@@ -259,6 +259,12 @@ impl PoolDisk<'_> {
         own_blocks::check_room(self.map())
     }
 
+    /// Whether a change of stored pages may need new blocks.
+    #[doc(hidden)]
+    pub fn needs_new_blocks(&self) -> bool {
+        self.map().needs_new_blocks()
+    }
+
     /// Whether a change of stored pages needs new blocks, and the disk has too few. Then nothing should be written: the kernel
     /// may end the process for it.
     #[inline]

@@ -1,6 +1,7 @@
 //! Periodic work. Work on clients runs with the control tasks. Work on the keyspace has its own thread, so that it
 //! never delays a heartbeat of the cluster bus.
 
+use crate::background::activity::Activity;
 use crate::background::damage;
 use crate::background::defrag::{self, Defragmenter};
 use crate::background::give_back;
@@ -27,6 +28,7 @@ use eagle_base::clock::unix_ms;
 use eagle_base::config::Config;
 use eagle_base::process::affinity::Work;
 use eagle_base::progress;
+use eagle_base::ticks::Ticks;
 use eagle_core::pmem::try_undamaged;
 use eagle_core::store::{Passing, View, Worker};
 use std::sync::Arc;
@@ -36,14 +38,14 @@ use std::time::{Duration, Instant};
 
 /// The periodic work for clients, ten times a second until shutdown.
 pub async fn clients(node: Arc<Node>) {
-    let mut ticks = tokio::time::interval(Duration::from_millis(100));
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let (ticks, mut activity) = (Ticks::every(Duration::from_millis(100)), Activity::new());
     let (mut shape, mut rounds) = (Shape::default(), Rounds::default());
     let (mut pool_file, mut turns) = (pool_file::Watch::default(), Turns::default());
     loop {
         tokio::select! {
-            () = node.shutdown.requested() => return,
-            _ = ticks.tick() => {
+            () = node.shutdown.requested() => return node.set_quiet(false),
+            () = ticks.next() => {
+                activity.follow(&node);
                 if node.cron_paused.load(Ordering::Relaxed) {
                     continue;
                 }
@@ -67,12 +69,11 @@ pub async fn clients(node: Arc<Node>) {
 
 /// Checks the TLS certificates for renewal and expiry once a second, until shutdown.
 pub async fn certificates(node: Arc<Node>) {
-    let mut ticks = tokio::time::interval(Duration::from_secs(1));
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let ticks = Ticks::every(Duration::from_secs(1));
     loop {
         tokio::select! {
             () = node.shutdown.requested() => return,
-            _ = ticks.tick() => {}
+            () = ticks.next() => {}
         }
         if node.tls.has_keys() {
             // Not on this thread, which serves the cluster bus: the files may be on a slow disk.
@@ -243,6 +244,7 @@ impl Background {
                     pressure,
                     evicting: &node.evicting,
                     limit: &|| node.search_limit(),
+                    rest: &|period| node.rest(period, false),
                     stop,
                 }
                 .run();
@@ -268,6 +270,8 @@ impl Background {
                 }
             }
         }
+        let threads = background.threads.iter().map(|one| one.thread().clone());
+        node.services().quiet.threads.lock().extend(threads);
         Ok(background)
     }
 
@@ -434,8 +438,12 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
         if indexed {
             defragmenter.run(node, &mut worker, period, &mut spare);
         }
-        node.pressure
-            .sleep(period.saturating_sub(started.elapsed()));
+        let is_needed = busy
+            || census.is_counting()
+            || !defragmenter.is_idle(node)
+            || (0..node.config.load().databases()).any(|db| node.keyspace.may_expire(db as u8));
+        let left = period.saturating_sub(started.elapsed());
+        node.pressure.sleep(node.pause_for(left, is_needed));
     }
 }
 

@@ -56,7 +56,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
             // The watcher of the disk reports it.
             Some(Err(_)) => check_at = started + RETRY,
             _ if seals.may_unwind() => park_timeout(PERIOD),
-            _ => park_timeout(IDLE_PERIOD),
+            _ => node.rest(IDLE_PERIOD, false),
         }
     }
 }

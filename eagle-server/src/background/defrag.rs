@@ -135,6 +135,13 @@ impl Defragmenter {
         self.cursor = next;
     }
 
+    /// Whether no walk goes on, and none can begin unless the data change.
+    pub fn is_idle(&self, node: &Node) -> bool {
+        self.cursor.is_none()
+            && !node.config.load().memory.activedefrag
+            && !is_wasteful(node, WASTE_SHARE)
+    }
+
     /// Walks for `time` without a pause, because writes depend on the walk. Writes may use up the free pages in
     /// proportion to its progress.
     pub fn hurry(&mut self, node: &Node, worker: &mut Worker, time: Duration) {

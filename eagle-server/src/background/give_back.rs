@@ -40,7 +40,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
     let mut search_due_at = Instant::now();
     let (mut released, mut given_back) = (0, 0);
     while progress::goes_on(stop) {
-        std::thread::sleep(PERIOD);
+        node.rest(PERIOD, false);
         node.keyspace.survey();
         node.keyspace.fill_reserve();
         unsharing.follow(node);

@@ -155,7 +155,7 @@ impl<'n> Keeper<'n> {
     fn step(&mut self) -> Duration {
         let (keyspace, paging) = (&self.node.keyspace, &self.node.paging);
         let Some(pager) = keyspace.pager().filter(|_| keyspace.is_paging()) else {
-            return PERIOD;
+            return self.node.pause_for(PERIOD, false);
         };
         if self.is_surveying {
             self.is_surveying = !pager.check_step();

@@ -1,5 +1,6 @@
 //! Work that no client asks for: periodic tasks, defragmentation, and the care of the pool's memory and disk.
 
+mod activity;
 pub mod cron;
 mod damage;
 mod defrag;

@@ -46,7 +46,8 @@ pub fn run(node: &Node, stop: &AtomicBool) {
         node.saving.note_pool(is_refusing);
         watcher.check_reads();
         if !watcher.rewrite() {
-            std::thread::park_timeout(PERIOD);
+            let is_needed = is_refusing || node.keyspace.disk().needs_new_blocks();
+            std::thread::park_timeout(node.pause_for(PERIOD, is_needed).min(THOROUGH_PERIOD));
         }
     }
 }

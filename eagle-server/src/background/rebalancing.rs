@@ -20,7 +20,8 @@ pub(super) fn run(node: &Arc<Node>, stop: &AtomicBool) {
     let (mut rebalancer, mut ended_at) = (Rebalancer::default(), Instant::now());
     let mut logged = None;
     while progress::goes_on(stop) {
-        std::thread::park_timeout(LOOK);
+        let by = node.config.added().load().rebalancing.cluster_rebalance;
+        node.rest(LOOK, by != RebalanceBy::No);
         let settings = node.config.added().load().rebalancing.clone();
         if settings.cluster_rebalance == RebalanceBy::No {
             (rebalancer, logged) = (Rebalancer::default(), None);

@@ -78,6 +78,8 @@ pub(crate) struct Jobs<'n> {
     /// Starts eviction in the background.
     pub evicting: &'n AtomicBool,
     pub limit: &'n (dyn Fn() -> Limit + Sync),
+    /// Parks the thread for a time, or for longer while nothing happens at the node.
+    pub rest: &'n (dyn Fn(Duration) + Sync),
     pub stop: &'n AtomicBool,
 }
 
@@ -88,7 +90,7 @@ impl Jobs<'_> {
             if !progress::goes_on(self.stop) {
                 return;
             }
-            std::thread::park_timeout(IDLE_REST);
+            (self.rest)(IDLE_REST);
             self.follow_limit();
         }
         // Taken before the keeper merges any of them, which would hide their damage.

@@ -62,6 +62,7 @@ impl Fixture {
             pressure: &self.pressure,
             evicting: &self.evicting,
             limit: &Limit::default,
+            rest: &std::thread::park_timeout,
             stop: &self.stop,
         }
     }

@@ -4,6 +4,7 @@ pub(crate) mod archiving;
 pub(crate) mod cursors;
 pub(crate) mod debug_sleep;
 pub(crate) mod paging;
+pub(crate) mod quiet;
 pub(crate) mod search_threads;
 pub(crate) mod series_counts;
 pub(crate) mod services;

@@ -42,6 +42,7 @@ pub(crate) struct Services {
     /// The last size that was configured for the log ring, and is above its limit.
     pub oversized_ring_bytes: AtomicU64,
     pub slots_replies: Mutex<SlotsReplies>,
+    pub quiet: super::quiet::Quiet,
     pub census: crate::session::LastCensus,
     /// Slots are locked before this lock, never after it.
     pub definitions: RwLock<Shared>,

@@ -55,6 +55,7 @@ mod other_writers;
 mod out_of_step;
 mod paging;
 mod pure_cache;
+mod quiet;
 mod read_errors;
 mod released_data;
 mod replica_append_only;

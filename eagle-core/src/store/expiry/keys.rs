@@ -132,6 +132,7 @@ impl Step<'_> {
         // A round that begins inside a slot ends with that slot.
         let end = cursor + SLOTS + usize::from(position != 0);
         let mut left = keys.saturating_mul(KEY_COST);
+        let guard = keyspace.pin();
         while left > 0 && cursor < end && !self.is_locked_out {
             let at = Cursor {
                 slot: (cursor % SLOTS) as u16,
@@ -141,7 +142,6 @@ impl Step<'_> {
             if totals.group_expires(at.slot) == 0 {
                 cursor = cursor.next_multiple_of(GROUP_SLOTS);
             } else if !keyspace.is_hidden(at.slot) {
-                let guard = keyspace.pin();
                 let (due, next) = due(keyspace, &guard, db, at, self.now_ms, &mut left);
                 if !due.is_empty() {
                     self.remove(&guard, (db, at.slot), &due);

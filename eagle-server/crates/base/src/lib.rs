@@ -13,4 +13,5 @@ pub mod progress;
 pub mod propagation;
 mod released;
 pub mod shared;
+pub mod ticks;
 pub mod whole_file;

@@ -235,7 +235,7 @@ impl Cluster {
     /// Saves the last time that a majority of voters has heard from this node.
     pub(super) fn note_heard(&self) {
         let mut inner = self.inner.lock();
-        let heard_ms = inner.state.heard_ms();
+        let heard_ms = inner.state.coarse_heard_ms();
         if let Some(write) = inner.store.note_heard(heard_ms) {
             self.runtime.spawn_blocking(write);
         }

@@ -54,6 +54,10 @@ struct Progress {
 }
 
 impl Census {
+    pub(crate) fn is_counting(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Goes on with the count, or begins one if somebody has asked.
     pub fn step(&mut self, node: &Node, worker: &mut Worker) {
         if self.0.is_none() && node.key_sizes.take_asked() {

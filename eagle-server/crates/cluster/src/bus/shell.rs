@@ -10,6 +10,7 @@ use crate::service::Cluster;
 use crate::sharing::{Sharing, wire};
 use crate::state::LinkId;
 use bytes::Bytes;
+use eagle_base::ticks::Ticks;
 use eagle_tls::{Acceptor, LiveTls, Stream};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -211,10 +212,9 @@ fn take_in(cluster: &Arc<Cluster>, stream: Stream, peer: IpAddr) {
 
 /// Calls the state machine's tick, for as long as the task runs.
 pub async fn tick(cluster: Arc<Cluster>) {
-    let mut ticks = tokio::time::interval(Duration::from_millis(100));
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let ticks = Ticks::every(Duration::from_millis(100));
     loop {
-        ticks.tick().await;
+        ticks.next().await;
         cluster.act(|state, now_ms| state.tick(now_ms));
         cluster.enforce_link_limit();
         cluster.note_heard();

@@ -104,6 +104,13 @@ impl ClusterState {
         heard.get(heard.len() / 2).copied().unwrap_or(0)
     }
 
+    /// That time, rounded down by a small part of the node timeout, so that it need not be saved at each tick.
+    pub(crate) fn coarse_heard_ms(&self) -> u64 {
+        const STEPS: u64 = 15;
+        let heard_ms = self.heard_ms();
+        heard_ms - heard_ms % (self.config.node_timeout_ms / STEPS).max(1)
+    }
+
     /// Whether this primary, just started, certainly has not been replaced. It was away for less than a node timeout,
     /// so there was no election. A majority of the voters has answered since the start, and so have all its replicas,
     /// because one might have taken over by CLUSTER FAILOVER TAKEOVER.

@@ -61,7 +61,7 @@ pub(crate) fn drop_idle(node: &Arc<Node>, stop: &AtomicBool) {
                 }
             });
         }
-        std::thread::park_timeout(PERIOD);
+        node.rest(PERIOD, node.keyspace.journal_is_on());
     }
 }
 

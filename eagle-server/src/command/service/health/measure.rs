@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 const PERIOD: Duration = Duration::from_secs(1);
-/// How soon the thread notices that it must end.
-const STEP: Duration = Duration::from_millis(50);
+/// The time between two looks for an outdated position of a standby.
+const STEP: Duration = Duration::from_millis(100);
 /// A node that has not answered for so long is named, though the cluster waits for `cluster-node-timeout`.
 pub(super) const SILENT_MS: u64 = 3000;
 /// No other part of the server logs these.
@@ -27,7 +27,8 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
     let mut measured_at = Instant::now();
     let mut is_logged = [false; LOGGED.len()];
     while progress::goes_on(stop) {
-        std::thread::sleep(STEP);
+        let due_in = PERIOD.saturating_sub(measured_at.elapsed());
+        std::thread::park_timeout(node.pause_for(STEP, false).min(due_in));
         crate::command::service::standby::drop_outdated_position(node);
         if measured_at.elapsed() < PERIOD {
             continue;

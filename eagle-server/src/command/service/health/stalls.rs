@@ -14,8 +14,10 @@ use std::time::{Duration, Instant};
 
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 
-/// The time between two samples. A write that waits from its start has written nothing, so an idle server is sampled too.
-const BUSY_PERIOD: Duration = Duration::from_millis(50);
+/// The time between two samples: once one has found a wait, while the server writes, and otherwise. A write that waits from its start
+/// has written nothing, so an idle server is sampled too.
+const WAITING_PERIOD: Duration = Duration::from_millis(50);
+const WRITING_PERIOD: Duration = Duration::from_millis(200);
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
 
 /// A job is stalled if no step has ended for so long.
@@ -62,7 +64,7 @@ pub(crate) fn sample_disk_waits(node: &Node, stop: &AtomicBool) {
     let (mut written, mut wrote_at) = (0, Instant::now());
     while progress::goes_on(stop) {
         // A paged pool is meant to wait for its disk, and cannot be in shared memory.
-        let waits = !node.keyspace.is_paging() && (is_worker_waiting(node) || is_job_waiting());
+        let waits = !node.keyspace.is_paging() && (is_worker_waiting(node) || is_job_waiting(node));
         samples = samples << 1 | u128::from(waits);
         let disk_waits = &node.services().disk_waits;
         disk_waits.store(samples.count_ones(), Relaxed);
@@ -70,8 +72,11 @@ pub(crate) fn sample_disk_waits(node: &Node, stop: &AtomicBool) {
         if now_written != written {
             (written, wrote_at) = (now_written, Instant::now());
         }
-        let is_busy = samples != 0 || wrote_at.elapsed() < 2 * IDLE_PERIOD;
-        std::thread::park_timeout(if is_busy { BUSY_PERIOD } else { IDLE_PERIOD });
+        match samples {
+            1.. => std::thread::park_timeout(WAITING_PERIOD),
+            0 if wrote_at.elapsed() < 2 * IDLE_PERIOD => std::thread::park_timeout(WRITING_PERIOD),
+            0 => node.rest(IDLE_PERIOD, false),
+        }
     }
 }
 
@@ -84,9 +89,9 @@ fn is_worker_waiting(node: &Node) -> bool {
 }
 
 /// Whether another thread waits for the disk with locks that workers need. The kernel shows those workers as idle.
-fn is_job_waiting() -> bool {
-    let mut stalled = progress::all();
-    stalled.retain(|job| job.stepped_at.elapsed() >= STALLED_AFTER);
+fn is_job_waiting(node: &Node) -> bool {
+    let (mut stalled, pause) = (progress::all(), node.pause_for(Duration::ZERO, false));
+    stalled.retain(|job| job.stepped_at.elapsed() >= pause + STALLED_AFTER);
     stalled.iter().any(|job| match job.name {
         "keyspace" => waits_for_disk(job.thread),
         // Their steps take the locks under which any thread may grow the pool, or save the state of the cluster.

@@ -98,7 +98,8 @@ pub fn watch(node: &Arc<Node>, stop: &AtomicBool) {
             .cluster
             .cluster_slot_migration_log_max_len;
         cluster.jobs.trim(jobs_max as usize);
-        cluster.jobs.wait(PERIOD);
+        let is_needed = !cluster.jobs.active().is_empty();
+        cluster.jobs.wait(node.pause_for(PERIOD, is_needed));
     }
     // They end by themselves when the server shuts down.
     for thread in threads {

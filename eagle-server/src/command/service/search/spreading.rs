@@ -249,7 +249,7 @@ pub(crate) fn watch(node: &Arc<Node>, stop: &AtomicBool) {
     while progress::goes_on(stop) {
         node.services().cursors.expire();
         let Some(cluster) = &node.cluster else {
-            std::thread::park_timeout(RETRY_PAUSE);
+            node.rest(RETRY_PAUSE, node.keyspace.journal_is_on());
             continue;
         };
         let digest = shared::digest(node);
@@ -276,10 +276,9 @@ pub(crate) fn watch(node: &Arc<Node>, stop: &AtomicBool) {
         {
             caller.call(&peers);
         }
-        std::thread::park_timeout(if logged.is_some() {
-            RETRY_PAUSE
-        } else {
-            PERIOD
-        });
+        match logged {
+            Some(_) => std::thread::park_timeout(RETRY_PAUSE),
+            None => node.rest(PERIOD, node.keyspace.journal_is_on() || !peers.is_empty()),
+        }
     }
 }

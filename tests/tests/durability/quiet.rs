@@ -1,0 +1,95 @@
+//! The threads of a node at which nothing happens sleep, and wake for new work. Their wake-ups are counted against those of the
+//! main thread, which ticks ten times a second.
+
+use std::collections::BTreeMap;
+
+use eagledb_tests::replicas::{LONG, follow};
+use eagledb_tests::{Launch, Server, wait_until};
+
+const MAIN: &str = "main";
+
+/// How often the threads of each name have gone to sleep.
+fn sleeps(server: &Server) -> BTreeMap<String, u64> {
+    let (mut counts, pid) = (BTreeMap::new(), server.pid().as_raw_pid().to_string());
+    for task in std::fs::read_dir(format!("/proc/{pid}/task")).unwrap() {
+        let task = task.unwrap();
+        // The thread may have ended.
+        let status = std::fs::read_to_string(task.path().join("status")).unwrap_or_default();
+        let field = |name| status.lines().find_map(|line| line.strip_prefix(name));
+        if let (Some(name), Some(count)) = (field("Name:"), field("voluntary_ctxt_switches:")) {
+            let name = match task.file_name() == *pid {
+                true => MAIN,
+                false => name.trim(),
+            };
+            *counts.entry(name.to_owned()).or_default() += count.trim().parse::<u64>().unwrap();
+        }
+    }
+    counts
+}
+
+/// Waits until the wake-ups of the other threads, during twenty of the main thread, are as expected.
+#[track_caller]
+fn wait_for(server: &Server, what: &str, are_expected: impl Fn(&BTreeMap<String, u64>) -> bool) {
+    let mut before = sleeps(server);
+    wait_until(what, LONG, || {
+        let now = sleeps(server);
+        if now[MAIN] < before[MAIN] + 20 {
+            return false;
+        }
+        let mut woken = now.clone();
+        for (name, count) in std::mem::replace(&mut before, now) {
+            woken
+                .entry(name)
+                .and_modify(|now| *now = now.saturating_sub(count));
+        }
+        woken.remove(MAIN);
+        println!("{what}: {woken:?}");
+        are_expected(&woken)
+    });
+}
+
+fn are_few(woken: &BTreeMap<String, u64>) -> bool {
+    woken.values().sum::<u64>() <= 60
+}
+
+fn launch() -> Launch {
+    Launch::eagledb()
+        .option("appendonly", "yes")
+        .option("repl-diskless-sync-delay", "0")
+}
+
+#[test]
+fn a_primary_and_its_replica_become_quiet_and_still_expire_keys() {
+    let [primary, replica] = [(); 2].map(|()| launch().start());
+    follow(&replica, &primary);
+    let mut client = primary.client();
+    for server in [&primary, &replica] {
+        wait_for(server, "quiet", are_few);
+    }
+    client.call(&["SET", "key", "v", "EX", "1000"]).ok();
+    wait_for(&primary, "only expiry", |woken| {
+        woken["keyspace"] >= 10 && woken["space"] <= 3
+    });
+    // No reply takes the deletion to the replica.
+    client.call(&["PEXPIRE", "key", "300"]).int();
+    let mut reader = replica.client();
+    client.call(&["WAIT", "1", "0"]).int();
+    wait_until("the deletion", LONG, || reader.call(&["DBSIZE"]).int() == 0);
+}
+
+#[test]
+fn a_cluster_node_becomes_quiet_and_wakes_for_requests() {
+    let server = launch().cluster_node(15_000).start();
+    let mut client = server.client();
+    client
+        .call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"])
+        .ok();
+    wait_for(&server, "quiet", are_few);
+    let client = std::cell::RefCell::new(client);
+    wait_for(&server, "all threads", |woken| {
+        client.borrow_mut().call(&["DBSIZE"]);
+        ["keyspace", "space", "memory", "moves", "disk"]
+            .iter()
+            .all(|name| woken[*name] >= 8)
+    });
+}
