@@ -24,7 +24,15 @@ pub fn matches(pattern: &[u8], text: &[u8], case: Case) -> bool {
     if text.is_empty() {
         return pattern.is_empty();
     }
-    let (mut p, mut t) = (0, 0);
+    // Most patterns begin with plain bytes, and most texts differ in these.
+    let is_plain_match = |(own, byte): &(&u8, &u8)| own == byte && !is_special(**own);
+    let same = pattern.iter().zip(text).take_while(is_plain_match).count();
+    match pattern[same..] {
+        [b'*'] => return true,
+        [next, ..] if case == Case::Sensitive && !is_special(next) => return false,
+        _ => {}
+    }
+    let (mut p, mut t) = (same, same);
     // The pattern after the last star, and where in the text its present try started.
     let mut retry: Option<(usize, usize)> = None;
     loop {
@@ -63,9 +71,12 @@ pub fn matches(pattern: &[u8], text: &[u8], case: Case) -> bool {
 
 /// Whether `pattern` has no special bytes, so that it matches only itself.
 pub fn is_literal(pattern: &[u8]) -> bool {
-    !pattern
-        .iter()
-        .any(|byte| matches!(byte, b'*' | b'?' | b'[' | b'\\'))
+    !pattern.iter().any(|byte| is_special(*byte))
+}
+
+#[inline]
+fn is_special(byte: u8) -> bool {
+    matches!(byte, b'*' | b'?' | b'[' | b'\\')
 }
 
 /// Matches one byte with the element at the start of `pattern`. Returns the element's length.

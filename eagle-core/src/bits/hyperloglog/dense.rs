@@ -1,6 +1,7 @@
 //! Dense registers: six bits each, the first one in the low bits of the first byte.
 
 use super::{REGISTERS, Registers};
+use crate::sync::six_bits;
 
 const REGISTER_BITS: usize = 6;
 const REGISTER_MAX: u16 = (1 << REGISTER_BITS) - 1;
@@ -34,9 +35,15 @@ pub(super) fn set(body: &mut [u8], register: usize, value: u8) {
     }
 }
 
-/// Raises each of `registers` to the value of the same register in `body`. Three bytes hold four registers.
-#[inline(always)]
+/// Raises each of `registers` to the value of the same register in `body`.
 pub(super) fn merge_into(body: &[u8], registers: &mut Registers) {
+    if !six_bits::raise(registers.as_chunks_mut().0, body.as_chunks().0) {
+        merge_by_fours(body, registers);
+    }
+}
+
+/// Three bytes hold four registers.
+fn merge_by_fours(body: &[u8], registers: &mut Registers) {
     let fours = registers.as_chunks_mut::<4>().0.iter_mut();
     for (four, &[a, b, c]) in fours.zip(body.as_chunks().0) {
         let values = [
@@ -52,8 +59,13 @@ pub(super) fn merge_into(body: &[u8], registers: &mut Registers) {
 }
 
 /// Sets all registers.
-#[inline(always)]
 pub(super) fn set_all(body: &mut [u8], registers: &Registers) {
+    if !six_bits::pack(body.as_chunks_mut().0, registers.as_chunks().0) {
+        set_by_fours(body, registers);
+    }
+}
+
+fn set_by_fours(body: &mut [u8], registers: &Registers) {
     let threes = body.as_chunks_mut().0.iter_mut();
     for (three, &[a, b, c, d]) in threes.zip(registers.as_chunks().0) {
         *three = [
@@ -96,6 +108,23 @@ mod tests {
             .rev()
             .for_each(|at| set(&mut body, at, 63 - value(at)));
         assert!((0..REGISTERS).all(|at| get(&body, at) == 63 - value(at)));
+    }
+
+    #[test]
+    fn all_registers_are_merged_and_set_as_single_ones_are() {
+        let byte = |at: usize| ((at * 2_654_435_761) >> 13) as u8;
+        let body = Vec::from_iter((0..BYTES).map(byte));
+        let before: Registers = std::array::from_fn(|at| byte(BYTES + at) % 70);
+        for merge in [merge_into, merge_by_fours] {
+            let mut merged = before;
+            merge(&body, &mut merged);
+            assert!((0..REGISTERS).all(|at| merged[at] == before[at].max(get(&body, at))));
+        }
+        for set_all in [set_all, set_by_fours] {
+            let mut packed = body.clone();
+            set_all(&mut packed, &before);
+            assert!((0..REGISTERS).all(|at| get(&packed, at) == before[at] % 64));
+        }
     }
 
     #[test]

@@ -99,11 +99,7 @@ impl<B: AsRef<[u8]>> HyperLogLog<B> {
     pub fn merge_into(&self, registers: &mut Registers) -> Result<(), Corrupt> {
         match self.form() {
             Form::Dense => {
-                let body = self.body();
-                vectorised(
-                    #[inline(always)]
-                    || dense::merge_into(body, registers),
-                );
+                dense::merge_into(self.body(), registers);
                 Ok(())
             }
             Form::Sparse => sparse::runs(self.body(), |range, value| {
@@ -270,11 +266,7 @@ impl HyperLogLog<Vec<u8>> {
     }
 
     fn set_dense(&mut self, registers: &Registers) {
-        let body = &mut self.bytes[HEADER_BYTES..];
-        vectorised(
-            #[inline(always)]
-            || dense::set_all(body, registers),
-        );
+        dense::set_all(&mut self.bytes[HEADER_BYTES..], registers);
     }
 
     /// Raises each register to the value of the same one in `registers`. The result is that of

@@ -118,14 +118,21 @@ impl<'a> PackedZset<'a> {
     /// The packed bytes with `member` at its place in the order. `old` is where it [has been](PackedZset::locate).
     pub(crate) fn with(&self, old: Option<Span>, member: Scored<'_>) -> Vec<u8> {
         let (key, mut digits) = (order_key(member.1 + 0.0), itoa::Buffer::new());
-        let next = self.spans().find(|(_, stored)| {
+        let mut is_later = |stored: &Stored<'_>| {
             let by_bytes = || stored.member.as_bytes(&mut digits).cmp(member.0);
             order_key(stored.score())
                 .cmp(&key)
                 .then_with(by_bytes)
                 .is_gt()
-        });
-        let at = next.map_or(self.rest.len(), |(span, _)| span.start);
+        };
+        // A member whose score rises stays behind all that were before it.
+        let rises = |at: &usize| {
+            stored(&self.rest[*at..], self.is_tagged).is_some_and(|(old, _)| !is_later(&old))
+        };
+        let from = old.as_ref().map(|old| old.start).filter(rises).unwrap_or(0);
+        let rest = &self.rest[from..];
+        let next = (PackedZset { rest, ..*self }.spans()).find(|(_, stored)| is_later(stored));
+        let at = from + next.map_or(rest.len(), |(span, _)| span.start);
         let len = self.len + usize::from(old.is_none());
         let mut edits = [(at..at, Some(member)), (old.unwrap_or(at..at), None)];
         if edits[1].0.start < at {
