@@ -7,6 +7,7 @@
 use std::cell::Cell;
 
 use super::dash::hash::Hash;
+use crate::text::same::is_same;
 
 /// A key with its slot and hash.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +48,38 @@ impl<'k> HashedKey<'k> {
     #[inline]
     pub fn key(&self) -> &'k [u8] {
         self.key
+    }
+
+    /// The slot and hash for a copy of this key; `None` if `other` is no copy.
+    #[doc(hidden)]
+    #[inline]
+    pub fn for_copy<'c>(&self, other: &'c [u8]) -> Option<HashedKey<'c>> {
+        is_same(self.key, other).then_some(HashedKey::new(other, self.slot, self.hash))
+    }
+
+    #[inline]
+    pub(super) fn address(&self) -> KeyAddress {
+        KeyAddress {
+            at: self.key,
+            slot: self.slot,
+            hash: self.hash,
+        }
+    }
+}
+
+/// A [`HashedKey`] that does not borrow its bytes. It must be forgotten before other bytes take their place.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct KeyAddress {
+    at: *const [u8],
+    slot: u16,
+    hash: Hash,
+}
+
+impl KeyAddress {
+    /// The slot and hash of `key`, if it is this very slice.
+    #[inline(always)]
+    pub(super) fn of<'k>(&self, key: &'k [u8]) -> Option<HashedKey<'k>> {
+        std::ptr::eq(self.at, key).then_some(HashedKey::new(key, self.slot, self.hash))
     }
 }
 

@@ -149,6 +149,9 @@ impl Watched {
     }
 
     pub fn clear(&mut self, table: &WatchTable, watchers: &AtomicU64) {
+        if self.keys.is_empty() && !self.is_touched() {
+            return;
+        }
         for (db, key) in self.keys.keys() {
             table.unregister(*db, key, &self.flag);
             watchers.fetch_sub(1, Ordering::AcqRel);

@@ -20,7 +20,7 @@ use super::dash::table::{self};
 use super::dash::{Words, WordsMut};
 use super::entry::{Encoding, Ttl, TypeCode, ValueType};
 use super::error::StoreError;
-use super::hashed_key::{HashedKey, next_of};
+use super::hashed_key::{HashedKey, KeyAddress, next_of};
 use super::keyspace::prefetch::Intent;
 use super::keyspace::totals::Delta;
 use super::keyspace::{FreshClock, Keyspace};
@@ -50,7 +50,7 @@ pub(super) struct Change<'v, 'a> {
     pub(super) now_ms: u64,
     pub(super) notes: &'v mut Notes,
     /// The command's main key, with its slot and hash.
-    pub(super) known: Option<HashedKey<'a>>,
+    pub(super) known: Option<KeyAddress>,
     /// The keys that come next, in the order of their use.
     pub(super) row: &'v Cell<&'a [HashedKey<'a>]>,
     pub(super) trash: &'v mut Option<(usize, MutexGuard<'a, ()>)>,
@@ -61,8 +61,8 @@ impl<'a> Change<'_, 'a> {
     /// Looks up a key, whose slot the view must have locked, and hands it to the snapshots that still need it. Notes it in the
     /// journal if a search index may have it.
     pub(super) fn place<'k>(&self, db: u8, key: &'k [u8]) -> Place<'k> {
-        let (slot, hash) = match &self.known {
-            Some(known) if known.is(key) => (known.slot(), known.hash()),
+        let (slot, hash) = match self.known.and_then(|known| known.of(key)) {
+            Some(known) => (known.slot(), known.hash()),
             _ => {
                 self.writer.require_exclusive();
                 match next_of(self.row, key) {
@@ -347,7 +347,7 @@ impl<'a> Change<'_, 'a> {
     /// Notes where `key` is, if it is the main key. Any other key may be a copy of that one's name, and get a new blob.
     #[inline]
     fn note_sight(&self, key: &[u8], sight: MainKey) {
-        let is_main = self.known.is_some_and(|known| known.is(key));
+        let is_main = self.known.is_some_and(|known| known.of(key).is_some());
         let sight = if is_main { sight } else { MainKey::Unseen };
         self.notes.main_key.set(sight);
     }

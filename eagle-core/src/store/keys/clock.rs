@@ -43,7 +43,7 @@ impl View<'_> {
         // The command that follows needs the row, too.
         let row = Cell::new(self.row.get());
         for key in keys {
-            let known = self.known.filter(|known| known.is(key)).or_else(|| {
+            let known = self.as_main(key).or_else(|| {
                 let known = next_of(&row, key)?;
                 keyspace.look_ahead(Intent::Read, self.guard(), db, row.get());
                 Some(known)

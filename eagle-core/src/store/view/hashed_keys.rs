@@ -33,27 +33,41 @@ impl<'a> View<'a> {
     /// Passes the slot and hash of the command's main key.
     #[inline]
     pub fn know(&mut self, key: HashedKey<'a>) {
-        self.known = Some(key);
+        self.lasting_key = key.key();
+        self.know_briefly(Some(key));
+    }
+
+    /// Like [`View::know`] for a key that lives shorter than the view. Before its bytes change, pass `None` or another key.
+    #[doc(hidden)]
+    #[inline]
+    pub fn know_briefly(&mut self, key: Option<HashedKey<'_>>) {
+        self.known = key.map(|key| key.address());
         self.notes.main_key.take();
     }
 
     /// The main key, with its slot and hash.
     #[inline]
     pub fn known(&self) -> Option<HashedKey<'a>> {
-        self.known
+        self.as_main(self.lasting_key)
+    }
+
+    /// The slot and hash of `key`, if it is the main key.
+    #[inline(always)]
+    pub(in crate::store) fn as_main<'k>(&self, key: &'k [u8]) -> Option<HashedKey<'k>> {
+        self.known.as_ref()?.of(key)
     }
 
     /// Whether `key` is the main key.
     #[inline]
     pub(in crate::store) fn knows(&self, key: &[u8]) -> bool {
-        self.known.is_some_and(|known| known.is(key))
+        self.as_main(key).is_some()
     }
 
     /// The slot of `key`.
     #[inline(always)]
     pub(in crate::store) fn slot_of(&self, key: &[u8]) -> u16 {
-        match &self.known {
-            Some(known) if known.is(key) => known.slot(),
+        match self.as_main(key) {
+            Some(known) => known.slot(),
             _ => match self.row.get().first() {
                 Some(next) if next.is(key) => next.slot(),
                 _ => key_slot(key),
@@ -64,8 +78,8 @@ impl<'a> View<'a> {
     /// The hash of `key`.
     #[inline(always)]
     pub(in crate::store) fn hash_of(&self, hasher: &KeyHasher, db: u8, key: &[u8]) -> Hash {
-        match &self.known {
-            Some(known) if known.is(key) => known.hash(),
+        match self.as_main(key) {
+            Some(known) => known.hash(),
             _ => self.hash_of_next(hasher, db, key),
         }
     }

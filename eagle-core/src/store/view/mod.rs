@@ -20,7 +20,7 @@ use super::change::notes::{MainKey, Notes, NotesMark};
 use super::change::{Change, Contents, FoundEntry, Place, snapshots};
 use super::entry::KeyInfo;
 use super::error::StoreError;
-use super::hashed_key::HashedKey;
+use super::hashed_key::{HashedKey, KeyAddress};
 use super::keyspace::prefix_counts::Outsiders;
 use super::keyspace::snapshots::SlotAtCut;
 use super::keyspace::{Guard, Keyspace, Worker};
@@ -66,8 +66,9 @@ pub struct View<'a> {
     pub(super) met: RefCell<Option<Box<FoundExpired>>>,
     /// The cut of the snapshot that this view reads, if it reads one.
     cut: Option<Cut<'a>>,
-    /// The command's main key, with its slot and hash.
-    pub(super) known: Option<HashedKey<'a>>,
+    /// The slot and hash of the command's main key, and the last such key that lives as long as the view.
+    pub(super) known: Option<KeyAddress>,
+    lasting_key: &'a [u8],
     /// The keys that come next, in the order of their use.
     pub(super) row: Cell<&'a [HashedKey<'a>]>,
     /// How long a lock-free read waits for a writer; `None`: without a limit.
@@ -116,6 +117,7 @@ impl<'a> View<'a> {
             met: RefCell::default(),
             cut: None,
             known: None,
+            lasting_key: &[],
             row: Cell::new(&[]),
             read_wait_max,
             stays_closed: false,

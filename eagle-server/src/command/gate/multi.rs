@@ -68,9 +68,12 @@ fn fits_cluster(
     request: &Request<'_>,
 ) -> Result<(), CommandError> {
     let (thread, keyspace) = (batch.thread, &batch.thread.node.keyspace);
+    let topology = thread.topology(cluster);
+    if redirect::is_plainly_here(&topology, &batch.config, session, request) {
+        return Ok(());
+    }
     let mut worker = thread.worker.borrow_mut();
     let view = keyspace.view(&mut worker, batch.guard, Access::LockFree, batch.now_ms);
-    let topology = thread.topology(cluster);
     let decision = redirect::decide(&topology, &batch.config, session, request, &view);
     if routing::covers_all(&batch.config, session, &topology, request.entry) {
         Err(routing::not_in_part(request.entry))

@@ -188,6 +188,9 @@ impl Events {
     /// Records who made these `changes` of the view, if not the client itself. What was recorded before for some of
     /// them stays.
     pub fn note_maker(&mut self, changes: Range<usize>, by: Maker) {
+        if changes.is_empty() {
+            return;
+        }
         let known = self
             .not_itself
             .partition_point(|(known, _)| known.start < changes.start);

@@ -14,7 +14,7 @@ use super::traits::Traits;
 use crate::node::Node;
 use eagle_core::store::{HashedKey, HashedKeys, Keyspace, View, key_slot};
 use eagle_script::{ScriptFlags, Source};
-use smallvec::SmallVec;
+use smallvec::{SmallVec, smallvec};
 use std::cell::OnceCell;
 
 /// A command with the right number of arguments, and what follows from them.
@@ -225,18 +225,26 @@ impl<'r> Request<'r> {
 
     /// Whether this one command names any key.
     pub fn has_keys(&self) -> bool {
-        self.keys().next().is_some()
+        self.only_key().is_some() || self.keys().next().is_some()
     }
 
     /// The slots of the keys of all its commands, in the order in which they are locked.
     pub fn slots(&self) -> Slots {
         match &self.keys {
             Keys::Row(keys) => keys::distinct(keys.iter().map(HashedKey::slot)),
-            _ => {
-                let keys = self.commands().iter().flat_map(Request::keys);
-                keys::distinct(keys.map(|key| key.slot))
+            Keys::Queue(queue) => {
+                keys::distinct(queue.iter().flat_map(Request::keys).map(|key| key.slot))
             }
+            Keys::One(_) | Keys::Listed(_) => keys::distinct(self.keys().map(|key| key.slot)),
         }
+    }
+
+    /// Whether all words by which its commands are routed have one slot, and that slot `fits`. True if there are none.
+    pub fn is_in_one_slot(&self, fits: impl FnOnce(u16) -> bool) -> bool {
+        let mut first = None;
+        let mut is_same = |word: RoutedWord<'_>| *first.get_or_insert(word.slot) == word.slot;
+        let mut commands = self.commands().iter();
+        commands.all(|command| command.routed().all(&mut is_same)) && first.is_none_or(fits)
     }
 
     /// The slot of the first word by which any of its commands is routed.
@@ -276,13 +284,18 @@ fn hashed_row<'k>(
 }
 
 fn listed(entry: &Entry, argv: &[&[u8]]) -> SmallVec<[ListedKey; 4]> {
+    let listed = |position: usize, is_key| ListedKey {
+        position,
+        slot: key_slot(argv[position]),
+        is_key,
+    };
+    if let Some(position) = entry.only_key.filter(|position| *position < argv.len()) {
+        return smallvec![listed(position, true)];
+    }
     let found = keys::find_routed(entry, argv);
-    let listed = found.iter().map(|key| ListedKey {
-        position: key.position,
-        slot: key_slot(argv[key.position]),
-        is_key: !key.flags.has(KeyFlags::NOT_KEY),
-    });
-    listed.collect()
+    (found.iter())
+        .map(|key| listed(key.position, !key.flags.has(KeyFlags::NOT_KEY)))
+        .collect()
 }
 
 /// The flags and traits of a command that runs the script named by `word`. There need not be such a script.

@@ -265,9 +265,12 @@ pub fn only<'k>(entry: &Entry, argv: &[&'k [u8]]) -> Option<&'k [u8]> {
 /// These slots without duplicates, in the order in which they are locked.
 pub fn distinct(all: impl Iterator<Item = u16>) -> Slots {
     let mut slots = Slots::new();
-    for slot in all {
-        slots.push(slot);
-    }
+    // Keys with a hash tag mostly follow each other.
+    all.for_each(|slot| {
+        if slots.last() != Some(&slot) {
+            slots.push(slot);
+        }
+    });
     slots.sort_unstable();
     slots.dedup();
     slots

@@ -158,7 +158,7 @@ fn attempt(
         if in_cluster::would_overtake(&topology, session, out) {
             return Ok(WAIT);
         }
-        if !in_cluster::is_settled(&topology, session, request) {
+        if !in_cluster::is_settled(&topology, &batch.config, session, request) {
             locked = match Dispatch::new(batch, session, out, request).place(&topology, locked)? {
                 Place::Here(locked) => locked,
                 Place::Elsewhere(flow) => return Ok(flow),

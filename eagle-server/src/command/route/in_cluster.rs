@@ -16,6 +16,7 @@ use crate::command::run::routing::{self, WAIT, dialect};
 use crate::command::service::search::spreading;
 use crate::node::Thread;
 use crate::session::Session;
+use eagle_base::config::Config;
 use eagle_cluster::route::{self, CROSS_NODE, Route};
 use eagle_cluster::{Cluster, Topology};
 use eagle_core::resp::{Mark, Writer};
@@ -29,12 +30,22 @@ pub(super) fn would_overtake(topology: &Topology, session: &Session, out: &Write
 
 /// Whether a request certainly runs here.
 #[inline]
-pub(super) fn is_settled(topology: &Topology, session: &Session, request: &Request<'_>) -> bool {
-    let slot = request.only_slot();
-    let is_settled = slot.is_some_and(|slot| {
-        topology.is_settled(slot)
-            || !session.origin().is_routed() && !topology.is_open_in_shard(slot)
-    });
+pub(super) fn is_settled(
+    topology: &Topology,
+    config: &Config,
+    session: &Session,
+    request: &Request<'_>,
+) -> bool {
+    let is_settled = match request.only_slot() {
+        Some(slot) => {
+            topology.is_settled(slot)
+                || !session.origin().is_routed() && !topology.is_open_in_shard(slot)
+        }
+        None => {
+            !request.is(Traits::SEARCHES)
+                && redirect::is_plainly_here(topology, config, session, request)
+        }
+    };
     if is_settled {
         session.order.stop_retrying();
     }

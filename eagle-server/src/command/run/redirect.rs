@@ -19,6 +19,20 @@ use smallvec::SmallVec;
 
 const READ_ONLY: &str = "READONLY You can't write against a read only replica.";
 
+/// Whether [`decide`] says "here" for a plain reason: the request has no keys, or those of one settled slot, and its client is neither
+/// in a namespace nor has its commands forwarded.
+#[inline(never)]
+pub(in crate::command) fn is_plainly_here(
+    topology: &Topology,
+    config: &Config,
+    session: &Session,
+    request: &Request<'_>,
+) -> bool {
+    session.namespace().is_none()
+        && !is_on(config, session)
+        && request.is_in_one_slot(|slot| topology.is_settled(slot))
+}
+
 /// Where a request belongs. A transaction is judged by all that was queued.
 pub(in crate::command) fn decide(
     topology: &Topology,

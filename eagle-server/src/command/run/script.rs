@@ -12,6 +12,7 @@ use crate::command::request::Request;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
+use crate::command::request::keys::FIRST_OF_SCRIPT;
 use crate::command::request::permission;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::{Entry, Lookup, table};
@@ -19,6 +20,8 @@ use crate::session::Routing;
 use eagle_acl::DenialContext;
 use eagle_cluster::proxy::refuses_script;
 use eagle_core::resp::{Protocol, Writer};
+use eagle_core::store::{HashedKey, key_slot};
+use eagle_core::text::integer::parse_i64;
 use eagle_script::{
     Busy, Failure, Finished, Given, Host, Refusal, ScriptError, ScriptFlags, SlowScript,
 };
@@ -111,6 +114,8 @@ fn run_enclosed(
     read_only |= declares && script.flags.has(ScriptFlags::NO_WRITES);
 
     let request = Request::with_key(cx.entry, argv, None);
+    let first_key = argv.get(FIRST_OF_SCRIPT);
+    let first_key = first_key.filter(|_| parse_i64(argv[FIRST_OF_SCRIPT - 1]) != Some(0));
     let (thread, started) = (cx.thread, Instant::now());
     let _present = thread.engines.begin(&cx.node.scripts.running, started);
     let mut host = ScriptHost {
@@ -118,17 +123,18 @@ fn run_enclosed(
         cross_slot: !declares
             || script.flags.has(ScriptFlags::ALLOW_CROSS_SLOT)
             || routing::joins_slots(&cx.config, cx.session),
-        was_up: request.has_keys() && !cx.config.cluster.cluster_allow_reads_when_down
+        was_up: first_key.is_some() && !cx.config.cluster.cluster_allow_reads_when_down
             || (cx.node.cluster.as_ref()).is_some_and(|cluster| thread.topology(cluster).is_ok()),
         slot: match &cx.node.cluster {
             Some(_) if cx.session.in_exec => cx.session.exec_slot,
-            Some(_) => request.slots().first().copied(),
+            Some(_) => first_key.map(|key| key_slot(key)),
             None => None,
         },
         db: cx.db(),
         read_only,
         script,
         request: &request,
+        own_key: cx.view.known(),
         scratch: SCRATCH
             .take()
             .unwrap_or_else(|| Writer::new(Protocol::Resp2)),
@@ -242,6 +248,8 @@ pub(super) struct ScriptHost<'h, 'x> {
     pub(super) cx: &'h mut Context<'x>,
     /// The request that runs the script.
     pub(super) request: &'h Request<'h>,
+    /// Its key, if it has only one.
+    pub(super) own_key: Option<HashedKey<'x>>,
     pub(super) script: &'h Script<'h>,
     pub(super) read_only: bool,
     pub(super) out_of_memory: bool,

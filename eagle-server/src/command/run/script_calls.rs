@@ -4,6 +4,7 @@ use super::nested::{self, Caller};
 use super::script::{ScriptHost, note_error, told, told_error};
 use crate::command::request::Request;
 use crate::command::request::errors::CommandError;
+use crate::command::request::keys;
 use crate::command::request::namespace as names;
 use crate::command::request::permission;
 use crate::command::request::spec::Flags;
@@ -47,7 +48,9 @@ impl ScriptHost<'_, '_> {
             self.cx.remember_script_read(self.request, call);
         }
         let before = self.cx.view.touched().len();
+        self.cx.view.know_briefly(call.only_key().copied());
         nested::call(self.cx, Caller::Script, call);
+        self.cx.view.know_briefly(None);
         if reads && is_locked {
             self.cx.remember_script_read(self.request, call);
         }
@@ -96,18 +99,12 @@ impl ScriptHost<'_, '_> {
             return Err(Refusal::Stop);
         }
         let entry = self.admit(argv)?;
-        // Usually the call's only key is the script's key, which is hashed already.
-        let known = entry.only_key.zip(self.cx.view.known());
-        let mut words: SmallVec<[&[u8]; 6]>;
-        let call = match known.filter(|(place, key)| argv.get(*place) == Some(&key.key())) {
-            None => Request::with_key(entry, argv, None),
-            Some((place, key)) => {
-                // The view recognises a key by the address of its bytes.
-                words = SmallVec::from_slice(argv);
-                words[place] = key.key();
-                Request::with_key(entry, &words, Some(key))
-            }
-        };
+        // The script's own key is hashed already.
+        let key = keys::only(entry, argv).map(|key| {
+            let copied = self.own_key.and_then(|own| own.for_copy(key));
+            copied.unwrap_or_else(|| self.cx.node.keyspace.know(key))
+        });
+        let call = Request::with_key(entry, argv, key);
         if let Err(refusal) = self.pass_gates(&call) {
             // The gates of this node do not apply to a script that restarts at another one.
             let leaves = self.may_leave() && matches!(self.route(&call), Err(Refusal::Stop));
