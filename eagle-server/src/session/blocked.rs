@@ -230,7 +230,10 @@ impl BlockedTable {
         for key in &waiter.keys {
             let slot = key_slot(key);
             let mut shard = self.shard(slot).lock();
-            let queue = shard.entry((waiter.db, key.clone())).or_default();
+            let queue = match shard.get_mut(&KeyName(waiter.db, key)) {
+                Some(queue) => queue,
+                None => shard.entry((waiter.db, key.clone())).or_default(),
+            };
             queue.waiters.insert(waiter.turn, waiter.clone());
             queue.losses += usize::from(waiter.awaited.loss);
             interest.add(slot);

@@ -34,8 +34,9 @@ impl Drop for SlotPair {
     fn drop(&mut self) {
         let SlotPair(all, pair) = self;
         let mut pairs = all.pairs.lock();
-        if let Some(count @ 2..) = pairs.remove(pair) {
-            pairs.insert(*pair, count - 1);
+        match pairs.get_mut(pair) {
+            Some(count @ 2..) => *count -= 1,
+            _ => _ = pairs.remove(pair),
         }
         all.sources[usize::from(pair.0)].fetch_sub(1, Relaxed);
     }

@@ -22,6 +22,7 @@ use eagle_cluster::Topology;
 use eagle_cluster::route::{DOWN, Route, UNBOUND, redirection_for};
 use eagle_core::resp::Writer;
 use eagle_core::store::{Kind, Section, View, key_slot};
+use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
@@ -47,7 +48,7 @@ pub(in crate::command) fn serve(batch: &mut Batch<'_>, section: &Section<'_>) {
 
 /// The replies for served clients, with their channels. They are sent on drop.
 #[derive(Default)]
-struct Answers(Vec<(oneshot::Sender<Answer>, Answer)>);
+struct Answers(SmallVec<[(oneshot::Sender<Answer>, Answer); 2]>);
 
 impl Drop for Answers {
     fn drop(&mut self) {
@@ -112,7 +113,7 @@ fn serve_key(
         let mut session = Session::new(waiter.client.clone(), &task.user);
         session.db = db;
         session.lives_in = task.namespace;
-        let words: Vec<&[u8]> = task.argv.iter().map(|word| &**word).collect();
+        let words: SmallVec<[&[u8]; 16]> = task.argv.iter().map(|word| &**word).collect();
         batch.now_ms = now_ms;
         batch.clock = Moment::now();
         let view = || view;

@@ -114,7 +114,7 @@ pub(in crate::command) struct Task {
     pub(in crate::command) entry: &'static Entry,
     pub(in crate::command) user: Arc<Identity>,
     pub(in crate::command) namespace: Option<Namespace>,
-    pub(in crate::command) argv: Vec<Box<[u8]>>,
+    pub(in crate::command) argv: Vec<SmallVec<[u8; 24]>>,
     also_locked: SmallVec<[u16; 1]>,
     _pairs: Vec<SlotPair>,
     pub(in crate::command) serve: Serve,
@@ -168,7 +168,6 @@ impl Context<'_> {
             }
             return Ok(Flow::Done);
         }
-        let boxed = |words: &[&[u8]]| words.iter().map(|word| Box::from(*word)).collect();
         let also_locked: SmallVec<_> = block.also_locked.iter().map(|key| key_slot(key)).collect();
         let awaited = block.keys.iter().map(|key| key_slot(key));
         let pairs = self.node.blocked.destinations.join(awaited, &also_locked);
@@ -176,7 +175,7 @@ impl Context<'_> {
             entry: self.entry,
             user: self.session.user.clone(),
             namespace: self.session.namespace(),
-            argv: boxed(argv),
+            argv: argv.iter().map(|word| SmallVec::from_slice(word)).collect(),
             also_locked,
             _pairs: pairs,
             serve: block.serve,
@@ -190,7 +189,7 @@ impl Context<'_> {
             awaited: block.awaited,
             task: Box::new(task),
             deadline_ms: block.deadline_ms,
-            keys: boxed(block.keys),
+            keys: block.keys.iter().map(|key| Box::from(*key)).collect(),
         };
         let (waiter, answer) = self.node.blocked.add(self.node.keyspace.awaited(), arrival);
         let wait = WaitHere {

@@ -25,6 +25,10 @@ pub fn seconds_in(
     word: &[u8],
     now_ms: u64,
 ) -> Result<Option<u64>, CommandError> {
+    // Most timeouts are whole seconds, which need no long arithmetic.
+    if let Some(seconds @ 0..=0xffff_ffff) = integer::parse_i64(word) {
+        return deadline(seconds * 1000, now_ms);
+    }
     let seconds = LongDouble::parse(word).ok_or(NOT_FLOAT)?;
     match seconds.ceil_thousandfold() {
         Some(timeout_ms) => deadline(timeout_ms, now_ms),
