@@ -34,6 +34,47 @@ fn logged_lines(server: &Server) -> Vec<String> {
 
 #[test]
 fn the_stream_and_the_statistics_of_slots_are_those_of_single_writes() {
+    groups_equal_single_writes("", 23);
+}
+
+#[test]
+fn writes_to_one_slot_form_groups_too() {
+    groups_equal_single_writes("{tag}", 1);
+}
+
+fn groups_equal_single_writes(prefix: &str, slot_count: usize) {
+    let requests = mixed_requests(prefix);
+    let [single, pipelined] = [1, 100].map(|depth| {
+        let launch = logging().cluster_node(60_000);
+        let mut node = Watched::start(launch.option("cluster-slot-stats-enabled", "yes"));
+        let mut client = serving(&node.server);
+        client.call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]).ok();
+        let replies: Vec<Reply> = (requests.chunks(depth))
+            .flat_map(|part| client.pipeline(part))
+            .collect();
+        let slots = client.call(&words(&format!(
+            "CLUSTER SLOT-STATS ORDERBY network-bytes-in LIMIT {slot_count}"
+        )));
+        let figures = slots
+            .items()
+            .iter()
+            .flat_map(|slot| slot.items()[1].items().chunks(2));
+        let bytes: Vec<i64> = (figures.filter(|pair| pair[0].text().starts_with("network")))
+            .map(|pair| pair[1].int())
+            .collect();
+        assert!(bytes.len() == 2 * slot_count && !bytes.contains(&0));
+        assert_eq!(grouped(&node) > 300.0, depth > 1);
+        assert!(node.server.stop().success());
+        (replies, bytes, logged_lines(&node.server))
+    });
+    assert!(single.2.iter().any(|line| line == "MULTI"));
+    assert!(pipelined.0 == single.0, "the replies differ");
+    assert_eq!(pipelined.1, single.1);
+    assert!(pipelined.2 == single.2, "the streams differ");
+}
+
+/// Requests for 23 keys that begin with `prefix`.
+fn mixed_requests(prefix: &str) -> Vec<Vec<String>> {
     // Writes that fail, change nothing, or add several commands: a write to an expired key deletes it first.
     let forms = [
         "SET K 1",
@@ -50,36 +91,35 @@ fn the_stream_and_the_statistics_of_slots_are_those_of_single_writes() {
     ];
     let request = |at: usize| {
         let form = forms[(at * at / 7) % forms.len()];
-        words(&form.replace(" K", &format!(" key{}", at % 23)))
+        words(&form.replace(" K", &format!(" {prefix}key{}", at % 23)))
     };
-    let requests: Vec<_> = (0..1500).map(request).collect();
+    (0..1500).map(request).collect()
+}
+
+#[test]
+fn a_pipeline_in_a_namespace_forms_groups_and_stays_inside() {
+    let mut requests = mixed_requests("");
+    // These end a series: forbidden in a namespace, with two keys, too long, and with too few words.
+    let long = format!("SET key3 {}", "v".repeat(2000));
+    let others = ["MOVE key1 1", "RENAME key2 key4", &long, "SET key5"];
+    for (at, other) in (20..requests.len()).step_by(37).zip(others.iter().cycle()) {
+        requests[at] = words(other);
+    }
     let [single, pipelined] = [1, 100].map(|depth| {
-        let launch = logging().cluster_node(60_000);
-        let mut node = Watched::start(launch.option("cluster-slot-stats-enabled", "yes"));
-        let mut client = serving(&node.server);
+        let mut node = Watched::start(logging());
+        let mut client = node.server.client();
         client.call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]).ok();
+        client.call(&["CLIENT", "NAMESPACE", "shop"]).ok();
         let replies: Vec<Reply> = (requests.chunks(depth))
             .flat_map(|part| client.pipeline(part))
             .collect();
-        let slots = client.call(&words(
-            "CLUSTER SLOT-STATS ORDERBY network-bytes-in LIMIT 23",
-        ));
-        let figures = slots
-            .items()
-            .iter()
-            .flat_map(|slot| slot.items()[1].items().chunks(2));
-        let bytes: Vec<i64> = (figures.filter(|pair| pair[0].text().starts_with("network")))
-            .map(|pair| pair[1].int())
-            .collect();
-        assert!(bytes.len() == 2 * 23 && !bytes.contains(&0));
-        assert_eq!(grouped(&node) > 300.0, depth > 1);
+        assert_eq!(grouped(&node) > 200.0, depth > 1);
         assert!(node.server.stop().success());
-        (replies, bytes, logged_lines(&node.server))
+        (replies, logged_lines(&node.server))
     });
-    assert!(single.2.iter().any(|line| line == "MULTI"));
+    assert!(single.1.iter().any(|line| line == "{shop}:key1"));
     assert!(pipelined.0 == single.0, "the replies differ");
-    assert_eq!(pipelined.1, single.1);
-    assert!(pipelined.2 == single.2, "the streams differ");
+    assert!(pipelined.1 == single.1, "the streams differ");
 }
 
 /// Gives a cluster node all slots.
@@ -170,14 +210,21 @@ fn generated_pipelines_reach_the_replica_and_the_file() {
 const WRITERS: usize = 4;
 const COUNTERS: usize = 20;
 
+/// The second half of the counters has one slot.
 fn counters() -> impl DoubleEndedIterator<Item = String> {
-    (0..COUNTERS).map(|number| format!("counter{number}"))
+    (0..COUNTERS).map(|number| match number < COUNTERS / 2 {
+        true => format!("counter{number}"),
+        false => format!("{{tag}}counter{number}"),
+    })
 }
 
-/// Increments all counters in their order, again and again, until the server is gone. One write in the middle fails.
+const LISTS: [&str; 2] = ["list", "{tag}list"];
+
+/// Increments all counters in their order, again and again, until the server is gone. One write in each half fails.
 fn increment(mut client: Client, acknowledged: &AtomicI64) -> std::io::Result<()> {
     let mut keys: Vec<String> = counters().collect();
-    keys.insert(COUNTERS / 2, "list".to_owned());
+    keys.insert(COUNTERS * 3 / 4, LISTS[1].to_owned());
+    keys.insert(COUNTERS / 4, LISTS[0].to_owned());
     loop {
         keys.iter()
             .try_for_each(|key| client.send(&["INCR", key]))?;
@@ -185,7 +232,7 @@ fn increment(mut client: Client, acknowledged: &AtomicI64) -> std::io::Result<()
         for key in &keys {
             match client.receive()? {
                 Reply::Int(value) => last = value,
-                _ => assert_eq!(key, "list"),
+                _ => assert!(LISTS.contains(&&**key), "{key}"),
             }
         }
         acknowledged.fetch_max(last, SeqCst);
@@ -217,7 +264,9 @@ fn readers_and_kills_find_the_writes_of_each_pipeline_in_order() {
     };
     let [mut primary, mut replica] = [(); 2].map(|()| Watched::start(launch()));
     let mut client = primary.server.client();
-    client.call(&["RPUSH", "list", "a"]);
+    for list in LISTS {
+        client.call(&["RPUSH", list, "a"]);
+    }
     counters().for_each(|key| client.call(&["SET", &key, "0"]).ok());
     follow(&replica.server, &primary.server);
     let address = format!("127.0.0.1 {}", primary.server.port());
@@ -283,4 +332,48 @@ fn a_group_stops_at_maxmemory() {
     wait_until("room for a write", LONG, || {
         client.call(&["SET", "first", "2"]).error().is_none()
     });
+}
+
+#[test]
+fn evictions_that_share_a_commit_are_counted_announced_and_replicated_one_by_one() {
+    const KEYS: usize = 20_000;
+    let launch = || logging().option("notify-keyspace-events", "Ee");
+    let (mut primary, replica) = (launch().start(), launch().start());
+    follow(&replica, &primary);
+    let (mut client, mut listener) = (primary.client(), primary.client());
+    let fill = |client: &mut Client, first: usize| {
+        let request = |at| words(&format!("SET key{at} value"));
+        let requests = Vec::from_iter((first..first + KEYS).map(request));
+        for part in requests.chunks(500) {
+            client
+                .pipeline(part)
+                .into_iter()
+                .for_each(|reply| reply.ok());
+        }
+    };
+    fill(&mut client, 0);
+    listener.call(&["SUBSCRIBE", "__keyevent@0__:evicted"]);
+    let limit = number(&mut client, "used_memory");
+    client
+        .call(&words(&format!(
+            "CONFIG SET maxmemory-policy allkeys-random maxmemory {limit}"
+        )))
+        .ok();
+    fill(&mut client, KEYS);
+    client.call(&words("CONFIG SET maxmemory 0")).ok();
+    assert_same(&primary, &replica);
+    // That comparison has added a key.
+    let left = client.call(&["DBSIZE"]).int() as usize - 1;
+    assert!((KEYS / 2..KEYS * 3 / 2).contains(&left), "{left}");
+    let evicted = 2 * KEYS - left;
+    wait_until("the last eviction to be counted", LONG, || {
+        number(&mut client, "evicted_keys") as usize == evicted
+    });
+    let announced = (0..evicted).map(|_| listener.receive().unwrap().items()[2].text());
+    let announced = std::collections::BTreeSet::from_iter(announced);
+    assert!(primary.stop().success());
+    let lines = logged_lines(&primary);
+    let deleted = lines.windows(3).filter(|three| three[0] == "DEL");
+    assert!(announced == deleted.map(|three| three[2].clone()).collect());
+    assert!(announced.len() == evicted && !lines.iter().any(|line| line == "MULTI"));
 }

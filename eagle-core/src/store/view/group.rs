@@ -10,8 +10,12 @@ impl View<'_> {
     #[doc(hidden)]
     #[inline]
     pub fn try_join(&mut self, slot: u16) -> bool {
-        if !self.locks.may_group() || self.notes.rare().is_some() || self.has_met() {
+        if self.notes.rare().is_some() || self.has_met() {
             return false;
+        }
+        if !self.locks.may_group() {
+            // A section has its slots already, and takes no others.
+            return self.locks.are_of_section() && self.may_write() && self.covers(slot);
         }
         let joining = self.locks.slots.at(slot);
         let Some(lock) = joining.try_lock_for_group(&self.locks.slots.stripes) else {

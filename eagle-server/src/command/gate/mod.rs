@@ -9,6 +9,7 @@ mod importing;
 mod lossless;
 mod multi;
 mod perform;
+mod prefixed;
 pub(super) mod released;
 mod slot_usage;
 mod young_script;

@@ -3,6 +3,7 @@
 
 use super::admit::{Stop, admit, admit_here};
 use super::headroom::has_room;
+use super::prefixed::Prefixed;
 use super::{importing, multi, slot_usage};
 use crate::command::notify::lock_wait;
 use crate::command::request::Request;
@@ -44,7 +45,7 @@ pub(crate) fn run_with(
     };
     if session.lives_in.is_some() || session.in_multi() {
         return match session.namespace() {
-            Some(namespace) => run_in(namespace, batch, session, out, entry, argv),
+            Some(namespace) => run_in(namespace, batch, session, out, (entry, argv), series),
             None => run_kept(batch, session, out, entry, argv),
         };
     }
@@ -113,8 +114,8 @@ fn run_in(
     batch: &mut Batch<'_>,
     session: &mut Session,
     out: &mut Writer,
-    entry: &'static Entry,
-    argv: &[&[u8]],
+    (entry, argv): (&'static Entry, &[&[u8]]),
+    behind: Option<&Series<'_>>,
 ) -> Flow {
     if session.knows_nodes
         && session.is_at_home
@@ -134,10 +135,18 @@ fn run_in(
     // The keys are rewritten, so the read buffer cannot be handed over, and the prefetched hashes do not apply.
     session.handover.end();
     batch.known.clear();
-    let words = names::kept(namespace, entry, argv);
-    let argv: SmallVec<[&[u8]; 8]> = words.iter().map(|word| &**word).collect();
     let mark = out.mark();
-    let flow = run_kept(batch, session, out, entry, &argv);
+    let flow = if let Some(behind) = behind.filter(|_| !session.in_multi())
+        && let Some(copy) = Prefixed::of(namespace, batch, session, (entry, argv), behind)
+    {
+        copy.run(batch, session, entry, behind, |batch, session, request| {
+            perform(batch, session, out, request)
+        })
+    } else {
+        let words = names::kept(namespace, entry, argv);
+        let argv: SmallVec<[&[u8]; 8]> = words.iter().map(|word| &**word).collect();
+        run_kept(batch, session, out, entry, &argv)
+    };
     if is_outage(out.since(mark)) {
         out.truncate(mark);
         session.closing = true;

@@ -34,7 +34,7 @@ use eagle_metrics::SlotUsage;
 use std::time::Duration;
 
 /// A request with more words ends a series.
-const WORDS_MAX: usize = 24;
+pub(in crate::command) const WORDS_MAX: usize = 24;
 
 /// With this many bytes of replies, the connection decides whether more requests run.
 const REPLY_BYTES_MAX: usize = 1 << 20;
@@ -70,7 +70,7 @@ pub(super) fn give_back(series: &Series<'_>, batch: &mut Batch<'_>) {
 
 /// Whether the gates and the route of a command depend on nothing but its key, and on whether it writes.
 #[inline]
-fn is_plain(entry: &Entry) -> bool {
+pub(in crate::command) fn is_plain(entry: &Entry) -> bool {
     let fits = match entry.command.scope {
         Scope::LockFree => entry.has(Flags::READONLY),
         Scope::Keys => entry.has(Flags::WRITE) && !entry.has(Flags::BLOCKING),

@@ -1,7 +1,7 @@
 //! Eviction: deleting keys when the data exceeds `maxmemory`.
 //!
 //! Each thread checks before it runs a command, and makes room if necessary. It samples keys, takes the best candidate
-//! by `maxmemory-policy`, and deletes it in a transaction of its own. After the time that
+//! by `maxmemory-policy`, and deletes it; logged deletions share a commit. After the time that
 //! `maxmemory-eviction-tenacity` allows, the command runs, and the keyspace thread goes on in the background.
 
 use crate::command::notify::caches::tell_caches;
@@ -14,9 +14,12 @@ use crate::node::{Node, Thread};
 use crate::tracking::TurnChanges;
 use eagle_base::config::special::EventClasses;
 use eagle_base::config::{Config, EvictionPolicy};
-use eagle_core::store::{Access, Among, HashedKeys, Intent, KeyInfo, TrashLeft, Worker};
+use eagle_core::store::{
+    Access, Among, HashedKeys, Intent, KeyInfo, TrashLeft, View, Worker, key_slot,
+};
 use rand::Rng;
 use rand::seq::IteratorRandom;
+use smallvec::SmallVec;
 use std::cell::RefCell;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -134,10 +137,11 @@ impl Evictor<'_> {
         /// Eviction gets ahead of need by at most one part in this many of the limit.
         const LEAD_SHARE: u64 = 4096;
         let _guard = self.node.keyspace.pin();
+        let bytes_max = bytes_max - bytes_max / LEAD_SHARE;
         while !self.candidates.coming().is_empty()
-            && !self.fits(bytes_max - bytes_max / LEAD_SHARE)
+            && let excess @ 1.. = self.node.data_bytes().saturating_sub(bytes_max)
             && !self.node.keyspace.has_trash()
-            && self.evict_one(config, now_ms) == Some(true)
+            && self.evict(config, now_ms, excess) == Some(true)
         {}
     }
 
@@ -185,47 +189,49 @@ impl Evictor<'_> {
 
     /// Deletes the best candidate. Returns `Some(false)` if it was gone already or has been used, `None` if there is none.
     pub(super) fn evict_one(&mut self, config: &Config, now_ms: u64) -> Option<bool> {
-        let (db, key, score_min) = self.choose(config, now_ms)?;
-        let keyspace = &self.node.keyspace;
-        let guard = keyspace.pin();
-        let known = keyspace.know(&key);
-        let slot = [known.slot()];
+        self.evict(config, now_ms, 0)
+    }
+
+    /// The same. If deletions are logged, further victims of the round share the commit, until they have `wanted_bytes`.
+    fn evict(&mut self, config: &Config, now_ms: u64, wanted_bytes: u64) -> Option<bool> {
+        let first = self.choose(config, now_ms)?;
+        let (node, keyspace, db) = (self.node, &self.node.keyspace, first.db);
+        let (guard, slot) = (keyspace.pin(), [key_slot(&first.key)]);
         let mut view = keyspace.view(self.worker, &guard, Access::Slots(&slot), now_ms);
-        view.know(known);
-        // Checked with the slot locked: data written after new limits were confirmed must not be evicted by the old
-        // ones.
-        if self.node.holds_own_writes(now_ms) || !is_in_force(self.node, config) {
+        let mut stream = node.stream();
+        let (mut next, mut freed_bytes) = (Some(first), 0u64);
+        let mut gone = SmallVec::<[Box<[u8]>; 16]>::new();
+        while let Some(victim) = next
+            && let Some(bytes) = remove(node, config, &mut view, &victim)
+        {
+            stream.push_removal(db, &victim.key, config.memory.lazyfree_lazy_eviction);
+            stream.end_request();
+            gone.push(victim.key);
+            freed_bytes = freed_bytes.saturating_add(bytes);
+            let goes_on = freed_bytes < wanted_bytes
+                && stream.is_wanted()
+                && !node.slots_in_transfer.any()
+                && (self.candidates.coming().last())
+                    .is_some_and(|next| next.db == db && view.try_join(key_slot(&next.key)));
+            next = goes_on.then(|| self.candidates.take()).flatten();
+        }
+        if gone.is_empty() {
             return Some(false);
         }
-        let entry = view.find(db, &key);
-        let (policy, decay_minutes) =
-            (config.memory.maxmemory_policy, config.memory.lfu_decay_time);
-        // A key that was used since it was sampled has a lower score, and stays.
-        let may_go = entry.is_some_and(|entry| {
-            (!policy.is_volatile() || entry.ttl_at().is_some())
-                && score(policy, &entry, now_ms, decay_minutes) >= score_min
-        });
-        view.use_reserve(true);
-        if !may_go || !view.remove(db, &key).unwrap_or(false) {
-            return Some(false);
+        node.note_changes(view.dirty());
+        let committed = end::commit(node, &mut view, &mut stream);
+        post_ready(node, &committed);
+        tell_caches(node, self.turn, committed.touched());
+        for key in &gone {
+            publish_event(node, EventClasses::EVICTED, db, "evicted", key);
         }
-        self.node
-            .indexes()
-            .note_eviction(keyspace, db, &key, config.memory.maxmemory);
-        let mut stream = self.node.stream();
-        stream.push_removal(db, &key, config.memory.lazyfree_lazy_eviction);
-        self.node.note_changes(view.dirty());
-        let committed = end::commit(self.node, &mut view, &mut stream);
-        post_ready(self.node, &committed);
-        tell_caches(self.node, self.turn, committed.touched());
-        publish_event(self.node, EventClasses::EVICTED, db, "evicted", &key);
         drop(committed);
-        self.node.stats.evicted_keys.add_shared(1);
+        node.stats.evicted_keys.add_shared(gone.len() as u64);
         Some(true)
     }
 
-    /// Chooses the key to evict next: its database, its name, and its score when it was sampled.
-    fn choose(&mut self, config: &Config, now_ms: u64) -> Option<(u8, Box<[u8]>, u64)> {
+    /// Chooses the key to evict next.
+    fn choose(&mut self, config: &Config, now_ms: u64) -> Option<Candidate> {
         let memory = &config.memory;
         let policy = memory.maxmemory_policy;
         let among = if policy.is_volatile() {
@@ -233,9 +239,8 @@ impl Evictor<'_> {
         } else {
             Among::All
         };
-        let chosen = |best: Candidate| (best.db, best.key, best.score);
         if let Some(best) = self.candidates.take() {
-            return Some(chosen(best));
+            return Some(best);
         }
         let keyspace = &self.node.keyspace;
         let guard = keyspace.pin();
@@ -273,8 +278,33 @@ impl Evictor<'_> {
             let known = &mut HashedKeys::default();
             keyspace.prefetch_for(Intent::Change, &guard, victims[0].db, keys, known);
         }
-        self.candidates.take().map(chosen)
+        self.candidates.take()
     }
+}
+
+/// Removes a candidate whose slot the view has locked, if it may still be evicted. Returns its bytes; the most there are for a value
+/// that may be large.
+fn remove(node: &Node, config: &Config, view: &mut View<'_>, victim: &Candidate) -> Option<u64> {
+    let (memory, now_ms) = (&config.memory, view.now_ms());
+    // Checked with the slot locked: data written after new limits were confirmed must not be evicted by the old ones.
+    if node.holds_own_writes(now_ms) || !is_in_force(node, config) {
+        return None;
+    }
+    let (db, key, policy) = (victim.db, &*victim.key, memory.maxmemory_policy);
+    view.know_briefly(Some(node.keyspace.know(key)));
+    // A key that was used since it was sampled has a lower score, and stays.
+    let entry = view.find(db, key).filter(|entry| {
+        (!policy.is_volatile() || entry.ttl_at().is_some())
+            && score(policy, entry, now_ms, memory.lfu_decay_time) >= victim.score
+    });
+    let bytes = entry.map(|entry| match entry.may_be_large() {
+        true => u64::MAX,
+        false => entry.bytes(),
+    });
+    view.use_reserve(true);
+    let bytes = bytes.filter(|_| view.remove(db, key).unwrap_or(false));
+    view.know_briefly(None);
+    bytes.inspect(|_| (node.indexes()).note_eviction(&node.keyspace, db, key, memory.maxmemory))
 }
 
 /// Whether the policy allows eviction, and there is a key that it may take.
