@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import disk
+import jobs
 import lossless
 import replication
 import tails
@@ -65,6 +66,11 @@ def save(path: Path, content: object) -> None:
 def cache(setup: str, seconds: float, run: Run) -> None:
     cases, seconds = ("^cache-(get|set-ex)-pipeline-16", 0.1) if run.is_trial else ("^cache-", seconds)
     run.table("--parts=cpu", f"--setup={setup}", f"--cases={cases}", f"--seconds={seconds}", "--rounds=4")
+
+
+def job_queues(run: Run) -> None:
+    divisor = TRIAL_DIVISOR if run.is_trial else 1
+    run.in_rounds(3, list(run.programs), lambda name: jobs.measure(name, [run.programs[name]], list(jobs.LIBRARIES), divisor))
 
 
 def all_cases(run: Run) -> None:
@@ -156,6 +162,7 @@ def synchronisation(run: Run) -> None:
 # In the order of their importance, each with its usual seconds on two cores. An option gives those of `cases`.
 PARTS: dict[str, tuple[Callable[[Run], None], int | None]] = {
     "production": (functools.partial(cache, "production", 1.2), 85),
+    "jobs": (job_queues, 180),
     "tls": (functools.partial(cache, "tls", 0.6), 70),
     "no-io-uring": (functools.partial(cache, "no-io-uring", 0.6), 70),
     "cases": (all_cases, None),

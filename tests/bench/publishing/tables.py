@@ -7,6 +7,7 @@ from pathlib import Path
 from statistics import geometric_mean, median
 from typing import Any
 
+import jobs
 from workloads.model import APPLICATIONS, CACHE, COSTLY, PACKAGE
 from workloads.report import NOT_REACHED, table
 
@@ -163,6 +164,9 @@ class Results:
         if cases := self.cases("production"):
             yield ("CPU time of a cache in production: cluster, replica, append-only file, `maxmemory`, ACL",
                    f"primary {mean_of(cases)}, replica {mean_of(cases, REPLICA)}")
+        if self.read("jobs", "rounds.json"):
+            ratios = (f"{name} {ratio_of(jobs.title(name), self.columns('jobs', jobs.title(name)))}" for name in jobs.LIBRARIES)
+            yield "CPU time of that primary for a job, with the library's own workers", "; ".join(ratios)
         if cases := self.cases("cases"):
             yield f"CPU time with default settings, mean of {len(cases)} workloads", mean_of(cases)
         if slower := [case for case in cases if case["figures"][OURS] < 1]:
