@@ -17,14 +17,14 @@ pub(super) fn run(node: &Arc<Node>, stop: &AtomicBool) {
     let Some(cluster) = &node.cluster else {
         return;
     };
-    let (mut rebalancer, mut ended_at) = (Rebalancer::default(), Instant::now());
+    let (mut rebalancer, mut ended_at) = (None::<Rebalancer>, Instant::now());
     let mut logged = None;
     while progress::goes_on(stop) {
         let by = node.config.added().load().rebalancing.cluster_rebalance;
         node.rest(LOOK, by != RebalanceBy::No);
         let settings = node.config.added().load().rebalancing.clone();
         if settings.cluster_rebalance == RebalanceBy::No {
-            (rebalancer, logged) = (Rebalancer::default(), None);
+            (rebalancer, logged) = (None, None);
             continue;
         }
         if ended_at.elapsed() < Duration::from_secs(settings.cluster_rebalance_interval.into()) {
@@ -32,16 +32,16 @@ pub(super) fn run(node: &Arc<Node>, stop: &AtomicBool) {
         }
         let login = node.login();
         let Some(address) = address_if_owner(cluster, login.connector.is_some()) else {
-            rebalancer = Rebalancer::default();
+            rebalancer = None;
             continue;
         };
-        let mut working = std::mem::take(&mut rebalancer);
+        let mut working = rebalancer.take().unwrap_or_default();
         let work = move || {
             let round = working.round((&address.0, address.1), &login, &settings);
             (working, round)
         };
         if let Some((kept, round)) = unless_stopped(stop, work) {
-            rebalancer = kept;
+            rebalancer = Some(kept);
             log(round, &mut logged);
         }
         ended_at = Instant::now();

@@ -39,8 +39,9 @@ const ROOM_BYTES: usize = 2 << 20;
 /// How often to check a busy stream if no reply waits for the disk. Being woken for each change would slow down the
 /// clients that make them.
 const LOOK: Duration = Duration::from_millis(25);
-/// The check comes earlier if one part in this many of the ring is unread, because clients must wait when it is full.
-const UNREAD_SHARE: u64 = 4;
+/// The check comes earlier if one part in this many of the ring is unread: clients must wait when it is full, and a small
+/// buffer stays in the processor's cache.
+const UNREAD_SHARE: u64 = 16;
 /// Time between two syncs, and between two attempts to write.
 const SECOND: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 1000 });
 /// Log syncs that take longer.
