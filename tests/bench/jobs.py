@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The server's processor time for each job of real BullMQ and Celery, with their own workers, beside Redis 8.8 and Valkey 9.1.
 
-Each server runs in the production set-up of table.py, and its wake-ups are counted before the jobs, while it is idle.
+Each server runs in the production set-up of table.py. Its wake-ups are counted before the jobs, while it is idle.
 The libraries are installed into .work, by npm and pip.
 
   jobs.py NEW
