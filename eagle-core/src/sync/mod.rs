@@ -10,7 +10,6 @@ mod bias;
 pub(crate) mod loan;
 mod prefetch;
 pub mod primitive;
-#[cfg(not(loom))]
 pub(crate) mod six_bits;
 mod slot_seq;
 mod vectors;
