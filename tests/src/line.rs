@@ -61,8 +61,9 @@ impl Line {
         // It ends with the process.
         spawn(move || {
             for near in listener.incoming().flatten() {
-                let connection = Connection::through(&shared, near);
-                shared.connections().extend(connection);
+                // Locked first, so that `hold` finds each connection over which a reply has come.
+                let mut connections = shared.connections();
+                connections.extend(Connection::through(&shared, near));
             }
         });
         line

@@ -189,17 +189,17 @@ fn snapshots_are_the_state_at_their_cut() {
             });
         }
         let _stop = StopOnDrop(done);
-        let deadline = Instant::now() + Duration::from_secs(60);
+        let mut more_since = None;
         for round in 0_u64.. {
-            // More of them if the writers are late to begin.
-            let is_enough = applied > 200 && keys > 200;
-            if round >= 6 && is_enough {
-                break;
+            // More of them if the writers are late to begin. On a busy machine, the first six may take minutes.
+            if round >= 6 {
+                if applied > 200 && keys > 200 {
+                    break;
+                }
+                let waited = more_since.get_or_insert_with(Instant::now).elapsed();
+                let is_patient = waited < Duration::from_secs(60);
+                assert!(is_patient, "{applied} commands, {keys} keys");
             }
-            assert!(
-                is_enough || Instant::now() < deadline,
-                "{applied} commands, {keys} keys"
-            );
             rounds.store(round + 1, Relaxed);
             // The second one has a later cut, and sees the changes that the first one must not see.
             let sinks = [(); 2].map(|()| Arc::new(Collector::default()));
