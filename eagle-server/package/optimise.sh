@@ -27,11 +27,11 @@ for program in redis-cli redis-benchmark; do
 done
 [[ ${1:-} != --check ]] || exit 0
 
-# build FLAG. With a target named, build scripts and macros do not get the flag. The encoded form lets a path have spaces.
+# build FLAG... With a target named, build scripts and macros do not get the flag. The encoded form lets a path have spaces.
 build() {
   local flags
   read -ra flags <<<"${RUSTFLAGS:-}"
-  flags+=("$1")
+  flags+=("$@")
   CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f' && echo "${flags[*]}") cargo build --release --locked --package eagledb --target "$host" \
     --features "${FEATURES:-}" --config profile.release.package.eagle-server.codegen-units=1
 }
@@ -44,6 +44,7 @@ build -Cprofile-generate
 LLVM_PROFILE_FILE=$out/counts/%p.profraw eagle-server/package/train.sh "$built"
 "$profdata" merge --output "$out/eagledb.profdata" "$out/counts"
 rm -r "$out/counts"
-build "-Cprofile-use=$out/eagledb.profdata"
+# By default LLVM optimises rarely run code for size, and no training runs every command in every form.
+build "-Cprofile-use=$out/eagledb.profdata" -Cllvm-args=-pgso=false
 install "$built" "$out/eagledb"
 ls -l "$out/eagledb"

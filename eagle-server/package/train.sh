@@ -4,7 +4,7 @@
 # usage: eagle-server/package/train.sh BINARY
 #   TRAIN_PORT  the first of the four ports that it listens on, on 127.0.0.1; their bus ports are 10000 higher. By default 21700
 #
-# The compiler makes code that never ran here small instead of fast. So all that must be fast has to be here, if only briefly.
+# The compiler inlines little into code that never ran here. So all that must be fast has to be here, if only briefly.
 set -euo pipefail
 binary=$(realpath "$1")
 port=${TRAIN_PORT:-21700}
@@ -67,6 +67,22 @@ each() {
   while read -ra words; do
     load "$1" "${words[@]}"
   done
+}
+
+# repeat COUNT LINE...: the lines, once for each number, which stands where they have &. They are sent as one pipeline, and then
+# a tenth of them one by one.
+repeat() {
+  local lines
+  lines=$(IFS=';' && echo "${*:2}")
+  seq "$1" | sed "s/.*/${lines//;/\\n}/" >"$work/requests"
+  awk '{ printf "*%d\r\n", NF; for (i = 1; i <= NF; i++) printf "$%d\r\n%s\r\n", length($i), $i }' "$work/requests" \
+    | cli 0 --pipe >/dev/null
+  head -n $(($1 * ($# - 1) / 10)) "$work/requests" | cli 0 >/dev/null
+}
+
+# many COUNT WORDS: prints the words so many times.
+many() {
+  seq "$1" | sed "s/.*/$2/" | tr '\n' ' '
 }
 
 usual() {
@@ -162,7 +178,195 @@ LINES
   load 30000 eval "return redis.call('incr', KEYS[1])" 1 "counter:$r"
   load 10000 evalsha "$(cli 0 script load "return {redis.call('get', KEYS[1]), ARGV[1]}")" 1 "key:$r" "$r"
   load 500 -d 100000 -r 100 -t set,get
-  seq 10000 | sed 's/.*/watch a&\nmulti\nincr a&\nhset b& f v\nexec/' | cli 0 --pipe >/dev/null
+  load 150 -d 1000000 -r 30 -c 4 -t set,get
+  repeat 10000 'watch a&' multi 'incr a&' 'hset b& f v' exec
+}
+
+# The other commands of the core types.
+rarer() {
+  each 2500 <<LINES
+setnx text:$r $r
+getset text:$r $r
+getex text:$r px 100000
+psetex text:$r 100000 $r
+setrange text:$r 5 $r
+strlen text:$r
+lcs text:$r text:$r
+msetnx text:$r a text:$r b
+decr counter:$r
+decrby counter:$r 3
+pexpire key:$r 1000000 nx
+expireat key:$r 4000000000
+pttl key:$r
+touch key:$r
+copy key:$r copy:$r replace
+object encoding key:$r
+memory usage key:$r
+randomkey
+dbsize
+getbit days:$r 100
+bitfield days:$r incrby u8 8 1 get i16 0
+hmset user:$r name $r mail $r
+hsetnx user:$r since $r
+hincrbyfloat user:$r credit 0.5
+hkeys user:$r
+hvals user:$r
+hlen user:$r
+hstrlen user:$r name
+hscan user:$r 0
+hexpire user:$r 1000 fields 1 name
+httl user:$r fields 1 name
+hgetex user:$r ex 1000 fields 1 mail
+hsetex user:$r ex 1000 fields 1 token $r
+hpersist user:$r fields 1 name
+hgetdel user:$r fields 1 token
+hrandfield profile 3 withvalues
+hgetall profile
+rpoplpush jobs done
+linsert done after $r $r
+lpos done $r
+lrem done 1 $r
+lmpop 1 jobs left count 2
+sadd numbers:$r 1$r 2$r 3 4
+sismember numbers:$r 3
+smembers numbers:$r
+smismember tags:$r red blue
+scard tags:$r
+sdiff tags:$r tags:$r
+smove tags:$r tags:$r red
+sscan tags:$r 0
+zincrby board 1 player:$r
+zremrangebyrank board 100 -1
+zrangebyscore board 0 +inf withscores
+zscore board player:$r
+zrevrank ranked member:$r
+zmscore ranked member:$r member:$r
+zcount ranked $r +inf
+zrevrangebyscore ranked $r 0 limit 0 10
+zrangestore part:$r ranked 0 9
+zremrangebyscore ranked $r $r
+zremrangebyscore scores:$r 0 2
+zrandmember ranked 3
+zscan ranked 0
+zadd names 0 $r
+zrangebylex names [$r + limit 0 10
+zpopmax names
+geodist places place:$r place:$r
+geopos places place:$r
+geohash places place:$r
+xadd events:$r * kind click user $r
+xlen stream
+xrevrange stream + - count 10
+xpending stream group - + 10
+xautoclaim stream group other 0 0 count 5
+xtrim recent maxlen 500
+arset array:$r 5 $r
+arget array:$r 5
+arring ring 1000 $r
+argetrange ring 0 9
+client setname worker
+hello 3
+time
+LINES
+  repeat 5000 'xadd tasks * task &' multi 'sadd queues default' 'lpush queue job&' exec 'brpop urgent queue 1'
+  cli 0 xgroup create work group 0 mkstream >/dev/null
+  seq 5000 | sed 's/.*/xadd work &-1 task &\nxreadgroup group group reader streams work >\nxack work group &-1\nxdel work &-1/' | cli 0 >/dev/null
+}
+
+# Commands with many elements, and commands that go through whole values.
+bulk() {
+  local number
+  each 250 <<LINES
+hset wide $(many 200 "field:& $r")
+hset wide:$r $(many 50 "field:& $r") long $(printf "$r%.0s" {1..20})
+hmget wide $(many 50 field:\&)
+hgetall wide
+mset $(many 50 "key:$r $r")
+del $(many 50 "key:$r")
+rpush long $(many 100 "$r")
+lrange long 0 499
+lpop long 90
+zadd sorted $(many 100 "$r member:$r")
+zrange sorted 0 499 withscores
+zrem sorted $(many 50 "member:$r")
+zremrangebyrank sorted 0 19
+sadd members $(many 100 "$r")
+srem members $(many 50 "$r")
+pfadd counted $(many 100 "$r")
+LINES
+  for number in 1 2; do
+    load 1000 -r 1000 sadd set$number "$r"
+    load 1000 -r 1000 sadd integers$number "1$r"
+    load 1000 -r 1000 zadd zset$number "$r" "$r"
+    load 100 setrange bits$number 200000 "$r"
+  done
+  each 120 <<LINES
+smembers set1
+sinter set1 set2
+sinter integers1 integers2
+sintercard 2 set1 set2
+sunion set1 set2
+sunionstore result set1 set2
+sdiff set1 set2
+zunion 2 zset1 zset2 withscores
+zunionstore result 2 zset1 zset2 weights 1 2
+zinter 2 zset1 zset2
+zintercard 2 zset1 zset2
+zdiff 2 zset1 zset2
+sort integers1 limit 0 100
+sort set1 alpha
+bitcount bits1
+bitpos bits1 1
+bitop xor result bits1 bits2
+bitop and result bits1 bits2
+pfmerge merged visitors counted
+pfcount visitors counted
+scan 0 match key:* count 1000
+dump zset1
+info
+LINES
+  for number in 1 2 3; do
+    cli 0 keys 'key:*99' >/dev/null
+  done
+}
+
+ADD_JOB="local id = redis.call('incr', KEYS[1] .. 'id')
+local options = cmsgpack.unpack(cmsgpack.pack({attempts = 3, name = ARGV[1], tags = {'a', 'b'}}))
+redis.call('hmset', KEYS[1] .. id, 'name', options.name, 'options', cjson.encode(options), 'at', 1700000000000 + id, 'delay', 0)
+redis.call('xadd', KEYS[1] .. 'events', 'maxlen', '~', 1000, '*', 'event', 'added', 'job', id)
+redis.call('lpush', KEYS[2], id)
+redis.call('zadd', KEYS[1] .. 'marker', 0, '0')
+return id .. ''"
+DO_JOB="local id = redis.call('rpoplpush', KEYS[2], KEYS[3])
+if not id or redis.call('hexists', KEYS[1] .. 'meta', 'paused') == 1 then return 0 end
+local key = KEYS[1] .. id
+redis.call('set', key .. ':lock', ARGV[1], 'px', 30000)
+redis.call('hincrby', key, 'started', 1)
+local job, options = redis.call('hgetall', key), cjson.decode(redis.call('hget', key, 'options'))
+redis.call('zrangebyscore', KEYS[1] .. 'delayed', 0, tonumber(id) * 0.5, 'limit', 0, 10)
+if redis.call('exists', key) == 1 and redis.call('get', key .. ':lock') == ARGV[1] then redis.call('del', key .. ':lock') end
+redis.call('lrem', KEYS[3], -1, id)
+redis.call('zadd', KEYS[1] .. 'done', id, id)
+redis.call('xadd', KEYS[1] .. 'events', 'maxlen', '~', 1000, '*', 'event', 'done', 'job', id)
+redis.call('del', key)
+return {job, options.attempts, math.floor(redis.call('llen', KEYS[2]))}"
+
+# jobs_by OPTION...: a job queue of scripts that make up keys under one hash tag, and workers that wait.
+jobs_by() {
+  local script workers keys=(3 'app:{q}:' 'app:{q}:waiting' 'app:{q}:active')
+  for script in "$ADD_JOB" "$DO_JOB"; do
+    script=$(cli 0 script load "$script")
+    load 10000 "$@" evalsha "$script" "${keys[@]}" "$r"
+    redis-benchmark -p "$port" -q -n 2000 -c 1 "$@" evalsha "$script" "${keys[@]}" name >/dev/null
+  done
+  redis-benchmark -p "$port" -q -n 20000 "$@" brpop 'app:{q}:'{urgent,usual} 5 >/dev/null &
+  workers=$!
+  redis-benchmark -p "$port" -q -n 20100 -c 10 "$@" lpush 'app:{q}:usual' "$ADD_JOB" >/dev/null
+  wait $workers
+  redis-benchmark -p "$port" -q -n 2000 -c 4 "$@" bzpopmin 'app:{q}:signal' 5 >/dev/null &
+  workers=$!
+  redis-benchmark -p "$port" -q -n 2100 -c 1 -r 1000000000 "$@" zadd 'app:{q}:signal' 0 "$r" >/dev/null
+  wait $workers
 }
 
 # Prints 96 numbers, which redis-benchmark draws anew for each request.
@@ -222,7 +426,7 @@ LINES
 
 # A cluster node with a replica, an append-only file, maxmemory and a user with rules.
 production() {
-  local number workers value user=(--user app -a secret)
+  local number value user=(--user app -a secret)
   for number in 0 1; do
     start $number --cluster-enabled yes --appendonly yes --maxmemory 2gb --maxmemory-policy allkeys-lru --repl-diskless-sync-delay 0
   done
@@ -237,12 +441,15 @@ production() {
   load 150000 "${user[@]}" set "app:$r" "$value" ex 3600
   load 150000 "${user[@]}" get "app:$r"
   load 50000 "${user[@]}" hset "app:user:$r" name "$r" profile "$value"
-  seq 10000 49999 | sed 's/.*/*2\r\n$3\r\nget\r\n$6\r\na&\r\n*2\r\n$4\r\nincr\r\n$6\r\nb&\r/' | cli 0 --pipe >/dev/null
-  redis-benchmark -p "$port" -q -n 20000 brpop jobs 5 >/dev/null &
-  workers=$!
-  redis-benchmark -p "$port" -q -n 20100 -c 10 lpush jobs "$value" >/dev/null
-  wait $workers
+  load 30000 "${user[@]}" set "app:{tag}:$r" "$value"
+  repeat 30000 'get a&' 'incr b&' 'expire b& 100'
+  repeat 10000 multi 'zadd {t}unacked & task&' "hset {t}tasks task& $value" exec multi 'setex result& 100 done' 'publish result& done' exec \
+    multi 'zrem {t}unacked task&' 'hdel {t}tasks task&' exec
+  jobs_by "${user[@]}"
+  listeners
   redis-benchmark -p "$port" -q -n 3000 -k 0 get key >/dev/null 2>&1
+  cli 0 config set maxmemory 24mb >/dev/null
+  load 50000 "${user[@]}" -r 100000000 set "app:$r" "$value"
   stop 1 0
 }
 
@@ -264,6 +471,9 @@ echo "== commands"
 start 0
 usual 100000
 families
+rarer
+bulk
+jobs_by
 modules
 listeners
 
@@ -284,6 +494,11 @@ stop 0
 echo "== a full cache, and more data than memory"
 start 0 --maxmemory 24mb --maxmemory-policy allkeys-lru
 load 100000 -d 1000 -t set,get
+for policy in allkeys-random allkeys-lfu volatile-lru; do
+  cli 0 config set maxmemory-policy $policy >/dev/null
+  cli 0 flushall async >/dev/null
+  load 50000 -r 100000000 set "key:$r" "$(printf 'v%.0s' {1..600})" ex 1000
+done
 cli 0 config set maxmemory 0 pool-memory 32mb >/dev/null
 load 100000 -d 1000 -r 100000 -t set,get
 stop 0
