@@ -133,8 +133,8 @@ fn serving(server: &Server) -> Client {
     client
 }
 
-#[test]
-fn no_ordinary_setting_ends_the_groups() {
+/// A primary with all slots and its replica, with lossless failover.
+fn lossless_shard() -> [Watched; 2] {
     let launch = || {
         logging()
             .cluster_node(60_000)
@@ -153,6 +153,55 @@ fn no_ordinary_setting_ends_the_groups() {
         other.call(&["CLUSTER", "REPLICATE", &id]).error().is_none()
     });
     wait_linked(&replica.server);
+    [primary, replica]
+}
+
+#[test]
+fn a_full_cache_in_a_namespace_stays_exact_with_forwarding_and_lossless_failover() {
+    const ROUNDS: usize = 150;
+    let [primary, replica] = lossless_shard();
+    let mut admin = primary.server.client();
+    let mut clients = [&primary, &replica].map(|node| {
+        let mut client = node.server.client();
+        client.call(&words("CONFIG SET cluster-routing proxy")).ok();
+        client.call(&words("CLIENT NAMESPACE shop")).ok();
+        wait_until("the shard to serve", LONG, || {
+            client.call(&words("SET count 0")).error().is_none()
+        });
+        client
+    });
+    let mut count = 0;
+    for round in 0..2 * ROUNDS {
+        if round == ROUNDS {
+            let limit = number(&mut admin, "used_memory");
+            let setting = format!("CONFIG SET maxmemory-policy volatile-random maxmemory {limit}");
+            admin.call(&words(&setting)).ok();
+        }
+        let requests = (0..50).flat_map(|at| {
+            let set = format!("SET key{round}:{at} {} EX 9999", "v".repeat(100));
+            [words(&set), words("INCR count")]
+        });
+        for pair in clients[round % 2]
+            .pipeline(&Vec::from_iter(requests))
+            .chunks(2)
+        {
+            count += 1;
+            assert_eq!((pair[0].error(), &pair[1]), (None, &Reply::Int(count)));
+        }
+    }
+    admin.call(&words("CONFIG SET maxmemory 0")).ok();
+    admin.call(&words("SET {shop}:last 1")).ok();
+    assert_eq!(admin.call(&["WAIT", "1", "0"]), Reply::Int(1));
+    assert_eq!(digest(&primary.server), digest(&replica.server));
+    assert!(grouped(&primary) > 1000.0 && number(&mut admin, "evicted_keys") > 1000);
+    let keys = admin.call(&["KEYS", "*"]);
+    assert!((keys.items().iter()).all(|key| key.text().starts_with("{shop}:")));
+}
+
+#[test]
+fn no_ordinary_setting_ends_the_groups() {
+    let [primary, replica] = lossless_shard();
+    let (mut client, mut other) = (primary.server.client(), replica.server.client());
     let forms = ["SET app:# value EX 100", "HSET app:hash# a 1", "DEL app:1#"];
     let request = |at: usize| words(&forms[at % 3].replace('#', &at.to_string()));
     let requests: Vec<_> = (0..160).map(request).collect();
