@@ -410,14 +410,16 @@ pub fn document() -> BTreeMap<String, String> {
     let (_, commands) = text
         .split_once("\n## Commands\n")
         .expect("its second table");
-    let rows = commands.lines().filter_map(|line| {
-        let (name, kind) = line
-            .strip_prefix("| ")?
-            .strip_suffix(" |")?
-            .split_once(" | ")?;
-        Some((name.to_owned(), kind.to_owned()))
-    });
-    rows.skip(1).collect()
+    let rows = commands
+        .lines()
+        .filter_map(|line| line.strip_prefix("| ")?.split_once(" | "));
+    let mut kinds = BTreeMap::new();
+    for (kind, names) in rows {
+        let names = names.split('`').skip(1).step_by(2);
+        kinds.extend(names.map(|name| (name.to_owned(), kind.to_owned())));
+    }
+    assert!(kinds.len() > 300, "the table has {} commands", kinds.len());
+    kinds
 }
 
 /// The words of a line; `tag` gives the hash tag of a key.

@@ -65,9 +65,9 @@ fn the_reference_of_the_command_line_is_current() {
     );
     let mut all = eagle_admin::commands().disable_help_subcommand(true);
     all.build();
-    let mut shared = BTreeMap::new();
+    let (mut shared, mut first_uses) = (BTreeMap::new(), BTreeMap::new());
     for command in leaves(&all) {
-        text += &section(command);
+        text += &section(command, &mut first_uses);
         for option in command.get_arguments() {
             if let Some(heading) = shared_heading(option) {
                 let rows: &mut Vec<String> = shared.entry(heading).or_default();
@@ -129,17 +129,21 @@ fn the_reference_of_the_directives_is_current() {
             "These directives have the names that they have in Redis or Valkey.",
             others,
         ),
-        (
-            "Directives without effect",
-            "These directives are accepted, checked and shown by CONFIG GET, but they do nothing. Payloads are always \
-             validated, whatever `sanitize-dump-payload` says.",
-            inert,
-        ),
     ] {
         text += &format!("\n## {heading}\n{}", paragraph(introduction));
         let columns = ["directive", "default", "CONFIG SET", "notes"];
         text += &table_of(&columns, directives.into_iter().map(directive_row));
     }
+    let names = inert.iter().flat_map(|it| {
+        let aliases = it.aliases.iter().copied();
+        (std::iter::once(it.name).chain(aliases)).chain(elsewhere::later_names(it.name))
+    });
+    text += "\n## Directives without effect\n";
+    text += &paragraph(&format!(
+        "These directives are accepted, checked and shown by CONFIG GET, but they do nothing: {}. Payloads are always \
+         validated, whatever `sanitize-dump-payload` says.",
+        listed(names)
+    ));
     text += &paragraph(&format!(
         "These directives of later versions also do nothing. They are accepted only at the start, and CONFIG does not \
          know them: {}.",
@@ -169,6 +173,11 @@ fn check(name: &str, wanted: &str) {
 }
 
 const OPTION_COLUMNS: [&str; 3] = ["argument", "default", "meaning"];
+const SHARED_HEADINGS: [&str; 2] = ["Authentication", "TLS"];
+
+/// The introduction of the page states these.
+const USUAL_EXIT_CODES: &str =
+    "Exit code: 0 done, 1 failed, 2 wrong command line, 130 interrupted.";
 
 /// The commands below `command` that have no subcommands themselves.
 fn leaves(command: &Command) -> Vec<&Command> {
@@ -178,19 +187,22 @@ fn leaves(command: &Command) -> Vec<&Command> {
     }
 }
 
-/// The heading of an option that all commands have which connect to a server. Only `move` has options for a second one.
+/// The heading of an option that all commands have which connect to a server. Only `move` has options for further servers.
 fn shared_heading(option: &Arg) -> Option<&str> {
-    let is_own = option.get_id().as_str().starts_with("to_");
-    option.get_help_heading().filter(|_| !is_own)
+    let id = option.get_id().as_str();
+    let is_own = id.starts_with("to_") || id.starts_with("sentinel_");
+    (option.get_help_heading()).filter(|heading| !is_own && SHARED_HEADINGS.contains(heading))
 }
 
-/// The section about one administrative command.
-fn section(command: &Command) -> String {
+/// The section about one administrative command. `first_uses` has the rows of earlier sections, each with its command.
+fn section(command: &Command, first_uses: &mut BTreeMap<String, String>) -> String {
     let name = command.get_bin_name().expect("the command is built");
     let usage = command.clone().render_usage().to_string();
     let mut text = format!("\n## {name}\n\n```text\n{usage}\n");
     if let Some(examples) = command.get_after_help() {
-        text += &format!("{examples}\n");
+        let examples = examples.to_string();
+        let lines = examples.lines().filter(|line| *line != USUAL_EXIT_CODES);
+        text.extend(lines.map(|line| format!("{line}\n")));
     }
     text += "```\n";
     let about = command.get_long_about().or(command.get_about());
@@ -198,12 +210,31 @@ fn section(command: &Command) -> String {
         text += &paragraph(&sentence(part));
     }
     let arguments = || command.get_arguments().filter(|it| it.get_id() != "help");
-    let own = arguments().filter(|it| shared_heading(it).is_none());
-    text += &table_of(&OPTION_COLUMNS, own.map(option_row));
+    let mut rows = Vec::new();
+    let mut earlier: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for option in arguments().filter(|it| shared_heading(it).is_none()) {
+        let row = option_row(option);
+        match first_uses.entry(row.clone()).or_insert(name.to_owned()) {
+            first if first.as_str() == name => rows.push(row),
+            first => (earlier.entry(first.clone()).or_default()).push(match option.get_long() {
+                Some(long) => code(&format!("--{long}")),
+                None => code(&option.to_string()),
+            }),
+        }
+    }
+    if !rows.is_empty() {
+        text += &table_of(&OPTION_COLUMNS, rows);
+    }
+    let also = earlier.iter().map(|(first, names)| {
+        let (short, anchor) = (&first["eagledb ".len()..], first.replace(' ', "-"));
+        format!("{} as in [{short}](#{anchor})", names.join(", "))
+    });
+    let mut also = Vec::from_iter(also);
     if arguments().any(|it| shared_heading(it).is_some()) {
-        text += &paragraph(
-            "It also takes the options for [authentication](#authentication) and [TLS](#tls).",
-        );
+        also.push("the options for [authentication](#authentication) and [TLS](#tls)".to_owned());
+    }
+    if !also.is_empty() {
+        text += &paragraph(&format!("It also takes {}.", also.join("; ")));
     }
     text
 }

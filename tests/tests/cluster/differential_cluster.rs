@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
-use eagledb_tests::binary::workspace;
 use eagledb_tests::differential::{
-    COMING, Compare, Generator, Kinds, LEAVING, OWNED_ELSEWHERE, Pair, Party, Reference, Step,
-    Tally, docs, forwarded, in_namespace, payloads, redirected,
+    COMING, Compare, Generator, LEAVING, OWNED_ELSEWHERE, Pair, Party, Reference, Step, Tally,
+    docs, forwarded, in_namespace, payloads, redirected,
 };
+use eagledb_tests::examples::document;
 use eagledb_tests::routed::key_slot;
 use eagledb_tests::{Cluster, Kind, Launch, Seeds, Server};
 
@@ -158,7 +158,7 @@ fn a_namespace_replies_as_a_single_server_does() {
     let ours = through(Cluster::create(vec![launch; 3]), 0);
     let (pair, kinds) = (
         Pair::of(ours, Party::alone(Launch::redis().start())),
-        kinds(),
+        document(),
     );
     compare(&pair, 170, STEPS / 2, |steps, seed| {
         in_namespace(steps, seed, &kinds)
@@ -168,24 +168,8 @@ fn a_namespace_replies_as_a_single_server_does() {
 fn compare_forwarded(ours: Party) {
     let theirs = Party::alone(Launch::redis().start_alone());
     let pair = Pair::of(ours, theirs);
-    let kinds = kinds();
+    let kinds = document();
     compare(&pair, 170, STEPS / 2, |steps, seed| {
         forwarded(steps, seed, &kinds, &mut pair.reference().client())
     });
-}
-
-/// The table of commands in `forwarding.md`.
-fn kinds() -> Kinds {
-    let path = workspace().join("eagle-server/docs/forwarding.md");
-    let text = std::fs::read_to_string(path).expect("the manual is there");
-    let kinds: Kinds = text
-        .lines()
-        .skip_while(|line| *line != "## Commands")
-        .filter_map(|line| {
-            let mut cells = line.strip_prefix("| ")?.strip_suffix(" |")?.split(" | ");
-            Some((cells.next()?.to_owned(), cells.next()?.to_owned()))
-        })
-        .collect();
-    assert!(kinds.len() > 300, "the table has {} lines", kinds.len());
-    kinds
 }

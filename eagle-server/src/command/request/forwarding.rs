@@ -238,7 +238,7 @@ mod tests {
         for (kind, meaning) in KINDS {
             writeln!(text, "| {kind} | {meaning} |").unwrap();
         }
-        text.push_str("\n## Commands\n\n| command | kind |\n|---|---|\n");
+        text.push_str("\n## Commands\n\n| kind | commands |\n|---|---|\n");
         let mut rows: Vec<(&str, &str)> = table()
             .entries()
             .iter()
@@ -246,8 +246,10 @@ mod tests {
             .map(|entry| (entry.full_name.as_str(), word(entry)))
             .collect();
         rows.sort_unstable();
-        for (name, kind) in rows {
-            writeln!(text, "| {} | {kind} |", name.replace('|', " ")).unwrap();
+        for (kind, _) in KINDS {
+            let names = rows.iter().filter(|row| row.1 == *kind);
+            let names = Vec::from_iter(names.map(|row| format!("`{}`", row.0.replace('|', " "))));
+            writeln!(text, "| {kind} | {} |", names.join(", ")).unwrap();
         }
         text
     }
