@@ -240,7 +240,9 @@ fn a_replica_gets_the_version_that_its_handshake_shows() {
         assert_eq!(key.unwrap()[0], kind, "{options}");
         restore(&mut client, "hash", &payload).ok();
         let mut requests = std::iter::repeat_with(|| Reply::read(&mut stream).unwrap());
-        let request = requests.find(|request| request.items().len() > 3).unwrap();
+        // A replica that lacks the expiry gets a CONFIG SET too, before or after the write.
+        let is_restore = |request: &Reply| request.items()[0].text() == "RESTORE";
+        let request = requests.find(is_restore).unwrap();
         let sent = request.items()[3].bytes().unwrap();
         assert_eq!((sent[0], sent[sent.len() - 10]), restored, "{options}");
     }
