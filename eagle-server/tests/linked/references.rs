@@ -65,11 +65,23 @@ fn the_reference_of_the_command_line_is_current() {
     );
     let mut all = eagle_admin::commands().disable_help_subcommand(true);
     all.build();
-    let (mut shared, mut first_uses) = (BTreeMap::new(), BTreeMap::new());
+    let mut uses: BTreeMap<String, usize> = BTreeMap::new();
+    for option in leaves(&all).into_iter().flat_map(Command::get_arguments) {
+        *uses.entry(option_row(option)).or_default() += 1;
+    }
+    // The default port differs between commands, so the address stays with each.
+    let is_common = |option: &Arg| {
+        uses[&option_row(option)] >= COMMON_USES_MIN
+            && !option.is_required_set()
+            && !matches!(option.get_long(), Some("host" | "port" | "help"))
+            && shared_heading(option).is_none()
+    };
+    let mut shared = BTreeMap::new();
     for command in leaves(&all) {
-        text += &section(command, &mut first_uses);
+        text += &section(command, is_common);
         for option in command.get_arguments() {
-            if let Some(heading) = shared_heading(option) {
+            let common = is_common(option).then_some("Common options");
+            if let Some(heading) = shared_heading(option).or(common) {
                 let rows: &mut Vec<String> = shared.entry(heading).or_default();
                 let row = option_row(option);
                 if !rows.contains(&row) {
@@ -175,6 +187,9 @@ fn check(name: &str, wanted: &str) {
 const OPTION_COLUMNS: [&str; 3] = ["argument", "default", "meaning"];
 const SHARED_HEADINGS: [&str; 2] = ["Authentication", "TLS"];
 
+/// An option that so many commands have is described once.
+const COMMON_USES_MIN: usize = 4;
+
 /// The introduction of the page states these.
 const USUAL_EXIT_CODES: &str =
     "Exit code: 0 done, 1 failed, 2 wrong command line, 130 interrupted.";
@@ -194,8 +209,8 @@ fn shared_heading(option: &Arg) -> Option<&str> {
     (option.get_help_heading()).filter(|heading| !is_own && SHARED_HEADINGS.contains(heading))
 }
 
-/// The section about one administrative command. `first_uses` has the rows of earlier sections, each with its command.
-fn section(command: &Command, first_uses: &mut BTreeMap<String, String>) -> String {
+/// The section about one administrative command.
+fn section(command: &Command, is_common: impl Fn(&Arg) -> bool) -> String {
     let name = command.get_bin_name().expect("the command is built");
     let usage = command.clone().render_usage().to_string();
     let mut text = format!("\n## {name}\n\n```text\n{usage}\n");
@@ -210,31 +225,19 @@ fn section(command: &Command, first_uses: &mut BTreeMap<String, String>) -> Stri
         text += &paragraph(&sentence(part));
     }
     let arguments = || command.get_arguments().filter(|it| it.get_id() != "help");
-    let mut rows = Vec::new();
-    let mut earlier: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for option in arguments().filter(|it| shared_heading(it).is_none()) {
-        let row = option_row(option);
-        match first_uses.entry(row.clone()).or_insert(name.to_owned()) {
-            first if first.as_str() == name => rows.push(row),
-            first => (earlier.entry(first.clone()).or_default()).push(match option.get_long() {
-                Some(long) => code(&format!("--{long}")),
-                None => code(&option.to_string()),
-            }),
-        }
+    let own = arguments().filter(|it| shared_heading(it).is_none() && !is_common(it));
+    text += &table_of(&OPTION_COLUMNS, own.map(option_row));
+    let common = arguments().filter(|it| is_common(it));
+    let common = Vec::from_iter(common.map(|it| code(&it.to_string())));
+    let mut also = Vec::new();
+    if !common.is_empty() {
+        also.push(format!("{} ([common](#common-options))", common.join(", ")));
     }
-    if !rows.is_empty() {
-        text += &table_of(&OPTION_COLUMNS, rows);
-    }
-    let also = earlier.iter().map(|(first, names)| {
-        let (short, anchor) = (&first["eagledb ".len()..], first.replace(' ', "-"));
-        format!("{} as in [{short}](#{anchor})", names.join(", "))
-    });
-    let mut also = Vec::from_iter(also);
     if arguments().any(|it| shared_heading(it).is_some()) {
         also.push("the options for [authentication](#authentication) and [TLS](#tls)".to_owned());
     }
     if !also.is_empty() {
-        text += &paragraph(&format!("It also takes {}.", also.join("; ")));
+        text += &paragraph(&format!("It also takes {}.", also.join(", and ")));
     }
     text
 }
