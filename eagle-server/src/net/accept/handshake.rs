@@ -6,7 +6,7 @@ use crate::net::workers::reactor::Reactor;
 use crate::session::{Alert, ClientInfo};
 use eagle_base::clock::unix_ms;
 use eagle_base::config::Config;
-use eagle_tls::{Accepted, Handshake, LiveTls, Records};
+use eagle_tls::{Accepted, LiveTls, Records, accept_client};
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
@@ -62,12 +62,8 @@ async fn accept(
     reactor: &Reactor,
 ) -> Option<Accepted> {
     let acceptor = tls.client_acceptor()?;
-    let outcome = async {
-        Handshake::new(&acceptor)?
-            .run(socket, &reactor.handshakes)
-            .await
-    };
-    match outcome.await {
+    let (first, later) = (&reactor.new_handshakes, &reactor.answered_handshakes);
+    match accept_client(&acceptor, socket, first, later).await {
         Ok(accepted) => accepted.inspect(|accepted| match accepted.is_resumed {
             true => tls.tally.resumed_handshakes.add_one(),
             false => tls.tally.full_handshakes.add_one(),

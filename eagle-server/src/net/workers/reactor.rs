@@ -83,8 +83,10 @@ pub(in crate::net) struct Reactor {
     replies: Cell<Option<Replies>>,
     pub(in crate::net) sending: Sending,
     pub(in crate::net) timeouts: Arc<Timeouts>,
-    /// Has one permit, so the thread's TLS handshakes take turns and do not hold up the reactor.
-    pub(in crate::net) handshakes: Semaphore,
+    /// Has one permit, so the thread's new TLS handshakes take turns and do not hold up the reactor.
+    pub(in crate::net) new_handshakes: Semaphore,
+    /// The same for the handshakes that the server has answered.
+    pub(in crate::net) answered_handshakes: Semaphore,
 }
 
 impl Reactor {
@@ -112,7 +114,8 @@ impl Reactor {
             replies: Cell::new(None),
             sending: Sending::new(),
             timeouts: Arc::default(),
-            handshakes: Semaphore::new(1),
+            new_handshakes: Semaphore::new(1),
+            answered_handshakes: Semaphore::new(1),
         })
     }
 

@@ -14,10 +14,10 @@ use openssl::nid::Nid;
 use rustls::pki_types::CertificateDer;
 use rustls::server::UnbufferedServerConnection;
 use rustls::unbuffered::{ConnectionState, EncodeError, EncodeTlsData};
-use rustls::{AlertDescription, Error, HandshakeKind};
+use rustls::{AlertDescription, ContentType, Error, HandshakeKind};
 use std::io;
 use std::time::Duration;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
@@ -52,6 +52,21 @@ pub struct Accepted {
     certificate: Option<CertificateDer<'static>>,
 }
 
+/// Like [`Handshake::run`], with one queue for the steps up to the server's first answer and one for the later steps.
+///
+/// In a single long queue, clients time out between their steps and reconnect, and few handshakes complete.
+pub async fn accept_client(
+    acceptor: &Acceptor,
+    socket: &mut TcpStream,
+    first_turns: &Semaphore,
+    later_turns: &Semaphore,
+) -> io::Result<Option<Accepted>> {
+    let handshake = Handshake::new(acceptor)?;
+    handshake
+        .run_in_queues(socket, first_turns, later_turns)
+        .await
+}
+
 impl Handshake {
     pub fn new(acceptor: &Acceptor) -> io::Result<Handshake> {
         let connection = UnbufferedServerConnection::new(acceptor.0.clone());
@@ -69,29 +84,49 @@ impl Handshake {
     /// A step may take a millisecond, for a signature. The handshakes of a thread share `turns`, which has one permit:
     /// between any two steps the thread serves its other clients. The time limit does not count the wait for a turn.
     pub async fn run(
-        mut self,
+        self,
         socket: &mut TcpStream,
         turns: &Semaphore,
     ) -> io::Result<Option<Accepted>> {
+        self.run_in_queues(socket, turns, turns).await
+    }
+
+    pub(super) async fn run_in_queues(
+        mut self,
+        socket: &mut TcpStream,
+        first_turns: &Semaphore,
+        later_turns: &Semaphore,
+    ) -> io::Result<Option<Accepted>> {
         // Unlike a wait for readiness, `peek` has no spurious wake-ups.
-        let begun = timeout_at(Instant::now() + SILENCE_MAX, socket.peek(&mut [0])).await;
+        let mut first_byte = [0];
+        let begun = timeout_at(Instant::now() + SILENCE_MAX, socket.peek(&mut first_byte)).await;
         if !matches!(begun.map_err(|_| silent())?, Ok(1)) {
             return Ok(None);
         }
+        let speaks_tls = ContentType::from(first_byte[0]) == ContentType::Handshake;
+        let mut is_answered = false;
         let mut ends = Instant::now() + HANDSHAKE_TIME_MAX;
         loop {
             let readable = timeout_at(ends, socket.readable()).await;
             readable.map_err(|_| too_slow())??;
             let asked = Instant::now();
-            let turn = turns.acquire().await;
+            let turn = match is_answered {
+                false => first_turns.acquire().await,
+                true => later_turns.acquire().await,
+            };
             tokio::task::yield_now().await;
             ends += asked.elapsed();
+            // A client that has closed before the first answer cannot complete the handshake, so it gets no signature.
+            if speaks_tls && !is_answered && has_closed(socket).await? {
+                return Err(of_handshake(io::ErrorKind::UnexpectedEof.into()));
+            }
             let outcome = match self.receive_from(socket) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
                 outcome => outcome,
             };
             drop(turn);
             let sent = timeout_at(ends, socket.write_all(&self.outgoing)).await;
+            is_answered |= !self.outgoing.is_empty();
             self.outgoing = Vec::new();
             let is_complete = outcome.map_err(of_handshake)?;
             sent.map_err(|_| too_slow())?.map_err(of_handshake)?;
@@ -175,6 +210,11 @@ impl Handshake {
             certificate,
         })
     }
+}
+
+/// Whether the peer has closed its direction. It does not wait if the socket is readable.
+async fn has_closed(socket: &TcpStream) -> io::Result<bool> {
+    Ok(socket.ready(Interest::READABLE).await?.is_read_closed())
 }
 
 /// Appends a record of rustls to `outgoing`.

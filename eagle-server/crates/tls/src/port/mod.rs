@@ -18,6 +18,6 @@ mod seal;
 #[cfg(test)]
 mod tests;
 
-pub use handshake::{Accepted, Handshake};
+pub use handshake::{Accepted, Handshake, accept_client};
 pub use open::RECORD_BYTES_MAX;
 pub use records::{Records, Wire};

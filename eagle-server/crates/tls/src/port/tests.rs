@@ -11,6 +11,8 @@ use trial::{good_client, hear, misbehave, read_all, sent_by, shake_hands};
 
 #[path = "trial.rs"]
 mod trial;
+#[path = "turn_tests.rs"]
+mod turns;
 
 /// Indexes into the suites of [`good_client`].
 const TLS13_AES: u8 = 0;

@@ -75,6 +75,11 @@ fn client(suite: u8, chain: [Vec<u8>; 2]) -> ClientConnection {
     client
 }
 
+/// The server's side of a new handshake.
+pub fn new_handshake() -> Handshake {
+    Handshake::new(&WORLD.acceptor).unwrap()
+}
+
 /// A good client that has not yet said anything.
 pub fn good_client(suite: u8) -> ClientConnection {
     client(suite, WORLD.chain.clone())
@@ -104,7 +109,7 @@ pub fn hear(client: &mut ClientConnection, mut bytes: &[u8]) -> Vec<u8> {
 /// Runs a handshake whose bytes arrive in pieces of `cut`. Also returns the bytes that the client sent after the
 /// handshake.
 pub fn shake_hands(client: &mut ClientConnection, cut: usize) -> io::Result<(Accepted, Vec<u8>)> {
-    let mut handshake = Handshake::new(&WORLD.acceptor)?;
+    let mut handshake = new_handshake();
     loop {
         let mut bytes = sent_by(client);
         assert!(!bytes.is_empty(), "both sides wait");
@@ -165,7 +170,7 @@ fn spoil_greeting(suite: u8, cut: usize, rest: &[u8]) {
     let mut bytes = sent_by(&mut good_client(suite));
     spoil(&mut bytes, changes);
     bytes.extend_from_slice(more);
-    let mut handshake = Handshake::new(&WORLD.acceptor).unwrap();
+    let mut handshake = new_handshake();
     let mut outcomes = bytes
         .chunks(cut)
         .map_while(|piece| handshake.receive(piece).ok());
