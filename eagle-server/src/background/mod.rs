@@ -10,4 +10,5 @@ mod placement;
 mod pool_disk;
 mod read_ahead;
 mod rebalancing;
+mod repair;
 mod residence;
