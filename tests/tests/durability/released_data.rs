@@ -56,8 +56,8 @@ fn a_released_pool_is_served() {
 
 #[test]
 fn the_indexes_of_a_released_pool_can_be_changed_without_a_rebuild() {
-    for name in ["server-2eb158e-indexes", "server-7791d8e-indexes"] {
-        let recording = &Recording::all(name)[0];
+    for name in ["2eb158e", "7791d8e", "5fc0e84"] {
+        let recording = &Recording::all(&format!("server-{name}-indexes"))[0];
         let mut server = start(recording, "no", &["eagle.pool"]);
         for line in [
             "FT.ALTER library SCHEMA ADD more TAG",
