@@ -560,7 +560,8 @@ pub fn stream_of(path: &Path) -> io::Result<Option<StreamPosition>> {
 }
 
 /// Passes the notes (AUX fields) before the first key to `take`.
-fn read_notes(file: &File, mut take: impl FnMut(&[u8], &str)) -> io::Result<()> {
+fn read_notes(mut file: &File, mut take: impl FnMut(&[u8], &str)) -> io::Result<()> {
+    file.rewind()?;
     let bytes = file.metadata()?.len();
     let Ok(mut reader) = Reader::begin_of(Versions::Any, file, bytes, false) else {
         return Ok(());
