@@ -69,3 +69,25 @@ pub fn flip(path: &Path, at: u64) {
     file.read_exact_at(&mut byte, at).expect("it is so long");
     file.write_all_at(&[byte[0] ^ 8], at).expect("writable");
 }
+
+/// Makes a pool look as if the machine had been restarted since: another boot's ID stands in its superblocks. What a real restart loses of the pages is not lost here, so a test can only see what a start decides.
+pub fn reboot(pool: &Path) {
+    /// See "superblock" in FORMAT.md.
+    const COPIES: [u64; 2] = [0, 4096];
+    const BOOT_ID_AT: usize = 56;
+    const CHECKSUM_AT: usize = 248;
+    let pool = File::options()
+        .read(true)
+        .write(true)
+        .open(pool)
+        .expect("a pool");
+    for at in COPIES {
+        let mut block = [0; CHECKSUM_AT + 4];
+        pool.read_exact_at(&mut block, at).expect("a superblock");
+        let (body, sum) = block.split_at_mut(CHECKSUM_AT);
+        assert_eq!(sum, crc32c::crc32c(body).to_le_bytes(), "FORMAT.md says so");
+        body[BOOT_ID_AT] ^= 1;
+        sum.copy_from_slice(&crc32c::crc32c(body).to_le_bytes());
+        pool.write_all_at(&block, at).expect("a superblock");
+    }
+}

@@ -1,33 +1,65 @@
-//! Replaces a damaged pool where a good copy exists.
+//! Decides when a damaged pool is replaced, and from where.
 //!
-//! A damaged pool serves the keys that it can read, and takes no more writes. Mending never changes it: the server begins anew in the
-//! same process, with the same settings and users, and sets the pool aside.
+//! A damaged pool serves the keys that it can read, and takes no more writes. For a repair, the node restarts in the same process, with
+//! the same settings and users, and fills a new pool. If that fails, the next node serves the damaged pool again.
 //!
 //! ```text
-//!   a replica whose primary answers        begins anew, and synchronises in full
-//!   a primary of a cluster                 hands its slots to a replica that has all writes, and so becomes a replica
-//!   a server whose files have all writes   begins anew, and loads them
+//!   a replica whose primary answers               synchronises in full
+//!   a primary after FLUSHALL                      starts with no keys
+//!   a primary of a cluster                        hands its slots to a replica that has all writes, and so becomes a replica
+//!   a server whose intact files have all writes   loads them
 //! ```
 
-use crate::command::{own_files, step_down};
-use crate::node::Node;
-use crate::repl::LinkPhase;
-use eagle_core::pmem::Damaged;
+use crate::command::own_files::{self, Unfit};
+use crate::command::step_down;
+use crate::node::repair::Origin;
+use crate::node::{Node, unix_ms};
+use crate::opening;
+use eagle_core::pmem::{Damaged, try_undamaged};
+use eagle_core::store::Access;
+use eagle_core::text::human_bytes::human_bytes;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// The time between two attempts of a primary.
-const PERIOD: Duration = Duration::from_secs(1);
+/// The time between two looks for a copy.
+const PERIOD: Duration = Duration::from_millis(500);
 
 /// After its start, a primary of a cluster gives its replicas this long to connect. A failover is quicker than loading files.
 const REPLICAS_WAIT: Duration = Duration::from_secs(5);
 
+/// A replica connects once a second, so an older answer of its primary is out of date.
+const ANSWER_AGE_MAX: Duration = Duration::from_secs(2);
+
+/// The pause after an attempt that disturbs clients or reads all files. It doubles with each failure.
+const PAUSE: Duration = Duration::from_secs(5);
+const PAUSE_MAX: Duration = Duration::from_secs(600);
+
+/// Room that a new pool needs besides its pages.
+const SPARE_BYTES: u64 = 8 << 20;
+
 pub(super) struct Repair {
-    tried_at: Option<Instant>,
-    /// A second request would only make the cluster take this node for failed again.
-    has_asked_for_failover: bool,
-    /// The print of files that were found unreadable.
-    bad_files: Option<u64>,
+    looked_at: Option<Instant>,
+    /// A request for a failover makes the cluster take this node for failed.
+    failovers: Attempts,
+    replacements: Attempts,
+}
+
+#[derive(Default)]
+struct Attempts {
+    failures: u32,
+    failed_at: Option<Instant>,
+}
+
+impl Attempts {
+    fn is_due(&self) -> bool {
+        let pause = PAUSE * (1 << self.failures.saturating_sub(1).min(10));
+        (self.failed_at).is_none_or(|at| at.elapsed() >= pause.min(PAUSE_MAX))
+    }
+
+    fn note_failure(&mut self) {
+        self.failures += 1;
+        self.failed_at = Some(Instant::now());
+    }
 }
 
 impl Repair {
@@ -35,57 +67,133 @@ impl Repair {
         node.saving.note_damage();
         tracing::error!(
             "Bytes on the disk have changed: {damaged}. Requests that need them get an error, and writes are refused. The \
-             server mends itself if a replica, its primary or its files have all writes; otherwise see `eagledb pool salvage`"
+             server repairs itself if a replica, its primary or its files have all writes; otherwise see `eagledb pool salvage`"
         );
         if let Err(error) = node.keyspace.seals().record_damage() {
             tracing::warn!("Can't note the damage in the pool: {error}");
         }
+        let failures = node.repair().failures.load(Ordering::Relaxed);
+        let replacements = Attempts {
+            failures,
+            failed_at: (failures > 0).then(Instant::now),
+        };
+        if failures > 0 {
+            let obstacle = "the last attempt failed, and the log has the cause";
+            *node.repair().obstacle.lock() = Some(obstacle.to_owned());
+        }
         Repair {
-            tried_at: None,
-            has_asked_for_failover: false,
-            bad_files: None,
+            looked_at: None,
+            failovers: Attempts::default(),
+            replacements,
         }
     }
 
     pub fn step(&mut self, node: &Node) {
-        if !node.is_serving.load(Ordering::Acquire) || node.shutdown.is_scheduled() {
+        let is_serving = node.is_serving.load(Ordering::Acquire) && !node.shutdown.is_scheduled();
+        if !is_serving || self.looked_at.is_some_and(|at| at.elapsed() < PERIOD) {
             return;
         }
-        if let Some(link) = node.following.link() {
-            if matches!(link.phase(), LinkPhase::Connected | LinkPhase::Sync) {
-                restart(node, "synchronise with its primary");
+        let found = self.find_origin(node);
+        self.looked_at = Some(Instant::now());
+        match found {
+            Ok(Some(origin)) => restart(node, origin),
+            Ok(None) => {}
+            Err(obstacle) => {
+                let before = node.repair().obstacle.lock().replace(obstacle.clone());
+                if before.as_ref() != Some(&obstacle) {
+                    tracing::error!("The damaged pool stays in use: {obstacle}");
+                }
             }
-        } else if self.tried_at.is_none_or(|at| at.elapsed() >= PERIOD) {
-            self.try_as_primary(node);
-            self.tried_at = Some(Instant::now());
         }
     }
 
-    fn try_as_primary(&mut self, node: &Node) {
-        if !self.has_asked_for_failover && step_down::yield_slots(node) {
-            self.has_asked_for_failover = true;
-            return;
+    /// `None` if it is too early to tell. An error is the obstacle.
+    fn find_origin(&mut self, node: &Node) -> Result<Option<Origin>, String> {
+        if let Some(link) = node.following.link() {
+            if link.is_up() {
+                link.hang_up();
+            }
+            let ready_at = *node.repair().primary_ready_at.lock();
+            if ready_at.is_none_or(|at| at.elapsed() > ANSWER_AGE_MAX) {
+                return match link.is_first_attempt() {
+                    true => Ok(None),
+                    false => Err("the primary cannot send its data now".to_owned()),
+                };
+            }
+            check_room(node, node.keyspace.usage().pages)?;
+            return Ok(self.replacements.is_due().then_some(Origin::Primary));
         }
-        let awaits_replicas = node.cluster.is_some() && node.started.elapsed() < REPLICAS_WAIT;
-        if awaits_replicas || node.following.is_recast() || !own_files::have_all_writes(node) {
-            return;
+        if node.following.is_recast() {
+            return Ok(None);
         }
-        let config = node.config.snapshot();
-        let print = own_files::print(&config);
-        if print == self.bad_files {
-            return;
+        // The pause lets the reply to FLUSHALL leave before its connection is closed.
+        let flushed_at = *node.repair().flushed_at.lock();
+        if let Some(flushed_at) = flushed_at.filter(|_| node.keyspace.is_empty()) {
+            check_room(node, 0)?;
+            let catalogue = try_undamaged(|| catalogue(node));
+            let catalogue = catalogue.map_err(|_| "the function libraries are damaged")?;
+            return Ok((flushed_at.elapsed() >= PERIOD).then_some(Origin::Flushed(catalogue)));
         }
-        if own_files::can_be_read(&config) {
-            restart(node, "load its files");
-        } else {
-            self.bad_files = print;
-            tracing::error!("The files cannot replace the damaged pool: they are damaged too");
+        if self.failovers.is_due() && step_down::yield_slots(node) {
+            // If the failover succeeds, the next look finds a replica.
+            self.failovers.note_failure();
+            return Ok(None);
+        }
+        if node.cluster.is_some() && node.started.elapsed() < REPLICAS_WAIT {
+            return Ok(None);
+        }
+        self.check_files(node)
+    }
+
+    fn check_files(&mut self, node: &Node) -> Result<Option<Origin>, String> {
+        if !own_files::have_all_writes(node) {
+            return Err("no file has all writes".to_owned());
+        }
+        check_room(node, node.keyspace.usage().pages)?;
+        if !self.replacements.is_due() {
+            return Ok(None);
+        }
+        let checked = own_files::check(node);
+        match checked.and_then(|()| own_files::digest(node).ok_or(Unfit::Unchecked)) {
+            Ok(digest) => Ok(Some(Origin::Files(digest))),
+            Err(unfit) => {
+                self.replacements.note_failure();
+                let why = match unfit {
+                    Unfit::Unchecked => "no checksum shows that they are intact",
+                    Unfit::Damaged => "they are damaged too",
+                };
+                Err(format!("the files cannot replace it, as {why}"))
+            }
         }
     }
 }
 
-fn restart(node: &Node, purpose: &str) {
+/// Fails if the disk has no room for a new pool with `bytes` of pages, beside the damaged one.
+fn check_room(node: &Node, bytes: u64) -> Result<(), String> {
+    let needed = bytes + bytes / 16 + SPARE_BYTES;
+    match opening::free_bytes(&node.config.load()) {
+        Some(free) if free < needed => Err(format!(
+            "its disk needs {} free for a new pool",
+            human_bytes(needed)
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn catalogue(node: &Node) -> Vec<u8> {
+    let (guard, mut worker) = (node.keyspace.pin(), node.keyspace.worker());
+    let view = (node.keyspace).view(&mut worker, &guard, Access::LockFree, unix_ms());
+    view.catalogue().to_vec()
+}
+
+fn restart(node: &Node, origin: Origin) {
+    let purpose = match origin {
+        Origin::Files(_) => "to load its files",
+        Origin::Primary => "to synchronise with its primary",
+        Origin::Flushed(_) => "as the damaged one has no keys",
+    };
+    *node.repair().next.lock() = Some(origin);
     if node.shutdown.begin_restart() {
-        tracing::warn!("The server begins anew without its damaged pool, to {purpose}");
+        tracing::warn!("The server restarts with a new pool, {purpose}");
     }
 }

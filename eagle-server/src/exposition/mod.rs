@@ -419,7 +419,7 @@ fn pool(page: &mut Exposition, node: &Node) {
         "Whether the next start will find all data in the pool.",
         f64::from(u8::from(!is_lost && !node.is_damaged())),
     );
-    let is_replaced = node.services().is_pool_replaced.load(Ordering::Relaxed);
+    let is_replaced = node.repair().is_done.load(Ordering::Relaxed);
     page.value(
         MetricKind::Gauge,
         "eagledb_pool_replaced",

@@ -5,6 +5,7 @@ pub(crate) mod cursors;
 pub(crate) mod debug_sleep;
 pub(crate) mod paging;
 pub(crate) mod quiet;
+pub(crate) mod repair;
 pub(crate) mod search_threads;
 pub(crate) mod series_counts;
 pub(crate) mod services;

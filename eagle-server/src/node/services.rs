@@ -16,17 +16,16 @@ use eagle_persist::shm_pool::ShmPool;
 use eagle_search::schema::Schema;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 #[derive(Default)]
 pub(crate) struct Services {
     /// Set if the pool lies in shared memory, and goes to its file at the end.
     pub shm_pool: OnceLock<Arc<ShmPool>>,
-    /// The print of the snapshot file that the node last wrote or loaded, and the node's count of loads then.
+    /// The digest of the snapshot file that the node last wrote or loaded, and the node's count of loads then.
     pub saved: Mutex<Option<(u64, u64)>>,
-    /// This process has set a damaged pool aside.
-    pub is_pool_replaced: AtomicBool,
+    pub repair: super::repair::Repair,
     pub sentinel_clients: Mutex<SentinelClients>,
     pub archiving: Archiving,
     pub indexes: Indexes,

@@ -5,7 +5,7 @@ use crate::node::Node;
 use eagle_base::config::Config;
 use eagle_core::pmem::MediumKind;
 use eagle_core::store::{Keyspace, OpenReport};
-use eagle_persist::aof::written::{Standing, standing};
+use eagle_persist::aof::written::{Standing, is_altered, standing};
 use eagle_persist::aof::{AofPlace, FoundFiles};
 use eagle_persist::load::Marks;
 use std::io;
@@ -66,12 +66,17 @@ impl Files {
             changed_at_ns,
         } = &self.found;
         let outlived = report.recovered && report.medium == MediumKind::Dax;
-        let standing = standing(keyspace, place, manifest, outlived)
-            .map_err(|error| format!("Can't read the append-only files: {error}"))?;
-        match standing {
+        let unreadable = |error| format!("Can't read the append-only files: {error}");
+        match standing(keyspace, place, manifest, outlived).map_err(unreadable)? {
             Standing::Held => tracing::info!(
                 "The append-only files are not loaded: the pool has all their data, and any later writes"
             ),
+            Standing::Foreign if is_altered(keyspace, place, manifest).map_err(unreadable)? => {
+                tracing::warn!(
+                    "The append-only files are damaged: they end in other bytes than were written. The pool is served, and \
+                     they are written again"
+                );
+            }
             Standing::Foreign => return Ok(false),
             // An older version of the server used this pool without reading the files, or they were put there later.
             Standing::Unknown if keyspace.is_empty() || *changed_at_ns >= used_at_ns => {

@@ -1,23 +1,28 @@
-//! A pool that is too damaged to be opened. It is set aside if a good copy exists; otherwise the server does not start.
+//! A pool that is too damaged to be opened. It is replaced if a complete copy exists; otherwise the server does not start.
 
 use crate::command::own_files;
+use crate::node::repair::Origin;
 use eagle_base::config::Config;
-use eagle_core::pmem::closing_note;
 use std::path::Path;
 
-/// Whether the files had all writes of the pool when it was closed, and are still the same.
-pub(super) fn is_held_by_files(settings: &Config, pool: &Path) -> bool {
-    let note = closing_note(pool);
-    note != 0 && own_files::print(settings) == Some(note)
-}
-
-/// Where the data of a damaged pool will come from; `None` if no copy is known to have all its writes.
-pub(super) fn other_source(settings: &Config, pool: &Path) -> Option<&'static str> {
-    if is_held_by_files(settings, pool) && own_files::can_be_read(settings) {
-        Some("The files have all its writes")
+/// Where the data will come from. `closed_with` is the pool's closing note, and `why` describes the damage.
+pub(super) fn other_source(
+    settings: &Config,
+    closed_with: u64,
+    why: &str,
+) -> Result<Origin, String> {
+    let (origin, text) = if closed_with != 0 && own_files::are_intact(settings, closed_with) {
+        (Origin::Files(closed_with), "The files have all its writes")
+    } else if is_replica(settings) {
+        (
+            Origin::Primary,
+            "This replica gets the data from its primary",
+        )
     } else {
-        is_replica(settings).then_some("This replica gets the data from its primary")
-    }
+        return Err(refusal(settings, why));
+    };
+    tracing::error!("The pool cannot be opened: {why}. {text}");
+    Ok(origin)
 }
 
 fn is_replica(settings: &Config) -> bool {

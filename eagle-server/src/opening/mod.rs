@@ -7,11 +7,12 @@
 //! ```
 //!
 //! The pool holds every acknowledged write, so it wins over files that it wrote itself or was loaded from. Any other
-//! file, even an earlier snapshot of the same pool, was put there by an operator who wants its data. Then the pool is
-//! renamed, never deleted, and a new one is filled from the file.
+//! file, even an earlier snapshot of the same pool, was put there by an operator who wants its data. Then a new pool is
+//! filled from the file. The old one is renamed, never deleted, and [returns](eagle_persist::old_pool) if the file does not load.
 
 mod append_only;
 mod damaged;
+mod old_pool;
 mod own_pool;
 mod place;
 mod shm;
@@ -19,18 +20,23 @@ mod shm;
 use crate::command::own_files;
 use crate::command::saving::{self, Present};
 use crate::node::Node;
+use crate::node::repair::{Origin, Replacement};
 use append_only::Files;
 pub use damaged::refusal;
 use eagle_base::config::{Config, Settings};
 use eagle_base::process::boot_id;
-use eagle_core::pmem::{MediumKind, Mover, addressable, is_unstored, moved_by, set_aside};
+use eagle_core::pmem::{
+    MediumKind, Mover, addressable, closing_note, is_unstored, moved_by, set_aside,
+};
 use eagle_core::store::{Keyspace, OpenError, OpenReport, PoolOptions, Refusal};
 use eagle_persist::aof::found_files::ns;
 use eagle_persist::failure_note::FailureNote;
 use eagle_persist::lineage::{self, LOADING};
 use eagle_persist::load::{Marks, fingerprint, is_short_fingerprint, marks_of};
+use eagle_persist::old_pool::{OldPool, Reason};
 use eagle_persist::shm_pool::ShmPool;
-pub use place::settle_place;
+pub use old_pool::restore;
+pub use place::{free_bytes, settle_place};
 pub use shm::move_home;
 use std::fs::File;
 use std::io;
@@ -47,10 +53,10 @@ pub struct Opened {
     pub source: Option<Source>,
     /// Set if the pool lies in shared memory.
     pub shm: Option<Arc<ShmPool>>,
-    /// A damaged pool was set aside.
-    pub is_replaced: bool,
-    /// The files had all writes of this pool when it was closed.
-    pub is_held_by_files: bool,
+    /// Set if this is a new pool for which an old one waits.
+    pub replacement: Option<Replacement>,
+    /// The snapshot file had all writes of this pool when it was closed.
+    pub is_saved: bool,
 }
 
 /// The file to load.
@@ -66,19 +72,37 @@ pub struct Snapshot {
     replaces_pool: bool,
 }
 
-/// Opens the pool and decides what to load. `is_damaged`: the pool is to be set aside, as a good copy exists.
-pub fn open(settings: &Settings, is_damaged: bool) -> Result<Opened, String> {
+/// Opens the pool and decides what to load. `repair`: the pool is damaged, and a new one is to be filled from there.
+pub fn open(settings: &Settings, repair: Option<Origin>) -> Result<Opened, String> {
+    own_pool::take_over(&settings.config)?;
+    // Renames must move the file, and not a symbolic link to it.
+    let home = place::pool_file(&settings.config).map(shm::behind_links);
+    let settle = || home.as_deref().map_or(Ok(()), old_pool::settle);
+    settle()?;
+    open_at(settings, home.clone(), repair).or_else(|error| settle().and(Err(error)))
+}
+
+fn open_at(
+    settings: &Settings,
+    home: Option<PathBuf>,
+    repair: Option<Origin>,
+) -> Result<Opened, String> {
     let (settings, has_checksums) = (&settings.config, settings.added.pool.pool_checksums);
     let started = Instant::now();
-    own_pool::take_over(settings)?;
-    let home = place::pool_file(settings);
-    let target = home.clone().map(shm::behind_links);
-    let looked = target.as_deref().map(shm::look).transpose()?;
+    let looked = home.as_deref().map(shm::look).transpose()?;
     let shm::Looked { pool: shm, lost } = looked.unwrap_or_default();
+    // The server watches the name that `pool-path` gives, unless the pool moves to or from shared memory.
     let uses_shm = place::wants_shm(settings) || shm.is_some() || lost.is_some();
-    let home = if uses_shm { target } else { home };
-    let pool = shm.as_ref().map(|shm| shm.file()).or(home.clone());
-    let mut opened = choose(settings, pool, shm, is_damaged)?;
+    let name = place::pool_file(settings).filter(|_| !uses_shm);
+    if let Some(pool) = (name.clone())
+        .or(shm.as_ref().map(|shm| shm.file()))
+        .or(home.clone())
+    {
+        FailureNote::apply(&pool)
+            .map_err(|error| format!("Can't open the pool '{}': {error}", pool.display()))?;
+    }
+    let mut opened = choose(settings, home.as_deref(), shm, repair)?;
+    opened.report.path = name.or(opened.report.path);
     if let Some(home) = &home {
         opened = shm::settle(settings, home, place::wants_shm(settings), opened)?;
     }
@@ -102,63 +126,49 @@ pub fn open(settings: &Settings, is_damaged: bool) -> Result<Opened, String> {
     Ok(opened)
 }
 
-/// Opens the pool at `pool`, which is that of `shm` if it lies in shared memory, and chooses between it and the other files.
+/// Opens the pool of `home`, which is in `shm` if that is given, and chooses between it and the other files.
 fn choose(
     settings: &Config,
-    pool: Option<PathBuf>,
+    home: Option<&Path>,
     shm: Option<Arc<ShmPool>>,
-    is_damaged: bool,
+    mut repair: Option<Origin>,
 ) -> Result<Opened, String> {
+    let pool = (shm.as_ref().map(|shm| shm.file())).or(home.map(Path::to_owned));
     let used_at = pool.as_ref().and_then(|pool| pool.metadata().ok());
     let used_at_ns = used_at.map_or(0, |pool| ns(pool.mtime(), pool.mtime_nsec()));
-    if let Some(pool) = &pool {
-        FailureNote::apply(pool)
-            .map_err(|error| format!("Can't open the pool '{}': {error}", pool.display()))?;
-    }
     let not_aside = |error| format!("Can't set the pool aside: {error}");
-    let replace = |reason: &str| {
-        let pool = pool.as_deref().expect("only a file is opened again");
-        let aside = match &shm {
-            Some(shm) => shm.set_aside(pool, reason),
-            None => set_aside(pool, reason),
-        };
-        let aside = aside.map_err(not_aside)?;
-        Ok::<_, String>((open_pool(settings, Some(pool))?, aside))
+    let replace = |reason: Reason| {
+        let home = home.expect("only a file is opened again");
+        let old = OldPool::begin(home, shm.as_deref(), reason).map_err(not_aside)?;
+        Ok::<_, String>((open_pool(settings, pool.as_deref())?, Some(old)))
     };
-    let is_held_by_files =
-        (pool.as_deref()).is_some_and(|it| damaged::is_held_by_files(settings, it));
-    let tried = (!is_damaged).then(|| try_pool(settings, pool.as_deref()));
-    let is_replaced = !matches!(tried, Some(Ok(Ok(_))));
-    let (mut keyspace, mut report) = match tried.transpose()? {
-        Some(Ok(opened)) => opened,
-        refused => {
-            if let Some(Err(why)) = refused {
-                let source = pool
-                    .as_deref()
-                    .and_then(|it| damaged::other_source(settings, it));
-                let source = source.ok_or_else(|| damaged::refusal(settings, &why))?;
-                tracing::error!("The pool cannot be opened: {why}. {source}");
-            }
-            let (opened, aside) = replace("damaged")?;
-            tracing::warn!("The damaged pool was set aside as {}", aside.display());
-            opened
+    // Opening the pool clears this note.
+    let closed_with = pool.as_deref().map_or(0, closing_note);
+    let can_go_back = repair.is_some();
+    let tried = (!can_go_back).then(|| try_pool(settings, pool.as_deref()));
+    let ((mut keyspace, mut report), mut old) = match tried.transpose()? {
+        Some(Ok(opened)) => (opened, None),
+        Some(Err(why)) => {
+            repair = Some(damaged::other_source(settings, closed_with, &why)?);
+            replace(Reason::Damaged)?
         }
+        None => replace(Reason::Damaged)?,
     };
     if let (Some(shm), Some(aside)) = (&shm, &mut report.quarantined) {
         *aside = shm.set_aside(aside, "unclean").map_err(not_aside)?;
     }
-    let reopen = |keyspace: Keyspace, reason: &str| {
+    let close = |keyspace: Keyspace| {
         if let Err(error) = keyspace.close() {
             tracing::warn!("The pool that is set aside may not be complete on the disk: {error}");
         }
-        replace(reason)
     };
-    if keyspace.origin() == LOADING {
-        let ((empty, made), aside) = reopen(keyspace, "partial")?;
-        (keyspace, report) = (empty, made);
-        // The old pool holds only part of a file that still exists, so it can be deleted.
+    if let Some(pool) = pool.as_deref().filter(|_| keyspace.origin() == LOADING) {
+        close(keyspace);
+        // The pool holds only part of a file that still exists, so it can be deleted.
+        let aside = set_aside(pool, "partial").map_err(not_aside)?;
         std::fs::remove_file(&aside)
             .map_err(|error| format!("Can't remove {}: {error}", aside.display()))?;
+        (keyspace, report) = open_pool(settings, Some(pool))?;
         tracing::warn!("A file was being loaded when the server ended; it is loaded again");
     }
     let path = saving::file(settings);
@@ -170,7 +180,12 @@ fn choose(
     })?;
     let is_new = report.created || report.quarantined.is_some();
     let mut source = None;
-    let mut files = append_only::look(settings)?;
+    // Then the files are older than the damaged pool.
+    let loads = !matches!(repair, Some(Origin::Primary | Origin::Flushed(_)));
+    let mut files = match loads {
+        true => append_only::look(settings)?,
+        false => None,
+    };
     if is_new
         && files
             .as_ref()
@@ -202,18 +217,17 @@ fn choose(
             }
         } else {
             if !is_new {
-                let ((empty, made), aside) = reopen(keyspace, "replaced")?;
-                (keyspace, report) = (empty, made);
+                close(keyspace);
+                ((keyspace, report), old) = replace(Reason::Replaced)?;
                 tracing::warn!(
-                    "The append-only files hold what this pool does not have, and are loaded; the pool was set aside as {}",
-                    aside.display()
+                    "The append-only files hold what this pool does not have, and are loaded into a new pool"
                 );
             }
             let snapshot = found.as_ref().map(|(fingerprint, _)| *fingerprint);
             files.replace_pool = !is_new;
             source = Some(Source::Files(files.beside(snapshot)));
         }
-    } else if let Some((fingerprint, _)) = &found {
+    } else if let Some((fingerprint, _)) = found.as_ref().filter(|_| loads) {
         let fingerprint = *fingerprint;
         if is_own == Some(true) {
             tracing::info!(
@@ -222,12 +236,11 @@ fn choose(
             );
         } else {
             if !is_new {
-                let ((empty, made), aside) = reopen(keyspace, "replaced")?;
-                (keyspace, report) = (empty, made);
+                close(keyspace);
+                ((keyspace, report), old) = replace(Reason::Replaced)?;
                 tracing::warn!(
-                    "{} is not the last snapshot of this pool and is loaded; the pool was set aside as {}",
-                    path.display(),
-                    aside.display()
+                    "{} is not the last snapshot of this pool and is loaded into a new pool",
+                    path.display()
                 );
             }
             source = Some(Source::Snapshot(Snapshot {
@@ -237,7 +250,8 @@ fn choose(
             }));
         }
     }
-    if is_followed {
+    // A replacement follows the file once it is complete.
+    if is_followed && old.is_none() {
         lineage::follow(&keyspace, &path, marks)
             .map_err(|error| format!("Can't write the pool: {error}"))?;
     }
@@ -245,10 +259,15 @@ fn choose(
         keyspace,
         report,
         took: Duration::ZERO,
-        is_held_by_files: is_held_by_files && source.is_none(),
+        is_saved: !is_new && source.is_none() && own_files::is_of_snapshot(settings, closed_with),
         source,
         shm,
-        is_replaced,
+        replacement: old.map(|old| Replacement {
+            old,
+            origin: repair,
+            can_go_back,
+            snapshot: (path, found),
+        }),
     })
 }
 

@@ -68,6 +68,13 @@ pub fn pool_file(settings: &Config) -> Option<PathBuf> {
     (!path.is_empty()).then(|| Path::new(&settings.process.dir).join(name))
 }
 
+/// The free space on the disk of the pool file, if its file system tells.
+pub fn free_bytes(settings: &Config) -> Option<u64> {
+    let pool = super::shm::behind_links(pool_file(settings)?);
+    let disk = rustix::fs::statvfs(pool.parent()?).ok()?;
+    (disk.f_blocks != 0).then(|| disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
 /// Whether the pool is to lie in shared memory.
 pub fn wants_shm(settings: &Config) -> bool {
     settings.pool.pool_path.starts_with(SHM_PREFIX)

@@ -111,8 +111,8 @@ pub(super) fn settle(
         shm,
         took: opened.took,
         source: opened.source,
-        is_replaced: opened.is_replaced,
-        is_held_by_files: opened.is_held_by_files,
+        replacement: opened.replacement,
+        is_saved: opened.is_saved,
     })
 }
 

@@ -43,6 +43,8 @@ impl cluster::Listener for ClientsOf {
         // A copy that lacks a write of the primary must not replace the primary.
         let lacks_write = crate::repl::History::is_incomplete(&node.keyspace);
         let link = link.filter(|_| !lacks_write);
+        // A damaged replica is better than none, but any other goes first.
+        let is_incomplete = is_incomplete || node.is_damaged() && node.following.is_replica();
         cluster::ReplicationView {
             // For other nodes, a replica with offset 0 is one that is still loading.
             offset: match is_incomplete || lacks_write || node.following.awaits_other_data() {

@@ -8,7 +8,7 @@
 //!   keyspace        active expiry, freeing of large deletes                 (no runtime)
 //!   health          measures disks, and judges once a second                (no runtime)
 //!   disk            notices when the pool's disk fails                      (no runtime)
-//!   checksums       checks the pool after a start, and mends damage         (no runtime)
+//!   checksums       checks the pool after a start, and repairs damage       (no runtime)
 //!   indexes, merger keep the search indexes up to date, stored and merged   (no runtime)
 //! ```
 
@@ -35,6 +35,7 @@ use crate::command::family::scripting;
 use crate::exposition::{self, Observed};
 use crate::net;
 use crate::node::Node;
+use crate::node::repair::Origin;
 use crate::node::shutdown::SIGNALS;
 use crate::opening;
 use crate::server::service_manager::ServiceManager;
@@ -154,11 +155,13 @@ struct Inheritance {
     config_file: Option<PathBuf>,
     acl: Arc<Acl>,
     signals: Option<Signals>,
-    /// The pool is damaged, and a good copy exists.
-    sets_pool_aside: bool,
+    /// The pool is damaged, and a new one is to be filled from here.
+    repair: Option<Origin>,
+    /// The repairs in a row that have failed.
+    failures: u32,
 }
 
-/// Runs a node, and another one each time that a damaged pool is replaced.
+/// Runs a node, and another one for each attempt to replace a damaged pool.
 fn serve(
     config: Live,
     config_file: Option<PathBuf>,
@@ -190,7 +193,8 @@ fn serve(
         config_file,
         acl: Arc::new(acl),
         signals,
-        sets_pool_aside: false,
+        repair: None,
+        failures: 0,
     });
     while let Some(inheritance) = next {
         let ended = try_undamaged(|| run_node(inheritance, &tls, &service_manager));
@@ -210,7 +214,8 @@ fn run_node(
         config_file,
         acl,
         signals,
-        sets_pool_aside,
+        repair,
+        mut failures,
     } = inheritance;
     let (started, settings) = (Instant::now(), config.snapshot());
     let lasting_hooks = config.hook_count();
@@ -238,7 +243,14 @@ fn run_node(
     // As in Redis, this line comes before any error about the data. Scripts wait for it.
     tracing::warn!("Server initialized");
     opening::settle_place(&config)?;
-    let opened = opening::open(&config.settings(), sets_pool_aside)?;
+    let is_repair = repair.is_some();
+    let opened = match opening::open(&config.settings(), repair) {
+        Err(cause) if is_repair => {
+            failures = note_failure(failures, &cause);
+            opening::open(&config.settings(), None)?
+        }
+        opened => opened?,
+    };
     let keyspace = Arc::new(opened.keyspace);
 
     let mut running = None;
@@ -264,9 +276,9 @@ fn run_node(
     );
     let tls = tls.clone();
     let node = Arc::new(Node { tls, ..node });
-    let is_replaced = &node.services().is_pool_replaced;
-    is_replaced.store(opened.is_replaced, Ordering::Relaxed);
-    if opened.is_held_by_files {
+    node.set_replacement(opened.replacement);
+    node.repair().failures.store(failures, Ordering::Relaxed);
+    if opened.is_saved {
         command::own_files::note_snapshot(&node, &settings, 0);
     }
     if let Some(shm) = opened.shm {
@@ -309,10 +321,30 @@ fn run_node(
     // These connections must stay open until the process ends.
     std::mem::forget(node.shutdown.take_open());
     node.config.keep_hooks(lasting_hooks);
-    let restarts = outcome.is_ok() && node.shutdown.restarts();
-    // A last write or a promotion may have come since the decision. Then the next node opens the same pool.
-    let sets_pool_aside = outcome == Ok(true) || node.following.is_replica();
-    let ended = take_down(node, running, restarts);
+    let mut restarts = outcome.is_ok() && node.shutdown.restarts();
+    let repair = next_repair(&node, outcome.as_ref().ok().copied().flatten());
+    let unfinished = node.set_replacement(None);
+    if node.repair().is_done.load(Ordering::Relaxed) {
+        failures = 0;
+    }
+    let mut outcome = outcome.map(drop);
+    let ended = take_down(node, running, restarts || unfinished.is_some());
+    let ended = ended.and_then(|(kept, closed)| match unfinished {
+        None => closed.map(|()| kept),
+        Some(unfinished) => {
+            opening::restore(&unfinished.old)?;
+            if unfinished.can_go_back && (restarts || outcome.is_err()) {
+                let cause = std::mem::replace(&mut outcome, Ok(())).err();
+                let cause = cause
+                    .as_deref()
+                    .unwrap_or("No snapshot came from the primary");
+                (failures, restarts) = (note_failure(failures, cause), true);
+            } else if outcome.is_err() && unfinished.origin.is_none() {
+                tracing::warn!("To serve that pool, move the files that did not load away");
+            }
+            Ok(kept)
+        }
+    });
     if !restarts || ended.is_err() {
         remove_pidfile(&settings);
     }
@@ -323,16 +355,36 @@ fn run_node(
         acl,
         // They are blocked already, so none is lost.
         signals: Signals::take(&SIGNALS).ok(),
-        sets_pool_aside,
+        repair,
+        failures,
     }))
 }
 
-/// Completes the shutdown: closes the pool cleanly once nothing uses it. Returns the settings, their file and the users.
+/// The repair for which `node` has ended. `digest` is that of its files, if they have all writes. A last write or a change of role may have
+/// come since the decision; then the next node opens the same pool.
+fn next_repair(node: &Node, digest: Option<u64>) -> Option<Origin> {
+    match node.repair().next.lock().take()? {
+        Origin::Files(_) => digest.map(Origin::Files),
+        Origin::Primary => node.following.is_replica().then_some(Origin::Primary),
+        flushed @ Origin::Flushed(_) => node.keyspace.is_empty().then_some(flushed),
+    }
+}
+
+fn note_failure(failures: u32, cause: &str) -> u32 {
+    tracing::error!("The repair has failed, so the damaged pool is served again: {cause}");
+    failures + 1
+}
+
+/// The settings, their file and the users.
+type Kept = (Live, Option<PathBuf>, Arc<Acl>);
+
+/// Completes the shutdown: closes the pool cleanly once nothing uses it. The inner result is that of closing. `stays`: a pool in shared
+/// memory is not written to its file.
 fn take_down(
     node: Arc<Node>,
     running: Option<cluster::start::Running>,
-    restarts: bool,
-) -> Result<(Live, Option<PathBuf>, Arc<Acl>), String> {
+    stays: bool,
+) -> Result<(Kept, Result<(), String>), String> {
     const IN_USE: &str =
         "The pool is still in use at shutdown; it will be recovered at the next start";
     let note = opening::failure_note(&node);
@@ -354,12 +406,12 @@ fn take_down(
         note.leave();
     }
     let closed = keyspace.close();
-    closed.map_err(|error| format!("Can't close the pool: {error}"))?;
-    if !restarts {
+    let closed = closed.map_err(|error| format!("Can't close the pool: {error}"));
+    if closed.is_ok() && !stays {
         if let Some(shm) = shm {
             opening::move_home(&shm)?;
         }
         tracing::warn!("EagleDB is now ready to exit, bye bye...");
     }
-    Ok((config, config_file, acl))
+    Ok(((config, config_file, acl), closed))
 }

@@ -2,7 +2,7 @@
 
 use crate::background::cron;
 use crate::command;
-use crate::command::{append_log, own_files};
+use crate::command::{append_log, own_files, replacement};
 use crate::net::{Listener, Listening, Pool};
 use crate::node::Node;
 use crate::opening::Source;
@@ -19,14 +19,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Returns whether the node's files have all its writes.
+/// Returns the digest of the node's files, if they have all its writes.
 pub(super) async fn serve_until_shutdown(
     node: &Arc<Node>,
     listeners: Vec<Listener>,
     source: Option<Source>,
     bus: Option<&mut cluster::start::Running>,
     service_manager: &ServiceManager,
-) -> Result<bool, String> {
+) -> Result<Option<u64>, String> {
     let settings = node.config.snapshot();
     let pool = Pool::start(node, reserve_workers(node, worker_count(&settings)))
         .map_err(|error| format!("Can't start the workers: {error}"))?;
@@ -123,11 +123,10 @@ pub(super) async fn serve_until_shutdown(
     node.saving.join();
     let is_held = node.is_serving.load(Ordering::Acquire) && own_files::have_all_writes(node);
     node.append_log.close();
-    let print = is_held.then(|| own_files::print(&node.config.load()));
-    let note = print.flatten().unwrap_or(0);
-    node.keyspace.seals().set_closing_note(note);
+    let digest = is_held.then(|| own_files::digest(node)).flatten();
+    node.keyspace.seals().set_closing_note(digest.unwrap_or(0));
     memory.join();
-    outcome.map(|()| note != 0)
+    outcome.map(|()| digest)
 }
 
 /// Logs the lines that start scripts wait for, worded as in Redis.
@@ -175,11 +174,14 @@ async fn make_ready(node: &Arc<Node>, source: Option<Source>) -> Result<(), Stri
 
 /// Loads a file, if there is one, while this thread continues with other work. Stops if the server is shut down.
 async fn load(node: &Arc<Node>, source: Option<Source>) -> Result<(), String> {
-    let Some(source) = source else {
+    if source.is_none() && !node.is_replacing_pool() {
         return Ok(());
-    };
+    }
     let owner = node.clone();
-    let mut loading = tokio::task::spawn_blocking(move || source.load_into(&owner));
+    let mut loading = tokio::task::spawn_blocking(move || {
+        source.map_or(Ok(()), |source| source.load_into(&owner))?;
+        replacement::after_loading(&owner)
+    });
     let loaded = tokio::select! {
         loaded = &mut loading => loaded,
         () = node.shutdown.requested() => {

@@ -8,9 +8,9 @@ use std::time::Duration;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use super::folder::reboot;
 use super::node::Node;
 use super::world::PATIENCE;
+use crate::damage::reboot;
 use crate::{Launch, skip, tool, wait_for};
 
 /// A file system on a disk that has less room than it says, as a thin volume. What does not fit is lost when the kernel

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use super::folder::{POOL, reboot};
+use super::folder::POOL;
 use super::node::Node;
+use crate::damage::reboot;
 use crate::{Launch, Server};
 
 /// How long a server may take to end, unless it asks for more. This is what a service manager does, not a time that the

@@ -6,8 +6,9 @@ use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rustix::process::Signal;
 
-use super::folder::{Contents, Copy, POOL, Trust, clear, reboot, snapshot_stamp};
+use super::folder::{Contents, Copy, POOL, Trust, clear, snapshot_stamp};
 use super::world::{PATIENCE, World};
+use crate::damage::reboot;
 use crate::{Server, wait_until};
 
 /// How many copies are kept.

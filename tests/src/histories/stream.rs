@@ -4,10 +4,11 @@ use std::io::{self, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
-use super::folder::{Contents, POOL, Trust, reboot};
+use super::folder::{Contents, POOL, Trust};
 use super::node::Node;
 use super::rules::check_same;
 use super::world::PATIENCE;
+use crate::damage::reboot;
 use crate::{Launch, Reply, wait_until};
 
 /// A server that plays a primary: it accepts a replica, and gives it an empty dataset.

@@ -87,7 +87,7 @@ fn damaged_keys_fail_the_others_are_served_and_no_copy_is_made() {
     call(&mut client, "SAVE").expect_error();
     let (port, folder) = (server.port().to_string(), server.dir().join("backup"));
     admin::run(&["backup", "--port", &port, folder.to_str().unwrap()]).failure();
-    watched.wait_finding("pool_damaged", "critical", true);
+    watched.wait_finding("pool_damaged", "critical", false);
     assert_eq!(metric(watched.port(), "eagledb_pool_damaged_bytes"), 4096.0);
     let server = &mut watched.server;
     assert!(server.stop().success());

@@ -13,6 +13,7 @@ pub mod lineage;
 pub mod load;
 pub mod loading;
 pub mod member_expiry;
+pub mod old_pool;
 pub mod pace;
 pub mod salvage;
 pub mod saving;
@@ -21,6 +22,7 @@ mod sink;
 pub mod snapshot;
 pub mod spool;
 mod staged;
+pub mod trailer;
 pub mod transfer;
 
 pub use loading::Loading;

@@ -29,6 +29,8 @@ const LOG: u8 = 2;
 const POOL: u8 = 4;
 /// The pool is damaged.
 const DAMAGE: u8 = 8;
+/// The pool is a replacement that lacks its data yet.
+const REPLACING: u8 = 16;
 
 #[derive(Default)]
 struct SavingState {
@@ -220,6 +222,11 @@ impl Saving {
     /// Records that the pool is damaged, which never ends.
     pub fn note_damage(&self) {
         self.set_trouble(DAMAGE, true);
+    }
+
+    /// Records whether the pool is a replacement that lacks its data yet.
+    pub fn set_replacing(&self, is_replacing: bool) {
+        self.set_trouble(REPLACING, is_replacing);
     }
 
     fn set_trouble(&self, bit: u8, is_there: bool) {

@@ -7,13 +7,13 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::{Forwarding, Gather, Merge};
 use crate::command::request::scan::{ScanOptions, Scanned, read_cursor, slot_of_pattern};
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Scope, Traits};
-use crate::command::service::saving;
+use crate::command::service::{pool_file, saving};
 use crate::node::{Node, Thread};
 use crate::session::OUTPUT_BYTES_FREE;
 use eagle_core::store::{DATABASES_MAX, KeyInfo, TrashLeft};
 use eagle_core::text::{glob, integer};
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub const FAMILY: Family = Family {
     name: "keyspace",
@@ -238,10 +238,12 @@ const FLUSHALL: Command = Command::new(
 .scope(Scope::All)
 .family(Categories::KEYSPACE.with(Categories::DANGEROUS))
 .tips(FLUSH_TIPS)
+.is(Traits::EMPTIES)
 .forwarded(Forwarding::Whole(Gather::Merged(Merge::Ok)));
 
 fn flushall(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     if let Some(namespace) = cx.session.namespace() {
+        pool_file::refusal_for_damage(cx.node).map_or(Ok(()), Err)?;
         return within::flush_all(cx, namespace, args);
     }
     let is_lazy = flush_mode(cx, args)?;
@@ -265,6 +267,11 @@ fn flushall(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let saves = !cx.config.persistence.save.is_empty();
     let entries = search::drop_flushed(cx, 0..DATABASES_MAX as u8);
     search::spread_after(cx, args.argv(), entries, |cx| {
+        if cx.node.is_damaged() {
+            // Nothing is freed or saved: a new pool replaces this one.
+            *cx.node.repair().flushed_at.lock() = Some(Instant::now());
+            return cx.reply_ok();
+        }
         after_flush(cx, is_lazy, saves)
     })
 }

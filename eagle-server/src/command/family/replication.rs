@@ -503,6 +503,9 @@ fn replicaof(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let asked_by = |what: &str| tracing::info!("{what} (user request from '{}')", client_of(cx));
     let words = args.argv();
     if words[1].eq_ignore_ascii_case(b"no") && words[2].eq_ignore_ascii_case(b"one") {
+        if node.is_replacing_pool() {
+            return Err(errors::LOADING);
+        }
         if node.following.is_replica() {
             follow::become_primary(node, &node.keyspace.pin());
             asked_by("MASTER MODE enabled");

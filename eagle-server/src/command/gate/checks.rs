@@ -11,7 +11,7 @@ use crate::command::run::batch::Batch;
 use crate::command::run::{gates, script};
 use crate::command::service::evict::{Evictor, Room};
 use crate::command::service::follow;
-use crate::command::service::saving;
+use crate::command::service::{pool_file, saving};
 use crate::node::Node;
 use crate::session::Session;
 use eagle_base::config::Permission;
@@ -124,9 +124,10 @@ pub(super) fn served_by_node(
     request: &Request<'_>,
 ) -> Checked {
     let node = &batch.thread.node;
-    // Not for a failing pool: if a supervisor killed the server for a failed PING, the pool would be lost.
+    // Not while the pool's disk fails: if a supervisor killed the server for a failed PING, the pool would be lost.
     if request.is(Traits::PROBES_DISK)
-        && let Some(error) = saving::file_failure(node, &batch.config)
+        && let Some(error) = pool_file::refusal_for_damage(node)
+            .or_else(|| saving::file_failure(node, &batch.config))
     {
         return Err(error);
     }

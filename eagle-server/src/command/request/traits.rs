@@ -76,6 +76,8 @@ impl Traits {
     pub(in crate::command) const ASKS_ALL_SHARDS: Traits = Traits(1 << 28);
     /// May search a vector set before it locks its slot (VADD).
     pub(in crate::command) const SURVEYS: Traits = Traits(1 << 32);
+    /// Removes all keys without reading them (FLUSHALL), so a damaged pool allows it.
+    pub(in crate::command) const EMPTIES: Traits = Traits(1 << 33);
 
     /// Works on the values of a data type. No row says it: it follows from the ACL categories.
     pub(in crate::command) const OF_VALUES: Traits = Traits(1 << 29);

@@ -23,7 +23,14 @@ struct Gate {
 const STANDBY: CommandError = CommandError::new("READONLY You can't write against a standby.");
 
 /// A client learns of the first that refuses. A new gate needs its quick test in [`any_may_be_closed`].
-const GATES: [Gate; 9] = [
+const GATES: [Gate; 10] = [
+    Gate {
+        applies: |request, _| {
+            request.has(Flags::WRITE) && !request.is(Traits::EMPTIES)
+                || request.is(Traits::SEARCHES)
+        },
+        refusal: |node, _| pool_file::refusal_for_damage(node),
+    },
     Gate {
         applies: |request, _| request.has(Flags::WRITE),
         refusal: |node, config| {
@@ -32,8 +39,11 @@ const GATES: [Gate; 9] = [
         },
     },
     Gate {
-        applies: |request, _| request.is(Traits::SEARCHES),
-        refusal: |node, _| pool_file::refusal_for_damage(node),
+        applies: |request, _| {
+            !request.has(Flags::LOADING) && !request.has(Flags::STALE)
+                || request.entry.runs_script()
+        },
+        refusal: |node, _| node.is_replacing_pool().then_some(errors::LOADING),
     },
     Gate {
         applies: |request, _| request.has(Flags::WRITE),

@@ -5,7 +5,7 @@ use crate::node::shutdown::ShutdownRequest;
 use crate::node::{Node, unix_ms};
 use eagle_base::config::{Change, Config};
 use eagle_base::process::affinity::Work;
-use eagle_persist::aof::written::Resume;
+use eagle_persist::aof::written::{Resume, is_altered};
 use eagle_persist::aof::{self, AofPlace, Job, Manifest, Mode, Terms};
 use eagle_persist::encoder::Spelling;
 use eagle_persist::snapshot::{Form, Parts};
@@ -54,12 +54,17 @@ fn turn(node: &Arc<Node>, change: &Change<'_>) -> io::Result<()> {
             let since_s = unix_ms() / 1000 + u64::from(is_saving);
             tell_if_unnoted(aof::leave(&place, &saving::file(change.old), since_s));
         }
-    } else if node.append_log.begin_first() {
-        tell_if_unnoted(aof::leave_late(&AofPlace::of(change.new)));
-        if let Err(error) = in_background(node, change.new) {
-            node.append_log.stop();
-            return Err(error);
-        }
+    } else if !node.is_replacing_pool() {
+        begin(node, change.new)?;
+    }
+    Ok(())
+}
+
+/// Turns the append-only file on, unless it is, and writes its first base in the background.
+pub(super) fn begin(node: &Arc<Node>, config: &Config) -> io::Result<()> {
+    if node.append_log.begin_first() {
+        tell_if_unnoted(aof::leave_late(&AofPlace::of(config)));
+        in_background(node, config).inspect_err(|_| node.append_log.stop())?;
     }
     Ok(())
 }
@@ -89,7 +94,7 @@ fn terms(node: &Node, config: &Config) -> Terms {
 /// files or, if that is not possible, writes a new base. Never call it while holding a slot lock.
 pub fn start(node: &Arc<Node>) -> Result<(), String> {
     let config = node.config.snapshot();
-    if !config.persistence.appendonly {
+    if !config.persistence.appendonly || node.is_replacing_pool() {
         return Ok(());
     }
     let fail = |error: io::Error| {
@@ -115,7 +120,11 @@ pub fn start(node: &Arc<Node>) -> Result<(), String> {
     let rewrite_guard = log
         .begin_rewrite()
         .expect("nobody else rewrites before the start");
-    rewrite_guard.run(&job(node, &config)).map_err(fail)?;
+    match rewrite_guard.run(&job(node, &config)) {
+        // It takes no writes, and its keys can still be read.
+        Err(_) if node.is_damaged() => return Ok(()),
+        written => written.map_err(fail)?,
+    }
     if let Ok(Some(manifest)) = Manifest::read(&place) {
         for (kind, part) in ["base", "incr"].into_iter().zip(manifest.live()) {
             let name = part.name.display();
@@ -131,6 +140,9 @@ fn end_of_files(node: &Node, place: &AofPlace) -> io::Result<Option<Resume>> {
     let Some(manifest) = manifest else {
         return Ok(None);
     };
+    if is_altered(&node.keyspace, place, &manifest)? {
+        return Ok(None);
+    }
     let identity = node.history.identity();
     let names = identity.names();
     let histories: Vec<_> = names.map(|(id, end)| (id, end - 1)).collect();

@@ -36,7 +36,7 @@ pub fn needs_nothing(node: &Node, request: ShutdownRequest) -> bool {
 /// Whether all data are here, and not in a file that is being loaded, or will be. Such a file must not be overwritten
 /// with a part of its data.
 fn has_data(node: &Node) -> bool {
-    node.is_serving.load(Acquire) && node.loading.current().is_none()
+    node.is_serving.load(Acquire) && node.loading.current().is_none() && !node.is_replacing_pool()
 }
 
 /// Whether a snapshot is asked for.

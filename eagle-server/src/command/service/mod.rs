@@ -17,6 +17,7 @@ pub mod moves;
 pub(crate) mod older_replicas;
 pub(crate) mod own_files;
 pub mod pool_file;
+pub(crate) mod replacement;
 pub mod replication;
 pub mod saving;
 pub(crate) mod search;

@@ -1,51 +1,78 @@
-//! Whether the files that a start would load have every write of the pool. Only then may they replace a damaged pool.
+//! Whether the files that a start would load may replace a damaged pool. They must have every write, and match their checksums.
 //!
-//! The append-only files do while they are being written. A snapshot does until the next change or load. At a clean shutdown, the
-//! pool notes the [`print`] of such files, so that the next start knows it too.
+//! | files | have every write if | checksum |
+//! |---|---|---|
+//! | append-only | they reach the end of the pool's stream | the base's own; the pool has that of the incremental files |
+//! | snapshot | nothing was changed or loaded since it was written | its own |
+//!
+//! At a clean shutdown, the pool notes the [`digest`] of such files, so that the next start knows them even if it cannot open the pool.
 
 use super::saving;
 use crate::node::Node;
 use eagle_base::config::Config;
 use eagle_base::progress;
+use eagle_persist::aof::content::Checksum;
+use eagle_persist::aof::written::noted_content;
 use eagle_persist::aof::{AofPlace, Manifest, Mode};
 use eagle_persist::load::fingerprint;
-use eagle_rdb::Versions;
-use eagle_rdb::reader::Reader;
+use eagle_persist::trailer::{self, Trailer};
 use std::fs::File;
-use std::path::{Path, PathBuf};
-use xxhash_rust::xxh3::{Xxh3, xxh3_64};
+use std::path::Path;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
-/// The paths of the append-only files, the base first.
-fn append_only_files(config: &Config) -> Option<Vec<PathBuf>> {
-    let place = AofPlace::of(config);
-    let manifest = Manifest::read(&place).ok()??;
-    Some(Vec::from_iter(
-        manifest.live().map(|part| place.path_of(&part.name)),
-    ))
+/// Release 0.3.0 has 0. Its notes must not match, because one could outlive later writes.
+const DIGEST_SEED: u64 = 1;
+
+/// Why the files cannot replace the pool.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Unfit {
+    Unchecked,
+    Damaged,
 }
 
-/// Identifies the files that a start without a pool would load. It is never 0.
-pub(crate) fn print(config: &Config) -> Option<u64> {
-    if !config.persistence.appendonly {
-        let mut file = File::open(saving::file(config)).ok()?;
-        return Some(xxh3_64(&fingerprint(&mut file).ok()?) | 1);
-    }
-    let mut hash = Xxh3::new();
-    for path in append_only_files(config)? {
-        hash.update(path.file_name()?.as_encoded_bytes());
-        hash.update(&path.metadata().ok()?.len().to_le_bytes());
-    }
+fn snapshot_digest(config: &Config) -> Option<u64> {
+    let mut file = File::open(saving::file(config)).ok()?;
+    Some(xxh3_64_with_seed(&fingerprint(&mut file).ok()?, DIGEST_SEED) | 1)
+}
+
+fn append_only_digest(place: &AofPlace, manifest: &Manifest, checksum: Checksum) -> Option<u64> {
+    let mut hash = Xxh3::with_seed(DIGEST_SEED);
+    hash.update(&checksum.to_word().to_le_bytes());
+    let mut base = File::open(place.path_of(&manifest.base.as_ref()?.name)).ok()?;
+    hash.update(&fingerprint(&mut base).ok()?);
     Some(hash.digest() | 1)
+}
+
+fn append_only_files(config: &Config) -> Option<(AofPlace, Manifest)> {
+    let place = AofPlace::of(config);
+    let manifest = Manifest::read(&place).ok()??;
+    Some((place, manifest))
+}
+
+/// Identifies the content that the files had when the node wrote or loaded them. It is never 0.
+pub(crate) fn digest(node: &Node) -> Option<u64> {
+    let config = node.config.snapshot();
+    if !config.persistence.appendonly {
+        return snapshot_digest(&config);
+    }
+    let (place, manifest) = append_only_files(&config)?;
+    let (_, checksum) = noted_content(&node.keyspace, &place, &manifest)?;
+    append_only_digest(&place, &manifest, checksum)
+}
+
+/// Whether `digest` is that of the snapshot file, which is not read for this.
+pub(crate) fn is_of_snapshot(config: &Config, digest: u64) -> bool {
+    !config.persistence.appendonly && snapshot_digest(config) == Some(digest)
 }
 
 /// Notes that the snapshot file of `config` has all data but the changes that the node counts. `loads` is the node's count of loads
 /// when that was so.
 pub(crate) fn note_snapshot(node: &Node, config: &Config, loads: u64) {
-    let saved = print(config).map(|print| (print, loads));
+    let saved = snapshot_digest(config).map(|digest| (digest, loads));
     *node.services().saved.lock() = saved;
 }
 
-/// Whether the files have all writes so far. It waits for the append-only file.
+/// Whether all writes so far have gone to the files. It waits for the append-only file.
 pub(crate) fn have_all_writes(node: &Node) -> bool {
     let (config, log) = (node.config.snapshot(), &node.append_log);
     if config.persistence.appendonly {
@@ -53,31 +80,54 @@ pub(crate) fn have_all_writes(node: &Node) -> bool {
         return is_written && log.place() == Some(AofPlace::of(&config)) && log.flush();
     }
     let saved = *node.services().saved.lock();
-    let present = || Some((print(&config)?, node.loading.count()));
+    let present = || Some((snapshot_digest(&config)?, node.loading.count()));
     node.changes() == 0 && saved.is_some() && saved == present()
 }
 
-/// Whether the snapshot, or the base of the append-only files, can be read to its end and matches its checksum. The disk that
-/// has damaged a pool may have damaged them too.
-pub(crate) fn can_be_read(config: &Config) -> bool {
+/// Reads the files of a running node, and compares them with their checksums. The disk that has damaged the pool may have damaged them too.
+pub(crate) fn check(node: &Node) -> Result<(), Unfit> {
+    let config = node.config.snapshot();
     if !config.persistence.appendonly {
-        return is_whole(&saving::file(config));
+        return check_snapshot(&saving::file(&config));
     }
-    append_only_files(config).is_some_and(|paths| {
-        let is_snapshot = |path: &&PathBuf| path.extension().is_some_and(|end| end == "rdb");
-        paths.iter().filter(is_snapshot).all(|path| is_whole(path))
+    let (place, manifest) = append_only_files(&config).ok_or(Unfit::Damaged)?;
+    let noted = noted_content(&node.keyspace, &place, &manifest);
+    let (last_bytes, checksum) = noted.ok_or(Unfit::Unchecked)?;
+    let found = read_append_only(&place, &manifest, last_bytes)?;
+    (found == checksum).then_some(()).ok_or(Unfit::Damaged)
+}
+
+/// Reads the files of a stopped server, and returns whether they are intact and have this digest.
+pub(crate) fn are_intact(config: &Config, digest: u64) -> bool {
+    if !config.persistence.appendonly {
+        return is_of_snapshot(config, digest) && check_snapshot(&saving::file(config)).is_ok();
+    }
+    append_only_files(config).is_some_and(|(place, manifest)| {
+        let found = read_append_only(&place, &manifest, u64::MAX).ok();
+        found.and_then(|found| append_only_digest(&place, &manifest, found)) == Some(digest)
     })
 }
 
-fn is_whole(snapshot: &Path) -> bool {
-    let read = || {
-        let file = File::open(snapshot).ok()?;
-        let bytes = file.metadata().ok()?.len();
-        let mut reader = Reader::begin_of(Versions::Any, file, bytes, true).ok()?;
-        while reader.next_any(|_| ()).ok()?.is_some() {
-            progress::step();
-        }
-        Some(())
+/// Checks the base, and returns the checksum of the incremental files.
+fn read_append_only(
+    place: &AofPlace,
+    manifest: &Manifest,
+    last_bytes: u64,
+) -> Result<Checksum, Unfit> {
+    let base = manifest.base.as_ref().map(|base| place.path_of(&base.name));
+    let base = base.filter(|base| base.extension().is_some_and(|end| end == "rdb"));
+    check_snapshot(&base.ok_or(Unfit::Unchecked)?)?;
+    Checksum::read(place, manifest, last_bytes).map_err(|_| Unfit::Damaged)
+}
+
+fn check_snapshot(path: &Path) -> Result<(), Unfit> {
+    let beat = || {
+        progress::step();
+        Ok(())
     };
-    read().is_some()
+    match File::open(path).and_then(|file| trailer::check(&file, beat)) {
+        Ok(Trailer::Matches) => Ok(()),
+        Ok(Trailer::Absent) => Err(Unfit::Unchecked),
+        Ok(Trailer::Differs) | Err(_) => Err(Unfit::Damaged),
+    }
 }

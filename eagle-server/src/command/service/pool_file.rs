@@ -6,6 +6,7 @@
 
 use crate::command::request::errors::CommandError;
 use crate::node::Node;
+use crate::repl::follow::ONLY_READS;
 use eagle_core::pmem::{Damaged, MediumKind};
 use std::fmt;
 use std::io;
@@ -98,13 +99,11 @@ pub(crate) fn refusal(node: &Node) -> Option<CommandError> {
     })
 }
 
-/// The reply to a write or a search while the pool is damaged. An index may have followed only a part of the keys.
+/// The reply to a write, a search or PING while the pool is damaged. An index may have followed only a part of the keys.
 #[cold]
 pub(crate) fn refusal_for_damage(node: &Node) -> Option<CommandError> {
     let damaged = node.keyspace.seals().damage()?;
-    Some(CommandError::owned(format!(
-        "MISCONF Only keys can be read: {damaged}"
-    )))
+    Some(CommandError::owned(format!("{ONLY_READS}: {damaged}")))
 }
 
 /// The reply to a request whose data are damaged.

@@ -89,6 +89,9 @@ pub(super) fn write(node: &Node, guard: SaveGuard<'_>, at_cut: impl FnOnce()) ->
     let config = node.config.snapshot();
     // Later changes may be missing in the snapshot, so they still count as unsaved.
     let (changes, loads) = (node.changes(), node.loading.count());
+    if node.is_replacing_pool() {
+        return Err(io::Error::other("the pool does not have its data yet"));
+    }
     let started = Instant::now();
     let written = snapshot::write(
         &node.keyspace,
@@ -194,7 +197,7 @@ pub fn follow_save_points(node: &Arc<Node>) {
     let config = node.config.load();
     let points = &config.persistence.save;
     let changes = node.changes();
-    if node.loading.current().is_some() || node.is_damaged() {
+    if node.loading.current().is_some() || node.is_damaged() || node.is_replacing_pool() {
         return;
     }
     if let Some(point) = node.saving.due(points, changes, unix_ms() / 1000) {
@@ -266,6 +269,20 @@ pub fn load(
     }
     note_loaded(node, &loaded, started);
     Ok(loaded)
+}
+
+/// Loads the snapshot file at `path` beside the present data, and drops it again. This shows whether the file could replace them.
+pub(in crate::command) fn try_loading(node: &Node, path: &Path) -> Result<(), String> {
+    let options = Options {
+        is_staged: true,
+        key_delay: 0,
+        ..load_options(&node.config.load())
+    };
+    let load_guard = node.loading.begin(0, u64::MAX, options.now_ms / 1000);
+    let loaded = load::load(&node.keyspace, path, &options, &load_guard);
+    let dropped = node.keyspace.drop_staged();
+    loaded.map_err(|error| error.to_string())?;
+    dropped.map_err(|error| LoadError::Store(error).to_string())
 }
 
 /// Continues the replication stream from the offset of the snapshot at `path`, so that replicas need no full
@@ -353,11 +370,9 @@ pub(in crate::command) fn log_unreachable(node: &Node, config: &Config) {
     }
 }
 
-/// The error for a write while snapshots, the append-only file or the pool fail.
+/// The error for a write while snapshots, the append-only file or the pool's disk fail.
 pub(in crate::command) fn write_refusal(node: &Node, config: &Config) -> Option<CommandError> {
-    (pool_file::refusal_for_damage(node))
-        .or_else(|| file_failure(node, config))
-        .or_else(|| pool_file::refusal(node))
+    file_failure(node, config).or_else(|| pool_file::refusal(node))
 }
 
 /// The same without the pool.
@@ -366,6 +381,8 @@ pub(in crate::command) fn file_failure(node: &Node, config: &Config) -> Option<C
     if persistence.stop_writes_on_bgsave_error
         && !persistence.save.is_empty()
         && node.saving.has_failed()
+        // Snapshots of a damaged pool always fail, and it has a refusal of its own.
+        && !node.is_damaged()
     {
         return Some(errors::SNAPSHOTS_FAIL);
     }

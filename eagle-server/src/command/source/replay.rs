@@ -23,7 +23,7 @@ use eagle_core::store::DATABASES_MAX;
 use eagle_persist::aof::form::Flaw;
 use eagle_persist::aof::read::{Fault, Requests};
 use eagle_persist::aof::tail;
-use eagle_persist::aof::written::{Ledger, StreamEnd};
+use eagle_persist::aof::written::{Ledger, StreamEnd, note_content};
 use eagle_persist::aof::{AofPlace, Manifest, Part};
 use eagle_persist::load::{self, Options};
 use eagle_persist::loading::LoadGuard;
@@ -91,7 +91,8 @@ pub fn adopt(node: &Node, place: &AofPlace, manifest: &Manifest) -> io::Result<(
         position: keyspace.ring_head(),
         is_between: true,
     });
-    Ledger::begin(keyspace, place, manifest, stream).map(drop)
+    Ledger::begin(keyspace, place, manifest, stream)?;
+    note_content(keyspace, place, manifest)
 }
 
 /// The bytes of all files. An error names the file that is missing.
@@ -173,6 +174,9 @@ impl Replay<'_> {
                 ));
             }
             Some(Fault::Format(position, flaw)) => return Err(refusal(&name, position, flaw)),
+            Some(Fault::Cut | Fault::Hole) if self.is_repair() => {
+                return Err(format!("The append only file {name} is incomplete"));
+            }
             Some(Fault::Cut | Fault::Hole) if !self.config.persistence.aof_load_truncated => {
                 return Err(format!(
                     "Unexpected end of file reading the append only file {name}. You can: 1) Make a backup of your AOF \
@@ -189,6 +193,11 @@ impl Replay<'_> {
         }
         self.loaded_bytes += bytes;
         Ok(())
+    }
+
+    /// Whether the files must have all writes of a damaged pool.
+    fn is_repair(&self) -> bool {
+        self.thread.node.repair().with(|it| it.origin.is_some()) == Some(true)
     }
 
     /// Loads the snapshot at the start of a file. Returns where it ends.

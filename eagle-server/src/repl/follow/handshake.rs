@@ -6,6 +6,9 @@ use eagle_core::resp::{Reply, ReplyLimits};
 pub use eagle_persist::transfer::AS_VALKEY;
 use std::io::{self, ErrorKind};
 
+/// The start of the error with which a server answers PING and writes while its pool is damaged.
+pub(crate) const ONLY_READS: &str = "MISCONF Only keys can be read";
+
 /// What this node tells its primary about itself.
 pub struct Introduction<'a> {
     /// User and password; empty if there are none.
@@ -44,7 +47,9 @@ pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
         _ => error,
     })?;
     let wants_login = [&b"-NOAUTH"[..], b"-NOPERM", b"-ERR operation not permitted"];
-    if pong[0] != b'+' && !wants_login.iter().any(|error| pong.starts_with(error)) {
+    // A damaged primary still sends its stream, so that a replica can take over with all writes.
+    let is_damaged = pong[1..].starts_with(ONLY_READS.as_bytes());
+    if pong[0] != b'+' && !is_damaged && !wants_login.iter().any(|error| pong.starts_with(error)) {
         return Err(io::Error::other(format!(
             "Error reply to PING from master: '{}'",
             shown(&pong)

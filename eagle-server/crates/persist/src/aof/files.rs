@@ -4,6 +4,7 @@
 //! SELECT. A primary's stream has a SELECT at that point. A replica's stream, copied from its primary, may not, so a
 //! SELECT is written first. Time stamps and [sums](super::sum) are written between two records.
 
+use super::content::Checksum;
 use super::growing::GrowingFile;
 use super::manifest::{AofPlace, BaseForm, Manifest};
 use super::requests;
@@ -46,6 +47,8 @@ pub(super) struct Files {
     synced: u64,
     /// The file is not in the manifest yet, because its base is still being written.
     is_temporary: bool,
+    /// The checksum of the last file alone, if it was begun by this process.
+    last_checksum: Option<Checksum>,
     /// Bytes of all files in use: now, and after the last rewrite.
     pub live_bytes: u64,
     pub base_bytes: u64,
@@ -57,7 +60,8 @@ impl Files {
         let manifest = read(place)?;
         // Existing files have nothing that the pool does not have.
         let ledger = Ledger::begin(keyspace, place, &manifest, None)?;
-        let (file, bytes) = create(place, &place.temporary_increment(), cut)?;
+        let (file, head) = create(place, &place.temporary_increment(), cut)?;
+        let (bytes, last_checksum) = (head.len() as u64, Some(Checksum::default().with(&head)));
         Ok(Files {
             keyspace: keyspace.clone(),
             place: place.clone(),
@@ -70,6 +74,7 @@ impl Files {
             is_between: true,
             synced: 0,
             is_temporary: true,
+            last_checksum,
             live_bytes: bytes,
             base_bytes: 0,
         })
@@ -87,14 +92,15 @@ impl Files {
             // This happens after an older version, or after a rewrite while `appendonly` was off.
             let position = from.position;
             let name = manifest.next_increment(place).name.clone();
-            let (file, bytes) = create(place, &name, &Cut { position, label })?;
+            let (file, head) = create(place, &name, &Cut { position, label })?;
+            let (bytes, last_checksum) = (head.len() as u64, Some(Checksum::default().with(&head)));
             let stream = Some(StreamEnd {
                 history: &history,
                 position,
                 is_between: from.is_between,
             });
             let mut ledger = Ledger::begin(keyspace, place, &read(place)?, stream)?;
-            ledger.change(keyspace, &manifest, stream)?;
+            ledger.change_with(keyspace, &manifest, stream, last_checksum)?;
             tracing::info!("Creating AOF incr file {} on server start", name.display());
             return Ok(Files {
                 keyspace: keyspace.clone(),
@@ -108,6 +114,7 @@ impl Files {
                 is_between: from.is_between,
                 synced: 0,
                 is_temporary: false,
+                last_checksum,
                 live_bytes: base_bytes + bytes,
                 base_bytes,
             });
@@ -139,6 +146,7 @@ impl Files {
             is_between: from.is_between,
             synced: 0,
             is_temporary: false,
+            last_checksum: None,
             live_bytes: manifest.bytes(place)?,
             base_bytes,
             manifest,
@@ -265,6 +273,7 @@ impl Files {
             return;
         }
         self.bytes += written.len() as u64;
+        self.last_checksum = self.last_checksum.map(|sum| sum.with(written));
         self.live_bytes += written.len() as u64;
         if !self.is_temporary {
             let (position, is_between) = (self.position, self.is_between);
@@ -283,17 +292,20 @@ impl Files {
         }
         let mut next = self.manifest.clone();
         let name = next.next_increment(&self.place).name.clone();
-        let (file, bytes) = create(&self.place, &name, cut)?;
+        let (file, head) = create(&self.place, &name, cut)?;
+        let bytes = head.len() as u64;
+        let checksum = (self.ledger.checksum()).map(|sum| sum.with_next_file().with(&head));
         let stream = Some(StreamEnd {
             history: &self.history,
             position: self.position,
             is_between: self.is_between,
         });
-        if let Err(error) = self.ledger.change(&self.keyspace, &next, stream) {
+        if let Err(error) = (self.ledger).change_with(&self.keyspace, &next, stream, checksum) {
             let _ = disk::remove(&self.place.path_of(&name));
             return Err(error);
         }
         (self.manifest, self.file, self.bytes, self.synced) = (next, file, bytes, 0);
+        self.last_checksum = Some(Checksum::default().with(&head));
         self.live_bytes += bytes;
         tracing::info!(
             "Creating AOF incr file {} on background rewrite",
@@ -329,7 +341,8 @@ impl Files {
             position: self.position,
             is_between: self.is_between,
         });
-        if let Err(error) = self.ledger.change(&self.keyspace, &next, stream) {
+        let checksum = self.last_checksum;
+        if let Err(error) = (self.ledger).change_with(&self.keyspace, &next, stream, checksum) {
             let _ = disk::remove(&base_path);
             if let Some(path) = renamed {
                 let _ = disk::rename(&path, &temporary);
@@ -388,8 +401,8 @@ pub(super) fn read(place: &AofPlace) -> io::Result<Manifest> {
     Ok(read.unwrap_or_default())
 }
 
-/// Creates an incremental file that starts at `cut`. Returns it and its length.
-fn create(place: &AofPlace, name: &OsStr, cut: &Cut) -> io::Result<(Arc<GrowingFile>, u64)> {
+/// Creates an incremental file that starts at `cut`. Returns it and its content.
+fn create(place: &AofPlace, name: &OsStr, cut: &Cut) -> io::Result<(Arc<GrowingFile>, Vec<u8>)> {
     let path = place.path_of(name);
     match disk::remove(&path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -405,7 +418,7 @@ fn create(place: &AofPlace, name: &OsStr, cut: &Cut) -> io::Result<(Arc<GrowingF
         let _ = disk::remove(&path);
         return Err(error);
     }
-    Ok((Arc::new(GrowingFile::new(file)), head.len() as u64))
+    Ok((Arc::new(GrowingFile::new(file)), head))
 }
 
 /// The name of a base that is being written.

@@ -44,6 +44,7 @@ mod rewrite;
 pub mod sum;
 mod writer;
 
+pub mod content;
 pub mod form;
 pub mod found_files;
 pub mod manifest;

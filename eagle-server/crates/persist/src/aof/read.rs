@@ -6,7 +6,7 @@
 //! - *hole*: after a power cut the file has its full length, but some sectors were never written and read as zeros;
 //! - anything else is a [flaw](Flaw), and nothing may be cut off because of it.
 //!
-//! A hole inside a value can only be found by a checksum (`sum.rs`).
+//! Only a checksum (`sum.rs`) shows a hole inside a value, or a changed byte, which is an I/O error.
 
 use super::form::{Flaw, Scan, Scanner};
 use super::sum::{MARK, SECTOR_BYTES, SUMMED_BYTES_MAX, Sum};
@@ -210,15 +210,16 @@ impl<R: Read> Requests<R> {
         if summed[0] == b'#' || sum.is_of(summed) {
             return Ok(());
         }
-        let end = self.window_at + (self.at + len) as u64;
-        if !self.was_synced(end)? {
+        let start = self.window_at + self.at as u64;
+        let end = start + len as u64;
+        if has_empty_sector(start, summed) && !self.was_synced(end)? {
             return Err(Fault::Hole);
         }
-        tracing::warn!(
-            "The {len} bytes before position {end} of the append-only file are not those that were written: the disk has \
-             damaged them"
+        let text = format!(
+            "the bytes from position {start} to {end} do not match their checksum. If you have edited the file, remove \
+             the #SUM: line before them"
         );
-        Ok(())
+        Err(io::Error::new(io::ErrorKind::InvalidData, text).into())
     }
 
     /// Diagnoses a file that ends before its last checksummed write does. No request of that write is returned. The
@@ -310,6 +311,14 @@ impl<R: Read> Requests<R> {
     }
 }
 
+/// Whether `bytes`, which begin at position `start` of a file, have only zeros in some sector.
+fn has_empty_sector(start: u64, bytes: &[u8]) -> bool {
+    let first = (SECTOR_BYTES - start % SECTOR_BYTES) as usize;
+    let (first, rest) = bytes.split_at(first.min(bytes.len()));
+    let mut sectors = std::iter::once(first).chain(rest.chunks(SECTOR_BYTES as usize));
+    sectors.any(|sector| sector.iter().all(|byte| *byte == 0))
+}
+
 /// Whether complete requests follow the first request of `text`. In a file that a crash has truncated, none do.
 fn has_followers(text: &[u8]) -> bool {
     let mut scanner = Scanner::default();
@@ -347,7 +356,7 @@ mod tests {
                 Err(Fault::Cut) => "cut",
                 Err(Fault::Hole) => "hole",
                 Err(Fault::Format(..)) => "format",
-                Err(Fault::Io(error)) => panic!("{error}"),
+                Err(Fault::Io(_)) => "checksum",
             };
             return (words, position, end);
         }
@@ -430,7 +439,7 @@ mod tests {
         let whole = line.len() + first.len();
         let text = [line.as_bytes(), &first, &later(0)].concat();
         let both = vec!["SET".to_owned(); 2];
-        assert_eq!(read(&text), (both.clone(), text.len() as u64, "end"));
+        assert_eq!(read(&text), (both, text.len() as u64, "end"));
         let mut torn = text.clone();
         torn[1024..1536].fill(0);
         assert_eq!(read(&torn), (vec![], 0, "hole"));
@@ -439,17 +448,13 @@ mod tests {
         let mut unsummed = torn.clone();
         unsummed[5..512].fill(0);
         assert_eq!(read(&unsummed), (vec![], 0, "hole"));
-        // A later checksum line says that this part was on disk, so its damage does not come from a power cut. It is
-        // read as Redis reads it.
-        let mut damaged = [&torn[..whole], &later(whole)].concat();
-        assert_eq!(read(&damaged), (both, damaged.len() as u64, "end"));
-        damaged[whole - 1] = 0;
-        damaged[whole - 2] = 0;
-        assert_eq!(
-            read(&damaged).2,
-            "end",
-            "nor is it looked at what stands behind a value"
-        );
+        // A later checksum line says that this part was on disk, so its damage does not come from a power cut.
+        let damaged = [&torn[..whole], &later(whole)].concat();
+        assert_eq!(read(&damaged), (vec![], 0, "checksum"));
+        // Nor does a power cut change a single bit.
+        let mut flipped = text.clone();
+        flipped[1024] ^= 8;
+        assert_eq!(read(&flipped), (vec![], 0, "checksum"));
         // A failed write has left its checksum line.
         let twice = [line.as_bytes(), &later(0)].concat();
         assert_eq!(

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! word 0   files      hash of the names and contents of the files in use, except for the last one's content
-//!      1   other      the same for the files of the next manifest, while it is being written; else 0
+//!      1   other      the same for the files of the next manifest, while it is being written; else the
+//!                     [checksum](super::content) of the incremental files, or 0
 //!      2   bytes      length of the last file; the highest bit is set if it ends between two records
 //!      3   end        hash of its last bytes
 //!      4   position   the position in the log ring up to which the files have the stream
@@ -12,11 +13,12 @@
 //! The note is updated after each write. So after a crash the last file may be longer than noted, but then the log ring
 //! has the same bytes. If the ring does not, another program has changed, replaced or truncated the files.
 
+use super::content::Checksum;
 use super::manifest::{AofPlace, Manifest, Part};
 use eagle_base::propagation::parse_request;
 use eagle_core::store::Keyspace;
 use std::fs::File;
-use std::io;
+use std::io::{self, Seek, SeekFrom};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
@@ -45,6 +47,7 @@ pub struct StreamEnd<'h> {
 struct Written {
     files: u64,
     other: u64,
+    checksum: Option<Checksum>,
     bytes: u64,
     is_between: bool,
     end: u64,
@@ -57,7 +60,8 @@ impl Written {
         let [files, other, bytes, end, position, history] = keyspace.note()?;
         Some(Written {
             files,
-            other,
+            other: if other & 1 == 1 { other } else { 0 },
+            checksum: Checksum::from_word(other),
             bytes: bytes & !BETWEEN,
             is_between: bytes & BETWEEN != 0,
             end,
@@ -69,7 +73,10 @@ impl Written {
     fn note(&self, keyspace: &Keyspace) {
         keyspace.set_note(&[
             self.files,
-            self.other,
+            match (self.other, self.checksum) {
+                (0, Some(checksum)) => checksum.to_word(),
+                (other, _) => other,
+            },
             self.bytes | if self.is_between { BETWEEN } else { 0 },
             self.end,
             self.position,
@@ -167,6 +174,54 @@ pub fn standing(
     } else {
         Standing::Foreign
     })
+}
+
+/// Whether the files are those of the pool's note, in their names and lengths, but end in other bytes. No program that writes or
+/// restores them does that; a disk does.
+pub fn is_altered(keyspace: &Keyspace, place: &AofPlace, manifest: &Manifest) -> io::Result<bool> {
+    let (Some(written), Some(last)) = (Written::of(keyspace), manifest.increments.last()) else {
+        return Ok(false);
+    };
+    let (bytes, end) = measure(place, last)?;
+    let are_same = identity(place, manifest)? == written.files && bytes == written.bytes;
+    Ok(are_same && end.hash() != written.end)
+}
+
+/// The length of the last file and the checksum of the incremental files, as the pool has noted them. `None` if it has no checksum,
+/// or if these are other files.
+pub fn noted_content(
+    keyspace: &Keyspace,
+    place: &AofPlace,
+    manifest: &Manifest,
+) -> Option<(u64, Checksum)> {
+    let written = Written::of(keyspace)?;
+    let are_same = identity(place, manifest).ok()? == written.files;
+    Some((written.bytes, written.checksum.filter(|_| are_same)?))
+}
+
+/// Adds the checksum to the note on files that the pool has just loaded.
+pub fn note_content(keyspace: &Keyspace, place: &AofPlace, manifest: &Manifest) -> io::Result<()> {
+    if let Some(mut written) = Written::of(keyspace) {
+        written.checksum = Some(Checksum::read(place, manifest, u64::MAX)?);
+        written.note(keyspace);
+    }
+    Ok(())
+}
+
+/// The noted checksum, with the bytes that a crash has kept out of the note.
+fn continued_checksum(
+    keyspace: &Keyspace,
+    place: &AofPlace,
+    manifest: &Manifest,
+) -> Option<Checksum> {
+    let Some(last) = manifest.increments.last() else {
+        return Some(Checksum::default());
+    };
+    let (bytes, checksum) = noted_content(keyspace, place, manifest)?;
+    let mut file = File::open(place.path_of(&last.name)).ok()?;
+    let is_long_enough = file.metadata().ok()?.len() >= bytes;
+    file.seek(SeekFrom::Start(bytes)).ok()?;
+    checksum.with_read(file).ok().filter(|_| is_long_enough)
 }
 
 /// Whether the pool has everything that is in the last file.
@@ -289,7 +344,9 @@ impl Ledger {
         manifest: &Manifest,
         stream: Option<StreamEnd<'_>>,
     ) -> io::Result<Ledger> {
-        let ledger = Ledger::of(place, manifest, stream)?;
+        let mut ledger = Ledger::of(place, manifest, stream)?;
+        ledger.written.checksum =
+            stream.and_then(|_| continued_checksum(keyspace, place, manifest));
         ledger.written.note(keyspace);
         Ok(ledger)
     }
@@ -307,6 +364,7 @@ impl Ledger {
             written: Written {
                 files: identity(place, manifest)?,
                 other: 0,
+                checksum: None,
                 bytes,
                 end: end.hash(),
                 is_between: stream.is_some_and(|held| held.is_between),
@@ -321,6 +379,7 @@ impl Ledger {
     /// ends between two records.
     pub fn wrote(&mut self, keyspace: &Keyspace, bytes: &[u8], position: u64, is_between: bool) {
         self.end.push(bytes);
+        self.written.checksum = self.written.checksum.map(|sum| sum.with(bytes));
         self.written.bytes += bytes.len() as u64;
         self.written.end = self.end.hash();
         self.written.position = position;
@@ -334,6 +393,10 @@ impl Ledger {
         self.written.note(keyspace);
     }
 
+    pub(super) fn checksum(&self) -> Option<Checksum> {
+        self.written.checksum
+    }
+
     /// Durably replaces the manifest by `manifest`. All its files must exist, and nobody may write to them meanwhile.
     /// `stream` is as for [`Ledger::begin`]. If this fails, the old manifest stays valid.
     pub fn change(
@@ -342,7 +405,19 @@ impl Ledger {
         manifest: &Manifest,
         stream: Option<StreamEnd<'_>>,
     ) -> io::Result<()> {
-        let next = Ledger::of(&self.place, manifest, stream)?;
+        self.change_with(keyspace, manifest, stream, None)
+    }
+
+    /// The same, with the checksum of the incremental files of `manifest`.
+    pub(super) fn change_with(
+        &mut self,
+        keyspace: &Keyspace,
+        manifest: &Manifest,
+        stream: Option<StreamEnd<'_>>,
+        checksum: Option<Checksum>,
+    ) -> io::Result<()> {
+        let mut next = Ledger::of(&self.place, manifest, stream)?;
+        next.written.checksum = checksum;
         self.written.other = next.written.files;
         self.written.note(keyspace);
         manifest.write(&self.place)?;

@@ -2,6 +2,7 @@
 
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
+use crate::command::service::own_files::{self, Unfit};
 use crate::command::service::saving::{self, Present, SaveError};
 use crate::node::{Node, unix_ms};
 use crate::session::{PauseMode, PausedBy};
@@ -100,6 +101,10 @@ fn run(node: &Node, options: Options) -> Result<(), &'static str> {
         tracing::warn!("{error}");
         NOT_LOADED
     };
+    let path = saving::file(&node.config.load());
+    if options.no_save && !options.no_flush {
+        saving::try_loading(node, &path).map_err(failed)?;
+    }
     // A query that was accepted earlier must not see the empty keyspace before the load begins.
     let _loading = node.loading.begin(0, u64::MAX, unix_ms() / 1000);
     if !options.no_flush {
@@ -110,7 +115,6 @@ fn run(node: &Node, options: Options) -> Result<(), &'static str> {
     } else {
         Present::Kept
     };
-    let path = saving::file(&node.config.load());
     saving::load(node, &path, present, None).map_err(failed)?;
     tracing::warn!("DB reloaded by DEBUG RELOAD");
     Ok(())
@@ -128,6 +132,9 @@ fn load_files(node: &Arc<Node>) -> Result<(), String> {
     let FoundFiles {
         place, manifest, ..
     } = found.ok_or("There are no append-only files")?;
+    if config.persistence.appendonly && own_files::check(node) == Err(Unfit::Damaged) {
+        return Err("The append-only files are damaged, so they are not loaded".to_owned());
+    }
     // If this process ends meanwhile, or loading fails, the next start loads the files.
     let (keyspace, is_read) = (&node.keyspace, config.persistence.appendonly);
     let noted = |error: std::io::Error| format!("Can't write the pool: {error}");

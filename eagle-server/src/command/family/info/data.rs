@@ -2,7 +2,7 @@
 
 use crate::command::family::within;
 use crate::command::request::context::Context;
-use crate::command::service::{health, older_replicas, pool_file};
+use crate::command::service::{follow, health, older_replicas, pool_file};
 use crate::repl::{Link, LinkPhase, Phase, Replica};
 use eagle_cluster::{Topology, TopologyNode};
 use eagle_core::pmem::ring::KEPT_BYTES_MAX;
@@ -205,8 +205,7 @@ pub(super) fn replication(report: &mut Report, cx: &Context<'_>) {
     if is_replica {
         let replication = &cx.config.replication;
         // Sentinels never promote a replica with priority 0.
-        let is_incomplete = crate::repl::History::is_incomplete(&cx.node.keyspace);
-        let priority = if is_incomplete {
+        let priority = if follow::lacks_data(cx.node) {
             0
         } else {
             replication.replica_priority
@@ -375,10 +374,7 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
         ("lock_waits", stats.sum(|w| &w.lock_waits)),
         ("lock_wait_usec", stats.sum(|w| &w.lock_wait_ns) / 1000),
     ]);
-    let (seals, is_replaced) = (
-        cx.node.keyspace.seals(),
-        &cx.node.services().is_pool_replaced,
-    );
+    let (seals, is_replaced) = (cx.node.keyspace.seals(), &cx.node.repair().is_done);
     report.integers(&[
         ("pool_checksums", seals.are_kept().into()),
         ("pool_unchecked_bytes", seals.unchecked_bytes()),

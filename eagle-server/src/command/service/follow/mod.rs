@@ -10,6 +10,18 @@ pub use role::{become_primary, become_replica, begin, follow_cluster, start};
 use crate::command::request::Request;
 use crate::command::request::context::Context;
 use crate::command::request::spec::Flags;
+use crate::node::{Node, unix_ms};
+use crate::repl::{History, Link};
+
+/// Whether this replica is known to lack data that its primary has, so that it must not be promoted.
+pub(crate) fn lacks_data(node: &Node) -> bool {
+    let has_nothing =
+        |link: &Link| link.data_age_ms(unix_ms()).is_none() && node.keyspace.is_empty();
+    History::is_incomplete(&node.keyspace)
+        || node.is_damaged()
+        || node.is_replacing_pool()
+        || node.following.link().is_some_and(|link| has_nothing(&link))
+}
 
 /// Records what a client has written here, if this node is a replica.
 #[inline]

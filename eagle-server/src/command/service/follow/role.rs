@@ -4,6 +4,7 @@
 //! the replication stream is the same throughout.
 
 use crate::command::request::blocking;
+use crate::command::service::replacement;
 use crate::node::{Node, unix_ms};
 use crate::repl::History;
 use crate::repl::Link;
@@ -126,6 +127,10 @@ pub fn begin(node: &Arc<Node>, link: Arc<Link>) {
 
 /// Stops following a primary: the data is this node's own from now on. The caller has locked all slots.
 pub fn become_primary(node: &Node, guard: &Guard) {
+    if node.is_replacing_pool() {
+        // The old pool has data, and this one has none. The next node takes its role from the cluster.
+        return replacement::give_up(node);
+    }
     node.following.stop();
     note_configured(node, None);
     node.history.become_primary(&node.keyspace, guard);

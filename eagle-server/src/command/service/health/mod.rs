@@ -144,12 +144,19 @@ fn append_log(case: &Case<'_>) -> Option<Finding> {
 }
 
 fn damage(case: &Case<'_>) -> Option<Finding> {
+    if case.node.is_replacing_pool() {
+        let detail = "Commands are refused with LOADING until the primary has filled a new pool.";
+        return Some(Finding::critical(Reason::PoolDamaged, detail).sending_away(true));
+    }
     let seals = case.node.keyspace.seals();
     let (at, bytes) = (seals.damage()?.offset(), size(seals.damaged_bytes()));
-    let detail = format!(
+    let mut detail = format!(
         "{bytes} do not match their checksums, the first at offset {at}. Requests that need them get IOERR, and writes MISCONF."
     );
-    Some(Finding::critical(Reason::PoolDamaged, detail))
+    if let Some(obstacle) = &*case.node.repair().obstacle.lock() {
+        detail += &format!(" The pool is not replaced: {obstacle}.");
+    }
+    Some(Finding::critical(Reason::PoolDamaged, detail).sending_away(true))
 }
 
 fn pool_file(case: &Case<'_>) -> Option<Finding> {

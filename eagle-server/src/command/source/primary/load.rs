@@ -5,7 +5,7 @@
 //!
 //! | `repl-diskless-load` | the snapshot | what is served meanwhile | what is left if it fails |
 //! |---|---|---|---|
-//! | `disabled` | is in a file before anything is changed | nothing, if it is long: the old data is gone | the old data, or nothing |
+//! | `disabled` | is in a file, and matches its checksum, before anything is changed | nothing, if it is long: the old data is gone | the old data, or nothing |
 //! | `on-empty-db` | is read from the link, if there is no data | nothing | nothing |
 //! | `swapdb` | is read from the link | the old data, if the primary has the same history | the old data |
 //!
@@ -24,6 +24,7 @@ use eagle_base::config::topic::SyncLoad;
 use eagle_core::store::{Access, DATABASES_MAX, StoreError, TrashLeft};
 use eagle_persist::load::{LoadError, Loaded, load_from};
 use eagle_persist::loading::LoadGuard;
+use eagle_persist::trailer::{self, Trailer};
 use eagle_rdb::{Compression, function};
 use std::io::{self, BufWriter, Read, Seek, Write};
 use std::path::Path;
@@ -90,6 +91,13 @@ pub(in crate::command) fn take_over(
         let is_short = bytes < quiet_bytes;
         let load_guard = node.loading.begin(bytes, quiet_bytes, now_s);
         if !is_empty && !is_short {
+            if config.persistence.rdbchecksum
+                && trailer::check(&file, || payload.keep_alive())? == Trailer::Differs
+            {
+                let text =
+                    "the snapshot does not match its checksum, so this replica keeps its data";
+                return Err(io::Error::other(text));
+            }
             // There may be no room for both datasets.
             drop_data(node, link, payload, &load_guard)?;
         }
@@ -218,7 +226,7 @@ fn replace(
     let guard = keyspace.pin();
     let mut worker = keyspace.worker();
     let mut view = keyspace.view(&mut worker, &guard, Access::All, 0);
-    if link.has_ended() || node.following.awaits_promotion() {
+    if link.has_ended() || node.following.awaits_promotion() || node.is_damaged() {
         return Err(io::ErrorKind::Interrupted.into());
     }
     let full = |_: StoreError| full(node);

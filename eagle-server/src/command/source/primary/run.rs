@@ -1,6 +1,6 @@
 //! The thread that follows a primary.
 
-use crate::command::service::failover;
+use crate::command::service::{failover, replacement};
 use crate::command::source::primary::apply::Applier;
 use crate::command::source::primary::incomplete::{self, FailedWrite, Failures};
 use crate::command::source::primary::shortage::{Course, Shortage};
@@ -52,6 +52,7 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
             refused_snapshots = 0;
         }
         attempts = if was_up { 0 } else { attempts + 1 };
+        replacement::after_failed_connections(node, attempts);
         let is_awaited = lossless::is_on(node) && attempts < SHORT_RESTS;
         let mut rest = if is_awaited { SHORT_REST } else { REST };
         match ended {
@@ -162,6 +163,9 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     link.set_phase(LinkPhase::Handshake);
     greet(&mut wire, &introduction(&config))?;
     check_identity(node, &mut wire)?;
+    if node.is_damaged() {
+        return report_primary(node, &mut wire);
+    }
     if let Some(cluster) = &node.cluster {
         tell_node_id(&mut wire, cluster.look(|state| state.my_id()).as_bytes())?;
     }
@@ -171,7 +175,9 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
         Course::StartOver => true,
         Course::Wait => return Err(io::Error::other("there is no room for what the master has")),
     };
-    let continues = node.keyspace.ring_is_on() && !starts_over && !incomplete::needs_snapshot(node);
+    let needs_snapshot =
+        starts_over || incomplete::needs_snapshot(node) || node.is_replacing_pool();
+    let continues = node.keyspace.ring_is_on() && !needs_snapshot;
     let position = continues.then(|| {
         let has = node.keyspace.ring_head();
         let id = node.history.known_as(has);
@@ -257,6 +263,16 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     ended
 }
 
+/// A damaged pool takes neither a snapshot nor the stream. This tells its repair whether the primary could fill a new pool.
+fn report_primary(node: &Node, wire: &mut Wire) -> io::Result<()> {
+    wire.send(&[&[b"PING"]])?;
+    let pong = wire.line()?;
+    if pong[0] == b'+' || pong.starts_with(b"-NOPERM") {
+        *node.repair().primary_ready_at.lock() = Some(Instant::now());
+    }
+    Err(io::Error::other("the pool of this replica is damaged"))
+}
+
 /// In a cluster, fails if another node answers at the primary's address, such as the primary started with an empty directory.
 /// That node's snapshot would replace what may be the last copy of the shard's keys.
 fn check_identity(node: &Node, wire: &mut Wire) -> io::Result<()> {
@@ -320,6 +336,7 @@ fn synchronize(
     let link = wire.link().clone();
     let mut payload = Payload::begin(wire)?;
     let selected = load::take_over(node, &link, &mut payload, id, offset, starts_over)?;
+    replacement::after_synchronising(node)?;
     tracing::info!("MASTER <-> REPLICA sync: Finished with success");
     // A primary that has sent the snapshot with an end mark waits for this ACK.
     wire.forgive_silence();

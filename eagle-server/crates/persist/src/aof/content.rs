@@ -1,0 +1,79 @@
+//! The checksum of all incremental files, which the pool keeps in [its note](super::written).
+//!
+//! The files themselves have [checksums](super::sum) only for long writes. This one covers every byte, so it can show that the files
+//! are fit to replace a damaged pool.
+//!
+//! ```text
+//! bit 0       0, which tells the word from the hash of a manifest
+//!     1       1
+//!     2..34   CRC-32C of the last file
+//!     34..64  the same for the earlier files, folded
+//! ```
+
+use super::manifest::{AofPlace, Manifest};
+use std::fs::File;
+use std::io::{self, Read};
+
+/// Bytes to read at once.
+const PIECE_BYTES: u64 = 1 << 20;
+
+const EARLIER_MASK: u32 = (1 << 30) - 1;
+
+/// The default is the checksum of no files.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Checksum {
+    earlier: u32,
+    last: u32,
+}
+
+impl Checksum {
+    /// Reads the incremental files, and of the last one at most `last_bytes`.
+    pub fn read(place: &AofPlace, manifest: &Manifest, last_bytes: u64) -> io::Result<Checksum> {
+        let mut checksum = Checksum::default();
+        for (number, part) in (1..).zip(&manifest.increments) {
+            let is_last = number == manifest.increments.len();
+            let file = File::open(place.path_of(&part.name))?;
+            let bytes = if is_last { last_bytes } else { u64::MAX };
+            checksum = checksum.with_next_file().with_read(file.take(bytes))?;
+        }
+        Ok(checksum)
+    }
+
+    /// After `bytes` were appended to the last file.
+    pub(super) fn with(self, bytes: &[u8]) -> Checksum {
+        let last = crc32c::crc32c_append(self.last, bytes);
+        Checksum { last, ..self }
+    }
+
+    /// The same for all bytes of `input`.
+    pub(super) fn with_read(mut self, mut input: impl Read) -> io::Result<Checksum> {
+        let mut piece = Vec::new();
+        while input.by_ref().take(PIECE_BYTES).read_to_end(&mut piece)? > 0 {
+            self = self.with(&piece);
+            piece.clear();
+            eagle_base::progress::step();
+        }
+        Ok(self)
+    }
+
+    /// After an empty file was added.
+    pub(super) fn with_next_file(self) -> Checksum {
+        let earlier = crc32c::crc32c_append(self.earlier, &self.last.to_le_bytes());
+        let is_first = self == Checksum::default();
+        Checksum {
+            earlier: if is_first { 0 } else { earlier & EARLIER_MASK },
+            last: 0,
+        }
+    }
+
+    pub fn to_word(self) -> u64 {
+        u64::from(self.earlier) << 34 | u64::from(self.last) << 2 | 2
+    }
+
+    pub(super) fn from_word(word: u64) -> Option<Checksum> {
+        (word & 3 == 2).then_some(Checksum {
+            earlier: (word >> 34) as u32,
+            last: (word >> 2) as u32,
+        })
+    }
+}

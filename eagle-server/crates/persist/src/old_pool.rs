@@ -1,0 +1,111 @@
+//! A pool that is being replaced. It waits under another name, and returns if its replacement is not completed.
+//!
+//! ```text
+//!   POOL --begin--> POOL.<reason>-pending-1 --release--> POOL.<reason>-N
+//!   POOL <--restore--/
+//! ```
+//!
+//! A new pool serves nobody before it has [noted its snapshot file](crate::lineage::follow). So after a crash, a pool without that note
+//! can be deleted, and a pool with it is complete.
+
+use crate::shm_pool::{self, Found, ShmPool};
+use eagle_base::whole_file::sync_folder;
+use eagle_core::pmem::{self, OpenError, Summary};
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// Why a pool is replaced.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Reason {
+    Damaged,
+    /// An operator has put other files in place.
+    Replaced,
+}
+
+impl Reason {
+    /// The word in the names of files.
+    pub fn name(self) -> &'static str {
+        match self {
+            Reason::Damaged => "damaged",
+            Reason::Replaced => "replaced",
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct OldPool {
+    home: PathBuf,
+    pub reason: Reason,
+}
+
+impl OldPool {
+    /// Moves the closed pool of `home` out of the way. It is in `shm`, if that is given.
+    pub fn begin(home: &Path, shm: Option<&ShmPool>, reason: Reason) -> io::Result<OldPool> {
+        let pending = format!("{}-pending", reason.name());
+        match shm {
+            Some(shm) => shm.set_aside(&shm.file(), &pending)?,
+            None => pmem::set_aside(home, &pending)?,
+        };
+        sync_folder(home)?;
+        let home = home.to_owned();
+        Ok(OldPool { home, reason })
+    }
+
+    /// The pool that waits beside `home`, if there is one.
+    pub fn find(home: &Path) -> Option<OldPool> {
+        let of = |reason| OldPool {
+            home: home.to_owned(),
+            reason,
+        };
+        let all = [Reason::Damaged, Reason::Replaced].map(of);
+        all.into_iter().find(|old| old.path().exists())
+    }
+
+    fn path(&self) -> PathBuf {
+        let extension = format!("{}-pending-1", self.reason.name());
+        self.home.with_added_extension(extension)
+    }
+
+    /// Gives the pool its final name, and returns that.
+    pub fn release(&self) -> io::Result<PathBuf> {
+        for number in 1_u32.. {
+            let extension = format!("{}-{number}", self.reason.name());
+            let aside = self.home.with_added_extension(extension);
+            match pmem::rename(&self.path(), &aside) {
+                Ok(()) => return sync_folder(&aside).map(|()| aside),
+                Err(OpenError::Io { error, .. }) if error.kind() == ErrorKind::AlreadyExists => {}
+                Err(error) => return Err(io::Error::other(error)),
+            }
+        }
+        Err(ErrorKind::AlreadyExists.into())
+    }
+
+    /// Deletes the new pool and puts the old one back, unless the new pool is complete. Then the old one is released, and its name
+    /// returned. No process may have either open.
+    pub fn restore(&self) -> io::Result<Option<PathBuf>> {
+        shm_pool::tidy(&self.home)?;
+        match shm_pool::find(&self.home)? {
+            Found::Pool(shm) if is_complete(&shm.file())? => return self.release().map(Some),
+            Found::Pool(shm) => {
+                fs::remove_file(shm.file())?;
+                // Without a pool, this only frees the shared memory.
+                shm.move_home()?;
+                fs::remove_file(&self.home)?;
+            }
+            Found::Lost(lost) => fs::remove_file(lost.set_aside()?)?,
+            Found::NoMarker if !self.home.try_exists()? => {}
+            Found::NoMarker if is_complete(&self.home)? => return self.release().map(Some),
+            // Renaming takes the lock, which another server may hold.
+            Found::NoMarker => fs::remove_file(pmem::set_aside(&self.home, "partial")?)?,
+        }
+        pmem::rename(&self.path(), &self.home).map_err(io::Error::other)?;
+        sync_folder(&self.home).map(|()| None)
+    }
+}
+
+/// True also for a file that cannot be read as a pool: nothing shows that it may be deleted.
+fn is_complete(pool: &Path) -> io::Result<bool> {
+    let summary = Summary::read(pool)?;
+    Ok(summary.is_none_or(|summary| summary.left != [0; 3]))
+}

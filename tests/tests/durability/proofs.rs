@@ -1,0 +1,313 @@
+//! Data are replaced only by a copy that is shown to be complete. Otherwise the server keeps what it has, and says so.
+
+use std::fs;
+use std::path::PathBuf;
+
+use eagledb_tests::cluster::Cluster;
+use eagledb_tests::damage::{flip, flip_text};
+use eagledb_tests::filling::{call, for_each};
+use eagledb_tests::replicas::{LONG, assert_same, digest, follow, wait_online};
+use eagledb_tests::{Client, Launch, Server, admin, wait_until};
+
+const BALANCE: &str = "the-balance-is-100";
+
+fn pool_of(server: &Server) -> PathBuf {
+    server.dir().join("eagle.pool")
+}
+
+fn write(server: &Server) {
+    let mut client = server.client();
+    client.call(&["SET", "{a}balance", BALANCE]).ok();
+    for_each(&mut client, 0..100, "SET {a}# #");
+}
+
+/// Stops the server, and damages the balance in its pool.
+fn damage(server: &mut Server) {
+    assert!(server.stop().success());
+    flip_text(&pool_of(server), &format!("balance{BALANCE}"));
+}
+
+fn wait_info(server: &Server, text: &str) {
+    wait_until(text, LONG, || {
+        let reply =
+            Client::connect(server.port()).and_then(|mut it| it.try_call(&["INFO", "everything"]));
+        reply.is_ok_and(|reply| reply.text().contains(text))
+    });
+}
+
+fn last_increment(server: &Server) -> PathBuf {
+    let files = server.dir().join("appendonlydir").read_dir().unwrap();
+    let files = files.flatten().map(|it| it.path());
+    files
+        .filter(|it| it.to_string_lossy().ends_with(".incr.aof"))
+        .max()
+        .unwrap()
+}
+
+fn flip_in_file(file: &PathBuf, text: &str) {
+    let at = memchr::memmem::find(&fs::read(file).unwrap(), text.as_bytes());
+    flip(file, at.unwrap() as u64 + 1);
+}
+
+#[test]
+fn a_snapshot_from_before_a_kill_replaces_no_pool() {
+    let mut server = Launch::eagledb().option("save", "3600 1").start();
+    write(&server);
+    assert!(server.stop().success());
+    server.start();
+    for_each(&mut server.client(), 0..3000, "HSET later:# field #");
+    server.kill9();
+    flip_text(&pool_of(&server), &format!("balance{BALANCE}"));
+    admin::run(&["pool", "check", pool_of(&server).to_str().unwrap()]).failure();
+    server.start();
+    wait_info(&server, "no file has all writes");
+    assert_eq!(call(&mut server.client(), "DBSIZE").int(), 3101);
+}
+
+#[test]
+fn files_without_a_checksum_replace_no_pool() {
+    let snapshot = [("save", "3600 1"), ("rdbchecksum", "no")];
+    let requests = [("appendonly", "yes"), ("aof-use-rdb-preamble", "no")];
+    for options in [snapshot, requests] {
+        let with = |launch: Launch, (name, value)| launch.option(name, value);
+        let mut server = options.into_iter().fold(Launch::eagledb(), with).start();
+        write(&server);
+        damage(&mut server);
+        server.start();
+        wait_info(&server, "no checksum shows that they are intact");
+    }
+}
+
+#[test]
+fn the_checksum_of_the_append_only_files_outlasts_rewrites_kills_and_loads() {
+    let mut server = Launch::eagledb().option("appendonly", "no").start();
+    let rewrite = |server: &Server, line: &str| {
+        call(&mut server.client(), line).text();
+        for_each(&mut server.client(), 0..50, "INCR counter:#");
+        wait_info(
+            server,
+            "aof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0",
+        );
+    };
+    write(&server);
+    server.set_option("appendonly", "yes");
+    for (round, line) in (1..).zip(["CONFIG SET appendonly yes", "BGREWRITEAOF", "PING"]) {
+        rewrite(&server, line);
+        server.kill9();
+        server.start();
+        for_each(&mut server.client(), 0..50, "INCR counter:#");
+        let before = digest(&server);
+        damage(&mut server);
+        server.start();
+        wait_info(&server, "pool_replaced:1");
+        assert_eq!(digest(&server), before);
+        assert!(
+            server
+                .dir()
+                .join(format!("eagle.pool.damaged-{round}"))
+                .exists()
+        );
+    }
+}
+
+#[test]
+fn an_append_only_file_with_a_changed_bit_is_neither_loaded_nor_changed() {
+    let launch = Launch::eagledb().option("appendonly", "yes");
+    let mut server = launch.option("pool-path", "").start();
+    let value = "x".repeat(1000) + BALANCE;
+    server.client().call(&["SET", "balance", &value]).ok();
+    assert!(server.stop().success());
+    let file = last_increment(&server);
+    flip_in_file(&file, BALANCE);
+    let before = fs::read(&file).unwrap();
+    server.spawn();
+    assert!(server.wait_ready_or_end().is_err());
+    assert!(server.log().contains("do not match their checksum"));
+    assert!(fs::read(&file).unwrap() == before);
+}
+
+#[test]
+fn damaged_files_replace_no_intact_pool() {
+    let mut server = Launch::eagledb().option("appendonly", "yes").start();
+    server.client().call(&["SET", "balance", BALANCE]).ok();
+    assert!(server.stop().success());
+    flip_in_file(&last_increment(&server), BALANCE);
+    server.start();
+    assert_eq!(call(&mut server.client(), "GET balance").text(), BALANCE);
+    assert!(server.stop().success());
+    fs::remove_file(pool_of(&server)).unwrap();
+    server.start();
+    assert_eq!(call(&mut server.client(), "GET balance").text(), BALANCE);
+}
+
+#[test]
+fn a_damaged_pool_is_served_although_no_append_only_file_can_be_made_of_it() {
+    let mut server = Launch::eagledb().option("save", "").start();
+    write(&server);
+    damage(&mut server);
+    server.set_option("appendonly", "yes");
+    server.start();
+    assert_eq!(call(&mut server.client(), "GET {a}7").text(), "7");
+    assert!(server.stop().success());
+}
+
+#[test]
+fn a_pool_knows_its_own_snapshot_without_a_checksum() {
+    let mut server = Launch::eagledb().option("rdbchecksum", "no").start();
+    call(&mut server.client(), "SAVE").ok();
+    call(&mut server.client(), "SET later 1").ok();
+    server.kill9();
+    server.start();
+    assert_eq!(call(&mut server.client(), "GET later").text(), "1");
+}
+
+#[test]
+fn a_pool_returns_if_the_snapshot_that_was_put_beside_it_does_not_load() {
+    let [mut server, other] = [(); 2].map(|()| Launch::eagledb().option("save", "").start());
+    write(&server);
+    write(&other);
+    call(&mut server.client(), "SET own 1").ok();
+    call(&mut other.client(), "SAVE").ok();
+    assert!(server.stop().success());
+    let snapshot = server.dir().join("dump.rdb");
+    fs::copy(other.dir().join("dump.rdb"), &snapshot).unwrap();
+    flip_in_file(&snapshot, BALANCE);
+    server.spawn();
+    assert!(server.wait_ready_or_end().is_err());
+    fs::remove_file(snapshot).unwrap();
+    server.start();
+    assert_eq!(call(&mut server.client(), "DBSIZE").int(), 102);
+}
+
+#[test]
+fn a_start_settles_a_replacement_that_was_interrupted_between_its_renames() {
+    let mut server = Launch::eagledb().option("save", "").start();
+    let pending = server.dir().join("eagle.pool.damaged-pending-1");
+    write(&server);
+    assert!(server.stop().success());
+    // Before the new pool was created.
+    fs::rename(pool_of(&server), &pending).unwrap();
+    server.start();
+    assert_eq!(call(&mut server.client(), "DBSIZE").int(), 101);
+    // After it was complete.
+    server.kill9();
+    fs::write(&pending, "the old pool").unwrap();
+    server.start();
+    assert_eq!(call(&mut server.client(), "DBSIZE").int(), 101);
+    assert!(!pending.exists() && server.dir().join("eagle.pool.damaged-1").exists());
+}
+
+#[test]
+fn a_refused_reload_keeps_the_data() {
+    let server = Launch::eagledb()
+        .option("enable-debug-command", "yes")
+        .start();
+    let (mut client, snapshot) = (server.client(), server.dir().join("dump.rdb"));
+    write(&server);
+    call(&mut client, "SAVE").ok();
+    call(&mut client, "SET later 1").ok();
+    let (saved, before) = (fs::read(&snapshot).unwrap(), digest(&server));
+    let newer = [b"REDIS0099", &saved[9..]].concat();
+    for text in [&newer[..], &saved[..saved.len() / 2], b""] {
+        fs::write(&snapshot, text).unwrap();
+        call(&mut client, "DEBUG RELOAD NOSAVE").expect_error();
+        assert_eq!(digest(&server), before);
+    }
+    fs::write(&snapshot, saved).unwrap();
+    call(&mut client, "DEBUG RELOAD NOSAVE").ok();
+    assert_eq!(call(&mut client, "DBSIZE").int(), 101);
+}
+
+#[test]
+fn flushall_gives_a_damaged_cache_a_new_pool() {
+    const LIBRARY: &str = "#!lua name=one\nredis.register_function('one', function() return 1 end)";
+    for save in ["", "3600 1"] {
+        let mut server = Launch::eagledb().option("save", "").start();
+        server.client().call(&["FUNCTION", "LOAD", LIBRARY]).text();
+        for_each(&mut server.client(), 0..10, "HSET saved:# field 1");
+        call(&mut server.client(), "SAVE").ok();
+        write(&server);
+        damage(&mut server);
+        server.set_option("save", save);
+        server.start();
+        wait_info(&server, "no file has all writes");
+        call(&mut server.client(), "DEL {a}1").expect_error();
+        call(&mut server.client(), "FLUSHALL").ok();
+        wait_info(&server, "pool_replaced:1");
+        call(&mut server.client(), "SET new 1").ok();
+        server.kill9();
+        server.start();
+        assert_eq!(call(&mut server.client(), "DBSIZE").int(), 1);
+        assert_eq!(call(&mut server.client(), "FCALL one 0").int(), 1);
+    }
+}
+
+#[test]
+fn a_sentinel_replaces_a_damaged_primary() {
+    let launch = Launch::eagledb().option("repl-diskless-sync-delay", "0");
+    let [mut primary, replica] =
+        [(); 2].map(|()| launch.clone().option("save", "").config_file("").start());
+    follow(&replica, &primary);
+    write(&primary);
+    assert_same(&primary, &replica);
+    damage(&mut primary);
+    primary.start();
+    wait_info(&primary, "pool_damaged");
+    // The replica is in the INFO that the sentinel reads first.
+    wait_online(&primary);
+    let config = format!(
+        "sentinel monitor data 127.0.0.1 {} 1\nsentinel down-after-milliseconds data 2000\nsentinel failover-timeout data 5000",
+        primary.port()
+    );
+    let _sentinel = Launch::sentinel(&config).start();
+    wait_info(&replica, "role:master");
+    wait_info(&primary, "pool_replaced:1");
+    assert_eq!(
+        call(&mut primary.client(), "GET {a}balance").text(),
+        BALANCE
+    );
+}
+
+#[test]
+fn no_sentinel_promotes_a_replica_that_has_nothing() {
+    let primary = Launch::eagledb()
+        .option("repl-diskless-sync-delay", "1000")
+        .start();
+    let replica = Launch::eagledb().start();
+    call(
+        &mut replica.client(),
+        &format!("REPLICAOF 127.0.0.1 {}", primary.port()),
+    )
+    .ok();
+    assert_eq!(replica.client().info("slave_priority"), "0");
+    call(
+        &mut primary.client(),
+        "CONFIG SET repl-diskless-sync-delay 0",
+    )
+    .ok();
+    wait_info(&replica, "slave_priority:100");
+}
+
+#[test]
+fn a_damaged_primary_asks_again_for_a_failover() {
+    let mut cluster = Cluster::create(vec![Launch::eagledb().option("save", ""); 3]);
+    let barred = Launch::eagledb().option("cluster-replica-no-failover", "yes");
+    let heir = cluster.add_replica(barred, 2);
+    let mut cluster = cluster.without_failures();
+    write(&cluster.nodes[2]);
+    wait_online(&cluster.nodes[2]);
+    assert_eq!(call(&mut cluster.nodes[2].client(), "WAIT 1 0").int(), 1);
+    damage(&mut cluster.nodes[2]);
+    cluster.nodes[2].start();
+    let (primary, heir) = (&cluster.nodes[2], &cluster.nodes[heir]);
+    wait_until("the first request to fail", LONG, || {
+        primary.log().contains("No replica has been elected yet")
+    });
+    call(
+        &mut heir.client(),
+        "CONFIG SET cluster-replica-no-failover no",
+    )
+    .ok();
+    wait_info(primary, "pool_replaced:1");
+    assert_eq!(digest(heir), digest(primary));
+}
