@@ -151,6 +151,7 @@ impl<'a> Change<'_, 'a> {
         if self.keyspace.journal_is_on() {
             self.journal_new(place, draft);
         }
+        self.note_due(place, draft.ttl_at);
         let record = draft.write(&mut self.writer)?;
         self.note_sight(place.key, MainKey::At(record.blob()));
         let due = field_index::due_of_draft(&self.writer, draft);
@@ -198,6 +199,16 @@ impl<'a> Change<'_, 'a> {
         }
         self.note_change(place.db, place.key);
         Ok(())
+    }
+
+    /// Tells the expiry cycle of a key's new time, if that is earlier than its old one.
+    #[inline]
+    fn note_due(&self, place: &Place<'_>, at_ms: Option<u64>) {
+        if let Some(at_ms) = at_ms
+            && (place.here.and_then(|here| here.ttl_at)).is_none_or(|old_ms| at_ms < old_ms)
+        {
+            (self.keyspace.totals(place.db)).lower_key_due(place.slot, at_ms);
+        }
     }
 
     /// Notes a key in the journal if it gets a value that a search index may cover, unless [`Change::place`] has noted it.
@@ -259,6 +270,7 @@ impl<'a> Change<'_, 'a> {
         at_ms: Option<u64>,
     ) -> Result<(), StoreError> {
         let record = here.found.record;
+        self.note_due(place, at_ms);
         match (here.blob.ttl_word(), at_ms) {
             (_, None) if !has_ttl(record) => return Ok(()),
             (Some(at), Some(at_ms)) if has_ttl(record) => self.writer.publish(at, at_ms)?,

@@ -1,17 +1,21 @@
 //! The expiry cycle of keys.
 //!
-//! Each database has a cursor that goes round its slots, and the databases share the budget of a step. A cursor may stay in a large slot
-//! for hours. Meanwhile each step also *glances* at another place, drawn by the slots' counts. So expired keys do not pile up behind
-//! a large slot or a large database whose own keys live long.
+//! The cycle makes *passes* over the slots in which a key [may be due](super::key_dues), and leaves the others alone. A pass goes on where
+//! it stopped, so a step can visit any slot:
+//!
+//! 1. It stays in a slot while many keys there have expired.
+//! 2. Half of its budget goes round the slots, so that each has its turn.
+//! 3. The rest goes to slots that are drawn by their counts, so that no large slot waits for many small ones.
+//!
+//! Each removed key earns more work, until less than one key in [`LOOKS_PER_REMOVAL`] has expired.
 
 use smallvec::SmallVec;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::store::blocks::{Blob, Reader, has_ttl};
-use crate::store::dash::hash::POSITION_BITS;
-use crate::store::dash::layout::{NodeRef, Record};
+use crate::store::blocks::{Blob, has_ttl};
+use crate::store::dash::layout::NodeRef;
 use crate::store::dash::{Words, walk};
-use crate::store::keyspace::cursors::Cursor;
 use crate::store::keyspace::totals::GROUP_SLOTS;
 use crate::store::keyspace::{Guard, Keyspace, Worker, counts};
 use crate::store::locks::Access;
@@ -22,18 +26,50 @@ use crate::store::{Among, DATABASES_MAX, SLOTS};
 /// The budget counts buckets. A key with an expiry, whose blob is a cache miss, counts as this many.
 const KEY_COST: usize = 16;
 
-/// A glance takes one part in this many of a step's budget. The share of a database is no smaller.
-const GLANCE_SHARE: usize = 10;
+/// The share of a database is at least one part in this many of a step's budget.
+const SHARES_MAX: usize = 10;
 
-/// If more than one in so many keys has expired, a walk goes on with the whole budget.
+/// The cost of a visit to a slot that was drawn.
+const DRAW_COST: usize = 32 * KEY_COST;
+
+/// If more than one in so many keys has expired, the cycle stays in their slot.
 const RICH_ONE_IN: usize = 4;
 
-/// Keys whose slot is locked for longer, as by a slow script, are left for the next round.
+/// The keys that the cycle may look at for each one that it removes. A paged pool must read them from the disk.
+const LOOKS_PER_REMOVAL: usize = 128;
+const PAGED_LOOKS_PER_REMOVAL: usize = RICH_ONE_IN;
+
+/// The most looks that can be saved up. They only even out chance.
+const CREDIT_MAX: usize = 64 * LOOKS_PER_REMOVAL;
+
+/// Keys whose slot is locked for longer, as by a slow script, are left for the next pass.
 const LOCK_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// Where the cycle goes on.
+#[derive(Default)]
+pub(in crate::store) struct KeyCycle {
+    of_database: Vec<Passes>,
+    /// The database that is first in the next step.
+    first: usize,
+    /// The fraction that has placed the last draw.
+    draw: u64,
+    /// The looks that removals have earned.
+    credit: usize,
+}
+
+#[derive(Default)]
+struct Passes {
+    /// The next position in each slot whose pass has begun.
+    positions: BTreeMap<u16, u64>,
+    /// The slot whose turn is next.
+    turn: usize,
+    /// A slot in which many keys have expired.
+    rich: Option<u16>,
+}
 
 impl Keyspace {
     /// Removes expired keys. Looks at about `budget` keys with an expiry, or at a tenth of that in each database if there are many,
-    /// and only at slots that have such keys. Where many have expired it looks at more, until it has removed about `budget`.
+    /// and only at slots in which a key may be due.
     ///
     /// `commit` gets each view that has removed some ([`View::expired`]) before this becomes visible, with the slot
     /// locked, and returns whether it has committed the view. Returns the number of keys removed. The next call
@@ -45,120 +81,206 @@ impl Keyspace {
         budget: usize,
         commit: &mut dyn FnMut(View<'_>) -> bool,
     ) -> usize {
-        let first = self.expire_cursors.lock().first;
-        let databases = (first..first + DATABASES_MAX).map(|db| (db % DATABASES_MAX) as u8);
+        let mut cycle = self.key_cycle.lock();
+        let databases =
+            (cycle.first..cycle.first + DATABASES_MAX).map(|db| (db % DATABASES_MAX) as u8);
         let databases: SmallVec<[u8; 16]> = databases
             .filter(|db| self.totals(*db).expires() > 0)
             .collect();
-        let glance = budget.div_ceil(GLANCE_SHARE);
-        let share = glance.max(budget / databases.len().max(1));
+        cycle
+            .of_database
+            .resize_with(DATABASES_MAX, Passes::default);
+        let share = budget.div_ceil(databases.len().clamp(1, SHARES_MAX));
         let mut step = Step {
             keyspace: self,
+            cycle: &mut cycle,
             worker,
             now_ms,
-            budget,
             commit,
             removed: 0,
+            cost: 0,
             is_locked_out: false,
         };
+        let mut has_more = false;
         for db in databases {
-            let from = self.expire_cursors.lock().of_database[usize::from(db)];
-            let to = step.walk_on(db, from, share);
-            let mut cursors = self.expire_cursors.lock();
-            cursors.of_database[usize::from(db)] = to;
-            cursors.first = usize::from(db) + 1;
-            drop(cursors);
-            let stays = to.slot == from.slot && to.position > from.position;
-            if stays
-                && !step.is_over()
-                && let Some(drawn) = self.draw_glance(db)
-            {
-                step.walk_on(db, drawn, glance);
-            }
-            if step.is_over() {
+            has_more |= step.work_in(db, share);
+            step.cycle.first = usize::from(db) + 1;
+            if step.removed >= budget || step.is_locked_out {
+                has_more = !step.is_locked_out;
                 break;
             }
         }
-        step.removed
+        let looks = match self.is_paging() {
+            true => PAGED_LOOKS_PER_REMOVAL,
+            false => LOOKS_PER_REMOVAL,
+        };
+        let (removed, looked) = (step.removed, step.cost.div_ceil(KEY_COST));
+        let credit = (cycle.credit + removed * looks).saturating_sub(looked);
+        cycle.credit = if has_more { credit.min(CREDIT_MAX) } else { 0 };
+        removed
     }
 
-    /// The place of the next glance. Multiples of the golden ratio spread evenly, and need no random numbers.
-    fn draw_glance(&self, db: u8) -> Option<Cursor> {
-        const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
-        let mut cursors = self.expire_cursors.lock();
-        cursors.glance = cursors.glance.wrapping_add(GOLDEN);
-        let scaled = u128::from(cursors.glance) * u128::from(self.totals(db).expires());
-        drop(cursors);
-        let (nth, rest) = ((scaled >> 64) as u64, scaled as u64);
-        let guard = self.pin();
-        Some(Cursor {
-            slot: self.slot_of_nth(&self.reader(&guard), db, Among::Volatile, nth)?,
-            position: rest >> (64 - POSITION_BITS),
-        })
+    /// Whether the last steps of [`Keyspace::expire_step`] have found so many expired keys that the next one should follow at once.
+    pub fn has_expired_keys(&self) -> bool {
+        self.key_cycle.lock().credit > 0
     }
 }
 
 /// One call of [`Keyspace::expire_step`].
 struct Step<'s> {
     keyspace: &'s Keyspace,
+    cycle: &'s mut KeyCycle,
     worker: &'s mut Worker,
     now_ms: u64,
-    budget: usize,
     commit: &'s mut dyn FnMut(View<'_>) -> bool,
     removed: usize,
+    /// The work so far, in buckets.
+    cost: usize,
     /// A slot could not be locked in time.
     is_locked_out: bool,
 }
 
-impl Step<'_> {
-    fn is_over(&self) -> bool {
-        self.removed >= self.budget || self.is_locked_out
+impl<'s> Step<'s> {
+    fn passes(&mut self, db: u8) -> &mut Passes {
+        &mut self.cycle.of_database[usize::from(db)]
     }
 
-    /// Looks at `share` keys, and at the rest of the budget if many of them have expired. Returns where it has stopped.
-    fn walk_on(&mut self, db: u8, from: Cursor, share: usize) -> Cursor {
-        let before = self.removed;
-        let to = self.walk(db, from, share);
-        match (self.removed - before) * RICH_ONE_IN > share && !self.is_over() {
-            true => self.walk(db, to, self.budget - share),
-            false => to,
+    /// Looks at about `keys` keys. Returns whether due slots are left.
+    fn work_in(&mut self, db: u8, keys: usize) -> bool {
+        let (guard, cost) = (self.keyspace.pin(), keys.saturating_mul(KEY_COST));
+        let end = self.cost.saturating_add(cost);
+        if let Some(slot) = self.passes(db).rich.take() {
+            self.visit(&guard, db, slot, end);
         }
-    }
-
-    /// Looks at about `keys` keys, but at each slot only once. Returns where it has stopped.
-    fn walk(&mut self, db: u8, from: Cursor, keys: usize) -> Cursor {
-        let (keyspace, totals) = (self.keyspace, self.keyspace.totals(db));
-        let (mut cursor, mut position) = (usize::from(from.slot), from.position);
-        // A round that begins inside a slot ends with that slot.
-        let end = cursor + SLOTS + usize::from(position != 0);
-        let mut left = keys.saturating_mul(KEY_COST);
-        let guard = keyspace.pin();
-        while left > 0 && cursor < end && !self.is_locked_out {
-            let at = Cursor {
-                slot: (cursor % SLOTS) as u16,
-                position: std::mem::take(&mut position),
-            };
-            cursor += 1;
-            if totals.group_expires(at.slot) == 0 {
-                cursor = cursor.next_multiple_of(GROUP_SLOTS);
-            } else if !keyspace.is_hidden(at.slot) {
-                let (due, next) = due(keyspace, &guard, db, at, self.now_ms, &mut left);
-                if !due.is_empty() {
-                    self.remove(&guard, (db, at.slot), &due);
-                }
-                if let Some(next) = next {
-                    (cursor, position) = (cursor - 1, next);
-                }
+        let is_small = self.keyspace.totals(db).expires() <= keys as u64;
+        let turns_end = if is_small { end } else { end - cost / 2 };
+        if self.take_turns(&guard, db, turns_end) && self.passes(db).positions.is_empty() {
+            return false;
+        }
+        while self.cost < end && !self.is_locked_out {
+            self.cost += KEY_COST;
+            if let Some(slot) = self.draw(&guard, db) {
+                self.visit(&guard, db, slot, end.min(self.cost + DRAW_COST));
             }
         }
-        Cursor {
-            slot: (cursor % SLOTS) as u16,
-            position,
+        true
+    }
+
+    /// Visits the slots in their order, until the cost reaches `end`. Returns whether it has come round.
+    fn take_turns(&mut self, guard: &Guard, db: u8, end: usize) -> bool {
+        let (totals, from) = (self.keyspace.totals(db), self.passes(db).turn);
+        let mut turn = from;
+        while turn < from + SLOTS && self.cost < end && !self.is_locked_out {
+            let slot = (turn % SLOTS) as u16;
+            let rest_of_group = slot..=slot | (GROUP_SLOTS as u16 - 1);
+            let begun = self
+                .passes(db)
+                .positions
+                .range(rest_of_group.clone())
+                .next();
+            let begun = begun.map(|(slot, _)| *slot);
+            let due = match totals.group_expires(slot) {
+                0 => None,
+                _ => totals.key_dues().first_due(rest_of_group, self.now_ms),
+            };
+            match begun.into_iter().chain(due).min() {
+                Some(next) => {
+                    turn += usize::from(next - slot) + 1;
+                    self.visit(guard, db, next, end);
+                }
+                None => turn = (turn + 1).next_multiple_of(GROUP_SLOTS),
+            }
+        }
+        self.passes(db).turn = turn % SLOTS;
+        turn >= from + SLOTS
+    }
+
+    /// Draws a slot. Multiples of the golden ratio spread evenly, and need no random numbers.
+    fn draw(&mut self, guard: &Guard, db: u8) -> Option<u16> {
+        const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
+        let keyspace = self.keyspace;
+        self.cycle.draw = self.cycle.draw.wrapping_add(GOLDEN);
+        let nth = (u128::from(self.cycle.draw) * u128::from(keyspace.totals(db).expires())) >> 64;
+        keyspace.slot_of_nth(&keyspace.reader(guard), db, Among::Volatile, nth as u64)
+    }
+
+    /// Begins or continues the pass over a slot, if it needs one, until the cost reaches `end`.
+    #[inline]
+    fn visit(&mut self, guard: &Guard, db: u8, slot: u16, end: usize) {
+        let (keyspace, dues) = (self.keyspace, self.keyspace.totals(db).key_dues());
+        let needs_visit =
+            dues.is_due(slot, self.now_ms) || self.passes(db).positions.contains_key(&slot);
+        if !needs_visit || keyspace.is_hidden(slot) {
+            return;
+        }
+        let position = self.passes(db).positions.remove(&slot).unwrap_or_else(|| {
+            // If a writer has the slot, the slot stays due, and gets another pass.
+            let slots = keyspace.slots();
+            if let Some(_locked) = slots.at(slot).try_lock(&slots.stripes) {
+                dues.clear(slot);
+            }
+            0
+        });
+        let before = self.cost;
+        let (expired, next) = self.read(guard, (db, slot), position, end);
+        if !expired.is_empty() && !self.remove(guard, (db, slot), &expired) {
+            dues.lower(slot, 0);
+        }
+        if let Some(next) = next {
+            let is_rich = expired.len() * RICH_ONE_IN * KEY_COST > self.cost - before;
+            let passes = self.passes(db);
+            passes.positions.insert(slot, next);
+            passes.rich = passes.rich.or(is_rich.then_some(slot));
         }
     }
 
-    /// Removes those of the keys that are still expired.
-    fn remove(&mut self, guard: &Guard, (db, slot): (u8, u16), keys: &[&[u8]]) {
+    /// The expired keys of a slot from `position` on, and the next position. Notes when the others are due. Reads without a lock, so the
+    /// keys must be looked up again.
+    fn read<'a>(
+        &mut self,
+        guard: &'a Guard,
+        (db, slot): (u8, u16),
+        position: u64,
+        end: usize,
+    ) -> (Vec<&'a [u8]>, Option<u64>)
+    where
+        's: 'a,
+    {
+        let keyspace: &'a Keyspace = self.keyspace;
+        let (reader, stamp) = (
+            keyspace.reader(guard),
+            keyspace.slots().at(slot).seq.read_begin(),
+        );
+        let array = keyspace.array(&reader, db);
+        let array = array.filter(|array| counts(&reader, *array, slot).expires > 0);
+        let table = array.map(|array| NodeRef::from_raw(reader.load(root::slot_at(array, slot))));
+        let (mut expired, mut due_ms, mut next) = (Vec::new(), u64::MAX, table.map(|_| position));
+        while let Some((table, position)) = table.zip(next) {
+            let mut cost = 0;
+            next = walk::scan_reading(&reader, table, position, has_ttl, &mut |record| {
+                if has_ttl(record) {
+                    cost += KEY_COST;
+                    let blob = Blob::read(&reader, record.blob());
+                    match blob.ttl_at(&reader, record) {
+                        Some(at_ms) if self.now_ms > at_ms => expired.push(blob.key(&reader)),
+                        at_ms => due_ms = due_ms.min(at_ms.unwrap_or(0)),
+                    }
+                }
+            });
+            self.cost += cost.max(1);
+            if self.cost >= end {
+                break;
+            }
+        }
+        // A writer may have moved keys meanwhile, or may undo what was read.
+        let is_exact = stamp.is_some_and(|stamp| keyspace.slots().validate(slot, stamp));
+        let dues = keyspace.totals(db).key_dues();
+        dues.lower(slot, if is_exact { due_ms } else { 0 });
+        (expired, next)
+    }
+
+    /// Removes those of the keys that are still expired. Returns whether those were all.
+    fn remove(&mut self, guard: &Guard, (db, slot): (u8, u16), keys: &[&[u8]]) -> bool {
         let (slots, now_ms) = ([slot], self.now_ms);
         let access = Access::Slots(&slots);
         let Some(mut view) =
@@ -166,7 +288,7 @@ impl Step<'_> {
                 .try_view(self.worker, guard, access, now_ms, LOCK_WAIT_MAX)
         else {
             self.is_locked_out = true;
-            return;
+            return false;
         };
         view.use_reserve(true);
         for key in keys {
@@ -176,45 +298,10 @@ impl Step<'_> {
             }
         }
         let removed = view.expired().len();
-        if removed > 0 && (self.commit)(view) {
+        let is_committed = removed > 0 && (self.commit)(view);
+        if is_committed {
             self.removed += removed;
         }
+        is_committed && removed == keys.len()
     }
-}
-
-/// The expired keys of a slot from `position` on, as far as the budget that is `left` reaches, and the next position. Reads without
-/// a lock, so the keys must be looked up again.
-fn due<'a>(
-    keyspace: &'a Keyspace,
-    guard: &'a Guard,
-    db: u8,
-    Cursor { slot, position }: Cursor,
-    now_ms: u64,
-    left: &mut usize,
-) -> (Vec<&'a [u8]>, Option<u64>) {
-    let reader = keyspace.reader(guard);
-    let array = keyspace.array(&reader, db);
-    let Some(array) = array.filter(|array| counts(&reader, *array, slot).expires > 0) else {
-        return (Vec::new(), None);
-    };
-    let table = NodeRef::from_raw(reader.load(root::slot_at(array, slot)));
-    let (mut due, mut next) = (Vec::new(), Some(position));
-    while let Some(position) = next.filter(|_| *left > 0) {
-        let mut cost = 0;
-        next = walk::scan_reading(&reader, table, position, has_ttl, &mut |record| {
-            if has_ttl(record) {
-                cost += KEY_COST;
-                due.extend(due_key(&reader, record, now_ms));
-            }
-        });
-        *left = left.saturating_sub(cost.max(1));
-    }
-    (due, next)
-}
-
-fn due_key<'a>(reader: &Reader<'a>, record: Record, now_ms: u64) -> Option<&'a [u8]> {
-    let blob = Blob::read(reader, record.blob());
-    blob.ttl_at(reader, record)
-        .filter(|&at| now_ms > at)
-        .map(|_| blob.key(reader))
 }

@@ -1,7 +1,6 @@
 //! What all threads share of the open pool: slot locks, counts, settings, and the handles of single threads.
 
 mod arrays;
-pub(super) mod cursors;
 mod hidden;
 pub(super) mod interest;
 pub(super) mod journal;
@@ -29,13 +28,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use super::blocks::{Pending, Reader};
 use super::dash::hash::KeyHasher;
+use super::expiry::KeyCycle;
 use super::locks::slot::Slots;
 use super::root::TRASH_LISTS;
 use super::{DATABASES_MAX, SLOTS};
 use crate::pmem::{Lane, NOTE_WORDS, Pool};
 pub use crate::sync::Guard;
 pub(super) use arrays::counts;
-use cursors::Cursors;
 use hidden::HiddenSlots;
 use interest::Interest;
 pub(super) use settings::FreshClock;
@@ -88,7 +87,7 @@ pub struct Keyspace {
     pub(super) series_tags: tags::Tags,
     expired_keys: AtomicU64,
     expired_fields: AtomicU64,
-    pub(super) expire_cursors: Mutex<Cursors>,
+    pub(super) key_cycle: Mutex<KeyCycle>,
     /// Where the expiry cycle of fields continues: database and group of slots.
     pub(super) field_cursor: AtomicUsize,
     /// The locks of the trash lists.
@@ -142,7 +141,7 @@ impl Keyspace {
             series_tags: Default::default(),
             expired_keys: AtomicU64::new(0),
             expired_fields: AtomicU64::new(0),
-            expire_cursors: Mutex::default(),
+            key_cycle: Mutex::default(),
             field_cursor: AtomicUsize::new(0),
             trash: std::array::from_fn(|_| Mutex::new(())),
             has_new_trash: std::array::from_fn(|_| AtomicBool::new(false)),

@@ -9,9 +9,11 @@
 //! of an empty slot set.
 
 use std::array;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use crate::store::SLOTS;
+use crate::store::expiry::KeyDues;
 use crate::store::root::Counts;
 
 /// Slots in a group.
@@ -26,6 +28,8 @@ pub(in crate::store) struct Totals {
     group_expires: [AtomicU64; GROUPS],
     /// Unix milliseconds before which no field of a hash in the group expires.
     group_fields_due: [AtomicU64; GROUPS],
+    /// Made when the expiry cycle first needs them.
+    key_dues: OnceLock<KeyDues>,
     /// A bit for each slot that may have keys.
     filled: [AtomicU64; SLOTS / 64],
 }
@@ -65,6 +69,7 @@ impl Totals {
             group_keys: array::from_fn(|_| AtomicU64::new(0)),
             group_expires: array::from_fn(|_| AtomicU64::new(0)),
             group_fields_due: array::from_fn(|_| AtomicU64::new(0)),
+            key_dues: OnceLock::new(),
             filled: array::from_fn(|_| AtomicU64::new(0)),
         }
     }
@@ -173,8 +178,22 @@ impl Totals {
         self.group_fields_due[group].store(u64::MAX, Relaxed);
     }
 
-    /// Has the expiry cycle look at all groups again.
-    pub(in crate::store) fn look_for_due_fields(&self) {
+    #[inline]
+    pub(in crate::store) fn key_dues(&self) -> &KeyDues {
+        self.key_dues.get_or_init(KeyDues::new)
+    }
+
+    /// Notes that a key of a slot is about to expire at `at_ms`. The caller has locked the key.
+    #[inline]
+    pub(in crate::store) fn lower_key_due(&self, slot: u16, at_ms: u64) {
+        if let Some(dues) = self.key_dues.get() {
+            dues.lower(slot, at_ms);
+        }
+    }
+
+    /// Has the expiry cycles look at all slots again.
+    pub(in crate::store) fn forget_dues(&self) {
+        self.key_dues.get().inspect(|dues| dues.reset());
         for group in 0..GROUPS {
             self.lower_fields_due(group, 0);
         }

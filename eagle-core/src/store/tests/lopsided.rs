@@ -38,26 +38,76 @@ fn keys_expire_in_small_commits() {
     f.check();
 }
 
-#[test]
-fn keys_expire_behind_a_large_slot_and_a_large_database() {
-    let mut f = filled(20_000, 1);
-    // The first step enters the large slot, and a hundred more would not leave it.
-    f.keyspace
-        .expire_step(&mut f.worker, 1000, 100, &mut commit);
-    for (db, number) in (0..2).flat_map(|db| (0..5000).map(move |number| (db, number))) {
-        let key = format!("{{brief}}{number}").into_bytes();
-        f.one(&key, |view| {
-            view.set_string(db, &key, b"v", StringForm::Auto, Ttl::At(1200))
-                .unwrap()
+/// Runs the cycle as the server does in so many of its periods. Returns the number of steps.
+fn expire(f: &mut Fixture, now_ms: u64, periods: usize) -> usize {
+    let mut steps = 0;
+    for _ in 0..periods {
+        loop {
+            f.keyspace
+                .expire_step(&mut f.worker, now_ms, 200, &mut commit);
+            steps += 1;
+            if !f.keyspace.has_expired_keys() {
+                break;
+            }
+        }
+    }
+    steps
+}
+
+/// Of the keys that `name` gives, those that are brief expire first.
+fn check_mix(name: fn(u32) -> String, is_brief: fn(u32) -> bool) {
+    const KEYS: u32 = 40_000;
+    let mut f = Fixture::new();
+    for number in 0..KEYS {
+        let (key, at_ms) = (name(number), if is_brief(number) { 10_000 } else { 10_900 });
+        f.one(key.as_bytes(), |view| {
+            let set = view.set_string(0, key.as_bytes(), b"v", StringForm::Auto, Ttl::At(at_ms));
+            set.unwrap()
         });
     }
-    for _ in 0..100 {
-        f.keyspace
-            .expire_step(&mut f.worker, 1500, 100, &mut commit);
-    }
-    assert_eq!(f.keyspace.len(1), 0);
-    let left = f.keyspace.len(0) - 20_000;
-    assert!(left < 4500, "{left}");
+    let brief = (0..KEYS).filter(|number| is_brief(*number)).count() as u64;
+    assert_eq!(expire(&mut f, 5000, 5), 5, "no key has expired");
+    let steps = expire(&mut f, 10_500, 30);
+    let left = f.keyspace.len(0) + brief - u64::from(KEYS);
+    assert!(left < u64::from(KEYS / 100), "{left} of {brief} are left");
+    assert!(steps < 5 * KEYS as usize / 200, "{steps} steps");
+    f.check();
+}
+
+/// The other keys expire within the same second, so the times of the slots do not help.
+#[test]
+fn under_a_hundredth_of_the_keys_stay_expired_in_any_mix() {
+    let tagged = |number| format!("{{{}}}{number}", number % 2);
+    let spread = |number: u32| number.to_string();
+    let one_tag_in_20 = |number: u32| match number % 20 {
+        0 => format!("{{t}}{number}"),
+        _ => number.to_string(),
+    };
+    check_mix(tagged, |number| number % 2 == 0);
+    check_mix(tagged, |number| number % 50 == 0);
+    check_mix(spread, |number| number % 50 == 0);
+    check_mix(one_tag_in_20, |number| number % 20 == 0);
+}
+
+#[test]
+fn the_cycle_goes_straight_to_a_key_that_is_due() {
+    let mut f = filled(20_000, 1);
+    let set = |f: &mut Fixture, db, key: &[u8], at_ms| {
+        f.one(key, |view| {
+            view.set_string(db, key, b"v", StringForm::Auto, Ttl::At(at_ms))
+                .unwrap()
+        });
+    };
+    (0..2).for_each(|db| set(&mut f, db, b"shortened", 9000));
+    // These steps learn when the slots are due.
+    expire(&mut f, 500, 250);
+    set(&mut f, 0, b"new", 600);
+    set(&mut f, 1, b"new", 600);
+    f.one(b"shortened", |view| {
+        view.set_ttl(0, b"shortened", Some(600)).unwrap()
+    });
+    expire(&mut f, 700, 1);
+    assert_eq!((f.keyspace.len(0), f.keyspace.len(1)), (20_000, 1));
     f.check();
 }
 

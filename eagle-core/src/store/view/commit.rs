@@ -149,7 +149,7 @@ impl<'a> View<'a> {
             outsiders.add(*keys, *expires);
         }
         for db in &rare.swapped {
-            self.keyspace.totals(*db).look_for_due_fields();
+            self.keyspace.totals(*db).forget_dues();
         }
         let lapsed: usize = rare.lapsed.iter().map(|lapsed| lapsed.fields.len()).sum();
         if lapsed > 0 {

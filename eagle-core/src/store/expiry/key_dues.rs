@@ -1,0 +1,53 @@
+//! For each slot, a time before which none of its keys expires. The times are volatile, and begin as zero.
+//!
+//! A pass of the expiry cycle sets its slot's time to "never", and lowers it to each time that it finds. A writer lowers it before it gives
+//! a key an earlier time. Both the first step of the pass and the writer have the slot locked. So either the pass sees the writer's key, or
+//! the writer's time is kept.
+
+use std::ops::RangeInclusive;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+use crate::store::SLOTS;
+
+const NEVER: u32 = u32::MAX;
+
+/// Unix seconds, rounded down.
+pub(in crate::store) struct KeyDues(Box<[AtomicU32]>);
+
+fn seconds(unix_ms: u64) -> u32 {
+    (unix_ms / 1000).min(u64::from(NEVER - 1)) as u32
+}
+
+impl KeyDues {
+    pub(in crate::store) fn new() -> KeyDues {
+        KeyDues((0..SLOTS).map(|_| AtomicU32::new(0)).collect())
+    }
+
+    #[inline]
+    pub(in crate::store) fn is_due(&self, slot: u16, now_ms: u64) -> bool {
+        self.0[usize::from(slot)].load(Relaxed) <= seconds(now_ms)
+    }
+
+    pub(super) fn first_due(&self, mut slots: RangeInclusive<u16>, now_ms: u64) -> Option<u16> {
+        slots.find(|slot| self.is_due(*slot, now_ms))
+    }
+
+    /// Sets the time to "never". The caller has locked the slot exclusively.
+    pub(super) fn clear(&self, slot: u16) {
+        self.0[usize::from(slot)].store(NEVER, Relaxed);
+    }
+
+    /// Notes that a key of the slot expires at `at_ms`.
+    #[inline]
+    pub(in crate::store) fn lower(&self, slot: u16, at_ms: u64) {
+        // Writers mostly find an earlier time, and then leave the cache line shared.
+        if !self.is_due(slot, at_ms) {
+            self.0[usize::from(slot)].fetch_min(seconds(at_ms), Relaxed);
+        }
+    }
+
+    /// Has the cycle look at all slots again.
+    pub(in crate::store) fn reset(&self) {
+        self.0.iter().for_each(|due| due.store(0, Relaxed));
+    }
+}
