@@ -290,24 +290,23 @@ fn no_sentinel_promotes_a_replica_that_has_nothing() {
 
 #[test]
 fn a_damaged_primary_asks_again_for_a_failover() {
-    let mut cluster = Cluster::create(vec![Launch::eagledb().option("save", ""); 3]);
-    let barred = Launch::eagledb().option("cluster-replica-no-failover", "yes");
-    let heir = cluster.add_replica(barred, 2);
-    let mut cluster = cluster.without_failures();
-    write(&cluster.nodes[2]);
-    wait_online(&cluster.nodes[2]);
-    assert_eq!(call(&mut cluster.nodes[2].client(), "WAIT 1 0").int(), 1);
-    damage(&mut cluster.nodes[2]);
-    cluster.nodes[2].start();
-    let (primary, heir) = (&cluster.nodes[2], &cluster.nodes[heir]);
+    let launch = Launch::eagledb().option("save", "");
+    let mut cluster = Cluster::create(vec![launch.clone(); 3]);
+    let heir = cluster.add_replica(launch, 2);
+    let nodes = &mut cluster.without_failures().nodes;
+    write(&nodes[2]);
+    wait_online(&nodes[2]);
+    // Without these voters, the first request leads to nothing.
+    nodes[..2].iter_mut().for_each(Server::kill9);
+    damage(&mut nodes[2]);
+    nodes[2].start();
     wait_until("the first request to fail", LONG, || {
-        primary.log().contains("No replica has been elected yet")
+        nodes[2].log().contains("No replica has been elected yet")
     });
-    call(
-        &mut heir.client(),
-        "CONFIG SET cluster-replica-no-failover no",
-    )
-    .ok();
-    wait_info(primary, "pool_replaced:1");
-    assert_eq!(digest(heir), digest(primary));
+    nodes[heir].kill9();
+    for node in [0, 1, heir] {
+        nodes[node].start();
+    }
+    wait_info(&nodes[2], "pool_replaced:1");
+    assert_eq!(digest(&nodes[heir]), digest(&nodes[2]));
 }
