@@ -281,6 +281,20 @@ fn a_pause_outlasts_a_failover_and_its_reversal() {
         old.client().info("master_failover_state") == "no-failover"
     });
     assert_eq!(old.client().info("role"), "slave");
+    // After two seconds, the server wakes an idle connection to release its buffer.
+    wait_until("the writer to have been idle", LONG, || {
+        let clients = call(&old, "CLIENT LIST").text();
+        let mut writers = clients.lines().filter(|line| line.contains(" cmd=set "));
+        let age_s = |line: &str| {
+            line.split(" age=")
+                .nth(1)?
+                .split(' ')
+                .next()?
+                .parse::<u64>()
+                .ok()
+        };
+        writers.any(|line| age_s(line) >= Some(4))
+    });
     call(&old, "REPLICAOF NO ONE").ok();
     call(&old, "CLIENT UNPAUSE").ok();
     writer.receive().unwrap().ok();

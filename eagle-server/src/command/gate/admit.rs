@@ -75,7 +75,14 @@ pub(super) fn admit_here(
         Err(error) => Err(Stop::Refuse(error)),
     };
     match passed {
-        Err(Stop::Refuse(error)) => Err(refuse_unless_elsewhere(batch, session, request, error)),
+        Err(Stop::Refuse(error)) => {
+            // A request that a pause has held learns nothing of the node's state before the pause ends.
+            let held = (session.held_by.take()).and_then(|_| pause(batch, session, request));
+            Err(held.map_or_else(
+                || refuse_unless_elsewhere(batch, session, request, error),
+                Stop::Wait,
+            ))
+        }
         other => other,
     }
 }

@@ -77,8 +77,14 @@ impl Connection {
             match self.wait_on(stream, reads_on, ended.as_mut()).await {
                 Event::Alert(Alert::Killed) | Event::Ended => return Next::End,
                 Event::Read(count) => self.count_read(count),
-                Event::Sent(count) => break self.count_sent(count),
-                Event::Alert(_) | Event::Other(()) => break,
+                Event::Other(()) => break,
+                event => {
+                    if let Event::Sent(count) = event {
+                        self.count_sent(count);
+                    }
+                    // The request is tried again before the pause has ended.
+                    break self.session.held_by.set(held_by);
+                }
             }
         }
         // The pause may have ended before this thread has seen the end of the stream.
