@@ -698,6 +698,9 @@ impl Heap {
 
     /// Indexes up to `slabs_max` of the slabs found at the start. Returns `true` when none is left.
     pub fn index_step(&self, slabs_max: usize) -> bool {
+        if self.is_indexed.load(Ordering::Acquire) {
+            return true;
+        }
         let mut next = self.indexed.lock();
         self.read_bitmaps(*next..self.index_end, slabs_max);
         let mut slabs = 0;

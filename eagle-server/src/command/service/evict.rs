@@ -86,6 +86,9 @@ impl Evictor<'_> {
         {
             return Room::Enough;
         }
+        if let Some(room) = self.count_exactly(bytes_max) {
+            return room;
+        }
         if memory.maxmemory_policy == EvictionPolicy::NoEviction || memory.import_mode {
             return self.free_deleted(bytes_max);
         }
@@ -130,6 +133,22 @@ impl Evictor<'_> {
             .latency
             .record("eviction-cycle", now_ms / 1000, took_ms, threshold_ms);
         room
+    }
+
+    /// After a start, slabs count as full until they are indexed. `None` if the count is exact, and the data still do not fit.
+    fn count_exactly(&self, bytes_max: u64) -> Option<Room> {
+        const SLABS: usize = 64;
+        /// A writer waits no longer than this, as the keyspace thread indexes too.
+        const PATIENCE: Duration = Duration::from_millis(1);
+        let keyspace = &self.node.keyspace;
+        let mut started = None;
+        while !keyspace.index_step(SLABS) && !self.fits(bytes_max) {
+            if started.get_or_insert_with(Instant::now).elapsed() >= PATIENCE {
+                self.node.evicting.store(true, Relaxed);
+                return Some(Room::Making);
+            }
+        }
+        self.fits(bytes_max).then_some(Room::Enough)
     }
 
     /// Evicts the other victims of the round while they are in the processor's cache, so that the next writes find room.
