@@ -11,7 +11,7 @@ use crate::background::read_ahead;
 use crate::command::append_log;
 use crate::command::blocking::post_ready;
 use crate::command::evict::{Evictor, Room};
-use crate::command::follow::{expire_own, follow_cluster};
+use crate::command::follow::{begin_again, expire_own, follow_cluster};
 use crate::command::headroom::{self, Headway};
 use crate::command::health;
 use crate::command::moves;
@@ -27,6 +27,8 @@ use crate::session::{ClientInfo, ClientKind, Turns};
 use eagle_base::clock::unix_ms;
 use eagle_base::config::Config;
 use eagle_base::process::affinity::Work;
+use eagle_base::process::descriptors;
+use eagle_base::process::threads::offload;
 use eagle_base::progress;
 use eagle_base::ticks::Ticks;
 use eagle_core::pmem::try_undamaged;
@@ -61,6 +63,8 @@ pub async fn clients(node: Arc<Node>) {
                 saving::follow_save_points(&node);
                 append_log::follow(&node);
                 rounds.follow(&node);
+                node.replicas.keep_up_again();
+                begin_again(&node);
                 pool_file.follow(&node);
             }
         }
@@ -79,7 +83,7 @@ pub async fn certificates(node: Arc<Node>) {
             // Not on this thread, which serves the cluster bus: the files may be on a slow disk.
             let node = node.clone();
             let look = move || node.tls.look_after(&node.config, (unix_ms() / 1000) as i64);
-            let _ = tokio::task::spawn_blocking(look).await;
+            let _ = offload(look).await;
         }
     }
 }
@@ -122,6 +126,7 @@ impl Shape {
         };
         let version = cluster.topology().version();
         if version != self.version {
+            descriptors::reserve_for_nodes(cluster.topology().nodes().count());
             *self = Shape {
                 version,
                 looks_left: LOOKS,
@@ -399,10 +404,8 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
                 let keys = keyspace.expire_step(&mut worker, now_ms, EXPIRE_BUDGET, &mut commit);
                 let fields =
                     keyspace.expire_fields_step(&mut worker, now_ms, EXPIRE_BUDGET, &mut commit);
-                let expired = keys.max(fields);
                 node.note_changes((keys + fields) as u64);
-                // More than a quarter of the checked keys had expired, so there are probably more.
-                busy |= expired > EXPIRE_BUDGET / 4;
+                busy |= keyspace.has_expired_keys() || fields > EXPIRE_BUDGET / 4;
                 let threshold_ms = node.config.load().monitoring.latency_monitor_threshold;
                 let took = began.elapsed();
                 node.expire_cycle_us

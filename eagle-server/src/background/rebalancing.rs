@@ -3,6 +3,7 @@
 use crate::node::Node;
 use eagle_admin::{Rebalancer, Round};
 use eagle_base::config::topic::rebalancing::RebalanceBy;
+use eagle_base::process::threads;
 use eagle_base::progress;
 use eagle_cluster::Cluster;
 use std::sync::Arc;
@@ -62,9 +63,10 @@ fn unless_stopped<T: Send + 'static>(
     stop: &AtomicBool,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
-    let thread = std::thread::Builder::new().name("rebalance-round".into());
     let failed = |error| tracing::warn!("Can't start a thread for rebalancing: {error}");
-    let thread = thread.spawn(work).map_err(failed).ok()?;
+    let thread = threads::start("rebalance-round", work)
+        .map_err(failed)
+        .ok()?;
     while !thread.is_finished() {
         if !progress::goes_on(stop) {
             return None;

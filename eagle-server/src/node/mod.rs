@@ -6,7 +6,6 @@ pub(crate) mod debug_sleep;
 pub(crate) mod paging;
 pub(crate) mod quiet;
 pub(crate) mod repair;
-pub(crate) mod search_threads;
 pub(crate) mod series_counts;
 pub(crate) mod services;
 pub(crate) mod shutdown;

@@ -3,7 +3,6 @@
 use super::Node;
 use super::archiving::Archiving;
 use super::cursors::Cursors;
-use super::search_threads::SearchThreads;
 use super::series_counts::SeriesCounts;
 use crate::indexing::Indexes;
 use bytes::Bytes;
@@ -16,7 +15,7 @@ use eagle_persist::shm_pool::ShmPool;
 use eagle_search::schema::Schema;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 #[derive(Default)]
@@ -30,7 +29,8 @@ pub(crate) struct Services {
     pub archiving: Archiving,
     pub indexes: Indexes,
     pub cursors: Cursors,
-    pub search_threads: SearchThreads,
+    /// The thread that follows the primary could not be started.
+    pub lacks_follower: AtomicBool,
     pub series_counts: SeriesCounts,
     /// The kernel's numbers of the worker threads, the first worker's first.
     pub worker_ids: Mutex<Vec<i32>>,

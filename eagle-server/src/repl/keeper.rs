@@ -5,6 +5,7 @@
 //! otherwise lets the ring wake it.
 
 use super::replicas::Replicas;
+use eagle_base::process::threads;
 use eagle_base::progress;
 use eagle_core::sync::waiting::unparker;
 use std::sync::Arc;
@@ -30,10 +31,17 @@ impl Replicas {
             return thread.unpark();
         }
         let replicas = self.clone();
-        let thread = std::thread::Builder::new().name("replicas".to_owned());
-        match thread.spawn(move || progress::run("replicas", || replicas.keep())) {
-            Ok(started) => *keeper = Some(started.thread().clone()),
-            Err(error) => tracing::error!("Can't start a thread for the replicas: {error}"),
+        let started = threads::start("replicas", move || {
+            progress::run("replicas", || replicas.keep())
+        });
+        *keeper = started.ok().map(|started| started.thread().clone());
+    }
+
+    /// Stands in for the thread while it cannot be started. Call it periodically.
+    pub(crate) fn keep_up_again(self: &Arc<Self>) {
+        if self.follow() && self.keeper.lock().is_none() {
+            self.relieve();
+            self.keep_up();
         }
     }
 

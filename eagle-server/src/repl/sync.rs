@@ -15,6 +15,7 @@ use super::replicas::{Phase, Replica};
 use super::transfer::{End, Transfer};
 use bytes::Bytes;
 use eagle_base::process::affinity::Work;
+use eagle_base::process::threads;
 use eagle_core::store::{Keyspace, Snapshot};
 use eagle_persist::snapshot::{self, Form, Notes, Parts, Pause, Progress};
 use eagle_rdb::module_type::Modules;
@@ -128,9 +129,10 @@ impl Running {
     ) -> io::Result<Running> {
         let progress = Arc::new(Progress::default());
         let watched = progress.clone();
-        let thread = std::thread::Builder::new()
-            .name("synchronise".to_owned())
-            .spawn(Work::Snapshot.pinned(move || work(&batch.0, &watched)))?;
+        let thread = threads::start(
+            "synchronise",
+            Work::Snapshot.pinned(move || work(&batch.0, &watched)),
+        )?;
         Ok(Running { progress, thread })
     }
 }

@@ -9,6 +9,7 @@
 //!   health          measures disks, and judges once a second                (no runtime)
 //!   disk            notices when the pool's disk fails                      (no runtime)
 //!   checksums       checks the pool after a start, and repairs damage       (no runtime)
+//!   reserve         runs SAVE and the like if no thread can be started      (no runtime)
 //!   indexes, merger keep the search indexes up to date, stored and merged   (no runtime)
 //! ```
 
@@ -48,7 +49,7 @@ use eagle_base::config::{Config, Live};
 use eagle_base::log;
 use eagle_base::process::affinity;
 use eagle_base::process::proc_title::ProcTitle;
-use eagle_base::process::reconfigure;
+use eagle_base::process::{reconfigure, threads};
 use eagle_cluster as cluster;
 use eagle_core::pmem::try_undamaged;
 use eagle_core::process::Signals;
@@ -184,6 +185,8 @@ fn serve(
         tracing::warn!("Configuration loaded");
     }
     raise_descriptor_limit(&config)?;
+    threads::start_reserve()
+        .map_err(|error| format!("Can't start the reserve threads: {error}"))?;
     let tls = LiveTls::start(&config)?;
     eagle_cluster::outbound::follow_source(&config);
     write_pidfile(&settings);

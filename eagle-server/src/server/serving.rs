@@ -12,6 +12,7 @@ use crate::session::{PauseMode, PausedBy};
 use eagle_base::clock::unix_ms;
 use eagle_base::config::Config;
 use eagle_base::process::reconfigure::worker_count;
+use eagle_base::process::threads::{finish_offloaded, offload};
 use eagle_cluster as cluster;
 use eagle_cluster::lossless::DataSource;
 use std::pin::pin;
@@ -115,6 +116,7 @@ pub(super) async fn serve_until_shutdown(
     if let Ok(pool) = Arc::try_unwrap(pool) {
         pool.join();
     }
+    finish_offloaded();
     if let Some(background) = background {
         background.join();
     }
@@ -158,7 +160,7 @@ async fn make_ready(node: &Arc<Node>, source: Option<Source>) -> Result<(), Stri
     let mut outcome = load(node, source).await;
     if outcome.is_ok() && !node.shutdown.is_requested() {
         let owner = node.clone();
-        let mut starting = tokio::task::spawn_blocking(move || append_log::start(&owner));
+        let mut starting = pin!(offload(move || append_log::start(&owner)));
         let started = tokio::select! {
             started = &mut starting => started,
             () = node.shutdown.requested() => {
@@ -166,7 +168,8 @@ async fn make_ready(node: &Arc<Node>, source: Option<Source>) -> Result<(), Stri
                 starting.await
             }
         };
-        outcome = started.unwrap_or_else(|error| Err(error.to_string()));
+        outcome = started
+            .unwrap_or_else(|_| Err("Starting the append-only file has panicked".to_owned()));
     }
     node.pause.end(PausedBy::Server);
     outcome
@@ -178,10 +181,10 @@ async fn load(node: &Arc<Node>, source: Option<Source>) -> Result<(), String> {
         return Ok(());
     }
     let owner = node.clone();
-    let mut loading = tokio::task::spawn_blocking(move || {
+    let mut loading = pin!(offload(move || {
         source.map_or(Ok(()), |source| source.load_into(&owner))?;
         replacement::after_loading(&owner)
-    });
+    }));
     let loaded = tokio::select! {
         loaded = &mut loading => loaded,
         () = node.shutdown.requested() => {
@@ -189,7 +192,7 @@ async fn load(node: &Arc<Node>, source: Option<Source>) -> Result<(), String> {
             loading.await
         }
     };
-    loaded.map_err(|error| format!("Loading failed: {error}"))?
+    loaded.map_err(|_| "Loading has panicked".to_owned())?
 }
 
 /// Blocks this thread's runtime, and so the cluster bus, during DEBUG SLEEP.

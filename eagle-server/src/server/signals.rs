@@ -3,6 +3,7 @@
 use crate::command::{ending, saving};
 use crate::node::Node;
 use crate::node::shutdown::{EndSignal, Scheduled, Shutdown, ShutdownRequest};
+use eagle_base::process::threads::offload;
 use eagle_core::process::Signals;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -60,7 +61,7 @@ pub async fn obey(node: Arc<Node>) {
             if !owner.shutdown.stands(scheduled) {
                 return;
             }
-            tokio::task::spawn_blocking(move || ending::shut_down(&owner, scheduled, request));
+            let _ = offload(move || ending::shut_down(&owner, scheduled, request)).await;
         });
     }
 }

@@ -77,6 +77,7 @@ mod service_manager;
 mod shared_blocks;
 mod shared_folder;
 mod shared_memory;
+mod shortages;
 mod shutdown_races;
 mod sketches;
 mod snapshots;

@@ -21,6 +21,7 @@ use super::{
 use arc_swap::Guard;
 use bytes::Bytes;
 use eagle_base::clock::unix_ms;
+use eagle_base::process::threads::offload;
 use eagle_base::shared::Shared;
 use eagle_core::sync::waiting;
 use parking_lot::Mutex;
@@ -237,7 +238,7 @@ impl Cluster {
         let mut inner = self.inner.lock();
         let heard_ms = inner.state.coarse_heard_ms();
         if let Some(write) = inner.store.note_heard(heard_ms) {
-            self.runtime.spawn_blocking(write);
+            drop(offload(write));
         }
     }
 

@@ -59,6 +59,9 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
         Reason::ReplicaBehind if is_critical => {
             "Read the replica's log, and let it synchronise in full before you rely on it."
         }
+        Reason::ThreadsRefused => {
+            "Raise the limit of tasks: `pids.max` of the container, `TasksMax` of the service, or `ulimit -u`."
+        }
         Reason::JobStuck => {
             "Look for a script that does not end, a disk that hangs, or a panic in the log. After a panic, restart the server."
         }

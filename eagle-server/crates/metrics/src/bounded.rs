@@ -4,6 +4,7 @@
 //! a request. So a new connection never waits. If the limit is reached, the connection that has gone without a reply
 //! for longest is closed instead.
 
+use eagle_base::process::descriptors::{self, Use};
 use eagle_tls::{LiveTls, Stream};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -81,6 +82,7 @@ impl axum::serve::Listener for BoundedListener {
     async fn accept(&mut self) -> (BoundedStream, SocketAddr) {
         loop {
             match self.listener.accept().await {
+                Ok((socket, _)) if descriptors::check(&socket, Use::Server).is_err() => {}
                 Ok((socket, peer)) => {
                     let tls = self.tls.clone();
                     let opening = async move {

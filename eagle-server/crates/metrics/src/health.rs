@@ -72,6 +72,7 @@ reasons! {
     AofFailing "aof_failing" "the append-only file fails",
     TooFewReplicas "too_few_replicas" "too few replicas to write",
     PoolLost "pool_lost" "the pool's file is in danger",
+    ThreadsRefused "threads_refused" "no thread can be started",
     JobStuck "job_stuck" "a background job is stuck",
     DiskSlow "disk_slow" "requests wait for the pool's disk",
     DiskNearlyFull "disk_nearly_full" "the disk is nearly full",

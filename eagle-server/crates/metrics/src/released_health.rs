@@ -50,7 +50,7 @@ impl ReleasedReason {
             | Reason::StandbyStopped
             | Reason::StandbyBehind => Some(ReleasedReason::ReplicaBehind),
             Reason::PoolDamaged => Some(ReleasedReason::PoolLost),
-            Reason::JobStuck => Some(ReleasedReason::ScriptBusy),
+            Reason::ThreadsRefused | Reason::JobStuck => Some(ReleasedReason::ScriptBusy),
             Reason::DiskSlow => Some(ReleasedReason::Paused),
             _ => Self::ALL.iter().copied().find(|it| it.full() == reason),
         }

@@ -10,6 +10,7 @@ use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Sc
 use crate::command::service::{pool_file, saving};
 use crate::node::{Node, Thread};
 use crate::session::OUTPUT_BYTES_FREE;
+use eagle_base::process::threads::offload;
 use eagle_core::store::{DATABASES_MAX, KeyInfo, TrashLeft};
 use eagle_core::text::{glob, integer};
 use std::rc::Rc;
@@ -306,7 +307,7 @@ async fn clear_away(thread: Rc<Thread>, is_lazy: bool, saves: bool) {
     if saves {
         let node = thread.node.clone();
         // Save errors are logged. Code that cancels this snapshot starts a newer one.
-        let _ = tokio::task::spawn_blocking(move || saving::instead(&node)).await;
+        let _ = offload(move || saving::instead(&node)).await;
     }
 }
 

@@ -285,7 +285,7 @@ fn slots_of(chosen: &[Chosen]) -> Vec<u16> {
 fn migrate_now(cx: &mut Context<'_>, transfer: Transfer, copy: bool) -> Outcome {
     // Needs another thread: a runtime cannot be blocked on from one of its own tasks.
     let report = std::thread::scope(|scope| {
-        let thread = scope.spawn(|| {
+        let thread = std::thread::Builder::new().spawn_scoped(scope, || {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()
@@ -294,7 +294,7 @@ fn migrate_now(cx: &mut Context<'_>, transfer: Transfer, copy: bool) -> Outcome 
             let run = transfer.run(&sockets, unix_ms);
             Some(tokio::task::LocalSet::new().block_on(&runtime, run))
         });
-        thread.join().ok().flatten()
+        thread.ok()?.join().ok().flatten()
     });
     let report = report.ok_or(BROKEN_OFF)?;
     let db = cx.db();

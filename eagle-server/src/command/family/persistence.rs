@@ -6,6 +6,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Traits};
 use crate::command::service::append_log;
 use crate::command::service::saving::{self, SaveError};
+use eagle_base::process::threads::offload;
 use std::sync::atomic::Ordering::Relaxed;
 
 pub const FAMILY: Family = Family {
@@ -41,7 +42,7 @@ fn save(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     }
     let node = cx.thread.node.clone();
     Ok(Flow::Later(Box::pin(async move {
-        match tokio::task::spawn_blocking(move || saving::now(&node)).await {
+        match offload(move || saving::now(&node)).await {
             Ok(Ok(())) => b"+OK\r\n".to_vec(),
             Ok(Err(SaveError::Busy)) => format!("-{}\r\n", BUSY.text()).into_bytes(),
             Ok(Err(SaveError::Failed(_))) | Err(_) => b"-ERR\r\n".to_vec(),

@@ -12,6 +12,7 @@ use crate::node::Node;
 use crate::node::shutdown::ShutdownRequest;
 use crate::repl::Phase;
 use eagle_base::config::Product;
+use eagle_base::process::threads::offload;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub const FAMILY: Family = Family {
@@ -247,8 +248,7 @@ fn shutdown(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     }
     let (node, scheduled) = (cx.thread.node.clone(), cx.node.shutdown.schedule());
     // The shutdown now continues without the client, which may be killed while it waits.
-    let ending =
-        tokio::task::spawn_blocking(move || ending::shut_down(&node, scheduled, options.request));
+    let ending = offload(move || ending::shut_down(&node, scheduled, options.request));
     Ok(Flow::Later(Box::pin(async move {
         if matches!(ending.await, Ok(true)) {
             return std::future::pending().await;

@@ -17,6 +17,7 @@ use crate::node::{Node, Thread};
 use crate::session::{ClientInfo, ReplyMode};
 use bytes::Bytes;
 use eagle_base::clock::unix_ms;
+use eagle_base::process::threads::offload;
 use eagle_base::propagation::Stream;
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::{View, Worker};
@@ -56,17 +57,13 @@ async fn run_as_one_of<T: Send + 'static>(
 ) -> Option<T> {
     let shared = node.clone();
     let permit = threads.acquire().await.ok()?;
-    let task = tokio::task::spawn_blocking(move || {
+    let task = offload(move || {
         let mut worker = shared.keyspace.worker();
         work(&shared, &mut worker)
     });
     let result = task.await;
     drop(permit);
-    match result {
-        Ok(value) => Some(value),
-        Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-        Err(_) => None,
-    }
+    Some(result.unwrap_or_else(|panic| resume_unwind(panic)))
 }
 
 /// The key or its slot may have changed meanwhile: the client must try again.

@@ -5,6 +5,7 @@ use crate::node::shutdown::ShutdownRequest;
 use crate::node::{Node, unix_ms};
 use eagle_base::config::{Change, Config};
 use eagle_base::process::affinity::Work;
+use eagle_base::process::threads;
 use eagle_persist::aof::written::{Resume, is_altered};
 use eagle_persist::aof::{self, AofPlace, Job, Manifest, Mode, Terms};
 use eagle_persist::encoder::Spelling;
@@ -187,8 +188,7 @@ pub fn in_background(node: &Arc<Node>, config: &Config) -> io::Result<bool> {
         return Ok(false);
     };
     let (owner, job) = (node.clone(), job(node, config));
-    let thread = std::thread::Builder::new().name("rewrite".to_owned());
-    let thread = thread.spawn(move || {
+    let thread = threads::start("rewrite", move || {
         Work::Rewrite.pin();
         // The stream must be kept before the cut.
         owner.follow_ring();

@@ -5,6 +5,7 @@ use crate::command::request::types;
 use crate::node::Node;
 use crate::repl::{Account, Bar, Omissions, Release, Replica, limit_of};
 use crate::session::{ClientInfo, ReplicaOffer};
+use eagle_base::process::threads;
 use eagle_base::propagation::filler::stand_in;
 use eagle_cluster::outbound::Login;
 use eagle_core::store::{Access, KeyInfo, SLOTS, View};
@@ -157,8 +158,7 @@ pub(crate) fn resume(node: &Arc<Node>, replica: &Arc<Replica>, earlier: Option<&
             searched.client.kill();
         }
     };
-    let thread = std::thread::Builder::new().name("older-replica".to_owned());
-    if let Err(error) = thread.spawn(work) {
+    if let Err(error) = threads::start("older-replica", work) {
         tracing::warn!("Can't start a thread to check a replica: {error}");
         replica.client.kill();
     }

@@ -11,6 +11,7 @@ use eagle_base::config::Differences;
 use eagle_base::config::topic::VersionCheck;
 use eagle_base::config::{Config, EvictionPolicy};
 use eagle_base::process::affinity::Work;
+use eagle_base::process::threads;
 use eagle_core::store::{Access, DATABASES_MAX};
 use eagle_persist::encoder::Spelling;
 use eagle_persist::load::{self, LoadError, Loaded, Options};
@@ -47,26 +48,24 @@ pub fn in_background(node: &Arc<Node>) -> Result<oneshot::Receiver<()>, SaveErro
     let owner = node.clone();
     let (cut, is_cut) = oneshot::channel();
     let (began, has_begun) = std::sync::mpsc::sync_channel(1);
-    let thread = std::thread::Builder::new()
-        .name("snapshot".to_owned())
-        .spawn(move || {
-            Work::Snapshot.pin();
-            let guard = owner.saving.begin(unix_ms() / 1000, true);
-            let Some(guard) = guard else { return };
-            // These lines are worded as in Redis, since scripts wait for them.
-            tracing::info!("Background saving started by pid {}", std::process::id());
-            let _ = began.send(());
-            let written = write(&owner, guard, || {
-                // The receiver may be gone: not every caller waits.
-                let _ = cut.send(());
-            });
-            match written {
-                Ok(()) => tracing::info!("Background saving terminated with success"),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(_) => tracing::warn!("Background saving error"),
-            }
-        })
-        .map_err(SaveError::Failed)?;
+    let thread = threads::start("snapshot", move || {
+        Work::Snapshot.pin();
+        let guard = owner.saving.begin(unix_ms() / 1000, true);
+        let Some(guard) = guard else { return };
+        // These lines are worded as in Redis, since scripts wait for them.
+        tracing::info!("Background saving started by pid {}", std::process::id());
+        let _ = began.send(());
+        let written = write(&owner, guard, || {
+            // The receiver may be gone: not every caller waits.
+            let _ = cut.send(());
+        });
+        match written {
+            Ok(()) => tracing::info!("Background saving terminated with success"),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(_) => tracing::warn!("Background saving error"),
+        }
+    })
+    .map_err(SaveError::Failed)?;
     node.saving.keep_thread(thread);
     has_begun.recv().map_err(|_| SaveError::Busy)?;
     Ok(is_cut)

@@ -62,7 +62,7 @@ fn serve_tcp(reactor: Rc<Reactor>, stream: std::net::TcpStream) {
 
 fn serve_plain(reactor: Rc<Reactor>, socket: Socket, info: ClientInfo) {
     let Some(mut connection) = admit(&reactor.thread, Arc::new(info)) else {
-        return refuse(socket, "-ERR max number of clients reached\r\n");
+        return refuse(socket, FULL);
     };
     welcome(&mut connection);
     match Leave::at_first(&reactor.seat) {
@@ -71,6 +71,18 @@ fn serve_plain(reactor: Rc<Reactor>, socket: Socket, info: ClientInfo) {
             reactor.seat.parking_group().park(Detached { idle, socket });
         }
         leave => task::start(reactor, connection, socket, leave),
+    }
+}
+
+const FULL: &str = "-ERR max number of clients reached\r\n";
+
+/// Refuses a connection that no worker has seen.
+pub(in crate::net) fn turn_away(node: &Node, incoming: Incoming) {
+    node.stats.worker().connections_rejected.add(1);
+    match incoming {
+        Incoming::Tcp(stream) => refuse(stream.into(), FULL),
+        Incoming::Unix(stream, _) => refuse(stream.into(), FULL),
+        Incoming::Tls(_) => {}
     }
 }
 

@@ -1,12 +1,15 @@
 //! Listening sockets: TCP on every bind address, and the unix socket.
 
+use crate::net::accept::arrival;
 use crate::net::workers::worker::{Incoming, Pool};
 use crate::node::{Node, unix_ms};
 use eagle_base::config::Config;
 use eagle_base::config::special::BindAddress;
+use eagle_base::process::descriptors::{self, Use};
 use socket2::{Socket, TcpKeepalive};
 use std::collections::BTreeSet;
 use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -171,6 +174,20 @@ fn set_options(socket: &Socket, keepalive_s: u64) {
     };
 }
 
+/// Whether a new connection may wait for a worker, which counts the clients exactly.
+fn has_room(node: &Node, pool: &Pool, socket: &Socket) -> bool {
+    /// So many more may wait, as clients that have left may not be noticed yet.
+    const SPARE: usize = 32;
+    if descriptors::check(socket, Use::Client).is_err() {
+        node.services().descriptor_shortage.note(unix_ms());
+        return false;
+    }
+    let clients_max = node.config.load().clients.maxclients as usize;
+    // Counting takes a lock for each worker. A low descriptor shows that there is room.
+    (socket.as_raw_fd() as usize) < clients_max
+        || pool.arrivals() < SPARE + clients_max.saturating_sub(node.clients.len())
+}
+
 /// Tokio's own `accept` would register each socket with this thread's runtime, which never serves it.
 async fn accept_from(
     listener: io::Result<impl Into<Socket>>,
@@ -199,7 +216,10 @@ async fn accept_from(
                 if !was_empty || keepalive() != inherited {
                     set_options(&socket, keepalive());
                 }
-                pool.assign(incoming(socket));
+                match has_room(node, pool, &socket) {
+                    true => pool.assign(incoming(socket)),
+                    false => arrival::turn_away(node, incoming(socket)),
+                }
             }
             // CONFIG SET of a port or of `bind` has shut the socket down.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => return Ok(()),

@@ -82,6 +82,13 @@ impl Pool {
         self.team.assign(Arrival::New(incoming));
     }
 
+    /// The number of connections that wait for a worker.
+    pub(in crate::net) fn arrivals(&self) -> usize {
+        let spare = (self.team.spare.worker.lock().as_ref()).map(|spare| spare.member.clone());
+        let members = self.team.members().iter().chain(&spare);
+        members.map(|member| member.arrivals.lock().len()).sum()
+    }
+
     /// Waits for the workers to end, which they do after shutdown was requested, and closes the parked connections.
     pub fn join(self) {
         drop(self.watchdog);

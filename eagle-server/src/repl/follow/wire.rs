@@ -3,6 +3,7 @@
 use super::link::{Link, LinkPhase};
 use super::socket::{Dialing, Socket};
 use bytes::{Buf, BytesMut};
+use eagle_base::process::threads;
 use eagle_base::propagation::request;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
@@ -208,11 +209,9 @@ impl Wire {
 fn connect(link: &Link, dialing: Dialing) -> io::Result<Socket> {
     let primary = link.primary.clone();
     let (done, outcome) = mpsc::channel();
-    std::thread::Builder::new()
-        .name("connect".to_owned())
-        .spawn(move || {
-            let _ = done.send(Socket::connect(&primary, &dialing));
-        })?;
+    threads::start("connect", move || {
+        let _ = done.send(Socket::connect(&primary, &dialing));
+    })?;
     while !link.has_ended() {
         match outcome.recv_timeout(LOOK) {
             Ok(outcome) => return outcome,

@@ -10,6 +10,7 @@ use crate::service::Cluster;
 use crate::sharing::{Sharing, wire};
 use crate::state::LinkId;
 use bytes::Bytes;
+use eagle_base::process::descriptors::{self, Use};
 use eagle_base::ticks::Ticks;
 use eagle_tls::{Acceptor, LiveTls, Stream};
 use parking_lot::Mutex;
@@ -147,6 +148,7 @@ pub async fn accept_all(cluster: Arc<Cluster>, listener: TcpListener) {
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     loop {
         match listener.accept().await {
+            Ok((socket, _)) if descriptors::check(&socket, Use::Server).is_err() => {}
             Ok((socket, peer)) => {
                 let _ = socket.set_nodelay(true);
                 let Some(acceptor) = cluster.links().tls().and_then(|tls| tls.bus_acceptor())
@@ -255,7 +257,7 @@ async fn open(links: &Links, ip: &str, cport: u16) -> Option<Stream> {
         )),
         _ => tracing::trace!("Unable to connect to cluster node {ip}:{cport}"),
     };
-    dial.open().await.map_err(complain).ok()
+    dial.open_for(Use::Server).await.map_err(complain).ok()
 }
 
 /// `name` identifies the link's peer in the log.

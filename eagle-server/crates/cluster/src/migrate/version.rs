@@ -5,6 +5,7 @@
 //! if the target rejects a payload's version, MIGRATE sends the next encoding, and remembers the version for that
 //! connection.
 
+use eagle_base::process::threads::offload;
 use std::borrow::Cow;
 
 use eagle_rdb::{Lack, VERSION, convert, dump};
@@ -36,7 +37,7 @@ pub(super) async fn fitting<'p>(payload: &'p [u8], refused: &[u16]) -> Result<Co
             convert::alternative(&payload)?
         } else {
             let long = payload.into_owned();
-            let converted = tokio::task::spawn_blocking(move || convert::alternative(&long)).await;
+            let converted = offload(move || convert::alternative(&long)).await;
             converted.unwrap_or(Err(Lack::Type("this value")))?
         });
     }

@@ -1,6 +1,7 @@
 //! Opening a connection: name, source address, TCP and TLS.
 
 use eagle_base::config::{Config, Live};
+use eagle_base::process::descriptors::{self, Use};
 use eagle_tls::{BlockingStream, Connector, Stream};
 use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, poll};
@@ -64,10 +65,16 @@ impl<'a> Dial<'a> {
 
     /// Connects and encrypts.
     pub async fn open(&self) -> Result<Stream, ConnectError> {
+        self.open_for(Use::Client).await
+    }
+
+    /// The same, from the given part of the descriptors.
+    pub(crate) async fn open_for(&self, purpose: Use) -> Result<Stream, ConnectError> {
         let mut failure = ErrorKind::AddrNotAvailable.into();
         for address in tokio::net::lookup_host((self.host, self.port)).await? {
             let connecting = async {
                 let socket = tokio::net::TcpStream::from_std(self.begin(address)?)?;
+                descriptors::check(&socket, purpose)?;
                 socket.writable().await?;
                 socket.take_error()?.map_or(Ok(socket), Err)
             };
@@ -127,6 +134,7 @@ impl<'a> Dial<'a> {
 /// Returns a socket that does not block, and becomes writable when connecting has succeeded or failed.
 fn begin_from(source: Option<IpAddr>, address: SocketAddr) -> io::Result<TcpStream> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    descriptors::check(&socket, Use::Server)?;
     socket.set_nonblocking(true)?;
     socket.set_tcp_nodelay(true)?;
     if let Some(source) = source {

@@ -24,6 +24,7 @@ use super::written::Resume;
 use crate::snapshot::{Cut, Progress};
 use eagle_base::config::topic::Fsync;
 use eagle_base::process::affinity::Work;
+use eagle_base::process::threads;
 use eagle_core::store::{Keyspace, RingReader};
 use parking_lot::{Condvar, Mutex};
 use std::io;
@@ -334,9 +335,10 @@ impl AppendLog {
         let log = self.clone();
         let mut writer = self.writer.lock();
         self.state.lock().ends_at = None;
-        let thread = std::thread::Builder::new()
-            .name("append".to_owned())
-            .spawn(Work::Background.pinned(move || super::writer::run(&log, reader)))?;
+        let thread = threads::start(
+            "append",
+            Work::Background.pinned(move || super::writer::run(&log, reader)),
+        )?;
         self.state.lock().writer = Some(thread.thread().clone());
         *writer = Some(thread);
         Ok(())

@@ -18,6 +18,7 @@ use super::log::{AppendLog, Mode, Terms};
 use super::requests;
 use eagle_base::config::special::os_error_text;
 use eagle_base::config::topic::Fsync;
+use eagle_base::process::threads;
 use eagle_base::progress;
 use eagle_base::propagation::label;
 use eagle_base::whole_file::disk;
@@ -348,8 +349,7 @@ impl AofWriter<'_> {
 
     fn begin_sync(&mut self, file: Arc<GrowingFile>, bytes: u64, position: u64) {
         let (waker, synced) = (self.waker.clone(), file.clone());
-        let thread = std::thread::Builder::new().name("append-sync".to_owned());
-        let spawned = thread.spawn(move || {
+        let spawned = threads::start("append-sync", move || {
             let outcome = progress::run("append-sync", || synced.sync());
             // In the page cache, the file would push out pages of the pool.
             if outcome.is_ok() {
@@ -370,7 +370,11 @@ impl AofWriter<'_> {
                     is_long: false,
                 });
             }
-            Err(error) => tracing::warn!("Can't start a thread for the AOF: {error}"),
+            // Writing waits meanwhile.
+            Err(_) => match file.sync() {
+                Ok(()) => self.note_synced(&file, bytes, position),
+                Err(error) => self.note_sync_failed(&error),
+            },
         }
         self.synced_at = Instant::now();
     }

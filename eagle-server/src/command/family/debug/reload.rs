@@ -6,9 +6,11 @@ use crate::command::service::own_files::{self, Unfit};
 use crate::command::service::saving::{self, Present, SaveError};
 use crate::node::{Node, unix_ms};
 use crate::session::{PauseMode, PausedBy};
+use eagle_base::process::threads::offload;
 use eagle_persist::aof::{AofPlace, FoundFiles};
 use eagle_persist::lineage::LOADING;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,7 +63,7 @@ fn alone(
     let node = cx.thread.node.clone();
     Flow::Later(Box::pin(async move {
         let owner = node.clone();
-        let mut reload = tokio::task::spawn_blocking(move || run_alone(&owner, work));
+        let mut reload = pin!(offload(move || run_alone(&owner, work)));
         let done = tokio::select! {
             done = &mut reload => done,
             () = node.loading.shown() => {

@@ -14,6 +14,7 @@ use crate::command::request::errors::CommandError;
 use crate::node::Node;
 use crate::session::CachingFlags;
 use eagle_base::clock::unix_ms;
+use eagle_base::process::threads::offload;
 use eagle_budget::{Exceeded, Limits};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::types::vector_set::{Confirmation, VectorSetRef};
@@ -243,7 +244,7 @@ impl Request {
             let (permit, node, waiter) =
                 (THREADS.acquire().await, thread.node.clone(), Arc::new(()));
             let waiting = Arc::downgrade(&waiter);
-            let task = tokio::task::spawn_blocking(move || {
+            let task = offload(move || {
                 let (_permit, mut out) = (permit, Writer::new(protocol));
                 let search =
                     || self.run_long(&node, db, &key, &mut out, &|| waiting.strong_count() == 0);
@@ -255,8 +256,7 @@ impl Request {
             });
             let (mut out, outcome) = match task.await {
                 Ok(done) => done,
-                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-                Err(_) => return Vec::new(),
+                Err(panic) => std::panic::resume_unwind(panic),
             };
             account.end(&thread, outcome.is_err());
             if let Err(error) = outcome {

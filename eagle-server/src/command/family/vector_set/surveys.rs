@@ -10,6 +10,7 @@ use crate::command::request::context::SLOTS_WAIT_MAX;
 use crate::command::request::{Request, budget};
 use crate::command::run::batch::Batch;
 use crate::node::Node;
+use eagle_base::process::threads::offload;
 use eagle_budget::Limits;
 use eagle_core::store::types::vector_set::VectorSetRef;
 use eagle_core::store::{Access, PREFETCH_MAX, SlotHeld};
@@ -159,10 +160,10 @@ impl Round {
         });
         for permit in (1..round.searches.len()).map_while(|_| HELPERS.try_acquire().ok()) {
             let (round, own) = (round.clone(), node.clone());
-            node.services().search_threads.spawn(move || {
+            drop(offload(move || {
                 while round.run_next(&own) {}
                 drop(permit);
-            });
+            }));
         }
         ROUNDS.with_borrow_mut(|rounds| {
             rounds.retain(|other| other.key != key);

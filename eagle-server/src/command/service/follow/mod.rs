@@ -5,6 +5,7 @@ mod own_keys;
 mod role;
 
 pub use own_keys::expire_own;
+pub(crate) use role::begin_again;
 pub use role::{become_primary, become_replica, begin, follow_cluster, start};
 
 use crate::command::request::Request;

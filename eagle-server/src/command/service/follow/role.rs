@@ -9,9 +9,13 @@ use crate::node::{Node, unix_ms};
 use crate::repl::History;
 use crate::repl::Link;
 use eagle_base::config::special::PrimaryAddress;
+use eagle_base::process::threads;
 use eagle_cluster::Cluster;
 use eagle_core::store::{Access, Guard};
+use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// Makes this node a replica of `primary`. The caller has locked all slots. `keeps_copy`: `primary` continues the data
@@ -111,18 +115,36 @@ pub fn start(node: &Node) {
 /// Starts a thread that follows `link`, once the previous one has ended.
 pub fn begin(node: &Arc<Node>, link: Arc<Link>) {
     node.following.keep_thread(|before| {
-        let node = node.clone();
-        let thread = std::thread::Builder::new().name("replica".to_owned());
-        let thread = thread.spawn(move || {
-            if let Some(before) = before {
-                let _ = before.join();
-            }
-            (node.sources.follow_primary)(&node, &link);
+        // If no thread can be started, a later one must still wait for the previous one.
+        let before = Arc::new(Mutex::new(before));
+        let (own, previous) = (node.clone(), before.clone());
+        let started = threads::start("replica", move || {
+            let previous = previous.lock().take();
+            let _ = previous.map(JoinHandle::join);
+            (own.sources.follow_primary)(&own, &link);
         });
-        thread
-            .map_err(|error| tracing::warn!("Can't start the replication thread: {error}"))
-            .ok()
+        let was_lacking = (node.services().lacks_follower).swap(started.is_err(), Relaxed);
+        started.map(Some).unwrap_or_else(|error| {
+            if !was_lacking {
+                tracing::warn!("Can't start the replication thread: {error}");
+            }
+            before.lock().take()
+        })
     });
+}
+
+/// Starts the thread that [`begin`] could not start. Call it periodically.
+pub(crate) fn begin_again(node: &Arc<Node>) {
+    if !node.services().lacks_follower.load(Relaxed) {
+        return;
+    }
+    // The role does not change while a slot is locked.
+    if let Some(_locks) = node.keyspace.try_lock(Access::Slots(&[0]), Duration::ZERO)
+        && node.services().lacks_follower.load(Relaxed)
+        && let Some(link) = node.following.link()
+    {
+        begin(node, link);
+    }
 }
 
 /// Stops following a primary: the data is this node's own from now on. The caller has locked all slots.

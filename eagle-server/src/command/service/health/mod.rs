@@ -43,6 +43,7 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     pool_file,
     clients,
     pause,
+    stalls::threads,
     stalls::jobs,
     stalls::disk,
     room::pool,
@@ -181,8 +182,7 @@ fn pool_file(case: &Case<'_>) -> Option<Finding> {
 
 fn clients(case: &Case<'_>) -> Option<Finding> {
     if (case.node.services().descriptor_shortage).are_recent(case.now_ms) {
-        let detail =
-            "New connections wait, as the server can open no more files. Raise 'ulimit -n'.";
+        let detail = "New connections wait or are refused, as the server can open no more files. Raise 'ulimit -n'.";
         return Some(Finding::critical(Reason::MaxclientsNear, detail));
     }
     let count = (case.node.clients.len()).saturating_sub(case.node.clients.uncounted()) as u64;

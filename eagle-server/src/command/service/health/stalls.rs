@@ -5,9 +5,10 @@
 
 use super::Case;
 use crate::node::Node;
+use eagle_base::process::threads;
 use eagle_base::progress;
 use eagle_core::pmem::MediumKind;
-use eagle_metrics::health::{Finding, Reason, listed};
+use eagle_metrics::health::{Finding, Reason, Refusals, listed};
 use rand::seq::IndexedRandom;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -28,6 +29,12 @@ const WAITS_MIN: u32 = 32;
 
 /// A sample looks at the first worker, which is the last to become idle, and at so many random ones.
 const OTHERS_SAMPLED: usize = 3;
+
+pub(super) fn threads(case: &Case<'_>) -> Option<Finding> {
+    let detail = "Background snapshots, rewrites, synchronisations and slot moves fail until the system allows new threads.";
+    let is_recent = threads::refused_at_ms().abs_diff(case.now_ms) / 1000 <= Refusals::RECENT_S;
+    is_recent.then(|| Finding::critical(Reason::ThreadsRefused, detail))
+}
 
 pub(super) fn jobs(_: &Case<'_>) -> Option<Finding> {
     let stuck = progress::all()

@@ -6,6 +6,7 @@ use super::open_slots::Repeated;
 use super::replicas::{announce, announce_anew};
 use super::{export, fetch, import, pause};
 use crate::node::{Node, unix_ms};
+use eagle_base::process::threads;
 use eagle_base::progress;
 use eagle_cluster::Cluster;
 use eagle_cluster::moves::{Job, Phase, Role, Stage};
@@ -109,8 +110,7 @@ pub fn watch(node: &Arc<Node>, stop: &AtomicBool) {
 
 fn start(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Arc<Job>) -> Option<JoinHandle<()>> {
     let (node, cluster, own) = (node.clone(), cluster.clone(), job.clone());
-    let thread = std::thread::Builder::new().name("move".to_owned());
-    let started = thread.spawn(move || {
+    let started = threads::start("move", move || {
         match own.role {
             Role::Source => export::run(&node, &cluster, &own),
             _ if own.phase() == Phase::Connecting => fetch::run(&node, &own),

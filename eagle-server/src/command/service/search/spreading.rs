@@ -7,6 +7,7 @@ use super::peers::{self, Failure, Sender};
 use super::{reconciling, shared, threads};
 use crate::command::request::errors::CommandError;
 use crate::node::{Node, Thread};
+use eagle_base::process::threads::offload;
 use eagle_base::progress;
 use eagle_cluster::proxy::Pool;
 use eagle_cluster::sharing::{Contact, RETRY_PAUSE, Spread};
@@ -18,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Runtime};
-use tokio::task::{LocalSet, spawn_blocking, spawn_local};
+use tokio::task::{LocalSet, spawn_local};
 
 const PERIOD: Duration = Duration::from_millis(100);
 /// How long an exchange with one node may take.
@@ -47,7 +48,7 @@ pub(in crate::command) fn forget(node: &Node) {
 pub(in crate::command) async fn settle(node: &Arc<Node>) -> Result<(), CommandError> {
     let node = node.clone();
     let work = move || shared::store(&node).and(reconciling::reconcile(&node).map(drop));
-    spawn_blocking(work).await.unwrap_or(Err(threads::FAILED))
+    offload(work).await.unwrap_or(Err(threads::FAILED))
 }
 
 /// Merges the offer in the arguments of FT._SYNC. An offer without entries asks for all, and its digest is returned.

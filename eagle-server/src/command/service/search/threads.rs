@@ -1,19 +1,30 @@
-//! Running work on the node's search threads.
+//! Running work of the search on other threads, one for each core.
 
 use crate::command::request::errors::CommandError;
 use crate::node::Node;
-use std::sync::Arc;
+use eagle_base::process::threads::offload;
+use std::sync::{Arc, LazyLock};
+use tokio::sync::Semaphore;
+
+/// Each thread takes one of the pool's writers, whose number is limited.
+static THREADS: LazyLock<Semaphore> = LazyLock::new(|| {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    Semaphore::new(cores.clamp(2, 64))
+});
 
 pub(in crate::command) const FAILED: CommandError =
     CommandError::new("ERR The search has failed. The server's log has the reason");
 
-/// Runs `work` on a search thread. The work begins when the future is first polled.
+/// Runs `work` on a search thread. The work begins when the future has waited for its turn.
 pub(in crate::command) async fn run<T: Send + 'static>(
     node: &Arc<Node>,
     work: impl FnOnce(&Node) -> Result<T, CommandError> + Send + 'static,
 ) -> Result<T, CommandError> {
-    let own = node.clone();
-    let spawned = node.services().search_threads.spawn(move || work(&own));
+    let (own, permit) = (node.clone(), THREADS.acquire().await);
+    let spawned = offload(move || {
+        let _permit = permit;
+        work(&own)
+    });
     spawned.await.unwrap_or(Err(FAILED))
 }
 

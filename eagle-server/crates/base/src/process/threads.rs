@@ -1,0 +1,113 @@
+//! Starting threads, while the system may refuse them (`pids.max`, `RLIMIT_NPROC`).
+//!
+//! A duty with a thread of its own uses [`start`], and tries again later if that fails. Work that must not be lost uses [`offload`]: if no
+//! thread can be started, it waits for one of those that [`start_reserve`] has started.
+
+use crate::clock::unix_ms;
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use std::collections::VecDeque;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// With two, a shutdown does not wait for SAVE.
+const RESERVE: usize = 2;
+
+/// The other threads end when they have been idle for so long.
+const IDLE_MAX: Duration = Duration::from_secs(10);
+
+static REFUSED_AT_MS: AtomicU64 = AtomicU64::new(0);
+
+/// The callers bound the queue: each has a connection or a permit.
+static POOL: Mutex<Pool> = Mutex::new(Pool {
+    queue: VecDeque::new(),
+    idle: 0,
+    running: 0,
+});
+static HAS_WORK: Condvar = Condvar::new();
+static LACKS_THREAD: Condvar = Condvar::new();
+static IS_DONE: Condvar = Condvar::new();
+
+struct Pool {
+    queue: VecDeque<Box<dyn FnOnce() + Send>>,
+    /// The threads that wait for work, or are starting. The reserve does not count.
+    idle: usize,
+    running: usize,
+}
+
+/// Starts a thread, and notes if the system refuses it.
+pub fn start<T: Send + 'static>(
+    name: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<JoinHandle<T>> {
+    let started = thread::Builder::new().name(name.to_owned()).spawn(work);
+    started.inspect_err(|_| REFUSED_AT_MS.store(unix_ms(), Relaxed))
+}
+
+/// When the system last refused a thread, in Unix milliseconds; 0 if it never did.
+pub fn refused_at_ms() -> u64 {
+    REFUSED_AT_MS.load(Relaxed)
+}
+
+/// Starts the threads that [`offload`] falls back on. They never end.
+pub fn start_reserve() -> io::Result<()> {
+    (0..RESERVE).try_for_each(|_| start("reserve", serve_in_need).map(drop))
+}
+
+/// Runs `work` on another thread, even if the result is not awaited. The error is that of a panic.
+pub fn offload<T, W>(work: W) -> impl Future<Output = thread::Result<T>> + use<T, W>
+where
+    T: Send + 'static,
+    W: FnOnce() -> T + Send + 'static,
+{
+    let (done, result) = oneshot::channel();
+    let job = move || drop(done.send(catch_unwind(AssertUnwindSafe(work))));
+    let mut pool = POOL.lock();
+    pool.queue.push_back(Box::new(job));
+    if pool.queue.len() <= pool.idle {
+        HAS_WORK.notify_one();
+    } else if start("offload", serve).is_ok() {
+        pool.idle += 1;
+    } else {
+        LACKS_THREAD.notify_one();
+    }
+    async { result.await.expect("each job is run") }
+}
+
+/// Waits until all work of [`offload`] is done.
+pub fn finish_offloaded() {
+    IS_DONE.wait_while(&mut POOL.lock(), |pool| pool.running + pool.queue.len() > 0);
+}
+
+fn run_all(pool: &mut MutexGuard<'_, Pool>) {
+    while let Some(job) = pool.queue.pop_front() {
+        pool.running += 1;
+        MutexGuard::unlocked(pool, job);
+        pool.running -= 1;
+    }
+    IS_DONE.notify_all();
+}
+
+fn serve() {
+    let mut pool = POOL.lock();
+    loop {
+        pool.idle -= 1;
+        run_all(&mut pool);
+        pool.idle += 1;
+        if HAS_WORK.wait_for(&mut pool, IDLE_MAX).timed_out() && pool.queue.is_empty() {
+            pool.idle -= 1;
+            return;
+        }
+    }
+}
+
+fn serve_in_need() {
+    let mut pool = POOL.lock();
+    loop {
+        run_all(&mut pool);
+        LACKS_THREAD.wait(&mut pool);
+    }
+}

@@ -1,0 +1,178 @@
+//! While threads or descriptors are lacking, health says so and the duties that protect data go on. Afterwards everything works without a
+//! restart.
+
+use eagledb_tests::cluster::Cluster;
+use eagledb_tests::filling::{call, for_each};
+use eagledb_tests::replicas::{LONG, assert_same, number, wait_linked};
+use eagledb_tests::{Client, Launch, Server, tool, wait_for, wait_until};
+use rustix::process::{Resource, Signal, geteuid, getrlimit};
+
+/// Runs a program as a user that the limit of tasks applies to. Root is exempt from it.
+fn as_limited_user() -> Vec<&'static str> {
+    let line = "setpriv --reuid=65534 --regid=65534 --clear-groups --inh-caps=+dac_override --ambient-caps=+dac_override \
+                --pdeathsig=KILL --";
+    Vec::from_iter(if geteuid().is_root() { line } else { "env" }.split(' '))
+}
+
+fn limitable() -> Launch {
+    let launch = Launch::eagledb().option("repl-diskless-sync-delay", "0");
+    launch.under(&as_limited_user())
+}
+
+fn allow_threads(server: &Server, is_allowed: bool) {
+    let usual = getrlimit(Resource::Nproc).current;
+    let usual = usual.map_or("unlimited".to_owned(), |tasks| tasks.to_string());
+    let limit = format!("--nproc={}:", if is_allowed { &usual } else { "1" });
+    let pid = server.pid().as_raw_pid().to_string();
+    let line = [as_limited_user(), vec!["prlimit", "--pid", &pid, &limit]].concat();
+    tool::run(line[0], &line[1..], "", LONG).success();
+}
+
+fn wait_finding(client: &mut Client, reason: &str) {
+    wait_until(reason, LONG, || {
+        call(client, "INFO health").text().contains(reason)
+    });
+}
+
+fn snapshot_in_background(client: &mut Client) {
+    call(client, "BGSAVE").text();
+    wait_until("the snapshot", LONG, || {
+        client.info("rdb_bgsave_in_progress") == "0"
+    });
+    assert_eq!(client.info("rdb_last_bgsave_status"), "ok");
+}
+
+#[test]
+fn without_new_threads_a_server_syncs_saves_searches_and_shuts_down() {
+    let mut server = limitable().option("appendonly", "yes").start();
+    let mut client = server.client();
+    call(&mut client, "FT.CREATE index SCHEMA tag TAG").ok();
+    allow_threads(&server, false);
+    call(&mut client, "HSET key tag a").int();
+    assert_eq!(call(&mut client, "WAITAOF 1 0 50000").items()[0].int(), 1);
+    call(&mut client, "SAVE").ok();
+    assert_eq!(
+        call(&mut client, "FT.SEARCH index @tag:{a}").items()[0].int(),
+        1
+    );
+    call(&mut client, "BGSAVE").expect_error();
+    wait_finding(&mut client, "threads_refused");
+    allow_threads(&server, true);
+    snapshot_in_background(&mut client);
+    allow_threads(&server, false);
+    assert!(server.stop().success());
+}
+
+#[test]
+fn replication_that_begins_without_new_threads_goes_on_later() {
+    let primary = limitable().option("repl-backlog-size", "1mb").start();
+    let replica = limitable().start();
+    allow_threads(&replica, false);
+    let line = format!("REPLICAOF 127.0.0.1 {}", primary.port());
+    call(&mut replica.client(), &line).ok();
+    wait_finding(&mut replica.client(), "threads_refused");
+    allow_threads(&replica, true);
+    wait_linked(&replica);
+    assert_same(&primary, &replica);
+
+    // The thread that keeps a slow replica's stream ends with the last replica.
+    let mut client = primary.client();
+    replica.signal(Signal::STOP);
+    call(&mut client, "CLIENT KILL TYPE replica").int();
+    wait_until("that thread to end", LONG, || {
+        !call(&mut client, "INFO jobs").text().contains("replicas")
+    });
+    allow_threads(&primary, false);
+    replica.signal(Signal::CONT);
+    wait_until("the replica to return", LONG, || {
+        number(&mut client, "sync_partial_ok") == 1
+    });
+    wait_finding(&mut client, "threads_refused");
+    replica.signal(Signal::STOP);
+    for_each(
+        &mut client,
+        0..600,
+        &format!("SET key {}", "x".repeat(100_000)),
+    );
+    allow_threads(&primary, true);
+    replica.signal(Signal::CONT);
+    assert_same(&primary, &replica);
+}
+
+/// Connects clients until one is refused.
+fn fill(server: &Server) -> Vec<Client> {
+    let connect = || {
+        let mut client = server.client();
+        let reply = client.try_call(&["PING"]).ok()?;
+        reply.error().is_none().then_some(client)
+    };
+    std::iter::from_fn(connect).collect()
+}
+
+#[test]
+fn a_node_that_is_full_of_clients_saves_and_sees_a_failover() {
+    let limited = Launch::eagledb().option("worker-threads", "2");
+    let limited = limited.under(&["prlimit", "--nofile=200:200"]);
+    let mut cluster = Cluster::create(vec![limited, Launch::eagledb(), Launch::eagledb()]);
+    let heir = cluster.add_replica(Launch::eagledb(), 2);
+    let heir_id = cluster.id(heir);
+    let mut clients = fill(&cluster.nodes[0]);
+    assert!(clients.len() > 100, "{}", clients.len());
+    let client = &mut clients[0];
+    wait_finding(client, "maxclients_near");
+    snapshot_in_background(client);
+    cluster.nodes[2].kill9();
+    // Clients take each descriptor that the failed node's links leave.
+    let mut later = Vec::new();
+    wait_until("the failover", LONG, || {
+        later.extend(fill(&cluster.nodes[0]));
+        let nodes = call(client, "CLUSTER NODES").text();
+        let is_heir = |line: &str| line.starts_with(&heir_id) && line.contains(" master ");
+        nodes.lines().any(is_heir)
+    });
+    call(client, "CLUSTER SAVECONFIG").ok();
+    assert!(number(client, "rejected_connections") > 0);
+}
+
+#[test]
+fn maxclients_holds_while_a_script_keeps_the_worker() {
+    let launch = Launch::eagledb().option("worker-threads", "1");
+    let launch = launch.option("busy-reply-threshold", "600000");
+    let mut server = launch.option("maxclients", "10").start();
+    let mut client = server.client();
+    let script = "redis.log(redis.LOG_WARNING, 'begun') while true do end";
+    client.send(&["EVAL", script, "0"]).unwrap();
+    client.flush().unwrap();
+    wait_until("the script", LONG, || server.log().contains("begun"));
+    let mut waiting = Vec::from_iter((0..100).map(|_| server.client()));
+    let refusal = waiting[99].receive().unwrap().expect_error();
+    assert!(refusal.contains("max number of clients"), "{refusal}");
+    server.kill9();
+}
+
+#[test]
+fn gaps_in_the_pages_do_not_count_as_data_after_a_restart() {
+    for policy in ["allkeys-lru", "noeviction"] {
+        let mut server = Launch::eagledb().option("save", "").start();
+        let mut client = server.client();
+        call(&mut client, "CONFIG SET activedefrag no").ok();
+        for_each(
+            &mut client,
+            0..20_000,
+            &format!("SET key:# {}", "x".repeat(4000)),
+        );
+        for_each(&mut client, 0..2000, "DEL key:#1 key:#3 key:#5 key:#7");
+        let used = number(&mut client, "used_memory");
+        assert!(server.stop().success());
+        server.set_option("maxmemory", &(used + used / 8).to_string());
+        server.set_option("maxmemory-policy", policy);
+        server.spawn();
+        // The first write waits in the socket until the server is ready.
+        let mut client = wait_for("the port", LONG, || Client::connect(server.port()).ok());
+        call(&mut client, "SET first 1").ok();
+        wait_until("the memory to be counted", LONG, || {
+            number(&mut client, "used_memory") < used + used / 16
+        });
+        assert_eq!(number(&mut client, "evicted_keys"), 0);
+    }
+}
