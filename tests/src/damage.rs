@@ -8,6 +8,7 @@ use std::path::Path;
 use rustix::fs::{SeekFrom, seek};
 
 pub const FRAME_BYTES: u64 = 4096;
+const PAGE_BYTES: u64 = 65536;
 
 /// The content of a pool file.
 #[derive(Clone, Debug)]
@@ -43,6 +44,38 @@ impl PoolImage {
         file.set_len(self.len).expect("the disk has room");
     }
 
+    fn word(&self, at: u64) -> u64 {
+        let frame = self.frames.get(&(at / FRAME_BYTES * FRAME_BYTES));
+        let bytes = frame.and_then(|frame| frame[(at % FRAME_BYTES) as usize..].first_chunk());
+        bytes.map_or(0, |bytes| u64::from_le_bytes(*bytes))
+    }
+
+    /// Where the page table and the heap begin. See "Areas" in FORMAT.md.
+    pub fn areas(&self) -> (u64, u64) {
+        let table = (16384 + 8192 * self.word(80)).next_multiple_of(PAGE_BYTES);
+        let heap = (table + 8 * self.word(72)).next_multiple_of(PAGE_BYTES);
+        (table, heap)
+    }
+
+    /// The offsets of the frames of the heap that are not all zeros and have a checksum. See "Seals" in FORMAT.md.
+    pub fn sealed_frames(&self) -> Vec<u64> {
+        const FRONTIER_AT: u64 = 8192;
+        const REGION_FRAMES: u64 = PAGE_BYTES / 4;
+        let (table, heap) = self.areas();
+        let words = (0..self.word(FRONTIER_AT)).map(|page| (self.word(table + 8 * page), page));
+        let seals = words.filter(|(word, _)| word & 0xff == 8);
+        let pages = BTreeMap::from_iter(seals.map(|(word, page)| (word >> 8 & 0xff_ffff, page)));
+        let is_sealed = |at: &u64| {
+            let frame = (at - heap) / FRAME_BYTES;
+            pages.get(&(frame / REGION_FRAMES)).is_some_and(|page| {
+                let at = heap + page * PAGE_BYTES + frame % REGION_FRAMES * 4;
+                (self.word(at & !7) >> (8 * (at & 7))) as u32 != 0
+            })
+        };
+        let frames = self.frames.range(heap..).map(|(at, _)| *at);
+        frames.filter(is_sealed).collect()
+    }
+
     /// The offset of each place within a frame that has `text`.
     pub fn places_of(&self, text: &str) -> Vec<u64> {
         let places = self.frames.iter().flat_map(|(at, frame)| {
@@ -68,4 +101,11 @@ pub fn flip(path: &Path, at: u64) {
     let (file, mut byte) = (file.expect("the file exists"), [0]);
     file.read_exact_at(&mut byte, at).expect("it is so long");
     file.write_all_at(&[byte[0] ^ 8], at).expect("writable");
+}
+
+/// Overwrites the frame that has the byte at `at` with zeros.
+pub fn zero_frame(path: &Path, at: u64) {
+    let file = File::options().write(true).open(path);
+    let (file, zeros) = (file.expect("the file exists"), [0; FRAME_BYTES as usize]);
+    (file.write_all_at(&zeros, at / FRAME_BYTES * FRAME_BYTES)).expect("writable");
 }

@@ -383,7 +383,8 @@ fn a_torn_superblock_leaves_the_other() {
     let closed = superblocks(&path);
     drop(opens_with(&path, 3));
     let opened = superblocks(&path);
-    let words = closed.len() / 8;
+    // The copies are written one after the other, so only one can be torn.
+    let words = SUPERBLOCK_BYTES as usize / 8;
     let mut taken_for_closed = 0;
     for (from, to) in [(&closed, &opened), (&opened, &closed)] {
         let is_changed = |word: &usize| from[word * 8..][..8] != to[word * 8..][..8];
@@ -403,9 +404,9 @@ fn a_torn_superblock_leaves_the_other() {
                 let (pool, report) = Pool::open(&options(&path)).unwrap();
                 assert_eq!(blocks(&pool).len(), 3);
                 let is_whole = part.len() == changed.len();
+                // Of two valid copies, the one that opened the pool has the higher sequence.
                 if part.is_empty() || is_whole {
-                    let state = if is_whole { to } else { from };
-                    assert_eq!(report.recovered, state == &opened);
+                    assert_eq!(report.recovered, is_whole || from == &opened);
                 }
                 taken_for_closed += usize::from(!report.recovered);
             }

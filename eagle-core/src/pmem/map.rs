@@ -10,6 +10,7 @@
 //! are discarded.
 
 mod cache;
+mod private;
 mod write_back;
 
 use super::{MediumKind, dax, faults, in_place, own_blocks};
@@ -57,6 +58,8 @@ pub struct Mapping {
     base: *mut u8,
     reserved: usize,
     file: Option<File>,
+    /// The file of a [private copy](Mapping::private_copy), which is never written.
+    original: Option<File>,
     errors: Box<WriteErrors>,
     /// Whether `sync_file_range` works for the file.
     syncs_ranges: bool,
@@ -124,6 +127,7 @@ impl Mapping {
             is_shared: AtomicBool::new(false),
             lacks_room: AtomicBool::new(false),
             file,
+            original: None,
             kind,
             page_bytes: rustix::param::page_size() as u64,
         })
@@ -423,7 +427,7 @@ impl Mapping {
 
     /// Lets other processes open the file.
     pub fn unlock(&self) {
-        if let Some(file) = &self.file {
+        if let Some(file) = self.file.as_ref().or(self.original.as_ref()) {
             let _ = fs::flock(file, fs::FlockOperation::Unlock);
         }
     }

@@ -452,6 +452,7 @@ impl Medium {
         if self.map.file_mapped().is_some() {
             return self.map.read(at, into);
         }
+        self.map.load_original(at..at + into.len() as u64)?;
         for (bytes, at) in into.as_chunks_mut().0.iter_mut().zip((at..).step_by(8)) {
             *bytes = self.peek(Offset::from_raw(at)).to_le_bytes();
         }

@@ -17,7 +17,7 @@
 //! - `tx` is how everything above changes anything; `recovery` completes or undoes what a crash cut off.
 //! - `outside` has the two uses of the pool that need neither a transaction nor a pin.
 //! - `open` puts all this together; the result is `pool`. `summary` reads what a pool says of itself without opening it,
-//!   and `copy` copies a closed one.
+//!   `inspect` opens it for tools without writing to it, and `copy` copies a closed one.
 
 mod alloc;
 mod changes;
@@ -39,6 +39,7 @@ mod faults;
 mod file_extents;
 mod file_id;
 mod in_place;
+mod inspect;
 mod lane;
 mod lanes;
 mod layout;
@@ -83,6 +84,7 @@ pub use commit::Savepoint;
 pub use copy::copy;
 pub use error::{OpenError, OutOfSpace};
 pub use in_place::{Mover, moved_by};
+pub(crate) use inspect::Inspection;
 pub use lane::Lane;
 pub use layout::{NOTE_WORDS, RING_LABEL, RING_LABEL_BYTES};
 pub use medium::Site;
@@ -97,6 +99,5 @@ pub use ring::{ANY_STATE, Lapped, Rebased, RingReader, RingRecord, RingState};
 pub use room::{Headroom, Lack};
 pub use seals::{Damaged, try_undamaged};
 pub use sim::Sim;
-pub(crate) use summary::is_sealed;
 pub use summary::{Summary, closing_note, distrust, is_unstored, rename};
 pub use tx::Tx;

@@ -25,7 +25,7 @@ use super::{
     sim::Sim,
     space::{self, allocate_page_table},
     summary::mark_unstored,
-    superblock::Superblock,
+    superblock::{Copies, Superblock},
 };
 use rustix::fs::{self, FlockOperation};
 use std::{
@@ -242,16 +242,16 @@ fn open_file(
     faults::call()
         .and_then(|()| file.read_exact_at(&mut pages, 0))
         .map_err(io("reading the pool"))?;
-    let superblock = Superblock::choose(&pages)?;
+    let (superblock, copies) = Superblock::examine(&pages)?;
     // First, as a file that is not trusted may also be shorter than it should be.
-    if !superblock.clean {
-        let is_kept = superblock.boot_id == options.boot_id || Mapping::is_dax(&file);
-        if superblock.unstored || !is_kept {
-            return Err(OpenError::Unclean(file));
-        }
-        if superblock.file.was_copied_to(&FileId::of(&file)) {
-            return Err(OpenError::Copied(file));
-        }
+    if let Some(refusal) = distrust_of(&superblock, &file, options.boot_id) {
+        return Err(match copies {
+            // The lost copy may have said that the pool is closed. Then it must not be set aside as worthless.
+            Copies::OneLost if !superblock.unstored => OpenError::Damaged(
+                "one copy of its superblock cannot be read, and the other does not say that it was closed".into(),
+            ),
+            _ => refusal(file),
+        });
     }
     let geometry = superblock.geometry;
     if found < geometry.heap() {
@@ -291,6 +291,12 @@ fn open_file(
     let end = geometry.heap() + mapped * PAGE_BYTES;
     map.map(0, end).map_err(mapping)?;
     let medium = Medium::new(map, end).map_err(mapping)?;
+    if copies == Copies::OneLost && is_outdated(&medium, &superblock) {
+        return Err(OpenError::Damaged(
+            "one copy of its superblock cannot be read, and the other is older than its data"
+                .into(),
+        ));
+    }
     own_blocks::claim(&medium, geometry, frontier as u32, provenance)
         .map_err(io("allocating space for the pool"))?;
     let superblock = Superblock {
@@ -312,6 +318,31 @@ fn open_file(
         }
         opened => opened,
     }
+}
+
+/// Makes the error for a pool whose contents cannot be trusted; `None` if they can.
+pub(super) fn distrust_of(
+    superblock: &Superblock,
+    file: &File,
+    boot_id: [u8; 16],
+) -> Option<fn(File) -> OpenError> {
+    if superblock.clean {
+        None
+    } else if superblock.unstored || superblock.boot_id != boot_id && !Mapping::is_dax(file) {
+        Some(OpenError::Unclean)
+    } else if superblock.file.was_copied_to(&FileId::of(file)) {
+        Some(OpenError::Copied)
+    } else {
+        None
+    }
+}
+
+/// Whether a superblock says that the pool is closed, although transactions have run since.
+pub(super) fn is_outdated(medium: &Medium, superblock: &Superblock) -> bool {
+    let has_other_lanes = |found: HeadSums| found.lanes != superblock.head_sums.lanes;
+    superblock.clean
+        && superblock.has_seals
+        && HeadSums::of(medium, superblock.geometry).is_ok_and(has_other_lanes)
 }
 
 /// See [`Pool::simulated`].
@@ -386,10 +417,9 @@ fn assemble(
     }
     let recovered = found == Found::Existing && !superblock.clean;
     superblock.clean = false;
+    // It describes the data as they were when the pool was closed.
+    superblock.closing_note = 0;
     write_superblock(&medium, &mut superblock).map_err(io)?;
-    if found == Found::Created {
-        write_superblock(&medium, &mut superblock).map_err(io)?;
-    }
     recovery::recover(&medium, geometry, &logs);
     let (mut rolled_back, mut rolled_forward) = (0, 0);
     for log in logs.iter().filter(|log| !log.is_empty()) {
@@ -455,39 +485,54 @@ fn new_superblock(options: &PoolOptions, geometry: Geometry, file: FileId) -> Su
     }
 }
 
-/// Writes the next copy of the superblock and waits until it is on stable storage. A pool that the system could not
-/// store as a whole is not marked as closed cleanly.
+/// Writes one copy of the superblock, waits until it is on stable storage, and then writes the other. A pool that the system
+/// could not store completely is not marked as closed cleanly.
 pub(super) fn write_superblock(medium: &Medium, superblock: &mut Superblock) -> io::Result<()> {
     superblock.unstored = medium.map().sync_error().is_some();
     superblock.clean &= !superblock.unstored;
     superblock.sequence += 1;
     let bytes = superblock.encode();
-    let home = Offset::from_raw(superblock.home());
+    let sync = || medium.map().sync(0, 2 * SUPERBLOCK_BYTES);
+    if let Err(error) = write_copy(medium, superblock.home(), &bytes) {
+        // The next update must not overwrite the only good copy.
+        superblock.sequence -= 1;
+        return sync().and(Err(error));
+    }
+    sync()?;
+    // The update counts already. A start does not wait for the second copy, and the next update begins with that one.
+    if write_copy(medium, superblock.mirror(), &bytes).is_ok() && superblock.clean {
+        let _ = sync();
+    }
+    Ok(())
+}
+
+fn write_copy(medium: &Medium, at: u64, bytes: &[u8]) -> io::Result<()> {
     if medium.kind() == MediumKind::File {
         // A store would end the process if the file system has shut down, or needs a new block and has none.
-        if let Err(error) = medium.map().write_to_file(home.raw(), &bytes) {
-            // The next update must not overwrite the only good copy.
-            superblock.sequence -= 1;
-            return medium.map().sync(0, 2 * SUPERBLOCK_BYTES).and(Err(error));
-        }
-    } else {
-        // SAFETY: the superblocks are read at open only and written under their lock.
-        unsafe { medium.write_owned(home, &bytes) };
-        medium.flush(home, bytes.len(), Site::Superblock);
-        medium.fence(Site::Superblock);
+        return medium.map().write_to_file(at, bytes);
     }
-    medium.map().sync(0, 2 * SUPERBLOCK_BYTES)
+    let at = Offset::from_raw(at);
+    // SAFETY: the superblocks are read at open only and written under their lock.
+    unsafe { medium.write_owned(at, bytes) };
+    medium.flush(at, bytes.len(), Site::Superblock);
+    medium.fence(Site::Superblock);
+    Ok(())
 }
 
 /// Locks a file that was opened under this name. Until now another process may have had it, and may have renamed it.
 /// Then the caller must neither use nor overwrite it, whoever has it now.
 pub(super) fn lock(file: &File, path: &Path) -> Result<(), OpenError> {
+    lock_as(file, path, FlockOperation::NonBlockingLockExclusive)
+}
+
+/// Like [`lock`], with a choice of the kind of lock.
+pub(super) fn lock_as(file: &File, path: &Path, kind: FlockOperation) -> Result<(), OpenError> {
     let failed = |error| OpenError::Io {
         doing: "locking the pool",
         error,
     };
     faults::call().map_err(failed)?;
-    fs::flock(file, FlockOperation::NonBlockingLockExclusive).map_err(|error| match error {
+    fs::flock(file, kind).map_err(|error| match error {
         rustix::io::Errno::WOULDBLOCK => OpenError::Locked,
         error => failed(error.into()),
     })?;
@@ -500,7 +545,7 @@ pub(super) fn lock(file: &File, path: &Path) -> Result<(), OpenError> {
     }
 }
 
-fn mapping(error: io::Error) -> OpenError {
+pub(super) fn mapping(error: io::Error) -> OpenError {
     OpenError::Io {
         doing: "mapping the pool",
         error,

@@ -1,10 +1,10 @@
 //! Uses of the pool outside of transactions and epochs: words that are persistent at once, and bytes that outlive a pin.
 
-use super::{Offset, Pool, medium::Site, pool::Shared};
+use super::{Damaged, Offset, Pool, medium::Site, pool::Shared};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-/// Immutable bytes of the pool. They keep the pool mapped.
+/// Immutable bytes of the pool, which their owner can compute again. They keep the pool mapped.
 #[derive(Debug)]
 pub(crate) struct LastingBytes {
     shared: Arc<Shared>,
@@ -15,13 +15,23 @@ pub(crate) struct LastingBytes {
 }
 
 impl LastingBytes {
+    /// Whether some of them are damaged in a way that harms nothing else. Unwinds for other damage.
+    pub(crate) fn is_spoiled(&self) -> bool {
+        let (medium, at) = (&self.shared.heap.medium, self.at.raw());
+        let end = at.saturating_add(self.len as u64);
+        assert!(end <= medium.end(), "pool access out of bounds");
+        let checked = medium.sealer().check_expendable(at..end);
+        checked.map_err(Damaged::unwind).unwrap_or(true)
+    }
+
+    /// The bytes, even if they are [spoiled](LastingBytes::is_spoiled).
     pub(crate) fn get(&self) -> &[u8] {
         let medium = &self.shared.heap.medium;
         if !self.is_checked.load(Relaxed) {
-            match medium.check(self.at, self.len) {
-                Ok(()) => self.is_checked.store(true, Relaxed),
-                Err(damaged) => damaged.unwind(),
+            if !medium.is_plain() {
+                self.is_spoiled();
             }
+            self.is_checked.store(true, Relaxed);
         }
         // SAFETY: nobody writes to the range, by the contract of `Pool::lasting_bytes`. The range is checked, and `shared`
         // keeps it mapped.
@@ -29,9 +39,19 @@ impl LastingBytes {
     }
 }
 
+impl Drop for LastingBytes {
+    fn drop(&mut self) {
+        let seals = self.shared.heap.medium.sealer().seals;
+        seals.harmless.remove_expendable(self.at.raw());
+    }
+}
+
 impl Pool {
     /// Like [`Pool::bytes`] without a pin. The caller neither changes these bytes nor frees their block while the result lives.
-    pub(crate) fn lasting_bytes(&self, at: Offset, len: usize) -> LastingBytes {
+    /// The block has nothing else in the `room` bytes from `at` on.
+    pub(crate) fn lasting_bytes(&self, at: Offset, len: usize, room: u64) -> LastingBytes {
+        let harmless = &self.medium().sealer().seals.harmless;
+        harmless.add_expendable(at.raw()..at.raw().saturating_add(room));
         LastingBytes {
             shared: self.shared().clone(),
             at,

@@ -7,7 +7,7 @@ use super::superblock::Superblock;
 use super::{MediumKind, Pool};
 use std::io;
 
-/// The checksums of a pool. Its owner calls [`PoolSeals::add_tables`] and [`PoolSeals::check_step`] now and then.
+/// The checksums of a pool. Its owner calls [`PoolSeals::add_tables`] and the three kinds of steps now and then.
 #[derive(Debug, Clone, Copy)]
 pub struct PoolSeals<'p> {
     pool: &'p Pool,
@@ -82,6 +82,32 @@ impl PoolSeals<'_> {
     /// caller must not be pinned.
     pub fn check_step(&self) -> io::Result<bool> {
         self.pool.medium().sealer().check_step()
+    }
+
+    /// Compares the megabyte at `at` with its checksums again, and passes over what the disk cannot read. Returns where the next
+    /// step begins, if there is one; the first begins at 0. The caller must not be pinned.
+    pub fn recheck_step(&self, at: u64) -> Option<u64> {
+        self.pool.medium().sealer().recheck_step(at)
+    }
+
+    /// Gives checksums to those frames from `at` on that have not changed since the last round of steps came by. The rest is as for
+    /// [`PoolSeals::recheck_step`].
+    pub fn rest_step(&self, at: u64) -> Option<u64> {
+        self.pool.medium().sealer().rest_step(at)
+    }
+
+    /// Has each frame compared with its checksum again before its next use. Returns false, and does nothing, unless the pool is paged.
+    pub fn recheck_on_use(&self) -> bool {
+        let is_paged = self.pool.is_paging();
+        if is_paged {
+            self.pool.medium().sealer().forget_checks();
+        }
+        is_paged
+    }
+
+    /// Bytes of the damage that was found in free space and in parts of search indexes. It is no [`PoolSeals::damage`].
+    pub fn harmless_bytes(&self) -> u64 {
+        self.pool.medium().sealer().seals.harmless.bytes()
     }
 
     /// Bytes that [`PoolSeals::check_step`] has yet to go through.

@@ -70,16 +70,9 @@ pub fn is_unstored(path: &Path) -> bool {
 /// The owner's [last word](super::PoolSeals::set_closing_note) in the pool at `path`; 0 unless the pool was closed cleanly. It can
 /// be read even if the pool is too damaged to be opened.
 pub fn closing_note(path: &Path) -> u64 {
-    closed_superblock(path).map_or(0, |superblock| superblock.closing_note)
-}
-
-/// Whether the file at `path` is a closed pool with checksums.
-pub(crate) fn is_sealed(path: &Path) -> bool {
-    closed_superblock(path).is_some_and(|superblock| superblock.has_seals)
-}
-
-fn closed_superblock(path: &Path) -> Option<Superblock> {
-    superblock_of(&File::open(path).ok()?).filter(|superblock| superblock.clean)
+    let superblock = File::open(path).ok().as_ref().and_then(superblock_of);
+    let closed = superblock.filter(|superblock| superblock.clean);
+    closed.map_or(0, |superblock| superblock.closing_note)
 }
 
 /// Notes in the pool at `path`, unless it was closed, that its disk has failed to write some of it. This is for a failure that
@@ -102,7 +95,9 @@ pub(super) fn mark_unstored(file: &File) -> io::Result<()> {
     };
     superblock.unstored = true;
     superblock.sequence += 1;
-    file.write_all_at(&superblock.encode(), superblock.home())
+    let bytes = superblock.encode();
+    file.write_all_at(&bytes, superblock.home())?;
+    file.write_all_at(&bytes, superblock.mirror())
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The superblock: a pool's identity, geometry, and whether it was closed cleanly; in two checksummed copies.
+//! The superblock: a pool's identity, geometry, and whether it was closed cleanly; in two equal, checksummed copies.
 //!
 //! ```text
 //! 0    [u8; 8]   magic
@@ -38,6 +38,30 @@ const CHECK_AT: usize = 248;
 const FLAG_CLEAN: u32 = 1;
 const FLAG_UNSTORED: u32 = 2;
 const FLAG_BITMAPS_APART: u32 = 4;
+
+/// The condition of the two copies in a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Copies {
+    Intact,
+    /// A flipped bit was found by the checksum, and corrected.
+    Corrected,
+    /// One cannot be read. It may have been the newer one: releases up to 0.3.0 update only one copy at a time.
+    OneLost,
+}
+
+/// The copy that matches its checksum and differs from `bytes` in one bit, if there is one. Any two copies that match their
+/// checksums differ in at least six bits.
+fn corrected(bytes: &[u8]) -> Option<Vec<u8>> {
+    let mut bytes = bytes.to_vec();
+    for bit in 0..8 * (CHECK_AT + 4) {
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        if bytes[CHECK_AT..CHECK_AT + 4] == crc32c::crc32c(&bytes[..CHECK_AT]).to_le_bytes() {
+            return Some(bytes);
+        }
+        bytes[bit / 8] ^= 1 << (bit % 8);
+    }
+    None
+}
 
 /// The decoded superblock.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -123,15 +147,41 @@ impl Superblock {
         bytes
     }
 
+    /// Offset of the other copy, which gets the same bytes once those at [`Superblock::home`] are stored.
+    pub fn mirror(&self) -> u64 {
+        SUPERBLOCK_BYTES - self.home()
+    }
+
     /// Chooses the valid copy with the highest sequence from the first two pages of a pool.
     pub fn choose(pages: &[u8]) -> Result<Superblock, OpenError> {
-        let copies: Vec<Result<Superblock, OpenError>> = (0..2)
-            .map(|copy| copy * SUPERBLOCK_BYTES as usize)
-            .map(|start| match pages.get(start..start + ENCODED_BYTES) {
-                Some(bytes) => Superblock::decode(bytes),
-                None => Err(OpenError::Foreign),
+        Superblock::examine(pages).map(|(superblock, _)| superblock)
+    }
+
+    /// Like [`Superblock::choose`], and tells the condition of the two copies.
+    pub fn examine(pages: &[u8]) -> Result<(Superblock, Copies), OpenError> {
+        let mut condition = Copies::Intact;
+        let copies = [0, SUPERBLOCK_BYTES as usize].map(|start| {
+            let bytes = pages.get(start..start + ENCODED_BYTES);
+            let bytes = bytes.ok_or(OpenError::Foreign)?;
+            Superblock::decode(bytes).or_else(|error| {
+                let corrected = corrected(bytes).ok_or(error)?;
+                condition = Copies::Corrected;
+                Superblock::decode(&corrected)
             })
-            .collect();
+        });
+        let lost = copies.iter().position(Result::is_err);
+        let mut best = Superblock::newest(copies)?;
+        if let Some(lost) = lost {
+            condition = Copies::OneLost;
+            // The lost copy may have been newer, and have taken the note back.
+            best.closing_note = 0;
+            // The next update must not begin with the only valid copy.
+            best.sequence += u64::from(best.home() == lost as u64 * SUPERBLOCK_BYTES);
+        }
+        Ok((best, condition))
+    }
+
+    fn newest(copies: [Result<Superblock, OpenError>; 2]) -> Result<Superblock, OpenError> {
         let best = copies
             .iter()
             .flatten()
@@ -274,9 +324,14 @@ mod tests {
             new
         );
         let mut torn = medium([Some(&old), Some(&new)]);
-        torn[SUPERBLOCK_BYTES as usize + 30] ^= 1;
-        assert_eq!(Superblock::choose(&torn).unwrap(), old);
-        torn[30] ^= 1;
+        torn[SUPERBLOCK_BYTES as usize + 30] ^= 3;
+        let without_note = Superblock {
+            closing_note: 0,
+            ..old
+        };
+        let found = Superblock::examine(&torn).unwrap();
+        assert_eq!(found, (without_note, Copies::OneLost));
+        torn[30] ^= 3;
         assert!(matches!(
             Superblock::choose(&torn),
             Err(OpenError::Damaged(_))
@@ -295,6 +350,27 @@ mod tests {
                 bit / 8 < CHECK_AT + 4,
                 "bit {bit}"
             );
+        }
+    }
+
+    #[test]
+    fn any_flipped_bit_of_the_newest_copy_is_corrected() {
+        let (new, old) = (sample(12), sample(11));
+        for bit in 0..(CHECK_AT + 4) * 8 {
+            let mut pages = medium([Some(&new), Some(&old)]);
+            pages[bit / 8] ^= 1 << (bit % 8);
+            let found = Superblock::examine(&pages).unwrap();
+            assert_eq!(found, (new.clone(), Copies::Corrected), "bit {bit}");
+        }
+    }
+
+    #[test]
+    fn the_next_update_begins_with_a_lost_copy() {
+        let block = sample(8);
+        for (copies, lost) in [([None, Some(&block)], 0), ([Some(&block), None], 4096)] {
+            let mut found = Superblock::choose(&medium(copies)).unwrap();
+            found.sequence += 1;
+            assert_eq!(found.home(), lost);
         }
     }
 

@@ -13,13 +13,13 @@ use super::entry::{TypeCode, ValueType};
 use super::keyspace::journal::JOURNAL_BYTES;
 use super::keyspace::{Keyspace, counts};
 use super::locks::Access;
-use super::open::{OpenError, open_for_tool};
+use super::open::OpenError;
 use super::root::{self, ARRAY_BYTES, Counts, TRASH_LISTS};
 use super::staging::staged;
 use super::trash::{self, HEADER_BYTES, TrashKind};
 use super::types::{self, Type};
 use super::{DATABASES_MAX, SLOTS, catalogue, key_slot};
-use crate::pmem::{self, Offset};
+use crate::pmem::{self, Offset, Pool};
 
 impl Keyspace {
     /// Checks the whole keyspace, with all slots locked. Meant for an idle server and for tests.
@@ -286,37 +286,34 @@ impl Checker<'_> {
     }
 }
 
-/// Checks a pool file that no process has open. Opens it like a start of the server, which settles what a crash has
-/// interrupted, checks its checksums and then everything else, and closes it again. `boot_id` is this boot of the machine.
+/// Checks a pool file that no server has open, and never writes to it. Settles what a crash has interrupted in a private copy,
+/// checks the checksums and then everything else. The counts are zero if damage has ended the check before it could make them.
+/// `boot_id` is this boot of the machine.
 pub fn check(path: &Path, boot_id: [u8; 16]) -> Result<CheckReport, OpenError> {
-    let pool = open_for_tool(path, boot_id)?;
+    let (pool, mut found) = Pool::inspect(path, boot_id)?;
     while pool.seals().check_step().map_err(OpenError::Io)? {}
+    let mut report = CheckReport::default();
     if let Some(damaged) = pool.seals().damage() {
         let (bytes, at) = (pool.seals().damaged_bytes(), damaged.offset());
-        pool.close().map_err(OpenError::Io)?;
-        let faults = vec![format!(
+        report.faults.push(format!(
             "{bytes} bytes do not match their checksums, the first at offset {at}"
-        )];
-        return Ok(CheckReport {
-            faults,
-            ..CheckReport::default()
-        });
-    }
-    // A reference that leads out of the pool panics here as it would in a command: report it as a fault.
-    let walked = catch_unwind(AssertUnwindSafe(|| {
-        let keyspace = Keyspace::found_in(pool)?;
-        let mut report = keyspace.check();
-        if let Err(error) = keyspace.close() {
-            let fault = format!("the system cannot write all of it to the disk: {error}");
-            report.faults.push(fault);
+        ));
+    } else if !found.has_damaged_roots {
+        let keyspace = Keyspace::inspected(pool, &found)?;
+        // A reference that leads out of the pool panics here as it would in a command: report it as a fault.
+        let walked = catch_unwind(AssertUnwindSafe(|| {
+            keyspace.count();
+            keyspace.check()
+        }));
+        match walked {
+            Ok(walked) => report = walked,
+            Err(_) => {
+                let fault = "a reference leads out of the pool, or to no block";
+                report.faults.push(fault.to_owned());
+            }
         }
-        Ok(report)
-    }));
-    walked.unwrap_or_else(|_| {
-        let faults = vec!["a reference leads out of the pool, or to no block".to_owned()];
-        Ok(CheckReport {
-            faults,
-            ..CheckReport::default()
-        })
-    })
+    }
+    found.faults.append(&mut report.faults);
+    report.faults = found.faults;
+    Ok(report)
 }

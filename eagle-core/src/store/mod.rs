@@ -88,7 +88,7 @@ pub use locks::{Access, Locks};
 pub use mover::Moved;
 pub use open::{OpenError, OpenReport, PoolOptions, Refusal, read_ring};
 pub use reaper::TrashLeft;
-pub use salvage::{Lost, Salvage};
+pub use salvage::{Lost, Remains, Salvage};
 pub use snapshot::names::Names;
 pub use snapshot::{SNAPSHOTS_MAX, Snapshot, SnapshotSink};
 pub use staging::staged;

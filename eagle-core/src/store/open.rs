@@ -11,7 +11,7 @@ use super::root::{
 };
 use super::types;
 use super::view::View;
-use crate::pmem::{self, Damaged, Offset, OutOfSpace, Pool, try_undamaged};
+use crate::pmem::{self, Damaged, Inspection, Offset, OutOfSpace, Pool, try_undamaged};
 use crate::sync::primitive::Ordering;
 
 /// Lanes of a new pool. More are added while more workers exist.
@@ -168,10 +168,7 @@ impl Keyspace {
             medium: report.medium,
             path: options.path.clone(),
         };
-        let keyspace = Keyspace::on(pool)?;
-        // It spoke of the data as they were.
-        keyspace.seals().set_closing_note(0);
-        Ok((keyspace, report))
+        Ok((Keyspace::on(pool)?, report))
     }
 
     /// The keyspace in an open pool.
@@ -188,7 +185,7 @@ impl Keyspace {
         match try_undamaged(|| keyspace.read_roots()).flatten() {
             Ok(read) => read.map(|()| keyspace).map_err(Refusal::Other),
             Err(damaged) => {
-                // So it stays trusted, and keeps the owner's note.
+                // So it stays trusted.
                 let _ = keyspace.close();
                 Err(Refusal::Damaged(damaged.to_string()))
             }
@@ -196,7 +193,7 @@ impl Keyspace {
     }
 
     /// The keyspace in an open pool, of whose heap nothing has been read: its counts are zero.
-    pub(super) fn unread_in(pool: Pool) -> Result<Keyspace, OpenError> {
+    fn unread_in(pool: Pool) -> Result<Keyspace, OpenError> {
         let version_at = pool.root();
         let version = pool.load_u64(version_at, Ordering::Acquire);
         if let Some(why) = refusal(&pool, version) {
@@ -214,6 +211,16 @@ impl Keyspace {
         Ok(Keyspace::new(pool, maker))
     }
 
+    /// The keyspace in a pool that was opened for a tool, of whose heap nothing has been read. Needs no room in the pool.
+    pub(super) fn inspected(pool: Pool, found: &Inspection) -> Result<Keyspace, OpenError> {
+        let version = pool.load_u64(pool.root(), Ordering::Acquire);
+        if let Some(why) = refusal(&pool, version).filter(|_| !found.has_damaged_roots) {
+            return Err(OpenError::Invalid(why));
+        }
+        let maker = pool.lane();
+        Ok(Keyspace::new(pool, maker))
+    }
+
     /// Reads what every start of the owner needs, so that damage there is found before anything is served.
     fn read_roots(&self) -> Result<Result<(), OpenError>, Damaged> {
         self.seals().check_ring_end()?;
@@ -226,24 +233,6 @@ impl Keyspace {
         View::new(self, None, &guard, self.slots().none(), 0, None).catalogue();
         Ok(Ok(()))
     }
-}
-
-/// Opens a pool file for a tool, as a start of the server would. `boot_id` is this boot of the machine's.
-pub(super) fn open_for_tool(path: &Path, boot_id: [u8; 16]) -> Result<Pool, pmem::OpenError> {
-    let size = std::fs::metadata(path).map_err(|error| pmem::OpenError::Io {
-        doing: "opening the pool",
-        error,
-    })?;
-    let options = pmem::PoolOptions {
-        path: Some(path.to_owned()),
-        // A file that was cut must still get as far as the error that says so.
-        size_max: size.len().max(1 << 16),
-        lanes: 1,
-        boot_id,
-        hash_seed: [0; 16],
-        pool_id: [0; 16],
-    };
-    Ok(Pool::open(&options)?.0)
 }
 
 /// Why this program cannot use a keyspace with this layout version; `None` if it can. Reads the root area only.
@@ -269,10 +258,10 @@ fn refusal(pool: &Pool, version: u64) -> Option<String> {
     })
 }
 
-/// Reads the log ring of a pool file that no process has open: the position of its first byte, and its bytes. Opens the
-/// pool as a start of the server would, and closes it again. `boot_id` is this boot of the machine's.
+/// Reads the log ring of a pool file that no server has open: the position of its first byte, and its bytes. Never writes to the
+/// file. `boot_id` is this boot of the machine's. [`Salvage::faults`](super::Salvage::faults) says whether the pool can be trusted.
 pub fn read_ring(path: &Path, boot_id: [u8; 16]) -> Result<(u64, Vec<u8>), OpenError> {
-    let pool = open_for_tool(path, boot_id)?;
+    let (pool, _) = Pool::inspect(path, boot_id)?;
     let state = pool.ring_state();
     let mut bytes = vec![0; (state.head - state.floor) as usize];
     if let Some(mut reader) = pool.ring_reader(state.floor, false) {
@@ -280,6 +269,5 @@ pub fn read_ring(path: &Path, boot_id: [u8; 16]) -> Result<(u64, Vec<u8>), OpenE
             .read(&mut bytes)
             .map_err(|lapped| OpenError::Invalid(lapped.to_string()))?;
     }
-    pool.close().map_err(OpenError::Io)?;
     Ok((state.floor, bytes))
 }

@@ -1,9 +1,10 @@
-//! Checks the pool against its checksums, and begins its [repair](super::repair) once damage is found.
+//! Gives the pool its checksums, checks it against them, and begins its [repair](super::repair) once damage is found.
 
 use super::repair::Repair;
 use crate::node::Node;
 use eagle_base::progress;
-use eagle_persist::pace::Pace;
+use eagle_core::pmem::try_undamaged;
+use eagle_persist::pace::{Pace, processor_time};
 use std::sync::atomic::AtomicBool;
 use std::thread::park_timeout;
 use std::time::{Duration, Instant};
@@ -18,10 +19,22 @@ const RETRY: Duration = Duration::from_secs(10);
 /// While the pool is paged, the check takes one part in this many of the time: clients need the disk.
 const PAGED_DUTY: u32 = 20;
 
+/// The processor time that sealing and the repeated check may take in each `pool-checksum-period`. By default that is 0.5 % and
+/// 0.2 % of a core.
+const SEALING_TIME: Duration = Duration::from_millis(150);
+const RECHECK_TIME: Duration = Duration::from_millis(60);
+
+/// One part in this many of the time of a step counts even if the step only waits for the disk.
+const WAITING_SHARE: u32 = 4;
+
 /// Works until `stop` is set.
 pub fn run(node: &Node, stop: &AtomicBool) {
     let seals = node.keyspace.seals();
     let (mut repair, mut pace, mut check_at) = (None, Pace::new(), Instant::now());
+    let mut rounds = [SEALING_TIME, RECHECK_TIME].map(Rounds::new);
+    let mut harmless_bytes = 0;
+    // Damage in a search index is harmless only once the pool knows where the parts of the indexes are.
+    let _ = try_undamaged(|| seals.are_kept().then(|| node.keyspace.index_parts()));
     while seals.are_kept() && progress::goes_on(stop) {
         node.halt.sit_out();
         match seals.damage() {
@@ -29,6 +42,16 @@ pub fn run(node: &Node, stop: &AtomicBool) {
             Some(damaged) => repair
                 .get_or_insert_with(|| Repair::begin(node, damaged))
                 .step(node),
+        }
+        log_harmless_damage(&mut harmless_bytes, seals.harmless_bytes());
+        if seals.damage().is_none() {
+            let seconds = node.config.added().load().pool.pool_checksum_period;
+            let period = Duration::from_secs(seconds.into());
+            let [sealing, rechecking] = &mut rounds;
+            sealing.advance(period, &mut pace, |at| seals.rest_step(at));
+            if seals.unchecked_bytes() == 0 {
+                rechecking.advance(period, &mut pace, |at| seals.recheck_step(at));
+            }
         }
         let started = Instant::now();
         match (started >= check_at).then(|| seals.check_step()) {
@@ -40,6 +63,58 @@ pub fn run(node: &Node, stop: &AtomicBool) {
             Some(Err(_)) => check_at = started + RETRY,
             _ if seals.may_unwind() => park_timeout(PERIOD),
             _ => node.rest(IDLE_PERIOD, false),
+        }
+    }
+}
+
+fn log_harmless_damage(logged: &mut u64, bytes: u64) {
+    let new = bytes - std::mem::replace(logged, bytes);
+    if new > 0 {
+        tracing::warn!(
+            "{new} bytes of the pool have changed on the disk, in free space or in a search index. No key is lost. Check the disk"
+        );
+    }
+}
+
+/// Rounds of steps through the pool, with a pause of one period after each. They use the wake-ups that the thread has anyway.
+struct Rounds {
+    /// The time that the steps may take in one period.
+    allowance: Duration,
+    /// The seconds that are left of it; negative after a long step.
+    credit: f64,
+    credited_at: Instant,
+    /// Where the next step begins, during a round.
+    next: Option<u64>,
+    ended_at: Instant,
+}
+
+impl Rounds {
+    fn new(allowance: Duration) -> Rounds {
+        Rounds {
+            allowance,
+            credit: 0.0,
+            credited_at: Instant::now(),
+            next: None,
+            ended_at: Instant::now(),
+        }
+    }
+
+    /// Makes the steps that are due, as far as the allowance goes.
+    fn advance(&mut self, period: Duration, pace: &mut Pace, step: impl Fn(u64) -> Option<u64>) {
+        let now = Instant::now();
+        let passed = now - std::mem::replace(&mut self.credited_at, now);
+        let allowance = self.allowance.as_secs_f64();
+        self.credit = allowance.min(self.credit + allowance * passed.div_duration_f64(period));
+        if self.next.is_none() && now - self.ended_at >= period {
+            self.next = Some(0);
+        }
+        while let Some(at) = self.next.filter(|_| self.credit > 0.0) {
+            let (started, used) = (Instant::now(), processor_time());
+            self.next = step(at);
+            let waited = started.elapsed() / WAITING_SHARE;
+            pace.give_way();
+            self.credit -= (processor_time() - used).max(waited).as_secs_f64();
+            self.ended_at = Instant::now();
         }
     }
 }

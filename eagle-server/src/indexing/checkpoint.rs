@@ -23,7 +23,7 @@ const LIST: u64 = 1;
 const CHECKED_AT_ONCE_BYTES: usize = 256 << 10;
 
 pub(super) fn is_intact(part: &IndexPart) -> bool {
-    part.tag() & !LIST == xxh3_64(part.as_ref()) & !LIST
+    !part.is_damaged() && part.tag() & !LIST == xxh3_64(part.as_ref()) & !LIST
 }
 
 /// An index in a checkpoint.
@@ -47,7 +47,10 @@ impl SavedIndex {
             .iter()
             .map(|(number, part)| (*number, Bytes::from_owner(part.clone())));
         let is_small = |part: &&IndexPart| part.as_ref().len() <= CHECKED_AT_ONCE_BYTES;
-        let opened = match self.parts.values().filter(is_small).all(is_intact) {
+        let mut all = self.parts.values().chain([&self.manifest]);
+        let is_usable =
+            !all.any(IndexPart::is_damaged) && self.parts.values().filter(is_small).all(is_intact);
+        let opened = match is_usable {
             true => Index::open(schema.clone(), self.manifest.as_ref(), parts.collect()),
             false => Err("A part of the index is damaged".into()),
         };

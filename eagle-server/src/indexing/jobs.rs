@@ -234,9 +234,14 @@ impl<'n> Keeper<'n> {
             stop,
             ..
         } = self.jobs;
-        let mut head = 0;
+        let (mut head, mut harmless) = (0, 0);
         self.follow_memory(true);
         while progress::goes_on(stop) {
+            if std::mem::replace(&mut harmless, keyspace.seals().harmless_bytes()) != harmless {
+                let mut parts = self.jobs.stored_parts();
+                parts.retain(|(_, part)| part.is_damaged());
+                self.jobs.check(parts);
+            }
             let has_more = self.advance();
             let is_due = indexes.is_checkpoint_due.load(Relaxed);
             self.store_if_due(is_due && self.failures == 0);

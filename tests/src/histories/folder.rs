@@ -201,7 +201,7 @@ pub(super) fn snapshot_stamp(dir: &Path) -> Stamp {
 }
 
 /// Makes a pool look as if the machine had been restarted since: another boot's ID stands in its superblocks. What a real restart loses of the pages is not lost here, so a test can only see what a start decides.
-pub(super) fn reboot(pool: &Path) {
+pub fn reboot(pool: &Path) {
     /// See "superblock" in FORMAT.md.
     const COPIES: [u64; 2] = [0, 4096];
     const BOOT_ID_AT: usize = 56;

@@ -23,6 +23,7 @@ mod world;
 
 pub use disk::{somebody_deletes_files_in_use, the_disk_loses_a_part_of_the_pool};
 pub use files::{an_editor_saves_the_append_only_file, two_servers_share_a_folder};
+pub use folder::reboot;
 pub use links::an_old_write_comes_late;
 pub use manager::the_machine_goes_down_amid_the_last_snapshot;
 pub use stream::{a_line_of_text_is_in_the_stream, a_replica_lacks_a_command};

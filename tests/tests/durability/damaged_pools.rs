@@ -97,10 +97,7 @@ fn damaged_keys_fail_the_others_are_served_and_no_copy_is_made() {
     admin::run(&["pool", "salvage", paths[0], paths[1]]).failure();
     fs::remove_file(&snapshot).unwrap();
     let report = admin::run(&["pool", "salvage", paths[0], paths[1]]).success();
-    assert!(
-        report.contains("has 101 keys. 1 keys are lost."),
-        "{report}"
-    );
+    assert!(report.contains("has 101 keys. 1 key is lost."), "{report}");
     server.start();
     assert_eq!(call(&mut server.client(), "DBSIZE").int(), 101);
     watched.wait_well();

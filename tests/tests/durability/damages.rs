@@ -1,9 +1,11 @@
 //! A law over seeded damages of a stopped pool that has all types and a search index: a flipped bit, a zeroed frame, a frame of an
-//! older copy, or a cut file. No reply is wrong, no snapshot is bad, and salvage accounts for every key.
+//! older copy, or a cut file. No reply is wrong, no snapshot is bad, and salvage accounts for every key. The same holds for the rested
+//! frames of a server that runs or is killed, from the time at which it finds the damage.
 //!
 //! `EAGLEDB_DAMAGES=1000` sets their number, and `EAGLEDB_DAMAGE_SEED` the first seed.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -223,6 +225,17 @@ fn examine(server: &Server, original: &Original, case: &str) -> bool {
     is_damaged
 }
 
+/// Examines a running server, and names what its damage has done.
+fn outcome_of(server: &Server, original: &Original, case: &str) -> &'static str {
+    if examine(server, original, case) {
+        "found while serving"
+    } else if number(&mut server.client(), "pool_harmless_damage_bytes") > 0 {
+        "harmless"
+    } else {
+        "unused bytes"
+    }
+}
+
 /// Whether a table of checksums is damaged, which vouches for many frames.
 fn is_table(server: &Server) -> bool {
     number(&mut server.client(), "pool_damaged_bytes") >= 1 << 16
@@ -234,32 +247,33 @@ fn examine_salvage(server: &mut Server, pool: &Path, original: &Original, case: 
     let paths = [pool, &snapshot].map(|path| path.to_str().unwrap());
     let salvage = admin::run(&["pool", "salvage", paths[0], paths[1]]).in_time();
     if salvage.code != 0 {
-        let is_head = [
-            "roots or its page table",
-            "truncated",
-            "not an EagleDB pool",
-        ];
-        assert!(
-            is_head.iter().any(|it| salvage.text.contains(it)),
-            "{case}: {salvage:?}"
-        );
+        // The file ends before its heap.
+        let is_empty = std::fs::metadata(pool).unwrap().len() < original.image.areas().1;
+        assert!(is_empty, "{case}: {salvage:?}");
         return;
     }
     std::fs::remove_file(pool).unwrap();
     server.start();
     let found = key_digests(&mut server.client());
     for (key, digest) in &found {
-        assert_eq!(original.digests.get(key), Some(digest), "{case}: {key}");
+        let is_partial = format!("partial: database 0, key \"{key}\"");
+        let is_right = original.digests.get(key) == Some(digest);
+        assert_ne!(
+            is_right,
+            salvage.text.contains(&is_partial),
+            "{case}: {key}"
+        );
     }
     let lines = salvage.text.lines();
     let losses = lines.filter_map(|line| line.strip_prefix("lost: database 0, "));
     let counts = losses.map(|loss| match Vec::from_iter(loss.split(' '))[..] {
         ["key", _] => Some(1),
-        ["slot", _, "any", "keys"] => None,
+        ["slot", _, "any", "keys"] | ["any", "keys"] => None,
         ["slot", _, keys, ..] => keys.parse().ok(),
         _ => Some(0),
     });
-    if let Some(lost) = counts.sum::<Option<usize>>() {
+    let has_roots = !salvage.text.contains("lost: any databases");
+    if let Some(lost) = counts.sum::<Option<usize>>().filter(|_| has_roots) {
         assert_eq!(found.len() + lost, original.digests.len(), "{case}");
     }
     server.kill9();
@@ -286,24 +300,99 @@ fn no_damage_gives_a_wrong_reply_or_a_bad_copy() {
                 assert!(server.log().contains("Can't open the pool"), "{case}");
                 "refused at the start"
             }
-            // Without its newer superblock, the file counts as a copy of an open pool.
-            Ok(()) if server.log().contains("was set aside") => continue,
             Ok(()) => {
-                let is_damaged = examine(&server, &original, &case);
+                let outcome = outcome_of(&server, &original, &case);
                 server.kill9();
-                ["unused bytes", "found while serving"][usize::from(is_damaged)]
+                outcome
             }
         };
         *outcomes.entry(outcome).or_default() += 1;
         image.write(&pool);
         let check = admin::run(&["pool", "check", pool.to_str().unwrap()]).in_time();
-        let code = i32::from(outcome != "unused bytes");
-        assert_eq!(check.code, code, "{case}: {outcome}, {check:?}");
-        if code != 0 {
+        // The check also reports what a server repairs: a superblock, and an index.
+        if outcome != "harmless" && !check.text.contains("superblock") {
+            let code = i32::from(outcome != "unused bytes");
+            assert_eq!(check.code, code, "{case}: {outcome}, {check:?}");
+        }
+        if check.code != 0 {
             examine_salvage(&mut server, &pool, &original, &case);
         }
     }
     println!("{outcomes:?}");
     let served = outcomes.get("found while serving").copied().unwrap_or(0);
     assert!(served >= count / 4, "{outcomes:?}");
+}
+
+/// Starts a server on the original pool, and waits until all frames that `original` has sealed are sealed again. The server itself has
+/// made these checksums: a start without checksums has removed the others.
+fn rested(original: &Original) -> Server {
+    let mut server = launch().option("pool-checksums", "no").settle();
+    let pool = server.dir().join("eagle.pool");
+    original.image.write(&pool);
+    server.start();
+    assert!(server.stop().success());
+    server.set_option("pool-checksums", "yes");
+    server.set_option("pool-checksum-period", "1");
+    server.start();
+    let most = original.image.sealed_frames().len() * 99 / 100;
+    wait_until("the frames to be sealed", LONG, || {
+        PoolImage::read(&pool).sealed_frames().len() >= most
+    });
+    server
+}
+
+#[test]
+fn no_damage_of_a_running_or_killed_server_gives_a_bad_copy() {
+    let original = original();
+    let first = number_from_env("EAGLEDB_DAMAGE_SEED").unwrap_or(0);
+    let count = number_from_env("EAGLEDB_DAMAGES").unwrap_or(6);
+    let mut outcomes = BTreeMap::<&str, u64>::new();
+    for seed in first..first + count {
+        let (mut server, is_killed) = (rested(&original), seed % 2 == 1);
+        let (pool, mut rng) = (server.pool_path().unwrap(), StdRng::seed_from_u64(seed));
+        if is_killed {
+            server.kill9();
+        }
+        let image = PoolImage::read(&pool);
+        let older =
+            |at: &u64| (original.older.frames.get(at)).filter(|it| **it != image.frames[at]);
+        let frames = image.sealed_frames().into_iter();
+        let at = frames.filter(|at| seed % 3 != 2 || older(at).is_some());
+        let at = at.choose(&mut rng).unwrap();
+        let mut frame = image.frames[&at].clone();
+        match seed % 3 {
+            0 => frame[rng.random_range(0..FRAME_BYTES as usize)] ^= 1 << rng.random_range(0..8),
+            1 => frame.fill(0),
+            _ => frame.clone_from(older(&at).unwrap()),
+        }
+        let file = std::fs::File::options().write(true).open(&pool).unwrap();
+        file.write_all_at(&frame, at).unwrap();
+        let case = format!("seed {seed}: the frame at {at}, killed: {is_killed}");
+        let is_serving = if is_killed {
+            server.spawn();
+            server.wait_ready_or_end().is_ok()
+        } else {
+            let mut client = server.client();
+            wait_until(&case, LONG, || {
+                let fields = ["pool_damaged_bytes", "pool_harmless_damage_bytes"];
+                fields.iter().any(|field| number(&mut client, field) > 0)
+            });
+            true
+        };
+        let outcome = match is_serving {
+            true => outcome_of(&server, &original, &case),
+            false => "refused at the start",
+        };
+        assert_ne!(outcome, "unused bytes", "{case}");
+        *outcomes.entry(outcome).or_default() += 1;
+        if is_serving {
+            server.kill9();
+        }
+        if outcome != "harmless" {
+            examine_salvage(&mut server, &pool, &original, &case);
+        }
+    }
+    println!("{outcomes:?}");
+    let served = outcomes.get("found while serving").copied().unwrap_or(0);
+    assert!(served >= count / 3, "{outcomes:?}");
 }

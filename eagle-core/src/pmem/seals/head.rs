@@ -1,8 +1,10 @@
 //! The checksums of the areas before the heap. The superblock of a closed pool has them, and opening reads these areas anyway.
 
-use crate::pmem::layout::{FRAME_BYTES, FRONTIER, Geometry, LANES};
+use crate::pmem::Offset;
+use crate::pmem::layout::{FRAME_BYTES, FRONTIER, Geometry, LANES, PAGE_BYTES};
 use crate::pmem::medium::{Medium, Site};
 use std::io;
+use std::ops::Range;
 
 /// The checksum also covers so many words of the page table after the frontier, which the next growth relies on.
 const WORDS_AHEAD: u64 = 2048;
@@ -18,11 +20,8 @@ pub struct HeadSums {
 impl HeadSums {
     /// Reads an idle medium.
     pub fn of(medium: &Medium, geometry: Geometry) -> io::Result<HeadSums> {
-        let frontier = medium.peek(FRONTIER);
-        let words = frontier.saturating_add(WORDS_AHEAD).min(geometry.pages());
-        let table = geometry.page_table()..geometry.page_table() + 8 * words;
         let (mut sums, mut buffer) = (HeadSums::default(), vec![0; 16 * FRAME_BYTES as usize]);
-        for area in [FRONTIER.raw()..LANES, table] {
+        for area in areas(medium, geometry) {
             for at in area.clone().step_by(buffer.len()) {
                 let len = buffer.len().min((area.end - at) as usize);
                 medium.read_unchecked(at, &mut buffer[..len])?;
@@ -37,7 +36,50 @@ impl HeadSums {
     }
 }
 
-/// Mends the lanes of a closed pool, whose logs are all empty. A damaged generation could make an old log valid again.
+/// The bytes that [`HeadSums::roots`] covers.
+fn areas(medium: &Medium, geometry: Geometry) -> [Range<u64>; 2] {
+    let frontier = medium.peek(FRONTIER);
+    let words = frontier.saturating_add(WORDS_AHEAD).min(geometry.pages());
+    let table = geometry.page_table()..geometry.page_table() + 8 * words;
+    [FRONTIER.raw()..LANES, table]
+}
+
+/// Corrects the roots and the page table of a private copy, if one flipped bit explains why they do not have the checksum `due`.
+/// Returns whether it does.
+pub fn correct_roots(medium: &Medium, geometry: Geometry, due: u32) -> io::Result<bool> {
+    /// Of CRC-32C, with the lowest bit first.
+    const POLYNOMIAL: u32 = 0x82f6_3b78;
+    let flip = |at: u64, bit: u64| {
+        let word = Offset::from_raw(at & !7);
+        medium.store(word, medium.peek(word) ^ 1 << (at % 8 * 8 + bit));
+    };
+    // The frontier says how much the checksum covers, so its bits are tried one by one.
+    for bit in 0..64 {
+        let flip = || flip(FRONTIER.raw() + bit / 8, bit % 8);
+        flip();
+        let is_possible = geometry.heap()
+            + medium.peek(FRONTIER).min(geometry.pages()) * PAGE_BYTES
+            <= medium.end();
+        if is_possible && HeadSums::of(medium, geometry)?.roots == due {
+            return Ok(true);
+        }
+        flip();
+    }
+    // The change that a flipped bit makes to a CRC depends only on the bit's distance from the end.
+    let (difference, mut change) = (HeadSums::of(medium, geometry)?.roots ^ due, 1);
+    for at in areas(medium, geometry).into_iter().flatten().rev() {
+        for bit in (0..8).rev() {
+            change = (change >> 1) ^ ((change & 1) * POLYNOMIAL);
+            if change == difference {
+                flip(at, bit);
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+/// Repairs the lanes of a closed pool, whose logs are all empty. A damaged generation could make an old log valid again.
 pub fn renew_lanes(medium: &Medium, geometry: Geometry, generation: u64) {
     for lane in 0..geometry.lanes() {
         medium.store(geometry.lane(lane), generation);

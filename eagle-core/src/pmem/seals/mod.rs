@@ -1,7 +1,7 @@
 //! Seals: checksums of the frames that do not change, so that damage on the disk is noticed.
 //!
-//! A frame is sealed when the pool is closed, and when paging takes it out of memory. Its seal is checked before its first
-//! use, and removed before its first change. So a seal that exists is valid, also after kill -9. The seals are in
+//! A frame is sealed when it has [rested](resting), when paging takes it out of memory, and when the pool is closed. Its seal is
+//! checked before its first use, and removed before its first change. So a seal that exists is valid, also after kill -9. The seals are in
 //! [tables] in the heap, and each frame has a volatile [state](states):
 //!
 //! ```text
@@ -24,11 +24,14 @@
 //! 4. Frames that the allocator hands out, or whose storage it returns, lose their seals unchecked.
 //!
 //! Reads pay nothing once the [pass] has checked all frames. Until then, and while the pool is paged or damaged, they
-//! take the medium's slow path.
+//! take the medium's slow path. The pass is repeated without that, to find frames that the system has read again from the disk.
+//! Some damage is [harmless].
 
 mod damage;
+mod harmless;
 mod head;
 mod pass;
+mod resting;
 mod sealing;
 mod states;
 mod tables;
@@ -36,18 +39,19 @@ mod tables;
 mod tests;
 
 pub use damage::{Damaged, try_undamaged};
-pub(super) use head::{HeadSums, renew_lanes};
+pub(super) use head::{HeadSums, correct_roots, renew_lanes};
 pub(super) use pass::Pass;
 
 use super::layout::{FRAME_BYTES, Geometry};
 use super::{Offset, medium::Medium};
+use harmless::{Content, Harmless};
 use parking_lot::Mutex;
 use states::{FrameState, FrameStates};
 use std::io;
 use std::ops::Range;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use tables::Tables;
+use tables::{LockedTable, Tables};
 
 /// So many frames are read by one call, into a buffer that stays in the processor's cache.
 const READ_FRAMES_MAX: u64 = 64;
@@ -63,6 +67,7 @@ pub(super) struct Seals {
     tables: Tables,
     /// Held by the one thread that seals.
     sealing: Mutex<sealing::Grace>,
+    pub harmless: Harmless,
     damaged_bytes: AtomicU64,
     /// The first damage that was found; 0 if there is none.
     damaged_at: AtomicU64,
@@ -77,6 +82,7 @@ impl Seals {
             are_kept: AtomicBool::new(false),
             tables: Tables::default(),
             sealing: Mutex::default(),
+            harmless: Harmless::default(),
             damaged_bytes: AtomicU64::new(0),
             damaged_at: AtomicU64::new(0),
         })
@@ -109,6 +115,17 @@ impl Seals {
 pub(super) struct Sealer<'m> {
     pub medium: &'m Medium,
     pub seals: &'m Seals,
+}
+
+/// Why a frame is compared with its seal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Purpose {
+    /// Somebody needs its bytes.
+    Read,
+    /// It is about to change, and loses its seal.
+    Write,
+    /// Only to find damage.
+    Search,
 }
 
 /// The frames that overlap some bytes.
@@ -152,51 +169,107 @@ impl Sealer<'_> {
     pub fn check(&self, bytes: Range<u64>) -> Result<(), Damaged> {
         frames_around(&bytes)
             .filter(|frame| !self.state(*frame).is_sound())
-            .try_for_each(|frame| self.settle(frame, false))
+            .try_for_each(|frame| self.settle(frame, Purpose::Read))
     }
 
     /// Makes sure that bytes may be written. A damaged frame keeps its seal, and so stays damaged.
     pub fn open(&self, bytes: Range<u64>) -> Result<(), Damaged> {
         frames_around(&bytes)
             .filter(|frame| !self.state(*frame).is_open())
-            .map(|frame| self.settle(frame, true))
+            .map(|frame| self.settle(frame, Purpose::Write))
             .fold(Ok(()), Result::and)
     }
 
-    /// Checks a frame unless that was done, and removes its seal if it `is_changed`.
+    /// Compares a frame with its seal if that is due, and gives it the state that `purpose` needs.
     #[cold]
     #[inline(never)]
-    fn settle(&self, frame: u64, is_changed: bool) -> Result<(), Damaged> {
-        let (at, states) = (Offset::from_raw(frame * FRAME_BYTES), &self.seals.states);
-        let Some(region) = self.region_of(frame) else {
-            states.set(frame, FrameState::Open);
-            return Ok(());
-        };
-        // Waits for the disk before the lock.
-        std::hint::black_box(self.medium.peek(at));
+    fn settle(&self, frame: u64, purpose: Purpose) -> Result<(), Damaged> {
+        let (at, states) = (frame * FRAME_BYTES, &self.seals.states);
+        match self.region_of(frame) {
+            Some(region) => {
+                // Waits for the disk before the lock.
+                std::hint::black_box(self.medium.peek(Offset::from_raw(at)));
+                // A reader needs the frame, whatever the allocator says: its block may just have been freed.
+                let known = (purpose == Purpose::Read).then_some(Content::Data);
+                if !self.try_settle(region, frame, purpose, known) {
+                    self.try_settle(region, frame, purpose, Some(self.content_of(frame)));
+                }
+            }
+            None => states.replace(frame, FrameState::Unknown, FrameState::Open),
+        }
+        match self.state(frame) {
+            FrameState::Damaged => Err(Damaged { at }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns false, and changes nothing, if the frame differs from its seal and its `content` is not known. Finding that out takes
+    /// the locks of other tables. It cannot change meanwhile, because nobody writes to a frame that has a seal.
+    fn try_settle(
+        &self,
+        region: u32,
+        frame: u64,
+        purpose: Purpose,
+        content: Option<Content>,
+    ) -> bool {
         let mut table = self.lock_table(region);
         let mut state = self.state(frame);
-        if state == FrameState::Unknown {
-            // SAFETY: only an open frame is written, and this one cannot be opened while its table is locked.
-            let bytes = unsafe { self.medium.slice_unchecked(at, FRAME_BYTES as usize) };
-            state = match table.seal(frame) {
-                0 if !table.is_broken() => FrameState::Open,
-                seal if seal == seal_of(bytes) => FrameState::Checked,
-                _ => {
-                    self.note_damage(at.raw(), FRAME_BYTES);
+        let is_due = match (state, purpose) {
+            (FrameState::Unknown | FrameState::Spoiled, _) => true,
+            // The system may have read it again since. A change would hide its damage. Paging notices such reads by itself.
+            (FrameState::Checked, Purpose::Write) => self.medium.pager().is_none(),
+            (FrameState::Checked, Purpose::Search) => true,
+            _ => false,
+        };
+        if is_due {
+            state = match (self.compare(&mut table, frame), content) {
+                (Some(state), _) => state,
+                (None, None) => return false,
+                (None, Some(Content::Nothing)) if !table.is_broken() => {
+                    table.unseal(frame..frame + 1);
+                    self.seals.harmless.count(state);
+                    FrameState::Open
+                }
+                (None, Some(Content::Expendable)) if purpose == Purpose::Search => {
+                    self.seals.harmless.count(state);
+                    FrameState::Spoiled
+                }
+                (None, Some(_)) => {
+                    self.note_damage(frame * FRAME_BYTES, FRAME_BYTES);
                     FrameState::Damaged
                 }
             };
         }
-        if is_changed && matches!(state, FrameState::Checked | FrameState::Sealing) {
+        if purpose == Purpose::Write && matches!(state, FrameState::Checked | FrameState::Sealing) {
             table.unseal(frame..frame + 1);
             state = FrameState::Open;
         }
-        states.set(frame, state);
-        match state {
-            FrameState::Damaged => Err(Damaged { at: at.raw() }),
-            _ => Ok(()),
+        self.seals.states.set(frame, state);
+        true
+    }
+
+    /// The state of a frame that is not open, by its seal; `None` if it differs from that.
+    fn compare(&self, table: &mut LockedTable<'_>, frame: u64) -> Option<FrameState> {
+        let at = Offset::from_raw(frame * FRAME_BYTES);
+        // SAFETY: only an open frame is written, and this one cannot be opened while its table is locked.
+        let bytes = unsafe { self.medium.slice_unchecked(at, FRAME_BYTES as usize) };
+        match table.seal(frame) {
+            0 if !table.is_broken() => {
+                if self.state(frame) == FrameState::Checked {
+                    // The table has lost the seal, so its own checksum does not hold any more.
+                    table.note_change();
+                }
+                Some(FrameState::Open)
+            }
+            seal => (seal == seal_of(bytes)).then_some(FrameState::Checked),
         }
+    }
+
+    /// Notes that the file lacks some bytes, which count as damaged. No other thread may use the medium.
+    pub fn note_missing(&self, bytes: Range<u64>) {
+        let frames = frames_around(&bytes);
+        self.note_damage(bytes.start, bytes.end - bytes.start);
+        frames.for_each(|frame| self.seals.states.set(frame, FrameState::Damaged));
     }
 
     fn note_damage(&self, at: u64, bytes: u64) {

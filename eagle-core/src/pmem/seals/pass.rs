@@ -2,10 +2,12 @@
 //!
 //! Without paging, a frame stays checked, and accesses behind the pass take the medium's fast path. With paging, the pass only
 //! looks for damage, seals the cold frames that lack a seal, and leaves no frame in memory that it has read.
+//!
+//! A repeated pass also compares the frames that are checked already. It does not slow down any access.
 
 use super::states::FrameState;
-use super::{Sealer, bytes_of, frames_around, runs_of};
-use crate::pmem::layout::{FRAME_BYTES, FRONTIER};
+use super::{Purpose, Sealer, bytes_of, frames_around, runs_of};
+use crate::pmem::layout::FRONTIER;
 use std::io;
 use std::ops::Range;
 
@@ -39,6 +41,14 @@ impl Sealer<'_> {
         self.geometry().page(frontier).raw()
     }
 
+    /// Up to `len` bytes of the heap from `at` on, and where the next step begins, if there is one.
+    pub(super) fn step_at(&self, at: u64, len: u64) -> (Range<u64>, Option<u64>) {
+        let (start, end) = (at.max(self.geometry().heap()), self.used_end());
+        let step = start..end.min(start.saturating_add(len));
+        let next = (step.end < end).then_some(step.end);
+        (step, next)
+    }
+
     /// Bytes that the pass has yet to go through.
     pub fn unchecked_bytes(&self) -> u64 {
         match self.medium.pass().at {
@@ -54,13 +64,12 @@ impl Sealer<'_> {
         if before.at == u64::MAX {
             return Ok(false);
         }
-        let end = self.used_end();
-        let step = before.at..end.min(before.at + STEP_BYTES);
+        let (step, next) = self.step_at(before.at, STEP_BYTES);
         for (region, frames) in self.by_region(frames_around(&step)) {
-            self.check_frames(region, frames)?;
+            self.check_frames(region, frames, false)?;
         }
-        // Frames beyond the end have no seals until paging begins, which restarts the pass.
-        let at = if step.end < end { step.end } else { u64::MAX };
+        // Frames beyond the end get their seals in this process, and so count as checked.
+        let at = next.unwrap_or(u64::MAX);
         self.medium.change_pass(|pass| {
             if *pass == before {
                 pass.at = at;
@@ -69,7 +78,25 @@ impl Sealer<'_> {
         Ok(self.medium.pass().at != u64::MAX)
     }
 
-    fn check_frames(&self, region: u32, frames: Range<u64>) -> io::Result<()> {
+    /// Makes the step of a repeated pass that begins at `at`. Returns where the next one begins, if there is one. The caller must
+    /// not be pinned.
+    pub fn recheck_step(&self, at: u64) -> Option<u64> {
+        let (step, next) = (self.seals.are_kept()).then(|| self.step_at(at, STEP_BYTES))?;
+        for (region, frames) in self.by_region(frames_around(&step)) {
+            // The mapping counts the errors of the disk.
+            let _ = self.check_frames(region, frames, true);
+        }
+        next
+    }
+
+    /// Has each sealed frame of a paged pool checked again before its next use.
+    pub fn forget_checks(&self) {
+        if let Some(first) = self.seals.first_sealable() {
+            self.note_absent(first..self.used_end());
+        }
+    }
+
+    fn check_frames(&self, region: u32, frames: Range<u64>, is_repeated: bool) -> io::Result<()> {
         let (map, pager) = (self.medium.map(), self.medium.pager());
         self.load_table(region, &frames)?;
         let cold = pager.map_or_else(Vec::new, |_| map.absent(bytes_of(&frames)));
@@ -77,13 +104,17 @@ impl Sealer<'_> {
         let seals: Vec<u32> = frames.clone().map(|frame| table.seal(frame)).collect();
         drop(table);
         let seal = |frame: u64| seals[(frame - frames.start) as usize];
-        let is_due = |frame: &u64| seal(*frame) != 0 && self.state(*frame) == FrameState::Unknown;
+        let is_due = |frame: &u64| match self.state(*frame) {
+            FrameState::Unknown => seal(*frame) != 0,
+            FrameState::Checked => is_repeated,
+            _ => false,
+        };
         let mut buffer = Vec::new();
         for run in runs_of(frames.clone().filter(is_due)) {
             for (frame, found) in run.clone().zip(self.seals_of(&run, &mut buffer)?) {
                 if found != seal(frame) {
                     // A writer may have changed it meanwhile. This check holds the lock.
-                    let _ = self.check(frame * FRAME_BYTES..(frame + 1) * FRAME_BYTES);
+                    let _ = self.settle(frame, Purpose::Search);
                 } else if pager.is_none() {
                     (self.seals.states).replace(frame, FrameState::Unknown, FrameState::Checked);
                 }

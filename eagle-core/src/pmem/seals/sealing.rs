@@ -1,7 +1,7 @@
-//! Giving frames their seals: beside writers when they leave the memory, and all that have changed when the pool is closed.
+//! Giving frames their seals: beside writers when they have rested or leave the memory, and all that have changed when the pool is closed.
 
 use super::states::FrameState;
-use super::{READ_FRAMES_MAX, Sealer, bytes_of, frames_around, runs_of, seal_of};
+use super::{Sealer, bytes_of, frames_around, runs_of, seal_of};
 use crate::pmem::Offset;
 use crate::pmem::layout::{FRAME_BYTES, PageEntry};
 use crate::pmem::medium::Site;
@@ -68,7 +68,11 @@ impl Sealer<'_> {
         }
         let mut grace = self.seals.sealing.lock();
         let begun = ranges.flat_map(|bytes| self.begin_sealing(frames_around(&bytes)));
-        let runs = runs_of(begun);
+        self.end_after_grace(&mut grace, runs_of(begun));
+    }
+
+    /// Waits for a grace period, and seals the frames of `runs` that are still sealing then.
+    pub(super) fn end_after_grace(&self, grace: &mut Grace, runs: Vec<Range<u64>>) {
         if !runs.is_empty() && grace.wait() {
             let mut buffer = Vec::new();
             for run in runs {
@@ -79,7 +83,7 @@ impl Sealer<'_> {
     }
 
     /// Makes those of some frames that lack a seal sealing, and returns them.
-    fn begin_sealing(&self, frames: Range<u64>) -> Vec<u64> {
+    pub(super) fn begin_sealing(&self, frames: Range<u64>) -> Vec<u64> {
         let mut begun = Vec::new();
         for (region, frames) in self.by_region(frames) {
             // In any other table, all frames in use have their seals.
@@ -121,8 +125,11 @@ impl Sealer<'_> {
 
     /// The seals that fit the present content of a run of frames. Writers may be at work.
     pub(super) fn seals_of(&self, run: &Range<u64>, buffer: &mut Vec<u8>) -> io::Result<Vec<u32>> {
-        buffer.resize((READ_FRAMES_MAX * FRAME_BYTES) as usize, 0);
-        let buffer = &mut buffer[..((run.end - run.start) * FRAME_BYTES) as usize];
+        let len = ((run.end - run.start) * FRAME_BYTES) as usize;
+        if buffer.len() < len {
+            *buffer = vec![0; len];
+        }
+        let buffer = &mut buffer[..len];
         self.medium
             .read_unchecked(run.start * FRAME_BYTES, buffer)?;
         Ok(buffer.chunks(FRAME_BYTES as usize).map(seal_of).collect())

@@ -14,10 +14,12 @@ const STEP: u64 = 1 << 16;
 pub enum FrameState {
     Unknown = 0,
     Damaged = 1,
-    /// It has a seal, which matches.
-    Checked = 2,
+    /// It differs from its seal, but has only [expendable](super::harmless) bytes.
+    Spoiled = 2,
+    /// It has a seal, which matched when it was last compared.
+    Checked = 3,
     /// It has no seal, and gets one unless a writer comes first.
-    Sealing = 3,
+    Sealing = 4,
     /// It has no seal.
     Open = 0x80,
     /// It is open, and gets no seal.

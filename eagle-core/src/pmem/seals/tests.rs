@@ -1,10 +1,12 @@
 //! Damage is found wherever it is, and nothing else is taken for damage: no crash, no writer, no reuse of a frame.
 
 use super::states::FrameState;
-use crate::pmem::layout::{FRAME_BYTES, PAGE_BYTES, ROOT};
+use crate::pmem::layout::{FRAME_BYTES, FRONTIER, PAGE_BYTES, ROOT};
 use crate::pmem::sim::{FnMutPrefix, Survivors};
+use crate::pmem::superblock::Superblock;
 use crate::pmem::{
-    Damaged, Offset, OpenError, Pool, PoolOptions, RingRecord, Sim, check, try_undamaged,
+    Damaged, Offset, OpenError, Pool, PoolOptions, RingRecord, Sim, check, closing_note,
+    try_undamaged,
 };
 use crate::sync::pin;
 use std::fs::File;
@@ -243,9 +245,10 @@ fn frames_that_were_freed_and_returned_raise_no_alarm() {
     drop(pool);
     let pool = place.open();
     replace(&pool, 2, 3);
-    assert_eq!(damaged_bytes(&pool), 0);
+    assert_eq!(damaged_bytes(&pool) + pool.seals().harmless_bytes(), 0);
     pool.close().unwrap();
-    assert_eq!(damaged_bytes(&place.open()), 0);
+    let pool = place.open();
+    assert_eq!(damaged_bytes(&pool) + pool.seals().harmless_bytes(), 0);
 }
 
 #[test]
@@ -342,27 +345,206 @@ fn a_crash_at_any_point_raises_no_alarm() {
     change(&pool, 1, 7);
     replace(&pool, 0, 2);
     pool.close().unwrap();
-    let mut images = 0;
     // The first run stores a whole table, word by word.
-    for (sim, start, at_each_store) in [(first, created, false), (second, 0, true)] {
-        let mut replay = sim.replay();
-        while replay.point() < start && replay.step() {}
-        while replay.step() {
-            let mut crashed = Vec::new();
-            if replay.before_fence() {
-                crashed.push(replay.image(Survivors::Nothing));
-                let halves = [0, 1].map(|it| replay.image(Survivors::Prefixes(&mut Alternate(it))));
-                crashed.extend(halves);
-            }
-            if replay.before_fence() || at_each_store && replay.at_store() {
-                crashed.push(replay.image(Survivors::Everything));
-            }
-            for image in crashed {
-                let (pool, _) = Pool::simulated(&sim.after_crash(image)).unwrap();
-                assert_eq!(damaged_bytes(&pool), 0, "at {}", replay.point());
-                images += 1;
-            }
+    let images = crash_everywhere(&first, created, false) + crash_everywhere(&second, 0, true);
+    assert!(images > 200, "{images}");
+}
+
+/// Checks that no crash after the point `start` leaves damage. Returns the number of crashes.
+fn crash_everywhere(sim: &Sim, start: usize, at_each_store: bool) -> usize {
+    let (mut replay, mut images) = (sim.replay(), 0);
+    while replay.point() < start && replay.step() {}
+    while replay.step() {
+        let mut crashed = Vec::new();
+        if replay.before_fence() {
+            crashed.push(replay.image(Survivors::Nothing));
+            let halves = [0, 1].map(|it| replay.image(Survivors::Prefixes(&mut Alternate(it))));
+            crashed.extend(halves);
+        }
+        if replay.before_fence() || at_each_store && replay.at_store() {
+            crashed.push(replay.image(Survivors::Everything));
+        }
+        for image in crashed {
+            let (pool, _) = Pool::simulated(&sim.after_crash(image)).unwrap();
+            assert_eq!(damaged_bytes(&pool), 0, "at {}", replay.point());
+            assert_eq!(pool.seals().harmless_bytes(), 0, "at {}", replay.point());
+            images += 1;
         }
     }
-    assert!(images > 200, "{images}");
+    images
+}
+
+/// Makes one round of steps.
+fn round(step: impl Fn(u64) -> Option<u64>) {
+    let mut next = Some(0);
+    while let Some(at) = next {
+        next = step(at);
+    }
+}
+
+fn state_of(pool: &Pool, number: usize) -> FrameState {
+    let frame = block(pool, number).raw() / FRAME_BYTES;
+    pool.medium().sealer().state(frame)
+}
+
+/// Makes rounds until a block is sealed. The pins of other tests may hold up a round.
+fn rest(pool: &Pool, number: usize) {
+    while state_of(pool, number) != FrameState::Checked {
+        round(|at| pool.seals().rest_step(at));
+    }
+}
+
+#[test]
+fn a_crash_amid_sealing_of_rested_frames_raises_no_alarm() {
+    let sim = Sim::new(1 << 20, 2);
+    let (pool, _) = Pool::simulated(&sim).unwrap();
+    pool.seals().keep(true).unwrap();
+    (0..2).for_each(|number| replace(&pool, number, 1));
+    let start = sim.points();
+    for word in 2..4 {
+        // Neither of these is flushed: a hint, and the content of a block that is never committed.
+        pool.store_hint_u64(block(&pool, 1).plus(512), word);
+        let (guard, mut lane) = (pin(), pool.lane());
+        let mut tx = pool.begin(&mut lane, &guard);
+        let at = tx.alloc(SIZES[0]).unwrap();
+        tx.write_fresh(at, &[word as u8; SIZES[0]]);
+        drop(tx);
+        drop((lane, guard));
+        (0..2).for_each(|number| rest(&pool, number));
+        change(&pool, 1, word);
+        replace(&pool, 0, word as u8);
+    }
+    assert!(crash_everywhere(&sim, start, false) > 100);
+}
+
+#[test]
+fn only_a_frame_that_has_rested_for_a_round_is_sealed() {
+    let place = Place::filled();
+    let pool = place.open();
+    change(&pool, 1, 7);
+    for word in 0..5 {
+        change(&pool, 0, word);
+        round(|at| pool.seals().rest_step(at));
+        assert_eq!(state_of(&pool, 0), FrameState::Sealing);
+    }
+    rest(&pool, 1);
+    let at = block(&pool, 1).raw();
+    drop(pool);
+    assert_eq!(damaged_bytes(&place.open()), 0);
+    place.flip(at);
+    assert_eq!(damaged_bytes(&place.open()), FRAME_BYTES);
+}
+
+#[test]
+fn a_repeated_pass_and_a_change_find_damage_of_a_checked_frame() {
+    let finders: [fn(&Pool); 2] = [
+        |pool| round(|at| pool.seals().recheck_step(at)),
+        |pool| _ = try_undamaged(|| change(pool, 1, 7)),
+    ];
+    for find in finders {
+        let place = Place::filled();
+        let pool = place.open();
+        assert_eq!(damaged_bytes(&pool), 0);
+        place.flip(block(&pool, 1).raw() + 20);
+        find(&pool);
+        assert_eq!(pool.seals().damaged_bytes(), FRAME_BYTES);
+        assert!(read(&pool, 1).is_err());
+    }
+}
+
+#[test]
+fn damage_in_free_space_is_counted_and_forgotten() {
+    let place = Place::filled();
+    let blocks = place.blocks();
+    let pool = place.open();
+    replace(&pool, 2, 2);
+    pool.close().unwrap();
+    // A freed run, and the free blocks of a slab.
+    place.flip(blocks[2].raw() + 5000);
+    place.flip(blocks[1].raw() + 3 * FRAME_BYTES);
+    for harmless in [2 * FRAME_BYTES, 0] {
+        let pool = place.open();
+        assert_eq!(damaged_bytes(&pool), 0);
+        assert_eq!(pool.seals().harmless_bytes(), harmless);
+        pool.close().unwrap();
+    }
+}
+
+#[test]
+fn a_damaged_bitmap_does_not_excuse_the_damage_of_a_block() {
+    let place = Place::filled();
+    let pool = place.open();
+    // The second block of the slab reaches into its second frame.
+    replace(&pool, 1, 2);
+    let at = block(&pool, 1);
+    let bitmap = pool.heap().block(at).word.raw();
+    pool.close().unwrap();
+    let end = at.raw() + SIZES[1] as u64 - 1;
+    assert_ne!(end / FRAME_BYTES, bitmap / FRAME_BYTES);
+    place.file().write_all_at(&[0; 8], bitmap).unwrap();
+    place.flip(end);
+    assert_eq!(damaged_bytes(&place.open()), 2 * FRAME_BYTES);
+}
+
+#[test]
+fn a_tool_corrects_a_flipped_bit_of_the_roots_in_its_own_copy() {
+    let place = Place::filled();
+    let blocks = place.blocks();
+    let table = place.open().heap().geometry.page_table();
+    place.open().close().unwrap();
+    for at in [
+        FRONTIER.raw(),
+        FRONTIER.raw() + 6,
+        ROOT.raw() + 9,
+        table + 8,
+    ] {
+        place.flip(at);
+        let (pool, found) = Pool::inspect(&place.path, [1; 16]).unwrap();
+        assert!(
+            found.faults.len() == 1 && !found.has_damaged_roots,
+            "{found:?}"
+        );
+        assert_eq!([0, 1, 2].map(|number| block(&pool, number)), blocks);
+        assert!(check::check(&pool, blocks).is_sound());
+        assert!(matches!(place.try_open(), Err(OpenError::Locked)));
+        drop(pool);
+        assert!(matches!(
+            place.try_open(),
+            Err(OpenError::Damaged(_) | OpenError::Truncated { .. })
+        ));
+        place.flip(at);
+    }
+}
+
+#[test]
+fn opening_takes_the_closing_note_back() {
+    let place = Place::filled();
+    let pool = place.open();
+    pool.seals().set_closing_note(7);
+    pool.close().unwrap();
+    assert_eq!(closing_note(&place.path), 7);
+    drop(place.open());
+    place.open().close().unwrap();
+    assert_eq!(closing_note(&place.path), 0);
+}
+
+/// Release 0.3.0 writes one copy when it opens a pool, and the other when it closes it.
+#[test]
+fn a_superblock_that_may_be_outdated_is_not_believed() {
+    let place = Place::filled();
+    let keep_only = |copy: &[u8]| {
+        place.file().write_all_at(copy, 0).unwrap();
+        place.file().write_all_at(&[0; 256], 4096).unwrap();
+    };
+    let copy = || Vec::from_iter((0..256).map(|at| place.byte(at)));
+    let (closed, pool) = (copy(), place.open());
+    let mut opened = Superblock::choose(&copy()).unwrap();
+    change(&pool, 0, 7);
+    pool.close().unwrap();
+    opened.boot_id = [9; 16];
+    for outdated in [&closed[..], &opened.encode()] {
+        keep_only(outdated);
+        let refusal = place.try_open().unwrap_err().to_string();
+        assert!(refusal.contains("copy of its superblock"), "{refusal}");
+    }
 }

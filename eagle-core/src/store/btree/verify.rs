@@ -1,9 +1,10 @@
-//! Checking a tree's invariants, for the offline check and for tests.
+//! Checking a tree's invariants, for the offline check and for tests, and reading what is left of a damaged tree.
 
 use super::inner::Inner;
 use super::layout::{Head, INNER_MAX, LEAF_MAX, LEVELS_MAX, inner_words, leaf_words};
 use super::leaf::{self, Leaf};
 use super::{LeafEntry, Order, Words};
+use crate::pmem::try_undamaged;
 
 /// What [`tree`] reports as it walks.
 pub(crate) trait Visitor {
@@ -116,4 +117,21 @@ fn inner<O: Order, W: Words>(
         first = first.or(Some(entry));
     }
     Some((sum, first?))
+}
+
+/// The entries of the tree with this root word, in order, without those below a damaged node.
+pub(crate) fn readable_entries<W: Words>(words: &W, root: u64) -> Vec<LeafEntry> {
+    let (mut entries, mut nodes) = (Vec::new(), vec![(root, LEVELS_MAX)]);
+    while let Some((at, level_above)) = nodes.pop().filter(|_| root != 0) {
+        let _ = try_undamaged(|| match leaf::head(words, at).level {
+            0 => entries.extend(Leaf::load(words, at).entries(words)),
+            level if level < level_above => {
+                let inner = Inner::load(words, at);
+                let children = (0..inner.len()).rev().map(|i| inner.child(words, i));
+                nodes.extend(children.map(|child| (child, level)));
+            }
+            _ => {}
+        });
+    }
+    entries
 }

@@ -41,6 +41,11 @@ impl IndexPart {
     pub fn tag(&self) -> u64 {
         self.0.tag
     }
+
+    /// Whether its bytes differ from the pool's checksums. Then they must not be used.
+    pub fn is_damaged(&self) -> bool {
+        self.0.bytes.is_spoiled()
+    }
 }
 
 impl AsRef<[u8]> for IndexPart {
@@ -61,11 +66,13 @@ impl Keyspace {
     fn part_at(&self, at: Offset) -> IndexPart {
         let word = |offset| self.pool.load_u64(at.plus(offset), Acquire);
         let len = word(LENGTH_AT) as usize;
+        let block = Pool::size_class(HEADER_BYTES as usize + len.min(Pool::BLOCK_BYTES_MAX));
+        let room = block as u64 - HEADER_BYTES;
         IndexPart(Arc::new(Part {
             at,
             serial: word(SERIAL_AT),
             tag: word(TAG_AT),
-            bytes: self.pool.lasting_bytes(at.plus(HEADER_BYTES), len),
+            bytes: self.pool.lasting_bytes(at.plus(HEADER_BYTES), len, room),
         }))
     }
 

@@ -1,5 +1,6 @@
-//! `eagledb pool check FILE`, `eagledb pool salvage FILE SNAPSHOT`, `eagledb pool log FILE`.
+//! `eagledb pool check FILE`, `eagledb pool salvage FILE SNAPSHOT`, `eagledb pool log FILE`. None of them writes to the pool.
 
+use crate::outcome::counted;
 use clap::Subcommand;
 use eagle_base::process::boot_id;
 use eagle_base::propagation;
@@ -52,17 +53,13 @@ pub fn run(action: Action) -> ExitCode {
     }
 }
 
-/// Runs `tool` on the pool that `file` is, or stands for while the pool is in shared memory. Applies a recorded disk failure to the
-/// pool first: these tools close the pool cleanly, which must not hide the failure.
+/// Runs `tool` on the pool that `file` is, or stands for while the pool is in shared memory.
 fn on_pool<T>(
     file: &Path,
     tool: impl FnOnce(&Path, [u8; 16]) -> Result<T, store::OpenError>,
 ) -> Result<T, store::OpenError> {
     match shm_pool::find(file).map_err(store::OpenError::Io)? {
-        Found::NoMarker => {
-            FailureNote::apply(file)?;
-            tool(file, boot_id())
-        }
+        Found::NoMarker => tool(file, boot_id()),
         Found::Pool(pool) => tool(&pool.file(), boot_id()),
         Found::Lost(lost) => Err(store::OpenError::Invalid(format!(
             "the pool was in shared memory as {}, and {}",
@@ -75,7 +72,20 @@ fn on_pool<T>(
     }
 }
 
+/// The faults that a tool has `found`, after a failure of the disk that only its note records.
+fn faults_of(file: &Path, found: &[String]) -> Vec<String> {
+    let noted = FailureNote::find(file).map(|_| {
+        "its disk has failed to write some of it, its contents are not trusted".to_owned()
+    });
+    noted.into_iter().chain(found.iter().cloned()).collect()
+}
+
 fn log(file: &Path, raw: bool) -> ExitCode {
+    if let Ok(pool) = on_pool(file, Salvage::open) {
+        for fault in faults_of(file, pool.faults()) {
+            eprintln!("fault: {fault}");
+        }
+    }
     let (floor, bytes) = match on_pool(file, store::read_ring) {
         Ok(ring) => ring,
         Err(error) => {
@@ -143,20 +153,21 @@ fn check(file: &Path) -> ExitCode {
             ExitCode::FAILURE
         }
         Ok(report) => {
-            println!(
-                "{}: {} keys, {} blocks",
-                file.display(),
-                report.keys,
-                report.blocks
-            );
-            for fault in &report.faults {
+            let (name, faults) = (file.display(), faults_of(file, &report.faults));
+            if report.blocks == 0 && !faults.is_empty() {
+                println!("{name}: the keys were not counted");
+            } else {
+                let keys = counted(report.keys, "key");
+                println!("{name}: {keys}, {}", counted(report.blocks, "block"));
+            }
+            for fault in &faults {
                 println!("fault: {fault}");
             }
-            if report.faults.is_empty() {
+            if faults.is_empty() {
                 println!("The pool is sound.");
                 ExitCode::SUCCESS
             } else {
-                println!("{} faults found.", report.faults.len());
+                println!("{} found.", counted(faults.len() as u64, "fault"));
                 ExitCode::FAILURE
             }
         }
@@ -175,17 +186,16 @@ fn salvage(file: &Path, snapshot: &Path) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    for fault in faults_of(file, pool.faults()) {
+        println!("fault: {fault}");
+    }
     if !pool.has_checksums() {
         println!("The pool has no checksums, so damaged values may be taken for sound ones.");
     }
-    let written = eagle_persist::salvage::write(&pool, snapshot, Format::whole(RDB_VERSION));
-    if let Err(error) = pool.close() {
-        eprintln!("Can't close {}: {error}", file.display());
-    }
-    match written {
+    match eagle_persist::salvage::write(&pool, snapshot, Format::whole(RDB_VERSION)) {
         Ok(salvaged) => {
             // The snapshot is complete even if nobody reads this.
-            let _ = io::stdout().write_all(&report(&salvaged, snapshot));
+            let _ = io::stdout().write_all(&report(&pool, &salvaged, snapshot));
             ExitCode::SUCCESS
         }
         Err(error) => {
@@ -196,10 +206,18 @@ fn salvage(file: &Path, snapshot: &Path) -> ExitCode {
 }
 
 /// A line for each loss, and the totals.
-fn report(salvaged: &Salvaged, snapshot: &Path) -> Vec<u8> {
-    let (mut text, mut keys, mut slots) = (Vec::new(), 0, 0);
+fn report(pool: &Salvage, salvaged: &Salvaged, snapshot: &Path) -> Vec<u8> {
+    let (mut text, mut keys, mut partial, mut slots) = (Vec::new(), 0, 0, 0);
+    let mut lacks_databases = pool.has_damaged_roots();
+    if lacks_databases {
+        text.extend(
+            b"lost: any databases, functions and definitions that the damaged roots named\n",
+        );
+    }
     for (db, lost) in &salvaged.lost {
-        text.extend(format!("lost: database {db}, ").bytes());
+        let is_partial = matches!(lost, Lost::Elements { .. });
+        let what = if is_partial { "partial" } else { "lost" };
+        text.extend(format!("{what}: database {db}, ").bytes());
         match lost {
             Lost::Key(key) => {
                 keys += 1;
@@ -208,7 +226,19 @@ fn report(salvaged: &Salvaged, snapshot: &Path) -> Vec<u8> {
             }
             Lost::Unnamed { slot, keys: count } => {
                 keys += u64::from(*count);
-                text.extend(format!("slot {slot}, {count} keys and their names").bytes());
+                let count = counted(u64::from(*count), "key");
+                text.extend(format!("slot {slot}, {count} of unknown name").bytes());
+            }
+            Lost::Elements { key, kept, all } => {
+                partial += 1;
+                text.extend(b"key ");
+                quote(key, &mut text);
+                let all = all.map_or("its elements".to_owned(), |all| counted(all, "element"));
+                text.extend(format!(", kept {kept} of {all}").bytes());
+            }
+            Lost::Database => {
+                lacks_databases = true;
+                text.extend(b"any keys");
             }
             Lost::Slot(slot) => {
                 slots += 1;
@@ -224,10 +254,18 @@ fn report(salvaged: &Salvaged, snapshot: &Path) -> Vec<u8> {
     if salvaged.has_lost_functions {
         text.extend(b"lost: the function libraries\n");
     }
-    let (snapshot, written) = (snapshot.display(), salvaged.keys);
-    text.extend(format!("{snapshot} has {written} keys. {keys} keys are lost").bytes());
+    let written = counted(salvaged.keys, "key");
+    text.extend(format!("{} has {written}", snapshot.display()).bytes());
+    if partial > 0 {
+        text.extend(format!(", {partial} of them partial").bytes());
+    }
+    let verb = if keys == 1 { "is" } else { "are" };
+    text.extend(format!(". {} {verb} lost", counted(keys, "key")).bytes());
     if slots > 0 {
-        text.extend(format!(", and any keys of {slots} slots").bytes());
+        text.extend(format!(", and any keys of {}", counted(slots, "slot")).bytes());
+    }
+    if lacks_databases {
+        text.extend(b", and any keys of the databases that cannot be found");
     }
     text.extend(b".\n");
     text

@@ -40,17 +40,21 @@ impl FailureNote {
 
     /// Before the pool at `pool` is opened: moves its note, if there is one, into its superblock.
     pub fn apply(pool: &Path) -> Result<(), OpenError> {
-        let Ok(Some(summary)) = Summary::read(pool) else {
-            return Ok(());
-        };
-        let path = path_of(pool, summary.id);
-        // Any user may create files in `/dev/shm`, so accept only a note of the server's own user.
-        let user = rustix::process::geteuid().as_raw();
-        if (path.symlink_metadata()).is_ok_and(|note| note.uid() == user) {
+        if let Some(note) = FailureNote::find(pool) {
             pmem::distrust(pool)?;
-            FailureNote(Some(path)).remove();
+            note.remove();
         }
         Ok(())
+    }
+
+    /// The note that was left for the pool at `pool`, if there is one.
+    #[doc(hidden)]
+    pub fn find(pool: &Path) -> Option<FailureNote> {
+        let path = path_of(pool, Summary::read(pool).ok()??.id);
+        // Any user may create files in `/dev/shm`, so accept only a note of the server's own user.
+        let user = rustix::process::geteuid().as_raw();
+        let is_left = (path.symlink_metadata()).is_ok_and(|note| note.uid() == user);
+        is_left.then_some(FailureNote(Some(path)))
     }
 }
 

@@ -54,7 +54,7 @@ impl Pace {
 }
 
 /// The processor time that the calling thread has used.
-fn processor_time() -> Duration {
+pub fn processor_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }

@@ -3,9 +3,10 @@
 use super::encoder::{Encoder, Spelling};
 use super::indexes;
 use eagle_base::whole_file::{Draft, sync_folder};
-use eagle_core::store::{DATABASES_MAX, Lost, Salvage};
-use eagle_rdb::writer::{RdbWriter, Use};
-use eagle_rdb::{Compression, Format};
+use eagle_core::store::{DATABASES_MAX, KeyInfo, Lost, Remains, Salvage, View};
+use eagle_rdb::keyspace::write_remains;
+use eagle_rdb::writer::{RdbWriter, Use, write_key_head};
+use eagle_rdb::{Compression, Format, function};
 use std::io::{self, BufWriter};
 use std::path::Path;
 
@@ -28,7 +29,8 @@ pub fn write(pool: &Salvage, path: &Path, format: Format) -> io::Result<Salvaged
     let (server, release) = format.author();
     writer.note(server, release.as_bytes())?;
     let mut salvaged = Salvaged::default();
-    match pool.catalogue() {
+    let is_valid = |catalogue: &Vec<u8>| function::each(catalogue, 0).all(|code| code.is_ok());
+    match pool.catalogue().filter(is_valid) {
         Some(catalogue) => writer.functions(&catalogue)?,
         None => salvaged.has_lost_functions = true,
     }
@@ -46,10 +48,13 @@ pub fn write(pool: &Salvage, path: &Path, format: Format) -> io::Result<Salvaged
     for db in 0..DATABASES_MAX as u8 {
         let mut select = Vec::new();
         encoder.select(&mut select, db);
-        let lost = pool.keys(db, |view, entry| {
+        let lost = pool.keys_and_remains(db, |view, entry, remains| {
             buffer.clear();
-            let Ok(Some([head, body])) = encoder.whole(&mut buffer, view, db, entry, Use::Unknown)
-            else {
+            let encoded = match remains {
+                None => (encoder.whole(&mut buffer, view, db, entry, Use::Unknown)).unwrap_or(None),
+                Some(remains) => encode_remains(&mut buffer, view, entry, remains, format),
+            };
+            let Some([head, body]) = encoded else {
                 return false;
             };
             if written.is_ok() {
@@ -66,4 +71,19 @@ pub fn write(pool: &Salvage, path: &Path, format: Format) -> io::Result<Salvaged
     draft.replace()?;
     sync_folder(path)?;
     Ok(salvaged)
+}
+
+/// Like [`Encoder::whole`], for a key of which only some elements can be read.
+fn encode_remains<'b>(
+    buffer: &'b mut Vec<u8>,
+    view: &View<'_>,
+    entry: &KeyInfo<'_>,
+    remains: &Remains<'_>,
+    format: Format,
+) -> Option<[&'b [u8]; 2]> {
+    write_remains(buffer, view, remains, format, Compression::Lzf);
+    let (kind, end) = (*buffer.first()?, buffer.len());
+    let (key, ttl_at) = (entry.key(), entry.ttl_at());
+    write_key_head(buffer, key, ttl_at, Use::Unknown, kind, Compression::Lzf);
+    Some([&buffer[end..], &buffer[1..end]])
 }

@@ -187,7 +187,7 @@ pub fn stream<W: Write + Send + 'static>(
 }
 
 /// Like [`stream`], with the temporary file in `dir`. Also returns the keys that the format could not fully represent.
-/// A snapshot of a damaged pool is never completed.
+/// A snapshot is completed only if the pool matches its checksums.
 pub fn stream_in<W: Write>(
     dir: &Path,
     keyspace: &Keyspace,
@@ -231,6 +231,8 @@ fn walk<W: Write>(
         form.compression,
         form.is_checked,
     )?;
+    let seals = keyspace.seals();
+    let is_checked_on_use = seals.recheck_on_use();
     let sink = Arc::new(Sink::new(keyspace, (form, modules), progress, dir));
     // Hold clients back, so that they do not write far beyond the cut before the readers that follow the log ring from
     // the cut are registered.
@@ -270,9 +272,18 @@ fn walk<W: Write>(
             backlog.tail.clear();
             sink.make_room()?;
         }
+        drop(snapshot);
+        // The system may have dropped a page and read it again since its last check. So all are checked after they were copied,
+        // unless paging has done that at their use.
+        let is_checked = is_checked_on_use && keyspace.is_paging();
+        let mut next = (form.parts.data && !is_checked).then_some(0);
+        while let Some(at) = next.filter(|_| seals.damage().is_none()) {
+            next = seals.recheck_step(at);
+            write(&[])?;
+        }
         io::Result::Ok(())
     })?;
-    drop(snapshot);
+    seals.damage().map_or(Ok(()), Err)?;
     Ok((output.finish()?, sink.take_left_out()))
 }
 

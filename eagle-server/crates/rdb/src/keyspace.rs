@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use eagle_core::store::{
-    AddRule, Encoding, End, FieldTtl, HashField, KeyInfo, Kind, StoreError, StringForm, StringRead,
-    Text, Ttl, View,
+    AddRule, Encoding, End, FieldTtl, HashField, KeyInfo, Kind, Remains, StoreError, StringForm,
+    StringRead, Text, Ttl, View,
 };
 use itoa::Buffer;
 
@@ -111,6 +111,38 @@ pub fn write_value_for(
         }
     }
     Ok(lack.or_else(|| format.lack_of(out[start])))
+}
+
+/// Appends the type byte and value of a collection that has only these elements; nothing for an unknown kind of collection.
+#[doc(hidden)]
+pub fn write_remains(
+    out: &mut Vec<u8>,
+    view: &View<'_>,
+    remains: &Remains<'_>,
+    format: Format,
+    compression: Compression,
+) {
+    let form = HashForm::Table;
+    match remains {
+        Remains::Hash(fields) if fields.iter().any(|field| field.ttl_at.is_some()) => {
+            timed_hash::write_for(out, fields.iter().copied(), form, format, compression);
+        }
+        Remains::Hash(fields) => {
+            let pairs = fields.iter().map(|field| (field.name, field.value));
+            value::write_hash(out, pairs, form, compression);
+        }
+        Remains::Set(members) => value::write_set(out, members.iter().copied(), compression),
+        Remains::Zset(members) => {
+            value::write_zset(out, members.iter().copied(), form, compression);
+        }
+        Remains::List(texts) => {
+            let copy = |text: &Text<'_>| text.as_bytes(&mut Buffer::new()).to_vec();
+            let elements = Vec::from_iter(texts.iter().map(copy));
+            let (elements, limits) = (elements.iter(), NodeLimits::of(view.settings()));
+            list::write(out, elements.map(Vec::as_slice), limits, compression);
+        }
+        _ => {}
+    }
 }
 
 /// Appends the type byte and value of a string for a snapshot. Every format has strings. Unlike a DUMP payload, the

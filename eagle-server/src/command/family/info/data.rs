@@ -383,6 +383,7 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
         ("pool_checksums", seals.are_kept().into()),
         ("pool_unchecked_bytes", seals.unchecked_bytes()),
         ("pool_damaged_bytes", seals.damaged_bytes()),
+        ("pool_harmless_damage_bytes", seals.harmless_bytes()),
         ("pool_replaced", is_replaced.load(Ordering::Relaxed).into()),
     ]);
     let (disk, shared) = (cx.node.keyspace.disk(), &cx.node.paging.shared_bytes);

@@ -1,7 +1,7 @@
 //! The pool: the persistent memory that holds the keyspace.
 
 use crate::config::directive::topic;
-use crate::config::kind::{LONG_MAX, OneOf, TEXT, YesNo, choices, memory};
+use crate::config::kind::{LONG_MAX, OneOf, TEXT, YesNo, choices, int, memory};
 use xxhash_rust::xxh3::xxh3_64;
 
 choices! {
@@ -53,4 +53,6 @@ topic! {
     @end_of_config
     /// Keep checksums in the pool, so that damage on the disk is noticed. Without them, release 0.2.0 can open it.
     pool_checksums: bool = true, "pool-checksums", YesNo, IMMUTABLE, OWN;
+    /// Seconds for which a block must be unchanged to get its checksum, and between two background checks.
+    pool_checksum_period: u32 = 30, "pool-checksum-period", int(1, 86_400), OWN;
 }

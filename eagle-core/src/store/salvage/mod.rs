@@ -1,7 +1,10 @@
 //! Reading what is left of a damaged pool: each key by itself, so that damage costs only the keys that need it.
 
+mod remains;
+
+pub use remains::Remains;
+
 use std::collections::HashSet;
-use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
@@ -13,13 +16,16 @@ use super::definitions::IndexDefinition;
 use super::entry::KeyInfo;
 use super::keyspace::snapshots::SlotAtCut;
 use super::keyspace::{Keyspace, counts};
-use super::open::{OpenError, open_for_tool};
+use super::open::OpenError;
 use super::view::View;
 use super::{DATABASES_MAX, SLOTS, root};
-use crate::pmem;
+use crate::pmem::{Inspection, Pool};
 
 /// A pool file that is open for salvage.
-pub struct Salvage(Keyspace);
+pub struct Salvage {
+    keyspace: Keyspace,
+    found: Inspection,
+}
 
 /// Keys that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +37,14 @@ pub enum Lost {
     Unnamed { slot: u16, keys: u32 },
     /// All keys of a slot, if it had any.
     Slot(u16),
+    /// Some elements of this key: all but `kept`, of `all` if that number can be read.
+    Elements {
+        key: Vec<u8>,
+        kept: u64,
+        all: Option<u64>,
+    },
+    /// All keys of the database, if it had any.
+    Database,
 }
 
 /// `None` if `read` meets damage. Damage that no checksum covers shows as a panic.
@@ -39,46 +53,68 @@ fn attempt<T>(read: impl FnOnce() -> T) -> Option<T> {
 }
 
 impl Salvage {
-    /// Opens a pool file that no process has open. A cut file gets its length back if checksums will show the missing part.
+    /// Opens a pool file that no server has open. The file is never written.
     pub fn open(path: &Path, boot_id: [u8; 16]) -> Result<Salvage, OpenError> {
-        let pool = match open_for_tool(path, boot_id) {
-            Err(pmem::OpenError::Truncated { expected, .. }) if pmem::is_sealed(path) => {
-                let file = File::options().write(true).open(path);
-                (file.and_then(|file| file.set_len(expected))).map_err(OpenError::Io)?;
-                open_for_tool(path, boot_id)
-            }
-            opened => opened,
-        };
-        Keyspace::unread_in(pool?).map(Salvage)
+        let (pool, found) = Pool::inspect(path, boot_id)?;
+        let keyspace = Keyspace::inspected(pool, &found)?;
+        Ok(Salvage { keyspace, found })
+    }
+
+    /// What is wrong with the file as a whole, such as that it is cut or not trusted.
+    pub fn faults(&self) -> &[String] {
+        &self.found.faults
+    }
+
+    /// Whether the roots are damaged. Then databases, functions and definitions may be missing without a trace.
+    pub fn has_damaged_roots(&self) -> bool {
+        self.found.has_damaged_roots
     }
 
     /// Whether the pool has checksums. Without them, damaged values may be taken for sound ones.
     pub fn has_checksums(&self) -> bool {
-        self.0.seals().are_kept()
+        self.keyspace.seals().are_kept()
     }
 
     /// The catalogue, unless it is lost.
     pub fn catalogue(&self) -> Option<Vec<u8>> {
-        let (keyspace, guard) = (&self.0, self.0.pin());
+        let (keyspace, guard) = (&self.keyspace, self.keyspace.pin());
         let view = View::new(keyspace, None, &guard, keyspace.slots().none(), 0, None);
         attempt(|| view.catalogue().to_vec())
     }
 
     /// The definitions of a database's search indexes, unless they are lost.
     pub fn definitions(&self, db: u8) -> Option<Vec<IndexDefinition>> {
-        let guard = self.0.pin();
-        let all = attempt(|| self.0.definitions_of(&self.0.reader(&guard), db..=db))?;
+        let guard = self.keyspace.pin();
+        let all = attempt(|| {
+            self.keyspace
+                .definitions_of(&self.keyspace.reader(&guard), db..=db)
+        })?;
         Some(all.into_iter().map(|(_, one)| one).collect())
     }
 
     /// Gives each key of a database to `take`, expired or not, and returns what is lost. A call of `take` that needs damaged
     /// bytes is unwound, and its key counts as lost. So does one for which `take` returns false.
     pub fn keys(&self, db: u8, mut take: impl FnMut(&View<'_>, &KeyInfo<'_>) -> bool) -> Vec<Lost> {
-        let (keyspace, guard) = (&self.0, self.0.pin());
+        self.keys_and_remains(db, |view, entry, remains| {
+            remains.is_none() && take(view, entry)
+        })
+    }
+
+    /// Like [`Salvage::keys`]. If a large collection is lost in that way, `take` is called again with its readable elements.
+    pub fn keys_and_remains(
+        &self,
+        db: u8,
+        mut take: impl FnMut(&View<'_>, &KeyInfo<'_>, Option<&Remains<'_>>) -> bool,
+    ) -> Vec<Lost> {
+        let (keyspace, guard) = (&self.keyspace, self.keyspace.pin());
         let reader = keyspace.reader(&guard);
         let arrays: [u64; DATABASES_MAX] =
             std::array::from_fn(|db| keyspace.array(&reader, db as u8).unwrap_or(0));
         let (array, mut lost) = (arrays[usize::from(db)], Vec::new());
+        let is_lost = |slot| attempt(|| counts(&reader, array, slot)).is_none();
+        if array != 0 && (0..SLOTS as u16).all(is_lost) {
+            return vec![Lost::Database];
+        }
         for slot in (0..SLOTS as u16).filter(|_| array != 0) {
             let table = || NodeRef::from_raw(reader.load(root::slot_at(array, slot)));
             let Some((table, keys)) = attempt(|| (table(), counts(&reader, array, slot).keys))
@@ -102,10 +138,25 @@ impl Salvage {
                     continue;
                 };
                 unnamed = unnamed.saturating_sub(1);
-                let taken =
-                    attempt(|| take(&View::at_cut(&cut), &entry_of(&reader, record, &blob)));
-                if taken != Some(true) {
-                    lost.push(Lost::Key(key.to_vec()));
+                let mut give = |remains: Option<&Remains<'_>>| {
+                    let entry = || entry_of(&reader, record, &blob);
+                    attempt(|| take(&View::at_cut(&cut), &entry(), remains)) == Some(true)
+                };
+                if give(None) {
+                    continue;
+                }
+                let key = key.to_vec();
+                match attempt(|| remains::of(&reader, &blob)).flatten() {
+                    Some((remains, all)) if give(Some(&remains)) => {
+                        let kept = remains.len() as u64;
+                        // Only the order of a sorted set may have been damaged.
+                        lost.extend((all != Some(kept)).then_some(Lost::Elements {
+                            key,
+                            kept,
+                            all,
+                        }));
+                    }
+                    _ => lost.push(Lost::Key(key)),
                 }
             }
             if unnamed > 0 {
@@ -118,8 +169,10 @@ impl Salvage {
         lost
     }
 
+    /// Lets a server open the file again.
     pub fn close(self) -> std::io::Result<()> {
-        self.0.close()
+        drop(self);
+        Ok(())
     }
 }
 
@@ -127,7 +180,10 @@ impl Salvage {
 /// on in steps that are shorter than any bucket.
 fn records(reader: &Reader<'_>, table: NodeRef, keys: u32) -> Vec<Record> {
     const END: u64 = 1 << POSITION_BITS;
-    let step = END / (4 * u64::from(keys)).next_power_of_two().max(256);
+    const STEPS_MAX: u64 = 1 << 22;
+    // Without checksums the number may be anything.
+    let steps = (4 * u64::from(keys)).next_power_of_two();
+    let step = END / steps.clamp(256, STEPS_MAX);
     let (mut records, mut seen, mut position) = (Vec::new(), HashSet::new(), 0);
     while keys > 0 && position < END {
         let mut add = |record: Record| {

@@ -1,0 +1,44 @@
+//! A private copy of a file: anonymous memory that begins with the file's bytes. No store reaches the file.
+
+use super::{Mapping, pages_around};
+use rustix::io::Errno;
+use rustix::mm::{self, MapFlags, ProtFlags};
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+
+impl Mapping {
+    /// Maps `len` accessible bytes, a multiple of the system's page size. Those beyond the end of the file are zeros. The file may be
+    /// open for reading only. Its pages are read when they are needed, and copied when they are changed.
+    pub fn private_copy(file: File, len: u64) -> io::Result<Mapping> {
+        let mut map = Mapping::anonymous(len)?;
+        map.map(0, len)?;
+        let stored = file.metadata()?.len().next_multiple_of(map.page_bytes);
+        // SAFETY: MAP_FIXED replaces only a part of our own reservation, which nobody accesses yet.
+        unsafe {
+            mm::mmap(
+                map.base.cast(),
+                stored.min(len) as usize,
+                ProtFlags::READ | ProtFlags::WRITE,
+                MapFlags::PRIVATE | MapFlags::NORESERVE | MapFlags::FIXED,
+                &file,
+                0,
+            )?;
+        }
+        map.original = Some(file);
+        Ok(map)
+    }
+
+    /// Reads a range of a private copy into memory. Returns an error where an access would be a SIGBUS. Does nothing for other
+    /// mappings.
+    pub fn load_original(&self, bytes: Range<u64>) -> io::Result<()> {
+        let (at, pages) = (bytes.start, pages_around(bytes, self.page_bytes));
+        let load = |_| self.populate(&pages, mm::Advice::LinuxPopulateRead);
+        match self.original.as_ref().map(load) {
+            Some(Err(Errno::FAULT)) => Err(io::Error::other(format!(
+                "the disk cannot read the pool near offset {at}"
+            ))),
+            _ => Ok(()),
+        }
+    }
+}

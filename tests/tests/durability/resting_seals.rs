@@ -1,0 +1,217 @@
+//! A server that is never stopped has checksums, and damage that costs no key stops nothing.
+//!
+//! A write to the file stands for a page that the kernel has dropped, and has read again with damage.
+
+use std::fs;
+use std::time::Duration;
+
+use eagledb_tests::damage::{FRAME_BYTES, PoolImage, flip};
+use eagledb_tests::filling::{call, for_each};
+use eagledb_tests::replicas::number;
+use eagledb_tests::server::{Launch, Server, check_pool};
+use eagledb_tests::{Client, admin, wait_until};
+
+const LONG: Duration = Duration::from_secs(60);
+
+const BALANCE: &str = "the-balance-is-100";
+
+fn set_period(server: &Server, seconds: u32) {
+    let line = format!("CONFIG SET pool-checksum-period {seconds}");
+    call(&mut server.client(), &line).ok();
+}
+
+/// Waits until a copy of `text` has a checksum, and all others too. Returns where the last one is.
+fn wait_sealed(server: &Server, text: &str) -> u64 {
+    let mut places = Vec::new();
+    wait_until("a checksum", LONG, || {
+        let image = PoolImage::read(&server.pool_path().unwrap());
+        let sealed = image.sealed_frames();
+        places = image.places_of(text);
+        let is_sealed = |at: &u64| sealed.contains(&(at / FRAME_BYTES * FRAME_BYTES));
+        !places.is_empty() && places.iter().all(is_sealed)
+    });
+    places[places.len() - 1]
+}
+
+/// A server whose balance has got a checksum, and the place of the balance.
+fn rested(launch: Launch) -> (Server, u64) {
+    let server = launch.start();
+    set_period(&server, 1);
+    server.client().call(&["SET", "balance", BALANCE]).ok();
+    for_each(&mut server.client(), 0..100, "SET # #");
+    let at = wait_sealed(&server, &format!("balance{BALANCE}"));
+    (server, at + 20)
+}
+
+fn assert_refused(client: &mut Client) {
+    let error = call(client, "GET balance").expect_error();
+    assert!(error.starts_with("IOERR"), "{error}");
+    assert_eq!(call(client, "GET 7").text(), "7");
+}
+
+#[test]
+fn damage_is_found_while_the_server_runs_and_after_a_kill() {
+    for is_killed in [false, true] {
+        let (mut server, at) = rested(Launch::eagledb());
+        let pool = server.pool_path().unwrap();
+        if is_killed {
+            server.kill9();
+            flip(&pool, at);
+            server.start();
+        } else {
+            flip(&pool, at);
+            wait_until("the damage to be found", LONG, || {
+                number(&mut server.client(), "pool_damaged_bytes") > 0
+            });
+        }
+        assert_refused(&mut server.client());
+    }
+}
+
+/// Only the copy can find the damage: the background check does not come by.
+#[test]
+fn a_damaged_page_gets_into_no_copy() {
+    let copy = |(how, memory): (&str, &str)| {
+        let launch = Launch::eagledb().option("repl-diskless-sync-delay", "0");
+        let mut server = launch.start();
+        let (pool, mut client) = (server.pool_path().unwrap(), server.client());
+        client.call(&["SET", "balance", BALANCE]).ok();
+        for_each(&mut client, 0..100, "SET # #");
+        call(&mut client, "SAVE").ok();
+        call(&mut client, "SET later 1").ok();
+        assert!(server.stop().success());
+        server.set_option("pool-memory", memory);
+        server.start();
+        let mut client = server.client();
+        wait_until("the pool to be checked", LONG, || {
+            number(&mut client, "pool_unchecked_bytes") == 0
+        });
+        assert_eq!(call(&mut client, "GET balance").text(), BALANCE);
+        let snapshot = server.dir().join("dump.rdb");
+        let saved = fs::read(&snapshot).unwrap();
+        flip(&pool, PoolImage::read(&pool).places_of(BALANCE)[0]);
+        let port = server.port().to_string();
+        match how {
+            "snapshot" => _ = call(&mut client, "SAVE").expect_error(),
+            "rewrite" => {
+                call(&mut client, "BGREWRITEAOF");
+                wait_until("the rewrite to end", LONG, || {
+                    number(&mut client, "aof_rewrite_in_progress") == 0
+                });
+                assert_eq!(client.info("aof_last_bgrewrite_status"), "err");
+            }
+            "backup" => {
+                let folder = server.dir().join("backup");
+                admin::run(&["backup", "--port", &port, folder.to_str().unwrap()]).failure();
+            }
+            _ => {
+                let replica = Launch::eagledb().start();
+                let mut reader = replica.client();
+                reader.call(&["REPLICAOF", "127.0.0.1", &port]).ok();
+                wait_until("the synchronisation to fail", LONG, || {
+                    assert_eq!(reader.info("master_link_status"), "down");
+                    number(&mut client, "pool_damaged_bytes") > 0
+                });
+                assert_eq!(call(&mut reader, "DBSIZE").int(), 0);
+            }
+        }
+        assert_refused(&mut client);
+        assert!(fs::read(&snapshot).unwrap() == saved, "{how}");
+    };
+    for how in ["snapshot", "rewrite", "backup", "replica"] {
+        copy((how, "0"));
+    }
+    copy(("snapshot", "4mb"));
+}
+
+#[test]
+fn kills_amid_sealing_raise_no_alarm() {
+    let launch = Launch::eagledb().option("pool-checksum-period", "1");
+    let mut server = launch.option("pool-log", "yes").on_all_threads().start();
+    let pool = server.pool_path().unwrap();
+    for round in 0..3 {
+        let mut client = server.client();
+        for_each(&mut client, 0..2000, &format!("HSET hash:# field{round} #"));
+        // These writes go on while the others rest, and reach some of their frames.
+        let (text, mut next) = (format!("rests-{round}-").repeat(900), 0);
+        client.call(&["SET", "rests", &text]).ok();
+        std::thread::scope(|scope| {
+            let waiter = scope.spawn(|| wait_sealed(&server, &format!("rests{}", &text[..16])));
+            while !waiter.is_finished() {
+                call(&mut client, &format!("HINCRBY hash:{} n 1", next % 2000)).int();
+                next += 1;
+            }
+        });
+        for field in ["pool_damaged_bytes", "pool_harmless_damage_bytes"] {
+            assert_eq!(number(&mut client, field), 0);
+        }
+        server.kill9();
+        check_pool(&pool);
+        server.start();
+    }
+}
+
+#[test]
+fn damage_in_free_space_stops_nothing() {
+    let mut server = Launch::eagledb().start();
+    let (pool, mut client) = (server.pool_path().unwrap(), server.client());
+    // The slab stays, because of the first key.
+    for key in ["first", "second", "third"] {
+        client
+            .call(&["SET", key, &key.repeat(9000 / key.len())])
+            .ok();
+    }
+    call(&mut client, "DEL second third").int();
+    assert!(server.stop().success());
+    flip(&pool, PoolImage::read(&pool).places_of("thirdthird")[10]);
+    check_pool(&pool);
+    server.start();
+    wait_until("the log to tell", LONG, || {
+        server.log().contains("in free space")
+    });
+    let mut client = server.client();
+    assert_eq!(number(&mut client, "pool_harmless_damage_bytes"), 4096);
+    for_each(&mut client, 0..10, &format!("SET # {}", "x".repeat(9000)));
+    call(&mut client, "SAVE").ok();
+}
+
+#[test]
+fn a_damaged_index_is_built_again_and_stops_nothing() {
+    for is_running in [false, true] {
+        let mut server = Launch::eagledb().start();
+        let (pool, mut client) = (server.pool_path().unwrap(), server.client());
+        call(&mut client, "FT.CREATE i SCHEMA tag TAG").ok();
+        let line = format!("HSET k# tag NEEDLE#{}", "X".repeat(100));
+        for_each(&mut client, 0..1000, &line);
+        let query = format!(
+            "FT.SEARCH i @tag:{{needle500{}}} NOCONTENT",
+            "x".repeat(100)
+        );
+        assert_eq!(call(&mut client, &query).items()[0].int(), 1);
+        assert!(server.stop().success());
+        // Only the index has the tags in lower case.
+        let places = PoolImage::read(&pool).places_of(&"x".repeat(100));
+        let damage = || flip(&pool, places[places.len() / 2]);
+        if !is_running {
+            damage();
+        }
+        server.start();
+        let mut client = server.client();
+        assert_eq!(call(&mut client, &query).items()[0].int(), 1);
+        if is_running {
+            damage();
+            set_period(&server, 1);
+        }
+        wait_until("the log to tell", LONG, || {
+            server.log().contains("is built anew")
+        });
+        call(&mut client, "HSET more tag other").int();
+        wait_until("the index to be complete", LONG, || {
+            let reply = call(&mut client, "FT.SEARCH i * LIMIT 0 0");
+            reply.error().is_none() && reply.items()[0].int() == 1001
+        });
+        call(&mut client, "SAVE").ok();
+        assert!(server.stop().success());
+        check_pool(&pool);
+    }
+}
