@@ -21,16 +21,17 @@ pub struct PoolImage {
 impl PoolImage {
     pub fn read(path: &Path) -> PoolImage {
         let file = File::open(path).expect("there is a pool");
+        let len = file.metadata().expect("it is open").len();
         let (mut frames, mut at) = (BTreeMap::new(), 0);
         while let Ok(data) = seek(&file, SeekFrom::Data(at)) {
             let mut frame = vec![0; FRAME_BYTES as usize];
-            file.read_exact_at(&mut frame, data).expect("whole frames");
+            let stored = FRAME_BYTES.min(len - data) as usize;
+            (file.read_exact_at(&mut frame[..stored], data)).expect("it is so long");
             if frame != [0; FRAME_BYTES as usize] {
                 frames.insert(data, frame);
             }
             at = data + FRAME_BYTES;
         }
-        let len = file.metadata().expect("it is open").len();
         PoolImage { len, frames }
     }
 

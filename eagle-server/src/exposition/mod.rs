@@ -410,6 +410,11 @@ fn pool(page: &mut Exposition, node: &Node) {
             "Pool space that was found not to match its checksums.",
             node.keyspace.seals().damaged_bytes(),
         ),
+        (
+            "eagledb_pool_harmless_damage_bytes",
+            "Free space and parts of search indexes that were found not to match their checksums.",
+            node.keyspace.seals().harmless_bytes(),
+        ),
     ] {
         page.value(MetricKind::Gauge, name, help, bytes as f64);
     }

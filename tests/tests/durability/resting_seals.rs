@@ -156,14 +156,15 @@ fn damage_in_free_space_stops_nothing() {
     let mut server = Launch::eagledb().start();
     let (pool, mut client) = (server.pool_path().unwrap(), server.client());
     // The slab stays, because of the first key.
-    for key in ["first", "second", "third"] {
-        client
-            .call(&["SET", key, &key.repeat(9000 / key.len())])
-            .ok();
-    }
-    call(&mut client, "DEL second third").int();
+    let [first, second, third] = ["first", "other", "third"].map(|text| text.repeat(1800));
+    let request = ["MSET", "first", &first, "other", &second, "third", &third];
+    client.call(&request).ok();
+    call(&mut client, "DEL other third").int();
     assert!(server.stop().success());
-    flip(&pool, PoolImage::read(&pool).places_of("thirdthird")[10]);
+    let image = PoolImage::read(&pool);
+    let at = image.places_of("thirdthird")[10];
+    assert!((image.sealed_frames()).contains(&(at / FRAME_BYTES * FRAME_BYTES)));
+    flip(&pool, at);
     check_pool(&pool);
     server.start();
     wait_until("the log to tell", LONG, || {
