@@ -499,10 +499,8 @@ pub(super) fn write_superblock(medium: &Medium, superblock: &mut Superblock) -> 
         return sync().and(Err(error));
     }
     sync()?;
-    // The update counts already. A start does not wait for the second copy, and the next update begins with that one.
-    if write_copy(medium, superblock.mirror(), &bytes).is_ok() && superblock.clean {
-        let _ = sync();
-    }
+    // The update counts already. Nobody waits for the second copy, so the next update begins with that one.
+    let _ = write_copy(medium, superblock.mirror(), &bytes);
     Ok(())
 }
 

@@ -125,6 +125,20 @@ fn a_damaged_page_gets_into_no_copy() {
 }
 
 #[test]
+fn a_write_to_a_damaged_page_does_not_hide_its_damage() {
+    let (server, at) = rested(Launch::eagledb());
+    set_period(&server, 3600);
+    let pool = server.pool_path().unwrap();
+    flip(&pool, at);
+    // The balance is the first block of its slab, so its frame has the bit that says it is in use.
+    let _ = server.client().try_call(&["DEL", "balance"]);
+    let mut client = server.client();
+    assert_eq!(number(&mut client, "pool_damaged_bytes"), FRAME_BYTES);
+    assert_eq!(call(&mut client, "GET 7").text(), "7");
+    call(&mut client, "SAVE").expect_error();
+}
+
+#[test]
 fn kills_amid_sealing_raise_no_alarm() {
     let launch = Launch::eagledb().option("pool-checksum-period", "1");
     let mut server = launch.option("pool-log", "yes").on_all_threads().start();

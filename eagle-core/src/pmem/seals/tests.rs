@@ -401,7 +401,7 @@ fn a_crash_amid_sealing_of_rested_frames_raises_no_alarm() {
     pool.seals().keep(true).unwrap();
     (0..2).for_each(|number| replace(&pool, number, 1));
     let start = sim.points();
-    for word in 2..4 {
+    for word in 2..5 {
         // Neither of these is flushed: a hint, and the content of a block that is never committed.
         pool.store_hint_u64(block(&pool, 1).plus(512), word);
         let (guard, mut lane) = (pin(), pool.lane());
@@ -414,7 +414,8 @@ fn a_crash_amid_sealing_of_rested_frames_raises_no_alarm() {
         change(&pool, 1, word);
         replace(&pool, 0, word as u8);
     }
-    assert!(crash_everywhere(&sim, start, false) > 100);
+    let images = crash_everywhere(&sim, start, false);
+    assert!(images > 50, "{images}");
 }
 
 #[test]
@@ -474,8 +475,10 @@ fn damage_in_free_space_is_counted_and_forgotten() {
 fn a_damaged_bitmap_does_not_excuse_the_damage_of_a_block() {
     let place = Place::filled();
     let pool = place.open();
-    // The second block of the slab reaches into its second frame.
-    replace(&pool, 1, 2);
+    // Only the first block of a slab lies within the frame of the bitmap.
+    while block(&pool, 1).raw() % PAGE_BYTES < SIZES[1] as u64 {
+        replace(&pool, 1, 2);
+    }
     let at = block(&pool, 1);
     let bitmap = pool.heap().block(at).word.raw();
     pool.close().unwrap();

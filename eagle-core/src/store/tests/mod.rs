@@ -4,6 +4,7 @@ mod basics;
 mod clocks;
 pub(super) mod crash;
 pub(super) mod crash_fields;
+mod crash_resting;
 mod crash_strings;
 mod damage;
 mod defrag;
