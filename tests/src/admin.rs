@@ -96,10 +96,20 @@ impl Running {
         });
     }
 
+    /// Whether it has printed these words, after those that were waited for.
+    pub fn has_said(&self, words: &str) -> bool {
+        self.said()[self.passed..].contains(words)
+    }
+
     /// Types a line.
     pub fn answer(&mut self, line: &str) {
         let input = self.child.stdin.as_mut().expect("piped");
         writeln!(input, "{line}").expect("it reads");
+    }
+
+    /// The same for a command that may have ended.
+    pub fn answer_unless_ended(&mut self, line: &str) {
+        let _ = writeln!(self.child.stdin.as_mut().expect("piped"), "{line}");
     }
 
     /// The ID of its process.

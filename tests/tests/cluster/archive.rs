@@ -21,13 +21,13 @@ use rand::{RngExt, SeedableRng};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-fn node(launch: Launch) -> Launch {
+pub(crate) fn node(launch: Launch) -> Launch {
     let launch = launch.option("repl-diskless-sync-delay", "0");
     launch.cluster_node(NODE_TIMEOUT_MS)
 }
 
 /// `redis-cli` makes no cluster of fewer than three.
-fn two_shards(launch: Launch) -> Cluster {
+pub(crate) fn two_shards(launch: Launch) -> Cluster {
     let nodes = [node(launch.clone()).start(), node(launch).start()];
     for (node, (epoch, slots)) in nodes.iter().zip([(1, "0 7999"), (2, "8000 16383")]) {
         must(
@@ -50,7 +50,7 @@ fn two_shards(launch: Launch) -> Cluster {
     cluster.without_failures()
 }
 
-fn one_shard(launch: Launch) -> Server {
+pub(crate) fn one_shard(launch: Launch) -> Server {
     let server = node(launch).start();
     must(&mut server.client(), "CLUSTER ADDSLOTSRANGE 0 16383");
     wait_until("the node to serve", LONG, || {

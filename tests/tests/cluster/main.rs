@@ -59,6 +59,7 @@ mod sharing;
 mod sketches;
 mod slot_moves;
 mod source_address;
+mod standby_faults;
 mod taken_address;
 mod time_series;
 mod tls_cluster;

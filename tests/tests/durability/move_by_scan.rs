@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use eagledb_tests::admin::{self, Running};
 use eagledb_tests::replicas::{LONG, digest, fill};
-use eagledb_tests::{Client, Launch, Server, wait_until};
+use eagledb_tests::{Client, Launch, Peer, Server, wait_until};
 
 const QUESTION: &str = "Have all writers stopped?";
 
@@ -187,4 +187,47 @@ fn writers_that_go_on_are_noticed() {
         finished.unwrap()
     });
     assert!(finished.failure().contains("clients still write"));
+}
+
+#[test]
+fn replace_deletes_no_key_unless_the_old_server_can_be_read() {
+    let (old, new) = servers("-dump");
+    call(&mut new.client(), "SET precious 1");
+    let said = begin(&old, &new, "--by-scan --yes --replace")
+        .finish()
+        .failure();
+    assert_eq!(
+        new.client().call(&["EXISTS", "precious"]).int(),
+        1,
+        "{said}"
+    );
+}
+
+#[test]
+fn expiry_and_snapshots_are_no_writes() {
+    let launches = [
+        Peer::Redis88.launch(),
+        Peer::Valkey91.launch(),
+        Some(Launch::eagledb()),
+    ];
+    std::thread::scope(|scope| {
+        for launch in launches.into_iter().flatten() {
+            scope.spawn(|| {
+                let (old, new) = (launch.start(), Launch::eagledb().start());
+                let mut client = old.client();
+                // Something expires every 100 ms, for longer than the command waits for quiet.
+                for ms in (100..60_000).step_by(100) {
+                    call(&mut client, &format!("SET {ms} v PX {ms}"));
+                    call(&mut client, &format!("HSETEX hash PX {ms} FIELDS 1 {ms} v"));
+                }
+                let (from, to) = (old.address(), new.address());
+                let mut running =
+                    Running::start(&["move", "--from", &from, "--to", &to, "--by-scan"]);
+                running.wait_said(QUESTION);
+                running.answer("yes");
+                call(&mut client, "SAVE");
+                running.finish().success();
+            });
+        }
+    });
 }

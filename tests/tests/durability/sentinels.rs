@@ -296,3 +296,22 @@ fn move_goes_in_and_back_under_a_sentinel_without_losing_a_write() {
         wait_has(server, &reads);
     }
 }
+
+#[test]
+fn move_changes_no_role_unless_it_may_ask_for_a_failover() {
+    let (old, new) = (start(Launch::redis()), start(Launch::eagledb()));
+    let sentinel = watch(
+        &old,
+        "user default on nopass ~* &* +@all -sentinel|failover\n",
+    );
+    wait_watches(&sentinel, &old);
+    let (from, to) = (old.address(), new.address());
+    let said = admin::run(&["move", "--from", &from, "--to", &to, "--yes"]).failure();
+    assert!(
+        said.contains("refuses SENTINEL FAILOVER") && said.contains("Nothing was changed"),
+        "{said}"
+    );
+    for server in [&old, &new] {
+        assert_eq!(server.client().info("role"), "master");
+    }
+}

@@ -260,3 +260,44 @@ fn a_promotion_waits_for_a_script_that_is_running() {
     client.receive().unwrap().ok();
     assert!(has(&second, "late"));
 }
+
+#[test]
+fn a_standby_goes_on_after_unseen_restarts_of_its_source_unless_that_has_other_data() {
+    let folder = TempDir::new().unwrap();
+    let launch = Launch::eagledb().option("archive-mode", "yes");
+    let (mut source, archive) = (launch.start(), text(folder.path()));
+    let restart_often = |source: &mut Server| {
+        for _ in 0..4 {
+            source.kill9();
+            source.start();
+            must(&mut source.client(), "INCR starts");
+        }
+    };
+    must(&mut source.client(), "SET precious 1");
+    let (archiver, second) = (start_archiver(&source, archive, &QUICK), standby().start());
+    let mut follower = start_follower(&second, archive, &[]);
+    follower.wait_said("The standby has 1 key");
+    stop(archiver);
+    restart_often(&mut source);
+    let archiver = start_archiver(&source, archive, &QUICK);
+    wait_archived(&mut source.client());
+    let said = stop(archiver);
+    assert!(said.contains("continues track 1"), "{said}");
+    wait_until("the last write", LONG, || {
+        second.client().call(&["GET", "starts"]).bytes() == Some(b"4")
+    });
+
+    // Its stream gets as long as the archived one, but has other bytes.
+    let pool = source.pool_path().unwrap();
+    source.kill9();
+    std::fs::remove_file(pool).unwrap();
+    source.start();
+    must(
+        &mut source.client(),
+        &format!("SET other {}", "x".repeat(50_000)),
+    );
+    restart_often(&mut source);
+    let _archiver = start_archiver(&source, archive, &QUICK);
+    follower.wait_said("has STOPPED");
+    assert!(has(&second, "precious"));
+}

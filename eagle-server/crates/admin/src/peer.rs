@@ -5,6 +5,7 @@ use super::address::Address;
 use super::client::{Client, append_request};
 use super::outcome::{Failure, fail, shell_word};
 use super::waiting;
+use eagle_base::clock::unix_ms;
 use eagle_core::resp::{Protocol, Reply, Writer};
 use std::io;
 use std::time::{Duration, Instant};
@@ -247,6 +248,14 @@ impl<'a> Peer<'a> {
             part.and_then(|it| text_of(it).parse().ok()).unwrap_or(0u64)
         };
         Ok(part(0).saturating_mul(1000).saturating_add(part(1) / 1000))
+    }
+
+    /// How far the server's clock is ahead of this machine's; 0 if it refuses TIME.
+    pub(crate) fn clock_ahead_ms(&mut self) -> Result<i64, Failure> {
+        if self.try_call(&["TIME"])?.is_err() {
+            return Ok(0);
+        }
+        Ok(self.now_ms()?.wrapping_sub(unix_ms()) as i64)
     }
 
     /// The default sections of INFO.

@@ -9,6 +9,7 @@
 //!   recorder   decides which node continues which track, and makes the segments; without I/O
 //!   log        an archive's objects, and a cache of segments for readers
 //!   cursor     reads the requests of one track
+//!   ending     the last bytes of a track, by which a node is known again
 //!   losses     the objects that a reader has found missing or damaged
 //!   audit      the archiver's search for such objects
 //!   retention  the objects that are no longer needed
@@ -21,6 +22,7 @@
 pub mod audit;
 pub mod catalogue;
 pub mod cursor;
+mod ending;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 pub mod log;

@@ -444,3 +444,43 @@ fn headers_parts_and_requests_may_span_frames() {
     assert_eq!(bench.at(100).unwrap(), "ab|x");
     assert!(bench.at(200).unwrap() == format!("ab{}|xyz", "c".repeat(60_000)));
 }
+
+#[test]
+fn slots_that_an_ended_track_has_not_given_away_begin_a_timeline() {
+    for (ending, taking, is_lost) in [
+        ("@200", "@5000 3:0-16383", true),
+        ("@200 1: @300", "@5000 3:0-16383", false),
+        // It has become a replica before it could mark the end of a migration.
+        ("@100 1:0-9 @200", "@300 3:0-16383 @5000", false),
+        ("@100 1:0-9 @200", "@300 2:10-16383 @50000 3:0-16383", true),
+    ] {
+        let mut bench = Bench::new();
+        let (ended, taker) = (bench.begin("a1", "A", 100), bench.begin("b1", "B", 100));
+        bench.append(ended, &format!("@0 1:0-99 a {ending}"));
+        bench.append(taker, "@0 2:100-16383 x @100");
+        assert_eq!(bench.at(100).unwrap(), "a|x");
+        bench.append(taker, &format!("{taking} @50100"));
+        bench.now_ms = 50_100;
+        bench.retain(60_000);
+        assert_eq!(bench.at(50_100).is_none(), is_lost, "{ending}, {taking}");
+        let continues = bench.recorder.catalogue().current.continues;
+        assert_eq!(continues, 1 + u32::from(is_lost));
+        assert_eq!(bench.at(100).unwrap(), "a|x");
+    }
+}
+
+#[test]
+fn a_timeline_that_lacks_a_shard_does_not_continue_the_one_before() {
+    for (node, continues) in [("a1", 1), ("b1", 2)] {
+        let mut bench = Bench::new();
+        let track = bench.begin("a1", "A", 100);
+        let end = bench.append(track, "@0 1:0-16383 a @100");
+        bench.store();
+        bench.recorder.skip_lost_segments(0, 0);
+        bench.attach(node, 1, &[("B", OPEN), ("A", end)]);
+        assert!(bench.snapshot(2, "B", 50_100));
+        bench.append(2, "@50000 1:0-16383 @50100");
+        bench.store();
+        assert_eq!(bench.recorder.catalogue().current.continues, continues);
+    }
+}

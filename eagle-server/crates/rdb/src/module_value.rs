@@ -105,6 +105,20 @@ impl<'a> ModuleValue<'a> {
         self.links.iter().map(|(_, name)| &name[..])
     }
 
+    /// Gives the decoded bytes of each field, and whether it is a string, to `visit`.
+    pub fn visit_fields(&self, mut visit: impl FnMut(&[u8], bool)) {
+        let mut cursor = self.fields.clone();
+        loop {
+            match Field::read(&mut cursor).expect("the value was checked") {
+                Field::Number(number) => visit(&number.to_le_bytes(), false),
+                Field::Float(number) => visit(&number.to_le_bytes(), false),
+                Field::Double(number) => visit(&number.to_le_bytes(), false),
+                Field::String(bytes) => visit(&bytes, true),
+                Field::End => return,
+            }
+        }
+    }
+
     /// The value with its type byte, and with `prefix` before the name of each linked key.
     pub fn with_linked_prefix(&self, prefix: &[u8]) -> Vec<u8> {
         let mut value = self.of.codec.value_head_in(self.version);

@@ -12,6 +12,8 @@ use crate::outcome::{Failure, fail, warn};
 use crate::peer::{Peer, items_of, number_of, part, text_of};
 use crate::waiting;
 use eagle_archive::catalogue::{Catalogue, Values};
+use eagle_archive::log::Log;
+use eagle_archive::losses::is_loss;
 use eagle_archive::recorder::{Attachment, Primary, Scanned};
 use eagle_archive::segment::State;
 use eagle_base::clock::unix_ms;
@@ -237,6 +239,8 @@ struct Source<'a> {
     name: &'a str,
     peer: Peer<'a>,
     reading: Option<Reading>,
+    /// A new timeline has ended its track, while its stream has gone on.
+    is_between_tracks: bool,
     surveys: u64,
     /// The end of its successor's track, and since when each survey has found the node serving and that end the same.
     replaced: Option<(u64, Instant)>,
@@ -267,6 +271,7 @@ pub(super) fn follow<'s>(
         name,
         peer: Peer::node(address, &archiver.options.access),
         reading: None,
+        is_between_tracks: false,
         surveys: 0,
         replaced: None,
         has_snapshot_failed: false,
@@ -287,7 +292,7 @@ pub(super) fn follow<'s>(
             Ok(()) => trouble.end(|| format!("{address} is in order again.")),
             Err(failure) if failure.is_interrupted() => return,
             Err(failure) => {
-                source.reading = None;
+                (source.reading, source.is_between_tracks) = (None, false);
                 trouble.note(failure);
             }
         }
@@ -310,7 +315,9 @@ impl Source<'_> {
         let mut members = self.archiver.members.lock();
         let view = survey.view.clone();
         let is_followed = if survey.is_cluster() {
-            let is_archived = self.reading.is_some() && !survey.slots.is_empty();
+            self.is_between_tracks &= self.reading.is_none() && !survey.slots.is_empty();
+            let is_archived =
+                self.is_between_tracks || self.reading.is_some() && !survey.slots.is_empty();
             if !members.hear_node(self.name, view, is_archived) {
                 self.reading = None;
                 return Ok(());
@@ -407,7 +414,7 @@ impl Source<'_> {
         if head.histories[0].0 != survey.histories[0] {
             return Ok(());
         }
-        let primary = Primary {
+        let mut primary = Primary {
             node: self.name,
             shard: survey.in_cluster.as_ref().map_or("", |it| &it.shard),
             epoch: survey.in_cluster.as_ref().map(|it| it.epoch),
@@ -417,6 +424,10 @@ impl Source<'_> {
                 .is_some_and(|(_, since)| since.elapsed() > REPLACED_MAX),
             histories: &head.histories,
         };
+        let Some(histories) = self.proven_histories(&primary)? else {
+            return Ok(());
+        };
+        primary.histories = &histories;
         let address = &self.peer.address;
         let mut recorder = self.archiver.recorder.lock();
         let (track, news) = match recorder.attach(&primary, self.archiver.steady_ms()) {
@@ -449,6 +460,52 @@ impl Source<'_> {
             rest: Vec::new(),
         });
         Ok(())
+    }
+
+    /// The primary's replication IDs. If it has forgotten the ID of its track, but its backlog has the track's last bytes, that ID is
+    /// added. `None` if that cannot be decided yet.
+    fn proven_histories(
+        &mut self,
+        primary: &Primary<'_>,
+    ) -> Result<Option<Vec<(String, u64)>>, Failure> {
+        let mut histories = primary.histories.to_vec();
+        let recorder = self.archiver.recorder.lock();
+        let Some((track, pending)) = recorder.forgotten_track(primary) else {
+            return Ok(Some(histories));
+        };
+        let (track, pending) = (track.clone(), pending.to_vec());
+        drop(recorder);
+        let mut log = Log::open(self.archiver.archive.clone())?;
+        let state = log.state.clone();
+        let stored_end = track.end.offset - pending.len() as u64;
+        let stored = state.catalogue.track(track.id);
+        let ending = match stored.filter(|stored| stored.end.offset == stored_end) {
+            Some(stored) => match log.ending(stored) {
+                Err(error) if is_loss(&error) => None,
+                ending => ending?,
+            },
+            // The rest is in a segment that is being stored.
+            None if state.head + 1 < self.archiver.recorder.lock().next_segment() => {
+                return Ok(None);
+            }
+            None => None,
+        };
+        let (Some(mut ending), Some(last)) = (ending, track.histories.last()) else {
+            return Ok(Some(histories));
+        };
+        ending.extend(pending);
+        let mut offset = track.end.offset - ending.len() as u64;
+        for expected in ending.chunks(READ_BYTES) {
+            let piece = Piece::read(&mut self.peer, Some(offset), expected.len())?;
+            match piece.filter(|piece| piece.histories == primary.histories) {
+                Some(piece) if piece.bytes.as_deref() == Some(expected) => {}
+                Some(_) => return Ok(Some(histories)),
+                None => return Ok(None),
+            }
+            offset += expected.len() as u64;
+        }
+        histories.push((last.id.clone(), track.end.offset));
+        Ok(Some(histories))
     }
 
     fn read_until(&mut self, deadline: Instant) -> Result<(), Failure> {
@@ -484,6 +541,8 @@ impl Source<'_> {
         let mut recorder = self.archiver.recorder.lock();
         let track = recorder.track_of(reading.track, self.name, &reading.history);
         if track.is_none_or(|track| track.end.offset != reading.offset) {
+            let mut current = recorder.catalogue().current.tracks.iter();
+            self.is_between_tracks = current.all(|track| track.id != reading.track);
             return Ok(0);
         }
         match scanned {

@@ -177,18 +177,25 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Stores a key in place of any other. `ttl_ms` is 0 if it does not expire.
+    /// Stores a key in place of any other. `expires_at_ms` is 0 if it does not expire.
     pub(crate) fn put(
         &mut self,
         db: u64,
         key: &[u8],
-        ttl_ms: u64,
+        expires_at_ms: u64,
         payload: &[u8],
     ) -> Result<(), Failure> {
-        let ttl = ttl_ms.to_string();
+        let at_ms = expires_at_ms.to_string();
         self.add(
             db,
-            &[b"RESTORE", key, ttl.as_bytes(), payload, b"REPLACE"],
+            &[
+                b"RESTORE",
+                key,
+                at_ms.as_bytes(),
+                payload,
+                b"REPLACE",
+                b"ABSTTL",
+            ],
             &[],
         )
     }

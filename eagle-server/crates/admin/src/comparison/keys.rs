@@ -5,6 +5,7 @@
 //! difference counts only if the key has not changed at the primary meanwhile, which WATCH tells.
 
 use super::summary::{Reader, Summary};
+use super::terms::{Method, Terms};
 use crate::full_copy::wait_for_offset;
 use crate::outcome::{Failure, Progress, fail, percent};
 use crate::peer::{Peer, items_of, number_of, request, strings_of, text_of};
@@ -36,6 +37,8 @@ pub struct Findings {
     /// The keys that kept changing, and those that a server did not show.
     pub busy: SomeKeys,
     pub refused: SomeKeys,
+    /// The equal keys of which two products share only a part.
+    pub partial: SomeKeys,
     /// The first keys that differ, and how.
     pub differences: Vec<String>,
     /// The slots with a key that differs.
@@ -58,25 +61,31 @@ struct Comparison<'r, 'a, 'c> {
     /// A second connection to the old server.
     watcher: Peer<'a>,
     extent: Extent,
+    terms: Terms,
     /// The keys that seemed to differ, perhaps because the replica was behind.
     suspects: Vec<Vec<u8>>,
+    /// Those with large values. They are watched at once.
+    large_suspects: Vec<Vec<u8>>,
     found: Findings,
 }
 
-/// Compares the replica `new` with its primary `old`. With `catch_up`, it is another kind of copy.
+/// Compares `new` with `old`. A copy that is no replica needs `catch_up`.
 pub fn compare<'a>(
     old: &mut Peer<'a>,
     new: &mut Peer<'a>,
     extent: Extent,
+    method: Method,
     catch_up: Option<CatchUp<'_>>,
 ) -> Result<Findings, Failure> {
     let mut comparison = Comparison {
         catch_up,
+        terms: Terms::of(old, new, method)?,
         watcher: Peer::new(&old.address, old.access),
         old: Reader::new(old)?,
         new: Reader::new(new)?,
         extent,
         suspects: Vec::new(),
+        large_suspects: Vec::new(),
         found: Findings::default(),
     };
     comparison.compare_all()?;
@@ -159,7 +168,8 @@ impl Comparison<'_, '_, '_> {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
-        let old = self.old.summaries(keys)?;
+        self.terms.renew_horizon();
+        let old = self.old.summaries(keys, &self.terms)?;
         match &mut self.catch_up {
             Some(catch_up) => catch_up()?,
             None => {
@@ -171,7 +181,8 @@ impl Comparison<'_, '_, '_> {
                 wait_for_offset(self.new.peer, offset, CATCH_UP_MAX)?;
             }
         }
-        Ok(old.into_iter().zip(self.new.summaries(keys)?).collect())
+        let new = self.new.summaries(keys, &self.terms)?;
+        Ok(old.into_iter().zip(new).collect())
     }
 
     fn compare(&mut self, mut keys: Vec<Vec<u8>>) -> Result<(), Failure> {
@@ -183,10 +194,11 @@ impl Comparison<'_, '_, '_> {
         if keys.is_empty() {
             return Ok(());
         }
-        let old = self.old.summaries(&keys)?;
-        let new = self.new.summaries(&keys)?;
+        self.terms.renew_horizon();
+        let old = self.old.summaries(&keys, &self.terms)?;
+        let new = self.new.summaries(&keys, &self.terms)?;
         self.classify(keys, old.into_iter().zip(new));
-        if self.suspects.len() >= BATCH_KEYS {
+        if self.suspects.len() + self.large_suspects.len() >= BATCH_KEYS {
             self.settle_suspects()?;
         }
         Ok(())
@@ -198,13 +210,28 @@ impl Comparison<'_, '_, '_> {
         summaries: impl IntoIterator<Item = (Summary, Summary)>,
     ) {
         for (key, (old, new)) in keys.into_iter().zip(summaries) {
-            if old.difference(&new).is_some() {
-                self.suspects.push(key);
-            } else if old.is_refused || new.is_refused {
-                self.found.refused.add(&key);
+            if !self.is_suspect(&old, &new) {
+                self.count(&key, &old, &new);
+            } else if old.is_large() {
+                self.large_suspects.push(key);
             } else {
-                self.found.equal += 1;
+                self.suspects.push(key);
             }
+        }
+    }
+
+    fn is_suspect(&self, old: &Summary, new: &Summary) -> bool {
+        old.has_failed || new.has_failed || old.difference(new, &self.terms).is_some()
+    }
+
+    /// Counts a key in which no difference was seen.
+    fn count(&mut self, key: &[u8], old: &Summary, new: &Summary) {
+        if [old, new].iter().any(|it| it.is_refused || it.has_failed) {
+            return self.found.refused.add(key);
+        }
+        self.found.equal += 1;
+        if old.is_partial() {
+            self.found.partial.add(key);
         }
     }
 
@@ -214,6 +241,7 @@ impl Comparison<'_, '_, '_> {
             let summaries = self.read(&keys)?;
             self.classify(keys, summaries);
         }
+        self.suspects.append(&mut self.large_suspects);
         for key in std::mem::take(&mut self.suspects) {
             if self.matters(&key) {
                 self.compare_watched(key)?;
@@ -228,22 +256,26 @@ impl Comparison<'_, '_, '_> {
         self.watcher
             .try_call_all(db, &[request(&[&b"WATCH"[..], &key])])?;
         let (old, new) = self.read(keys)?.remove(0);
-        // WATCH may be forbidden, and misses some changes, such as the expiry of fields.
-        let is_stable = self.old.summaries(keys)?[0] == old;
+        // WATCH may be forbidden, and misses some changes, such as those of consumer groups.
+        let is_stable = self.is_suspect(&old, &new) && {
+            let again = self.old.summaries(keys, &self.terms)?.remove(0);
+            old.difference(&again, &self.terms).is_none() && old.has_failed == again.has_failed
+        };
         let outcome = self.watcher.with(|client| {
             client.request(&["MULTI"])?;
             client.request(&["EXEC"])
         })?;
-        match old.difference(&new) {
-            None => self.found.equal += 1,
-            Some(how) if is_stable && matches!(outcome, Reply::Array(_) | Reply::Error(_)) => {
+        let is_stable = is_stable && matches!(outcome, Reply::Array(_) | Reply::Error(_));
+        match old.difference(&new, &self.terms) {
+            _ if !is_stable && self.is_suspect(&old, &new) => self.found.busy.add(&key),
+            None => self.count(&key, &old, &new),
+            Some(how) => {
                 self.found.slots.insert(key_slot(&key));
                 if !self.found.is_list_full() {
                     let line = format!("{} of database {db} {how}", shown_key(&key));
                     self.found.differences.push(line);
                 }
             }
-            Some(_) => self.found.busy.add(&key),
         }
         Ok(())
     }

@@ -1,7 +1,10 @@
 //! `eagledb compare`, and the comparison of a primary with a replica, which `eagledb move` uses too.
 
+mod content;
+mod digest;
 mod keys;
 mod summary;
+mod terms;
 
 use crate::access::{Access, LongHelp};
 use crate::address::Address;
@@ -14,12 +17,12 @@ use clap::Args;
 pub use keys::scan;
 use keys::{CatchUp, Extent, Findings};
 pub use summary::Reader;
+use terms::Method;
 
 /// Compare each primary with its replicas while they serve, and name the slots that differ.
 ///
-/// The command reads each key at both servers, and compares its type, its length and whether it expires. It also
-/// compares the content of strings up to 64 KiB and of collections up to 256 elements. A difference counts only if the
-/// key has not changed meanwhile. The servers may be EagleDB, Redis, Valkey or KeyDB.
+/// The command reads all of each key at both servers, page by page, and compares its type, its expiry and a digest of its
+/// value. A difference counts only if the key has not changed meanwhile. The servers may be EagleDB, Redis, Valkey or KeyDB.
 ///
 /// It fails if a replica differs, if a server refuses a read, or if there is no replica.
 #[derive(Args)]
@@ -71,7 +74,13 @@ impl Compare {
         if !replica_peer.section("replication")?.is_linked() {
             return fail(format!("{replica} has no link to its primary"));
         }
-        let found = keys::compare(&mut primary_peer, &mut replica_peer, Extent::AllSlots, None)?;
+        let found = keys::compare(
+            &mut primary_peer,
+            &mut replica_peer,
+            Extent::AllSlots,
+            Method::Replication,
+            None,
+        )?;
         if !found.slots.is_empty() {
             return fail(format!(
                 "the data of {replica} differ from those of its primary {primary} in {}: {}\nThe first keys:\n- {}",
@@ -88,13 +97,8 @@ impl Compare {
     }
 }
 
-/// Fails if the data of `new` differ from those of `old`. Warns of keys that cannot be compared. Without `catch_up`, `new` is a
-/// replica of `old`.
-pub fn before_handover<'a>(
-    old: &mut Peer<'a>,
-    new: &mut Peer<'a>,
-    catch_up: Option<CatchUp<'_>>,
-) -> Result<(), Failure> {
+/// Fails if the data of the replica `new` differ from those of `old`. Warns of keys that cannot be compared.
+pub fn before_handover<'a>(old: &mut Peer<'a>, new: &mut Peer<'a>) -> Result<(), Failure> {
     for peer in [&mut *old, &mut *new] {
         if let Err(refusal) = peer.try_call(&["SCAN", "0", "COUNT", "1"])? {
             warn(&format!(
@@ -104,14 +108,45 @@ pub fn before_handover<'a>(
             return Ok(());
         }
     }
-    let found = keys::compare(old, new, Extent::FirstKeys, catch_up)?;
+    let found = keys::compare(old, new, Extent::FirstKeys, Method::Replication, None)?;
+    demand_no_difference(&found, old, new).map_err(|failure| {
+        failure.and(
+            "Write these keys again at the old server, or start the new one again with an empty directory. --no-compare \
+             accepts the differences",
+        )
+    })?;
+    report_equal(&found, &new.address);
+    Ok(())
+}
+
+/// The same for a copy by DUMP and RESTORE. If its writers have stopped, it also fails unless each key was compared.
+pub fn of_scanned<'a>(
+    old: &mut Peer<'a>,
+    new: &mut Peer<'a>,
+    have_writers_stopped: bool,
+    catch_up: CatchUp<'_>,
+) -> Result<(), Failure> {
+    let method = match have_writers_stopped {
+        true => Method::FinishedScan,
+        false => Method::Scan,
+    };
+    let found = keys::compare(old, new, Extent::FirstKeys, method, Some(catch_up))?;
+    demand_no_difference(&found, old, new)?;
+    // A refusal would come again in the end, when the writers wait.
+    if found.refused.count > 0 || have_writers_stopped && found.busy.count > 0 {
+        warn_of_unread(&found);
+        return fail("not all keys could be compared. --no-compare moves without that proof");
+    }
+    report_equal(&found, &new.address);
+    Ok(())
+}
+
+fn demand_no_difference(found: &Findings, old: &Peer<'_>, new: &Peer<'_>) -> Result<(), Failure> {
     if found.differences.is_empty() {
-        report_equal(&found, &new.address);
         return Ok(());
     }
     fail(format!(
-        "the data of {} differ from those of {}{}:\n- {}\nWrite these keys again at the old server, or start the new one \
-         afresh with an empty directory. --no-compare accepts the differences",
+        "the data of {} differ from those of {}{}:\n- {}",
         new.address,
         old.address,
         match found.is_list_full() {
@@ -122,7 +157,7 @@ pub fn before_handover<'a>(
     ))
 }
 
-fn report_equal(found: &Findings, replica: &Address) {
+fn warn_of_unread(found: &Findings) {
     for (keys, reason) in [
         (&found.busy, "clients kept writing"),
         (&found.refused, "a server refused a read"),
@@ -134,6 +169,17 @@ fn report_equal(found: &Findings, replica: &Address) {
                 keys.first
             ));
         }
+    }
+}
+
+fn report_equal(found: &Findings, replica: &Address) {
+    warn_of_unread(found);
+    if found.partial.count > 0 {
+        warn(&format!(
+            "{} could be compared only in part, such as {}: Redis and Valkey do not keep that type byte for byte.",
+            counted(found.partial.count, "key"),
+            found.partial.first
+        ));
     }
     say(&format!(
         "Compared {} of {replica}, and found no difference.",

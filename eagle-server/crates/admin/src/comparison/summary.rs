@@ -1,151 +1,126 @@
-//! Reads the parts of keys that all products and versions must agree on. No request takes long, however large its key is.
+//! Reads keys at one server into summaries, and tells how two summaries differ.
 
+use super::content::{Content, Part};
+use super::digest::Digest;
+use super::terms::{EXPIRY_MARGIN_MS, Method, Terms};
 use crate::outcome::Failure;
-use crate::peer::{Peer, Request, items_of, number_of, request, text_of};
+use crate::peer::{Peer, Request, number_of, request, text_of};
+use crate::waiting;
+use eagle_base::clock::unix_ms;
 use eagle_core::resp::Reply;
 
-/// Larger values are compared only by their length.
-const ELEMENTS_MAX: u64 = 256;
-const BYTES_MAX: u64 = 64 << 10;
-/// A key that expires sooner may be gone at one server, whose clock is ahead.
-const EXPIRY_MARGIN_MS: i64 = 5000;
-/// Servers print different numbers of digits.
-const RELATIVE_ERROR_MAX: f64 = 1e-13;
+/// A pipeline has pages of so many values. A value without pages counts as several.
+const PAGES_MAX: usize = 256;
+const UNPAGED_COST: usize = 32;
+/// A value that takes more round trips is not read more often than necessary.
+const SMALL_ROUNDS_MAX: usize = 8;
 
-/// How the reply with the content of a value is compared.
-#[derive(Clone, Copy, PartialEq)]
-enum Form {
-    Exact,
-    /// Groups of so many words, in any order.
-    Unordered(usize),
-    /// Each second word is a number.
-    Scored,
-    /// The names and scalars of a JSON text, in any order. The length is not compared: it is the memory of the document.
-    Json,
-}
-
-/// The requests for the length and the content of a type, with `#` for the key, and the greatest length whose content is read.
-fn requests_for(kind: &str) -> (&'static str, &'static str, u64, Form) {
-    match kind {
-        "string" => ("STRLEN #", "GET #", BYTES_MAX, Form::Exact),
-        "list" => ("LLEN #", "LRANGE # 0 -1", ELEMENTS_MAX, Form::Exact),
-        "hash" => ("HLEN #", "HGETALL #", ELEMENTS_MAX, Form::Unordered(2)),
-        "set" => ("SCARD #", "SMEMBERS #", ELEMENTS_MAX, Form::Unordered(1)),
-        "zset" => (
-            "ZCARD #",
-            "ZRANGE # 0 -1 WITHSCORES",
-            ELEMENTS_MAX,
-            Form::Scored,
-        ),
-        "stream" => ("XLEN #", "XRANGE # - +", ELEMENTS_MAX, Form::Exact),
-        "ReJSON-RL" => ("JSON.DEBUG MEMORY #", "JSON.GET #", BYTES_MAX, Form::Json),
-        "TSDB-TYPE" => ("", "TS.REVRANGE # - + COUNT 256", 0, Form::Scored),
-        "CMSk-TYPE" => ("", "CMS.INFO #", 0, Form::Exact),
-        "MBbloom--" | "bloomfltr" => ("BF.CARD #", "", 0, Form::Exact),
-        "trietype0" => ("FT.SUGLEN #", "", 0, Form::Exact),
-        "vectorset" => ("VCARD #", "", 0, Form::Exact),
-        "array" => ("ARCOUNT #", "", 0, Form::Exact),
-        _ => ("", "", 0, Form::Exact),
-    }
-}
-
-/// One key at one server. A part is `None` if it was not read.
-#[derive(Default, PartialEq)]
-pub struct Summary {
-    /// The server has refused a request.
+/// One key at one server.
+#[derive(Default)]
+pub(super) struct Summary {
+    /// The server does not allow a request, or does not know it.
     pub is_refused: bool,
+    /// A request had another error, perhaps because the key had changed.
+    pub has_failed: bool,
+    /// The reply to TYPE; `None` if there was none.
     kind: Option<String>,
-    expires: Option<bool>,
-    expires_soon: bool,
-    length: Option<u64>,
-    content: Option<Content>,
+    expiry: Option<Expiry>,
+    content: Content,
+    rounds: usize,
 }
 
-#[derive(Default, PartialEq)]
-struct Content {
-    words: Vec<Vec<u8>>,
-    numbers: Vec<f64>,
+#[derive(Clone, Copy)]
+struct Expiry {
+    /// By the server's clock, if it tells.
+    at_ms: Option<u64>,
+    /// By this machine's clock, it is between these times.
+    earliest_ms: u64,
+    latest_ms: u64,
+    is_soon: bool,
+}
+
+impl Expiry {
+    fn matches(&self, new: &Expiry, terms: &Terms) -> bool {
+        match (self.at_ms, new.at_ms) {
+            (Some(one), Some(other)) if one == other => true,
+            (Some(_), Some(_)) if terms.method == Method::Replication => false,
+            _ => {
+                let is_earlier = new.latest_ms.saturating_add(EXPIRY_MARGIN_MS) < self.earliest_ms;
+                let is_later = self.latest_ms.saturating_add(EXPIRY_MARGIN_MS) < new.earliest_ms;
+                !is_earlier && (!is_later || terms.may_expire_later)
+            }
+        }
+    }
 }
 
 impl Summary {
     /// How the key at the new server differs from this one at the old server.
-    pub fn difference(&self, new: &Summary) -> Option<&'static str> {
-        fn differ<T: PartialEq>(one: &Option<T>, other: &Option<T>) -> bool {
-            one.is_some() && other.is_some() && one != other
-        }
-        let contents = self.content.as_ref().zip(new.content.as_ref());
-        match (self.kind.as_deref()?, new.kind.as_deref()?) {
-            _ if self.expires_soon || new.expires_soon => None,
-            ("none", "none") => None,
-            (_, "none") => Some("is missing"),
-            ("none", _) => Some("is only at the replica"),
-            (before, after) if before != after => Some("has another type"),
-            _ if differ(&self.expires, &new.expires) => Some("expires at only one server"),
-            _ if differ(&self.length, &new.length) => Some("has another length"),
-            _ if contents.is_some_and(|(before, after)| !before.matches(after)) => {
-                Some("has another value")
+    pub fn difference(&self, new: &Summary, terms: &Terms) -> Option<&'static str> {
+        let differs = |of: fn(&Content) -> &Digest| {
+            !of(&self.content).matches(of(&new.content), terms.is_exact)
+        };
+        let expiries = self.expiry.zip(new.expiry);
+        Some(match (self.kind.as_deref()?, new.kind.as_deref()?) {
+            _ if self.is_ending() && new.is_ending() => return None,
+            (_, "none") => "is missing",
+            ("none", _) => "is only at the replica",
+            (before, after) if before != after => "has another type",
+            _ if !self.is_read() || !new.is_read() => return None,
+            _ if self.expiry.is_some() != new.expiry.is_some() => "expires at only one server",
+            _ if expiries.is_some_and(|(old, new)| !old.matches(&new, terms)) => {
+                "expires at another time"
             }
-            _ => None,
+            _ if differs(|it| &it.value) => "has another value",
+            _ if differs(|it| &it.field_expiry) => "has fields that expire at other times",
+            _ if differs(|it| &it.groups) => "has other consumer groups, or another last ID",
+            _ => return None,
+        })
+    }
+
+    /// Whether the key is gone, or it or all its fields are about to expire.
+    fn is_ending(&self) -> bool {
+        match self.kind.as_deref() {
+            Some("none") => true,
+            Some("hash") if self.is_read() && self.content.value == Digest::default() => true,
+            _ => self.expiry.is_some_and(|expiry| expiry.is_soon),
         }
     }
 
-    fn requests(&self) -> (&'static str, &'static str, u64, Form) {
-        requests_for(self.kind.as_deref().unwrap_or_default())
+    fn is_read(&self) -> bool {
+        !self.is_refused && !self.has_failed
     }
-}
 
-impl Content {
-    fn of(reply: &Reply, form: Form) -> Content {
-        let mut words = Vec::new();
-        flatten(reply, &mut words);
-        let mut content = Content::default();
-        match form {
-            Form::Exact => content.words = words,
-            Form::Unordered(width) => {
-                let mut groups: Vec<_> = words.chunks(width).collect();
-                groups.sort_unstable();
-                content.words = groups.concat();
-            }
-            Form::Scored => {
-                for [name, score] in words.as_chunks().0 {
-                    content.words.push(name.clone());
-                    content.add_scalar(&score.to_ascii_lowercase());
+    pub fn is_partial(&self) -> bool {
+        self.content.is_partial
+    }
+
+    pub fn is_large(&self) -> bool {
+        self.rounds > SMALL_ROUNDS_MAX
+    }
+
+    fn note_error(&mut self, error: &str) {
+        match error.starts_with("NOPERM") || is_unknown_command(error) {
+            true => self.is_refused = true,
+            false => self.has_failed = true,
+        }
+        self.content.parts.clear();
+    }
+
+    fn take(&mut self, part: Part, replies: Result<Vec<Reply>, String>, terms: &Terms) {
+        self.rounds += 1;
+        match replies {
+            Ok(replies) => self.content.take(part, &replies, terms),
+            Err(error) => {
+                if !(is_unknown_command(&error) && self.content.do_without(part)) {
+                    self.note_error(&error);
                 }
             }
-            Form::Json => {
-                let text = words.concat();
-                text.split(|byte| b"{}[],:".contains(byte))
-                    .for_each(|word| content.add_scalar(word));
-                content.words.sort_unstable();
-                content.numbers.sort_unstable_by(f64::total_cmp);
-            }
         }
-        content
-    }
-
-    fn add_scalar(&mut self, word: &[u8]) {
-        match String::from_utf8_lossy(word).parse::<f64>() {
-            Ok(number) if number.is_finite() => self.numbers.push(number),
-            Ok(number) => self.words.push(number.to_string().into_bytes()),
-            Err(_) => self.words.push(word.to_vec()),
-        }
-    }
-
-    fn matches(&self, other: &Content) -> bool {
-        let is_close =
-            |(one, other): (&f64, &f64)| (one - other).abs() <= one.abs() * RELATIVE_ERROR_MAX;
-        self.words == other.words
-            && self.numbers.len() == other.numbers.len()
-            && self.numbers.iter().zip(&other.numbers).all(is_close)
     }
 }
 
-fn flatten(reply: &Reply, words: &mut Vec<Vec<u8>>) {
-    match reply {
-        Reply::Bulk(word) | Reply::Simple(word) => words.push(word.clone()),
-        Reply::Integer(number) => words.push(number.to_string().into_bytes()),
-        _ => items_of(reply).iter().for_each(|item| flatten(item, words)),
-    }
+fn is_unknown_command(error: &str) -> bool {
+    error.starts_with("ERR unknown command")
 }
 
 /// Reads some keys of one database at one server.
@@ -187,76 +162,69 @@ impl<'r, 'a> Reader<'r, 'a> {
             .split_off(self.preamble.len()))
     }
 
-    pub fn summaries(&mut self, keys: &[Vec<u8>]) -> Result<Vec<Summary>, Failure> {
-        let mut all: Vec<Summary> = keys.iter().map(|_| Summary::default()).collect();
-        self.fill(
-            keys,
-            &mut all,
-            |_| "TYPE #",
-            |key, reply| key.kind = Some(text_of(reply)),
-        )?;
-        self.fill(
-            keys,
-            &mut all,
-            |_| "PTTL #",
-            |key, reply| {
-                key.expires = Some(number_of(reply).is_some());
-                key.expires_soon = matches!(reply, Reply::Integer(0..EXPIRY_MARGIN_MS));
-            },
-        )?;
-        self.fill(
-            keys,
-            &mut all,
-            |key| key.requests().0,
-            |key, reply| key.length = number_of(reply),
-        )?;
-        let content_request = |key: &Summary| {
-            let (_, line, length_max, _) = key.requests();
-            if key.is_refused || key.length > Some(length_max) {
-                ""
-            } else {
-                line
-            }
-        };
-        self.fill(keys, &mut all, content_request, |key, reply| match reply {
-            // Equal HyperLogLogs may have different bytes.
-            Reply::Bulk(bytes) if bytes.starts_with(b"HYLL") => key.length = None,
-            _ => key.content = Some(Content::of(reply, key.requests().3)),
-        })?;
-        for key in all.iter_mut().filter(|key| key.requests().3 == Form::Json) {
-            key.length = None;
-        }
-        Ok(all)
-    }
-
-    /// Sends the request that `line_of` gives for each key, unless it is empty, and lets `note` store the reply.
-    fn fill(
+    pub(super) fn summaries(
         &mut self,
         keys: &[Vec<u8>],
-        summaries: &mut [Summary],
-        line_of: fn(&Summary) -> &'static str,
-        note: fn(&mut Summary, &Reply),
-    ) -> Result<(), Failure> {
-        let all = keys.iter().zip(summaries);
-        let asked: Vec<_> = all
-            .filter(|(_, summary)| !line_of(summary).is_empty())
-            .collect();
-        let replies = self.ask(asked.iter().map(|(key, summary)| {
-            let word = |word: &str| {
-                if word == "#" {
-                    key.to_vec()
-                } else {
-                    word.into()
+        terms: &Terms,
+    ) -> Result<Vec<Summary>, Failure> {
+        let mut all = self.begin(keys, terms)?;
+        loop {
+            waiting::go_on()?;
+            let (mut requests, mut asked, mut cost) = (Vec::new(), Vec::new(), 0);
+            for (key, summary) in keys.iter().zip(&mut all) {
+                if cost < PAGES_MAX
+                    && let Some(part) = summary.content.parts.pop()
+                {
+                    let own = part.requests(key, terms);
+                    cost += if part.is_unpaged() {
+                        UNPAGED_COST
+                    } else {
+                        own.len()
+                    };
+                    asked.push((summary, part, own.len()));
+                    requests.extend(own);
                 }
-            };
-            line_of(summary).split(' ').map(word).collect()
-        }))?;
-        for ((_, summary), reply) in asked.into_iter().zip(replies) {
-            match reply {
-                Ok(reply) => note(summary, &reply),
-                Err(_) => summary.is_refused = true,
+            }
+            if asked.is_empty() {
+                return Ok(all);
+            }
+            let mut replies = self.ask(requests)?.into_iter();
+            for (summary, part, count) in asked {
+                let own: Vec<_> = replies.by_ref().take(count).collect();
+                summary.take(part, own.into_iter().collect(), terms);
             }
         }
-        Ok(())
+    }
+
+    /// Reads the type and the expiry of each key.
+    fn begin(&mut self, keys: &[Vec<u8>], terms: &Terms) -> Result<Vec<Summary>, Failure> {
+        let commands = ["TYPE", "PTTL", "PEXPIRETIME"];
+        let commands = &commands[..2 + usize::from(terms.has_expiry_times)];
+        let mut requests = Vec::new();
+        for key in keys {
+            requests.extend(commands.iter().map(|it| request(&[it.as_bytes(), key])));
+        }
+        let sent_ms = unix_ms();
+        let replies = self.ask(requests)?;
+        let received_ms = unix_ms();
+        let summary = |replies: &[Result<Reply, String>]| {
+            let mut summary = Summary::default();
+            match (&replies[0], &replies[1]) {
+                (Ok(kind), Ok(left)) => {
+                    let kind = text_of(kind);
+                    summary.content = Content::of(&kind, terms);
+                    summary.kind = Some(kind);
+                    summary.expiry = number_of(left).map(|left_ms| Expiry {
+                        at_ms: replies.get(2).and_then(|at| number_of(at.as_ref().ok()?)),
+                        earliest_ms: sent_ms.saturating_add(left_ms),
+                        latest_ms: received_ms.saturating_add(left_ms),
+                        is_soon: left_ms < EXPIRY_MARGIN_MS,
+                    });
+                }
+                (Err(error), _) | (_, Err(error)) => summary.note_error(error),
+            }
+            summary
+        };
+        Ok(replies.chunks(commands.len()).map(summary).collect())
     }
 }

@@ -2,21 +2,26 @@
 //!
 //! ```text
 //!   1. collect the names of the keys that change   3. copy those keys again and again, and compare both servers
-//!   2. copy all keys, by SCAN, DUMP and RESTORE    4. the writers stop; copy the rest
+//!   2. copy all keys, by SCAN, DUMP and RESTORE    4. the writers stop; copy the rest, and compare again
 //! ```
 //! A key is read after its change was reported, so its last copy has its last value. Until the writers have stopped, the copies of
 //! two keys may be of different moments. The old server is only read.
+//!
+//! The reports only make the copy. The proof is the last comparison, during which the old server counts no write, between two servers that
+//! have been the same primaries all the time.
 
 use super::changes::{Changes, Source};
 use super::checks::{self, Findings};
 use super::command::Move;
+use super::witness::Witness;
 use crate::backup::feed::Target;
 use crate::client::append_request;
 use crate::comparison::{self, Reader, scan};
-use crate::outcome::{Failure, Progress, counted, fail, percent, say};
+use crate::outcome::{Failure, Progress, counted, fail, percent, say, warn};
 use crate::peer::{Info, Peer, text_of};
 use crate::snapshot::shown_key;
 use crate::waiting;
+use eagle_base::clock::unix_ms;
 use eagle_cluster::{SLOT_COUNT, SlotSet};
 use eagle_core::resp::{Protocol, Reply, Writer};
 use eagle_rdb::module_value::AnyValue;
@@ -34,27 +39,46 @@ const QUIET: Duration = Duration::from_secs(2);
 /// The same if nobody has said so, and how long writes may go on after somebody has.
 const QUIET_UNASKED: Duration = Duration::from_secs(10);
 
+/// After so many rounds with writes, and none with an event, the events count as off.
+const SILENT_ROUNDS_MAX: u64 = 3;
+
+const NO_EVENTS: &str = "The old server has counted writes, but has sent no keyspace event. Set notify-keyspace-events to EA there.";
 const AGAIN: &str = "The old server was not changed. The new one has only a part of the data: repeat the command with --replace.";
 
 pub fn run<'a>(options: &'a Move, mut old: Peer<'a>, mut new: Peer<'a>) -> Result<(), Failure> {
     let unchanged = |failure: Failure| failure.and("Nothing was changed.");
     check(options, &mut old, &mut new).map_err(unchanged)?;
-    let mut copier = Copier::begin(&old, &new, options.check).map_err(unchanged)?;
+    let mut copier = Copier::begin(&old, &new).map_err(unchanged)?;
     if options.check {
-        let keys = counted(copier.copy_all().map_err(unchanged)?, "key");
+        let keys = counted(copier.rehearse().map_err(unchanged)?, "key");
         say(&format!(
             "It can be moved, with its {keys}. Nothing was changed."
         ));
         return Ok(());
     }
     if options.replace {
+        // The new server's keys are given up only for data that can be read.
+        if new.section("keyspace")?.keys() > 0 {
+            copier.rehearse().map_err(unchanged)?;
+        }
         new.call(&["FLUSHALL"])?;
     }
-    transfer(options, &mut copier, &mut old, &mut new).map_err(|failure| failure.and(AGAIN))?;
+    transfer(options, &mut copier, &mut old, &mut new).map_err(|failure| {
+        match copier.silent_rounds {
+            Some(1..) => failure.and(NO_EVENTS).and(AGAIN),
+            _ => failure.and(AGAIN),
+        }
+    })?;
+    let (old, new) = (&old.address, &new.address);
+    let result = match options.no_compare {
+        true => {
+            format!("{new} has the writes that {old} has reported, but the data are NOT COMPARED")
+        }
+        false => format!("{new} has all writes that {old} has acknowledged so far"),
+    };
     say(&format!(
-        "Moved: {} has all writes that {} has acknowledged so far. Give clients this address now.\nThe old server still accepts \
-         writes, and those are not copied any more. It does not get the writes of the new one.",
-        new.address, old.address
+        "Moved: {result}. Give clients this address now.\nThe old server still accepts writes, and those are not copied any \
+         more. It does not get the writes of the new one."
     ));
     Ok(())
 }
@@ -98,13 +122,11 @@ fn transfer<'a>(
     old: &mut Peer<'a>,
     new: &mut Peer<'a>,
 ) -> Result<(), Failure> {
-    let mut compare = |copier: &mut Copier<'a>| match options.no_compare {
-        true => Ok(()),
-        false => comparison::before_handover(old, new, Some(&mut || copier.catch_up())),
-    };
     let keys = counted(copier.copy_all()?, "key");
     say(&format!("Copied {keys}. Changes are copied as they come."));
-    compare(copier)?;
+    if !options.no_compare {
+        comparison::of_scanned(old, new, false, &mut || copier.catch_up())?;
+    }
     say(
         "Do not use the new server yet: it shows transactions only in part. STOP ALL WRITERS of the old server now.",
     );
@@ -119,15 +141,16 @@ fn transfer<'a>(
         copier.follow_until_quiet(QUIET, Some(Instant::now() + QUIET_UNASKED))?;
     }
     copier.copy_unreported()?;
-    if copier.changes.source == Source::Events {
-        compare(copier)?;
+    if !options.no_compare {
+        comparison::of_scanned(old, new, true, &mut || copier.demand_quiet())?;
+    } else if copier.silent_rounds > Some(0) {
+        return fail("some writes may be missing");
     }
-    if let Some(key) = copier.copy_changed(true)? {
-        return fail(format!(
-            "a client has written again, to {}",
-            shown_key(&key)
-        ));
-    }
+    // An address may lead to another server by now, while the connections still reach the former one.
+    copier.old.close();
+    copier.inspector.close();
+    copier.demand_quiet()?;
+    copier.witness.warn_of_lost_replicas(&mut copier.old)?;
     copier.changes.check_complete(&mut copier.old)
 }
 
@@ -138,32 +161,60 @@ struct Copier<'a> {
     /// For questions: `new` may await replies, and selects other databases.
     inspector: Peer<'a>,
     changes: Changes<'a>,
+    witness: Witness,
+    /// The rounds in which the old server has counted writes; `None` if its reports are known to come.
+    silent_rounds: Option<u64>,
+    /// How far the new server's clock is ahead of this machine's.
+    clock_ahead_ms: i64,
     /// Nothing is sent to the new server.
     is_check: bool,
     /// The streams, with their databases. No server reports all changes of consumer groups.
     streams: BTreeSet<(u64, Vec<u8>)>,
 }
 
-/// What a key was at the old server.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Found {
-    /// It is gone, or it has fields that expire. So the server may have changed it by itself.
-    MayHaveExpired,
-    Written,
+/// A client has written to the old server.
+struct Write {
+    /// A key that has changed meanwhile.
+    key: Option<Vec<u8>>,
+}
+
+impl Write {
+    fn fail<T>(&self, text: &str) -> Result<T, Failure> {
+        match &self.key {
+            Some(key) => fail(format!(
+                "{text}; {} has changed, for example",
+                shown_key(key)
+            )),
+            None => fail(text),
+        }
+    }
 }
 
 impl<'a> Copier<'a> {
-    fn begin(old: &Peer<'a>, new: &Peer<'a>, is_check: bool) -> Result<Copier<'a>, Failure> {
+    fn begin(old: &Peer<'a>, new: &Peer<'a>) -> Result<Copier<'a>, Failure> {
         let second = |peer: &Peer<'a>| Peer::new(&peer.address, peer.access);
-        let mut old = second(old);
+        let (mut old, mut inspector) = (second(old), second(new));
+        let witness = Witness::begin(&mut old, &mut inspector)?;
+        let changes = Changes::begin(&mut old)?;
         Ok(Copier {
-            changes: Changes::begin(&mut old)?,
-            old,
+            silent_rounds: (changes.source == Source::Events).then_some(0),
+            clock_ahead_ms: inspector.clock_ahead_ms()?,
             new: Target::new(second(new), SlotSet::full())?,
-            inspector: second(new),
-            is_check,
+            old,
+            inspector,
+            changes,
+            witness,
+            is_check: false,
             streams: BTreeSet::new(),
         })
+    }
+
+    /// Reads and checks all keys without copying them. Returns their number.
+    fn rehearse(&mut self) -> Result<u64, Failure> {
+        self.is_check = true;
+        let keys = self.copy_all();
+        self.is_check = false;
+        keys
     }
 
     /// Returns the number of keys.
@@ -190,46 +241,63 @@ impl<'a> Copier<'a> {
 
     /// Copies all writes that were acknowledged before this call.
     fn catch_up(&mut self) -> Result<(), Failure> {
-        self.copy_changed(false).map(drop)
+        self.copy_changed().map(drop)
     }
 
-    /// The same. With `seeks_writer`, it returns a key that a client has changed, and not only the passing of time.
-    fn copy_changed(&mut self, seeks_writer: bool) -> Result<Option<Vec<u8>>, Failure> {
+    /// The same, but it fails if a client has written since the last call.
+    fn demand_quiet(&mut self) -> Result<(), Failure> {
+        match self.copy_changed()? {
+            Some(write) => write.fail("a client has written again"),
+            None => Ok(()),
+        }
+    }
+
+    /// Catches up, and tells whether a client has written since the last call. Expiry and eviction are no writes.
+    fn copy_changed(&mut self) -> Result<Option<Write>, Failure> {
+        // If all connections were lost, that of the reports is the one to name.
+        self.copy_reported()
+            .or_else(|failure| self.changes.collect().and(Err(failure)))
+    }
+
+    fn copy_reported(&mut self) -> Result<Option<Write>, Failure> {
         waiting::go_on()?;
         self.new.finish()?;
-        if self.changes.collect()? == 0 {
-            return Ok(None);
+        // Each write that the server has counted by now is among the reports, unless it has none.
+        let before = self.witness.count(&mut self.old)?;
+        self.witness.check_new(&mut self.inspector)?;
+        self.changes.collect()?;
+        let keys = self.changes.take();
+        if keys.is_empty() {
+            let has_writes = self.witness.has_writes(before, None);
+            self.note_silence(has_writes)?;
+            return Ok(has_writes.then_some(Write { key: None }));
         }
-        let (keys, mut written) = (self.changes.take(), None);
+        self.silent_rounds = None;
+        let after = self.witness.count(&mut self.old)?;
+        let has_writes = self.witness.has_writes(before, Some(after));
         // A report does not name the database.
         let mut all = databases(&self.old.section("keyspace")?);
         all.extend(databases(&self.inspector.section("keyspace")?));
         for db in all {
-            if seeks_writer && written.is_none() {
-                written = self.first_different(db, &keys[..keys.len().min(BATCH_KEYS)])?;
-            }
-            let found = self.copy(db, &keys)?;
-            let at = found.iter().position(|found| *found == Found::Written);
-            written = written.or(at.map(|at| keys[at].clone()));
+            self.copy(db, &keys)?;
         }
         self.new.finish()?;
-        Ok(written.filter(|_| seeks_writer))
+        let key = keys.into_iter().next();
+        Ok(has_writes.then_some(Write { key }))
     }
 
-    /// Expiry makes no difference, as it works at both servers.
-    fn first_different(&mut self, db: u64, keys: &[Vec<u8>]) -> Result<Option<Vec<u8>>, Failure> {
-        let summaries = |peer: &mut Peer<'a>| {
-            let mut reader = Reader::new(peer)?;
-            reader.db = db;
-            reader.summaries(keys)
-        };
-        let (old, new) = (summaries(&mut self.old)?, summaries(&mut self.inspector)?);
-        let differs = |at: &usize| old[*at].difference(&new[*at]).is_some();
-        Ok((0..keys.len()).find(differs).map(|at| keys[at].clone()))
+    /// Fails early if events seem to be off. Consumer groups change without events, so with streams only the comparison can tell.
+    fn note_silence(&mut self, has_writes: bool) -> Result<(), Failure> {
+        if let Some(rounds) = &mut self.silent_rounds {
+            *rounds += u64::from(has_writes);
+            if *rounds >= SILENT_ROUNDS_MAX && self.streams.is_empty() && !self.is_check {
+                return fail("the changes cannot be followed");
+            }
+        }
+        Ok(())
     }
 
-    fn copy(&mut self, db: u64, keys: &[Vec<u8>]) -> Result<Vec<Found>, Failure> {
-        let mut found = Vec::with_capacity(keys.len());
+    fn copy(&mut self, db: u64, keys: &[Vec<u8>]) -> Result<(), Failure> {
         for keys in keys.chunks(BATCH_KEYS) {
             let mut requests = Writer::new(Protocol::Resp2);
             if db != 0 {
@@ -240,20 +308,20 @@ impl<'a> Copier<'a> {
                 append_request(&mut requests, &[&b"DUMP"[..], key]);
             }
             self.old.send(requests.as_bytes())?;
+            let now_ms = unix_ms().saturating_add_signed(self.clock_ahead_ms);
             if db != 0 {
                 self.reply("SELECT")?;
             }
             for key in keys {
-                let one = self.copy_next(db, key);
-                found.push(one.map_err(|failure| {
+                self.copy_next(db, key, now_ms).map_err(|failure| {
                     failure.and(format!("The key is {} of database {db}.", shown_key(key)))
-                })?);
+                })?;
             }
             if db != 0 {
                 self.old.call(&["SELECT", "0"])?;
             }
         }
-        Ok(found)
+        Ok(())
     }
 
     fn reply(&mut self, command: &str) -> Result<Reply, Failure> {
@@ -267,8 +335,9 @@ impl<'a> Copier<'a> {
         }
     }
 
-    /// Reads the replies to PTTL and DUMP of `key`. If the key has changed between the two, that is reported.
-    fn copy_next(&mut self, db: u64, key: &[u8]) -> Result<Found, Failure> {
+    /// Reads the replies to PTTL and DUMP of `key`. If the key has changed between the two, that is reported. They were asked for at
+    /// `now_ms` of the new server's clock.
+    fn copy_next(&mut self, db: u64, key: &[u8], now_ms: u64) -> Result<(), Failure> {
         let (Reply::Integer(ttl_ms @ -1..), Reply::Bulk(payload)) =
             (self.reply("PTTL")?, self.reply("DUMP")?)
         else {
@@ -276,28 +345,27 @@ impl<'a> Copier<'a> {
             if !self.is_check {
                 self.new.remove(db, key)?;
             }
-            return Ok(Found::MayHaveExpired);
+            return Ok(());
         };
         if let Some(data) = dump::unsupported_data(&payload) {
             return fail(format!("EagleDB does not have {data}"));
         }
         let unreadable = |error: dump::DumpError| format!("its value cannot be read: {error}");
         let value = dump::open_of(Versions::Any, &payload).map_err(unreadable)?;
-        let found = match dump::read_any_unchecked(&payload).map_err(unreadable)? {
-            AnyValue::Redis(Value::TimedHash(_)) => Found::MayHaveExpired,
-            AnyValue::Redis(Value::Stream(_)) | AnyValue::Produced(..) => {
-                self.streams.insert((db, key.to_vec()));
-                Found::Written
-            }
-            _ => Found::Written,
-        };
+        if let AnyValue::Redis(Value::Stream(_)) | AnyValue::Produced(..) =
+            dump::read_any_unchecked(&payload).map_err(unreadable)?
+        {
+            self.streams.insert((db, key.to_vec()));
+        }
         let payload = self.new.whole_payload(value)?;
         if !self.is_check {
             // For RESTORE, 0 means that the key does not expire.
-            let ttl_ms = u64::try_from(ttl_ms).map_or(0, |ttl_ms| ttl_ms.max(1));
-            self.new.put(db, key, ttl_ms, &payload)?;
+            let at_ms = u64::try_from(ttl_ms).map_or(0, |ttl_ms| {
+                now_ms.saturating_add(ttl_ms).min(i64::MAX as u64)
+            });
+            self.new.put(db, key, at_ms, &payload)?;
         }
-        Ok(found)
+        Ok(())
     }
 
     /// Copies what may have changed without a report: the streams, and the functions.
@@ -328,7 +396,7 @@ impl<'a> Copier<'a> {
             }
             other => {
                 let cause = other.map_or_else(|refusal| refusal, |reply| text_of(&reply));
-                crate::outcome::warn(&format!(
+                warn(&format!(
                     "functions are not copied, if there are any: {cause}"
                 ));
                 Ok(())
@@ -359,14 +427,16 @@ impl<'a> Copier<'a> {
     ) -> Result<(), Failure> {
         let mut written_at = Instant::now();
         while written_at.elapsed() < quiet {
-            match self.copy_changed(true)? {
-                Some(key) if deadline.is_some_and(|deadline| Instant::now() > deadline) => {
-                    return fail(format!(
-                        "clients still write, to {} for example",
-                        shown_key(&key)
-                    ));
+            match self.copy_changed()? {
+                Some(write) if deadline.is_some_and(|deadline| Instant::now() > deadline) => {
+                    return write.fail("clients still write");
                 }
-                Some(_) => written_at = Instant::now(),
+                Some(write) => {
+                    written_at = Instant::now();
+                    if write.key.is_none() {
+                        waiting::pause()?;
+                    }
+                }
                 None => waiting::pause()?,
             }
         }

@@ -25,14 +25,13 @@ pub struct Changes<'a> {
     /// The keys that were reported and not taken yet.
     keys: BTreeSet<Vec<u8>>,
     is_flushed: bool,
-    run_id: String,
     sweeps: Vec<String>,
 }
 
 impl<'a> Changes<'a> {
     /// Begins to collect the changes at `old`.
     pub fn begin(old: &mut Peer<'a>) -> Result<Changes<'a>, Failure> {
-        let (run_id, sweeps) = (old.info()?.text("run_id").to_owned(), sweeps(old)?);
+        let sweeps = sweeps(old)?;
         let mut peer = Peer::new(&old.address, old.access);
         let source = match peer.with(track)? {
             None => Source::Tracking,
@@ -53,7 +52,6 @@ impl<'a> Changes<'a> {
             peer,
             keys: BTreeSet::new(),
             is_flushed: false,
-            run_id,
             sweeps,
         })
     }
@@ -83,9 +81,6 @@ impl<'a> Changes<'a> {
 
     /// Fails if `old` has changed in a way that no report tells.
     pub fn check_complete(&self, old: &mut Peer<'_>) -> Result<(), Failure> {
-        if old.info()?.text("run_id") != self.run_id {
-            return fail(format!("another server answers at {} now", old.address));
-        }
         let now = sweeps(old)?;
         match (0..SWEEPING.len()).find(|at| now[*at] != self.sweeps[*at]) {
             Some(at) => self.swept(&SWEEPING[at].to_uppercase()),
@@ -141,8 +136,8 @@ fn check_events(old: &mut Peer<'_>, tracking_refusal: &str) -> Result<(), Failur
             if classes.contains(&b'A') && classes.iter().any(|class| b"KE".contains(class)) => {}
         Some(_) => return fail(format!("{start}. Set notify-keyspace-events to EA there")),
         None => warn(&format!(
-            "{start}. Set notify-keyspace-events to EA there: this command cannot check that. Without it, a change is \
-             noticed only as far as the comparison goes."
+            "{start}. Set notify-keyspace-events to EA there: this command cannot check that. Without it, the move fails \
+             if a client writes."
         )),
     }
     Ok(())

@@ -355,3 +355,33 @@ pub fn introduce(role: &str, peer: &Peer<'_>, info: &Info) {
         peer.address
     ));
 }
+
+/// The last check before a handover, for losses that the comparison cannot show. `run_id` is that of `old` at the start of the move.
+pub(super) fn before_handover(
+    old: &mut Peer<'_>,
+    new: &mut Peer<'_>,
+    run_id: &str,
+) -> Result<(), Failure> {
+    let (old_info, new_info) = (old.info()?, new.info()?);
+    // If it has lost data by that, so has its replica.
+    if old_info.text("run_id") != run_id {
+        return fail(format!(
+            "{} was restarted during the move. Check that it still has its data",
+            old.address
+        ));
+    }
+    // A replica ignores its limit. As the primary it would evict at once, and the old server would follow.
+    let evicts = |info: &Info| {
+        info.number("maxmemory") > 0 && !matches!(info.text("maxmemory_policy"), "" | "noeviction")
+    };
+    let uncounted = new_info.number("mem_not_counted_for_evict");
+    let used = new_info.number("used_memory").saturating_sub(uncounted);
+    if evicts(&new_info) && !evicts(&old_info) && used > new_info.number("maxmemory") {
+        return fail(format!(
+            "{} uses {}, and would evict keys after the handover; raise its maxmemory",
+            new.address,
+            human_bytes(used)
+        ));
+    }
+    Ok(())
+}

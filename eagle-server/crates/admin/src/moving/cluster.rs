@@ -15,6 +15,8 @@ use crate::waiting::{self, wait_for};
 /// The plan for moving one shard.
 struct Shard {
     primary: Member,
+    /// The primary's `run_id` when it was checked.
+    run_id: String,
     /// The new nodes assigned to the shard. The first will be its primary, or already is.
     newcomers: Vec<Member>,
 }
@@ -93,13 +95,14 @@ fn plan(options: &Move, seed: &mut Peer<'_>) -> Result<(Layout, Vec<Shard>), Fai
         Ok(()) => {}
     }
     findings.tell()?;
-    let shards = deal_out(&layout, newcomers)?;
+    let mut shards = deal_out(&layout, newcomers)?;
     let mut findings = Findings::default();
-    for shard in &shards {
+    for shard in &mut shards {
         let mut old = Peer::new(&shard.primary.address, access);
         // After a CLUSTER command, a proxying node counts only its own keys.
         old.cluster_info()?;
         let info = old.info()?;
+        info.text("run_id").clone_into(&mut shard.run_id);
         checks::introduce(if shard.is_moved() { "Done" } else { "From" }, &old, &info);
         for follower in shard.followers() {
             let mut new = Peer::new(&follower.address, access);
@@ -154,6 +157,7 @@ fn newcomers(
 fn deal_out(layout: &Layout, newcomers: Vec<Member>) -> Result<Vec<Shard>, Failure> {
     let shard = |primary: &Member| Shard {
         primary: primary.clone(),
+        run_id: String::new(),
         newcomers: Vec::new(),
     };
     let mut shards: Vec<Shard> = layout.primaries().map(shard).collect();
@@ -323,6 +327,7 @@ fn hand_over(shard: &Shard, options: &Move) -> Result<(), Failure> {
     if !options.yes {
         options.compare(&mut old, &mut new)?;
     }
+    checks::before_handover(&mut old, &mut new, &shard.run_id)?;
     waiting::go_on()?;
     layout.hand_over(access, primary, heir)?;
     say(&format!(

@@ -102,7 +102,7 @@ impl Move {
         if self.no_compare {
             Ok(())
         } else {
-            crate::comparison::before_handover(old, new, None)
+            crate::comparison::before_handover(old, new)
         }
     }
 

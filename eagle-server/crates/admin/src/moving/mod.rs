@@ -14,6 +14,7 @@ mod modules;
 mod sentinels;
 mod single;
 mod versions;
+mod witness;
 
 pub use command::Move;
 

@@ -62,7 +62,7 @@ impl<'a> Sentinel<'a> {
             "The sentinel {address} watches it as '{}'",
             service.escape_debug()
         ));
-        Ok(Some(Sentinel {
+        let mut sentinel = Sentinel {
             peer,
             service,
             // An earlier run may have left its own value.
@@ -71,7 +71,27 @@ impl<'a> Sentinel<'a> {
             } else {
                 priority
             },
-        }))
+        };
+        sentinel
+            .check_allowed()
+            .map_err(|failure| failure.and(&watched))?;
+        Ok(Some(sentinel))
+    }
+
+    /// Fails unless the sentinel takes all requests that follow the exchange of roles. Otherwise clients would find no primary.
+    fn check_allowed(&mut self) -> Result<(), Failure> {
+        for question in ["SLAVES", "GET-MASTER-ADDR-BY-NAME"] {
+            self.peer.call(&["SENTINEL", question, &self.service])?;
+        }
+        // A sentinel checks the permission before it looks for the service.
+        let absent = format!("eagledb-rehearsal-{:016x}", rand::random::<u64>());
+        match self.peer.try_call(&["SENTINEL", "FAILOVER", &absent])? {
+            Err(refusal) if !refusal.contains("No such master") => fail(format!(
+                "{} refuses SENTINEL FAILOVER: {refusal}",
+                self.peer.address
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Keeps the sentinels from promoting `new`.
@@ -82,6 +102,8 @@ impl<'a> Sentinel<'a> {
     /// Makes `new` the replica that the sentinel would promote, and returns its address there.
     pub fn prefer(&mut self, new: &mut Peer<'_>) -> Result<[String; 2], Failure> {
         let run_id = new.info()?.text("run_id").to_owned();
+        // The operator may have taken hours to answer.
+        self.check_allowed()?;
         new.set(PRIORITY, b"1")?;
         wait_for(
             "the sentinel to prefer the new server",

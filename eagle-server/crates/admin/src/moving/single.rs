@@ -21,6 +21,8 @@ struct Single<'a> {
     /// Where the new server finds the old one.
     old_at: &'a Address,
     sentinel: Option<Sentinel<'a>>,
+    /// The old server's `run_id` when it was checked.
+    run_id: String,
 }
 
 /// How far an earlier run has come.
@@ -40,6 +42,7 @@ pub fn run<'a>(options: &'a Move, old: Peer<'a>, new: Peer<'a>) -> Result<(), Fa
         new,
         old_at,
         sentinel: None,
+        run_id: String::new(),
     };
     let stage = single
         .check()
@@ -78,6 +81,7 @@ impl Single<'_> {
         if old.text("run_id") == new.text("run_id") {
             return fail("--from and --to are the same server");
         }
+        old.text("run_id").clone_into(&mut self.run_id);
         checks::introduce("From", &self.old, &old);
         checks::introduce("To  ", &self.new, &new);
         let follows = |replica: &Info, primary: &Info, at: &Address| {
@@ -255,7 +259,7 @@ impl Single<'_> {
         if !self.options.yes {
             self.options.compare(&mut self.old, &mut self.new)?;
         }
-        Ok(())
+        checks::before_handover(&mut self.old, &mut self.new, &self.run_id)
     }
 
     /// Returns the address by which the sentinels know the new server, if there are any.

@@ -95,9 +95,10 @@ impl Follow {
         classify: Classify,
     ) -> Result<(), Failure> {
         let (mut trouble, mut pause) = (Trouble::default(), POLL);
+        let mut remembered = None;
         loop {
             let applied_ms = report.lock().applied_ms;
-            match self.follow(archive, report, classify, &mut trouble) {
+            match self.follow(archive, report, classify, &mut trouble, &mut remembered) {
                 Ok(End::Promoted) => return Ok(()),
                 Ok(End::Idle) => continue,
                 Ok(End::Occupied(address)) => {
@@ -137,6 +138,7 @@ impl Follow {
         report: &Reporter,
         classify: Classify,
         trouble: &mut Trouble,
+        remembered: &mut Option<(String, u32)>,
     ) -> Result<End, Failure> {
         let options = &self.options;
         let known = [&[options.seed.address()][..], &report.lock().nodes].concat();
@@ -159,6 +161,10 @@ impl Follow {
         }
         let mut advanced_at = Instant::now();
         while advanced_at.elapsed() < IDLE_MAX {
+            if let Some(point) = follower.point() {
+                *remembered = Some((follower.log.state.archive.clone(), point.timeline));
+            }
+            follower.remembered.clone_from(remembered);
             if let Some(end) = self.guard_own_keys(&follower)? {
                 return Ok(end);
             }
@@ -215,6 +221,9 @@ impl Follow {
         next: Point,
         why: &str,
     ) -> Result<Option<End>, Failure> {
+        if let Some(why) = follower.guard_taken_slots(next)? {
+            return Ok(Some(End::Stopped(why)));
+        }
         let (began_at, losses) = (Instant::now(), follower.log.state.losses.count());
         let replayed = match follower.rebuild(next, Writes::Surviving, why) {
             // The next plan avoids the lost objects.

@@ -7,6 +7,7 @@ use super::Options;
 use super::position::{Position, Stage};
 use super::round::Round;
 use super::router::Router;
+use super::taken_slots;
 use crate::access::Access;
 use crate::address::Address;
 use crate::archive::Classify;
@@ -100,6 +101,8 @@ pub(super) struct Follower<'a> {
     pub owners: Vec<usize>,
     pub stage: Stage,
     pub repetitions: Trouble,
+    /// The archive and the timeline that this process has last seen at the standby. They count if all primaries have lost their data.
+    pub remembered: Option<(String, u32)>,
     /// It doubles while rounds find nothing: a clock may have jumped by years.
     round_ms: u64,
 }
@@ -142,6 +145,7 @@ impl<'a> Follower<'a> {
             targets,
             owners,
             repetitions: Trouble::default(),
+            remembered: None,
             round_ms: ROUND_MS,
         })
     }
@@ -203,6 +207,8 @@ impl<'a> Follower<'a> {
     pub fn reachable<'s>(&self, state: &'s State) -> Vec<&'s Timeline> {
         let own = self.positions().filter(|it| it.archive == state.archive);
         let own = self.accepted().or(own.map(|it| it.timeline.max(1)).max());
+        let remembered = self.remembered.as_ref().filter(|it| it.0 == state.archive);
+        let own = own.or(remembered.map(|(_, timeline)| *timeline));
         let has_data =
             |it: &&Timeline| own.is_none_or(|own| (it.continues..=it.number).contains(&own));
         state.catalogue.timelines().filter(has_data).collect()
@@ -225,7 +231,16 @@ impl<'a> Follower<'a> {
             .into_iter()
             .rev()
             .find_map(last);
-        next.filter(|next| Some(*next) > self.point())
+        let own = self
+            .positions()
+            .filter(|it| it.archive == self.log.state.archive);
+        // Where some primaries have lost their data, the others keep theirs until the archive has an instant that is no older.
+        let kept = own.filter(|_| self.accepted().is_none()).map(|it| Point {
+            timeline: it.timeline.max(1),
+            instant_ms: it.instant_ms,
+        });
+        let kept = kept.max();
+        next.filter(|next| Some(*next) > self.point() && Some(*next) >= kept)
     }
 
     /// The fork that keeps the standby from the newest timeline, as a sentence.
@@ -262,12 +277,14 @@ impl<'a> Follower<'a> {
         (earliest.unwrap_or(0), latest.unwrap_or(0))
     }
 
-    /// Why the positions cannot be continued.
+    /// Why the positions cannot be continued. A reason to stop comes first: a load replaces the data of all primaries.
     pub fn obstacle(&self, state: &State) -> Option<Step> {
-        self.targets.iter().find_map(|target| {
+        let obstacles = self.targets.iter().filter_map(|target| {
             let position = &target.position;
             Some(if position.head > state.head {
                 Step::Stop("The archive has lost its last segments.".to_owned())
+            } else if !position.taken_slots.is_empty() {
+                Step::Stop(taken_slots::reason(&position.taken_slots))
             } else if position.has_discarded_writes(state) {
                 Step::Reload("it has writes that a failover has discarded".to_owned())
             } else if position.has_other_history(state) {
@@ -279,7 +296,8 @@ impl<'a> Follower<'a> {
             } else {
                 return None;
             })
-        })
+        });
+        obstacles.min_by_key(|step| !matches!(step, Step::Stop(_)))
     }
 
     /// Stores which primaries have writes that the archive lacks.
@@ -304,17 +322,19 @@ impl<'a> Follower<'a> {
         if self.has_other_archive() {
             return Ok(Step::Stop("Its data are of another archive.".to_owned()));
         }
-        let Some(point) = self.point() else {
-            return Ok(Step::Reload(
-                "it has no whole copy of this archive".to_owned(),
-            ));
-        };
-        if let Some(step) = self.obstacle(&state) {
-            if matches!(step, Step::Stop(_)) {
+        let point = match (self.obstacle(&state), self.point()) {
+            // One primary that has lost its data does not give up those of the others.
+            (Some(step @ Step::Stop(_)), _) if self.accepted().is_none() => {
                 self.note_lead(&state)?;
+                return Ok(step);
             }
-            return Ok(step);
-        }
+            (_, None) => {
+                let why = "it has no complete copy of this archive";
+                return Ok(Step::Reload(why.to_owned()));
+            }
+            (Some(step), _) => return Ok(step),
+            (None, Some(point)) => point,
+        };
         let Some(timeline) = state
             .catalogue
             .timeline(point.timeline)

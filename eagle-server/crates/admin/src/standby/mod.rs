@@ -1,15 +1,16 @@
 //! `eagledb standby`: a second server or cluster that follows an archive.
 //!
 //! ```text
-//!   position  how far each primary has come; it is stored with the data
-//!   follower  applies the archive from one instant to a later one
-//!   router    gives each command to the primaries that need it
-//!   round     the tracks between two instants, and whether they can be applied as they are
-//!   reload    replaces all data by those of an instant, where they cannot
-//!   follow    the command that keeps doing that
-//!   accept    the command that lets it go on where it has stopped to keep the data
-//!   old_site  stops the writes of the site that is left, and proves that the archive has them all
-//!   promote   the command that ends it
+//!   position     how far each primary has come; it is stored with the data
+//!   follower     applies the archive from one instant to a later one
+//!   router       gives each command to the primaries that need it
+//!   round        the tracks between two instants, and whether they can be applied as they are
+//!   reload       replaces all data by those of an instant, where they cannot
+//!   taken_slots  keeps a load from dropping the keys of slots that have moved without them
+//!   follow       the command that keeps doing that
+//!   accept       the command that lets it go on where it has stopped to keep the data
+//!   old_site     stops the writes of the site that is left, and proves that the archive has them all
+//!   promote      the command that ends it
 //! ```
 
 mod accept;
@@ -21,6 +22,7 @@ mod promote;
 mod reload;
 mod round;
 mod router;
+mod taken_slots;
 
 pub use position::Position as StandbyPosition;
 

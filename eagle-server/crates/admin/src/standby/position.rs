@@ -34,6 +34,9 @@ pub struct Position {
     pub accepted: Option<(String, u32)>,
     /// The archive was found to lack writes that are here. That still counts when retention has ended their track.
     pub is_ahead: bool,
+    /// The slots that have changed their owner at the source without the keys that are here.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub taken_slots: String,
     /// The promotion has proved that the data have all writes of the old site.
     pub has_all_writes: bool,
 }

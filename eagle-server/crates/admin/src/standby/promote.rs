@@ -235,6 +235,11 @@ impl Promote {
                 Step::Stop(why) => return fail(why),
             }
         };
+        if !self.is_point_named()
+            && let Some(why) = follower.guard_taken_slots(point)?
+        {
+            return fail(why);
+        }
         let mut replayed = follower.rebuild(point, Writes::All, &why)?;
         if has_discarded {
             // If the promotion ends here, no follower may go on from places that the tracks no longer have.

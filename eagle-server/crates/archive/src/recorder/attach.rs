@@ -1,7 +1,7 @@
 //! Decides how a primary's stream goes on in the archive. Only replication IDs, offsets and epochs count; no clock does.
 //!
 //! The primary is compared with the last track of its shard. If both have had one replication ID, their streams are the same up to the
-//! earlier of its two ends.
+//! earlier of its two ends. If the primary has forgotten the track's IDs, the caller can prove them by the track's last bytes.
 //!
 //! | the primary | result |
 //! |---|---|
@@ -56,15 +56,32 @@ impl Recorder {
             })
     }
 
-    /// `None` if the primary needs a new track.
-    fn relate(&mut self, primary: &Primary<'_>, now_ms: u64) -> Option<Attachment> {
+    /// The track that a primary may continue, although it has restarted too often to remember any of the track's replication IDs.
+    /// With it come the track's bytes that are in no segment yet.
+    pub fn forgotten_track(&self, primary: &Primary<'_>) -> Option<(&Track, &[u8])> {
+        let last = self.last_track_of(primary)?;
+        let [_, _, .., (_, oldest_end)] = primary.histories else {
+            return None;
+        };
+        let pending = self.tails.get(&last.id).map_or(&[][..], |it| &it.pending);
+        (Shared::of(last, primary).is_none() && *oldest_end >= last.end.offset)
+            .then_some((last, pending))
+    }
+
+    fn last_track_of(&self, primary: &Primary<'_>) -> Option<&Track> {
         let has_slots = !primary.slots.is_empty();
-        let last = self.catalogue.tracks().rfind(|track| {
+        self.catalogue.tracks().rfind(|track| {
             // A replica that has left its shard remembers the replication ID, but has not taken the primary's place.
             let is_near = track.node == primary.node || has_slots && track.shard == primary.shard;
             let had_its_slots = || !common(&track.last_claim().owned, primary.slots).is_empty();
             is_near && (Shared::of(track, primary).is_some() || had_its_slots())
-        })?;
+        })
+    }
+
+    /// `None` if the primary needs a new track.
+    fn relate(&mut self, primary: &Primary<'_>, now_ms: u64) -> Option<Attachment> {
+        let has_slots = !primary.slots.is_empty();
+        let last = self.last_track_of(primary)?;
         let (id, end) = (last.id, last.end.offset);
         let is_other = last.node != primary.node;
         let is_outranked = is_other && primary.epoch.is_some_and(|epoch| epoch <= last.epoch);

@@ -5,11 +5,12 @@
 //! | event | how listed instants are spared |
 //! |---|---|
 //! | A failover discards stored marks. | The track as it was stays as a branch. |
-//! | The source has lost data, or a clock was set far back. | A new timeline begins. |
+//! | The source has lost data or a shard, or a clock was set far back. | A new timeline begins. |
 //! | A clock was set back a little. | Only marks later than all before them count, and a snapshot serves no instant marked before it. |
 //! | A track is new, or was silent. | Its marks and claims count only for later instants. |
 
 mod attach;
+mod lost_slots;
 mod rules;
 
 pub use attach::{Attachment, Primary};
@@ -119,6 +120,8 @@ pub struct Recorder {
     listed_ms: u64,
     /// The instants after this one have all commands so far.
     written_ms: u64,
+    /// The archiver's time when bytes were last added.
+    appended_ms: u64,
 }
 
 impl Recorder {
@@ -149,6 +152,7 @@ impl Recorder {
                 .map(Track::reach_ms)
                 .max()
                 .unwrap_or(0),
+            appended_ms: 0,
             archive: state.archive,
             catalogue: state.catalogue,
             next_segment,
@@ -267,6 +271,7 @@ impl Recorder {
 
     /// Adds the scanned bytes at a track's end. If they show that a clock was set far back, a new timeline begins behind them.
     pub fn append(&mut self, id: u32, bytes: &[u8], scanned: Scanned, now_ms: u64) {
+        self.appended_ms = now_ms;
         let former_ms = self.former_ms(id);
         let Some(track) = self
             .catalogue
@@ -428,6 +433,7 @@ impl Recorder {
 
     /// Forgets all that no kept instant needs.
     pub fn trim(&mut self, retention: &Retention<'_>) {
+        self.fork_at_lost_slots();
         let trimmed = retention.trimmed(&self.catalogue, self.next_segment);
         if trimmed != self.catalogue {
             *self.edit() = trimmed;
@@ -441,6 +447,7 @@ impl Recorder {
         if self.catalogue_in.is_some() && self.pending_bytes() == 0 {
             return None;
         }
+        self.fork_at_lost_slots();
         let number = self.next_segment;
         self.next_segment += 1;
         self.catalogue_in

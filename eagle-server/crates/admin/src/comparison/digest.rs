@@ -1,0 +1,165 @@
+//! The digest of a value, which does not depend on the order or the pages in which the value is read.
+//!
+//! It is the sum of the hashes of all items. An item of an ordered value includes its position.
+
+use xxhash_rust::xxh3::xxh3_128_with_seed;
+
+/// Two products may print or compute a number differently by so many units in its last place: about 1e-13 of it.
+const ULPS_MAX: u128 = 512;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Digest {
+    /// Of all items, without their floating-point numbers.
+    items: u128,
+    /// Of these numbers, bit by bit.
+    floats: u128,
+    /// The weighted sum of their bits, which changes little if only last digits differ, and the sum of the weights.
+    rough: u128,
+    weights: u128,
+}
+
+/// The hash of an item that consists of these words.
+pub(super) fn hash(words: &[&[u8]]) -> u128 {
+    words.iter().fold(1, |hash: u128, word| {
+        xxh3_128_with_seed(word, hash as u64) ^ hash.rotate_left(64)
+    })
+}
+
+impl Digest {
+    pub fn add(&mut self, words: &[&[u8]]) {
+        self.add_hash(hash(words));
+    }
+
+    pub fn add_hash(&mut self, hash: u128) {
+        self.items = self.items.wrapping_add(hash);
+    }
+
+    /// Adds a number at the place that `words` name.
+    pub fn add_float(&mut self, words: &[&[u8]], number: f64) {
+        let (place, bits) = (hash(words), bits_of(number));
+        self.add_hash(place);
+        let exact = hash(&[&place.to_le_bytes(), &bits.to_le_bytes()]);
+        self.floats = self.floats.wrapping_add(exact);
+        let weight = u128::from(place as u16) + 1;
+        self.rough = self.rough.wrapping_add(weight * u128::from(bits));
+        self.weights += weight;
+    }
+
+    /// Unless `is_exact`, the last digits of floating-point numbers may differ.
+    pub fn matches(&self, other: &Digest, is_exact: bool) -> bool {
+        let is_close = self.rough.abs_diff(other.rough) <= self.weights * ULPS_MAX;
+        self.items == other.items && (self.floats == other.floats || is_close && !is_exact)
+    }
+}
+
+/// The bits of a number. Servers do not keep the sign of zero, or the bits of NaN.
+pub(super) fn bits_of(number: f64) -> u64 {
+    match number.is_nan() {
+        true => f64::NAN.to_bits(),
+        false => (number + 0.0).to_bits(),
+    }
+}
+
+/// Adds a JSON text. The order of an object's members, white space and the spelling of strings and numbers do not count.
+pub(super) fn add_json(digest: &mut Digest, mut text: &[u8]) {
+    /// An array or an object that has begun, with the hash of its path.
+    enum Open {
+        Array { path: u128, index: u64 },
+        Object { path: u128, name: Option<u128> },
+    }
+    let mut open: Vec<Open> = Vec::new();
+    while let Some(token) = next_token(&mut text) {
+        let string = || serde_json::from_slice::<String>(token).map_or(token.to_vec(), Vec::from);
+        let path = match (token[0], open.last_mut()) {
+            (b']' | b'}', _) => {
+                open.pop();
+                continue;
+            }
+            (_, None) => 0,
+            (_, Some(Open::Array { path, index })) => {
+                *index += 1;
+                hash(&[&path.to_le_bytes(), &index.to_le_bytes()])
+            }
+            (_, Some(Open::Object { path, name })) => match name.take() {
+                Some(member) => member,
+                None => {
+                    *name = Some(hash(&[&path.to_le_bytes(), &string()]));
+                    continue;
+                }
+            },
+        };
+        let (place, word) = (&path.to_le_bytes()[..], str::from_utf8(token).unwrap_or(""));
+        let is_integer = word.parse::<i64>().is_ok() || word.parse::<u64>().is_ok();
+        match (token[0], word.parse::<f64>()) {
+            (b'"', _) => digest.add(&[place, b"string", &string()]),
+            (_, Ok(number)) if !is_integer => digest.add_float(&[place], number),
+            _ => digest.add(&[place, token]),
+        }
+        match token[0] {
+            b'[' => open.push(Open::Array { path, index: 0 }),
+            b'{' => open.push(Open::Object { path, name: None }),
+            _ => {}
+        }
+    }
+}
+
+/// Takes the next bracket, string or other scalar from a JSON text.
+fn next_token<'t>(text: &mut &'t [u8]) -> Option<&'t [u8]> {
+    let is_gap = |byte: &u8| b",: \t\r\n".contains(byte);
+    let rest = &text[text.iter().position(|byte| !is_gap(byte))?..];
+    let len = match rest[0] {
+        b'[' | b']' | b'{' | b'}' => 1,
+        b'"' => {
+            let mut at = 1;
+            while rest.get(at).is_some_and(|byte| *byte != b'"') {
+                at += if rest[at] == b'\\' { 2 } else { 1 };
+            }
+            rest.len().min(at + 1)
+        }
+        _ => (rest.iter())
+            .position(|byte| is_gap(byte) || b"]}".contains(byte))
+            .unwrap_or(rest.len()),
+    };
+    let token;
+    (token, *text) = rest.split_at(len);
+    Some(token)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn matches(one: &str, other: &str, is_exact: bool) -> bool {
+        let [one, other] = [one, other].map(|text| {
+            let mut digest = Digest::default();
+            add_json(&mut digest, text.as_bytes());
+            digest
+        });
+        one.matches(&other, is_exact)
+    }
+
+    #[test]
+    fn only_the_meaning_of_json_counts() {
+        let spelled = r#"{ "b": [1e3, "\u00e9\/"], "a": {} }"#;
+        assert!(matches(r#"{"a":{},"b":[1000.0,"é/"]}"#, spelled, true));
+        for (one, other) in [
+            (r#"{"a":1,"b":2}"#, r#"{"a":2,"b":1}"#),
+            ("[1.5,2.5]", "[2.5,1.5]"),
+            ("[[1],2]", "[1,[2]]"),
+            ("[[],[]]", "[[[]]]"),
+            ("[]", "{}"),
+            ("1", r#""1""#),
+            (r#"["a\",b"]"#, r#"["a\"","b"]"#),
+            ("9007199254740993", "9007199254740992"),
+            ("[1e300,0.1]", "[1e300,0.100000001]"),
+        ] {
+            assert!(!matches(one, other, false), "{one} and {other}");
+        }
+    }
+
+    #[test]
+    fn last_digits_may_differ_only_between_products() {
+        let (one, other) = ("[0.30000000000000004,-7.1]", "[0.3,-7.100000000000001]");
+        assert!(matches(one, other, false) && !matches(one, other, true));
+    }
+}

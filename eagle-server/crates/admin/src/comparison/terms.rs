@@ -1,0 +1,65 @@
+//! What two servers must agree on. That depends on their products and versions, and on how the copy was made.
+
+use crate::outcome::Failure;
+use crate::peer::Peer;
+use crate::release::Release;
+use eagle_base::clock::unix_ms;
+
+/// A key or field that expires sooner may be gone at one server, whose clock is ahead.
+pub(super) const EXPIRY_MARGIN_MS: u64 = 5000;
+
+/// How the second server has got its data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Method {
+    Replication,
+    /// By DUMP and RESTORE. Changes of consumer groups were not followed.
+    Scan,
+    /// The same, and streams were copied again after the last write.
+    FinishedScan,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Terms {
+    pub method: Method,
+    /// Both servers are EagleDB, which runs each write in the same way everywhere.
+    pub is_exact: bool,
+    /// Both have PEXPIRETIME.
+    pub has_expiry_times: bool,
+    /// The first server replicates times to live as they were given, so its replica's keys expire later by its lag.
+    pub may_expire_later: bool,
+    pub has_field_expiry: bool,
+    /// Fields that expire up to this time of the first server are left out.
+    pub horizon_ms: u64,
+    /// How far that server's clock is ahead of this machine's.
+    clock_ahead_ms: i64,
+}
+
+impl Terms {
+    pub fn of(old: &mut Peer<'_>, new: &mut Peer<'_>, method: Method) -> Result<Terms, Failure> {
+        let releases = [Release::of(&old.info()?), Release::of(&new.info()?)];
+        let is_since = |release: &Release, redis: (u32, u32), valkey: u32| match *release {
+            Release::EagleDb => true,
+            Release::Redis(major, minor) => (major, minor) >= redis,
+            Release::Valkey(major, _) => major >= valkey,
+        };
+        Ok(Terms {
+            method,
+            is_exact: releases == [Release::EagleDb; 2],
+            has_expiry_times: releases.iter().all(|it| is_since(it, (7, 0), 0)),
+            may_expire_later: method == Method::Replication && !is_since(&releases[0], (7, 0), 0),
+            has_field_expiry: releases.iter().all(|it| is_since(it, (7, 4), 9)),
+            horizon_ms: 0,
+            clock_ahead_ms: old.clock_ahead_ms()?,
+        })
+    }
+
+    /// Call it before keys are read at both servers.
+    pub fn renew_horizon(&mut self) {
+        self.horizon_ms = unix_ms().saturating_add_signed(self.clock_ahead_ms) + EXPIRY_MARGIN_MS;
+    }
+
+    /// Whether the copy has the stored bytes of its source, and not the results of another product's computation.
+    pub fn has_same_bytes(&self) -> bool {
+        self.is_exact || self.method != Method::Replication
+    }
+}

@@ -1,0 +1,104 @@
+//! Slots that a shard of the source has taken from a living one without a migration, as by CLUSTER DELSLOTS and ADDSLOTS.
+//!
+//! The stream shows the same for a migration of an empty slot, so the archiver begins no timeline. Only the standby knows whether such
+//! slots had keys.
+
+use super::follower::{Follower, Target};
+use crate::archive::choice::Point;
+use crate::comparison::{Reader, scan};
+use crate::layout::slot_ranges;
+use crate::outcome::Failure;
+use crate::peer::{Peer, number_of, request};
+use eagle_archive::catalogue::Track;
+use eagle_cluster::SlotSet;
+use eagle_core::store::key_slot;
+
+/// For so long after a migration to a shard, its new slots count as parts of that migration.
+const MIGRATION_MS: u64 = 10_000;
+
+impl Follower<'_> {
+    /// Call it before a load. Returns a reason to stop if the load would drop the keys of such slots. The positions remember that, also
+    /// after retention has ended the claims.
+    pub fn guard_taken_slots(&mut self, next: Point) -> Result<Option<String>, Failure> {
+        let Some(own) = self.point() else {
+            return Ok(None);
+        };
+        let mut taken = SlotSet::new();
+        for timeline in self.log.state.catalogue.timelines() {
+            let bound = |point: Point, other_ms| match point.timeline == timeline.number {
+                true => point.instant_ms,
+                false => other_ms,
+            };
+            if (own.timeline..=next.timeline).contains(&timeline.number) {
+                for track in &timeline.tracks {
+                    taken.union_with(&taken_by(track, bound(own, 0), bound(next, u64::MAX)));
+                }
+            }
+        }
+        let mut has_keys = false;
+        for target in self.targets.iter().filter(|it| it.slots.intersects(&taken)) {
+            let mut peer = Peer::node(&target.applier.address, &self.options.access);
+            has_keys = has_keys || has_keys_in(&mut peer, target, &taken)?;
+        }
+        if !has_keys {
+            return Ok(None);
+        }
+        let taken = slot_ranges(&taken);
+        for target in &mut self.targets {
+            target.position.taken_slots.clone_from(&taken);
+            target.store_position()?;
+        }
+        Ok(Some(reason(&taken)))
+    }
+}
+
+pub(super) fn reason(slots: &str) -> String {
+    format!("At the source, the slots {slots} got a new owner without their keys.")
+}
+
+/// The slots that a track has gained between two instants, while no slot was on its way to it.
+fn taken_by(track: &Track, from_ms: u64, to_ms: u64) -> SlotSet {
+    let mut taken = SlotSet::new();
+    for index in track.claims_before(from_ms).max(1)..track.claims_before(to_ms) {
+        let record = &track.claims[index];
+        let mut gained = record.claim().owned;
+        gained.subtract(&track.claims[index - 1].claim().owned);
+        let first = track.claims_before(record.after_ms.saturating_sub(MIGRATION_MS));
+        let recent = track.claims[first.saturating_sub(1)..=index].iter().rev();
+        let mut recent = recent.map(|it| it.claim());
+        if !gained.is_empty() && recent.all(|it| it.arriving.is_empty() && it.importing.is_empty())
+        {
+            taken.union_with(&gained);
+        }
+    }
+    taken
+}
+
+/// Whether a primary has keys in these slots, besides its position. That is assumed if it may not be asked.
+fn has_keys_in(peer: &mut Peer<'_>, target: &Target, slots: &SlotSet) -> Result<bool, Failure> {
+    let (info, position) = (peer.info()?, target.applier.key.as_bytes());
+    if info.is_cluster() {
+        let own = || slots.iter().filter(|slot| target.slots.contains(*slot));
+        let mut keys = 0;
+        for db in peer.filled_databases()? {
+            let count = |slot: u16| request(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()]);
+            let counts = peer.call_all(db, own().map(count))?;
+            keys += counts.iter().filter_map(number_of).sum::<u64>();
+        }
+        return Ok(keys > u64::from(slots.contains(key_slot(position))));
+    }
+    if peer.try_call(&["SCAN", "0", "COUNT", "1"])?.is_err() {
+        return Ok(true);
+    }
+    let mut reader = Reader::new(peer)?;
+    for (db, _) in info.numbered("db") {
+        reader.db = db;
+        let mut cursor = Some("0".to_owned());
+        while let Some(keys) = scan(&mut reader, &mut cursor)? {
+            if (keys.iter()).any(|key| key != position && slots.contains(key_slot(key))) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}

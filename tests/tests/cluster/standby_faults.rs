@@ -1,0 +1,377 @@
+//! The law of a standby's load with a second fault. Afterwards the standby has each acknowledged key, or gives an error for it. If the
+//! source has lost keys, the standby keeps them and health says so, until its operator accepts the loss. The archive keeps them too.
+//!
+//! Each seed is one fault at one step. `EAGLEDB_FAULT_SECONDS` runs more of them, and `EAGLEDB_FAULT_SEED` is the first.
+
+use eagledb_tests::admin::{self, Running};
+use eagledb_tests::archives::{
+    QUICK, assert_same, facts, files, now_ms, restore, shown, standby, start_archiver,
+    start_follower, stop, text, wait_applied, wait_archived,
+};
+use eagledb_tests::replicas::LONG;
+use eagledb_tests::sketches::must;
+use eagledb_tests::{Cluster, Launch, Seeds, Server, damage, wait_until};
+use rustix::process::Signal;
+use tempfile::TempDir;
+
+use crate::archive::{node, one_shard, two_shards};
+
+const KEYS: usize = 20;
+/// The cases spend most of their time waiting.
+const AT_ONCE: usize = 5;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Fault {
+    FollowerKilled,
+    StandbyKilled,
+    StandbyRebooted,
+    StandbyFailsOver,
+    /// The follower has no room to rebuild the data.
+    WorkDirGone,
+    ArchiveDamaged,
+    SourceRebooted,
+    BothRebooted,
+    /// A shard dies, and a new node gets its slots, as the manual says.
+    ShardReplaced,
+    /// The other shard gets them.
+    ShardAbsorbed,
+}
+
+const FAULTS: [Fault; 10] = [
+    Fault::FollowerKilled,
+    Fault::StandbyKilled,
+    Fault::StandbyRebooted,
+    Fault::StandbyFailsOver,
+    Fault::WorkDirGone,
+    Fault::ArchiveDamaged,
+    Fault::SourceRebooted,
+    Fault::BothRebooted,
+    Fault::ShardReplaced,
+    Fault::ShardAbsorbed,
+];
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Step {
+    Waiting,
+    Rebuilding,
+    /// The old keys are deleted, and the new ones are not there yet.
+    Replacing,
+}
+
+/// A source of two shards without pools, with [`KEYS`] keys, and its standby.
+struct Sites {
+    follower: Running,
+    archiver: Option<Running>,
+    source: Cluster,
+    second: Cluster,
+    /// An instant that has all keys.
+    written_ms: u64,
+    /// An instant that only a load reaches.
+    moved_ms: u64,
+    archive: TempDir,
+    work: TempDir,
+}
+
+fn archived() -> Launch {
+    let launch = Launch::eagledb().option("archive-mode", "yes");
+    launch.option("pool-path", "")
+}
+
+fn restart(server: &mut Server) {
+    server.kill9();
+    server.start();
+}
+
+/// The number of keys that a server has, and of those that it reads as missing or with another value.
+fn count_keys(server: &Server) -> (usize, usize) {
+    let reads = Vec::from_iter((0..KEYS).map(|key| vec!["GET".to_owned(), key.to_string()]));
+    let replies = server.client().pipeline(&reads);
+    let answered = reads
+        .iter()
+        .zip(replies)
+        .filter(|(_, it)| it.error().is_none());
+    let (right, wrong): (Vec<_>, Vec<_>) =
+        answered.partition(|(read, reply)| reply.bytes() == Some(read[1].as_bytes()));
+    (right.len(), wrong.len())
+}
+
+impl Sites {
+    fn start(second: Cluster) -> Sites {
+        let [archive, work] = [(); 2].map(|()| TempDir::new().unwrap());
+        let source = two_shards(archived());
+        let mut client = source.client();
+        for key in (0..KEYS).map(|key| key.to_string()) {
+            client.call(&["SET", &key, &key]).unwrap().ok();
+        }
+        let archiver = start_archiver(&source.nodes[0], text(archive.path()), &QUICK);
+        let options = ["--work-dir", text(work.path())];
+        let mut follower = start_follower(&second.nodes[0], text(archive.path()), &options);
+        follower.wait_said("The standby has");
+        Sites {
+            written_ms: wait_applied(&mut second.nodes[0].client()),
+            moved_ms: 0,
+            archiver: Some(archiver),
+            follower,
+            source,
+            second,
+            archive,
+            work,
+        }
+    }
+
+    /// The standby's first primary.
+    fn standby(&self) -> &Server {
+        let mut nodes = self.second.nodes.iter();
+        nodes.find(|node| node.is_running()).unwrap()
+    }
+
+    fn figure(&self, name: &str) -> u64 {
+        let figure = self.standby().client().info_number("archive", name);
+        figure.unwrap_or(0) as u64
+    }
+
+    fn restart_follower(&mut self) {
+        self.follower.signal(Signal::KILL);
+        let options = ["--work-dir", text(self.work.path())];
+        self.follower = start_follower(self.standby(), text(self.archive.path()), &options);
+    }
+
+    /// Makes a load necessary, and stops the follower at a step of it.
+    fn hold_at(&mut self, step: Step) {
+        self.follower.signal(Signal::STOP);
+        let slot = must(&mut self.source.nodes[0].client(), "CLUSTER KEYSLOT 3").int();
+        self.source.move_slot(slot as u16, 0, 1);
+        self.source.wait_agreed();
+        self.moved_ms = wait_archived(&mut self.source.nodes[0].client());
+        if step == Step::Waiting {
+            return;
+        }
+        self.follower.signal(Signal::CONT);
+        self.follower.wait_said("The standby is loaded");
+        if step == Step::Replacing {
+            let mut client = self.standby().client();
+            must(&mut client, "CLIENT PAUSE 60000 WRITE");
+            wait_until("the first batch of the load", LONG, || {
+                client.info("blocked_clients") != "0"
+                    || self.figure("standby_loading") == 1
+                    || self.figure("standby_latest_instant_ms") >= self.moved_ms
+            });
+            self.follower.signal(Signal::STOP);
+            must(&mut client, "CLIENT UNPAUSE");
+        }
+        self.follower.signal(Signal::STOP);
+    }
+
+    /// Kills the second shard, and gives its slots to a new node or to the first shard.
+    fn replace_shard(&mut self, is_by_new_node: bool) {
+        let dead = self.source.id(1);
+        self.source.nodes.pop().unwrap().kill9();
+        let mut first = self.source.nodes[0].client();
+        must(&mut first, &format!("CLUSTER FORGET {dead}"));
+        let slot = must(&mut first, "CLUSTER KEYSLOT 3").int();
+        let add = format!("CLUSTER ADDSLOTSRANGE 8000 16383 {slot} {slot}");
+        if is_by_new_node {
+            let new = node(archived()).start();
+            let port = self.source.nodes[0].port();
+            must(&mut new.client(), &format!("CLUSTER MEET 127.0.0.1 {port}"));
+            self.source.nodes.push(new);
+        }
+        must(&mut self.source.nodes.last().unwrap().client(), &add);
+        self.source.wait_agreed();
+    }
+
+    /// Waits for the follower's words on a load that has failed, unless the load was complete before the fault.
+    fn wait_failed_load(&self, words: &str) {
+        wait_until(words, LONG, || {
+            self.follower.has_said(words)
+                || self.figure("standby_latest_instant_ms") >= self.moved_ms
+        });
+        assert_eq!(count_keys(self.standby()).1, 0);
+    }
+
+    /// Lets the follower meet a fault, and ends the fault if it is a passing one.
+    fn strike(&mut self, fault: Fault) {
+        match fault {
+            Fault::FollowerKilled => self.restart_follower(),
+            Fault::StandbyKilled | Fault::StandbyRebooted => restart(&mut self.second.nodes[0]),
+            Fault::StandbyFailsOver => {
+                self.second.nodes[0].kill9();
+                must(&mut self.standby().client(), "CLUSTER FAILOVER TAKEOVER");
+            }
+            Fault::WorkDirGone => {
+                std::fs::remove_dir_all(self.work.path()).unwrap();
+                std::fs::write(self.work.path(), "no folder").unwrap();
+                self.restart_follower();
+                self.wait_failed_load("the standby waits");
+                std::fs::remove_file(self.work.path()).unwrap();
+                std::fs::create_dir(self.work.path()).unwrap();
+            }
+            Fault::ArchiveDamaged => {
+                stop(self.archiver.take().unwrap());
+                for snapshot in files(&self.archive.path().join("snapshots")) {
+                    damage::flip(&snapshot, 60);
+                }
+                self.restart_follower();
+                self.wait_failed_load("cannot be restored");
+                self.archiver = Some(start_archiver(
+                    &self.source.nodes[0],
+                    text(self.archive.path()),
+                    &QUICK,
+                ));
+            }
+            Fault::SourceRebooted => restart(&mut self.source.nodes[1]),
+            Fault::BothRebooted => {
+                restart(&mut self.source.nodes[1]);
+                let archiver = self.archiver.as_mut().unwrap();
+                archiver.wait_said("Timeline 2 can be restored");
+                restart(&mut self.second.nodes[0]);
+            }
+            Fault::ShardReplaced | Fault::ShardAbsorbed => {
+                self.replace_shard(fault == Fault::ShardReplaced);
+            }
+        }
+        self.follower.signal(Signal::CONT);
+    }
+
+    /// Waits until the standby has reached this moment, or has stopped. Returns whether it has stopped.
+    fn settle(&self, may_lack_keys: bool) -> bool {
+        let (asked_ms, mut is_stopped) = (now_ms(), false);
+        wait_until("the standby to catch up or stop", 2 * LONG, || {
+            assert!(
+                may_lack_keys || count_keys(self.standby()).1 == 0,
+                "keys are lost"
+            );
+            let health = must(&mut self.standby().client(), "INFO health").text();
+            is_stopped = health.contains("finding_standby_stopped");
+            is_stopped || self.figure("standby_latest_instant_ms") > asked_ms
+        });
+        is_stopped
+    }
+
+    /// The standby stays stopped with all keys, until its operator gives them up. The archive has them then too.
+    fn check_stop(&mut self) {
+        self.restart_follower();
+        self.follower.wait_said("has STOPPED");
+        assert_eq!(count_keys(self.standby()), (KEYS, 0));
+        let (archive, port) = (text(self.archive.path()), self.standby().port().to_string());
+        admin::run(&["standby", "accept", archive, "-p", &port]).success();
+        wait_applied(&mut self.standby().client());
+        let primaries = self.source.nodes.iter().map(Server::client);
+        assert_same(&facts(primaries), &facts([self.standby().client()]));
+        let single = Launch::eagledb().start();
+        restore(&single, archive, &shown(self.written_ms), &[]).success();
+        assert_eq!(count_keys(&single), (KEYS, 0));
+    }
+}
+
+fn alone(launch: Launch) -> Cluster {
+    Cluster {
+        nodes: vec![one_shard(launch)],
+    }
+}
+
+fn run(fault: Fault, step: Step) {
+    let loses_pool = matches!(fault, Fault::StandbyRebooted | Fault::BothRebooted);
+    let mut second = alone(match loses_pool {
+        true => standby().option("pool-path", ""),
+        false => standby(),
+    });
+    if fault == Fault::StandbyFailsOver {
+        second.add_replica(node(standby()), 0);
+    }
+    let mut sites = Sites::start(second);
+    if fault == Fault::StandbyFailsOver {
+        let mut replica = sites.second.nodes[1].client();
+        wait_until("the replica to have the keys", LONG, || {
+            replica.call(&["DBSIZE"]).int() > KEYS as i64
+        });
+    }
+    sites.hold_at(step);
+    sites.strike(fault);
+    let has_source_lost = matches!(
+        fault,
+        Fault::SourceRebooted | Fault::BothRebooted | Fault::ShardReplaced | Fault::ShardAbsorbed
+    );
+    assert_eq!(
+        sites.settle(loses_pool),
+        has_source_lost,
+        "{fault:?}, {step:?}"
+    );
+    assert_eq!(
+        count_keys(sites.standby()),
+        (KEYS, 0),
+        "{fault:?}, {step:?}"
+    );
+    if has_source_lost {
+        sites.check_stop();
+    }
+}
+
+#[test]
+fn a_load_with_a_second_fault_loses_no_key_unless_the_operator_accepts_that() {
+    const STEPS: [Step; 3] = [Step::Replacing, Step::Waiting, Step::Rebuilding];
+    let count = FAULTS.len() as u64;
+    let mut seeds = Seeds::new("EAGLEDB_FAULT_SECONDS", "EAGLEDB_FAULT_SEED", 0, count);
+    while let batch @ [_, ..] = &Vec::from_iter(seeds.by_ref().take(AT_ONCE))[..] {
+        std::thread::scope(|scope| {
+            for &seed in batch {
+                let (fault, step) = (FAULTS[(seed % count) as usize], STEPS[(seed % 3) as usize]);
+                let thread = std::thread::Builder::new().name(format!("seed {seed}"));
+                thread
+                    .spawn_scoped(scope, move || run(fault, step))
+                    .unwrap();
+            }
+        });
+    }
+}
+
+#[test]
+fn a_standby_keeps_the_keys_of_slots_that_a_living_shard_has_lost() {
+    let mut sites = Sites::start(alone(standby()));
+    let [mut first, mut second] = [0, 1].map(|index| sites.source.nodes[index].client());
+    let lines = [
+        "CLUSTER BUMPEPOCH",
+        "CLUSTER DELSLOTSRANGE 0 3999",
+        "CLUSTER ADDSLOTSRANGE 0 3999",
+    ];
+    // Gossip may give the slots back to the first shard between two lines.
+    wait_until("the second shard to take the slots", LONG, || {
+        let replies = second.pipeline(&lines.map(|line| Vec::from_iter(line.split(' '))));
+        replies[2].error().is_none()
+    });
+    wait_until("the first shard to lose the slots", LONG, || {
+        first
+            .call(&["GET", "3"])
+            .error()
+            .is_some_and(|it| it.starts_with("MOVED"))
+    });
+    assert!(sites.settle(false));
+    sites.check_stop();
+}
+
+#[test]
+fn a_stopped_standby_that_loses_one_shard_keeps_the_other() {
+    let mut sites = Sites::start(two_shards(standby().option("pool-path", "")));
+    let older = files(sites.archive.path());
+    sites
+        .source
+        .client()
+        .call(&["SET", "3", "later"])
+        .unwrap()
+        .ok();
+    wait_applied(&mut sites.standby().client());
+    stop(sites.archiver.take().unwrap());
+    sites.follower.signal(Signal::STOP);
+    for path in files(sites.archive.path())
+        .iter()
+        .filter(|it| !older.contains(it))
+    {
+        std::fs::remove_file(path).unwrap();
+    }
+    restart(&mut sites.second.nodes[1]);
+    sites.second.wait_agreed();
+    sites.restart_follower();
+    sites.follower.wait_said("he standby has");
+    assert_eq!(must(&mut sites.standby().client(), "GET 3").text(), "later");
+    assert!(sites.settle(true));
+}

@@ -1,0 +1,211 @@
+//! The law of a move with a fault: `eagledb move` succeeds only if the new server has each acknowledged write, and it never harms the
+//! old server.
+//!
+//! Each seed is one fault at one step of one method. `EAGLEDB_FAULT_SECONDS` runs more of them, and `EAGLEDB_FAULT_SEED` is the first.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use eagledb_tests::admin::Running;
+use eagledb_tests::replicas::{LONG, follow};
+use eagledb_tests::sketches::must;
+use eagledb_tests::{Client, Launch, Seeds, Server, wait_until};
+use rustix::process::Signal;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Fault {
+    None,
+    /// The command is killed, and run again.
+    CommandKilled,
+    SourceRebooted,
+    SourceFailsOver,
+    TargetKilled,
+    TargetRebooted,
+    TargetFull,
+    TargetEvicts,
+    TargetDamaged,
+    /// A writer goes on after the answer, and leaves no trace between two of its turns.
+    QueueGoesOn,
+    /// Another goes on at a source that reports no changes.
+    EventsOff,
+}
+
+const FAULTS: [Fault; 11] = [
+    Fault::None,
+    Fault::CommandKilled,
+    Fault::SourceRebooted,
+    Fault::SourceFailsOver,
+    Fault::TargetKilled,
+    Fault::TargetRebooted,
+    Fault::TargetFull,
+    Fault::TargetEvicts,
+    Fault::TargetDamaged,
+    Fault::QueueGoesOn,
+    Fault::EventsOff,
+];
+
+/// The words with which the command begins each step. The last step waits for the answer.
+const BY_SCAN: [&str; 3] = ["To  ", "Copied", "Have all writers stopped?"];
+const BY_REPLICA: [&str; 3] = ["To  ", "replicates from", "Hand over now?"];
+
+/// The acknowledged value of each key.
+#[derive(Default)]
+struct Written(BTreeMap<String, String>);
+
+impl Written {
+    fn add(&mut self, client: &mut Client, count: usize) {
+        for number in self.0.len()..self.0.len() + count {
+            self.set(client, &format!("key:{number}"), &format!("{number:04000}"));
+        }
+    }
+
+    /// Returns false if the server refuses.
+    fn set(&mut self, client: &mut Client, key: &str, value: &str) -> bool {
+        let reply = client.try_call(&["SET", key, value]);
+        let is_acknowledged = reply.is_ok_and(|reply| reply.error().is_none());
+        if is_acknowledged {
+            self.0.insert(key.to_owned(), value.to_owned());
+        }
+        is_acknowledged
+    }
+
+    fn count_wrong(&self, server: &Server) -> usize {
+        let reads = Vec::from_iter(self.0.keys().map(|key| vec!["GET", key]));
+        let found = server.client().pipeline(&reads);
+        let pairs = self.0.values().zip(found);
+        pairs
+            .filter(|(value, found)| found.bytes() != Some(value.as_bytes()))
+            .count()
+    }
+}
+
+fn restart(server: &mut Server) {
+    server.kill9();
+    server.start();
+}
+
+fn run(fault: Fault, is_by_scan: bool, step: usize) {
+    let at_once = |launch: Launch| launch.option("repl-diskless-sync-delay", "0");
+    let target = match fault {
+        Fault::TargetRebooted => Launch::eagledb().option("pool-path", ""),
+        _ => Launch::eagledb(),
+    };
+    let (mut old, mut new) = (at_once(Launch::redis()).start(), at_once(target).start());
+    let heir = (fault == Fault::SourceFailsOver).then(|| Launch::redis().start());
+    let mut written = Written::default();
+    written.add(&mut old.client(), 300);
+    heir.iter().for_each(|heir| follow(heir, &old));
+    if fault == Fault::EventsOff {
+        must(
+            &mut old.client(),
+            "ACL SETUSER default -client|tracking -config",
+        );
+    }
+    let (from, to) = (old.address(), new.address());
+    let mut line = vec!["move", "--from", &from, "--to", &to];
+    line.extend(is_by_scan.then_some("--by-scan"));
+    let steps = if is_by_scan { BY_SCAN } else { BY_REPLICA };
+    let mut running = Running::start(&line);
+    running.wait_said(steps[step]);
+
+    running.signal(Signal::STOP);
+    let mut target = new.client();
+    match fault {
+        Fault::None | Fault::QueueGoesOn | Fault::EventsOff => {}
+        Fault::CommandKilled => {
+            running.signal(Signal::KILL);
+            line.push("--replace");
+            running = Running::start(&line);
+        }
+        Fault::SourceRebooted => restart(&mut old),
+        Fault::SourceFailsOver => {
+            let heir = heir.as_ref().unwrap();
+            must(&mut heir.client(), "REPLICAOF NO ONE");
+            // The former primary does not get the writes of its successor.
+            must(&mut old.client(), "CONFIG SET masterauth wrong");
+            must(
+                &mut old.client(),
+                &format!("REPLICAOF 127.0.0.1 {}", heir.port()),
+            );
+        }
+        Fault::TargetKilled | Fault::TargetRebooted => restart(&mut new),
+        Fault::TargetFull => drop(must(&mut target, "CONFIG SET maxmemory 1mb")),
+        Fault::TargetEvicts => {
+            must(
+                &mut target,
+                "CONFIG SET maxmemory 1mb maxmemory-policy allkeys-random",
+            );
+        }
+        Fault::TargetDamaged => {
+            must(&mut target, "CONFIG SET replica-read-only no");
+            must(&mut target, "SETRANGE key:7 2000 x");
+        }
+    }
+    if fault != Fault::EventsOff {
+        written.add(&mut heir.as_ref().unwrap_or(&old).client(), 300);
+    }
+    running.signal(Signal::CONT);
+    running.answer_unless_ended("yes");
+    if let Fault::QueueGoesOn | Fault::EventsOff = fault {
+        write_on(fault, &mut old.client(), &mut written);
+    }
+
+    let finished = running.finish().in_time();
+    let case = format!("{fault:?} at {:?}:\n{}", steps[step], finished.text);
+    if finished.code == 0 {
+        assert_eq!(written.count_wrong(&new), 0, "{case}");
+    }
+    let must_succeed = matches!(fault, Fault::None | Fault::CommandKilled);
+    assert!(finished.code == 0 || !must_succeed, "{case}");
+    if fault != Fault::SourceRebooted {
+        let source = heir.as_ref().unwrap_or(&old);
+        wait_until("the source to serve", LONG, || {
+            source.client().call(&["GET", "key:0"]).error().is_none()
+        });
+        assert_eq!(written.count_wrong(source), 0, "{case}");
+    }
+}
+
+/// Writes for longer than the command waits for quiet, or until the server refuses.
+fn write_on(fault: Fault, client: &mut Client, written: &mut Written) {
+    const TURN: [&[&str]; 4] = [
+        &["MULTI"],
+        &["RPUSH", "queue", "job"],
+        &["LPOP", "queue"],
+        &["EXEC"],
+    ];
+    for turn in 0..2000 {
+        let goes_on = match fault {
+            Fault::QueueGoesOn => TURN.iter().all(|words| client.try_call(words).is_ok()),
+            _ => written.set(client, "counter", &turn.to_string()),
+        };
+        if !goes_on {
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(2));
+    }
+    written.set(client, "counter", "last");
+}
+
+#[test]
+fn a_move_with_a_fault_has_each_write_or_fails() {
+    const CASES: u64 = 2 * FAULTS.len() as u64;
+    let mut seeds = Seeds::new("EAGLEDB_FAULT_SECONDS", "EAGLEDB_FAULT_SEED", 0, CASES);
+    // The cases spend most of their time waiting.
+    while let batch @ [_, ..] = &Vec::from_iter(seeds.by_ref().take(6))[..] {
+        std::thread::scope(|scope| {
+            for &seed in batch {
+                let fault = FAULTS[seed as usize % FAULTS.len()];
+                let is_by_scan = seed % CASES < CASES / 2;
+                // The first seeds of a scan strike at the question, where the command surely is at that step.
+                let step = (2 + seed / CASES + if is_by_scan { 0 } else { seed }) as usize % 3;
+                if is_by_scan || fault != Fault::EventsOff {
+                    let thread = std::thread::Builder::new().name(format!("seed {seed}"));
+                    thread
+                        .spawn_scoped(scope, move || run(fault, is_by_scan, step))
+                        .unwrap();
+                }
+            }
+        });
+    }
+}
