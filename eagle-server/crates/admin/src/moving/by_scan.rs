@@ -140,6 +140,7 @@ fn transfer<'a>(
         copier.follow_until_agreed("Have all writers stopped?")?;
         copier.follow_until_quiet(QUIET, Some(Instant::now() + QUIET_UNASKED))?;
     }
+    copier.changes.check_complete(&mut copier.old)?;
     copier.copy_unreported()?;
     if !options.no_compare {
         comparison::of_scanned(old, new, true, &mut || copier.demand_quiet())?;
