@@ -55,6 +55,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
         }
         let started = Instant::now();
         match (started >= check_at).then(|| seals.check_step()) {
+            _ if repair.is_none() && seals.damage().is_some() => {}
             Some(Ok(true)) if node.keyspace.is_paging() => {
                 park_timeout(IDLE_PERIOD.min(started.elapsed() * (PAGED_DUTY - 1)));
             }

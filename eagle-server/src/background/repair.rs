@@ -113,6 +113,7 @@ impl Repair {
             if link.is_up() {
                 link.hang_up();
             }
+            own_files::check_place(node)?;
             let ready_at = *node.repair().primary_ready_at.lock();
             if ready_at.is_none_or(|at| at.elapsed() > ANSWER_AGE_MAX) {
                 return match link.is_first_attempt() {
@@ -129,6 +130,7 @@ impl Repair {
         // The pause lets the reply to FLUSHALL leave before its connection is closed.
         let flushed_at = *node.repair().flushed_at.lock();
         if let Some(flushed_at) = flushed_at.filter(|_| node.keyspace.is_empty()) {
+            own_files::check_place(node)?;
             check_room(node, 0)?;
             let catalogue = try_undamaged(|| catalogue(node));
             let catalogue = catalogue.map_err(|_| "the function libraries are damaged")?;
@@ -146,6 +148,7 @@ impl Repair {
     }
 
     fn check_files(&mut self, node: &Node) -> Result<Option<Origin>, String> {
+        own_files::check_place(node)?;
         if !own_files::have_all_writes(node) {
             return Err("no file has all writes".to_owned());
         }
@@ -159,8 +162,9 @@ impl Repair {
             Err(unfit) => {
                 self.replacements.note_failure();
                 let why = match unfit {
-                    Unfit::Unchecked => "no checksum shows that they are intact",
-                    Unfit::Damaged => "they are damaged too",
+                    Unfit::Unchecked => "no checksum shows that they are intact".to_owned(),
+                    Unfit::Damaged => "they are damaged too".to_owned(),
+                    Unfit::Unreadable(error) => format!("they cannot be read: {error}"),
                 };
                 Err(format!("the files cannot replace it, as {why}"))
             }

@@ -5,6 +5,7 @@ use eagle_persist::load::Marks;
 use eagle_persist::old_pool::OldPool;
 use parking_lot::Mutex;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Instant;
 
@@ -39,6 +40,8 @@ pub(crate) struct Repair {
     pub is_done: AtomicBool,
     /// The repairs in a row that earlier nodes of this process have failed in.
     pub failures: AtomicU32,
+    /// The path of the snapshot file when the node started.
+    pub first_snapshot: OnceLock<PathBuf>,
     /// Why the damaged pool is not replaced now.
     pub obstacle: Mutex<Option<String>>,
     /// When the primary of a damaged replica was last able to send a snapshot.

@@ -281,6 +281,7 @@ fn run_node(
     let node = Arc::new(Node { tls, ..node });
     node.set_replacement(opened.replacement);
     node.repair().failures.store(failures, Ordering::Relaxed);
+    command::own_files::note_place(&node);
     if opened.is_saved {
         command::own_files::note_snapshot(&node, &settings, 0);
     }
@@ -331,12 +332,17 @@ fn run_node(
         failures = 0;
     }
     let mut outcome = outcome.map(drop);
+    let place = command::own_files::check_place(&node);
+    if restarts && let Err(cause) = &place {
+        // The change has come after the decision to restart.
+        (restarts, outcome) = (false, Err(format!("Can't restart: {cause}")));
+    }
     let ended = take_down(node, running, restarts || unfinished.is_some());
     let ended = ended.and_then(|(kept, closed)| match unfinished {
         None => closed.map(|()| kept),
         Some(unfinished) => {
             opening::restore(&unfinished.old)?;
-            if unfinished.can_go_back && (restarts || outcome.is_err()) {
+            if unfinished.can_go_back && place.is_ok() && (restarts || outcome.is_err()) {
                 let cause = std::mem::replace(&mut outcome, Ok(())).err();
                 let cause = cause
                     .as_deref()

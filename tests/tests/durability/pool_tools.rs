@@ -75,6 +75,17 @@ fn the_tools_read_a_killed_pool_its_copy_and_a_pool_from_before_a_reboot() {
 }
 
 #[test]
+fn a_salvaged_standby_has_no_position() {
+    let (mut server, pool) = filled();
+    let right = digest(&server);
+    call(&mut server.client(), "SET eagledb-standby:{a} position").ok();
+    assert!(server.stop().success());
+    let (report, salvaged) = salvage(&pool);
+    assert!(report.contains("left out: the position"), "{report}");
+    assert_eq!(digest(&salvaged), right);
+}
+
+#[test]
 fn the_tools_work_on_a_read_only_file_system() {
     let Some(disk) = Disk::mount("64m") else {
         return;

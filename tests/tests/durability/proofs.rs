@@ -1,7 +1,8 @@
 //! Data are replaced only by a copy that is shown to be complete. Otherwise the server keeps what it has, and says so.
 
 use std::fs;
-use std::path::PathBuf;
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
 
 use eagledb_tests::cluster::Cluster;
 use eagledb_tests::damage::{flip, flip_text};
@@ -44,7 +45,7 @@ fn last_increment(server: &Server) -> PathBuf {
         .unwrap()
 }
 
-fn flip_in_file(file: &PathBuf, text: &str) {
+fn flip_in_file(file: &Path, text: &str) {
     let at = memchr::memmem::find(&fs::read(file).unwrap(), text.as_bytes());
     flip(file, at.unwrap() as u64 + 1);
 }
@@ -76,6 +77,61 @@ fn files_without_a_checksum_replace_no_pool() {
         server.start();
         wait_info(&server, "no checksum shows that they are intact");
     }
+}
+
+#[test]
+fn append_only_files_that_lack_a_write_replace_no_pool() {
+    const SCRIPT: &str = "redis.set_repl(redis.REPL_NONE) redis.call('SET', 'key:0', 1) return 1";
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = silent.local_addr().unwrap().port().to_string();
+    let ways: [&[&[&str]]; 3] = [
+        &[&["EVAL", SCRIPT, "0"]],
+        &[&["DEBUG", "POPULATE", "1"]],
+        &[
+            &["REPLICAOF", "127.0.0.1", &port],
+            &["SET", "key:0", "1"],
+            &["REPLICAOF", "NO", "ONE"],
+        ],
+    ];
+    for requests in ways {
+        let launch = Launch::eagledb().option("appendonly", "yes");
+        let launch = launch.option("enable-debug-command", "yes");
+        let mut server = launch.option("replica-read-only", "no").start();
+        write(&server);
+        for request in requests {
+            server.client().call(request);
+        }
+        for_each(&mut server.client(), 0..500, "HSET later:# field #");
+        damage(&mut server);
+        server.start();
+        wait_until("the decision", LONG, || {
+            let log = server.log();
+            log.contains("The damaged pool stays in use") || log.contains("new pool is complete")
+        });
+        assert_eq!(call(&mut server.client(), "DBSIZE").int(), 602);
+    }
+}
+
+#[test]
+fn a_pool_is_not_replaced_in_another_directory() {
+    let launch = Launch::eagledb().option("enable-protected-configs", "yes");
+    let mut server = launch.option("save", "").start();
+    let other = server.dir().join("other");
+    fs::create_dir(&other).unwrap();
+    write(&server);
+    damage(&mut server);
+    server.start();
+    wait_info(&server, "no file has all writes");
+    let go_to = |dir: &Path| {
+        let request = ["CONFIG", "SET", "dir", dir.to_str().unwrap()];
+        server.client().call(&request).ok();
+    };
+    go_to(&other);
+    call(&mut server.client(), "FLUSHALL").ok();
+    wait_info(&server, "has changed since the start");
+    go_to(server.dir());
+    wait_info(&server, "pool_replaced:1");
+    assert!(other.read_dir().unwrap().next().is_none());
 }
 
 #[test]

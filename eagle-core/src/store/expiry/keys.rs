@@ -1,6 +1,6 @@
 //! The expiry cycle of keys.
 //!
-//! The cycle makes *passes* over the slots in which a key [may be due](super::key_dues), and leaves the others alone. A pass goes on where
+//! The cycle makes *passes* over the slots in which a key [may be due](crate::store::keyspace::key_dues), and leaves the others alone. A pass goes on where
 //! it stopped, so a step can visit any slot:
 //!
 //! 1. It stays in a slot while many keys there have expired.
@@ -10,12 +10,12 @@
 //! Each removed key earns more work, until less than one key in [`LOOKS_PER_REMOVAL`] has expired.
 
 use smallvec::SmallVec;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::store::blocks::{Blob, has_ttl};
 use crate::store::dash::layout::NodeRef;
 use crate::store::dash::{Words, walk};
+use crate::store::keyspace::key_cycle::{KeyCycle, Passes};
 use crate::store::keyspace::totals::GROUP_SLOTS;
 use crate::store::keyspace::{Guard, Keyspace, Worker, counts};
 use crate::store::locks::Access;
@@ -44,28 +44,6 @@ const CREDIT_MAX: usize = 64 * LOOKS_PER_REMOVAL;
 
 /// Keys whose slot is locked for longer, as by a slow script, are left for the next pass.
 const LOCK_WAIT_MAX: Duration = Duration::from_millis(500);
-
-/// Where the cycle goes on.
-#[derive(Default)]
-pub(in crate::store) struct KeyCycle {
-    of_database: Vec<Passes>,
-    /// The database that is first in the next step.
-    first: usize,
-    /// The fraction that has placed the last draw.
-    draw: u64,
-    /// The looks that removals have earned.
-    credit: usize,
-}
-
-#[derive(Default)]
-struct Passes {
-    /// The next position in each slot whose pass has begun.
-    positions: BTreeMap<u16, u64>,
-    /// The slot whose turn is next.
-    turn: usize,
-    /// A slot in which many keys have expired.
-    rich: Option<u16>,
-}
 
 impl Keyspace {
     /// Removes expired keys. Looks at about `budget` keys with an expiry, or at a tenth of that in each database if there are many,

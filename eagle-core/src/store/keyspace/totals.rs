@@ -12,8 +12,8 @@ use std::array;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
+use super::key_dues::KeyDues;
 use crate::store::SLOTS;
-use crate::store::expiry::KeyDues;
 use crate::store::root::Counts;
 
 /// Slots in a group.

@@ -1,5 +1,6 @@
 //! `eagledb pool check FILE`, `eagledb pool salvage FILE SNAPSHOT`, `eagledb pool log FILE`. None of them writes to the pool.
 
+use crate::archive::applier::POSITION_PREFIX;
 use crate::outcome::counted;
 use clap::Subcommand;
 use eagle_base::process::boot_id;
@@ -192,7 +193,9 @@ fn salvage(file: &Path, snapshot: &Path) -> ExitCode {
     if !pool.has_checksums() {
         println!("The pool has no checksums, so damaged values may be taken for sound ones.");
     }
-    match eagle_persist::salvage::write(&pool, snapshot, Format::whole(RDB_VERSION)) {
+    // With its position, a standby would go on without the lost keys.
+    let is_position = |key: &[u8]| key.starts_with(POSITION_PREFIX.as_bytes());
+    match eagle_persist::salvage::write(&pool, snapshot, Format::whole(RDB_VERSION), is_position) {
         Ok(salvaged) => {
             // The snapshot is complete even if nobody reads this.
             let _ = io::stdout().write_all(&report(&pool, &salvaged, snapshot));
@@ -253,6 +256,9 @@ fn report(pool: &Salvage, salvaged: &Salvaged, snapshot: &Path) -> Vec<u8> {
     }
     if salvaged.has_lost_functions {
         text.extend(b"lost: the function libraries\n");
+    }
+    if salvaged.omitted > 0 {
+        text.extend(b"left out: the position of the standby, which must be loaded anew\n");
     }
     let written = counted(salvaged.keys, "key");
     text.extend(format!("{} has {written}", snapshot.display()).bytes());

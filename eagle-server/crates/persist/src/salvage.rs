@@ -14,6 +14,7 @@ use std::path::Path;
 #[derive(Debug, Default)]
 pub struct Salvaged {
     pub keys: u64,
+    pub omitted: u64,
     /// Each with its database.
     pub lost: Vec<(u8, Lost)>,
     pub has_lost_functions: bool,
@@ -21,8 +22,13 @@ pub struct Salvaged {
     pub lost_definitions: Vec<u8>,
 }
 
-/// Writes the snapshot `path`. Until it is complete, it has another name.
-pub fn write(pool: &Salvage, path: &Path, format: Format) -> io::Result<Salvaged> {
+/// Writes the snapshot `path`, without the keys that `omits` selects. Until it is complete, it has another name.
+pub fn write(
+    pool: &Salvage,
+    path: &Path,
+    format: Format,
+    omits: impl Fn(&[u8]) -> bool,
+) -> io::Result<Salvaged> {
     let draft = Draft::create(path.with_added_extension("new"), path, 0o666)?;
     let out = BufWriter::new(draft.file());
     let mut writer = RdbWriter::begin_for(out, format, Compression::Lzf, true)?;
@@ -49,6 +55,10 @@ pub fn write(pool: &Salvage, path: &Path, format: Format) -> io::Result<Salvaged
         let mut select = Vec::new();
         encoder.select(&mut select, db);
         let lost = pool.keys_and_remains(db, |view, entry, remains| {
+            if omits(entry.key()) {
+                salvaged.omitted += 1;
+                return true;
+            }
             buffer.clear();
             let encoded = match remains {
                 None => (encoder.whole(&mut buffer, view, db, entry, Use::Unknown)).unwrap_or(None),

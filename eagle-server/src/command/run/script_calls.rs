@@ -58,6 +58,9 @@ impl ScriptHost<'_, '_> {
         self.cx.events.note_maker(changes, Maker::None);
         if !self.is_logged {
             self.cx.stream.rewind(&stream);
+            if entry.has(Flags::WRITE) {
+                self.cx.node.append_log.note_unlogged_write();
+            }
         }
         std::mem::swap(self.cx.out, &mut self.scratch);
         self.cx.events.put_before_reply(events);

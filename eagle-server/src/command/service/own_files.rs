@@ -2,7 +2,7 @@
 //!
 //! | files | have every write if | checksum |
 //! |---|---|---|
-//! | append-only | they reach the end of the pool's stream | the base's own; the pool has that of the incremental files |
+//! | append-only | they reach the end of the pool's stream, and no write has bypassed that | the base's own; the pool has that of the incremental files |
 //! | snapshot | nothing was changed or loaded since it was written | its own |
 //!
 //! At a clean shutdown, the pool notes the [`digest`] of such files, so that the next start knows them even if it cannot open the pool.
@@ -17,6 +17,7 @@ use eagle_persist::aof::{AofPlace, Manifest, Mode};
 use eagle_persist::load::fingerprint;
 use eagle_persist::trailer::{self, Trailer};
 use std::fs::File;
+use std::io;
 use std::path::Path;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
@@ -24,10 +25,20 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 const DIGEST_SEED: u64 = 1;
 
 /// Why the files cannot replace the pool.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Debug)]
 pub(crate) enum Unfit {
     Unchecked,
     Damaged,
+    Unreadable(String),
+}
+
+impl From<io::Error> for Unfit {
+    fn from(error: io::Error) -> Unfit {
+        match error.kind() {
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData => Unfit::Damaged,
+            _ => Unfit::Unreadable(error.to_string()),
+        }
+    }
 }
 
 fn snapshot_digest(config: &Config) -> Option<u64> {
@@ -72,11 +83,24 @@ pub(crate) fn note_snapshot(node: &Node, config: &Config, loads: u64) {
     *node.services().saved.lock() = saved;
 }
 
+/// Notes where the start has looked for the pool and the files.
+pub(crate) fn note_place(node: &Node) {
+    let file = saving::file(&node.config.load());
+    node.repair().first_snapshot.get_or_init(|| file);
+}
+
+/// Fails if CONFIG SET has changed that place. A new node would open another pool there, which the next start does not find.
+pub(crate) fn check_place(node: &Node) -> Result<(), String> {
+    let is_same = node.repair().first_snapshot.get() == Some(&saving::file(&node.config.load()));
+    let cause = "'dir' or 'dbfilename' has changed since the start";
+    is_same.then_some(()).ok_or_else(|| cause.to_owned())
+}
+
 /// Whether all writes so far have gone to the files. It waits for the append-only file.
 pub(crate) fn have_all_writes(node: &Node) -> bool {
     let (config, log) = (node.config.snapshot(), &node.append_log);
     if config.persistence.appendonly {
-        let is_written = log.figures().mode == Mode::On;
+        let is_written = log.figures().mode == Mode::On && !log.lacks_writes();
         return is_written && log.place() == Some(AofPlace::of(&config)) && log.flush();
     }
     let saved = *node.services().saved.lock();
@@ -90,7 +114,9 @@ pub(crate) fn check(node: &Node) -> Result<(), Unfit> {
     if !config.persistence.appendonly {
         return check_snapshot(&saving::file(&config));
     }
-    let (place, manifest) = append_only_files(&config).ok_or(Unfit::Damaged)?;
+    let place = AofPlace::of(&config);
+    let manifest = Manifest::read(&place).map_err(|error| Unfit::Unreadable(error.to_string()))?;
+    let manifest = manifest.ok_or(Unfit::Damaged)?;
     let noted = noted_content(&node.keyspace, &place, &manifest);
     let (last_bytes, checksum) = noted.ok_or(Unfit::Unchecked)?;
     let found = read_append_only(&place, &manifest, last_bytes)?;
@@ -117,7 +143,7 @@ fn read_append_only(
     let base = manifest.base.as_ref().map(|base| place.path_of(&base.name));
     let base = base.filter(|base| base.extension().is_some_and(|end| end == "rdb"));
     check_snapshot(&base.ok_or(Unfit::Unchecked)?)?;
-    Checksum::read(place, manifest, last_bytes).map_err(|_| Unfit::Damaged)
+    Ok(Checksum::read(place, manifest, last_bytes)?)
 }
 
 fn check_snapshot(path: &Path) -> Result<(), Unfit> {
@@ -125,9 +151,9 @@ fn check_snapshot(path: &Path) -> Result<(), Unfit> {
         progress::step();
         Ok(())
     };
-    match File::open(path).and_then(|file| trailer::check(&file, beat)) {
-        Ok(Trailer::Matches) => Ok(()),
-        Ok(Trailer::Absent) => Err(Unfit::Unchecked),
-        Ok(Trailer::Differs) | Err(_) => Err(Unfit::Damaged),
+    match File::open(path).and_then(|file| trailer::check(&file, beat))? {
+        Trailer::Matches => Ok(()),
+        Trailer::Absent => Err(Unfit::Unchecked),
+        Trailer::Differs => Err(Unfit::Damaged),
     }
 }

@@ -314,6 +314,12 @@ impl Files {
         Ok(())
     }
 
+    /// Keeps the present files, and those of a rewrite in progress, from replacing the pool.
+    pub fn drop_checksums(&mut self) {
+        self.last_checksum = None;
+        self.ledger.drop_checksum(&self.keyspace);
+    }
+
     /// Puts a complete base in place. It replaces all files before the last incremental one.
     pub fn adopt(&mut self, draft: Draft, form: BaseForm) -> io::Result<()> {
         let mut next = self.manifest.clone();

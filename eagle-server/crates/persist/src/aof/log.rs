@@ -91,6 +91,8 @@ pub struct AppendLog {
     pub(super) trouble: AtomicU8,
     /// The writer must sync now, whatever the policy.
     pub(super) is_sync_wanted: AtomicBool,
+    /// Since the last rewrite began, the pool has taken a write that the stream lacks.
+    pub(super) has_unlogged_write: AtomicBool,
     /// Microseconds to sleep before each write; for tests.
     pub write_delay_us: AtomicU64,
 }
@@ -174,6 +176,7 @@ impl AppendLog {
             rewriters: Mutex::default(),
             trouble: AtomicU8::new(0),
             is_sync_wanted: AtomicBool::new(false),
+            has_unlogged_write: AtomicBool::new(false),
             write_delay_us: AtomicU64::new(0),
         })
     }
@@ -181,6 +184,21 @@ impl AppendLog {
     /// Whether the file is on, and so needs the replication stream.
     pub fn is_on(&self) -> bool {
         self.state.lock().mode != Mode::Off
+    }
+
+    /// Call it before the commit of a write that the stream will lack, with a slot locked. Until the next rewrite, the files cannot
+    /// replace the pool.
+    pub fn note_unlogged_write(&self) {
+        if !self.lacks_writes() {
+            let mut files = self.files.lock();
+            files.iter_mut().for_each(Files::drop_checksums);
+            self.has_unlogged_write.store(true, Relaxed);
+        }
+    }
+
+    /// Whether there was [such a write](AppendLog::note_unlogged_write) since the last rewrite began.
+    pub fn lacks_writes(&self) -> bool {
+        self.has_unlogged_write.load(Relaxed)
     }
 
     /// Makes the writer sync the file, whatever the policy. [`OnDisk`] tells when the sync is done.

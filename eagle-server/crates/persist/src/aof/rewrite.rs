@@ -60,6 +60,7 @@ impl AppendLog {
             failed_syncs: state.failed_syncs,
         });
         state.is_scheduled = false;
+        self.has_unlogged_write.store(false, Relaxed);
         state.past.rewrites += 1;
         Some(RewriteGuard {
             log: self.clone(),
@@ -212,6 +213,9 @@ impl RewriteGuard {
             return Err(io::ErrorKind::Interrupted.into());
         }
         let files = held.as_mut().ok_or(io::ErrorKind::Interrupted)?;
+        if log.lacks_writes() {
+            files.drop_checksums();
+        }
         files.adopt(draft, form)?;
         if !job.keeps_history {
             files.delete_history();

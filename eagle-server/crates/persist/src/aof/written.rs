@@ -393,6 +393,12 @@ impl Ledger {
         self.written.note(keyspace);
     }
 
+    /// Notes that the files can no longer be shown to have the pool's data.
+    pub(super) fn drop_checksum(&mut self, keyspace: &Keyspace) {
+        self.written.checksum = None;
+        self.written.note(keyspace);
+    }
+
     pub(super) fn checksum(&self) -> Option<Checksum> {
         self.written.checksum
     }

@@ -28,7 +28,10 @@ impl Population {
             let mut slots: Vec<u16> = keys.iter().map(|(_, key)| key_slot(key)).collect();
             slots.sort_unstable();
             slots.dedup();
-            let made = apply::apply(&thread, &slots, |view, _, _| self.make(view, &keys));
+            let made = apply::apply(&thread, &slots, |view, _, _| {
+                thread.node.append_log.note_unlogged_write();
+                self.make(view, &keys)
+            });
             if let Err(error) = made {
                 let error = CommandError::from(error);
                 thread.stats.error_replies.add(1);

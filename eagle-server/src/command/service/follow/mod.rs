@@ -29,6 +29,7 @@ pub(crate) fn lacks_data(node: &Node) -> bool {
 pub(in crate::command) fn note_written(cx: &Context<'_>, request: &Request<'_>) {
     if cx.node.following.is_replica() && request.entry.has(Flags::WRITE) && cx.origin().is_client()
     {
+        cx.node.append_log.note_unlogged_write();
         own_keys::note(cx.node, &cx.view, cx.db(), request);
     }
 }

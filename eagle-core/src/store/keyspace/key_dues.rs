@@ -28,12 +28,16 @@ impl KeyDues {
         self.0[usize::from(slot)].load(Relaxed) <= seconds(now_ms)
     }
 
-    pub(super) fn first_due(&self, mut slots: RangeInclusive<u16>, now_ms: u64) -> Option<u16> {
+    pub(in crate::store) fn first_due(
+        &self,
+        mut slots: RangeInclusive<u16>,
+        now_ms: u64,
+    ) -> Option<u16> {
         slots.find(|slot| self.is_due(*slot, now_ms))
     }
 
     /// Sets the time to "never". The caller has locked the slot exclusively.
-    pub(super) fn clear(&self, slot: u16) {
+    pub(in crate::store) fn clear(&self, slot: u16) {
         self.0[usize::from(slot)].store(NEVER, Relaxed);
     }
 
