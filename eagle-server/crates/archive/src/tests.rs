@@ -78,10 +78,14 @@ impl Bench {
     }
 
     fn snapshot(&mut self, track: u32, history: &str, from_ms: u64) -> bool {
+        self.snapshot_asked_in(self.recorder.next_segment(), track, history, from_ms)
+    }
+
+    fn snapshot_asked_in(&mut self, segment: u64, track: u32, history: &str, from_ms: u64) -> bool {
         let snapshot = Snapshot {
             name: String::new(),
             place: Place {
-                segment: self.recorder.next_segment(),
+                segment,
                 offset: self.end(track),
                 db: 0,
             },
@@ -231,6 +235,22 @@ fn a_failover_discards_writes_but_not_from_the_instants_that_were_stored() {
         );
         assert!(!bench.snapshot(track, "A", 1100), "A ended at the fork");
     }
+}
+
+#[test]
+fn a_request_for_a_snapshot_may_wait_through_a_failover() {
+    let mut bench = Bench::new();
+    let track = bench.begin("a1", "A", 100);
+    let fork = bench.append(track, "@0 1:0-16383 a @100 b");
+    bench.append(track, "lost @200");
+    let asked_in = bench.recorder.next_segment();
+    bench.store();
+    bench.attach("a2", 2, &[("B", OPEN), ("A", fork)]);
+    bench.append(track, "@900 2:0-16383 d @1000");
+    assert!(bench.snapshot_asked_in(asked_in, track, "B", 1100));
+    bench.append(track, "e @1200");
+    // The model's snapshots have no keys.
+    assert_eq!(bench.at(1200).unwrap(), "e");
 }
 
 #[test]

@@ -405,6 +405,10 @@ impl Recorder {
         if !is_passed {
             return false;
         }
+        // The request for the snapshot may have waited through a failover. The stream behind it then begins after the rewind.
+        let passed = track.rewinds.iter().filter(|it| it.offset < offset);
+        snapshot.place.segment =
+            (passed.map(|it| it.segment)).fold(snapshot.place.segment, u64::max);
         let marked_ms = self.tails.entry(id).or_default().marked_before(offset);
         let after_ms = match track.snapshots.is_empty() {
             true => self.listed_ms,

@@ -24,7 +24,7 @@ pub(super) fn check(track: &Track, tail: &Tail) {
     );
     for rewind in &track.rewinds {
         let mut places = track.snapshots.iter().map(|snapshot| snapshot.place);
-        // It is harmless if a request for a snapshot has waited through two failovers, so only tests demand this.
+        // An archive of 0.3.0 may break this rule without harm, so only tests demand it.
         debug_assert!(
             places.all(|it| it.segment >= rewind.segment || it.offset <= rewind.offset),
             "no snapshot of track {id} outlives a rewind"
