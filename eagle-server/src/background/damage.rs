@@ -44,14 +44,15 @@ pub fn run(node: &Node, stop: &AtomicBool) {
                 .step(node),
         }
         log_harmless_damage(&mut harmless_bytes, seals.harmless_bytes());
+        let seconds = node.config.added().load().pool.pool_checksum_period;
+        let period = Duration::from_secs(seconds.into());
+        let [sealing, rechecking] = &mut rounds;
         if seals.damage().is_none() {
-            let seconds = node.config.added().load().pool.pool_checksum_period;
-            let period = Duration::from_secs(seconds.into());
-            let [sealing, rechecking] = &mut rounds;
             sealing.advance(period, &mut pace, |at| seals.rest_step(at));
-            if seals.unchecked_bytes() == 0 {
-                rechecking.advance(period, &mut pace, |at| seals.recheck_step(at));
-            }
+        }
+        // A damaged pool still serves reads, and its disk may damage more.
+        if seals.unchecked_bytes() == 0 {
+            rechecking.advance(period, &mut pace, |at| seals.recheck_step(at));
         }
         let started = Instant::now();
         match (started >= check_at).then(|| seals.check_step()) {

@@ -15,6 +15,7 @@ use crate::command::step_down;
 use crate::node::repair::Origin;
 use crate::node::{Node, unix_ms};
 use crate::opening;
+use eagle_base::process::threads;
 use eagle_core::pmem::{Damaged, try_undamaged};
 use eagle_core::store::Access;
 use eagle_core::text::human_bytes::human_bytes;
@@ -113,7 +114,7 @@ impl Repair {
             if link.is_up() {
                 link.hang_up();
             }
-            own_files::check_place(node)?;
+            check_restart(node)?;
             let ready_at = *node.repair().primary_ready_at.lock();
             if ready_at.is_none_or(|at| at.elapsed() > ANSWER_AGE_MAX) {
                 return match link.is_first_attempt() {
@@ -130,7 +131,7 @@ impl Repair {
         // The pause lets the reply to FLUSHALL leave before its connection is closed.
         let flushed_at = *node.repair().flushed_at.lock();
         if let Some(flushed_at) = flushed_at.filter(|_| node.keyspace.is_empty()) {
-            own_files::check_place(node)?;
+            check_restart(node)?;
             check_room(node, 0)?;
             let catalogue = try_undamaged(|| catalogue(node));
             let catalogue = catalogue.map_err(|_| "the function libraries are damaged")?;
@@ -148,7 +149,7 @@ impl Repair {
     }
 
     fn check_files(&mut self, node: &Node) -> Result<Option<Origin>, String> {
-        own_files::check_place(node)?;
+        check_restart(node)?;
         if !own_files::have_all_writes(node) {
             return Err("no file has all writes".to_owned());
         }
@@ -161,15 +162,18 @@ impl Repair {
             Ok(digest) => Ok(Some(Origin::Files(digest))),
             Err(unfit) => {
                 self.replacements.note_failure();
-                let why = match unfit {
-                    Unfit::Unchecked => "no checksum shows that they are intact".to_owned(),
-                    Unfit::Damaged => "they are damaged too".to_owned(),
-                    Unfit::Unreadable(error) => format!("they cannot be read: {error}"),
-                };
-                Err(format!("the files cannot replace it, as {why}"))
+                Err(format!("the files cannot replace it, as {unfit}"))
             }
         }
     }
+}
+
+/// Fails if a new node could not start as this one did.
+fn check_restart(node: &Node) -> Result<(), String> {
+    own_files::check_place(node)?;
+    let probe = threads::start("probe", || ());
+    let _ = probe.map_err(|_| "the system refuses new threads")?.join();
+    Ok(())
 }
 
 /// Fails if the disk has no room for a new pool with `bytes` of pages, beside the damaged one.

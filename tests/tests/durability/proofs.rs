@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use eagledb_tests::cluster::Cluster;
 use eagledb_tests::damage::{flip, flip_text};
 use eagledb_tests::filling::{call, for_each};
-use eagledb_tests::replicas::{LONG, assert_same, digest, follow, wait_online};
+use eagledb_tests::replicas::{LONG, assert_same, digest, follow};
 use eagledb_tests::{Client, Launch, Server, admin, wait_until};
 
 const BALANCE: &str = "the-balance-is-100";
@@ -84,7 +84,13 @@ fn append_only_files_that_lack_a_write_replace_no_pool() {
     const SCRIPT: &str = "redis.set_repl(redis.REPL_NONE) redis.call('SET', 'key:0', 1) return 1";
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = silent.local_addr().unwrap().port().to_string();
-    let ways: [&[&[&str]]; 3] = [
+    let ways: [&[&[&str]]; 4] = [
+        &[
+            &["SET", "key:0", "1"],
+            &["SAVE"],
+            &["DEL", "key:0"],
+            &["DEBUG", "RELOAD", "NOSAVE"],
+        ],
         &[&["EVAL", SCRIPT, "0"]],
         &[&["DEBUG", "POPULATE", "1"]],
         &[
@@ -113,7 +119,7 @@ fn append_only_files_that_lack_a_write_replace_no_pool() {
 }
 
 #[test]
-fn a_pool_is_not_replaced_in_another_directory() {
+fn a_pool_is_replaced_only_in_its_place() {
     let launch = Launch::eagledb().option("enable-protected-configs", "yes");
     let mut server = launch.option("save", "").start();
     let other = server.dir().join("other");
@@ -129,7 +135,13 @@ fn a_pool_is_not_replaced_in_another_directory() {
     go_to(&other);
     call(&mut server.client(), "FLUSHALL").ok();
     wait_info(&server, "has changed since the start");
+    let renamed = server.dir().join("renamed");
+    fs::rename(pool_of(&server), &renamed).unwrap();
     go_to(server.dir());
+    wait_until("the other obstacle", LONG, || {
+        server.log().contains("stays in use: the pool ")
+    });
+    fs::rename(renamed, pool_of(&server)).unwrap();
     wait_info(&server, "pool_replaced:1");
     assert!(other.read_dir().unwrap().next().is_none());
 }
@@ -310,7 +322,7 @@ fn a_sentinel_replaces_a_damaged_primary() {
     primary.start();
     wait_info(&primary, "pool_damaged");
     // The replica is in the INFO that the sentinel reads first.
-    wait_online(&primary);
+    wait_info(&primary, "state=online");
     let config = format!(
         "sentinel monitor data 127.0.0.1 {} 1\nsentinel down-after-milliseconds data 2000\nsentinel failover-timeout data 5000",
         primary.port()
@@ -345,13 +357,45 @@ fn no_sentinel_promotes_a_replica_that_has_nothing() {
 }
 
 #[test]
+fn a_replica_that_has_nothing_completes_no_manual_failover() {
+    let launch = Launch::eagledb().option("repl-diskless-sync-delay", "1000");
+    let mut cluster = Cluster::create(vec![launch.clone(); 3]);
+    write(&cluster.nodes[2]);
+    let empty = cluster.add_master(launch);
+    let nodes = &cluster.without_failures().nodes;
+    let (mut primary, mut replica) = (nodes[2].client(), nodes[empty].client());
+    let id = call(&mut primary, "CLUSTER MYID").text();
+    call(&mut replica, &format!("CLUSTER REPLICATE {id}")).ok();
+    call(&mut replica, "CLUSTER FAILOVER").ok();
+    wait_until("the end of the failover", LONG, || {
+        let log = nodes[empty].log();
+        log.contains("Manual failover timed out") || log.contains("manual failover can start")
+    });
+    assert!(!nodes[empty].log().contains("manual failover can start"));
+    assert_eq!(call(&mut primary, "DBSIZE").int(), 101);
+}
+
+#[test]
+fn a_flushall_in_the_files_starts_no_snapshot_during_a_repair() {
+    let launch = Launch::eagledb().option("appendonly", "yes");
+    let mut server = launch.option("save", "3600 1").start();
+    call(&mut server.client(), "FLUSHALL").ok();
+    write(&server);
+    for_each(&mut server.client(), 0..500, "HSET later:# field #");
+    damage(&mut server);
+    server.start();
+    wait_info(&server, "pool_replaced:1");
+    call(&mut server.client(), "SET new 1").ok();
+}
+
+#[test]
 fn a_damaged_primary_asks_again_for_a_failover() {
     let launch = Launch::eagledb().option("save", "");
     let mut cluster = Cluster::create(vec![launch.clone(); 3]);
     let heir = cluster.add_replica(launch, 2);
     let nodes = &mut cluster.without_failures().nodes;
     write(&nodes[2]);
-    wait_online(&nodes[2]);
+    wait_info(&nodes[2], "state=online");
     // Without these voters, the first request leads to nothing.
     nodes[..2].iter_mut().for_each(Server::kill9);
     damage(&mut nodes[2]);

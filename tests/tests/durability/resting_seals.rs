@@ -68,6 +68,25 @@ fn damage_is_found_while_the_server_runs_and_after_a_kill() {
     }
 }
 
+#[test]
+fn the_check_goes_on_after_the_first_damage() {
+    let (server, at) = rested(Launch::eagledb().option("save", ""));
+    let (mut client, other) = (server.client(), "o".repeat(3 * FRAME_BYTES as usize));
+    client.call(&["SET", "other", &(other + "second")]).ok();
+    let second = wait_sealed(&server, "oooosecond");
+    for (frames, at) in (1..).zip([second, at]) {
+        flip(&server.pool_path().unwrap(), at);
+        wait_until("the damage to be found", LONG, || {
+            number(&mut client, "pool_damaged_bytes") >= frames * FRAME_BYTES
+        });
+    }
+    assert!(
+        call(&mut client, "GET balance")
+            .expect_error()
+            .starts_with("IOERR")
+    );
+}
+
 /// Only the copy can find the damage: the background check does not come by.
 #[test]
 fn a_damaged_page_gets_into_no_copy() {

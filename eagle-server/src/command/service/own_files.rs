@@ -7,6 +7,7 @@
 //!
 //! At a clean shutdown, the pool notes the [`digest`] of such files, so that the next start knows them even if it cannot open the pool.
 
+use super::pool_file::{self, Loss};
 use super::saving;
 use crate::node::Node;
 use eagle_base::config::Config;
@@ -16,6 +17,7 @@ use eagle_persist::aof::written::noted_content;
 use eagle_persist::aof::{AofPlace, Manifest, Mode};
 use eagle_persist::load::fingerprint;
 use eagle_persist::trailer::{self, Trailer};
+use std::fmt;
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -30,6 +32,16 @@ pub(crate) enum Unfit {
     Unchecked,
     Damaged,
     Unreadable(String),
+}
+
+impl fmt::Display for Unfit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Unfit::Unchecked => f.write_str("no checksum shows that they are intact"),
+            Unfit::Damaged => f.write_str("they are damaged too"),
+            Unfit::Unreadable(error) => write!(f, "they cannot be read: {error}"),
+        }
+    }
 }
 
 impl From<io::Error> for Unfit {
@@ -89,8 +101,11 @@ pub(crate) fn note_place(node: &Node) {
     node.repair().first_snapshot.get_or_init(|| file);
 }
 
-/// Fails if CONFIG SET has changed that place. A new node would open another pool there, which the next start does not find.
+/// Fails if CONFIG SET has changed that place, or the pool has left it. A new node would then not find the pool, and create another.
 pub(crate) fn check_place(node: &Node) -> Result<(), String> {
+    if let Some(loss @ (Loss::Renamed { .. } | Loss::Removed(_))) = pool_file::loss(node) {
+        return Err(loss.to_string());
+    }
     let is_same = node.repair().first_snapshot.get() == Some(&saving::file(&node.config.load()));
     let cause = "'dir' or 'dbfilename' has changed since the start";
     is_same.then_some(()).ok_or_else(|| cause.to_owned())

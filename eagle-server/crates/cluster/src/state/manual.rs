@@ -140,8 +140,11 @@ impl ClusterState {
     pub(super) fn note_paused(&mut self, sender: NodeKey, header: &Header) {
         let is_final = header.message_flags.contains(MessageFlags::PAUSED);
         let is_my_primary = self.me().primary == Some(sender);
+        // A primary that has never fed a replica is at offset 0 whatever its data, and so is a replica without a copy.
+        let has_copy = header.offset != 0 || self.replication.data_age_ms.is_some();
         if let Manual::Takes { is_ready, .. } = &mut self.manual
             && !*is_ready
+            && has_copy
             && is_final
             && is_my_primary
             && self.replication.offset == header.offset

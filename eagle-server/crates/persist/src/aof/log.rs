@@ -186,7 +186,7 @@ impl AppendLog {
         self.state.lock().mode != Mode::Off
     }
 
-    /// Call it before the commit of a write that the stream will lack, with a slot locked. Until the next rewrite, the files cannot
+    /// Call it before the commit of a write that the stream will lack, with a slot locked or during a load. Until the next rewrite, the files cannot
     /// replace the pool.
     pub fn note_unlogged_write(&self) {
         if !self.lacks_writes() {

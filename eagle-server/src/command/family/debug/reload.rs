@@ -109,6 +109,9 @@ fn run(node: &Node, options: Options) -> Result<(), &'static str> {
     }
     // A query that was accepted earlier must not see the empty keyspace before the load begins.
     let _loading = node.loading.begin(0, u64::MAX, unix_ms() / 1000);
+    if options.no_save {
+        node.append_log.note_unlogged_write();
+    }
     if !options.no_flush {
         saving::clear(node).map_err(failed)?;
     }
@@ -134,8 +137,10 @@ fn load_files(node: &Arc<Node>) -> Result<(), String> {
     let FoundFiles {
         place, manifest, ..
     } = found.ok_or("There are no append-only files")?;
-    if config.persistence.appendonly && own_files::check(node) == Err(Unfit::Damaged) {
-        return Err("The append-only files are damaged, so they are not loaded".to_owned());
+    if config.persistence.appendonly
+        && let Err(unfit @ (Unfit::Damaged | Unfit::Unreadable(_))) = own_files::check(node)
+    {
+        return Err(format!("The append-only files are not loaded, as {unfit}"));
     }
     // If this process ends meanwhile, or loading fails, the next start loads the files.
     let (keyspace, is_read) = (&node.keyspace, config.persistence.appendonly);
