@@ -12,6 +12,7 @@ use eagle_base::clock::unix_ms;
 use eagle_base::progress;
 use eagle_core::pmem::try_undamaged;
 use eagle_core::store::{IndexPart, Keyspace, Worker};
+use eagle_search::index::Merged;
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -139,6 +140,14 @@ impl Jobs<'_> {
                 tracing::warn!("A search index is built anew: a part of it is damaged");
                 self.indexes.hurry();
             }
+        }
+    }
+
+    /// The same for the stored inputs of a merge. Its result would hide their damage.
+    pub(super) fn check_inputs(self, life: Life, merged: &Merged) {
+        if let Some(live) = self.indexes.state(self.keyspace).indexes.living(life) {
+            let stored = merged.inputs().filter_map(|it| live.stored.get(&it));
+            self.check(stored.map(|part| (life, part.clone())).collect());
         }
     }
 
@@ -454,6 +463,7 @@ impl<'n> Keeper<'n> {
                 continue;
             };
             bytes += merged.bytes();
+            self.jobs.check_inputs(live.life, &merged);
             self.jobs
                 .change(|state| state.install(live.life, merged, &Arc::default()));
             // The results stay outside the pool until the next checkpoint.

@@ -117,6 +117,7 @@ impl Jobs<'_> {
     }
 
     fn install(self, life: Life, merged: Merged) {
+        self.check_inputs(life, &merged);
         // The copy takes long, so it is not left to the keeper, unless the pool has no room now.
         let stored = self.indexes.memory.storing(merged.bytes() as u64, || {
             store_parts(

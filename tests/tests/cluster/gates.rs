@@ -284,7 +284,7 @@ fn a_pause_outlasts_a_failover_and_its_reversal() {
     // After two seconds, the server wakes an idle connection to release its buffer.
     wait_until("the writer to have been idle", LONG, || {
         let clients = call(&old, "CLIENT LIST").text();
-        let mut writers = clients.lines().filter(|line| line.contains(" cmd=set "));
+        let mut writers = clients.lines().filter(|line| line.contains(" flags=b "));
         let age_s = |line: &str| {
             line.split(" age=")
                 .nth(1)?

@@ -215,8 +215,9 @@ fn a_damaged_index_is_built_again_and_stops_nothing() {
         let mut server = Launch::eagledb().start();
         let (pool, mut client) = (server.pool_path().unwrap(), server.client());
         call(&mut client, "FT.CREATE i SCHEMA tag TAG").ok();
-        let line = format!("HSET k# tag NEEDLE#{}", "X".repeat(100));
-        for_each(&mut client, 0..1000, &line);
+        // One commit gives the index one part, which no merge frees.
+        let fill = "for n = 0, 999 do redis.call('HSET', 'k' .. n, 'tag', 'NEEDLE' .. n .. ('X'):rep(100)) end return 1";
+        client.call(&["EVAL", fill, "0"]).int();
         let query = format!(
             "FT.SEARCH i @tag:{{needle500{}}} NOCONTENT",
             "x".repeat(100)

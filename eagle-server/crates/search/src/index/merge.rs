@@ -54,6 +54,12 @@ impl Merged {
         self.output.segment.part.bytes.len()
     }
 
+    /// The numbers of the parts that were merged.
+    pub fn inputs(&self) -> impl Iterator<Item = u64> {
+        let parts = self.merge.inputs.iter().flat_map(|input| input.parts());
+        parts.map(|part| part.number)
+    }
+
     /// The new parts, which the server may store before it installs the merge.
     pub fn parts(&self) -> Vec<(u64, Bytes)> {
         self.output
