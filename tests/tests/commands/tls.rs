@@ -8,6 +8,7 @@ use eagledb_tests::binary::workspace;
 use eagledb_tests::port::Port;
 use eagledb_tests::replicas::{assert_same, fill, follow, generate, number};
 use eagledb_tests::{Certificates, Client, Launch, Server, memory, monitoring, tool, wait_until};
+use rustix::process::Signal;
 use rustls::HandshakeKind;
 
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -433,4 +434,29 @@ fn redis_cli_and_redis_py_verify_the_server() {
     );
     assert_eq!(server.cli(&["SHUTDOWN"]).success(), "");
     assert!(server.wait_exit().success());
+}
+
+#[test]
+fn in_a_storm_neither_the_newest_handshakes_nor_the_oldest_wait_for_all_others() {
+    const COUNT: usize = 18;
+    let launch = Launch::eagledb().option("worker-threads", "1");
+    let server = launch.tls(&Certificates::make()).start();
+    let mut control = server.client();
+    let sockets = [(); COUNT].map(|()| TcpStream::connect(server.address()).unwrap());
+    wait_until("all to be clients", PATIENCE, || {
+        number(&mut control, "connected_clients") > COUNT as u64
+    });
+    // These handshakes fail in their first turn, so the log has the order of the turns.
+    server.signal(Signal::STOP);
+    for mut socket in &sockets {
+        socket.write_all(b"PING\r\n").unwrap();
+    }
+    server.signal(Signal::CONT);
+    let logged_at = sockets.each_ref().map(|socket| {
+        let name = format!("(addr={} ", socket.local_addr().unwrap());
+        wait_logged(&server, &name);
+        server.log().find(&name)
+    });
+    let turns = logged_at.map(|own| logged_at.iter().filter(|at| **at < own).count());
+    assert!(turns[2].max(turns[COUNT - 2]) < COUNT / 2, "{turns:?}");
 }

@@ -35,6 +35,8 @@ pub use context::{ClientFiles, Context};
 pub use failure::explained;
 pub use issuing::{Issued, Purpose};
 pub use live::LiveTls;
-pub use port::{Accepted, Handshake, RECORD_BYTES_MAX, Records, Wire, accept_client};
+pub use port::{
+    Accepted, Handshake, HandshakeQueue, RECORD_BYTES_MAX, Records, Wire, accept_client,
+};
 pub use stream::{Acceptor, BlockingStream, Connector, HANDSHAKE_TIME_MAX, Stream};
 pub use tally::{Count, Tally};

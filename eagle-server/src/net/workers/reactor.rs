@@ -40,6 +40,7 @@ use crate::net::workers::seat::Seat;
 use crate::net::workers::sending::Sending;
 use crate::node::{Parked, Thread};
 use eagle_core::process::MESSAGES_MAX;
+use eagle_tls::HandshakeQueue;
 use rustix::event::epoll;
 use socket2::Socket;
 use std::cell::Cell;
@@ -83,9 +84,9 @@ pub(in crate::net) struct Reactor {
     replies: Cell<Option<Replies>>,
     pub(in crate::net) sending: Sending,
     pub(in crate::net) timeouts: Arc<Timeouts>,
-    /// Has one permit, so the thread's new TLS handshakes take turns and do not hold up the reactor.
-    pub(in crate::net) new_handshakes: Semaphore,
-    /// The same for the handshakes that the server has answered.
+    /// The thread's new TLS handshakes take turns, so that they do not hold up the reactor.
+    pub(in crate::net) new_handshakes: HandshakeQueue,
+    /// The same for the handshakes that the server has answered. It has one permit.
     pub(in crate::net) answered_handshakes: Semaphore,
 }
 
@@ -114,7 +115,7 @@ impl Reactor {
             replies: Cell::new(None),
             sending: Sending::new(),
             timeouts: Arc::default(),
-            new_handshakes: Semaphore::new(1),
+            new_handshakes: HandshakeQueue::default(),
             answered_handshakes: Semaphore::new(1),
         })
     }

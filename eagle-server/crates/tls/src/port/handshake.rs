@@ -4,6 +4,7 @@
 
 use super::keys::Keys;
 use super::open::record_len;
+use super::queue::HandshakeQueue;
 use super::records::Records;
 use crate::certificate::{self, Summary};
 use crate::failure::{Distrust, explained};
@@ -58,12 +59,12 @@ pub struct Accepted {
 pub async fn accept_client(
     acceptor: &Acceptor,
     socket: &mut TcpStream,
-    first_turns: &Semaphore,
+    first_turns: &HandshakeQueue,
     later_turns: &Semaphore,
 ) -> io::Result<Option<Accepted>> {
     let handshake = Handshake::new(acceptor)?;
     handshake
-        .run_in_queues(socket, first_turns, later_turns)
+        .run_in_queues(socket, || first_turns.turn(), later_turns)
         .await
 }
 
@@ -88,13 +89,13 @@ impl Handshake {
         socket: &mut TcpStream,
         turns: &Semaphore,
     ) -> io::Result<Option<Accepted>> {
-        self.run_in_queues(socket, turns, turns).await
+        self.run_in_queues(socket, || turns.acquire(), turns).await
     }
 
-    pub(super) async fn run_in_queues(
+    pub(super) async fn run_in_queues<Turn: Future>(
         mut self,
         socket: &mut TcpStream,
-        first_turns: &Semaphore,
+        first_turn: impl Fn() -> Turn,
         later_turns: &Semaphore,
     ) -> io::Result<Option<Accepted>> {
         // Unlike a wait for readiness, `peek` has no spurious wake-ups.
@@ -111,8 +112,8 @@ impl Handshake {
             readable.map_err(|_| too_slow())??;
             let asked = Instant::now();
             let turn = match is_answered {
-                false => first_turns.acquire().await,
-                true => later_turns.acquire().await,
+                false => (Some(first_turn().await), None),
+                true => (None, Some(later_turns.acquire().await)),
             };
             tokio::task::yield_now().await;
             ends += asked.elapsed();

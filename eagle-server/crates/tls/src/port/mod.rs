@@ -13,6 +13,7 @@
 mod handshake;
 mod keys;
 mod open;
+mod queue;
 mod records;
 mod seal;
 #[cfg(test)]
@@ -20,4 +21,5 @@ mod tests;
 
 pub use handshake::{Accepted, Handshake, accept_client};
 pub use open::RECORD_BYTES_MAX;
+pub use queue::HandshakeQueue;
 pub use records::{Records, Wire};

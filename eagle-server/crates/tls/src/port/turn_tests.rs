@@ -44,7 +44,8 @@ async fn a_client_that_has_closed_gets_no_signature() {
 async fn an_answered_client_does_not_wait_behind_new_ones_and_may_close() {
     let (mut socket, mut server) = sockets().await;
     let (first_turns, later_turns) = (Semaphore::new(1), Semaphore::new(1));
-    let serving = new_handshake().run_in_queues(&mut server, &first_turns, &later_turns);
+    let serving =
+        new_handshake().run_in_queues(&mut server, || first_turns.acquire(), &later_turns);
     let asking = async {
         let (mut client, mut bytes) = (good_client(TLS13_AES), [0; 4096]);
         socket.write_all(&sent_by(&mut client)).await.unwrap();

@@ -1,0 +1,63 @@
+//! The queue of a thread's new handshakes. The turn goes to the oldest and to the newest alternately.
+//!
+//! Under overload the oldest client is about to time out, so serving only that end completes no handshake. The newest has its whole
+//! timeout left. Yet nobody starves: a client with N others before it waits for at most 2N + 1 turns.
+
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use tokio::sync::oneshot;
+
+#[derive(Default)]
+pub struct HandshakeQueue(Mutex<Tickets>);
+
+#[derive(Default)]
+struct Tickets {
+    last: u64,
+    is_turn_taken: bool,
+    is_newest_next: bool,
+    /// Dropping a sender gives its ticket the turn.
+    waiting: BTreeMap<u64, oneshot::Sender<()>>,
+}
+
+/// A place in the queue, and later the turn.
+pub(super) struct Ticket<'q> {
+    queue: &'q HandshakeQueue,
+    number: u64,
+}
+
+impl HandshakeQueue {
+    /// Waits for the turn, which lasts until the result is dropped.
+    pub(super) async fn turn(&self) -> Ticket<'_> {
+        let (call, called) = oneshot::channel();
+        let ticket = self.enter(call);
+        let _ = called.await;
+        ticket
+    }
+
+    fn enter(&self, call: oneshot::Sender<()>) -> Ticket<'_> {
+        let mut tickets = self.0.lock();
+        tickets.last += 1;
+        let number = tickets.last;
+        if std::mem::replace(&mut tickets.is_turn_taken, true) {
+            tickets.waiting.insert(number, call);
+        }
+        Ticket {
+            queue: self,
+            number,
+        }
+    }
+}
+
+impl Drop for Ticket<'_> {
+    fn drop(&mut self) {
+        let mut tickets = self.queue.0.lock();
+        if tickets.waiting.remove(&self.number).is_none() {
+            let next = match tickets.is_newest_next {
+                true => tickets.waiting.pop_last(),
+                false => tickets.waiting.pop_first(),
+            };
+            tickets.is_newest_next = !tickets.is_newest_next;
+            tickets.is_turn_taken = next.is_some();
+        }
+    }
+}
