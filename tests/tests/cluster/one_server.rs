@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use eagledb_tests::cache::Cache;
 use eagledb_tests::examples::rows;
+use eagledb_tests::filling::for_each;
+use eagledb_tests::replicas::digest;
 use eagledb_tests::routed::key_slot;
 use eagledb_tests::{Client, Cluster, KEYS_OF_ALL, Launch, Reply, wait_until};
 
@@ -88,6 +90,26 @@ fn cursors_have_14_digits_and_outlast_a_migration() {
         fill(&mut clients[0], "SET # #");
         assert_eq!(scan(&mut clients, &["SCAN"], drop), COUNT);
     }
+}
+
+#[test]
+fn a_readonly_scan_outlasts_a_migration_to_its_replica() {
+    let cluster = cluster();
+    let mut clients = [0, REPLICA].map(|node| login(&cluster, node, "plain"));
+    for_each(&mut clients[0], 0..1000, "HSET foo # #");
+    clients[1].call(&["READONLY"]).ok();
+    let migrate = |step| {
+        if step == 4 {
+            cluster.move_slot(key_slot(b"foo"), 2, 0);
+            cluster.wait_agreed();
+            wait_until("the replica to have the key", WAIT, || {
+                digest(&cluster.nodes[0]) == digest(&cluster.nodes[REPLICA])
+            });
+        }
+    };
+    assert_eq!(scan(&mut clients[1..], &["HSCAN", "foo"], migrate), 1000);
+    // A scan that alternates between a primary and its replica ends.
+    scan(&mut clients, &["HSCAN", "foo"], drop);
 }
 
 #[test]

@@ -6,6 +6,8 @@
 //!
 //! With 46 bits it has at most 14 digits. So it survives clients that keep it in a double, and Lua, which prints 14 digits. The tag says
 //! where the position is valid: in which order of a table, or in which shard. SCAN of one node has no tag.
+//!
+//! In a scan of one table, the lowest three bits of the position say how often a replica may still begin the scan again.
 
 use super::context::Context;
 
@@ -13,6 +15,8 @@ const TAG_BITS: u32 = 15;
 const POSITION_BITS: u32 = 31;
 /// A position in a table has 48 bits. These lower ones are zero where a bucket begins, as a table has at most 2^28 buckets.
 const FINE_BITS: u32 = 48 - POSITION_BITS;
+/// So are the next three bits, which count the restarts that are left.
+const RESTARTS: u64 = 0b111;
 
 const _: () = assert!(1 << (TAG_BITS + POSITION_BITS) <= 10u64.pow(14));
 
@@ -39,20 +43,21 @@ impl Cursor {
 impl Context<'_> {
     /// One step through one table: `scan` gets a position, and returns the next one, or 0 at the end. Returns the next cursor.
     ///
-    /// Each pool has its own order. After a failover or a migration the scan begins again, so that it misses nothing. A replica
-    /// accepts any order, or a scan that alternates between the nodes of a shard would never end.
+    /// Each pool has its own order. In another pool the scan begins again, so that it misses nothing. When no restarts are left, a
+    /// replica accepts any order, or a scan that alternates between the nodes of a shard would never end.
     pub(in crate::command) fn scan_table(&self, number: u64, scan: impl FnOnce(u64) -> u64) -> u64 {
-        let start = Cursor {
-            tag: self.node.keyspace.slot_order(0) % (1 << TAG_BITS),
-            position: 0,
+        let own = self.node.keyspace.slot_order(0) % (1 << TAG_BITS);
+        let (tag, position) = match Cursor::read(number).filter(|_| number != 0) {
+            None => (own, RESTARTS),
+            Some(Cursor { tag, position }) => match position & RESTARTS {
+                _ if tag == own => (tag, position),
+                0 if self.node.following.is_replica() => (tag, position),
+                left => (own, left.saturating_sub(1)),
+            },
         };
-        let is_valid = |cursor: &Cursor| {
-            cursor.tag == start.tag || number != 0 && self.node.following.is_replica()
-        };
-        let cursor = Cursor::read(number).filter(is_valid).unwrap_or(start);
-        match scan(cursor.position << FINE_BITS) {
+        match scan((position & !RESTARTS) << FINE_BITS) {
             0 => 0,
-            next => cursor.tag << POSITION_BITS | next >> FINE_BITS,
+            next => tag << POSITION_BITS | next >> FINE_BITS | position & RESTARTS,
         }
     }
 }
