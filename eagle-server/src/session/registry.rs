@@ -6,7 +6,7 @@ use super::memory::{ClientMemory, Share};
 use super::outbox::Outbox;
 use super::subscriptions::Subscriptions;
 use bytes::Bytes;
-use eagle_acl::Identity;
+use eagle_acl::{Identity, Login};
 use eagle_base::config::special::{OutputLimit, OutputLimits};
 use eagle_core::resp::Protocol;
 use eagle_metrics::Counter;
@@ -59,7 +59,7 @@ pub struct ClientInfo {
     pub is_tls: bool,
     pub connected_at_ms: u64,
     name: Mutex<String>,
-    user: Mutex<Option<Arc<Identity>>>,
+    user: Mutex<Option<Login>>,
     library: Mutex<(String, String)>,
     db: AtomicU8,
     resp3: AtomicBool,
@@ -285,25 +285,27 @@ impl ClientInfo {
     pub fn user_name(&self) -> Vec<u8> {
         let user = self.user.lock();
         user.as_ref()
-            .map_or_else(Vec::new, |user| user.name().to_vec())
+            .map_or_else(Vec::new, |login| login.user().name().to_vec())
     }
 
     /// The client's user, if its rules forbid anything.
     pub(crate) fn restricted_user(&self) -> Option<Arc<Identity>> {
         let user = self.user.lock();
         user.as_ref()
+            .map(Login::user)
             .filter(|user| !user.is_unrestricted())
             .cloned()
     }
 
     pub fn set_user(&self, user: &Arc<Identity>) {
-        *self.user.lock() = Some(user.clone());
+        *self.user.lock() = Some(Login::new(user.clone(), self.id));
     }
 
     /// Whether the client is logged in as `user`.
     pub fn is_user(&self, user: &Arc<Identity>) -> bool {
         let own = self.user.lock();
-        own.as_ref().is_some_and(|own| Arc::ptr_eq(own, user))
+        own.as_ref()
+            .is_some_and(|own| Arc::ptr_eq(own.user(), user))
     }
 
     /// `lib-name` and `lib-ver` of CLIENT SETINFO.
@@ -624,6 +626,14 @@ impl Registry {
         let clients = self.clients.read();
         let wanted = clients.values().filter(|client| is_wanted(client));
         wanted.cloned().collect()
+    }
+
+    /// The clients that are logged in as `user`.
+    pub(crate) fn of_user(&self, user: &Arc<Identity>) -> Vec<Arc<ClientInfo>> {
+        match Login::clients_of(user) {
+            Some(ids) => self.find_all(&ids),
+            None => self.all_if(|client| client.is_user(user)),
+        }
     }
 
     /// The clients with these ids, in this order.

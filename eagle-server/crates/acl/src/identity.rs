@@ -2,6 +2,8 @@
 
 use super::user::User;
 use arc_swap::{ArcSwap, Guard};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,6 +18,8 @@ pub struct Identity {
     is_open: AtomicBool,
     /// The user was deleted. Connections that still hold it may do nothing.
     is_gone: AtomicBool,
+    /// The number of logins by client id. The default user has no list, as every new connection would have to lock it.
+    pub(super) logins: Option<Mutex<BTreeMap<u64, u32>>>,
 }
 
 impl Identity {
@@ -26,6 +30,7 @@ impl Identity {
             is_open: is_open(&user).into(),
             user: ArcSwap::from_pointee(user),
             is_gone: false.into(),
+            logins: (name != b"default").then(Mutex::default),
         }
     }
 

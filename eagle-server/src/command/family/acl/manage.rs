@@ -7,7 +7,6 @@ use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::spec::{Command, Docs};
 use crate::command::service::sharing::{Recorder, apply_values, is_hearing_too_much};
 use crate::node::Node;
-use crate::session::ClientInfo;
 use bytes::Bytes;
 use eagle_acl::{Acl, Identity, User};
 use eagle_base::config::topic::PubsubDefault;
@@ -113,8 +112,8 @@ fn has_spaces(name: &[u8]) -> bool {
 /// the client `own` is one of them.
 fn end_subscribers(node: &Node, own: u64, identity: &Arc<Identity>, new: &User) -> bool {
     let mut kills_itself = false;
-    for client in node.clients.all() {
-        if !client.is_user(identity) || !is_hearing_too_much(&client, new) {
+    for client in node.clients.of_user(identity) {
+        if !is_hearing_too_much(&client, new) {
             continue;
         }
         if client.id == own {
@@ -137,7 +136,7 @@ pub(super) const DELUSER: Command = admin(
         "6.0.0",
         "Delete users, and close their connections",
     )
-    .complexity("O(N + C) for N users and C connections")
+    .complexity("O(N + C) for N users and their C connections")
     .syntax("username..."),
 );
 
@@ -165,16 +164,8 @@ fn deluser(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 /// Disconnects the clients of deleted users. The client that runs this command gets its reply first.
 fn end_connections(cx: &mut Context<'_>, gone: &[Arc<Identity>]) {
-    // Each connection holds its user, so most deletions need no walk over the clients.
-    let held = Vec::from_iter(
-        gone.iter()
-            .filter(|identity| Arc::strong_count(identity) > 1),
-    );
-    if held.is_empty() {
-        return;
-    }
-    let is_gone = |client: &ClientInfo| held.iter().any(|identity| client.is_user(identity));
-    for client in cx.node.clients.all_if(is_gone) {
+    let clients = &cx.node.clients;
+    for client in gone.iter().flat_map(|user| clients.of_user(user)) {
         if client.id == cx.session.info.id {
             cx.session.log_out(cx.node.acl.default_user());
             cx.session.closing = true;

@@ -140,11 +140,7 @@ fn apply_user(
 ) -> Result<(), String> {
     let Some(rules) = rules else {
         for identity in node.acl.delete(&[name]) {
-            let clients = node.clients.all();
-            clients
-                .iter()
-                .filter(|client| client.is_user(&identity))
-                .for_each(&mut *end);
+            node.clients.of_user(&identity).iter().for_each(&mut *end);
         }
         return Ok(());
     };
@@ -155,9 +151,9 @@ fn apply_user(
     let words: Vec<&[u8]> = std::iter::once(&b"reset"[..]).chain(words).collect();
     let changed = |identity: &Arc<Identity>, old: &User, new: &User| {
         if !new.keeps_channels_of(old) {
-            let clients = node.clients.all();
-            let of_user = clients.iter().filter(|client| client.is_user(identity));
-            of_user
+            node.clients
+                .of_user(identity)
+                .iter()
                 .filter(|client| is_hearing_too_much(client, new))
                 .for_each(&mut *end);
         }

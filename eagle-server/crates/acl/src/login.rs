@@ -1,0 +1,42 @@
+//! Each user knows its clients, so that a change of the user need not look at all others.
+
+use super::identity::Identity;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+
+/// Lists a client at its user, until it is dropped.
+pub struct Login {
+    user: Arc<Identity>,
+    client: u64,
+}
+
+impl Login {
+    pub fn new(user: Arc<Identity>, client: u64) -> Login {
+        if let Some(logins) = &user.logins {
+            *logins.lock().entry(client).or_default() += 1;
+        }
+        Login { user, client }
+    }
+
+    pub fn user(&self) -> &Arc<Identity> {
+        &self.user
+    }
+
+    /// The ids of a user's clients, in order. `None` for the default user.
+    pub fn clients_of(user: &Identity) -> Option<Vec<u64>> {
+        Some(user.logins.as_ref()?.lock().keys().copied().collect())
+    }
+}
+
+impl Drop for Login {
+    fn drop(&mut self) {
+        if let Some(logins) = &self.user.logins
+            && let Entry::Occupied(mut count) = logins.lock().entry(self.client)
+        {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+    }
+}
