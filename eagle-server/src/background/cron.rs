@@ -6,6 +6,7 @@ use crate::background::damage;
 use crate::background::defrag::{self, Defragmenter};
 use crate::background::give_back;
 use crate::background::memory_bound;
+use crate::background::namespaces::NamespaceCounter;
 use crate::background::pool_disk;
 use crate::background::read_ahead;
 use crate::command::append_log;
@@ -330,10 +331,15 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
     let mut asked_at = Instant::now();
     let mut own_key = None;
     let mut census = crate::command::key_sizes::Census::default();
+    let mut namespaces = NamespaceCounter::default();
     let mut spare = SpareTime::default();
     while progress::goes_on(stop) {
         node.halt.sit_out();
         follow_cluster(node);
+        if node.following.is_recast() {
+            // Later requests wait for the change of role.
+            continue;
+        }
         node.pressure.next_round();
         node.follow_ring();
         let period = period(&node.config.load());
@@ -341,6 +347,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
             node.pressure.sleep(period);
             continue;
         }
+        namespaces.begin_round(node);
         let started = Instant::now();
         let budget = period / DUTY;
         let mut busy = !node.cron_paused.load(Ordering::Relaxed);
@@ -357,6 +364,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
                 indexed = node.keyspace.index_step(INDEX_BUDGET);
                 busy |= !indexed;
             }
+            busy |= namespaces.step(node, &mut worker);
             // Cleared before the check, so that a request that arrives meanwhile is handled next time.
             evicts = false;
             if node.evicting.swap(false, Ordering::Relaxed) {

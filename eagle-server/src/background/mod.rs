@@ -6,6 +6,7 @@ mod damage;
 mod defrag;
 mod give_back;
 mod memory_bound;
+mod namespaces;
 mod placement;
 mod pool_disk;
 mod read_ahead;

@@ -117,15 +117,17 @@ impl Crowd {
     /// The steps of all background jobs for each round of the one that expires keys.
     fn idle_steps(&self) -> u64 {
         let mut client = self.client();
-        let mut rounds = || -> u64 {
-            let jobs = call(&mut client, "INFO jobs").text();
-            let (_, rest) = jobs.split_once("job_keyspace:steps=").unwrap();
-            rest.split(',').next().unwrap().parse().unwrap()
-        };
+        let mut rounds = || keyspace_rounds(&mut client);
         let first = rounds();
         let steps = self.steps(|_| wait_until("some rounds", PATIENCE, || rounds() >= first + 40));
         steps / (rounds() - first)
     }
+}
+
+fn keyspace_rounds(client: &mut Client) -> u64 {
+    let jobs = call(client, "INFO jobs").text();
+    let (_, rest) = jobs.split_once("job_keyspace:steps=").unwrap();
+    rest.split(',').next().unwrap().parse().unwrap()
 }
 
 /// The counts of the small and the large server, if the latter is too high in each of three tries. A count includes other threads.
@@ -246,6 +248,59 @@ fn expiry_and_eviction_ignore_the_size_of_a_slot() {
             growth(&crowds, Crowd::idle_steps, |small| 2 * small),
             None,
             "'{namespace}'"
+        );
+    }
+}
+
+#[test]
+fn the_first_dbsize_of_a_namespace_ignores_its_size() {
+    let crowds = [1000, 20_000].map(|keys| Crowd::new("one", keys, 0));
+    let first_count = |crowd: &Crowd| {
+        let (mut admin, mut client) = (crowd.counted.server.client(), crowd.client());
+        call(&mut admin, "SET {one}outside v").ok();
+        let keys = call(&mut admin, "DBSIZE").int() - 1;
+        // As a restart does, this drops the counts.
+        for_each(&mut admin, 0..2, "SWAPDB 0 1");
+        call(&mut admin, "CONFIG SET user-namespaces one").ok();
+        call(&mut admin, "DEBUG PAUSE-CRON 0").ok();
+        let first = keyspace_rounds(&mut admin);
+        wait_until("some rounds", PATIENCE, || {
+            keyspace_rounds(&mut admin) >= first + 100
+        });
+        call(&mut admin, "DEBUG PAUSE-CRON 1").ok();
+        crowd.steps(|_| assert_eq!(call(&mut client, "DBSIZE").int(), keys))
+    };
+    assert_eq!(growth(&crowds, first_count, |small| small + NOISE), None);
+}
+
+#[test]
+fn changes_of_a_user_ignore_the_clients_of_others() {
+    let crowds = [0, 900].map(|clients| Crowd::new("", 0, clients));
+    for line in ["ACL DELUSER user#", "ACL SETUSER user# resetchannels"] {
+        let changes = |crowd: &Crowd| {
+            let mut admin = crowd.client();
+            for_each(
+                &mut admin,
+                0..60,
+                "ACL SETUSER user# reset on nopass &* +@all",
+            );
+            let subscribers = Vec::from_iter((0..60).map(|number| {
+                let mut client = crowd.client();
+                call(&mut client, &format!("AUTH user{number} any")).ok();
+                call(&mut client, "SUBSCRIBE news").items();
+                client
+            }));
+            crowd.steps(|_| {
+                for_each(&mut admin, 0..60, line);
+                for client in subscribers {
+                    assert_eq!(client.rest(), b"");
+                }
+            })
+        };
+        assert_eq!(
+            growth(&crowds, changes, |small| small + NOISE),
+            None,
+            "{line}"
         );
     }
 }

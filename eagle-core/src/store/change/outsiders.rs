@@ -13,7 +13,11 @@ impl Change<'_, '_> {
         self.keyspace
             .prefix_counts
             .with(place.db, place.slot, |all| {
-                for outsiders in all.iter().filter(|one| !place.key.starts_with(&one.prefix)) {
+                let position = place.hash.position();
+                let passed = all
+                    .iter()
+                    .filter(|one| one.rest.is_none_or(|rest| position < rest));
+                for outsiders in passed.filter(|one| !place.key.starts_with(&one.prefix)) {
                     self.notes
                         .rare_mut()
                         .outsiders

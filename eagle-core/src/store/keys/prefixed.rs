@@ -1,48 +1,84 @@
 //! The keys with one prefix, which has a hash tag: counting, drawing and removing them as if they were a database.
 
 use std::cell::RefCell;
+use std::time::Duration;
 
 use super::sample::{Among, random_record};
 use crate::store::entry::KeyInfo;
 use crate::store::error::StoreError;
-use crate::store::key_slot;
 use crate::store::keyspace::counts;
 use crate::store::root::Counts;
 use crate::store::view::View;
+use crate::store::{Access, Keyspace, Worker, key_slot};
 
 /// Up to this many keys are simply walked.
 const FEW: u32 = 128;
+
+impl Keyspace {
+    /// Walks about `budget` keys that [`View::count_prefixed`] would have to walk. Returns whether to call again: not at the end,
+    /// and not if the slot is busy.
+    #[doc(hidden)]
+    pub fn count_prefixed_step(
+        &self,
+        worker: &mut Worker,
+        db: u8,
+        prefix: &[u8],
+        budget: usize,
+    ) -> bool {
+        const WAIT_MAX: Duration = Duration::from_millis(3);
+        let slot = key_slot(prefix);
+        if self.slot_len(db, slot) as usize <= FEW as usize
+            || !self.prefix_counts.needs_walk(db, slot, prefix)
+        {
+            return false;
+        }
+        let (guard, slots) = (self.pin(), [slot]);
+        let view = self.try_view(worker, &guard, Access::Slots(&slots), 0, WAIT_MAX);
+        view.is_some_and(|view| view.walk_outsiders(db, prefix, budget).1.is_some())
+    }
+}
 
 impl<'a> View<'a> {
     /// The keys that begin with `prefix`, and those of them that have an expiry. Expired keys count until they are removed.
     /// In a view that has locked the slot, only the first call walks it.
     #[doc(hidden)]
     pub fn count_prefixed(&self, db: u8, prefix: &[u8]) -> (u32, u32) {
-        let (slot, kept) = (key_slot(prefix), &self.keyspace().prefix_counts);
+        let slot = key_slot(prefix);
         let all = self.slot_counts(db, slot);
-        let is_kept = all.keys > FEW && self.locks.covers(slot);
-        let known = is_kept.then(|| {
-            kept.with(db, slot, |known| {
-                let outsiders = known.iter().find(|known| *known.prefix == *prefix)?;
-                Some(self.count_outsiders(outsiders))
-            })
-        });
-        if let Some(Some(outsiders)) = known {
+        if all.keys > FEW && self.locks.covers(slot) {
+            let (outsiders, _) = self.walk_outsiders(db, prefix, usize::MAX);
             return (all.keys - outsiders.keys, all.expires - outsiders.expires);
         }
-        let (mut own, mut outsiders) = (Counts::default(), Counts::default());
+        let mut own = Counts::default();
         self.scan_slot(db, slot, 0, usize::MAX, &mut |entry, _| {
-            let counts = if entry.key().starts_with(prefix) {
-                &mut own
-            } else {
-                &mut outsiders
-            };
-            *counts = counts.plus(1, entry.ttl_at().is_some().into());
+            if entry.key().starts_with(prefix) {
+                own = own.plus(1, entry.ttl_at().is_some().into());
+            }
         });
-        if is_kept && self.is_unchanged() {
-            kept.keep(db, slot, prefix, outsiders);
-        }
         (own.keys, own.expires)
+    }
+
+    /// Goes on counting the keys of the locked slot that lack `prefix`. Returns their counts so far, and the position of the rest.
+    fn walk_outsiders(&self, db: u8, prefix: &[u8], budget: usize) -> (Counts, Option<u64>) {
+        let (slot, keyspace) = (key_slot(prefix), self.keyspace());
+        let (mut counts, rest) = match keyspace.prefix_counts.find(db, slot, prefix) {
+            Some(known) => (self.count_outsiders(&known), known.rest),
+            None => (Counts::default(), Some(0)),
+        };
+        let Some(start) = rest else {
+            return (counts, None);
+        };
+        // If the table has shrunk, the first bucket has keys of earlier steps.
+        let is_new = |key: &[u8]| start == 0 || keyspace.hasher().hash(key).position() >= start;
+        let rest = self.scan_slot(db, slot, start, budget, &mut |entry, _| {
+            if !entry.key().starts_with(prefix) && is_new(entry.key()) {
+                counts = counts.plus(1, entry.ttl_at().is_some().into());
+            }
+        });
+        if self.is_unchanged() {
+            keyspace.prefix_counts.keep(db, slot, prefix, counts, rest);
+        }
+        (counts, rest)
     }
 
     /// A random key that begins with `prefix`, and has not expired.

@@ -2,6 +2,8 @@
 //!
 //! A slot has counts of its own, and mostly nearly all of its keys have the prefix. So only the other keys are counted here: the
 //! *outsiders*. One walk finds their number, and commits keep it up to date. The slot's lock orders both.
+//!
+//! The walk may go in steps. Until it ends, the counts cover only the positions that it has passed.
 
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
@@ -17,6 +19,8 @@ const PREFIXES_PER_SLOT_MAX: usize = 16;
 /// The keys of one slot and database that do not have the prefix.
 pub(in crate::store) struct Outsiders {
     pub prefix: Box<[u8]>,
+    /// The position from which keys are not counted yet; `None` if all are.
+    pub rest: Option<u64>,
     counts: AtomicU64,
 }
 
@@ -58,15 +62,30 @@ impl PrefixCounts {
         read(self.all.read().get(&(db, slot)).map_or(&[], Vec::as_slice))
     }
 
-    /// Keeps committed counts. The caller has locked the slot.
-    pub fn keep(&self, db: u8, slot: u16, prefix: &[u8], outsiders: Counts) {
+    pub fn find(&self, db: u8, slot: u16, prefix: &[u8]) -> Option<Arc<Outsiders>> {
+        self.with(db, slot, |all| {
+            all.iter().find(|one| *one.prefix == *prefix).cloned()
+        })
+    }
+
+    /// Whether a walk would add to the counts that are kept.
+    pub fn needs_walk(&self, db: u8, slot: u16, prefix: &[u8]) -> bool {
+        match self.find(db, slot, prefix) {
+            Some(known) => known.rest.is_some(),
+            None => self.with(db, slot, |all| all.len() < PREFIXES_PER_SLOT_MAX),
+        }
+    }
+
+    /// Keeps the committed counts of the positions before `rest`. The caller has locked the slot, and changed nothing.
+    pub fn keep(&self, db: u8, slot: u16, prefix: &[u8], outsiders: Counts, rest: Option<u64>) {
         let mut all = self.all.write();
         let known = all.entry((db, slot)).or_default();
-        if known.len() < PREFIXES_PER_SLOT_MAX && known.iter().all(|known| *known.prefix != *prefix)
-        {
+        known.retain(|known| *known.prefix != *prefix);
+        if known.len() < PREFIXES_PER_SLOT_MAX {
             self.is_used[usize::from(slot)].store(true, Relaxed);
             known.push(Arc::new(Outsiders {
                 prefix: prefix.into(),
+                rest,
                 counts: outsiders.raw().into(),
             }));
         }

@@ -180,6 +180,30 @@ fn assert_counts(view: &View<'_>) {
     }
 }
 
+#[test]
+fn a_count_in_steps_follows_a_table_that_grows_and_shrinks() {
+    for steps in 1..12 {
+        let mut f = Fixture::new();
+        for step in 0..steps {
+            let mut view = f.all();
+            for (number, prefix) in (0..2000).zip(PREFIXES.iter().cycle()) {
+                if step % 2 == 0 || number < 150 {
+                    set(&mut view, 0, prefix, number, (number + step) % 3 == 0);
+                } else {
+                    let key = [prefix, number.to_string().as_bytes()].concat();
+                    view.remove(0, &key).unwrap();
+                }
+            }
+            view.commit();
+            let goes_on = f
+                .keyspace
+                .count_prefixed_step(&mut f.worker, 0, PREFIXES[0], 30);
+            assert!(goes_on || step > 0);
+        }
+        assert_counts(&f.all());
+    }
+}
+
 fn change(view: &mut View<'_>, (kind, db, which, number): (u8, u8, usize, u32)) {
     let (prefix, other) = (PREFIXES[which], PREFIXES[1 - which]);
     match kind {

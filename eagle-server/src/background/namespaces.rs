@@ -1,0 +1,49 @@
+//! Counts the keys of the configured namespaces in short steps, so that their first DBSIZE or INFO need not.
+
+use crate::node::Node;
+use eagle_core::pmem::try_reading;
+use eagle_core::store::Worker;
+
+/// Keys to count with one lock of their slot.
+const BUDGET: usize = 1024;
+
+/// The rounds of the keyspace thread between two looks at all namespaces.
+const ROUNDS: u32 = 10;
+
+#[derive(Default)]
+pub(super) struct NamespaceCounter {
+    /// The databases and prefixes that are left of this look.
+    due: Vec<(u8, String)>,
+    rounds_left: u32,
+}
+
+impl NamespaceCounter {
+    pub(super) fn begin_round(&mut self, node: &Node) {
+        self.rounds_left = self.rounds_left.saturating_sub(1);
+        if self.rounds_left > 0 || !self.due.is_empty() {
+            return;
+        }
+        self.rounds_left = ROUNDS;
+        let config = node.config.load();
+        let databases = (0..config.databases()).map(|db| db as u8);
+        for db in databases.filter(|db| node.keyspace.len(*db) > 0) {
+            let all = config.cluster.user_namespaces.iter();
+            self.due
+                .extend(all.map(|one| (db, format!("{{{}}}:", one.namespace))));
+        }
+    }
+
+    /// Returns whether there is more to do.
+    pub(super) fn step(&mut self, node: &Node, worker: &mut Worker) -> bool {
+        let keyspace = &node.keyspace;
+        while let Some((db, prefix)) = self.due.last() {
+            let step = || keyspace.count_prefixed_step(worker, *db, prefix.as_bytes(), BUDGET);
+            // In a paged pool, the walk would read all cold keys from the disk.
+            if !keyspace.is_paging() && try_reading(step).unwrap_or(false) {
+                return true;
+            }
+            self.due.pop();
+        }
+        false
+    }
+}
