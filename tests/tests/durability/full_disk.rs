@@ -235,7 +235,7 @@ fn files_that_cannot_be_written_stay_as_they_were() {
 }
 
 #[test]
-fn a_node_that_cannot_note_its_state_does_not_go_on_with_it() {
+fn a_node_notes_its_state_in_reserved_space_and_ends_beyond_that() {
     let Some(disk) = Disk::mount("64k") else {
         return;
     };
@@ -247,10 +247,19 @@ fn a_node_that_cannot_note_its_state_does_not_go_on_with_it() {
     let mut client = server.client();
     client.call(&["CLUSTER", "ADDSLOTS", "1", "2"]).ok();
     let id = client.call(&["CLUSTER", "MYID"]).text();
-    let before = read(&nodes);
     disk.fill();
+    for change in ["ADDSLOTS", "DELSLOTS", "ADDSLOTS"] {
+        client.call(&["CLUSTER", change, "10001"]).ok();
+        for _ in 0..2 {
+            client.call(&["CLUSTER", "SAVECONFIG"]).ok();
+            disk.fill_rest();
+        }
+    }
+    let before = read(&nodes);
+    let mut many = vec!["CLUSTER".to_owned(), "ADDSLOTS".to_owned()];
+    many.extend((4..16384).step_by(2).map(|slot| slot.to_string()));
     // As in Redis: a node must not tell others of a state that it cannot store, so it ends.
-    let answered = client.send(&["CLUSTER", "ADDSLOTS", "3"]).and_then(|()| {
+    let answered = client.send(&many).and_then(|()| {
         client.flush()?;
         client.receive()
     });
@@ -265,7 +274,7 @@ fn a_node_that_cannot_note_its_state_does_not_go_on_with_it() {
     let mut client = server.client();
     assert_eq!(client.call(&["CLUSTER", "MYID"]).text(), id);
     let slots = client.call(&["CLUSTER", "INFO"]).text();
-    assert!(slots.contains("cluster_slots_assigned:2\r\n"), "{slots}");
+    assert!(slots.contains("cluster_slots_assigned:3\r\n"), "{slots}");
 }
 
 fn read(path: &Path) -> String {

@@ -11,9 +11,11 @@
 
 use super::config_file::{ClusterFile, ParseError};
 use super::config_journal::Journal;
+use super::config_spare::Spare;
 use eagle_base::whole_file::{Draft, sync_folder};
 use eagle_core::text::plain::plain;
 use rustix::fs::{XattrFlags, fgetxattr, fsetxattr};
+use rustix::io::Errno;
 use std::fmt;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
@@ -36,6 +38,7 @@ pub struct ConfigStore {
     /// Kept open for its lock.
     locked: File,
     journal: Journal,
+    spare: Option<Spare>,
     heard_ms: u64,
 }
 
@@ -114,14 +117,44 @@ impl ConfigStore {
                 },
                 locked: file,
                 journal,
+                spare: None,
             },
             content,
             text,
         ))
     }
 
+    /// Lets later saves outlast a lack of disk space or descriptors, if the file system can do that.
+    pub(crate) fn with_spare(mut self) -> Self {
+        self.spare = Spare::beside(&self.path).ok();
+        self.reserve();
+        self
+    }
+
+    fn reserve(&self) {
+        if let Some(spare) = &self.spare {
+            // Without more room, the blocks that the files have may still be enough.
+            let _ = spare.reserve(&self.locked);
+        }
+    }
+
     /// Replaces the content. With `fsync` it will survive a power cut once this returns.
     pub fn save(&mut self, text: &str, fsync: bool) -> io::Result<()> {
+        match (self.save_in_new_file(text, fsync), &mut self.spare) {
+            (Err(error), Some(spare)) if is_shortage(&error) => {
+                let content = spare
+                    .replace(&self.path, &mut self.locked, text)
+                    .map_err(|_| error)?;
+                write_heard(&self.locked, self.heard_ms);
+                self.journal.clear(&content);
+            }
+            (saved, _) => saved?,
+        }
+        self.reserve();
+        Ok(())
+    }
+
+    fn save_in_new_file(&mut self, text: &str, fsync: bool) -> io::Result<()> {
         let mut beside = self.path.clone().into_os_string();
         beside.push(format!(".tmp-{}", std::process::id()));
         let mut draft = Draft::create(beside.into(), &self.path, 0o666)?;
@@ -163,6 +196,13 @@ impl ConfigStore {
     pub fn path(&self) -> &Path {
         &self.path
     }
+}
+
+fn is_shortage(error: &io::Error) -> bool {
+    matches!(
+        Errno::from_io_error(error),
+        Some(Errno::NOSPC | Errno::DQUOT | Errno::MFILE | Errno::NFILE)
+    )
 }
 
 fn write_heard(file: &File, heard_ms: u64) {

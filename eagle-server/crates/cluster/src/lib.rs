@@ -6,6 +6,7 @@ pub mod address;
 pub mod bus;
 pub mod config_file;
 mod config_journal;
+mod config_spare;
 pub mod config_store;
 mod endpoint;
 pub mod lossless;

@@ -60,7 +60,7 @@ pub fn start(config: &Config, keyspace: &Arc<Keyspace>) -> Result<Running, Strin
     let source = TopologySource::default();
     let (cleaner, thread) = SlotCleaner::start(keyspace.clone(), source.clone())
         .map_err(|error| format!("Can't start a thread: {error}"))?;
-    let cluster = Cluster::new(state, store, cleaner, Handle::current());
+    let cluster = Cluster::new(state, store.with_spare(), cleaner, Handle::current());
     source.store(Some(cluster.clone()));
     cluster.links().listen_at(port);
     cluster

@@ -1,0 +1,71 @@
+//! A spare file for `nodes.conf`, so that a save needs neither free disk space nor a new descriptor.
+//!
+//! The spare stays open, and both files have their blocks reserved. If an ordinary save fails, the spare gets the content, and the two
+//! exchange their names. So the old file is the next spare. Until its first use, the spare has no name.
+
+use rustix::fs::{self, AtFlags, CWD, FallocateFlags, Mode, OFlags, RenameFlags};
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+#[derive(Debug)]
+pub(super) struct Spare {
+    file: File,
+    path: PathBuf,
+    folder: File,
+}
+
+impl Spare {
+    pub(super) fn beside(target: &Path) -> io::Result<Spare> {
+        let folder = target.parent().filter(|dir| !dir.as_os_str().is_empty());
+        let folder = File::open(folder.unwrap_or(Path::new(".")))?;
+        let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+        let file = File::from(fs::openat(&folder, ".", flags, Mode::from(0o666))?);
+        file.try_lock().map_err(io::Error::from)?;
+        let mut path = target.to_owned().into_os_string();
+        path.push(".spare");
+        // An earlier process may have left one.
+        let _ = std::fs::remove_file(&path);
+        Ok(Spare {
+            file,
+            path: path.into(),
+            folder,
+        })
+    }
+
+    /// Reserves room in both files for twice the length of `present`.
+    pub(super) fn reserve(&self, present: &File) -> io::Result<()> {
+        let bytes = 2 * present.metadata()?.len() + 4096;
+        for file in [&self.file, present] {
+            fs::fallocate(file, FallocateFlags::KEEP_SIZE, 0, bytes)?;
+        }
+        Ok(())
+    }
+
+    /// Durably replaces `target`, which is open as `present`. Returns its content: `text`, and maybe empty lines.
+    pub(super) fn replace(
+        &mut self,
+        target: &Path,
+        present: &mut File,
+        text: &str,
+    ) -> io::Result<String> {
+        let before = self.file.metadata()?;
+        // Truncating would free the reserved blocks.
+        let padding = (before.len() as usize).saturating_sub(text.len());
+        let content = text.to_owned() + &"\n".repeat(padding);
+        // The file that the process has found at its start is open for appending.
+        fs::fcntl_setfl(&self.file, OFlags::empty())?;
+        self.file.write_all_at(content.as_bytes(), 0)?;
+        if before.nlink() == 0 {
+            let unnamed = format!("/proc/self/fd/{}", self.file.as_raw_fd());
+            fs::linkat(CWD, unnamed, CWD, &self.path, AtFlags::SYMLINK_FOLLOW)?;
+        }
+        self.file.sync_all()?;
+        fs::renameat_with(CWD, &self.path, CWD, target, RenameFlags::EXCHANGE)?;
+        std::mem::swap(&mut self.file, present);
+        self.folder.sync_all()?;
+        Ok(content)
+    }
+}
