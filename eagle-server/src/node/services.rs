@@ -10,6 +10,7 @@ use eagle_base::config::Differences;
 use eagle_cluster::sharing::{Spread, Subject, file::Log};
 use eagle_cluster::{Entrance, NodeIndex, Topology};
 use eagle_core::resp::Protocol;
+use eagle_core::store::Turn;
 use eagle_metrics::health::Refusals;
 use eagle_persist::shm_pool::ShmPool;
 use eagle_search::schema::Schema;
@@ -36,11 +37,14 @@ pub(crate) struct Services {
     pub worker_ids: Mutex<Vec<i32>>,
     /// In so many of the last samples, a worker waited for the disk.
     pub disk_waits: AtomicU32,
-    /// Connections that could not be accepted for lack of a descriptor.
+    /// Why the server lacks processor time, if it does.
+    pub cpu_shortage: Mutex<Option<&'static str>>,
+    /// When a connection or the health check last got no descriptor.
     pub descriptor_shortage: Refusals,
     /// The last size that was configured for the log ring, and is above its limit.
     pub oversized_ring_bytes: AtomicU64,
     pub slots_replies: Mutex<SlotsReplies>,
+    pub turns: Turns,
     pub quiet: super::quiet::Quiet,
     pub census: crate::session::LastCensus,
     /// Slots are locked before this lock, never after it.
@@ -49,6 +53,17 @@ pub(crate) struct Services {
     pub definitions_file: Mutex<Option<(Log, u64)>>,
     /// The version of the pool's definitions that was last compared with the catalogue. It is locked before any slot.
     pub definitions_compared: Mutex<Option<u64>>,
+}
+
+/// The places in the lock queue of jobs that several threads attempt.
+#[derive(Default)]
+pub(crate) struct Turns {
+    /// Taking the role that the cluster has given to this node.
+    pub role: Mutex<Turn>,
+    /// Waiting for the last writes before a planned failover.
+    pub failover: Mutex<Turn>,
+    /// Serving blocked clients.
+    pub posted_keys: Mutex<Turn>,
 }
 
 /// The databases and names of some indexes; `None` stands for all.

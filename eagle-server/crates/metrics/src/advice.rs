@@ -62,6 +62,9 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
         Reason::ThreadsRefused => {
             "Raise the limit of tasks: `pids.max` of the container, `TasksMax` of the service, or `ulimit -u`."
         }
+        Reason::CpuStarved => {
+            "Raise the CPU limit of the container or service, or move other work off the machine."
+        }
         Reason::JobStuck => {
             "Look for a script that does not end, a disk that hangs, or a panic in the log. After a panic, restart the server."
         }

@@ -73,6 +73,7 @@ reasons! {
     TooFewReplicas "too_few_replicas" "too few replicas to write",
     PoolLost "pool_lost" "the pool's file is in danger",
     ThreadsRefused "threads_refused" "no thread can be started",
+    CpuStarved "cpu_starved" "the server lacks processor time",
     JobStuck "job_stuck" "a background job is stuck",
     DiskSlow "disk_slow" "requests wait for the pool's disk",
     DiskNearlyFull "disk_nearly_full" "the disk is nearly full",

@@ -51,7 +51,7 @@ impl ReleasedReason {
             | Reason::StandbyBehind => Some(ReleasedReason::ReplicaBehind),
             Reason::PoolDamaged => Some(ReleasedReason::PoolLost),
             Reason::ThreadsRefused | Reason::JobStuck => Some(ReleasedReason::ScriptBusy),
-            Reason::DiskSlow => Some(ReleasedReason::Paused),
+            Reason::CpuStarved | Reason::DiskSlow => Some(ReleasedReason::Paused),
             _ => Self::ALL.iter().copied().find(|it| it.full() == reason),
         }
     }

@@ -1,6 +1,6 @@
 //! Measures what a judgement cannot wait for: disks, files, memory, and the pings of the cluster bus.
 
-use super::examine;
+use super::{cpu, examine};
 use crate::command::service::pool_file;
 use crate::node::Node;
 use eagle_base::clock::unix_ms;
@@ -9,6 +9,8 @@ use eagle_cluster::lossless::Rules;
 use eagle_metrics::health::{DiskSpace, Measured, Reason};
 use eagle_metrics::process;
 use eagle_persist::aof::Mode;
+use rustix::event::{EventfdFlags, eventfd};
+use rustix::io::Errno;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,6 +28,7 @@ const LOGGED: [Reason; 2] = [Reason::DiskNearlyFull, Reason::PoolNearlyFull];
 pub fn watch(node: &Node, stop: &AtomicBool) {
     let mut measured_at = Instant::now();
     let mut is_logged = [false; LOGGED.len()];
+    let mut cpu = cpu::Sample::take();
     while progress::goes_on(stop) {
         let due_in = PERIOD.saturating_sub(measured_at.elapsed());
         std::thread::park_timeout(node.pause_for(STEP, false).min(due_in));
@@ -37,6 +40,10 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
         let written = process::written_bytes();
         node.paging.written_bytes.store(written, Ordering::Relaxed);
         measure_anew(node);
+        cpu.renew(node);
+        if let Err(Errno::MFILE | Errno::NFILE) = eventfd(0, EventfdFlags::CLOEXEC) {
+            node.services().descriptor_shortage.note(unix_ms());
+        }
         if let Some(cluster) = &node.cluster {
             let flag = &node.health.is_catching_up;
             flag.store(cluster.look(Rules::is_catching_up), Ordering::Relaxed);

@@ -5,6 +5,7 @@
 
 mod archive;
 mod cluster;
+mod cpu;
 mod measure;
 mod replication;
 mod room;
@@ -43,6 +44,7 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     pool_file,
     clients,
     pause,
+    cpu::starved,
     stalls::threads,
     stalls::jobs,
     stalls::disk,
