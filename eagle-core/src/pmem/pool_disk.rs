@@ -148,6 +148,7 @@ impl PoolDisk<'_> {
             failed_at: 0,
             pass: None,
         });
+        let was_locked = failure.locked_end == end;
         if failure.is_settled && (1..end).contains(&failure.locked_end) {
             // The pool has grown. What was reclaimed while it was locked does not count.
             failure.is_settled = false;
@@ -158,9 +159,10 @@ impl PoolDisk<'_> {
             watch.before = now;
             return;
         }
-        // This count also shows pages that were reclaimed on request, which the machine's counters leave out.
+        // This count also shows pages that were reclaimed on request, which the machine's counters leave out. It does not lag. So while the
+        // pool is locked, it grows only by pages that were read from the disk later and never mapped.
         let reclaimed = map.reclaimed_pages();
-        let has_grown = failure.reclaimed.is_some() && reclaimed > failure.reclaimed;
+        let has_grown = !was_locked && failure.reclaimed.is_some() && reclaimed > failure.reclaimed;
         failure.reclaimed = reclaimed;
         watch.is_lost |=
             has_grown || now.may_have_hit(&watch.before, || reclaimed.map(|pages| pages > 0));

@@ -58,16 +58,21 @@ pub fn unless_reclaimed(test: impl Fn() + Copy + UnwindSafe) {
     const GIVEN_UP: &str = "the system has reclaimed memory that the disk had failed to store";
     let reclaimed = || {
         let counters = std::fs::read_to_string("/proc/vmstat").unwrap_or_default();
-        let line = counters
-            .lines()
-            .find(|line| line.starts_with("pgsteal_file"));
-        line.map(str::to_owned)
+        let is_relevant =
+            |line: &&str| line.starts_with("pgsteal_file") || line.starts_with("drop_pagecache");
+        counters.lines().filter(is_relevant).collect::<String>()
     };
+    // DAMON reclaims idle pages, and no counter of the machine shows them.
+    let has_damon = std::fs::read_to_string("/sys/kernel/mm/damon/admin/kdamonds/0/state")
+        .is_ok_and(|state| state.trim() == "on");
     for _ in 0..3 {
         let before = reclaimed();
         match catch_unwind(test) {
             Ok(()) => return,
-            Err(panic) if reclaimed() == before || !take_logs_of_failure().contains(GIVEN_UP) => {
+            Err(panic)
+                if reclaimed() == before && !has_damon
+                    || !take_logs_of_failure().contains(GIVEN_UP) =>
+            {
                 resume_unwind(panic)
             }
             Err(_) => println!("the machine has reclaimed memory meanwhile: once more"),
@@ -224,6 +229,38 @@ fn a_failure_is_noticed_without_paging_and_the_pages_are_locked() {
         server.kill9();
         below.empty();
         starts_from_the_append_only_files(&mut server);
+    });
+}
+
+/// Read-ahead brings such pages too. They are not locked, as the server has not mapped them.
+#[test]
+fn a_locked_pool_survives_the_reclaim_of_pages_that_were_read_after_the_failure() {
+    const READ_AND_RECLAIM: &str = "
+import mmap, os, sys
+MADV_PAGEOUT = 21
+pages = mmap.mmap(os.open(sys.argv[1], os.O_RDONLY), 0, prot=mmap.PROT_READ)
+pages[-1]
+pages.madvise(MADV_PAGEOUT)
+";
+    unless_reclaimed(|| {
+        let Some((disk, below)) = thin(ext4) else {
+            return;
+        };
+        let server = with_unwritable_keys(launch_on(&disk), &disk, &below);
+        let pool = disk.path("pool").display().to_string();
+        let _ = std::fs::File::open(&pool).unwrap().sync_data();
+        wait_until("the failure to be logged", LONG, || {
+            server.log().contains("Do not kill the server")
+        });
+        if server.log().contains("are locked in memory") {
+            run(&["python3", "-c", READ_AND_RECLAIM, &pool]);
+        }
+        below.empty();
+        let mut client = server.client();
+        wait_until("writes to go on", LONG, || {
+            client.call(&["DEL", "nothing"]).error().is_none()
+        });
+        has(&server, 0..100, 0);
     });
 }
 
