@@ -84,6 +84,8 @@ pub use keyspace::section::Section;
 pub use keyspace::{Counters, Guard, Keyspace, Settings, Usage, Worker};
 pub use locks::several::RightOfWay;
 pub use locks::sharing::SlotShared;
+#[doc(hidden)]
+pub use locks::turn::Turn;
 pub use locks::{Access, Locks};
 pub use mover::Moved;
 pub use open::{OpenError, OpenReport, PoolOptions, Refusal, read_ring};

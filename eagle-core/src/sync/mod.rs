@@ -1,5 +1,5 @@
 //! Synchronisation primitives of the storage engine: atomics that loom can replace, the sequence lock of a slot, the
-//! biased lock, epoch-based reclamation, and the time spent waiting for locks. Prefetching and the choice of vector
+//! biased lock, the lock queue, epoch-based reclamation, and the time spent waiting for locks. Prefetching and the choice of vector
 //! instructions are here too.
 //!
 //! This module imports nothing from the crate. With `--cfg loom`, only what the models need is compiled. (The epochs
@@ -8,6 +8,7 @@
 mod bias;
 #[cfg(not(loom))]
 pub(crate) mod loan;
+pub(crate) mod lock_queue;
 mod prefetch;
 pub mod primitive;
 pub(crate) mod six_bits;

@@ -13,3 +13,8 @@ pub use std::{
     hint::spin_loop,
     sync::atomic::{AtomicBool, AtomicU64, Ordering, fence},
 };
+
+#[cfg(loom)]
+pub(super) use loom::sync::{Mutex, MutexGuard};
+#[cfg(not(loom))]
+pub(super) use std::sync::{Mutex, MutexGuard};

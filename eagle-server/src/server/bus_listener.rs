@@ -27,12 +27,16 @@ impl cluster::Listener for ClientsOf {
         };
         let link = node.following.link();
         let is_paused = node.pause.is_asked_by(PausedBy::Failover, unix_ms());
+        let mut turn = node.services().turns.failover.lock();
+        if !is_paused {
+            turn.end();
+        }
         // A command that had a slot locked before the pause may still be writing. If all slots can be locked, there
         // is none, and the offset below is final.
         let is_still = is_paused
             && node
                 .keyspace
-                .try_lock(Access::All, Duration::ZERO)
+                .try_lock_in_turn(&mut turn, Access::All, Duration::ZERO)
                 .is_some();
         // A replica serves its old copy, if it has one, until it begins to load the new one.
         let is_incomplete = link.as_ref().is_some_and(|link| match link.phase() {

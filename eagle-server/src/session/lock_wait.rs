@@ -1,5 +1,6 @@
-//! How long a request has waited for locks, over all of its attempts.
+//! The wait of a request for locks, over all of its attempts: its length, and the request's place in the queue.
 
+use eagle_core::store::Turn;
 use std::time::Instant;
 
 /// A request that does not get its locks in time is put off, and tried again after other clients have had their turn.
@@ -9,6 +10,9 @@ pub struct LockWait {
     put_off_at: Option<Instant>,
     /// The time waited until then, in nanoseconds.
     before_ns: u64,
+    turn: Turn,
+    /// The present attempt has missed its slots.
+    has_missed: bool,
 }
 
 impl LockWait {
@@ -23,6 +27,26 @@ impl LockWait {
         let now = Instant::now();
         if let Some(last) = self.put_off_at.replace(now) {
             self.before_ns += (now - last).as_nanos() as u64;
+        }
+    }
+
+    #[inline]
+    pub(crate) fn turn(&self) -> &Turn {
+        &self.turn
+    }
+
+    /// Like [`LockWait::put_off`], for a request that keeps its turn.
+    pub(crate) fn miss(&mut self) -> &mut Turn {
+        self.put_off();
+        self.has_missed = true;
+        &mut self.turn
+    }
+
+    /// Call it before each wait. A request that waits for anything but slots, such as the end of a pause, must not hold up others.
+    #[inline]
+    pub(crate) fn end_attempt(&mut self) {
+        if !std::mem::take(&mut self.has_missed) {
+            self.turn.end();
         }
     }
 

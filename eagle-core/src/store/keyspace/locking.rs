@@ -6,6 +6,7 @@ use super::Keyspace;
 use crate::store::hashed_key::HashedKey;
 use crate::store::key_slot;
 use crate::store::locks::several::RightOfWay;
+use crate::store::locks::turn::Turn;
 use crate::store::locks::{Access, Locks};
 
 impl Keyspace {
@@ -46,6 +47,44 @@ impl Keyspace {
     /// A thread that has slots locked must not wait for it.
     pub fn try_right_of_way(&self, wait_max: Duration) -> Option<RightOfWay<'_>> {
         self.slots.right_of_way_until(|| Instant::now() + wait_max)
+    }
+
+    /// Like [`Keyspace::try_lock`], for a background job that tries again soon. Later requests cannot keep it out for ever.
+    #[doc(hidden)]
+    pub fn try_lock_in_turn(
+        &self,
+        turn: &mut Turn,
+        access: Access<'_>,
+        wait_max: Duration,
+    ) -> Option<Locks<'_>> {
+        self.slots.lock_in_turn(turn, access, wait_max)
+    }
+
+    /// Whether any request or job waits for its turn.
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_lock_queue(&self) -> bool {
+        !self.slots.queue.is_empty()
+    }
+
+    /// Whether any request [must yield](Keyspace::must_yield).
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_claims(&self) -> bool {
+        self.slots.queue.has_claims()
+    }
+
+    /// Whether a request must leave one of these slots to an earlier one. It must not wait for that while it has locks.
+    #[doc(hidden)]
+    #[inline]
+    pub fn must_yield(&self, turn: &Turn, access: Access<'_>) -> bool {
+        self.has_claims() && self.slots.must_yield(turn, access)
+    }
+
+    /// Notes that a request has yielded, or has `waited` for its slots in vain.
+    #[doc(hidden)]
+    pub fn miss_turn(&self, turn: &mut Turn, access: Access<'_>, waited: Duration) {
+        self.slots.miss(turn, access, waited);
     }
 
     /// Notes that a change in a shared slot needed it exclusively.

@@ -3,6 +3,7 @@
 pub(super) mod several;
 pub(super) mod sharing;
 pub(super) mod slot;
+pub(super) mod turn;
 mod upgradable;
 
 use parking_lot::{MutexGuard, RwLockReadGuard};

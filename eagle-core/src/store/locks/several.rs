@@ -6,11 +6,12 @@
 //!
 //! Others must not keep that thread from a slot while they wait for one of its slots:
 //!
-//! - A thread that locks all slots, or waits for several without a limit, has the right of way while it collects them.
-//! - A thread that locks several slots within a limit first tries without. If it meets a locked slot while the right
+//! - A thread that locks all slots has the right of way while it collects them.
+//! - A thread that locks several slots first tries without. If it meets a locked slot while the right
 //!   of way is taken, it releases its slots and waits for the right of way.
 //!
-//! A circle is still possible, if the right of way is taken after that check. It ends with the other thread's limit.
+//! A circle is still possible, if the right of way is taken after that check. It ends with the other thread's attempt.
+//! A thread whose attempt fails releases its slots, and keeps its [turn](super::turn).
 
 use parking_lot::ReentrantMutexGuard;
 use std::cell::LazyCell;
@@ -20,9 +21,6 @@ use super::Held;
 use super::slot::{ExclusiveGuard, Slots};
 use crate::store::SLOTS;
 use crate::sync::waiting;
-
-/// How long a thread that locks all slots waits for one, before it releases the others.
-const FIRST_PATIENCE: Duration = Duration::from_millis(10);
 
 /// The right to wait for slots in any order. A thread may take it repeatedly.
 #[must_use = "the thread has the right as long as this lives"]
@@ -39,55 +37,6 @@ impl Slots {
         let wait = || waiting::counted(|| self.right_of_way.try_lock_until(until()));
         let held = self.right_of_way.try_lock().or_else(wait)?;
         Some(RightOfWay { _held: held })
-    }
-
-    fn right_of_way(&self) -> RightOfWay<'_> {
-        let wait = || waiting::counted(|| self.right_of_way.lock());
-        let held = self.right_of_way.try_lock().unwrap_or_else(wait);
-        RightOfWay { _held: held }
-    }
-
-    pub(super) fn lock_several(&self, slots: &[u16]) -> Held<'_> {
-        assert!(slots.is_sorted_by(|a, b| a < b), "slots ascend");
-        let _right = (!slots.is_empty()).then(|| self.right_of_way());
-        let lock = |slot: &u16| (*slot, self.at(*slot).lock(&self.stripes));
-        Held::Some(slots.iter().map(lock).collect())
-    }
-
-    /// Waits for a slow slot with nothing else locked, so that the other slots stay in use. The next attempt keeps that slot, and is
-    /// twice as patient: so many slow slots cannot keep this thread out for ever.
-    pub(super) fn lock_all(&self) -> Held<'_> {
-        let mut patience = FIRST_PATIENCE;
-        let mut kept = None;
-        loop {
-            match self.lock_others(kept, patience) {
-                Ok(locks) => return Held::All { _locks: locks },
-                Err(slow) => kept = Some((slow, self.at(slow).lock(&self.stripes))),
-            }
-            patience *= 2;
-        }
-    }
-
-    /// Adds all other slots to the `kept` one. Fails with the first slot that stays locked for `patience`.
-    fn lock_others<'a>(
-        &'a self,
-        mut kept: Option<(u16, ExclusiveGuard<'a>)>,
-        patience: Duration,
-    ) -> Result<Vec<ExclusiveGuard<'a>>, u16> {
-        let _right = self.right_of_way_until(Instant::now).unwrap_or_else(|| {
-            // The thread with the right of way may be waiting for this slot.
-            kept = None;
-            self.right_of_way()
-        });
-        let until = || Instant::now() + patience;
-        let mut locks = Vec::with_capacity(SLOTS);
-        for (slot, number) in self.iter().zip(0..) {
-            locks.push(match kept.take_if(|(own, _)| *own == number) {
-                Some((_, lock)) => lock,
-                None => slot.try_lock_until(&self.stripes, until).ok_or(number)?,
-            });
-        }
-        Ok(locks)
     }
 
     pub(super) fn lock_several_within(
@@ -193,7 +142,7 @@ mod tests {
         ];
         for other in others {
             std::thread::scope(|scope| {
-                let _right = slots.right_of_way();
+                let _right = slots.right_of_way_until(Instant::now).unwrap();
                 let mut locks = slots.lock(Access::Slots(&[9]));
                 scope.spawn(|| other(&slots));
                 // Only makes it likely that the other thread comes first.

@@ -8,6 +8,7 @@
 //! ([`Section`](crate::store::Section)), which many threads can have at a time.
 
 use parking_lot::{ReentrantMutex, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::sharing::{Sharing, Stripes};
@@ -15,6 +16,7 @@ use super::upgradable::UpgradableLock;
 use super::{Access, Held, Locks};
 use crate::store::SLOTS;
 use crate::store::hashed_key::HashedKey;
+use crate::sync::lock_queue::{LockQueue, PATIENCE};
 use crate::sync::primitive::spin_loop;
 use crate::sync::{ReadStamp, SlotSeq, prefetch, waiting};
 
@@ -37,6 +39,10 @@ pub(in crate::store) struct Slot {
 const _: () = assert!(size_of::<Slot>() == 32);
 
 impl Slot {
+    pub(super) fn is_locked(&self) -> bool {
+        self.lock.is_locked()
+    }
+
     /// Locks the slot exclusively.
     #[inline]
     pub(super) fn lock<'a>(&'a self, stripes: &Stripes) -> ExclusiveGuard<'a> {
@@ -191,6 +197,7 @@ pub(in crate::store) struct Slots {
     each: Box<[Slot]>,
     pub(in crate::store) stripes: Stripes,
     pub(super) right_of_way: ReentrantMutex<()>,
+    pub(in crate::store) queue: Arc<LockQueue>,
 }
 
 impl Slots {
@@ -200,6 +207,7 @@ impl Slots {
             each: (0..SLOTS).map(|_| Slot::default()).collect(),
             stripes: Stripes::new(),
             right_of_way: ReentrantMutex::new(()),
+            queue: LockQueue::new(),
         }
     }
 
@@ -225,8 +233,7 @@ impl Slots {
         let held = match access {
             Access::LockFree => Held::None,
             Access::Slots(&[slot]) => Held::One(slot, self.at(slot).lock(&self.stripes)),
-            Access::Slots(slots) => self.lock_several(slots),
-            Access::All => self.lock_all(),
+            _ => return self.lock_queued(access, None).expect("there is no limit"),
         };
         Locks::new(self, held)
     }
@@ -274,6 +281,16 @@ impl Slots {
         access: Access<'_>,
         wait_max: Duration,
     ) -> Option<Locks<'_>> {
+        // A thread that waits for one lock keeps its place there.
+        match !matches!(access, Access::Slots([_])) && wait_max > PATIENCE {
+            true => self.lock_queued(access, Instant::now().checked_add(wait_max)),
+            false => self.attempt(access, wait_max),
+        }
+    }
+
+    /// Takes all of the locks within `wait_max`, or none.
+    #[inline]
+    pub(super) fn attempt(&self, access: Access<'_>, wait_max: Duration) -> Option<Locks<'_>> {
         let held = match access {
             Access::LockFree => Held::None,
             Access::Slots(&[slot]) => {
@@ -323,8 +340,12 @@ impl Slots {
         self.lock_within(Access::Slots(&[key.slot()]), wait_max)
     }
 
-    /// Locks a slot for reading; `None` if a writer keeps it for longer than `wait_max`.
+    /// Locks a slot for reading; `None` if a writer keeps it for longer than `wait_max`. A reader that may not wait also yields to claims,
+    /// as readers that overlap would keep a writer out for ever.
     pub(in crate::store) fn read_within(&self, slot: u16, wait_max: Duration) -> Option<Locks<'_>> {
+        if wait_max.is_zero() && self.queue.must_yield(None, &[slot], Instant::now) {
+            return None;
+        }
         let until = || Instant::now() + wait_max;
         let held = self.at(slot).try_read_until(&self.stripes, until)?;
         Some(Locks::new(self, Held::Reading(slot, held)))

@@ -24,6 +24,10 @@ impl UpgradableLock {
         self.upgrades.load(Relaxed) != 0
     }
 
+    pub(super) fn is_locked(&self) -> bool {
+        self.lock.is_locked()
+    }
+
     #[inline]
     pub(super) fn try_write(&self) -> Option<Exclusive<'_>> {
         self.lock.try_write().filter(|_| !self.has_upgrades())

@@ -45,6 +45,26 @@ impl<'a> View<'a> {
         self.notes.main_key.take();
     }
 
+    /// Runs `work` while the view of `owner` [knows](View::know_briefly) `key`. The key is forgotten even if `work` unwinds.
+    #[doc(hidden)]
+    #[inline]
+    pub fn knowing<O, T>(
+        owner: &mut O,
+        view_of: impl Fn(&mut O) -> &mut View<'a>,
+        key: Option<HashedKey<'_>>,
+        work: impl FnOnce(&mut O) -> T,
+    ) -> T {
+        struct Scope<'o, O, F: Fn(&mut O)>(&'o mut O, F);
+        impl<O, F: Fn(&mut O)> Drop for Scope<'_, O, F> {
+            fn drop(&mut self) {
+                (self.1)(self.0);
+            }
+        }
+        view_of(owner).know_briefly(key);
+        let scope = Scope(owner, |owner: &mut O| view_of(owner).know_briefly(None));
+        work(scope.0)
+    }
+
     /// The main key, with its slot and hash.
     #[inline]
     pub fn known(&self) -> Option<HashedKey<'a>> {

@@ -11,6 +11,7 @@ use super::pause::pause;
 use super::section;
 use super::series::{self, Held};
 use super::serve::serve;
+use super::turn;
 use crate::command::notify::deliver::deliver;
 use crate::command::notify::end::{DeferredEvents, end};
 use crate::command::notify::expired::remove_expired;
@@ -92,7 +93,7 @@ pub(in crate::command) fn execute_locked<'b>(
         (Ok(_), Some(again)) => return Err(again),
         (Err(unwound), _) => {
             out.truncate(mark);
-            return after_unwinding(thread, session, plan, unwound);
+            return after_unwinding(thread, session, request, plan, unwound);
         }
     };
     if let Some(deferred) = deferred {
@@ -154,11 +155,13 @@ fn stopped_meanwhile(
 fn after_unwinding(
     thread: &Thread,
     session: &mut Session,
+    request: &Request<'_>,
     plan: &Plan,
     unwound: Unwound,
 ) -> Result<Flow, Again> {
     let (Unwound::SlotShared, Some(slots)) = (unwound, plan.slots()) else {
-        session.lock_wait.put_off();
+        let waited = turn::wait_max(thread, session.lock_wait.turn());
+        turn::miss(thread, session, request, plan, waited);
         return Ok(PUT_OFF);
     };
     thread.stats.shared_changes_refused.add(1);

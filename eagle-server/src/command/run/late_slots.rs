@@ -1,18 +1,19 @@
 //! Slots that a script needs but has not declared.
 //!
-//! A script locks such a slot if it is free. If not, the script is normally undone and begins again with all slots.
+//! A script locks such a slot if it is free and unclaimed. If not, the script is normally undone and begins again with all slots.
 //! Two kinds of scripts wait for the slot instead:
 //!
-//! - One inside a transaction, since not every transaction can begin again.
+//! - One inside a transaction of a cluster node, or one that cannot begin again.
 //! - A function of a library with variables, since changes of variables cannot be undone. Its request takes the
 //!   keyspace's [right of way](RightOfWay) before it locks any slot. So such functions run one at a time, and the
 //!   holder of a slot that the function needs never waits for the function in turn.
 
 use super::batch::Batch;
 use crate::command::request::context::Context;
-use eagle_core::store::{RightOfWay, SLOTS};
+use eagle_core::store::{Access, RightOfWay, SLOTS, Turn};
 use eagle_core::sync::waiting;
 use std::borrow::Cow;
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 /// How long a script inside a transaction waits for a slot. Then the transaction begins again, or is aborted.
@@ -59,28 +60,44 @@ pub(super) fn extend(cx: &mut Context<'_>, slot: Option<u16>, has_variables: boo
 }
 
 fn lock(cx: &mut Context<'_>, slot: Option<u16>, has_variables: bool) -> bool {
+    let waits_in_exec = cx.session.in_exec && (cx.is_clustered() || !cx.session.exec_may_repeat);
+    if !has_variables && !waits_in_exec {
+        return !must_yield(cx, slot) && cx.view.try_extend(slot);
+    }
     if cx.view.try_extend(slot) {
         return true;
     }
+    // Slot by slot: under load there may be no moment at which all are free.
+    let mut slots = numbers(slot);
     if has_variables {
-        // Slot by slot: under load there may be no moment at which all are free.
-        let mut slots = slot.map_or(0..=SLOTS as u16 - 1, |slot| slot..=slot);
         let until = Instant::now() + WITH_VARIABLES_WAIT_MAX;
         // If a slow script has the slot, this thread must go back to its other clients: one may want to kill it.
         let running = &cx.node.scripts.running;
         let was_busy = running.is_busy();
         let gives_up = || running.is_busy() && !was_busy || Instant::now() >= until;
-        return slots.all(|slot| wait_for(cx, Some(slot), gives_up));
+        return slots.all(|slot| wait_for(cx, slot, gives_up));
     }
     let until = Instant::now() + IN_EXEC_WAIT_MAX;
-    cx.session.in_exec && wait_for(cx, slot, || Instant::now() >= until)
+    slots.all(|slot| wait_for(cx, slot, || Instant::now() >= until))
 }
 
-fn wait_for(cx: &mut Context<'_>, slot: Option<u16>, gives_up: impl Fn() -> bool) -> bool {
-    while !cx.view.try_extend(slot) {
+fn numbers(slot: Option<u16>) -> RangeInclusive<u16> {
+    slot.map_or(0..=SLOTS as u16 - 1, |slot| slot..=slot)
+}
+
+fn must_yield(cx: &Context<'_>, slot: Option<u16>) -> bool {
+    let access = slot.map_or(Access::All, |_| Access::Slots(slot.as_slice()));
+    (cx.node.keyspace).must_yield(cx.session.lock_wait.turn(), access)
+        && !numbers(slot).all(|slot| cx.view.covers(slot))
+}
+
+fn wait_for(cx: &mut Context<'_>, slot: u16, gives_up: impl Fn() -> bool) -> bool {
+    let mut turn = Turn::default();
+    while !cx.view.try_extend(Some(slot)) {
         if gives_up() {
             return false;
         }
+        (cx.node.keyspace).miss_turn(&mut turn, Access::Slots(&[slot]), Duration::ZERO);
         waiting::counted(|| std::thread::sleep(PAUSE));
     }
     true

@@ -1,8 +1,7 @@
 //! Which slots a request needs locked (its [`Plan`]), and locking them.
 
 use super::batch::Batch;
-use super::late_slots;
-use super::section;
+use super::{full_pool, late_slots, section, turn};
 use crate::command::request::Request;
 use crate::command::request::context::{Flow, SLOTS_WAIT_MAX};
 use crate::command::request::keys::{self, Slots};
@@ -12,7 +11,7 @@ use crate::node::{Node, Thread};
 use crate::session::Session;
 use eagle_core::store::{Access, Locks, RightOfWay, SLOTS, Section, View, Worker};
 use std::cell::RefMut;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The slots that a request locks.
 pub(in crate::command) enum Plan {
@@ -55,13 +54,12 @@ impl Plan {
     }
 
     fn of_transaction(node: &Node, session: &Session, queue: &[Request<'_>]) -> Plan {
-        // Outside a cluster a script may touch any key, and a transaction cannot begin again.
-        let is_unbounded =
-            |queued: &Request<'_>| node.cluster.is_none() && queued.entry.runs_script();
-        if queue
-            .iter()
-            .any(|queued| is_unbounded(queued) || locks_all_if_queued(queued))
-        {
+        // Outside a cluster a script may touch any key. If that key is locked, the transaction must begin again.
+        let uses_variables = |queued: &Request<'_>| queued.is(Traits::USES_VARIABLES);
+        let is_unbounded = node.cluster.is_none()
+            && queue.iter().any(|queued| queued.entry.runs_script())
+            && (!full_pool::may_repeat(queue) || queue.iter().any(uses_variables));
+        if is_unbounded || queue.iter().any(locks_all_if_queued) {
             return Plan::All;
         }
         // Reads lock their slots too, as they must see one instant. So do watched keys: of two transactions that
@@ -130,15 +128,12 @@ pub(super) enum SlotLocks<'b> {
 pub(in crate::command) enum NotLocked {
     /// A slow script runs on this very thread.
     Busy,
-    /// Another thread holds a slot for long. The request is [put off](PUT_OFF).
+    /// Another thread holds a slot for long, or an earlier request claims it. The request is [put off](PUT_OFF).
     Held,
 }
 
 /// The request is run again soon. Meanwhile its thread serves other clients.
 pub(in crate::command) const PUT_OFF: Flow = Flow::again_after(1);
-
-/// For how long a thread does not wait for slots at all, after it has waited in vain.
-const SLOTS_REST: Duration = Duration::from_millis(50);
 
 /// Locks what `plan` names.
 #[inline(always)]
@@ -155,12 +150,16 @@ pub(in crate::command) fn lock<'b>(
         Err(_) if plan.is_lock_free() => thread.spare_worker().borrow_mut(),
         Err(_) => return Err(NotLocked::Busy),
     };
-    let wait_max = wait_max(thread);
+    let wait_max = match thread.node.keyspace.has_lock_queue() {
+        false => SLOTS_WAIT_MAX,
+        true => turn::ask(batch, session, request, plan)
+            .ok_or_else(|| waited_in_vain(batch, session, request, plan, Duration::ZERO))?,
+    };
     let mut right_of_way = None;
     if request.is(Traits::USES_VARIABLES) {
         right_of_way = late_slots::take_right_of_way(batch, wait_max);
         if right_of_way.is_none() {
-            return Err(waited_in_vain(thread, session));
+            return Err(waited_in_vain(batch, session, request, plan, wait_max));
         }
     }
     let slot_in_run = section::slot_in_run(batch, request, plan);
@@ -172,7 +171,7 @@ pub(in crate::command) fn lock<'b>(
         }
     };
     let Some(locks) = locks else {
-        return Err(waited_in_vain(thread, session));
+        return Err(waited_in_vain(batch, session, request, plan, wait_max));
     };
     Ok(Locked {
         locks,
@@ -222,9 +221,7 @@ pub(super) fn lock_alone<'b>(
         (Plan::Slots(slots), _)
             if slots.is_empty() && request.is(Traits::MAY_WRITE.with(Traits::LOCKS_LATE)) =>
         {
-            // A script that declares no keys still locks one slot, so that a thread that locks all slots waits for its
-            // end. Any slot will do. Other clients mostly get another one.
-            with_destinations(&[(session.info.id % SLOTS as u64) as u16])?
+            with_destinations(&[stand_in_slot(session.info.id)])?
         }
         _ => match plan.slots() {
             Some(slots) if request.is(Traits::MAY_WRITE) => with_destinations(slots)?,
@@ -248,38 +245,22 @@ fn may_share(node: &Node, request: &Request<'_>) -> bool {
     entry.has(Flags::WRITE) && !entry.has(Flags::BLOCKING) && !node.monitors.any()
 }
 
-/// How long the thread may wait for a slot now. A client that waits for the same slot again and again must not delay the others of
-/// its thread each time.
-#[inline(always)]
-pub(super) fn wait_max(thread: &Thread) -> Duration {
-    match thread.slots_held_at.get() {
-        Some(at) if is_resting(thread, at) => Duration::ZERO,
-        _ => SLOTS_WAIT_MAX,
-    }
-}
-
-/// Begins the rest after a lock timeout, unless the thread rests already.
-pub(super) fn rest(thread: &Thread) {
-    thread
-        .slots_held_at
-        .update(|at| at.or_else(|| Some(Instant::now())));
-}
-
-/// Whether the thread's last lock timeout, `at`, was only a moment ago. If not, clears the timestamp, so that later
-/// requests read no clock.
-#[cold]
-fn is_resting(thread: &Thread, at: Instant) -> bool {
-    let is_recent = at.elapsed() < SLOTS_REST;
-    if !is_recent {
-        thread.slots_held_at.set(None);
-    }
-    is_recent
+/// A script that declares no keys still locks one slot, so that a thread that locks all slots waits for its end. Any slot will do. Other
+/// clients mostly get another one.
+pub(super) fn stand_in_slot(client_id: u64) -> u16 {
+    (client_id % SLOTS as u64) as u16
 }
 
 #[cold]
-fn waited_in_vain(thread: &Thread, session: &mut Session) -> NotLocked {
-    rest(thread);
-    session.lock_wait.put_off();
+fn waited_in_vain(
+    batch: &mut Batch<'_>,
+    session: &mut Session,
+    request: &Request<'_>,
+    plan: &Plan,
+    waited: Duration,
+) -> NotLocked {
+    batch.end_section();
+    turn::miss(batch.thread, session, request, plan, waited);
     NotLocked::Held
 }
 

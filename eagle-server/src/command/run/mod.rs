@@ -25,3 +25,4 @@ mod section;
 pub(in crate::command) mod series;
 pub(in crate::command) mod serve;
 pub(in crate::command) mod transaction;
+pub(in crate::command) mod turn;

@@ -11,6 +11,7 @@ use crate::command::request::spec::Flags;
 use crate::command::request::table::{Entry, Lookup, table};
 use crate::tracking::Maker;
 use eagle_core::resp::Protocol;
+use eagle_core::store::View;
 use eagle_script::{Host, Refusal, SlowScript};
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -48,9 +49,13 @@ impl ScriptHost<'_, '_> {
             self.cx.remember_script_read(self.request, call);
         }
         let before = self.cx.view.touched().len();
-        self.cx.view.know_briefly(call.only_key().copied());
-        nested::call(self.cx, Caller::Script, call);
-        self.cx.view.know_briefly(None);
+        let key = call.only_key().copied();
+        View::knowing(
+            self.cx,
+            |cx| &mut cx.view,
+            key,
+            |cx| nested::call(cx, Caller::Script, call),
+        );
         if reads && is_locked {
             self.cx.remember_script_read(self.request, call);
         }

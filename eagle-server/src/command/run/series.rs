@@ -103,6 +103,7 @@ pub(in crate::command) fn may_begin(
         && session.order.under_way() == 0
         && !node.monitors.any()
         && !node.paging.is_on()
+        && !node.keyspace.has_claims()
         && !(is_forwarded
             && (session.info.caching.flags().has(CachingFlags::ON)
                 || !goes_to_owner(request.entry)))

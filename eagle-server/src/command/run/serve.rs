@@ -5,23 +5,23 @@ use super::batch::Batch;
 use super::execute::in_context;
 use super::gates;
 use super::invoke::{Before, undo};
-use super::lock::{rest, wait_max};
 use super::redirect::entrance;
+use super::turn;
 use crate::command::notify::account::account_served;
 use crate::command::notify::expired::remove_if_expired;
 use crate::command::request::Request;
 use crate::command::request::blocking::{Abroad, Served, Task, fail, reads_from_replicas};
 use crate::command::request::context::{Context, SLOTS_WAIT_MAX, reply_error};
 use crate::command::request::errors::CommandError;
-use crate::command::request::permission;
 use crate::command::request::spec::Flags;
+use crate::command::request::{keys, permission};
 use crate::node::Thread;
 use crate::session::{Answer, PauseMode, ReadyKey, Session, Waiter, has_hung_up};
 use eagle_base::clock::{Moment, unix_ms};
 use eagle_cluster::Topology;
 use eagle_cluster::route::{DOWN, Route, UNBOUND, redirection_for};
 use eagle_core::resp::Writer;
-use eagle_core::store::{Kind, Section, View, key_slot};
+use eagle_core::store::{Access, Kind, Section, Turn, View, key_slot};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -201,6 +201,9 @@ pub async fn serve_posted(thread: Rc<Thread>) {
     let node = thread.node.clone();
     loop {
         node.blocked.posted().await;
+        if node.pause.current(unix_ms()).is_some() {
+            node.services().turns.posted_keys.lock().end();
+        }
         node.pause.outlast(PauseMode::Write).await;
         let (ready, recheck) = node.blocked.take_posted();
         if recheck {
@@ -216,19 +219,28 @@ fn serve_unlocked(thread: &Rc<Thread>, ready: Vec<ReadyKey>) {
     let (keyspace, blocked) = (&thread.node.keyspace, &thread.node.blocked);
     let guard = keyspace.pin();
     let mut batch = Batch::new(thread, &guard);
+    // All posted keys share one turn, as any worker may try them next.
+    let posted_turn = &thread.node.services().turns.posted_keys;
+    let mut turn: Turn = std::mem::take(&mut posted_turn.lock());
+    let (mut missed, mut wait_max) = (Vec::new(), turn::wait_max(thread, &turn));
+    let waited = wait_max;
     for key in ready {
-        let Some(locks) =
-            blocked
-                .destinations
-                .lock(keyspace, &[key_slot(&key.1)], wait_max(thread))
-        else {
-            rest(thread);
-            blocked.post([key]);
+        let slot = [key_slot(&key.1)];
+        let Some(locks) = blocked.destinations.lock(keyspace, &slot, wait_max) else {
+            wait_max = Duration::ZERO;
+            missed.push(key);
             continue;
         };
         let section = keyspace.section(locks, &thread.worker.borrow());
         batch.ready.push(key);
         serve(&mut batch, &section);
+    }
+    if !missed.is_empty() {
+        let slots = keys::distinct(missed.iter().map(|(_, key)| key_slot(key)));
+        let slots = blocked.destinations.widen(&slots).unwrap_or(slots.to_vec());
+        turn::miss_slots(thread, &mut turn, Access::Slots(&slots), waited);
+        *posted_turn.lock() = turn;
+        blocked.post(missed);
     }
     thread.end_turn();
 }

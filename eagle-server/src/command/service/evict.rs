@@ -310,19 +310,20 @@ fn remove(node: &Node, config: &Config, view: &mut View<'_>, victim: &Candidate)
         return None;
     }
     let (db, key, policy) = (victim.db, &*victim.key, memory.maxmemory_policy);
-    view.know_briefly(Some(node.keyspace.know(key)));
-    // A key that was used since it was sampled has a lower score, and stays.
-    let entry = view.find(db, key).filter(|entry| {
-        (!policy.is_volatile() || entry.ttl_at().is_some())
-            && score(policy, entry, now_ms, memory.lfu_decay_time) >= victim.score
-    });
-    let bytes = entry.map(|entry| match entry.may_be_large() {
-        true => u64::MAX,
-        false => entry.bytes(),
-    });
-    view.use_reserve(true);
-    let bytes = bytes.filter(|_| view.remove(db, key).unwrap_or(false));
-    view.know_briefly(None);
+    let remove = |view: &mut View<'_>| {
+        // A key that was used since it was sampled has a lower score, and stays.
+        let entry = view.find(db, key).filter(|entry| {
+            (!policy.is_volatile() || entry.ttl_at().is_some())
+                && score(policy, entry, now_ms, memory.lfu_decay_time) >= victim.score
+        });
+        let bytes = entry.map(|entry| match entry.may_be_large() {
+            true => u64::MAX,
+            false => entry.bytes(),
+        });
+        view.use_reserve(true);
+        bytes.filter(|_| view.remove(db, key).unwrap_or(false))
+    };
+    let bytes = View::knowing(view, |view| view, Some(node.keyspace.know(key)), remove);
     bytes.inspect(|_| (node.indexes()).note_eviction(&node.keyspace, db, key, memory.maxmemory))
 }
 

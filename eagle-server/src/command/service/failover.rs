@@ -14,7 +14,7 @@ use crate::node::Node;
 use crate::repl::{Handover, HandoverPhase, Phase, Replica};
 use crate::session::{PauseMode, PausedBy};
 use eagle_base::config::special::PrimaryAddress;
-use eagle_core::store::{Access, Guard};
+use eagle_core::store::{Access, Guard, Turn};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -69,13 +69,13 @@ pub fn abort(node: &Node, guard: &Guard, why: &str) {
 }
 
 /// Continues a failover that waits for a replica, if possible. Called several times a second, without any slot locked.
-pub fn go_on(node: &Arc<Node>) {
+pub fn go_on(node: &Arc<Node>, turn: &mut Turn) {
     let Some(handover) = node.failover.waiting() else {
-        return;
+        return turn.end();
     };
     // A thread that locked a slot before the pause may still write. Once all slots are locked, everything it wrote is
     // in the stream.
-    let Some(_locks) = node.keyspace.try_lock(Access::All, SLOTS_WAIT_MAX) else {
+    let Some(_locks) = (node.keyspace).try_lock_in_turn(turn, Access::All, SLOTS_WAIT_MAX) else {
         return;
     };
     // It may have been aborted meanwhile.

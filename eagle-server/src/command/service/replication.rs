@@ -10,7 +10,7 @@ use crate::repl::{Batch, Phase, Replica, Terms};
 use crate::session::PausedBy;
 use eagle_base::config::Config;
 use eagle_base::propagation::request;
-use eagle_core::store::{Access, Keyspace};
+use eagle_core::store::{Access, Keyspace, Turn};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -21,6 +21,7 @@ pub struct Rounds {
     /// Unix seconds.
     looked_at_s: u64,
     pinged_at_s: u64,
+    failover_turn: Turn,
 }
 
 impl Rounds {
@@ -28,7 +29,7 @@ impl Rounds {
     pub fn follow(&mut self, node: &Arc<Node>) {
         start_due(node);
         super::backup::release_if_gone(node);
-        failover::go_on(node);
+        failover::go_on(node, &mut self.failover_turn);
         let now_s = unix_ms() / 1000;
         if !node.replicas.follow() {
             // The first ping comes a period after the first replica.
@@ -174,12 +175,15 @@ pub fn catch_up(node: &Node, scheduled: Scheduled) {
     let (started, shutdown) = (Instant::now(), &node.shutdown);
     let until_ms = unix_ms() + timeout.as_millis() as u64;
     let (mut is_still, mut is_told) = (false, false);
+    let mut turn = Turn::default();
     while started.elapsed() < timeout && shutdown.stands(scheduled) {
         // A script or transaction that began before writes were paused may still write. A slow script is not waited
         // for: it ends, and is undone, with the server.
         is_still = is_still
             || node.scripts.running.is_busy()
-            || node.keyspace.try_lock(Access::All, LOOK).is_some();
+            || (node.keyspace)
+                .try_lock_in_turn(&mut turn, Access::All, LOOK)
+                .is_some();
         let lags = !lagging(node).is_empty();
         if is_still && !lags {
             break;

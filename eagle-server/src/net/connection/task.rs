@@ -229,6 +229,7 @@ impl Connection {
         let unfinished = self.unfinished.take();
         let has_ended_turn = unfinished.as_ref().is_some_and(|work| work.has_ended_turn);
         let progress = unfinished.map_or_else(|| self.process(), |work| work.progress);
+        self.session.lock_wait.end_attempt();
         self.queue_replies();
         if !has_ended_turn {
             self.end_turn(&progress);

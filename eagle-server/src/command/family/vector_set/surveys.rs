@@ -9,6 +9,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::SLOTS_WAIT_MAX;
 use crate::command::request::{Request, budget};
 use crate::command::run::batch::Batch;
+use crate::command::run::turn;
 use crate::node::Node;
 use eagle_base::process::threads::offload;
 use eagle_budget::Limits;
@@ -50,7 +51,7 @@ pub(in crate::command) fn prepare(batch: &mut Batch<'_>, db: u8, request: &Reque
         .iter()
         .any(|word| word.eq_ignore_ascii_case(b"cas"))
         || thread.node.keyspace.is_paging()
-        || thread.slots_held_at.get().is_some()
+        || turn::is_resting(thread)
     {
         return;
     }

@@ -45,7 +45,15 @@ pub fn follow_cluster(node: &Arc<Node>) {
     if !node.following.is_recast() {
         return;
     }
-    let Some(locks) = node.keyspace.try_lock(Access::All, SLOTS_WAIT_MAX) else {
+    let Some(mut turn) = node.services().turns.role.try_lock_for(SLOTS_WAIT_MAX) else {
+        return;
+    };
+    // Another thread may have taken the role meanwhile, and nobody would end a new turn.
+    if !node.following.is_recast() {
+        return;
+    }
+    let Some(locks) = (node.keyspace).try_lock_in_turn(&mut turn, Access::All, SLOTS_WAIT_MAX)
+    else {
         return;
     };
     let Some(recast) = node.following.take_recast() else {

@@ -11,6 +11,7 @@ use eagle_cluster::moves::{Job, Phase};
 use eagle_cluster::state::NOT_NOW;
 use eagle_core::pmem::try_undamaged;
 use eagle_core::resp::Reply;
+use eagle_core::store::Turn;
 use eagle_persist::pace::Pace;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -230,8 +231,9 @@ impl<'a> Attempt<'a> {
     }
 
     fn pause(&mut self) -> Result<(), Failure> {
+        let mut turn = Turn::default();
         while self.paused_at.is_none() {
-            if pause::begin(self.node, self.cluster, self.job) {
+            if pause::begin(self.node, self.cluster, self.job, &mut turn) {
                 self.paused_at = Some(Instant::now());
                 let (job, unsent) = (self.job, self.out.unsent().len());
                 tracing::info!(

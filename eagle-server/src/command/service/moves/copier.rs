@@ -28,7 +28,7 @@ use eagle_base::propagation::request;
 use eagle_cluster::SlotSet;
 use eagle_cluster::migrate::SlotClaim;
 use eagle_core::store::{
-    Access, DATABASES_MAX, KeyInfo, Passing, StoreError, ValueType, View, key_slot,
+    Access, DATABASES_MAX, KeyInfo, Passing, StoreError, Turn, ValueType, View, key_slot,
 };
 use eagle_persist::aof::requests::write_key;
 use eagle_rdb::{Format, VERSION_VALKEY};
@@ -45,6 +45,7 @@ const FREE_STARTS: u32 = 2;
 
 pub(in crate::command) struct Copier<'a> {
     node: &'a Node,
+    turn: Turn,
     changes: Option<Changes>,
     progress: Progress,
 }
@@ -82,6 +83,7 @@ impl<'a> Copier<'a> {
     pub fn new(node: &'a Node, slots: &SlotSet) -> Copier<'a> {
         Copier {
             node,
+            turn: Turn::default(),
             changes: Changes::open(&node.keyspace),
             progress: Progress {
                 ahead: slots.iter().collect(),
@@ -158,13 +160,14 @@ impl<'a> Copier<'a> {
             .map(|(slot, _)| slot)
             .or(self.progress.ahead.front().copied())
         else {
+            self.turn.end();
             return Ok(());
         };
         // Most of them are read before others have to wait for it.
         self.read_changes(out)?;
-        let Some(locks) = node
-            .keyspace
-            .try_lock(Access::Slots(&[slot]), LOCK_WAIT_MAX)
+        let Some(locks) =
+            node.keyspace
+                .try_lock_in_turn(&mut self.turn, Access::Slots(&[slot]), LOCK_WAIT_MAX)
         else {
             return Ok(());
         };

@@ -9,6 +9,7 @@ use eagle_cluster::Cluster;
 use eagle_cluster::moves::{Job, Phase};
 use eagle_cluster::state::{Handover, NOT_NOW};
 use eagle_core::resp::Reply;
+use eagle_core::store::Turn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -82,6 +83,7 @@ fn settle(
     let (began, mut asked_at, mut ended_ms) = (Instant::now(), Instant::now(), None);
     let paused_ms = job.status().paused_ms;
     let mut is_told = false;
+    let mut turn = Turn::default();
     loop {
         if job.pause.lock().is_some() {
             job.status().paused_ms = paused_ms + began.elapsed().as_millis() as u64;
@@ -122,7 +124,7 @@ fn settle(
         }
         if has_left {
             // Writers are redirected to the target, and wait there until its claim is confirmed.
-            pause::end(node, cluster, job);
+            pause::end(node, cluster, job, &mut turn);
         }
         if node.shutdown.is_requested() {
             return Err(Failure::Stopped);

@@ -10,6 +10,7 @@ use eagle_base::propagation::request;
 use eagle_cluster::Cluster;
 use eagle_cluster::moves::{Job, Phase};
 use eagle_cluster::state::Handover;
+use eagle_core::store::Turn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -62,10 +63,11 @@ fn claim(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) -> Result<(), Fail
     safety::secure(node, cluster, job, Part::LastChanges)?;
     let asked_ms = unix_ms();
     say(node, job, "REQUEST-FAILOVER");
+    let mut turn = Turn::default();
     wait_until(node, job, || {
         let may_take =
             job.phase() == Phase::Granted && !cluster.jobs.prevents_failover.load(Relaxed);
-        Ok(may_take && pause::begin(node, cluster, job))
+        Ok(may_take && pause::begin(node, cluster, job, &mut turn))
     })?;
     let taken = cluster
         .act(|state, now_ms| job.begin_claim(|| state.take_move(job.name, asked_ms, now_ms)));

@@ -5,7 +5,7 @@ use crate::command::request::spec::Flags;
 use crate::node::Node;
 use eagle_cluster::Cluster;
 use eagle_cluster::moves::Job;
-use eagle_core::store::Access;
+use eagle_core::store::{Access, Turn};
 use std::time::Duration;
 
 /// How long to wait for slots that others have locked. Their other users wait meanwhile.
@@ -13,9 +13,10 @@ pub(super) const LOCK_WAIT_MAX: Duration = Duration::from_millis(2);
 
 /// Has writers of the job's slots wait from now on. None is still writing when this returns true. False means that some slot
 /// is busy: try again.
-pub(super) fn begin(node: &Node, cluster: &Cluster, job: &Job) -> bool {
+pub(super) fn begin(node: &Node, cluster: &Cluster, job: &Job, turn: &mut Turn) -> bool {
     let slots: Vec<u16> = job.slots.iter().collect();
-    let Some(_locks) = node.keyspace.try_lock(Access::Slots(&slots), LOCK_WAIT_MAX) else {
+    let Some(_locks) = (node.keyspace).try_lock_in_turn(turn, Access::Slots(&slots), LOCK_WAIT_MAX)
+    else {
         return false;
     };
     if node.slots_in_transfer.any_of(&slots) {
@@ -28,13 +29,14 @@ pub(super) fn begin(node: &Node, cluster: &Cluster, job: &Job) -> bool {
 
 /// Ends the pause, if there is one, as soon as its slots can be locked.
 pub(super) fn end_soon(node: &Node, cluster: &Cluster, job: &Job) {
-    while !end(node, cluster, job) {
+    let mut turn = Turn::default();
+    while !end(node, cluster, job, &mut turn) {
         std::thread::sleep(LOCK_WAIT_MAX);
     }
 }
 
 /// Ends the pause, if there is one. Returns false if that must be tried again.
-pub(super) fn end(node: &Node, cluster: &Cluster, job: &Job) -> bool {
+pub(super) fn end(node: &Node, cluster: &Cluster, job: &Job, turn: &mut Turn) -> bool {
     let mut pause = job.pause.lock();
     let Some(claim) = &*pause else {
         return true;
@@ -42,7 +44,7 @@ pub(super) fn end(node: &Node, cluster: &Cluster, job: &Job) -> bool {
     // A writer asks who owns its slot and then whether it is paused, both with the slot locked. It must not get the old
     // answer to the first question and the new one to the second.
     let slots = Access::Slots(claim.slots());
-    let Some(_locks) = node.keyspace.try_lock(slots, LOCK_WAIT_MAX) else {
+    let Some(_locks) = node.keyspace.try_lock_in_turn(turn, slots, LOCK_WAIT_MAX) else {
         return false;
     };
     cluster.jobs.paused.lock().subtract(&job.slots);

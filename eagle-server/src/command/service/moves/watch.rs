@@ -10,6 +10,7 @@ use eagle_base::process::threads;
 use eagle_base::progress;
 use eagle_cluster::Cluster;
 use eagle_cluster::moves::{Job, Phase, Role, Stage};
+use eagle_core::store::Turn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -55,7 +56,8 @@ pub(crate) fn pause_restored(node: &Node) {
         return;
     };
     for job in cluster.jobs.active() {
-        while job.phase() == Phase::Granted && !pause::begin(node, cluster, &job) {
+        let mut turn = Turn::default();
+        while job.phase() == Phase::Granted && !pause::begin(node, cluster, &job, &mut turn) {
             std::thread::yield_now();
         }
     }

@@ -98,7 +98,7 @@ pub(super) fn apply_libraries(node: &Node, cluster: &Cluster) -> bool {
     if !takes_writes()
         || node
             .keyspace
-            .try_lock(Access::All, SLOTS_WAIT_MAX)
+            .try_lock(Access::All, 10 * SLOTS_WAIT_MAX)
             .is_none()
     {
         return false;

@@ -455,6 +455,7 @@ impl<'t> Applier<'t> {
             match run_with(batch, &mut self.session, &mut self.out, argv, series) {
                 Flow::Done => break,
                 Flow::Paused(hold) => {
+                    self.session.lock_wait.end_attempt();
                     if self.link.has_ended() || self.session.info.is_killed() {
                         return Err(io::ErrorKind::Interrupted.into());
                     }

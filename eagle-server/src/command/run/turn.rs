@@ -1,0 +1,118 @@
+//! The turn of a request at its slots: whether it may try to lock them, and how long its thread may wait.
+//!
+//! A request that does not get its slots is put off, and keeps its place in the keyspace's lock queue. There it soon claims the slots,
+//! and later requests yield. The place is lost if the request has to wait for anything else
+//! (`session/lock_wait.rs`).
+
+use super::batch::Batch;
+use super::lock::{Plan, stand_in_slot};
+use super::section;
+use crate::command::request::Request;
+use crate::command::request::context::SLOTS_WAIT_MAX;
+use crate::command::request::spec::Traits;
+use crate::node::{Node, Thread};
+use crate::session::Session;
+use eagle_core::store::{Access, Turn};
+use std::time::{Duration, Instant};
+
+/// After a thread has waited in vain, it rests for so many times as long as it would wait next. Clients that wait for a slot again and
+/// again must not delay the others of their thread each time.
+const REST_FACTOR: u32 = 5;
+
+/// How long a request with claims waits: for background work, which yields to no claim but holds a slot only briefly.
+const CLAIMANT_WAIT_MAX: Duration = Duration::from_millis(1);
+
+/// Unlike no wait at all, this lets a read lock a claimed slot.
+const LEAST_WAIT: Duration = Duration::from_nanos(1);
+
+/// How long a request may wait for its slots while others are queued; `None` if it must yield.
+#[cold]
+pub(super) fn ask(
+    batch: &Batch<'_>,
+    session: &Session,
+    request: &Request<'_>,
+    plan: &Plan,
+) -> Option<Duration> {
+    let (node, turn) = (&*batch.thread.node, session.lock_wait.turn());
+    let wait_max = wait_max(batch.thread, turn);
+    // A file may be replayed on the thread of the very request that has the claim.
+    if !node.keyspace.has_claims() || session.is_file {
+        return Some(wait_max);
+    }
+    let slot_in_run = section::slot_in_run(batch, request, plan);
+    let continues_run = (batch.section.as_ref().zip(slot_in_run))
+        .is_some_and(|(section, slot)| section.covers(&[slot]));
+    let must_yield = |access: Access<'_>| node.keyspace.must_yield(turn, access);
+    let yields = !continues_run
+        && match request.is(Traits::USES_VARIABLES) {
+            // It may go on to any slot, and cannot yield then.
+            true => must_yield(Access::All),
+            false => with_slots(node, session.info.id, request, plan, must_yield),
+        };
+    match yields {
+        false => Some(wait_max),
+        // Such a read delays nobody, unless it locks a large string.
+        true if plan.is_lock_free() && !section::goes_on(batch, slot_in_run, request) => {
+            Some(Duration::ZERO)
+        }
+        true => None,
+    }
+}
+
+/// Queues a request that has yielded, or has `waited` in vain.
+#[cold]
+pub(super) fn miss(
+    thread: &Thread,
+    session: &mut Session,
+    request: &Request<'_>,
+    plan: &Plan,
+    waited: Duration,
+) {
+    let turn = session.lock_wait.miss();
+    with_slots(&thread.node, session.info.id, request, plan, |access| {
+        miss_slots(thread, turn, access, waited)
+    });
+}
+
+pub(super) fn miss_slots(thread: &Thread, turn: &mut Turn, access: Access<'_>, waited: Duration) {
+    if waited > LEAST_WAIT {
+        thread.slots_held_at.set(Some(Instant::now()));
+    }
+    thread.node.keyspace.miss_turn(turn, access, waited);
+}
+
+/// How long the thread may wait for slots now.
+pub(super) fn wait_max(thread: &Thread, turn: &Turn) -> Duration {
+    let wait_max = match turn.has_claims() {
+        true => CLAIMANT_WAIT_MAX,
+        false => SLOTS_WAIT_MAX,
+    };
+    match thread.slots_held_at.get() {
+        Some(at) if at.elapsed() < REST_FACTOR * wait_max => LEAST_WAIT,
+        _ => wait_max,
+    }
+}
+
+/// Whether the thread does not wait for slots now.
+pub(in crate::command) fn is_resting(thread: &Thread) -> bool {
+    thread.node.keyspace.has_lock_queue() && wait_max(thread, &Turn::default()) == LEAST_WAIT
+}
+
+/// Calls `work` with the slots that a request needs free.
+fn with_slots<T>(
+    node: &Node,
+    client_id: u64,
+    request: &Request<'_>,
+    plan: &Plan,
+    work: impl FnOnce(Access<'_>) -> T,
+) -> T {
+    match plan.slots() {
+        Some([]) => work(Access::Slots(&[stand_in_slot(client_id)])),
+        Some(slots) => {
+            let wider = node.blocked.destinations.widen(slots);
+            work(Access::Slots(wider.as_deref().unwrap_or(slots)))
+        }
+        None if plan.is_lock_free() && request.has_keys() => work(Access::Slots(&request.slots())),
+        None => work(Access::All),
+    }
+}
