@@ -7,6 +7,9 @@ use std::path::Path;
 
 use rustix::fs::{SeekFrom, seek};
 
+use crate::replicas::LONG;
+use crate::{Server, wait_until};
+
 pub const FRAME_BYTES: u64 = 4096;
 const PAGE_BYTES: u64 = 65536;
 
@@ -84,6 +87,19 @@ impl PoolImage {
         });
         places.collect()
     }
+}
+
+/// Waits until a copy of `text` has a checksum, and all others too. Returns where the last one is.
+pub fn wait_sealed(server: &Server, text: &str) -> u64 {
+    let mut places = Vec::new();
+    wait_until("a checksum", LONG, || {
+        let image = PoolImage::read(&server.pool_path().unwrap());
+        let sealed = image.sealed_frames();
+        places = image.places_of(text);
+        let is_sealed = |at: &u64| sealed.contains(&(at / FRAME_BYTES * FRAME_BYTES));
+        !places.is_empty() && places.iter().all(is_sealed)
+    });
+    places[places.len() - 1]
 }
 
 /// Flips a bit in each copy of `text` in a pool file.

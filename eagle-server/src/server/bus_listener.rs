@@ -9,20 +9,50 @@ use eagle_base::config::special::PrimaryAddress;
 use eagle_cluster as cluster;
 use eagle_core::store::Access;
 use std::sync::Weak;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 /// Connects the cluster with this node and its clients.
-pub(super) struct ClientsOf(pub(super) Weak<Node>, pub(super) command::ServedSlots);
+pub(super) struct ClientsOf {
+    node: Weak<Node>,
+    served: command::ServedSlots,
+    /// The stream has got a PING in the present pause. Used under the cluster's lock.
+    is_pause_marked: AtomicBool,
+}
+
+impl ClientsOf {
+    pub(super) fn new(node: Weak<Node>, served: command::ServedSlots) -> ClientsOf {
+        ClientsOf {
+            node,
+            served,
+            is_pause_marked: AtomicBool::new(false),
+        }
+    }
+
+    /// Adds one PING to the stream in each pause, so that no stale or empty replica has the final offset. Returns false while there is
+    /// no stream: writes have not moved the offset then.
+    fn mark_pause(&self, node: &Node) -> bool {
+        let is_primary = !node.following.is_replica() && !node.is_demoted();
+        if is_primary
+            && !self.is_pause_marked.load(Relaxed)
+            && let Some(head) = command::replication::ping(node)
+        {
+            node.replicas.send(head);
+            self.is_pause_marked.store(true, Relaxed);
+        }
+        self.is_pause_marked.load(Relaxed)
+    }
+}
 
 impl cluster::Listener for ClientsOf {
     fn published(&self, channel: &[u8], message: &[u8], sharded: bool) {
-        if let Some(node) = self.0.upgrade() {
+        if let Some(node) = self.node.upgrade() {
             command::deliver_published(&node, channel, message, sharded);
         }
     }
 
     fn replication(&self) -> cluster::ReplicationView {
-        let Some(node) = self.0.upgrade() else {
+        let Some(node) = self.node.upgrade() else {
             return Default::default();
         };
         let link = node.following.link();
@@ -34,6 +64,7 @@ impl cluster::Listener for ClientsOf {
         // A command that had a slot locked before the pause may still be writing. If all slots can be locked, there
         // is none, and the offset below is final.
         let is_still = is_paused
+            && self.mark_pause(&node)
             && node
                 .keyspace
                 .try_lock_in_turn(&mut turn, Access::All, Duration::ZERO)
@@ -60,12 +91,22 @@ impl cluster::Listener for ClientsOf {
         }
     }
 
+    fn is_linked(&self) -> bool {
+        self.node.upgrade().is_some_and(|node| {
+            !node.following.is_recast() && node.following.link().is_some_and(|link| link.is_up())
+        })
+    }
+
     fn pause_writes(&self, until_ms: Option<u64>) {
-        if let Some(node) = self.0.upgrade() {
+        if let Some(node) = self.node.upgrade() {
             match until_ms {
                 Some(until_ms) => {
                     let (by, mode) = (PausedBy::Failover, PauseMode::Write);
+                    if !node.pause.is_asked_by(by, unix_ms()) {
+                        self.is_pause_marked.store(false, Relaxed);
+                    }
                     node.pause.start(by, until_ms, mode, unix_ms());
+                    self.mark_pause(&node);
                 }
                 None => node.pause.end(PausedBy::Failover),
             }
@@ -73,7 +114,7 @@ impl cluster::Listener for ClientsOf {
     }
 
     fn follow(&self, (host, port): (String, u16), has_my_data: bool) {
-        if let Some(node) = self.0.upgrade() {
+        if let Some(node) = self.node.upgrade() {
             node.following.recast(Recast {
                 primary: Some(PrimaryAddress { host, port }),
                 keeps_copy: has_my_data,
@@ -83,7 +124,7 @@ impl cluster::Listener for ClientsOf {
     }
 
     fn become_primary(&self, flush: bool) {
-        if let Some(node) = self.0.upgrade() {
+        if let Some(node) = self.node.upgrade() {
             node.following.recast(Recast {
                 primary: None,
                 keeps_copy: false,
@@ -93,10 +134,10 @@ impl cluster::Listener for ClientsOf {
     }
 
     fn reshaped(&self, topology: &cluster::Topology) {
-        if let Some(node) = self.0.upgrade() {
+        if let Some(node) = self.node.upgrade() {
             node.cluster.iter().for_each(|cluster| cluster.jobs.wake());
             node.slot_stats.reset(|slot| !topology.is_my_shards(slot));
-            self.1.follow(&node, topology);
+            self.served.follow(&node, topology);
             command::follow_slots(&node, |slot| !topology.is_my_shards(slot));
         }
     }

@@ -298,7 +298,7 @@ fn run_node(
     let _ = observed.set(Arc::downgrade(&node));
     if let Some(cluster) = &node.cluster {
         let served = command::ServedSlots::of(&cluster.topology());
-        cluster.listen(Box::new(ClientsOf(Arc::downgrade(&node), served)));
+        cluster.listen(Box::new(ClientsOf::new(Arc::downgrade(&node), served)));
     }
     follow_config(&node);
     archiving::configure(&node);

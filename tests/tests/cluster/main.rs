@@ -40,6 +40,7 @@ mod open_slots;
 mod order_cluster;
 mod overview;
 mod planned_ends;
+mod planned_failovers;
 mod proxy;
 mod proxy_caching;
 mod proxy_channels;

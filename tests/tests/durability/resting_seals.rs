@@ -5,7 +5,7 @@
 use std::fs;
 use std::time::Duration;
 
-use eagledb_tests::damage::{FRAME_BYTES, PoolImage, flip};
+use eagledb_tests::damage::{FRAME_BYTES, PoolImage, flip, wait_sealed};
 use eagledb_tests::filling::{call, for_each};
 use eagledb_tests::replicas::number;
 use eagledb_tests::server::{Launch, Server, check_pool};
@@ -18,19 +18,6 @@ const BALANCE: &str = "the-balance-is-100";
 fn set_period(server: &Server, seconds: u32) {
     let line = format!("CONFIG SET pool-checksum-period {seconds}");
     call(&mut server.client(), &line).ok();
-}
-
-/// Waits until a copy of `text` has a checksum, and all others too. Returns where the last one is.
-fn wait_sealed(server: &Server, text: &str) -> u64 {
-    let mut places = Vec::new();
-    wait_until("a checksum", LONG, || {
-        let image = PoolImage::read(&server.pool_path().unwrap());
-        let sealed = image.sealed_frames();
-        places = image.places_of(text);
-        let is_sealed = |at: &u64| sealed.contains(&(at / FRAME_BYTES * FRAME_BYTES));
-        !places.is_empty() && places.iter().all(is_sealed)
-    });
-    places[places.len() - 1]
 }
 
 /// A server whose balance has got a checksum, and the place of the balance.

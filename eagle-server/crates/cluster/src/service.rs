@@ -85,6 +85,11 @@ pub trait Listener: Send + Sync {
     /// The topology has changed, so some slots may no longer be served here. Called without the lock.
     fn reshaped(&self, topology: &Topology);
 
+    /// Whether this replica receives its primary's stream. Otherwise it completes no manual failover.
+    fn is_linked(&self) -> bool {
+        true
+    }
+
     /// An earlier release's name for `become_primary`. The cluster does not call it.
     #[doc(hidden)]
     fn lead(&self, flush: bool) {
@@ -197,6 +202,7 @@ impl Cluster {
         *latest_ms = unix_ms().max(*latest_ms);
         state.set_progress(self.gate.progress(lossless::clock_ms()));
         if let Some(listener) = self.listener.get() {
+            state.set_linked(listener.is_linked());
             // If `change` promotes this replica to primary, the replication offset must be up to date.
             state.set_replication(listener.replication());
         }

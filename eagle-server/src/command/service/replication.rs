@@ -57,11 +57,16 @@ impl Rounds {
         let is_due = now_s.saturating_sub(self.pinged_at_s) >= period_s;
         if node.replicas.follow() && is_due && !is_quiet {
             self.pinged_at_s = now_s;
-            let mut ping = Vec::new();
-            request(&mut ping, &[b"PING"]);
-            node.keyspace.append_apart(&ping);
+            ping(node);
         }
     }
+}
+
+/// Adds a PING to the stream, if there is one. Returns the position after it.
+pub(crate) fn ping(node: &Node) -> Option<u64> {
+    let mut ping = Vec::new();
+    request(&mut ping, &[b"PING"]);
+    node.keyspace.append_apart(&ping)
 }
 
 /// Disconnects replicas that have sent nothing, or read nothing, for too long.

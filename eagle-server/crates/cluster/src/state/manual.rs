@@ -7,6 +7,10 @@
 //!   has everything: starts an election at once; nodes vote although the primary is up
 //! ```
 //!
+//! The bus has offsets without their history, so a replica with other data may be at the primary's offset. Therefore the final offset
+//! is one that the replica did not have when it asked: the primary adds a PING to its stream when it pauses. The replica can reach that
+//! offset only through its link, whichever server it is.
+//!
 //! With FORCE the primary is not asked. With TAKEOVER no other node is asked.
 
 use super::admin::AdminError;
@@ -34,7 +38,12 @@ pub(super) enum Manual {
     #[default]
     None,
     /// This primary will be replaced by a replica.
-    Yields { replica: NodeKey, until_ms: u64 },
+    Yields {
+        replica: NodeKey,
+        until_ms: u64,
+        /// The replica's offset when it asked, if that was ahead of this node, and so of another history.
+        foreign_offset: Option<u64>,
+    },
     /// This replica will take over. `is_heir`: its primary has asked for that.
     Takes {
         until_ms: u64,
@@ -122,8 +131,15 @@ impl ClusterState {
             LogLevel::Warning,
             format!("Manual failover requested by replica {id}."),
         );
+        let offset = self.node(replica).offset;
+        let foreign_offset = match self.manual {
+            _ if offset > self.replication.offset => Some(offset),
+            Manual::Yields { foreign_offset, .. } => foreign_offset,
+            _ => None,
+        };
         self.manual = Manual::Yields {
             replica,
+            foreign_offset,
             until_ms: self.now_ms + self.profile.manual_timeout_ms,
         };
         // The pause lasts longer than the replica tries.
@@ -133,15 +149,24 @@ impl ClusterState {
 
     /// Whether this node has paused writes for a replica, and its offset is final.
     pub(super) fn has_paused(&self) -> bool {
-        matches!(self.manual, Manual::Yields { .. }) && self.replication.is_still
+        let Manual::Yields { foreign_offset, .. } = self.manual else {
+            return false;
+        };
+        self.replication.is_still && foreign_offset != Some(self.replication.offset)
+    }
+
+    /// Updates whether this replica receives its primary's stream.
+    pub(crate) fn set_linked(&mut self, is_linked: bool) {
+        self.is_linked = is_linked;
     }
 
     /// Checks whether the primary has sent its final offset, and whether this replica has reached it.
     pub(super) fn note_paused(&mut self, sender: NodeKey, header: &Header) {
         let is_final = header.message_flags.contains(MessageFlags::PAUSED);
         let is_my_primary = self.me().primary == Some(sender);
-        // A primary that has never fed a replica is at offset 0 whatever its data, and so is a replica without a copy.
-        let has_copy = header.offset != 0 || self.replication.data_age_ms.is_some();
+        // Redis and Valkey add no PING, and their offset stands still while they have no backlog.
+        let has_copy =
+            self.is_linked && (header.offset != 0 || self.replication.data_age_ms.is_some());
         if let Manual::Takes { is_ready, .. } = &mut self.manual
             && !*is_ready
             && has_copy
@@ -171,7 +196,9 @@ impl ClusterState {
         // Pings, and the answers to them, contain the primary's offset.
         let (until_ms, other) = match self.manual {
             Manual::None => return,
-            Manual::Yields { replica, until_ms } => (
+            Manual::Yields {
+                replica, until_ms, ..
+            } => (
                 until_ms,
                 Some(replica).filter(|_| self.replication.is_still),
             ),

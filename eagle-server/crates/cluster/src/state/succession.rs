@@ -65,7 +65,8 @@ impl ClusterState {
         let has_all = |key: &NodeKey| {
             let node = self.node(*key);
             node.data_received_ms >= departure.since_ms
-                && node.offset >= departure.offset
+                // A replica that is ahead has another history.
+                && (departure.offset..=self.replication.offset).contains(&node.offset)
                 && node.outbound.is_some()
                 && self.is_electable(*key)
         };

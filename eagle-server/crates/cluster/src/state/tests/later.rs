@@ -313,3 +313,22 @@ fn a_primary_that_ends_does_not_disturb_the_election_with_pings() {
     assert!(!pings(&mut bench));
     assert!(pings(&mut bench), "the shutdown may have been aborted");
 }
+
+#[test]
+fn the_final_offset_is_none_that_the_replica_has_from_another_history() {
+    for (offset, is_final) in [(5, true), (19, false), (20, true)] {
+        let mut replica = header(b'r', 1, 0..100);
+        (replica.flags, replica.primary) = (NodeFlags::REPLICA, Some(id(b'm')));
+        replica.offset = offset;
+        let mut bench = with_copy(Bench::new(&[replica]), 5);
+        for _request in 0..2 {
+            bench.say(0, &Body::ManualFailoverStart);
+            bench.state.set_replication(ReplicationView {
+                offset: 19,
+                data_age_ms: None,
+                is_still: true,
+            });
+            assert_eq!(bench.state.has_paused(), is_final, "{offset}");
+        }
+    }
+}
