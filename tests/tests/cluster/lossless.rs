@@ -1,6 +1,7 @@
 //! `cluster-lossless`: no failover loses an acknowledged write. `failures.rs` has the same under faults of the network.
 
 use eagledb_tests::disk::Disk;
+use eagledb_tests::filling::{string, write_all};
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::{Client, Cluster, Kind, Launch, Reply, Server, admin, tool, wait_until};
 use rustix::process::Signal;
@@ -366,9 +367,15 @@ fn a_witness_remembers_through_a_reset_that_a_replica_has_missed_writes() {
 
 #[test]
 fn a_replica_that_has_deleted_its_data_for_a_full_synchronisation_is_not_elected() {
-    let mut nodes = shard_with_witness("yes");
+    let mut nodes = shard_of("yes", |_, launch| {
+        launch
+            .option("pool-size", "48mb")
+            .option("pool-log-size", "1mb")
+    });
     served(&nodes[PRIMARY], &["SET", "key", "value"]).ok();
     let mut primary = nodes[PRIMARY].client();
+    // So there is no room for two datasets.
+    write_all(&mut primary, "wide", string::<1_000_000>, 24_000_000);
     primary
         .call(&["DEBUG", "POPULATE", "1000", "more", "100"])
         .ok();

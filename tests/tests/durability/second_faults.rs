@@ -362,13 +362,6 @@ fn run(source: Source, (damage, step, fault, place): Case) {
         assert_same(&trial.other, &trial.server);
     }
     trial.watch(damage);
-    // Not covered: a replica that ends amid the load of its primary's snapshot starts without its old data.
-    if fault == Fault::Failover && source != Source::Primary {
-        wait_until("the end of the synchronisation", LONG, || {
-            let info = try_call(&trial.server, "INFO replication");
-            info.is_some_and(|info| !info.contains("master_link_status:down"))
-        });
-    }
     // A clean end keeps the proof that the snapshot has all writes.
     if trial.is_running() {
         let _ = try_call(&trial.server, "SHUTDOWN NOSAVE");

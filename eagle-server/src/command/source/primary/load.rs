@@ -5,7 +5,7 @@
 //!
 //! | `repl-diskless-load` | the snapshot | what is served meanwhile | what is left if it fails |
 //! |---|---|---|---|
-//! | `disabled` | is in a file, and matches its checksum, before anything is changed | nothing, if it is long: the old data is gone | the old data, or nothing |
+//! | `disabled` | is in a file before anything is changed | nothing, if it is long | the old data, if there is room for both |
 //! | `on-empty-db` | is read from the link, if there is no data | nothing | nothing |
 //! | `swapdb` | is read from the link | the old data, if the primary has the same history | the old data |
 //!
@@ -21,11 +21,14 @@ use crate::node::{Node, unix_ms};
 use crate::repl::follow::{Length, Payload};
 use crate::repl::{Identity, Link, nameless};
 use eagle_base::config::topic::SyncLoad;
+use eagle_core::pmem::MediumKind;
 use eagle_core::store::{Access, DATABASES_MAX, StoreError, TrashLeft};
+use eagle_metrics::process::available_bytes;
 use eagle_persist::load::{LoadError, Loaded, load_from};
 use eagle_persist::loading::LoadGuard;
 use eagle_persist::trailer::{self, Trailer};
 use eagle_rdb::{Compression, function};
+use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -86,27 +89,66 @@ pub(in crate::command) fn take_over(
         let mut file = BufWriter::new(nameless(Path::new(&config.process.dir))?);
         let bytes = io::copy(payload, &mut file)?;
         file.flush()?;
-        let mut file = file.into_inner()?;
-        file.rewind()?;
-        let is_short = bytes < quiet_bytes;
+        let file = file.into_inner()?;
         let load_guard = node.loading.begin(bytes, quiet_bytes, now_s);
-        if !is_empty && !is_short {
-            if config.persistence.rdbchecksum
-                && trailer::check(&file, || payload.keep_alive())? == Trailer::Differs
-            {
-                let text =
-                    "the snapshot does not match its checksum, so this replica keeps its data";
-                return Err(io::Error::other(text));
-            }
-            // There may be no room for both datasets.
-            drop_data(node, link, payload, &load_guard)?;
-        }
-        tracing::info!("MASTER <-> REPLICA sync: Loading DB in memory");
-        let loaded = stage(node, file, bytes, &load_guard, || payload.keep_alive())?;
+        let loaded = match is_empty || bytes < quiet_bytes {
+            true => stage_file(node, &file, bytes, payload, &load_guard)?,
+            false => stage_long_file(node, link, &file, bytes, payload, &load_guard)?,
+        };
         adopt(node, link, &loaded, id, offset)?;
         loaded
     };
     Ok(selected(&loaded))
+}
+
+/// Stages a long snapshot while clients are refused. Drops the present data only if there is no room for both datasets.
+fn stage_long_file(
+    node: &Node,
+    link: &Link,
+    file: &File,
+    bytes: u64,
+    payload: &mut Payload<'_>,
+    load_guard: &LoadGuard<'_>,
+) -> io::Result<Loaded> {
+    if node.config.snapshot().persistence.rdbchecksum
+        && trailer::check(file, || payload.keep_alive())? == Trailer::Differs
+    {
+        let text = "the snapshot does not match its checksum, so this replica keeps its data";
+        return Err(io::Error::other(text));
+    }
+    load_guard.show();
+    if has_room_for_both(node, bytes) {
+        match stage_file(node, file, bytes, payload, load_guard) {
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
+            staged => return staged,
+        }
+    }
+    tracing::warn!(
+        "There is no room for two datasets, so this replica drops its data before it loads the snapshot"
+    );
+    drop_data(node, link, payload, load_guard)?;
+    stage_file(node, file, bytes, payload, load_guard)
+}
+
+/// Whether a snapshot of `bytes` is likely to fit beside the present data.
+fn has_room_for_both(node: &Node, bytes: u64) -> bool {
+    let expected = node.keyspace.used_bytes().max(bytes);
+    // A lack of memory would end the process and not only the load, so its margin is larger.
+    let has_memory = matches!(node.opened.0.medium, MediumKind::File | MediumKind::Dax)
+        || available_bytes().is_none_or(|available| available > 2 * expected);
+    has_memory && node.keyspace.headroom().free > expected + expected / 8
+}
+
+fn stage_file(
+    node: &Node,
+    mut file: &File,
+    bytes: u64,
+    payload: &mut Payload<'_>,
+    load_guard: &LoadGuard<'_>,
+) -> io::Result<Loaded> {
+    tracing::info!("MASTER <-> REPLICA sync: Loading DB in memory");
+    file.rewind()?;
+    stage(node, file, bytes, load_guard, || payload.keep_alive())
 }
 
 /// Drops the present data; from now on clients are refused. Waits until the memory is freed, unless the pool has more
