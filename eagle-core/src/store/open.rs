@@ -146,6 +146,7 @@ impl Keyspace {
             pool_id: std::array::from_fn(|i| options.seed[16 + i]),
         };
         let mut quarantined = None;
+        let closing_note = options.path.as_deref().map_or(0, pmem::closing_note);
         let opened = Pool::open(&pool_options);
         let was_copied = matches!(opened, Err(pmem::OpenError::Copied(_)));
         let (pool, report) = match (opened, &options.path) {
@@ -168,7 +169,11 @@ impl Keyspace {
             medium: report.medium,
             path: options.path.clone(),
         };
-        Ok((Keyspace::on(pool)?, report))
+        // A refused pool is closed again with the same data, so its note still holds.
+        pool.seals().set_closing_note(closing_note);
+        let keyspace = Keyspace::on(pool)?;
+        keyspace.seals().set_closing_note(0);
+        Ok((keyspace, report))
     }
 
     /// The keyspace in an open pool.

@@ -4,21 +4,22 @@
 //! the same settings and users, and fills a new pool. If that fails, the next node serves the damaged pool again.
 //!
 //! ```text
-//!   a replica whose primary answers               synchronises in full
-//!   a primary after FLUSHALL                      starts with no keys
+//!   a replica whose primary accepts it            synchronises in full
+//!   an empty primary, as after FLUSHALL           starts with no keys
 //!   a primary of a cluster                        hands its slots to a replica that has all writes, and so becomes a replica
 //!   a server whose intact files have all writes   loads them
 //! ```
 
 use crate::command::own_files::{self, Unfit};
 use crate::command::step_down;
-use crate::node::repair::Origin;
+use crate::node::repair::{Origin, Probe};
 use crate::node::{Node, unix_ms};
 use crate::opening;
 use eagle_base::process::threads;
 use eagle_core::pmem::{Damaged, try_undamaged};
-use eagle_core::store::Access;
+use eagle_core::store::{Access, DATABASES_MAX, View};
 use eagle_core::text::human_bytes::human_bytes;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -114,6 +115,12 @@ impl Repair {
             if link.is_up() {
                 link.hang_up();
             }
+            // An answer counts only now: it may be outdated when another obstacle has gone.
+            let answer = match &mut *node.repair().probe.lock() {
+                Probe::Sent => return Ok(None),
+                Probe::Wanted => Probe::Wanted,
+                probe => std::mem::take(probe),
+            };
             check_restart(node)?;
             let ready_at = *node.repair().primary_ready_at.lock();
             if ready_at.is_none_or(|at| at.elapsed() > ANSWER_AGE_MAX) {
@@ -123,7 +130,16 @@ impl Repair {
                 };
             }
             check_room(node, node.keyspace.usage().pages)?;
-            return Ok(self.replacements.is_due().then_some(Origin::Primary));
+            return match answer {
+                Probe::Accepted => Ok(Some(Origin::Primary)),
+                Probe::Refused(why) => Err(format!("the primary refuses to send its data: {why}")),
+                // It comes last, as it may make the primary begin a snapshot.
+                Probe::Unwanted if self.replacements.is_due() => {
+                    *node.repair().probe.lock() = Probe::Wanted;
+                    Ok(None)
+                }
+                _ => Ok(None),
+            };
         }
         if node.following.is_recast() {
             return Ok(None);
@@ -133,7 +149,7 @@ impl Repair {
         if let Some(flushed_at) = flushed_at.filter(|_| node.keyspace.is_empty()) {
             check_restart(node)?;
             check_room(node, 0)?;
-            let catalogue = try_undamaged(|| catalogue(node));
+            let catalogue = read(node, |view| view.catalogue().to_vec());
             let catalogue = catalogue.map_err(|_| "the function libraries are damaged")?;
             return Ok((flushed_at.elapsed() >= PERIOD).then_some(Origin::Flushed(catalogue)));
         }
@@ -144,6 +160,13 @@ impl Repair {
         }
         if node.cluster.is_some() && node.started.elapsed() < REPLICAS_WAIT {
             return Ok(None);
+        }
+        // FLUSHALL may have run before this start.
+        if let Ok(Some(catalogue)) = read(node, catalogue_if_empty) {
+            check_restart(node)?;
+            check_room(node, 0)?;
+            let is_due = self.replacements.is_due() && node.repair().flushed_at.lock().is_none();
+            return Ok(is_due.then_some(Origin::Flushed(catalogue)));
         }
         self.check_files(node)
     }
@@ -171,9 +194,19 @@ impl Repair {
 /// Fails if a new node could not start as this one did.
 fn check_restart(node: &Node) -> Result<(), String> {
     own_files::check_place(node)?;
+    check_socket(&node.config.load().network.unixsocket)?;
     let probe = threads::start("probe", || ());
     let _ = probe.map_err(|_| "the system refuses new threads")?.join();
     Ok(())
+}
+
+/// Fails if the Unix socket could not be created again.
+fn check_socket(path: &str) -> Result<(), String> {
+    let Some(folder) = Path::new(path).parent() else {
+        return Ok(());
+    };
+    rustix::fs::access(folder.join("."), rustix::fs::Access::WRITE_OK)
+        .map_err(|error| format!("the folder of 'unixsocket' cannot be written: {error}"))
 }
 
 /// Fails if the disk has no room for a new pool with `bytes` of pages, beside the damaged one.
@@ -188,10 +221,19 @@ fn check_room(node: &Node, bytes: u64) -> Result<(), String> {
     }
 }
 
-fn catalogue(node: &Node) -> Vec<u8> {
-    let (guard, mut worker) = (node.keyspace.pin(), node.keyspace.worker());
-    let view = (node.keyspace).view(&mut worker, &guard, Access::LockFree, unix_ms());
-    view.catalogue().to_vec()
+fn read<T>(node: &Node, look: impl FnOnce(&View<'_>) -> T) -> Result<T, Damaged> {
+    try_undamaged(|| {
+        let (guard, mut worker) = (node.keyspace.pin(), node.keyspace.worker());
+        let view = (node.keyspace).view(&mut worker, &guard, Access::LockFree, unix_ms());
+        look(&view)
+    })
+}
+
+/// The function libraries, if the pool has nothing else.
+fn catalogue_if_empty(view: &View<'_>) -> Option<Vec<u8>> {
+    let is_empty = |db| view.len(db) == 0 && view.index_definitions(db).is_empty();
+    let mut databases = 0..DATABASES_MAX as u8;
+    databases.all(is_empty).then(|| view.catalogue().to_vec())
 }
 
 fn restart(node: &Node, origin: Origin) {

@@ -31,6 +31,17 @@ pub(crate) struct Replacement {
     pub snapshot: (PathBuf, Option<([u8; 16], Marks)>),
 }
 
+/// A request for the stream, by which a damaged replica learns whether its primary would fill a new pool.
+#[derive(Default)]
+pub(crate) enum Probe {
+    #[default]
+    Unwanted,
+    Wanted,
+    Sent,
+    Accepted,
+    Refused(String),
+}
+
 #[derive(Default)]
 pub(crate) struct Repair {
     /// Set until the new pool is complete.
@@ -44,8 +55,9 @@ pub(crate) struct Repair {
     pub first_snapshot: OnceLock<PathBuf>,
     /// Why the damaged pool is not replaced now.
     pub obstacle: Mutex<Option<String>>,
-    /// When the primary of a damaged replica was last able to send a snapshot.
+    /// When the primary of a damaged replica last answered PING.
     pub primary_ready_at: Mutex<Option<Instant>>,
+    pub probe: Mutex<Probe>,
     /// When FLUSHALL ran on the damaged pool.
     pub flushed_at: Mutex<Option<Instant>>,
     /// Set when the node ends so that the next one replaces the pool.

@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 
 use eagledb_tests::cluster::Cluster;
 use eagledb_tests::damage::{flip, flip_text};
-use eagledb_tests::filling::{call, for_each};
-use eagledb_tests::replicas::{LONG, assert_same, digest, follow};
+use eagledb_tests::filling::{call, for_each, string, write_all};
+use eagledb_tests::replicas::{LONG, assert_same, digest, follow, wait_linked};
 use eagledb_tests::{Client, Launch, Server, admin, wait_until};
 
 const BALANCE: &str = "the-balance-is-100";
+const LIBRARY: &str = "#!lua name=one\nredis.register_function('one', function() return 1 end)";
 
 fn pool_of(server: &Server) -> PathBuf {
     server.dir().join("eagle.pool")
@@ -288,7 +289,6 @@ fn a_refused_reload_keeps_the_data() {
 
 #[test]
 fn flushall_gives_a_damaged_cache_a_new_pool() {
-    const LIBRARY: &str = "#!lua name=one\nredis.register_function('one', function() return 1 end)";
     for save in ["", "3600 1"] {
         let mut server = Launch::eagledb().option("save", "").start();
         server.client().call(&["FUNCTION", "LOAD", LIBRARY]).text();
@@ -409,4 +409,154 @@ fn a_damaged_primary_asks_again_for_a_failover() {
     }
     wait_info(&nodes[2], "pool_replaced:1");
     assert_eq!(digest(&nodes[heir]), digest(&nodes[2]));
+}
+
+#[test]
+fn a_replica_that_ends_amid_a_load_keeps_its_data_and_its_files() {
+    for is_killed in [true, false] {
+        let launch = Launch::eagledb().option("repl-diskless-sync-delay", "0");
+        let mut primary = launch.start();
+        let mut replica = Launch::eagledb()
+            .option("appendonly", "yes")
+            .option("replicaof", &format!("127.0.0.1 {}", primary.port()))
+            .start();
+        wait_linked(&replica);
+        write(&primary);
+        assert_same(&primary, &replica);
+        let (before, mut client) = (digest(&replica), primary.client());
+        let slow_load =
+            "CONFIG SET key-load-delay 10000 loading-process-events-interval-bytes 1024";
+        call(&mut replica.client(), slow_load).ok();
+        call(&mut client, "DEBUG POPULATE 20000").ok();
+        call(&mut client, "DEBUG CHANGE-REPL-ID").ok();
+        call(&mut client, "CLIENT KILL TYPE replica");
+        wait_until("the second load", LONG, || {
+            replica.log().matches("Loading DB in memory").count() > 1
+        });
+        match is_killed {
+            true => replica.kill9(),
+            false => assert!(replica.stop().success()),
+        }
+        primary.kill9();
+        replica.start();
+        assert_eq!(digest(&replica), before);
+        assert!(replica.stop().success());
+        fs::remove_file(pool_of(&replica)).unwrap();
+        replica.start();
+        assert_eq!(digest(&replica), before);
+    }
+}
+
+#[test]
+fn a_snapshot_that_outgrows_the_room_beside_the_old_data_is_not_sent_again() {
+    let primary = Launch::eagledb()
+        .option("repl-diskless-sync-delay", "0")
+        .start();
+    let replica = Launch::eagledb()
+        .option("pool-size", "48mb")
+        .option("pool-log-size", "1mb")
+        .option("loading-process-events-interval-bytes", "1024")
+        .start();
+    write_all(
+        &mut replica.client(),
+        "old",
+        string::<1_000_000>,
+        15_000_000,
+    );
+    write_all(
+        &mut primary.client(),
+        "new",
+        string::<1_000_000>,
+        32_000_000,
+    );
+    follow(&replica, &primary);
+    assert_eq!(call(&mut replica.client(), "DBSIZE").int(), 32);
+    assert_eq!(replica.log().matches("Loading DB in memory").count(), 2);
+    assert_eq!(primary.client().info("sync_full"), "1");
+}
+
+#[test]
+fn a_repair_waits_for_the_folder_of_the_unix_socket() {
+    let mut server = Launch::eagledb().start();
+    write(&server);
+    damage(&mut server);
+    let folder = server.dir().join("run");
+    fs::create_dir(&folder).unwrap();
+    server.set_option("unixsocket", "run/socket");
+    server.start();
+    wait_info(&server, "no file has all writes");
+    fs::remove_dir_all(&folder).unwrap();
+    call(&mut server.client(), "FLUSHALL").ok();
+    wait_info(&server, "the folder of 'unixsocket'");
+    fs::create_dir(&folder).unwrap();
+    wait_info(&server, "pool_replaced:1");
+}
+
+#[test]
+fn a_damaged_replica_serves_its_keys_while_its_primary_refuses_it() {
+    let primary = Launch::eagledb()
+        .option("repl-diskless-sync-delay", "0")
+        .start();
+    let address = format!("127.0.0.1 {}", primary.port());
+    let mut replica = Launch::eagledb().option("replicaof", &address).start();
+    wait_linked(&replica);
+    write(&primary);
+    assert_same(&primary, &replica);
+    damage(&mut replica);
+    call(&mut primary.client(), "ACL SETUSER default -psync -sync").ok();
+    replica.start();
+    wait_until("the refusal", LONG, || {
+        let log = replica.log();
+        assert!(!log.contains("restarts with a new pool"));
+        log.contains("refuses to send its data: -NOPERM")
+    });
+    assert_eq!(call(&mut replica.client(), "GET {a}7").text(), "7");
+    call(&mut primary.client(), "ACL SETUSER default +psync").ok();
+    wait_info(&replica, "pool_replaced:1");
+    assert_eq!(digest(&replica), digest(&primary));
+}
+
+#[test]
+fn a_primary_without_a_backlog_names_the_setting() {
+    let launch = Launch::eagledb().option("repl-diskless-sync-delay", "0");
+    let primary = launch.option("pool-log", "no").start();
+    let error = call(&mut primary.client(), "PSYNC ? -1").expect_error();
+    assert!(error.contains("pool-log"), "{error}");
+    call(&mut primary.client(), "CONFIG SET appendonly yes").ok();
+    follow(&Launch::eagledb().start(), &primary);
+}
+
+#[test]
+fn the_proof_for_a_pool_that_cannot_be_opened_outlasts_a_failed_start() {
+    let mut server = Launch::eagledb().option("save", "3600 1").start();
+    server.client().call(&["FUNCTION", "LOAD", LIBRARY]).text();
+    write(&server);
+    assert!(server.stop().success());
+    flip_text(&pool_of(&server), "register_function");
+    let [snapshot, away] = ["dump.rdb", "away"].map(|name| server.dir().join(name));
+    fs::rename(&snapshot, &away).unwrap();
+    server.spawn();
+    assert!(server.wait_ready_or_end().is_err());
+    fs::rename(away, snapshot).unwrap();
+    server.start();
+    assert_eq!(call(&mut server.client(), "DBSIZE").int(), 101);
+    assert_eq!(call(&mut server.client(), "FCALL one 0").int(), 1);
+}
+
+#[test]
+fn a_damaged_pool_that_was_flushed_before_a_kill_is_replaced() {
+    let mut server = Launch::eagledb()
+        .option("enable-protected-configs", "yes")
+        .start();
+    write(&server);
+    damage(&mut server);
+    server.start();
+    wait_info(&server, "no file has all writes");
+    // This obstacle lasts until the kill.
+    call(&mut server.client(), "CONFIG SET dbfilename other.rdb").ok();
+    call(&mut server.client(), "FLUSHALL").ok();
+    server.kill9();
+    server.start();
+    wait_info(&server, "pool_replaced:1");
+    call(&mut server.client(), "SET new 1").ok();
 }

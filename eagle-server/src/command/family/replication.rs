@@ -16,6 +16,7 @@ use crate::command::service::replication;
 use crate::repl::{Feed, Handover, HandoverPhase, Member, Phase, Start, Transfer};
 use crate::session::ADDRESS_BYTES_MAX;
 use eagle_base::config::special::PrimaryAddress;
+use eagle_base::config::topic::PoolLog;
 use eagle_core::store::Access;
 use eagle_core::text::split_args::split_args;
 use std::sync::Arc;
@@ -111,6 +112,19 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
         return Err(CommandError::new(
             "ERR Filtered replica requires EOF capability",
         ));
+    }
+    if cx.config.pool.pool_log == PoolLog::No && !offer.snapshot_only {
+        // Other settings may need the ring.
+        cx.node.follow_ring();
+        if !cx.node.keyspace.ring_is_on() {
+            tracing::warn!(
+                "Replica {} is refused, as 'pool-log' is 'no'",
+                offer.name(&info)
+            );
+            return Err(CommandError::new(
+                "ERR Can't SYNC while pool-log is no. Set it to auto at the primary",
+            ));
+        }
     }
     lossless::before_sync(cx)?;
     let replicas = &cx.node.replicas;

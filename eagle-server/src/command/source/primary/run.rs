@@ -5,6 +5,7 @@ use crate::command::source::primary::apply::Applier;
 use crate::command::source::primary::incomplete::{self, FailedWrite, Failures};
 use crate::command::source::primary::shortage::{Course, Shortage};
 use crate::command::source::primary::{load, lossless, obstacle, while_followed};
+use crate::node::repair::Probe;
 use crate::node::{Node, Thread};
 use crate::repl::follow::{
     Answer, Dialing, Introduction, Payload, Wire, ask, greet, node_id, tell_node_id,
@@ -268,9 +269,35 @@ fn report_primary(node: &Node, wire: &mut Wire) -> io::Result<()> {
     wire.send(&[&[b"PING"]])?;
     let pong = wire.line()?;
     if pong[0] == b'+' || pong.starts_with(b"-NOPERM") {
-        *node.repair().primary_ready_at.lock() = Some(Instant::now());
+        let repair = node.repair();
+        let is_wanted = matches!(*repair.probe.lock(), Probe::Wanted);
+        let answer = is_wanted.then(|| {
+            *repair.probe.lock() = Probe::Sent;
+            probe(node, wire)
+        });
+        *repair.primary_ready_at.lock() = Some(Instant::now());
+        if let Some(answer) = answer {
+            *repair.probe.lock() = match answer {
+                Ok(()) => Probe::Accepted,
+                Err(error) => Probe::Refused(error.to_string()),
+            };
+        }
     }
     Err(io::Error::other("the pool of this replica is damaged"))
+}
+
+/// Asks for the stream, and reads none of it. With this node's offset, that usually costs the primary no snapshot.
+fn probe(node: &Node, wire: &mut Wire) -> io::Result<()> {
+    let has = node.keyspace.ring_head();
+    match ask(wire, Some((&node.history.known_as(has), has)), false)? {
+        Answer::Continue(_) | Answer::Full { .. } => Ok(()),
+        Answer::Later(reason) => Err(io::Error::other(reason)),
+        Answer::Refused(reason) => {
+            wire.send(&[&[b"SYNC"]])?;
+            let begun = Payload::begin(wire);
+            begun.map(drop).map_err(|_| io::Error::other(reason))
+        }
+    }
 }
 
 /// In a cluster, fails if another node answers at the primary's address, such as the primary started with an empty directory.
