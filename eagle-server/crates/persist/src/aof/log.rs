@@ -303,6 +303,8 @@ impl AppendLog {
         if let Some(files) = self.files.lock().take() {
             files.give_up();
         }
+        // The errors were those of that file. The next writer knows nothing of them, and would never clear them.
+        self.trouble.store(0, Relaxed);
     }
 
     /// Turns the append-only file on; a rewrite must follow. Returns false if it was on.

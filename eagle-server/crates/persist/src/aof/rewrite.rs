@@ -18,6 +18,7 @@ use crate::encoder::Spelling;
 use crate::snapshot::{self, Form, Progress};
 use eagle_base::whole_file::Draft;
 use eagle_core::store::Snapshot;
+use parking_lot::MutexGuard;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -25,7 +26,7 @@ use std::time::{Duration, Instant};
 
 /// After this many failures in a row, the next rewrite is delayed.
 const FAILURES_FREE: u64 = 3;
-/// The longest delay, in minutes. The unit is seconds while writes are refused until a rewrite succeeds.
+/// The longest delay, in minutes. The unit is seconds while writes are refused, or reach no file, until a rewrite succeeds.
 const DELAY_MAX: u64 = 60;
 
 /// The settings of a rewrite.
@@ -96,7 +97,12 @@ impl AppendLog {
         if !figures.is_scheduled && !has_grown && !is_urgent {
             return false;
         }
-        let is_limited = self.state.lock().past.is_limited(now_s, is_urgent);
+        let lacks_base = figures.mode == Mode::First;
+        let is_limited = self
+            .state
+            .lock()
+            .past
+            .is_limited(now_s, is_urgent || lacks_base);
         if has_grown && !is_limited {
             tracing::info!("Starting automatic rewriting of AOF on {growth}% growth");
         }
@@ -270,6 +276,13 @@ impl RewriteGuard {
         let mut state = self.log.state.lock();
         // If this rewrite was cancelled, the state may belong to the next one.
         let is_present = |rewrite: &Rewrite| Arc::ptr_eq(&rewrite.progress, &self.progress);
+        if !has_succeeded
+            && state.mode == Mode::First
+            && state.rewrite.as_ref().is_some_and(is_present)
+        {
+            // The next rewrite must not begin before this one's writer and file are gone.
+            MutexGuard::unlocked(&mut state, || self.log.drop_first());
+        }
         let Some(rewrite) = state.rewrite.take_if(|rewrite| is_present(rewrite)) else {
             return;
         };
@@ -288,12 +301,7 @@ impl RewriteGuard {
             past.failures += 1;
             state.is_scheduled |= state.mode == Mode::First;
         }
-        let is_first = state.mode == Mode::First;
         self.log.settle(&mut state);
-        drop(state);
-        if is_first {
-            self.log.drop_first();
-        }
     }
 }
 
