@@ -44,6 +44,7 @@ mod reference;
 pub mod released;
 pub mod replicas;
 pub mod reply;
+pub mod resources;
 pub mod routed;
 pub mod seeds;
 pub mod server;

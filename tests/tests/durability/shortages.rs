@@ -4,29 +4,9 @@
 use eagledb_tests::cluster::Cluster;
 use eagledb_tests::filling::{call, for_each};
 use eagledb_tests::replicas::{LONG, assert_same, number, wait_linked};
-use eagledb_tests::{Client, Launch, Server, tool, wait_for, wait_until};
-use rustix::process::{Resource, Signal, geteuid, getrlimit};
-
-/// Runs a program as a user that the limit of tasks applies to. Root is exempt from it.
-fn as_limited_user() -> Vec<&'static str> {
-    let line = "setpriv --reuid=65534 --regid=65534 --clear-groups --inh-caps=+dac_override --ambient-caps=+dac_override \
-                --pdeathsig=KILL --";
-    Vec::from_iter(if geteuid().is_root() { line } else { "env" }.split(' '))
-}
-
-fn limitable() -> Launch {
-    let launch = Launch::eagledb().option("repl-diskless-sync-delay", "0");
-    launch.under(&as_limited_user())
-}
-
-fn allow_threads(server: &Server, is_allowed: bool) {
-    let usual = getrlimit(Resource::Nproc).current;
-    let usual = usual.map_or("unlimited".to_owned(), |tasks| tasks.to_string());
-    let limit = format!("--nproc={}:", if is_allowed { &usual } else { "1" });
-    let pid = server.pid().as_raw_pid().to_string();
-    let line = [as_limited_user(), vec!["prlimit", "--pid", &pid, &limit]].concat();
-    tool::run(line[0], &line[1..], "", LONG).success();
-}
+use eagledb_tests::resources::{allow_threads, limitable};
+use eagledb_tests::{Client, Launch, Server, wait_for, wait_until};
+use rustix::process::Signal;
 
 fn wait_finding(client: &mut Client, reason: &str) {
     wait_until(reason, LONG, || {
@@ -97,6 +77,16 @@ fn replication_that_begins_without_new_threads_goes_on_later() {
     allow_threads(&primary, true);
     replica.signal(Signal::CONT);
     assert_same(&primary, &replica);
+}
+
+#[test]
+fn without_new_threads_a_server_resolves_names() {
+    let (source, target) = (limitable().start(), Launch::eagledb().start());
+    let mut client = source.client();
+    call(&mut client, "SET key value").ok();
+    allow_threads(&source, false);
+    let line = format!("MIGRATE localhost {} key 0 30000", target.port());
+    call(&mut client, &line).ok();
 }
 
 /// Connects clients until one is refused.

@@ -2,6 +2,7 @@
 
 use eagle_base::config::{Config, Live};
 use eagle_base::process::descriptors::{self, Use};
+use eagle_base::process::threads::offload;
 use eagle_tls::{BlockingStream, Connector, Stream};
 use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, poll};
@@ -71,7 +72,7 @@ impl<'a> Dial<'a> {
     /// The same, from the given part of the descriptors.
     pub(crate) async fn open_for(&self, purpose: Use) -> Result<Stream, ConnectError> {
         let mut failure = ErrorKind::AddrNotAvailable.into();
-        for address in tokio::net::lookup_host((self.host, self.port)).await? {
+        for address in self.resolve().await? {
             let connecting = async {
                 let socket = tokio::net::TcpStream::from_std(self.begin(address)?)?;
                 descriptors::check(&socket, purpose)?;
@@ -89,7 +90,17 @@ impl<'a> Dial<'a> {
         Err(ConnectError::Io(failure))
     }
 
-    /// The same for a thread that may block.
+    /// Tokio's own look-up panics if the system refuses a thread.
+    async fn resolve(&self) -> io::Result<Vec<SocketAddr>> {
+        if let Ok(ip) = self.host.parse() {
+            return Ok(vec![SocketAddr::new(ip, self.port)]);
+        }
+        let name = (self.host.to_owned(), self.port);
+        let found = offload(move || name.to_socket_addrs().map(Vec::from_iter)).await;
+        found.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+
+    /// Like [`Dial::open`], for a thread that may block.
     pub fn open_blocking(&self) -> Result<BlockingStream, ConnectError> {
         BlockingStream::connect(self.socket()?, self.connector, self.host)
             .map_err(ConnectError::Tls)
