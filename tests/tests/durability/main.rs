@@ -61,6 +61,7 @@ mod proofs;
 mod pure_cache;
 mod quiet;
 mod read_errors;
+mod recovery;
 mod released_data;
 mod replica_append_only;
 mod replication;

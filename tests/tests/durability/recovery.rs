@@ -1,0 +1,415 @@
+//! The law of recovery: a node lacks descriptors, threads, disk space or processor time for a while, during a background duty or a
+//! change of roles. Meanwhile its health names the shortage. Afterwards everything works without a restart.
+//!
+//! `tests/cases/duties` has the duties. The shortage comes before a duty begins, or in its middle. Without `EAGLEDB_ALL=1`, each node of
+//! a duty meets one shortage at one of these moments. `EAGLEDB_DUTY` selects duties by a part of their names.
+
+use std::sync::Mutex;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use eagledb_tests::binary::workspace;
+use eagledb_tests::disk::Disk;
+use eagledb_tests::filling::{call, for_each};
+use eagledb_tests::replicas::{digest, follow, wait_online};
+use eagledb_tests::resources::{ControlGroup, allow_descriptors, allow_threads, limitable};
+use eagledb_tests::{Client, Cluster, Reply, Server, wait_for, wants_all};
+use rustix::process::Signal;
+
+const PATIENCE: Duration = Duration::from_secs(120);
+/// A shortage lasts at least so long, and until health names it.
+const SHORTAGE: Duration = Duration::from_secs(4);
+/// A repeated command must not interrupt the attempt before it.
+const REPEAT_PERIOD: Duration = Duration::from_secs(6);
+/// Trials mostly wait, as some findings last for 15 s.
+const TRIALS_AT_ONCE: usize = 6;
+const DOCUMENTS: usize = 200;
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Shortage {
+    Descriptors,
+    Threads,
+    Disk,
+    Cpu,
+}
+
+impl Shortage {
+    fn finding(self) -> &'static str {
+        match self {
+            Shortage::Descriptors => "can open no more files",
+            Shortage::Threads => "threads_refused",
+            Shortage::Disk => "disk_nearly_full",
+            Shortage::Cpu => "cpu_starved",
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Case<'a> {
+    name: &'a str,
+    lines: &'a str,
+    is_cluster: bool,
+    victim: usize,
+    shortage: Shortage,
+    is_in_middle: bool,
+}
+
+struct Trial<'a> {
+    case: Case<'a>,
+    nodes: Vec<Server>,
+    /// They have connected before the shortage.
+    clients: Vec<Client>,
+    /// One for each node, in memory: the syncs of so many nodes would stall a real disk.
+    disks: Vec<Disk>,
+    cpu: Option<ControlGroup>,
+}
+
+/// Waits until `check` passes, and fails with its last complaint. It polls slowly, as many trials run at once.
+#[track_caller]
+fn wait_ok<T>(mut check: impl FnMut() -> Result<T, String>) -> T {
+    let began = Instant::now();
+    loop {
+        let is_last = began.elapsed() >= PATIENCE;
+        match check() {
+            Ok(value) => return value,
+            Err(complaint) => assert!(!is_last, "{complaint}"),
+        }
+        thread::sleep(Duration::from_millis(100));
+    }
+}
+
+/// Repeats a request until the result is called, which returns how often the reply was a number.
+fn repeat(
+    server: &Server,
+    pause: Duration,
+    request: &'static [&str],
+) -> impl FnOnce() -> u64 + use<> {
+    let (mut client, (stop, stopped)) = (server.client(), mpsc::channel::<()>());
+    call(&mut client, "PING");
+    let thread = thread::spawn(move || {
+        let mut count = 0;
+        while stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout)
+            && let Ok(reply) = client.try_call(request)
+        {
+            count += u64::from(matches!(reply, Reply::Int(_)));
+        }
+        count
+    });
+    move || {
+        drop(stop);
+        thread.join().unwrap()
+    }
+}
+
+impl<'a> Trial<'a> {
+    fn start(case: Case<'a>) -> Option<Trial<'a>> {
+        // Nodes that are slowed down by many starts may give up meeting each other.
+        static STARTING: Mutex<()> = Mutex::new(());
+        let starting = STARTING.lock();
+        let disks = (0..if case.is_cluster { 4 } else { 2 }).map(|_| Disk::mount("64m"));
+        let disks: Vec<Disk> = disks.collect::<Option<_>>()?;
+        let cpu = match case.shortage {
+            Shortage::Cpu => Some(ControlGroup::create()?),
+            _ => None,
+        };
+        let launch = |node: usize| {
+            limitable()
+                .option("dir", &disks[node].dir().display().to_string())
+                .option("appendonly", "yes")
+                .option("repl-backlog-size", "1mb")
+                .option("worker-threads", "2")
+        };
+        let nodes = if case.is_cluster {
+            let mut cluster = Cluster::create((0..3).map(launch).collect()).without_failures();
+            cluster.add_replica(launch(3), 0);
+            cluster.without_failures().nodes
+        } else {
+            let nodes = vec![launch(0).start(), launch(1).start()];
+            follow(&nodes[1], &nodes[0]);
+            nodes
+        };
+        drop(starting);
+        wait_online(&nodes[0]);
+        let clients = nodes.iter().map(Server::client).collect();
+        let mut trial = Trial {
+            case,
+            nodes,
+            clients,
+            disks,
+            cpu,
+        };
+        trial.wait("0 FT.CREATE docs PREFIX 1 {bar}doc SCHEMA tag TAG");
+        trial.wait("0 SET {bar}count 0");
+        for_each(&mut trial.clients[0], 0..DOCUMENTS, "HSET {bar}doc# tag a");
+        trial.wait("0 WAITAOF 1 1 1000 => [:1, :1]");
+        trial.wait("* CONFIG RESETSTAT");
+        Some(trial)
+    }
+
+    fn stage(&self, name: &str) -> Vec<&'a str> {
+        let lines = self.case.lines.lines();
+        Vec::from_iter(lines.filter_map(|line| line.strip_prefix(name)?.strip_prefix(' ')))
+    }
+
+    /// Runs a line of a duty once.
+    fn attempt(&mut self, line: &str) -> Result<(), String> {
+        let (node, rest) = line.split_once(' ').unwrap();
+        let Ok(node) = node.parse::<usize>() else {
+            return (0..self.nodes.len())
+                .try_for_each(|node| self.attempt(&format!("{node} {rest}")));
+        };
+        match rest.split_once(" => ").unwrap_or((rest, "")) {
+            ("SIGSTOP", _) => self.nodes[node].signal(Signal::STOP),
+            ("SIGCONT", _) => self.nodes[node].signal(Signal::CONT),
+            (command, wanted) => {
+                let words = Vec::from_iter(command.split(' ').map(|word| match word {
+                    "PORT0" => self.nodes[0].port().to_string(),
+                    "PORT1" => self.nodes[1].port().to_string(),
+                    "ID1" => call(&mut self.clients[1], "CLUSTER MYID").text(),
+                    _ => word.replace('~', " "),
+                }));
+                let reply = self.clients[node].call(&words);
+                if reply.error().is_some() || !format!("{reply:?}").contains(wanted) {
+                    return Err(format!("{line}: {reply:?}"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn wait(&mut self, line: &str) {
+        wait_ok(|| self.attempt(line));
+    }
+
+    fn wait_stage(&mut self, name: &str) {
+        self.stage(name).iter().for_each(|line| self.wait(line));
+    }
+
+    /// Runs a stage whose commands may be refused.
+    fn attempt_stage(&mut self, name: &str) -> Result<(), String> {
+        self.stage(name)
+            .iter()
+            .try_for_each(|line| self.attempt(line))
+    }
+
+    fn allow(&self, is_allowed: bool) {
+        let victim = &self.nodes[self.case.victim];
+        match self.case.shortage {
+            Shortage::Descriptors => allow_descriptors(victim, is_allowed),
+            Shortage::Threads => allow_threads(victim, is_allowed),
+            Shortage::Disk if is_allowed => self.disks[self.case.victim].empty(),
+            Shortage::Disk => self.disks[self.case.victim].fill(),
+            Shortage::Cpu => self.cpu.as_ref().unwrap().allow_time(victim, is_allowed),
+        }
+    }
+
+    fn suffer(&mut self) {
+        let Case {
+            victim,
+            shortage,
+            is_in_middle,
+            ..
+        } = self.case;
+        self.allow(false);
+        // An idle server does not lack processor time.
+        let _load = (shortage == Shortage::Cpu).then(|| {
+            repeat(
+                &self.nodes[victim],
+                Duration::ZERO,
+                &["EVAL_RO", "for i = 1, 1e6 do end", "0"],
+            )
+        });
+        let _ = self.attempt_stage(if is_in_middle { "release" } else { "begin" });
+        let began = Instant::now();
+        wait_ok(|| {
+            if shortage == Shortage::Disk {
+                self.disks[victim].fill_rest();
+            }
+            if began.elapsed() < SHORTAGE {
+                return Err("the shortage goes on".to_owned());
+            }
+            let named = self.attempt(&format!("{victim} INFO health => {}", shortage.finding()));
+            if named.is_err() && shortage == Shortage::Threads {
+                // The duty has needed no thread.
+                call(&mut self.clients[victim], "BGSAVE");
+            }
+            named
+        });
+        self.allow(true);
+    }
+
+    fn run(mut self) {
+        self.wait_stage("prepare");
+        // A replica that is a primary for a while loses its own writes.
+        let written = if self.case.name.contains("synchronisation") {
+            &self.nodes[..1]
+        } else {
+            &self.nodes[..]
+        };
+        let write = |node| repeat(node, Duration::from_millis(50), &["INCR", "{bar}count"]);
+        let writers = Vec::from_iter(written.iter().map(write));
+        if self.case.is_in_middle {
+            for stage in ["hold", "begin", "begun"] {
+                self.wait_stage(stage);
+            }
+        }
+        self.suffer();
+        self.wait_stage("release");
+        let mut repeat_at = Instant::now();
+        wait_ok(|| {
+            let ended = self.attempt_stage("ended");
+            if ended.is_err() && Instant::now() >= repeat_at {
+                let _ = self.attempt_stage("again");
+                repeat_at = Instant::now() + REPEAT_PERIOD;
+            }
+            ended
+        });
+        self.wait_stage("finish");
+        self.check_data(writers.into_iter().map(|stop| stop()).sum());
+        self.check_duties();
+    }
+
+    /// Writes are accepted, synced, indexed, expired and replicated, and none is lost.
+    fn check_data(&mut self, acknowledged: u64) {
+        self.clients = self.nodes.iter().map(Server::client).collect();
+        let last = self.nodes.len() - 1;
+        let owner = wait_for("a node to accept writes", PATIENCE, || {
+            (0..=last).find(|node| {
+                self.attempt(&format!("{node} HSET {{bar}}doc tag a"))
+                    .is_ok()
+            })
+        });
+        let has_replica = u8::from([0, last].contains(&owner));
+        for line in [
+            "CONFIG RESETSTAT",
+            "SET {bar}brief v PX 1",
+            "INFO stats => expired_keys:1",
+            &format!("WAITAOF 1 {has_replica} 1000 => [:1, :{has_replica}]"),
+            &format!(
+                "FT.SEARCH docs @tag:{{a}} LIMIT 0 0 => [:{}]",
+                DOCUMENTS + 1
+            ),
+        ] {
+            self.wait(&format!("{owner} {line}"));
+        }
+        // Replication is asynchronous, so a change of roles may lose the last writes.
+        if !self.case.name.starts_with("change of roles") {
+            let count = call(&mut self.clients[owner], "GET {bar}count").text();
+            assert!(
+                count.parse::<u64>().unwrap() >= acknowledged,
+                "{count} of {acknowledged}"
+            );
+        }
+        wait_ok(
+            || match digest(&self.nodes[0]) == digest(&self.nodes[last]) {
+                true => Ok(()),
+                false => Err("the replica differs".to_owned()),
+            },
+        );
+    }
+
+    /// The victim writes its files, becomes well, and shuts down.
+    fn check_duties(&mut self) {
+        let victim = self.case.victim;
+        for line in [
+            "BGSAVE",
+            "INFO persistence => rdb_bgsave_in_progress:0",
+            "BGREWRITEAOF",
+            "INFO persistence => aof_rewrite_in_progress:0",
+            // This clears `replica_lost`.
+            "CONFIG RESETSTAT",
+        ] {
+            self.wait(&format!("{victim} {line}"));
+        }
+        wait_ok(|| {
+            let health = call(&mut self.clients[victim], "INFO health").text();
+            let is_left = |line: &&str| {
+                line.starts_with("finding_") && !line.contains("shard_without_replica")
+            };
+            health
+                .lines()
+                .find(is_left)
+                .map_or(Ok(()), |line| Err(line.to_owned()))
+        });
+        assert!(self.nodes[victim].stop().success());
+    }
+}
+
+fn cases(duties: &str, shortage: Shortage) -> Vec<Case<'_>> {
+    let wanted = std::env::var("EAGLEDB_DUTY").unwrap_or_default();
+    let (mut cases, mut number) = (Vec::new(), 0);
+    for duty in duties.split("\n\n").skip(1) {
+        let (head, lines) = duty.split_once('\n').unwrap();
+        let [site, victims, name] = Vec::from_iter(head.split(" | "))[..] else {
+            panic!("{head} lacks a part");
+        };
+        for victim in victims.split(' ') {
+            for is_in_middle in [false, true] {
+                let is_usual = number % 4 == shortage as usize && is_in_middle == (number % 3 == 0);
+                if (is_usual || wants_all()) && name.contains(&wanted) {
+                    cases.push(Case {
+                        name,
+                        lines,
+                        is_cluster: site == "cluster",
+                        victim: victim.parse().unwrap(),
+                        shortage,
+                        is_in_middle,
+                    });
+                }
+            }
+            number += 1;
+        }
+    }
+    cases
+}
+
+fn recovers_from(shortage: Shortage) {
+    // A skip must have the name of the test's own thread.
+    if Disk::mount("64k").is_none() || shortage == Shortage::Cpu && ControlGroup::create().is_none()
+    {
+        return;
+    }
+    let duties = std::fs::read_to_string(workspace().join("tests/cases/duties")).unwrap();
+    let (cases, failed) = (Mutex::new(cases(&duties, shortage)), Mutex::new(Vec::new()));
+    let next = || cases.lock().unwrap().pop();
+    let work = || {
+        while let Some(case) = next() {
+            let moment = if case.is_in_middle { "amid" } else { "before" };
+            let name = format!(
+                "node {} lacks {shortage:?} {moment} {}",
+                case.victim, case.name
+            );
+            thread::scope(|scope| {
+                let trial = move || Trial::start(case).unwrap().run();
+                let named = thread::Builder::new().name(name.clone());
+                if named.spawn_scoped(scope, trial).unwrap().join().is_err() {
+                    failed.lock().unwrap().push(name);
+                }
+            });
+        }
+    };
+    thread::scope(|scope| (0..TRIALS_AT_ONCE).for_each(|_| drop(scope.spawn(work))));
+    let failed = failed.into_inner().unwrap();
+    assert!(failed.is_empty(), "{failed:#?}");
+}
+
+#[test]
+fn a_node_recovers_from_a_lack_of_descriptors() {
+    recovers_from(Shortage::Descriptors);
+}
+
+#[test]
+fn a_node_recovers_from_a_lack_of_threads() {
+    recovers_from(Shortage::Threads);
+}
+
+#[test]
+fn a_node_recovers_from_a_lack_of_disk_space() {
+    recovers_from(Shortage::Disk);
+}
+
+#[test]
+fn a_node_recovers_from_a_lack_of_processor_time() {
+    recovers_from(Shortage::Cpu);
+}
