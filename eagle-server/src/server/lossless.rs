@@ -53,12 +53,14 @@ pub(super) fn configure(node: &Arc<Node>) -> Result<(), String> {
 }
 
 fn is_on(settings: &Settings) -> bool {
-    settings.added.lossless.cluster_lossless != LosslessMode::No
+    (settings.added.lossless.cluster_lossless).is_some_and(|mode| mode != LosslessMode::No)
 }
 
 fn apply(node: &Node, settings: &Settings) -> Result<(), String> {
     let wanted = lossless::Settings {
         is_on: is_on(settings),
+        is_turned_off: settings.added.lossless.cluster_lossless == Some(LosslessMode::No),
+        replicas_vote: settings.added.lossless.cluster_replicas_vote,
         is_witness: settings.added.lossless.cluster_witness,
         timeout_ms: settings.added.lossless.cluster_lossless_timeout,
         replicas_min: settings.config.replication.min_replicas_to_write as usize,

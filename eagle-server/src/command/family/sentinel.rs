@@ -6,6 +6,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Command, Docs, Family, Flags};
 use crate::command::service::sentinel::{NoService, Service};
+use eagle_cluster::lossless::Rules;
 use eagle_cluster::outbound::{Client, Login, error_text};
 use eagle_cluster::state::Takeover;
 use eagle_cluster::{NodeFlags, NodeIndex};
@@ -186,8 +187,8 @@ fn check_quorum(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let service = service_called(cx, args)?.ok_or(UNKNOWN_NAME)?;
     let cluster = cx.node.cluster.as_ref().ok_or(errors::CLUSTER_DISABLED)?;
     let (usable, majority) = service.votes();
-    let obstacle = if !cluster.look(|state| state.has_witness()) {
-        "Without a witness, no replica can be elected"
+    let obstacle = if !cluster.look(Rules::has_seats) {
+        "Without a witness or a second replica, no replica can be elected"
     } else if usable < majority {
         "They are no majority"
     } else {

@@ -28,7 +28,7 @@ pub(in crate::command) fn is_lossless(
         thread.with_added(|added| {
             let config = &added.lossless;
             let mut users = config.cluster_lossless_users.split_ascii_whitespace();
-            config.cluster_lossless != LosslessMode::OnRequest
+            config.cluster_lossless != Some(LosslessMode::OnRequest)
                 || users.any(|name| name.as_bytes() == user.name())
         })
     };

@@ -62,6 +62,7 @@ impl Report {
             is_synced: peer.section("replication")?.is_linked(),
             lacks_login: has_password && peer.setting("masterauth")? == Some(Vec::new()),
             is_witness: cluster_info.text("cluster_witness") == "yes",
+            replicas_vote: cluster_info.text("cluster_replicas_vote") == "yes",
             is_lossless: !cluster_info.text("cluster_lossless_state").is_empty(),
             is_dead: false,
         };

@@ -171,6 +171,9 @@ fn risks_of_result(cluster: &Cluster) -> Vec<String> {
     // With a witness, all nodes vote.
     let voters = match cluster.witnesses().next() {
         Some(_) => cluster.living().count(),
+        None if cluster.owners().all(|node| node.replicas_vote) => {
+            cluster.living().filter(|node| node.replicas_vote).count()
+        }
         None => shards,
     };
     if voters < SHARDS_FOR_FAILOVER {

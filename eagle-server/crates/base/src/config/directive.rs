@@ -21,6 +21,8 @@ pub struct Directive {
     /// Its properties.
     pub flags: Flags,
     pub(super) place: Place,
+    /// The lines of its comment, each with a space in front.
+    pub(super) comment: &'static str,
 }
 
 /// Where the value of a directive is kept.
@@ -92,6 +94,12 @@ pub fn all() -> impl Iterator<Item = &'static Directive> {
         all
     });
     ROWS.iter().copied()
+}
+
+/// The meaning of a directive, for the manual.
+#[doc(hidden)]
+pub fn meaning(directive: &Directive) -> &'static str {
+    directive.comment.trim_start()
 }
 
 /// The directive with this name or alias, ignoring case.
@@ -166,12 +174,12 @@ impl<V, T: PartialEq, K: ValueSyntax<T>> Access<V> for Field<V, T, K> {
 macro_rules! topic {
     (
         $(#[$meta:meta])* $topic:ident at $path:ident;
-        $($(#[$doc:meta])* $field:ident: $type:ty = $default:expr, $($name:literal)|+, $kind:expr $(, $flag:ident)*;)+
+        $($(#[doc = $doc:literal])* $field:ident: $type:ty = $default:expr, $($name:literal)|+, $kind:expr $(, $flag:ident)*;)+
         @end_of_config $($entries:tt)*
     ) => {
         topic! {
             @in Config, CONFIG_ROWS, $crate::config::Config, ($path), $(#[$meta])* $topic;
-            $($(#[$doc])* $field: $type = $default, $($name)|+, $kind $(, $flag)*;)+
+            $($(#[doc = $doc])* $field: $type = $default, $($name)|+, $kind $(, $flag)*;)+
         }
         topic! { @in Added, ROWS, $crate::config::Settings, (added.$path), Added; $($entries)* }
     };
@@ -183,12 +191,12 @@ macro_rules! topic {
     (@field $values:ident, ($($path:tt)+), $field:ident) => { $values.$($path)+.$field };
     (
         @in $place:ident, $rows:ident, $values:ty, $path:tt, $(#[$meta:meta])* $topic:ident;
-        $($(#[$doc:meta])* $field:ident: $type:ty = $default:expr,
+        $($(#[doc = $doc:literal])* $field:ident: $type:ty = $default:expr,
             $name:literal $(| $alias:literal)*, $kind:expr $(, $flag:ident)*;)*
     ) => {
         $(#[$meta])*
         #[derive(Clone, Debug, PartialEq)]
-        pub struct $topic { $($(#[$doc])* pub $field: $type,)* }
+        pub struct $topic { $($(#[doc = $doc])* pub $field: $type,)* }
 
         impl Default for $topic {
             fn default() -> Self {
@@ -200,6 +208,7 @@ macro_rules! topic {
         pub(super) static $rows: &[$crate::config::directive::Directive] = &[$(
             $crate::config::directive::Directive {
                 name: $name,
+                comment: concat!($($doc),*),
                 aliases: &[$($alias),*],
                 flags: $crate::config::directive::Flags::NONE
                     $(.with($crate::config::directive::Flags::$flag))*,
@@ -244,8 +253,8 @@ mod tests {
             };
             let mut again = config.clone();
             // Without a primary, `replicaof` is shown as an empty string, which cannot be set. That does not matter,
-            // because the directive is immutable.
-            if directive.name != "replicaof" {
+            // because the directive is immutable. And an explicit `cluster-lossless no` overrides the shard.
+            if !["replicaof", "cluster-lossless"].contains(&directive.name) {
                 again
                     .assign(directive, &words)
                     .unwrap_or_else(|e| panic!("{}: {e}", directive.name));

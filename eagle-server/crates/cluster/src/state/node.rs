@@ -80,8 +80,10 @@ pub(super) struct Node {
     pub failure_reports: Vec<FailureReport>,
     /// From the header of its last message; `None` if none has come since this process started.
     pub marks: Option<Marks>,
-    /// It votes without having slots, since the cluster has a witness.
+    /// It votes without having slots, since the cluster has a witness or few shards.
     pub has_seat: bool,
+    /// It has `cluster-replicas-vote`.
+    pub wants_seat: bool,
     /// How many connections to it have ended or failed since it was last heard.
     pub refusals: u32,
     /// When it was marked FAIL, it had a synchronous replica.
@@ -128,6 +130,7 @@ impl Node {
             failure_reports: Vec::new(),
             marks: None,
             has_seat: false,
+            wants_seat: false,
             refusals: 0,
             failed_replaceable: false,
             outbound: None,

@@ -58,6 +58,21 @@ fn with_lossless_failover_one_order_explains_all_replies() {
     moves::run(first.unwrap_or(0)..first.unwrap_or(0) + count, true);
 }
 
+#[test]
+fn with_replicas_that_vote_and_follow_their_shard_one_order_explains_all_replies() {
+    let first = number("CLUSTER_SIM_SEED").unwrap_or(moves::FIRST_WITH_SEATS);
+    moves::run(
+        first..first + number("CLUSTER_SIM_SEATS").unwrap_or(30),
+        true,
+    );
+}
+
+/// In this run, both replicas are replaced, and the new nodes lose their primary before its record has reached them.
+#[test]
+fn new_voters_do_not_take_their_shard_for_a_new_one() {
+    moves::run(1_001_999..1_002_000, true);
+}
+
 /// In these runs, a primary becomes the replica of a node whose shard ID it does not know, and is then asked to take over again.
 #[test]
 fn a_replaced_primary_keeps_its_standing_and_its_marks() {

@@ -22,11 +22,14 @@ pub(super) fn is_on(node: &Node) -> bool {
         .is_some_and(|cluster| lossless::gate(cluster).is_on())
 }
 
-/// Waits until the primary holds a term that this replica may follow (rule 6). `None` if one of them has lossless failover off.
+/// Waits until the primary holds a term that this replica may follow (rule 6). `None` if the primary has lossless failover off.
 pub(super) fn agree(node: &Node, wire: &mut Wire) -> io::Result<Option<Term>> {
-    let Some(cluster) = node.cluster.as_ref().filter(|_| is_on(node)) else {
+    let Some(cluster) = &node.cluster else {
         return Ok(None);
     };
+    if !is_on(node) && cluster.look(Rules::has_foreign_primary) {
+        return Ok(None);
+    }
     let offer = cluster.look(|state| format!("{}/{}", state.my_id(), state.known_term()));
     let line = loop {
         wire.send(&[&[b"REPLCONF", b"lossless", offer.as_bytes()]])?;
@@ -37,23 +40,23 @@ pub(super) fn agree(node: &Node, wire: &mut Wire) -> io::Result<Option<Term>> {
         std::thread::sleep(PAUSE);
     };
     let term = line.strip_prefix('+').and_then(Term::parse);
-    if term.is_none() {
-        if line != "+OFF" && !line.starts_with("-ERR Unrecognized") {
-            return Err(io::Error::other(format!(
-                "the primary does not tell its term: {}",
-                line.escape_debug()
-            )));
-        }
+    if term.is_none() && is_on(node) && line != "+OFF" && !line.starts_with("-ERR Unrecognized") {
+        return Err(io::Error::other(format!(
+            "the primary does not tell its term: {}",
+            line.escape_debug()
+        )));
+    }
+    if !cluster.act(|state, _| state.accept_stream(term)) {
+        return Err(io::Error::other(
+            "the primary's term is out of date, so this replica keeps its data",
+        ));
+    }
+    if term.is_none() && is_on(node) {
         tracing::warn!(
             "cluster-lossless is on here, but not at the primary: a failover may lose acknowledged writes"
         );
     }
-    match cluster.act(|state, _| state.accept_stream(term)) {
-        true => Ok(term),
-        false => Err(io::Error::other(
-            "the primary's term is out of date, so this replica keeps its data",
-        )),
-    }
+    Ok(term)
 }
 
 /// Call it before a full synchronisation, and again with `deletes` before that deletes the old data (rule 7).

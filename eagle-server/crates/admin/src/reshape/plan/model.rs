@@ -34,6 +34,8 @@ pub(crate) struct Node {
     pub lacks_login: bool,
     /// The node votes in elections, and must get neither slots nor a primary.
     pub is_witness: bool,
+    /// The node has `cluster-replicas-vote`.
+    pub replicas_vote: bool,
     /// The node has `cluster-lossless` on.
     pub is_lossless: bool,
     /// The node does not answer. Only its ID and its address are known.
@@ -192,6 +194,7 @@ impl Node {
             is_synced: false,
             lacks_login: false,
             is_witness: false,
+            replicas_vote: false,
             is_lossless: false,
             is_dead: true,
         }

@@ -16,6 +16,7 @@ pub(in crate::config) const DEFAULTS: &[(&str, &str)] = &[
     ("cluster-enabled", "yes"),
     ("cluster-allow-cross-slot-keys", "yes"),
     ("cluster-databases", "16"),
+    ("cluster-replicas-vote", "yes"),
 ];
 
 /// Clients split a sentinel's messages at spaces.

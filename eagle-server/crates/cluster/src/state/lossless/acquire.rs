@@ -62,7 +62,7 @@ impl ClusterState {
         {
             return false;
         }
-        if !self.lossless.settings.is_on {
+        if !self.is_lossless() {
             let is_storing =
                 matches!(&self.lossless.phase, Phase::Holding(holder) if !holder.is_settled());
             return me.slot_count > 0
@@ -149,6 +149,9 @@ impl ClusterState {
         if asked.iter().any(|id| self.is_forgotten(id)) {
             asked.extend(&base.members);
         }
+        if self.misses_record(attempt) {
+            asked.extend(self.known_term().primary);
+        }
         for id in &asked - &attempt.promised {
             self.tell(id, &message);
         }
@@ -205,6 +208,7 @@ impl ClusterState {
         let (term, latest) = (attempt.term, self.base_record(attempt));
         if !self.is_quorum(&latest, &latest.members, &attempt.promised)
             || self.blocking_voter().is_some()
+            || self.misses_record(attempt)
         {
             return;
         }
@@ -212,7 +216,7 @@ impl ClusterState {
             || latest.members.contains(&self.my_id()) && self.is_complete();
         // A shard without members has given no guarantee yet, but a replica may hold more all the same.
         let must_compare = latest.members.is_empty() && self.lossless.loss.is_some();
-        if is_fit && !must_compare || !self.lossless.settings.is_on {
+        if is_fit && !must_compare || !self.is_lossless() {
             return self.begin_term(term, latest);
         }
         let standings = BTreeMap::new();
@@ -224,18 +228,23 @@ impl ClusterState {
         });
     }
 
+    /// The voters that have answered may all be new. That does not make the shard new (rule 4).
+    fn misses_record(&self, attempt: &Attempt) -> bool {
+        attempt.latest.is_none() && self.lacks_record() && !self.lossless.is_forced
+    }
+
     /// The voter that keeps a shard from turning lossless failover on.
     fn blocking_voter(&self) -> Option<String> {
         let is_new = self
             .own_record()
             .is_none_or(|record| record.members.is_empty());
-        (self.lossless.settings.is_on && is_new)
+        (self.is_lossless() && is_new)
             .then(|| self.foreign_voter())
             .flatten()
     }
 
     fn begin_term(&mut self, term: Term, mut record: Record) {
-        let is_on = self.lossless.settings.is_on;
+        let is_on = self.is_lossless();
         if self.lossless.is_forced {
             let text = "Lossless failover: taking over by force. Acknowledged writes that this node lacks are lost.";
             self.log(LogLevel::Warning, text);
@@ -257,6 +266,7 @@ impl ClusterState {
         if is_on {
             self.end_loss();
         }
+        self.set_on_in_shard(is_on);
         self.set_standing(term, is_on);
         (record.term, record.serial) = (term, 0);
         record.members.insert(self.my_id());
@@ -344,6 +354,9 @@ impl ClusterState {
         }
         match &self.lossless.phase {
             _ if self.gives_way() => "a replica was elected in place of this primary".to_owned(),
+            Phase::Preparing(attempt) if self.misses_record(attempt) => {
+                "no voter that answers has this shard's record. Bring back the former primary, or set cluster-lossless no to accept a loss".to_owned()
+            }
             Phase::Unfit(unfit) => {
                 let mut better = self.better_nodes(unfit);
                 better.extend(self.fuller_replica().map(|key| self.node(key).id));

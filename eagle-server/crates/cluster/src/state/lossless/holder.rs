@@ -227,7 +227,7 @@ impl ClusterState {
         self.note_later_term(promised.unwrap_or_default());
         self.with_holder(|state, holder| {
             state.commit(holder);
-            if holder.committed.is_some() && state.lossless.settings.is_on {
+            if holder.committed.is_some() && state.is_lossless() {
                 let wanted = state.wanted_record(holder);
                 if wanted != holder.latest {
                     state.propose_record(holder, wanted);
@@ -363,7 +363,7 @@ impl ClusterState {
             if holder.wants_to_drop() {
                 state.ping_keepers(holder);
             }
-            if holder.committed.is_some() && state.lossless.settings.is_on {
+            if holder.committed.is_some() && state.is_lossless() {
                 state.watch_replicas(holder);
                 state.send_probes(holder);
                 state.follow_voters(holder);
@@ -515,6 +515,6 @@ impl ClusterState {
         let is_known = |holder: &Holder| {
             holder.latest.is_moving && holder.committed.as_ref().is_some_and(|it| it.is_moving)
         };
-        !self.lossless.settings.is_on || self.holder().is_some_and(is_known)
+        !self.is_lossless() || self.holder().is_some_and(is_known)
     }
 }

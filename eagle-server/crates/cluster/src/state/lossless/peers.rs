@@ -8,6 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The most keepers of one shard. A larger cluster spreads its records over its voters.
 const KEEPERS_MAX: usize = 31;
 
+/// The fewest voters that have a majority without one of them.
+const VOTERS_MIN: usize = 3;
+
 /// A node counts as crashed after this many failed connections in a row. They are a tick apart.
 const REFUSALS_MIN: u32 = 2;
 
@@ -28,6 +31,8 @@ impl Marks {
     const REPLACEABLE: u8 = 0x10;
     /// The node knows the messages `compare` and `succeed`.
     const TAKES_REQUESTS: u8 = 0x08;
+    /// The node has `cluster-replicas-vote`.
+    const WANTS_SEAT: u8 = 0x04;
 
     pub(super) const OF_WITNESS: Marks = Marks(Marks::SUPPORTS | Marks::WITNESS);
 }
@@ -85,7 +90,8 @@ impl ClusterState {
         } else {
             0
         };
-        Marks(Marks::SUPPORTS | Marks::TAKES_REQUESTS | witness | replaceable)
+        let seat = u8::from(self.lossless.settings.replicas_vote) * Marks::WANTS_SEAT;
+        Marks(Marks::SUPPORTS | Marks::TAKES_REQUESTS | witness | replaceable | seat)
     }
 
     pub(super) fn note_marks(&mut self, key: NodeKey, marks: Marks) {
@@ -93,6 +99,13 @@ impl ClusterState {
         let before = (node.is_witness(), node.is_foreign());
         node.marks = Some(marks);
         let after = (node.is_witness(), node.is_foreign());
+        let wants_seat = node.has_mark(Marks::WANTS_SEAT);
+        if std::mem::replace(&mut node.wants_seat, wants_seat) != wants_seat
+            && self.has_few_shards()
+        {
+            self.save(true);
+            self.slots_changed();
+        }
         if after.0 != before.0 {
             self.save(true);
         }
@@ -103,11 +116,25 @@ impl ClusterState {
 
     /// In a cluster with a witness, every node votes that can. So the witness decides between two machines, wherever the
     /// primaries are.
+    ///
+    /// With few shards, the nodes that want a seat vote too, if they are enough and each primary is among them. A primary that does not
+    /// count those seats would go on serving after they have replaced it.
     pub(super) fn count_seats(&mut self) {
         let has_witness = self.nodes.values().any(Node::is_witness);
+        let is_willing = |node: &Node| node.wants_seat && !node.in_handshake();
+        let seats_the_willing = self.has_few_shards()
+            && self.nodes.values().filter(|node| is_willing(node)).count() >= VOTERS_MIN
+            && (self.nodes.values()).all(|node| !node.serves_slots() || is_willing(node));
         for node in self.nodes.values_mut() {
-            node.has_seat = has_witness && !node.in_handshake() && !node.is_foreign();
+            node.has_seat = has_witness && !node.in_handshake() && !node.is_foreign()
+                || seats_the_willing && is_willing(node);
         }
+    }
+
+    /// Whether the primaries are too few to replace one of them.
+    pub(super) fn has_few_shards(&self) -> bool {
+        let primaries = self.nodes.values().filter(|node| node.serves_slots());
+        (1..VOTERS_MIN).contains(&primaries.take(VOTERS_MIN).count())
     }
 
     /// The voters that should keep this shard's record: all, or those whose IDs follow that of the shard. A voter that has not been

@@ -13,11 +13,9 @@ impl ClusterState {
     /// Saves the term of this replica's primary, unless it knows a later one (rule 6). Returns whether it has.
     pub(super) fn follow_term(&mut self, term: Term) -> bool {
         let primary = self.me().primary.map(|primary| self.node(primary).id);
-        let may_follow = self.lossless.settings.is_on
-            && primary.is_some()
-            && term.primary == primary
-            && term >= self.known_term();
+        let may_follow = primary.is_some() && term.primary == primary && term >= self.known_term();
         if may_follow {
+            self.set_on_in_shard(true);
             // After a restart, this node must find its record without its primary.
             self.me_mut().shard_id = Some(self.my_shard());
             self.set_standing(term, self.is_complete());
@@ -26,7 +24,8 @@ impl ClusterState {
     }
 
     pub(super) fn on_probe(&mut self, sender: NodeKey, header: &Header, term: Term, sent_ms: u64) {
-        if self.me().primary != Some(sender) || !self.follow_term(term) {
+        // Only the handshake of the link turns lossless failover on here: a probe may be older than that link.
+        if !self.is_lossless() || self.me().primary != Some(sender) || !self.follow_term(term) {
             return;
         }
         self.lossless.granted = Some((term, self.lossless.progress.clock_ms));
@@ -78,7 +77,10 @@ impl ClusterState {
     /// Whether this replica has all acknowledged writes, however long it has not heard of its primary. `None` if its shard has no
     /// lossless failover, so that the usual rules decide.
     pub(in crate::state) fn has_all_writes(&self) -> Option<bool> {
-        let is_on = self.lossless.settings.is_on
+        if self.lacks_record() {
+            return Some(false);
+        }
+        let is_on = self.is_lossless()
             && self
                 .own_record()
                 .is_some_and(|record| !record.members.is_empty());
@@ -87,6 +89,11 @@ impl ClusterState {
                 .is_none()
         };
         is_on.then(|| self.is_complete() && is_allowed())
+    }
+
+    /// Whether this node has followed a term, so that its shard has a record, but has not received that record.
+    pub(super) fn lacks_record(&self) -> bool {
+        self.lossless.is_on_in_shard && self.standing().is_some() && self.own_record().is_none()
     }
 
     /// Before an election: the primary may have failed before all keepers had the record that names this replica.

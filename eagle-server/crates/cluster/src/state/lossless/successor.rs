@@ -47,7 +47,7 @@ impl ClusterState {
         claimed: &SlotSet,
     ) -> bool {
         let (me, node) = (self.me(), self.node(claimant));
-        let is_successor = self.lossless.settings.is_on
+        let is_successor = self.is_lossless()
             && config_epoch >= me.config_epoch
             && claimed.intersects(&me.slots)
             && !node.is_foreign()
@@ -109,7 +109,7 @@ impl ClusterState {
         let me = self.me();
         let is_open = |key: &NodeKey| {
             let node = self.node(*key);
-            self.lossless.settings.is_on
+            self.is_lossless()
                 && me.serves_slots()
                 && node.primary != Some(self.myself)
                 && node.config_epoch >= me.config_epoch

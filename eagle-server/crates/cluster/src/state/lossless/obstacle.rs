@@ -1,0 +1,54 @@
+//! Whether a replica would be elected if this primary, or its zone, failed now.
+
+use crate::NodeFlags;
+use crate::lossless::Obstacle;
+use crate::state::node::Node;
+use crate::state::open::ClusterState;
+
+fn answers(node: &Node) -> bool {
+    !node.is_unreachable() && !node.refuses_connections()
+}
+
+impl ClusterState {
+    pub(super) fn find_obstacle(&self) -> Option<Obstacle> {
+        let me = self.me();
+        let replicas = me.replicas.iter().map(|key| self.node(*key));
+        let mut heirs: Vec<&Node> = replicas.filter(|node| answers(node)).collect();
+        if !me.serves_slots() || heirs.is_empty() {
+            return None;
+        }
+        if let Some(obstacle) = self.lack_of_votes(None) {
+            return Some(obstacle);
+        }
+        heirs.retain(|node| !node.flags.contains(NodeFlags::NOFAILOVER));
+        if heirs.is_empty() {
+            return Some(Obstacle::Forbidden);
+        }
+        if self.is_lossless() {
+            let record = self.committed_record();
+            heirs.retain(|node| record.is_some_and(|record| record.members.contains(&node.id)));
+            if heirs.is_empty() {
+                return Some(Obstacle::Asynchronous);
+            }
+            if !self.follows_voters() {
+                return Some(Obstacle::ChangingKeepers);
+            }
+        }
+        // A shard within one zone is not meant to survive it.
+        let zone = &*me.details.zone;
+        let is_spread = !zone.is_empty() && heirs.iter().any(|node| &*node.details.zone != zone);
+        is_spread.then(|| self.lack_of_votes(Some(zone))).flatten()
+    }
+
+    fn lack_of_votes(&self, zone: Option<&str>) -> Option<Obstacle> {
+        let is_left = |node: &&Node| {
+            node.is_voter()
+                && answers(node)
+                && node.id != self.my_id()
+                && Some(&*node.details.zone) != zone
+        };
+        let (left, needed) = (self.nodes.values().filter(is_left).count(), self.quorum());
+        let zone = zone.map(str::to_owned);
+        (left < needed).then_some(Obstacle::Votes { left, needed, zone })
+    }
+}
