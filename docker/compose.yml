@@ -18,6 +18,8 @@
 #   ANNOUNCE_IP     the address or name at which they reach this machine
 #   PUBLISH_IP      the address to publish on, if ANNOUNCE_IP is a name or behind NAT; 0.0.0.0 for all
 #
+# The nodes have the preset "durable". EAGLEDB_PRESET=none keeps only its lossless failover and append-only files, and replies as Redis 7.0.
+#
 # Data stays in the volumes; `down --volumes` removes it. Metrics are on ports 9101 to 9106.
 
 x-node: &node
@@ -38,7 +40,7 @@ x-node: &node
     - sh
     - -c
     - >-
-      exec docker-entrypoint.sh eagledb --cluster-enabled yes
+      exec docker-entrypoint.sh eagledb --preset ${EAGLEDB_PRESET:-durable} --cluster-enabled yes
       --cluster-form 3 1 node-1 node-2 node-3 node-4 node-5 node-6
       --cluster-announce-networks published,listen=$$PORT,host=${ANNOUNCE_IP:-127.0.0.1}
       --cluster-lossless yes --appendonly yes

@@ -44,6 +44,8 @@ if [[ $* != build ]]; then
   needs python3=python3 valgrind=valgrind strace=strace ip=iproute2 nft=nftables setpriv=util-linux
   # For disks that fail or fill up.
   needs mkfs.ext4=e2fsprogs mkfs.xfs=xfsprogs mkfs.btrfs=btrfs-progs losetup=mount
+  # For the status page.
+  needs chromium=chromium
   python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
   command -v micromamba >/dev/null ||
     echo "micromamba is not on the PATH, and this script does not install it. It fetches Redis 8.8, SeaweedFS and cargo-deny from" \

@@ -66,6 +66,7 @@ use() { chroot "$root" redis-cli -p $port "$@"; }
 say "serving"
 serve
 [[ $(use set key value) == OK ]] || fail "SET"
+[[ $(use config get appendonly) == *yes ]] || fail "the preset"
 [[ $(use config rewrite) == OK ]] || fail "CONFIG REWRITE"
 stop
 serve

@@ -2,7 +2,8 @@
 image: eagledb:latest
 imagePullSecrets: []
 
-# The shape of the cluster, which `helm upgrade` changes. There are shards * (1 + replicas) pods. Automatic failover needs three shards.
+# The shape of the cluster, which `helm upgrade` changes. There are shards * (1 + replicas) pods. Automatic failover needs three shards,
+# or three pods and a preset.
 shards: 3
 replicas: 1
 
@@ -10,11 +11,15 @@ replicas: 1
 # answers as a sentinel. Choose this at the installation.
 sentinel: ""
 
-# The server that replies follow, such as redis-8.8. Empty is redis-7.0, as in earlier releases of the chart. Clients offer commands by
-# its version, so choose redis-8.8 or valkey-9.1 for a new installation.
+# Choose durable or cache for a new installation. Empty keeps the defaults of earlier releases of the chart. The chart manages the
+# passwords itself, so a preset derives no bus secret and shares no users.
+preset: ""
+
+# The server that replies follow, such as valkey-9.1. Empty is redis-8.8 with a preset, and otherwise redis-7.0.
 dialect: ""
 
 # A cache has neither lossless failover nor append-only files, and evicts keys at maxmemory. It is faster, and can lose writes.
+# With a preset, this value has no effect.
 cache: false
 
 # A Secret whose key `password` is the password of clients and replicas. Without it, whoever reaches a pod has all rights.

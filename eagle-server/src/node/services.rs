@@ -11,7 +11,7 @@ use eagle_cluster::sharing::{Spread, Subject, file::Log};
 use eagle_cluster::{Entrance, NodeIndex, Topology};
 use eagle_core::resp::Protocol;
 use eagle_core::store::Turn;
-use eagle_metrics::health::Refusals;
+use eagle_metrics::health::{Finding, Refusals};
 use eagle_persist::shm_pool::ShmPool;
 use eagle_search::schema::Schema;
 use parking_lot::{Mutex, RwLock};
@@ -45,6 +45,8 @@ pub(crate) struct Services {
     pub oversized_ring_bytes: AtomicU64,
     pub slots_replies: Mutex<SlotsReplies>,
     pub turns: Turns,
+    pub setup: crate::repl::setup::OwnSetup,
+    pub forecast: Mutex<Forecast>,
     pub quiet: super::quiet::Quiet,
     pub census: crate::session::LastCensus,
     /// Slots are locked before this lock, never after it.
@@ -53,6 +55,14 @@ pub(crate) struct Services {
     pub definitions_file: Mutex<Option<(Log, u64)>>,
     /// The version of the pool's definitions that was last compared with the catalogue. It is locked before any slot.
     pub definitions_compared: Mutex<Option<u64>>,
+}
+
+/// The effects that a failure of this primary would have, as last measured.
+#[derive(Default)]
+pub(crate) struct Forecast {
+    pub blocked: Option<Finding>,
+    pub harmful: Option<Finding>,
+    pub has_synchronous_replica: bool,
 }
 
 /// The places in the lock queue of jobs that several threads attempt.

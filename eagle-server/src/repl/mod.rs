@@ -11,6 +11,7 @@ mod omissions;
 mod recode;
 mod releases;
 mod replicas;
+pub(crate) mod setup;
 mod source;
 mod sync;
 mod transfer;

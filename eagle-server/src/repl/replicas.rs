@@ -73,6 +73,8 @@ pub struct Replica {
     pub(super) unsent: Mutex<Unsent>,
     /// The record of data left out for the replica; `None` if it supports all data.
     pub(crate) account: Option<Arc<Account>>,
+    /// Empty unless it is a cluster node of 0.4.0 or later.
+    pub(crate) setup: Mutex<super::setup::Setup>,
 }
 
 impl Replica {
@@ -107,6 +109,7 @@ impl Replica {
             has_acked: AtomicBool::new(false),
             took_at_s: AtomicU64::new(0),
             unsent: Mutex::default(),
+            setup: Mutex::default(),
         }
     }
 

@@ -133,7 +133,7 @@ fn the_reference_of_the_directives_is_current() {
     for (heading, introduction, directives) in [
         (
             "Directives of EagleDB",
-            "Redis 7.0 does not have these directives. [Configuration](configuration.md) explains them.",
+            "Redis 7.0 does not have these directives. [Configuration](configuration.md) names the page of each.",
             own,
         ),
         (
@@ -306,17 +306,21 @@ fn directive_row(directive: &Directive) -> String {
     let marks = [(Flags::LATER, "later"), (Flags::HIDDEN, "hidden")];
     let marks = marks.into_iter().filter(|(flag, _)| has(*flag));
     notes.extend(marks.map(|(_, mark)| mark.to_owned()));
+    let mut notes = notes.join("; ");
+    if has(Flags::OWN) {
+        let meaning = directive::meaning(directive);
+        assert!(meaning.ends_with('.'), "{} needs a comment", directive.name);
+        notes = match notes.split_at_checked(1) {
+            Some((first, rest)) => format!("{meaning} {}{rest}.", first.to_uppercase()),
+            None => meaning.to_owned(),
+        };
+    }
     let is_settable = match (has(Flags::IMMUTABLE), has(Flags::PROTECTED)) {
         (true, _) => "no",
         (false, true) => "protected",
         (false, false) => "yes",
     };
-    row(&[
-        &code(directive.name),
-        &default,
-        is_settable,
-        &notes.join("; "),
-    ])
+    row(&[&code(directive.name), &default, is_settable, &notes])
 }
 
 /// The words that a directive takes, if its error for another word lists them.

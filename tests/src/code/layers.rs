@@ -46,6 +46,7 @@ pub const CRATES: [Layers; 3] = [
             &["config"],
             &[
                 "build",
+                "cgroup",
                 "clock",
                 "log",
                 "ordered",

@@ -58,7 +58,9 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- $host := printf "$(POD_NAME).%s" (include "eagledb.domain" .) -}}
 {{- $args = concat $args (list "--cluster-announce-ip" "$(POD_IP)" "--cluster-announce-hostname" $host) -}}
 {{- $args = concat $args (list "--availability-zone" "$(ZONE)" "--shutdown-on-sigterm" "failover") -}}
-{{- if .Values.cache -}}
+{{- if .Values.preset -}}
+{{- $args = concat $args (list "--preset" .Values.preset "--cluster-bus-secret" "" "--cluster-sharing" "no") -}}
+{{- else if .Values.cache -}}
 {{- $args = concat $args (list "--cluster-replica-validity-factor" "0" "--maxmemory-policy" "allkeys-lru") -}}
 {{- else -}}
 {{- $args = concat $args (list "--cluster-lossless" "yes" "--appendonly" "yes") -}}

@@ -36,7 +36,7 @@ spec:
             {{- with $.Values.sentinel }}
             - {name: SENTINEL, value: {{ . | quote }}}
             {{- end }}
-            {{- if not $.Values.cache }}
+            {{- if eq "durable" ($.Values.preset | default (empty $.Values.cache | ternary "durable" "cache")) }}
             - {name: MAXMEMORY, value: {{ include "eagledb.maxmemory" $ | quote }}}
             {{- end }}
             {{- include "eagledb.secrets" $ | nindent 12 }}

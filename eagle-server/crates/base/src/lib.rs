@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 pub mod build;
+pub mod cgroup;
 pub mod clock;
 pub mod config;
 pub mod log;

@@ -55,6 +55,12 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
         Reason::ShardWithoutReplica => {
             "Start its replica again, or add one with `eagledb cluster add --shards 0`."
         }
+        Reason::FailoverBlocked => {
+            "Until this is repaired, only CLUSTER FAILOVER TAKEOVER replaces the primary after a failure."
+        }
+        Reason::FailoverHarmful => {
+            "Give all nodes of the shard the same settings and users, also in their files."
+        }
         Reason::ReplicaLost => "Start the replica again, or set up another one with REPLICAOF.",
         Reason::ReplicaBehind if is_critical => {
             "Read the replica's log, and let it synchronise in full before you rely on it."

@@ -85,6 +85,8 @@ reasons! {
     ShardWithoutReplica "shard_without_replica" "a shard has no replica",
     ReplicaLost "replica_lost" "a replica is gone",
     ReplicaBehind "replica_behind" "a replica is behind",
+    FailoverBlocked "failover_blocked" "no replica would be elected",
+    FailoverHarmful "failover_harmful" "a failover would do harm",
     ArchiveDamaged "archive_damaged" "the archive has lost objects",
     ArchiveSnapshotFailed "archive_snapshot_failed" "a snapshot for the archive failed",
     ArchiveBehind "archive_behind" "the archive is behind",

@@ -4,7 +4,6 @@
 
 pub mod advice;
 mod bounded;
-mod cgroup;
 mod defrag;
 mod distribution;
 mod errorstats;
@@ -14,6 +13,7 @@ pub mod http;
 pub mod info;
 pub mod key_sizes;
 mod latency;
+pub mod losses;
 pub mod page;
 pub mod process;
 mod rates;

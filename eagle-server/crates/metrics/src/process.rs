@@ -3,7 +3,7 @@
 //! INFO asks for these at each call, so no file is opened where a system call or an open file tells the same. Values
 //! that cannot be read are shown as zero: an incomplete report is better than none.
 
-use super::cgroup::{self, number_behind};
+use eagle_base::cgroup::{self, number_behind};
 use eagle_core::process::usage;
 use parking_lot::Mutex;
 use std::time::Duration;

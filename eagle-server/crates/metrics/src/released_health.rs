@@ -49,6 +49,9 @@ impl ReleasedReason {
             | Reason::StandbyLoading
             | Reason::StandbyStopped
             | Reason::StandbyBehind => Some(ReleasedReason::ReplicaBehind),
+            Reason::FailoverBlocked | Reason::FailoverHarmful => {
+                Some(ReleasedReason::ShardWithoutReplica)
+            }
             Reason::PoolDamaged => Some(ReleasedReason::PoolLost),
             Reason::ThreadsRefused | Reason::JobStuck => Some(ReleasedReason::ScriptBusy),
             Reason::CpuStarved | Reason::DiskSlow => Some(ReleasedReason::Paused),

@@ -432,6 +432,11 @@ fn acknowledge(cx: &mut Context<'_>, value: &[u8], rest: &[&[u8]]) {
         if let Some(synced) = synced {
             replica.note_synced(synced);
         }
+        if let [option, text] = rest
+            && option.eq_ignore_ascii_case(b"setup")
+        {
+            *replica.setup.lock() = crate::repl::setup::Setup::parse(text);
+        }
         replica.acknowledge(position, cx.now_ms / 1000);
         if cx.session.replica_term.is_some() {
             cx.thread.lossless.acknowledge(info.id, position);

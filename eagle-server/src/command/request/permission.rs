@@ -78,7 +78,7 @@ pub fn request_of<'a>(
 }
 
 /// The same without its databases.
-fn request<'a>(entry: &Entry, argv: &'a [&'a [u8]]) -> AccessRequest<'a> {
+pub(in crate::command) fn request<'a>(entry: &Entry, argv: &'a [&'a [u8]]) -> AccessRequest<'a> {
     let mut keys = keys::find_declared(entry, argv);
     if keys.is_empty() {
         // PFMERGE with a destination only: by its specs it has no keys, so Redis lets anybody run it.

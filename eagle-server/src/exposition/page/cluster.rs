@@ -82,6 +82,7 @@ fn describe(overview: &Overview, age: Duration, shows_keys: bool) -> Value {
     let nodes = overview.nodes.iter().map(|node| {
         let figures = match &node.answer {
             Ok(answer) => json!({
+                "level": answer.own_level(),
                 "keys": answer.keys,
                 "memory": answer.memory,
                 "maxmemory": answer.maxmemory,
@@ -123,6 +124,7 @@ fn describe(overview: &Overview, age: Duration, shows_keys: bool) -> Value {
             "missing": totals.shards_missing,
         },
         "findings": findings.collect::<Value>(),
+        "losses": overview.losses(),
         "hot": hot.collect::<Value>(),
         "moves": overview.moves(),
         "leased": overview.lease_holder().is_some(),

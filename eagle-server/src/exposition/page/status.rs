@@ -9,6 +9,7 @@ use crate::repl::Phase;
 use eagle_base::clock::unix_ms;
 use eagle_core::store::DATABASES_MAX;
 use eagle_metrics::advice::advice;
+use eagle_metrics::losses::FAILURES;
 use eagle_metrics::page::is_loopback;
 use eagle_metrics::tap::KeyName;
 use eagle_metrics::{SlowEntry, timeline};
@@ -64,6 +65,7 @@ fn describe(records: &Records, node: &Node, shows_keys: bool) -> Value {
     });
     let report = *node.archiving().report.lock();
     let is_archived = node.config.added().load().archive.archive_mode;
+    let losses = health::losses(node).into_iter().flatten().zip(FAILURES);
     let slow = node.slowlog.newest(SLOW_MAX);
     json!({
         "port": config.network.port,
@@ -78,6 +80,7 @@ fn describe(records: &Records, node: &Node, shows_keys: bool) -> Value {
         "figures": figures,
         "commands": latest.commands,
         "disk": latest.disk,
+        "losses": losses.map(|(loss, (_, failure))| loss.by(failure) + ".").collect::<Value>(),
         "cluster": cluster,
         "replicas": replicas(node),
         "shows_keys": shows_keys,

@@ -2,6 +2,7 @@
 
 use super::link::{Link, LinkPhase};
 use super::socket::{Dialing, Socket};
+use crate::repl::setup::Setup;
 use bytes::{Buf, BytesMut};
 use eagle_base::process::threads;
 use eagle_base::propagation::request;
@@ -184,6 +185,21 @@ impl Wire {
             words.extend([b"FACK", synced.as_bytes()]);
         }
         self.send(&[&words])
+    }
+
+    /// Like `acknowledge`, with this node's settings.
+    pub(crate) fn report(&mut self, offset: u64, setup: &Setup) -> io::Result<()> {
+        if self.is_mute {
+            return Ok(());
+        }
+        let offset = offset.to_string();
+        self.send(&[&[
+            b"REPLCONF",
+            b"ACK",
+            offset.as_bytes(),
+            b"SETUP",
+            setup.as_bytes(),
+        ]])
     }
 
     /// Whether nothing was sent to the primary for a second.

@@ -24,6 +24,9 @@ const SAMPLED_PER_S_MIN: u64 = 50;
 pub struct Status {
     #[command(flatten)]
     seed: ClusterSeed,
+    /// Also fail if there is a finding of this level, or a worse one
+    #[arg(long, value_name = "LEVEL", value_parser = ["warning", "critical"])]
+    fail_on: Option<String>,
     #[command(flatten)]
     help: LongHelp,
     #[command(flatten)]
@@ -46,17 +49,23 @@ impl Status {
             served_slots(&overview)
         ));
         say(&totals(&overview));
+        let findings = findings(&overview, is_up);
         let sections = [
             table(&overview),
             lossless(&overview),
+            overview.losses(),
             hot_keys(&overview),
             changes(&overview),
-            findings(&overview, is_up),
+            verdict(&overview, &findings),
         ];
         for lines in sections.iter().filter(|lines| !lines.is_empty()) {
             say(&format!("\n{}", lines.join("\n")));
         }
+        let worst = findings.first().map_or(Level::Ok, |(found, _)| found.level);
+        let is_too_bad = (self.fail_on.as_ref())
+            .is_some_and(|least| worst == Level::Critical || worst.name() == least);
         match is_up {
+            true if is_too_bad => fail(format!("there is a finding of the level {}", worst.name())),
             true => Ok(()),
             false => fail(format!(
                 "{}:{} says that the cluster is down",
@@ -176,7 +185,7 @@ fn lossless(overview: &Overview) -> Vec<String> {
         (
             "",
             "is off at",
-            "A failover there can lose acknowledged writes.",
+            "Such a primary can lose acknowledged writes, and such a replica of a lossless primary is not elected.",
         ),
         (
             "asynchronous",
@@ -262,7 +271,7 @@ fn changes(overview: &Overview) -> Vec<String> {
 }
 
 /// The findings of the nodes, and those of this command, the worst first.
-fn findings(overview: &Overview, is_up: bool) -> Vec<String> {
+fn findings(overview: &Overview, is_up: bool) -> Vec<(Finding, Vec<String>)> {
     let mut findings = overview.findings();
     let mut add = |reason: Reason, level, detail: &str, is_meant: &dyn Fn(&Entry) -> bool| {
         let meant = overview.nodes.iter().filter(|node| is_meant(node));
@@ -305,6 +314,10 @@ fn findings(overview: &Overview, is_up: bool) -> Vec<String> {
         &is_silent,
     );
     findings.sort_by_key(|(found, _)| std::cmp::Reverse(found.level));
+    findings
+}
+
+fn verdict(overview: &Overview, findings: &[(Finding, Vec<String>)]) -> Vec<String> {
     let describe = |(found, nodes): &(Finding, Vec<String>)| {
         let (level, nodes, advice) = (found.level.name(), listed(nodes), found.advice());
         format!(

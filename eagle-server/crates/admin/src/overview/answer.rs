@@ -10,6 +10,7 @@ use eagle_cluster::{NodeFlags, NodeId};
 use eagle_core::resp::Reply;
 use eagle_metrics::advice::advice;
 use eagle_metrics::health::{Level, Reason};
+use eagle_metrics::losses::{FAILURES, Loss};
 use std::io;
 
 /// The most findings and hot keys that are taken from one node.
@@ -33,6 +34,8 @@ pub struct Answer {
     /// `cluster_lossless_state`. It is empty if lossless failover is off.
     pub(crate) lossless_state: String,
     pub(crate) findings: Vec<Finding>,
+    /// For each of [`FAILURES`]; `None` if the node does not tell.
+    pub(crate) losses: [Option<Loss>; 3],
     /// `None` if the node does not sample keys.
     pub(crate) hot_keys: Option<Vec<HotKey>>,
     /// The running atomic migrations from and to this node, each with the word for its phase.
@@ -78,6 +81,7 @@ impl Answer {
             known_witnesses: cluster.text("cluster_known_witnesses").to_owned(),
             lossless_state: cluster.text("cluster_lossless_state").to_owned(),
             findings: Vec::new(),
+            losses: [None; 3],
             hot_keys: None,
             migrations: Vec::new(),
             open_slots: Vec::new(),
@@ -85,7 +89,9 @@ impl Answer {
             reserved: Vec::new(),
         };
         if release == Release::EagleDb {
-            answer.findings = findings(&Info::of(text_of(&client.request(&["INFO", "health"])?)));
+            let health = Info::of(text_of(&client.request(&["INFO", "health"])?));
+            answer.findings = findings(&health);
+            answer.losses = FAILURES.map(|(field, _)| Loss::named(health.text(field)));
             answer.hot_keys = hot_keys(&client.request(&["CLUSTER", "HOTKEYS"])?);
             let lease = client.request(&["CLUSTER", "LEASE", "STATUS"])?;
             let holder = field_of(&lease, "holder").map(text_of);
@@ -99,6 +105,26 @@ impl Answer {
             answer.open_slots = open_slots(&text_of(&client.request(&["CLUSTER", "NODES"])?));
         }
         Ok(answer)
+    }
+
+    /// The worst finding about the node itself. Each node repeats those about the whole cluster.
+    pub fn own_level(&self) -> Level {
+        let shared = [
+            Reason::ClusterDown,
+            Reason::SlotsUnserved,
+            Reason::NodeFailed,
+            Reason::NodeSilent,
+            Reason::ShardWithoutReplica,
+        ]
+        .map(Reason::name);
+        let own = self
+            .findings
+            .iter()
+            .filter(|found| !shared.contains(&&*found.reason));
+        match &*self.lossless_state {
+            "refusing" => Level::Critical,
+            _ => own.map(|found| found.level).max().unwrap_or(Level::Ok),
+        }
     }
 
     pub(crate) fn level(&self) -> Level {

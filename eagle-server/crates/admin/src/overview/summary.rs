@@ -4,6 +4,8 @@ use super::answer::{Answer, Finding, HotKey};
 use crate::layout::slots_named;
 use eagle_cluster::config_file::{NodeLine, OpenSlot};
 use eagle_cluster::{NodeId, SlotSet};
+use eagle_metrics::health::listed;
+use eagle_metrics::losses::FAILURES;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,6 +99,28 @@ impl Overview {
         }
         findings.sort_by_key(|(found, _)| Reverse(found.level));
         findings
+    }
+
+    /// A line for each kind of failure, with the worst loss of any shard.
+    pub fn losses(&self) -> Vec<String> {
+        let primaries = || self.nodes.iter().filter(|node| !node.line.slots.is_empty());
+        let line = |(index, (_, failure)): (usize, &(&str, &str))| {
+            let loss_of = |node: &Entry| node.answer.as_ref().ok()?.losses[index];
+            let having = |loss| -> Vec<String> {
+                let nodes = primaries().filter(|node| loss_of(node) == loss);
+                nodes.map(|node| node.name.clone()).collect()
+            };
+            let worst = primaries().filter_map(loss_of).max()?;
+            let (mut line, hit, unknown) = (worst.by(failure), having(Some(worst)), having(None));
+            if hit.len() < primaries().count() {
+                line += &format!(" at {}", listed(&hit));
+            }
+            if !unknown.is_empty() {
+                line += &format!(". There is no report from {}", listed(&unknown));
+            }
+            Some(line + ".")
+        };
+        FAILURES.iter().enumerate().filter_map(line).collect()
     }
 
     /// The primaries that have working replicas, and all of them in their own zone.

@@ -168,17 +168,18 @@ pub fn load_all(
         mut settings,
         ..
     } = loader;
-    let dialect = settings.config.process.dialect;
-    settings.take_defaults(dialect, |name| !named.contains(&name));
-    if !settings.added.sentinel.cluster_sentinel_name.is_empty() {
-        settings.take(super::topic::sentinel::DEFAULTS, |name| {
-            !named.contains(&name)
-        });
-        if !settings.config.cluster.cluster_enabled {
-            return Err(ConfigError::Whole(
-                "cluster-sentinel-name needs cluster-enabled yes".into(),
-            ));
-        }
+    // One default may imply another, as a cluster implies a bus secret, and that secret implies sharing.
+    let mut given = Settings::default();
+    while given != settings {
+        given = settings.clone();
+        settings.take_implied(&given, |name| !named.contains(&name));
+    }
+    if !settings.added.sentinel.cluster_sentinel_name.is_empty()
+        && !settings.config.cluster.cluster_enabled
+    {
+        return Err(ConfigError::Whole(
+            "cluster-sentinel-name needs cluster-enabled yes".into(),
+        ));
     }
     super::topic::bus_secret::check_protection(&settings).map_err(ConfigError::Whole)?;
     startup.config = settings.config;

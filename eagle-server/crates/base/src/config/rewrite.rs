@@ -61,7 +61,7 @@ fn rewritten(old: &[u8], settings: &Settings, users: &[Vec<u8>], forces_all: boo
     let mut page = Page::read(old);
     let config = &settings.config;
     let mut default = Settings::default();
-    default.take_defaults(config.process.dialect, |_| true);
+    default.take_implied(settings, |_| true);
     // After CONFIG SET dbfilename the pool is still the same one, and the next start must find it.
     default.config.pool.pool_path = pool_beside(&config.persistence.dbfilename);
     for directive in all() {

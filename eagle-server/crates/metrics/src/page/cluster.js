@@ -14,6 +14,8 @@ let overview = null;
 
 const figuresOf = (node) => overview?.nodes[node.id];
 
+export const worstOf = (tones) => TONES.find((tone) => tones.includes(tone)) ?? "ok";
+
 // A line of CLUSTER NODES.
 function parseNode(line, silent) {
   const [id, address, flagList, primary, , , , , ...slots] = line.split(" ");
@@ -47,11 +49,13 @@ function group(nodes, missesReplicas) {
     const replicas = nodes.filter((node) => node.primary === owner.id);
     const isBare = missesReplicas && owner.tone === "ok" && !replicas.length;
     const isWeak = isBare || replicas.some((node) => node.tone !== "ok");
+    const levels = [owner, ...replicas].map((node) => figuresOf(node)?.level);
+    const ownTone = worstOf([owner.tone, levels[0] === "critical" && "critical"]);
     return {
       owner, isBare, nodes: [owner, ...replicas],
       // With many shards, colours cannot identify them, and would only hide the shards with trouble.
-      colour: `owner-${owner.tone !== "ok" ? owner.tone : owners.length > COLOURS ? "many" : index}`,
-      tone: owner.tone === "ok" && isWeak ? "warning" : owner.tone,
+      colour: `owner-${ownTone !== "ok" ? ownTone : owners.length > COLOURS ? "many" : index}`,
+      tone: worstOf([owner.tone, isWeak && "warning", ...levels]),
     };
   });
   const rest = nodes.filter((node) => !grouped.some((shard) => shard.nodes.includes(node)));

@@ -1,7 +1,7 @@
 // Polls the server's status every two seconds, and shows its health at the head of the page.
 
 import { showTimeline } from "./charts.js";
-import { parseNodes, showCluster } from "./cluster.js";
+import { parseNodes, showCluster, worstOf } from "./cluster.js";
 import { showTables } from "./tables.js";
 import { advice, age, bytes, capital, clock, count, counted, element, fill, find, say, seconds } from "./text.js";
 
@@ -63,12 +63,17 @@ function wellFor(timeline, now) {
 }
 
 function showHealth({ level, ready, findings, now_s, node }, timeline) {
-  say("well-for", level === "ok" ? wellFor(timeline, now_s) : "");
-  const well = node?.cluster?.overview?.findings.length ? "This node is well; the cluster has findings below" : "All well";
-  const verdict = { ok: well, warning: "Warning", critical: "Critical" }[level];
-  showVerdict(level, ready ? verdict : `${verdict}: not ready for clients`, findings.map((found) =>
-    finding(found.level, [element("b", "", `${capital(found.summary)}. `), found.detail, advice(found.advice)],
-      found.since_s || now_s, now_s)));
+  const overview = node?.cluster?.overview;
+  const worst = worstOf([level, ...(overview?.findings ?? []).map((found) => found.level)]);
+  const words = (found) => [element("b", "", `${capital(found.summary)}. `), found.detail, advice(found.advice)];
+  // The findings that make the cluster worse than this node.
+  const elsewhere = worst === level ? [] : overview.findings.filter((found) => found.level === worst).slice(0, 3).map((found) =>
+    element("li", worst, element("span", "sign"), element("p", "", ...words(found)), element("time", "", `at ${found.nodes[0]}`)));
+  say("well-for", worst === "ok" ? wellFor(timeline, now_s) : "");
+  const verdict = { ok: "All well", warning: "Warning", critical: "Critical" }[worst] + (worst === level ? "" : " in the cluster");
+  showVerdict(worst, ready ? verdict : `${verdict}: not ready for clients`,
+    [...elsewhere, ...findings.map((found) => finding(found.level, words(found), found.since_s || now_s, now_s))]);
+  fill(find("losses"), ...(overview?.losses ?? node?.losses ?? []).map((line) => element("li", "", line)));
 }
 
 function showGone() {

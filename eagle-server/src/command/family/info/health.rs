@@ -1,14 +1,18 @@
 //! INFO health, which only EagleDB has: the judgement, and a line for each finding, the worst first.
 
 use crate::command::request::context::Context;
-use crate::command::service::health::examine;
+use crate::command::service::health::{examine, losses};
 use eagle_metrics::info::Report;
+use eagle_metrics::losses::FAILURES;
 
 pub(super) fn health(report: &mut Report, cx: &Context<'_>) {
     let judgement = examine(cx.node);
     report.field("health_status", judgement.level().name());
     report.field("health_ready", u8::from(judgement.unready().is_none()));
     report.field("health_findings", judgement.findings.len());
+    for ((field, _), loss) in FAILURES.iter().zip(losses(cx.node).into_iter().flatten()) {
+        report.field(field, loss.name());
+    }
     for found in &judgement.findings {
         // Clients split such a line at each comma and equals sign.
         let detail = found.detail.replace(',', ";").replace('=', " ");

@@ -21,7 +21,7 @@ fn has_failed(node: &TopologyNode) -> bool {
     node.flags.contains(NodeFlags::FAIL)
 }
 
-fn is_unreachable(node: &TopologyNode) -> bool {
+pub(super) fn is_unreachable(node: &TopologyNode) -> bool {
     node.flags
         .intersects(NodeFlags::FAIL.with(NodeFlags::PFAIL))
 }

@@ -29,6 +29,7 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
     let mut measured_at = Instant::now();
     let mut is_logged = [false; LOGGED.len()];
     let mut cpu = cpu::Sample::take();
+    let mut users = super::setup::Users::default();
     while progress::goes_on(stop) {
         let due_in = PERIOD.saturating_sub(measured_at.elapsed());
         std::thread::park_timeout(node.pause_for(STEP, false).min(due_in));
@@ -45,6 +46,7 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
             node.services().descriptor_shortage.note(unix_ms());
         }
         if let Some(cluster) = &node.cluster {
+            super::failover::measure(node, cluster, &mut users);
             let flag = &node.health.is_catching_up;
             flag.store(cluster.look(Rules::is_catching_up), Ordering::Relaxed);
         }

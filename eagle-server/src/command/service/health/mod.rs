@@ -6,12 +6,16 @@
 mod archive;
 mod cluster;
 mod cpu;
+mod failover;
+mod losses;
 mod measure;
 mod replication;
 mod room;
+mod setup;
 mod stalls;
 
 pub use cluster::address_of;
+pub(crate) use losses::losses;
 pub(crate) use measure::measure_anew;
 pub use measure::{measured, watch};
 pub use room::{PoolRoom, pool_room};
@@ -59,6 +63,8 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     cluster::failed,
     cluster::silent,
     cluster::bare_shards,
+    failover::blocked,
+    failover::harmful,
     archive::damaged,
     archive::snapshot_failed,
     archive::behind,

@@ -2,8 +2,10 @@
 
 use super::{Case, cluster, size};
 use crate::command::service::replication::lacks_replicas;
+use crate::node::Node;
 use crate::repl::{History, LinkPhase, Phase, Replica};
 use eagle_metrics::health::{Finding, Reason, listed};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// A replica is behind if it has not confirmed so many bytes,
@@ -64,6 +66,17 @@ pub(super) fn too_few(case: &Case<'_>) -> Option<Finding> {
 /// Tools that take a snapshot or read the stream name no port.
 fn is_server(replica: &Replica) -> bool {
     replica.acknowledges && replica.offer.port != 0
+}
+
+/// The replicas that are online, and can hold all data.
+pub(super) fn complete_copies(node: &Node) -> Vec<Arc<Replica>> {
+    let mut replicas = node.replicas.all();
+    replicas.retain(|replica| {
+        let lacks_nothing =
+            (replica.account.as_ref()).is_none_or(|account| account.omissions().is_empty());
+        is_server(replica) && replica.phase() == Phase::Online && lacks_nothing
+    });
+    replicas
 }
 
 pub(super) fn lost(case: &Case<'_>) -> Option<Finding> {

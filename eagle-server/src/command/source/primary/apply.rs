@@ -162,6 +162,7 @@ impl<'t> Applier<'t> {
         // The offset at the primary's GETACK, until that offset is synced to disk: a WAITAOF may wait for it.
         let mut asked_at = None;
         let mut acknowledged = None;
+        let mut reported = 0;
         loop {
             node.halt.sit_out();
             // Register the waker each time, as an alert wakes it only once.
@@ -207,6 +208,11 @@ impl<'t> Applier<'t> {
                     true => wire.acknowledge(0),
                     false => wire.acknowledge_with(offset, on_disk.position()),
                 };
+                if !self.is_incomplete
+                    && let Some(setup) = node.services().setup.news(&mut reported)
+                {
+                    let _ = wire.report(offset, &setup);
+                }
             }
             if is_drained {
                 let read = wire.read_more();

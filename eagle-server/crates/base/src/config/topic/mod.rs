@@ -20,6 +20,7 @@ pub mod moves;
 mod network;
 mod persistence;
 mod pool;
+pub mod preset;
 mod process;
 pub mod rebalancing;
 mod replication;
@@ -62,5 +63,5 @@ macro_rules! topics {
 
 topics! {
     network clients tls security process memory pool persistence replication cluster encoding monitoring debug inert
-    budget bus_secret filters forming heartbeats lossless moves rebalancing series search sharing archive sentinel
+    budget bus_secret filters forming heartbeats lossless moves rebalancing series search sharing archive sentinel preset
 }

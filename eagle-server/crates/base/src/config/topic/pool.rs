@@ -37,7 +37,7 @@ topic! {
     Pool at pool;
 
     /// The pool file, relative to `dir`; empty keeps the keyspace in anonymous memory. If the configuration does not name
-    /// it, it is [`pool_beside`] the snapshot file that the server starts with. With `shm:` before the name, the pool lies in shared
+    /// it, it is named after the snapshot file that the server starts with. With `shm:` before the name, the pool lies in shared
     /// memory while the server runs.
     pool_path: String = POOL_NAME.to_owned(), "pool-path", TEXT, IMMUTABLE, OWN;
     /// The largest size of the pool. The file is sparse and the mapping is only reserved, so a limit above the size

@@ -179,6 +179,7 @@ topic! {
     /// Names of start-up warnings not to print.
     ignore_warnings: String = String::new(), "ignore-warnings", TEXT, INERT;
     @end_of_config
+    /// The server to imitate where the versions of Redis and Valkey differ.
     dialect: Imitated = Imitated::Redis70, "dialect", OneOf, IMMUTABLE, OWN;
 }
 

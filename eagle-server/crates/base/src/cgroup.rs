@@ -1,6 +1,6 @@
 //! The memory limit that cgroups impose on this process, in a container or a systemd unit.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// The file and field names of one cgroup version.
 struct Version {
@@ -37,7 +37,21 @@ pub fn available_bytes() -> Option<u64> {
     available_below(Path::new("/sys/fs/cgroup"), &membership)
 }
 
+/// The smallest limit of any cgroup of this process, in bytes.
+pub(crate) fn limit_bytes() -> Option<u64> {
+    let membership = std::fs::read_to_string("/proc/self/cgroup").ok()?;
+    least_below(Path::new("/sys/fs/cgroup"), &membership, limit_of)
+}
+
 fn available_below(root: &Path, membership: &str) -> Option<u64> {
+    least_below(root, membership, left_in)
+}
+
+fn least_below(
+    root: &Path,
+    membership: &str,
+    figure: fn(&Path, &Version) -> Option<u64>,
+) -> Option<u64> {
     let groups = membership.lines().filter_map(|line| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
         let version = match controllers {
@@ -49,17 +63,27 @@ fn available_below(root: &Path, membership: &str) -> Option<u64> {
         // mounted as the root.
         let above = Path::new(path.trim_start_matches('/')).ancestors();
         let folders = above.map(|group| root.join(version.mount).join(group));
-        folders.filter_map(|folder| left_in(&folder, version)).min()
+        folders.filter_map(|folder| figure(&folder, version)).min()
     });
     groups.min()
 }
 
+fn number_in(file: &Path) -> Option<u64> {
+    std::fs::read_to_string(file).ok()?.trim().parse().ok()
+}
+
+fn limit_of(folder: &Path, version: &Version) -> Option<u64> {
+    let limits = version
+        .limits
+        .iter()
+        .filter_map(|name| number_in(&folder.join(name)));
+    limits.min().filter(|limit| *limit < LIMIT_MAX)
+}
+
 fn left_in(folder: &Path, version: &Version) -> Option<u64> {
-    let read = |path: PathBuf| std::fs::read_to_string(path).ok();
-    let number = |name: &str| read(folder.join(name))?.trim().parse::<u64>().ok();
-    let limits = version.limits.iter().filter_map(|name| number(name));
-    let limit = limits.min().filter(|limit| *limit < LIMIT_MAX)?;
-    let stat = read(folder.join("memory.stat"))?;
+    let number = |name: &str| number_in(&folder.join(name));
+    let limit = limit_of(folder, version)?;
+    let stat = std::fs::read_to_string(folder.join("memory.stat")).ok()?;
     let held = version.held.iter().map(|name| number_behind(&stat, name));
     let held: u64 = held
         .chain([version.held_by_kernel.and_then(number)])
@@ -69,7 +93,7 @@ fn left_in(folder: &Path, version: &Version) -> Option<u64> {
 }
 
 /// The second word of the line whose first word is `name`.
-pub(super) fn number_behind(text: &str, name: &str) -> Option<u64> {
+pub fn number_behind(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| {
         let mut words = line.split_ascii_whitespace();
         words.next().filter(|first| *first == name)?;

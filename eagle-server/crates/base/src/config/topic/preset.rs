@@ -1,0 +1,104 @@
+//! Presets: other defaults, for data that must not be lost and for a cache.
+//!
+//! The values here are part of the released interface. Nodes of different releases must also derive the same bus secret.
+
+use crate::cgroup;
+use crate::config::Settings;
+use crate::config::directive::topic;
+use crate::config::kind::{OneOf, Secret, choices};
+use sha2::{Digest, Sha256};
+
+choices! {
+    /// The purpose of a server.
+    pub enum Preset {
+        /// The defaults of Redis.
+        None = "none",
+        /// Data that must not be lost.
+        Durable = "durable",
+        /// Data that may be evicted.
+        Cache = "cache",
+    }
+}
+
+topic! {
+    /// The choice of defaults.
+    Presets at preset;
+
+    /// Other defaults, for data that must not be lost or for a cache. Any other directive overrides them.
+    preset: Preset = Preset::None, "preset", OneOf, IMMUTABLE, OWN;
+}
+
+const IN_CLUSTER: &[(&str, &str)] = &[
+    ("cluster-replicas-vote", "yes"),
+    ("shutdown-on-sigterm", "failover"),
+];
+
+impl Settings {
+    /// Assigns the defaults of the preset in `given` to the directives that satisfy `is_unset`. Some depend on other values of `given`.
+    pub(in crate::config) fn take_preset(
+        &mut self,
+        given: &Settings,
+        is_unset: &impl Fn(&str) -> bool,
+    ) {
+        let in_cluster = match given.added.preset.preset {
+            Preset::None => return,
+            Preset::Durable => {
+                self.take(&[("appendonly", "yes")], is_unset);
+                ("cluster-lossless", "yes")
+            }
+            Preset::Cache => {
+                self.take(&[("maxmemory-policy", "allkeys-lru")], is_unset);
+                self.take(
+                    &[("maxmemory", &cache_bytes(memory_bytes()).to_string())],
+                    is_unset,
+                );
+                if is_unset("save") {
+                    self.config.persistence.save.clear();
+                }
+                ("cluster-replica-validity-factor", "0")
+            }
+        };
+        self.take(&[("dialect", "redis-8.8")], is_unset);
+        let password = &given.config.security.requirepass;
+        if is_unset("masterauth") && given.config.replication.masteruser.is_empty() {
+            self.config.replication.masterauth = password.clone();
+        }
+        if given.added.forming.cluster_form.is_some() {
+            self.take(&[("cluster-enabled", "yes")], is_unset);
+        }
+        if !given.config.cluster.cluster_enabled {
+            return;
+        }
+        self.take(IN_CLUSTER, is_unset);
+        self.take(&[in_cluster], is_unset);
+        if is_unset("cluster-bus-secret") && !password.is_empty() {
+            self.added.bus_secret.cluster_bus_secret = bus_secret(password);
+        }
+        if !given.added.bus_secret.cluster_bus_secret.is_empty() {
+            self.take(&[("cluster-sharing", "yes")], is_unset);
+        }
+    }
+}
+
+/// The memory of the container, or else of the machine.
+fn memory_bytes() -> u64 {
+    let system = rustix::system::sysinfo();
+    let machine = system.totalram * u64::from(system.mem_unit);
+    cgroup::limit_bytes().map_or(machine, |limit| limit.min(machine))
+}
+
+/// The `maxmemory` that fits so much memory, by the rule of `docs/memory.md`.
+fn cache_bytes(memory_bytes: u64) -> u64 {
+    const BESIDES_BYTES: u64 = 128 << 20;
+    (2 * memory_bytes.saturating_sub(BESIDES_BYTES)).max(memory_bytes) / 3
+}
+
+fn bus_secret(password: &Secret) -> Secret {
+    let digest = Sha256::new_with_prefix("eagledb bus ").chain_update(password.as_bytes());
+    let hex: String = digest
+        .finalize()
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
+    hex.as_bytes().into()
+}

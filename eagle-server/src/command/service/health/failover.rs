@@ -1,0 +1,151 @@
+//! The forecast of a cluster's primary: if this node or its zone failed now, would a replica be elected, and would clients work there?
+
+use super::replication::complete_copies;
+use super::setup::{self, COMPARED, Users};
+use super::{Case, size};
+use crate::node::Node;
+use crate::node::services::Forecast;
+use crate::repl::setup::Setup;
+use eagle_cluster::Cluster;
+use eagle_cluster::lossless::{self, Obstacle, Rules};
+use eagle_metrics::health::{Finding, Level, Reason};
+
+/// The most effects that a finding names.
+const NAMED_MAX: usize = 6;
+
+pub(super) fn blocked(case: &Case<'_>) -> Option<Finding> {
+    let found = case.node.services().forecast.lock().blocked.clone();
+    found.filter(|_| !case.node.following.is_replica())
+}
+
+pub(super) fn harmful(case: &Case<'_>) -> Option<Finding> {
+    let found = case.node.services().forecast.lock().harmful.clone();
+    found.filter(|_| !case.node.following.is_replica())
+}
+
+/// Renews the forecast of a primary, and the report of a replica.
+pub(super) fn measure(node: &Node, cluster: &Cluster, users: &mut Users) {
+    let own = setup::of(node, users);
+    node.services().setup.set(&own);
+    let (obstacle, has_synchronous_replica) =
+        cluster.look(|state| (state.failover_obstacle(), state.has_synchronous_replica()));
+    let (topology, replicas) = (cluster.topology(), complete_copies(node));
+    let is_followed = (topology.nodes()).any(|(_, other)| {
+        other.primary == Some(topology.myself()) && !super::cluster::is_unreachable(other)
+    });
+    let lacks_copy = (is_followed && replicas.is_empty()).then(|| {
+        "No replica is connected and has all data. Unless a synchronisation is running, read the replica's log.".to_owned()
+    });
+    let mut harms = Vec::new();
+    for replica in replicas {
+        let theirs = replica.setup.lock().clone();
+        let pair = Pair {
+            own: &own,
+            theirs: &theirs,
+            name: replica.name(),
+        };
+        harms.extend(pair.memory(node));
+        let others = pair.settings(lossless::gate(cluster).is_on());
+        harms.extend(others.into_iter().map(|text| (Level::Warning, text)));
+    }
+    harms.sort_by(|one, other| (other.0, &one.1).cmp(&(one.0, &other.1)));
+    harms.dedup();
+    let texts: Vec<&str> = harms
+        .iter()
+        .take(NAMED_MAX)
+        .map(|(_, text)| &**text)
+        .collect();
+    *node.services().forecast.lock() = Forecast {
+        blocked: (obstacle.map(describe).or(lacks_copy))
+            .map(|detail| Finding::warning(Reason::FailoverBlocked, detail)),
+        harmful: (harms.first())
+            .map(|(level, _)| Finding::new(Reason::FailoverHarmful, *level, texts.join(" "))),
+        has_synchronous_replica,
+    };
+}
+
+fn describe(obstacle: Obstacle) -> String {
+    match obstacle {
+        Obstacle::Votes { left, needed, zone: None } => format!(
+            "Without this node the shard would stay down, with {left} of the {needed} votes that it needs. A failover takes three working \
+             voters: primaries, nodes with cluster-replicas-vote, or any nodes beside a witness."
+        ),
+        Obstacle::Votes { left, needed, zone: Some(zone) } => format!(
+            "Without the zone {zone} the shard would stay down, with {left} of the {needed} votes that it needs. Spread the voters over \
+             three zones, by CLUSTER FAILOVER or with a witness."
+        ),
+        Obstacle::Forbidden => "Each replica has cluster-replica-no-failover. Turn it off at one.".to_owned(),
+        Obstacle::Asynchronous => "No replica is synchronous. If that lasts, check the replica's link and speed; before release 0.4.0 it \
+                                   needs cluster-lossless itself.".to_owned(),
+        Obstacle::ChangingKeepers => "The present voters do not keep this shard's record yet. If that lasts, bring back or forget those \
+                                      that are missing.".to_owned(),
+    }
+}
+
+/// The settings of this primary and of one replica.
+struct Pair<'a> {
+    own: &'a Setup,
+    theirs: &'a Setup,
+    name: String,
+}
+
+impl Pair<'_> {
+    fn both(&self, name: &str) -> Option<(u64, u64)> {
+        self.own.get(name).zip(self.theirs.get(name))
+    }
+
+    fn memory(&self, node: &Node) -> impl Iterator<Item = (Level, String)> {
+        let limits = [
+            ("maxmemory", node.data_bytes()),
+            ("pool-size", node.keyspace.used_bytes()),
+        ];
+        limits.into_iter().filter_map(|(directive, used)| {
+            let (own, theirs) = self.both(directive).filter(|(_, theirs)| *theirs != 0)?;
+            // The limits of a preset follow the machines, and equal machines differ a little.
+            if own != 0 && theirs >= own - own / 100 {
+                return None;
+            }
+            let (level, when) = match used > theirs {
+                true => (Level::Critical, "at once"),
+                false => (Level::Warning, "sooner"),
+            };
+            let (name, limit) = (&self.name, size(theirs));
+            Some((level, format!("{name} would evict keys or refuse writes {when}: its {directive} is only {limit}.")))
+        })
+    }
+
+    fn settings(&self, is_lossless: bool) -> Vec<String> {
+        let (name, mut harms) = (&self.name, Vec::new());
+        let differs = |figure| self.both(figure).is_some_and(|(own, theirs)| own != theirs);
+        if differs("users") {
+            harms.push(format!("{name} has other users or passwords, so clients could get WRONGPASS or NOPERM. Compare ACL LIST."));
+        } else if let Some((own, theirs)) = self.both("login") {
+            for (_, node) in [(own, "This node"), (theirs, name)]
+                .into_iter()
+                .filter(|(works, _)| *works == 0)
+            {
+                harms.push(format!("{node} could not follow the next primary: set masterauth and masteruser to a login that may run PSYNC and REPLCONF."));
+            }
+        }
+        for (directive, effect) in COMPARED
+            .into_iter()
+            .filter(|(directive, _)| differs(directive))
+        {
+            harms.push(format!("{name} has another {directive}, so {effect}."));
+        }
+        if self
+            .both("power-cut")
+            .is_some_and(|(own, theirs)| theirs > own)
+        {
+            harms.push(format!(
+                "{name} would lose more in a power cut: compare appendonly, appendfsync and save."
+            ));
+        }
+        if is_lossless && self.theirs.get("ends-lossless") == Some(1) {
+            harms.push(format!(
+                "{name} has cluster-lossless no, and would turn it off for the shard."
+            ));
+        }
+        harms
+    }
+}

@@ -1,0 +1,59 @@
+//! The acknowledged writes that this node would lose by each kind of failure.
+
+use super::replication::complete_copies;
+use crate::node::Node;
+use eagle_base::config::topic::lossless::LosslessMode;
+use eagle_base::config::{Config, Fsync};
+use eagle_core::pmem::MediumKind;
+use eagle_metrics::losses::Loss;
+
+/// In the order of [`FAILURES`](eagle_metrics::losses::FAILURES). A replica acknowledges no writes, and has `None`.
+pub(crate) fn losses(node: &Node) -> Option<[Loss; 3]> {
+    let config = &node.config.load();
+    let all = || {
+        [
+            by_crash(node, config),
+            by_power_cut(node, config),
+            by_lost_machine(node),
+        ]
+    };
+    (!node.following.is_replica()).then(all)
+}
+
+fn by_crash(node: &Node, config: &Config) -> Loss {
+    match node.opened.0.path.is_some() && super::measured(node).pool_loss.is_none() {
+        true => Loss::Nothing,
+        false => beyond_files(config),
+    }
+}
+
+pub(super) fn by_power_cut(node: &Node, config: &Config) -> Loss {
+    match node.opened.0.medium {
+        MediumKind::Dax => Loss::Nothing,
+        _ => beyond_files(config),
+    }
+}
+
+fn beyond_files(config: &Config) -> Loss {
+    let files = &config.persistence;
+    match files.appendonly {
+        true if files.appendfsync == Fsync::Always && !files.no_appendfsync_on_rewrite => {
+            Loss::Nothing
+        }
+        true => Loss::LastWrites,
+        false if files.save.is_empty() => Loss::Everything,
+        false => Loss::SinceSnapshot,
+    }
+}
+
+fn by_lost_machine(node: &Node) -> Loss {
+    let covers_all =
+        node.config.added().load().lossless.cluster_lossless != Some(LosslessMode::OnRequest);
+    if covers_all && node.services().forecast.lock().has_synchronous_replica {
+        Loss::Nothing
+    } else if complete_copies(node).is_empty() {
+        Loss::Everything
+    } else {
+        Loss::LastWrites
+    }
+}

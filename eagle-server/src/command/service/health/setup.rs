@@ -1,0 +1,112 @@
+//! The settings of a node that matter when it becomes the primary. A replica reports them with an acknowledgement.
+//!
+//! They do not travel on the bus, which may have no secret: the digest of the users would let a stranger test passwords.
+
+use crate::command::request::permission;
+use crate::command::request::table::{Lookup, table};
+use crate::node::Node;
+use crate::repl::setup::Setup;
+use eagle_acl::User;
+use eagle_base::config::directive::find;
+use eagle_base::config::topic::lossless::LosslessMode;
+use eagle_base::config::{CertificateUser, Config};
+use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Directives on which clients rely, each with the effect of another value.
+pub(super) const COMPARED: [(&str, &str); 5] = [
+    ("dialect", "replies would change"),
+    ("cluster-routing", "clients could get MOVED"),
+    (
+        "cluster-allow-cross-slot-keys",
+        "clients could get CROSSSLOT",
+    ),
+    ("cluster-databases", "clients could miss databases"),
+    ("user-namespaces", "clients would see other keys"),
+];
+
+/// The users at the last look, each with its digest.
+#[derive(Default)]
+pub(super) struct Users(Vec<(Arc<User>, u64)>);
+
+impl Users {
+    fn digest(&mut self, node: &Node) -> u64 {
+        let mut before = std::mem::take(&mut self.0).into_iter();
+        for identity in node.acl.all() {
+            let user = Arc::clone(&identity.user());
+            let same = before.next().filter(|(known, _)| Arc::ptr_eq(known, &user));
+            let digest =
+                same.map_or_else(|| digest_of(identity.name(), &user), |(_, digest)| digest);
+            self.0.push((user, digest));
+        }
+        self.0.iter().fold(0, |all, (_, digest)| all ^ digest)
+    }
+}
+
+/// The order of passwords and patterns makes no difference, nor do the flags for payloads.
+fn digest_of(name: &[u8], user: &User) -> u64 {
+    let rules = user.rules(permission::catalogue());
+    let mut words: Vec<&[u8]> = rules.split(|byte| *byte == b' ').collect();
+    words.retain(|word| !word.ends_with(b"sanitize-payload"));
+    words.sort_unstable();
+    words.push(name);
+    xxh3_64(&words.join(&b' '))
+}
+
+pub(super) fn of(node: &Node, users: &mut Users) -> Setup {
+    let settings = node.config.settings();
+    let config = &settings.config;
+    let is_turned_off = settings.added.lossless.cluster_lossless == Some(LosslessMode::No);
+    let figures = [
+        ("users", users.digest(node)),
+        ("login", u64::from(could_replicate_itself(node, config))),
+        ("maxmemory", config.memory.maxmemory),
+        ("pool-size", config.pool.pool_size),
+        (
+            "power-cut",
+            super::losses::by_power_cut(node, config) as u64,
+        ),
+        ("ends-lossless", u64::from(is_turned_off)),
+    ];
+    let digests = COMPARED.map(|(name, _)| {
+        let directive = find(name.as_bytes()).expect("it is a directive");
+        (name, xxh3_64(&settings.show(directive)))
+    });
+    Setup::new(figures.into_iter().chain(digests))
+}
+
+/// Whether `masteruser` and `masterauth` are good for a primary with this node's users.
+fn could_replicate_itself(node: &Node, config: &Config) -> bool {
+    let (name, password) = (
+        &config.replication.masteruser,
+        &config.replication.masterauth,
+    );
+    let default = node.acl.default_user();
+    let identity = match (name.is_empty(), password.is_empty()) {
+        (_, true)
+            if config.tls.tls_replication
+                && config.tls.tls_auth_clients_user != CertificateUser::Off =>
+        {
+            return true;
+        }
+        (_, true) => Some(default.clone())
+            .filter(|_| default.user().is_nopass() && default.user().is_enabled()),
+        // AUTH with only a password fails if the default user has none.
+        (true, false) if default.user().is_nopass() => None,
+        (true, false) => node.acl.authenticate(default.name(), password.as_bytes()),
+        (false, false) => node.acl.authenticate(name.as_bytes(), password.as_bytes()),
+    };
+    let requests: [&[&[u8]]; 2] = [&[b"psync", b"?", b"-1"], &[b"replconf"]];
+    identity.is_some_and(|identity| {
+        requests.iter().all(|argv| match table().lookup(argv) {
+            Lookup::Found(entry) => {
+                let request = permission::request(entry, argv);
+                identity
+                    .user()
+                    .check(permission::catalogue(), &request)
+                    .is_ok()
+            }
+            _ => false,
+        })
+    })
+}

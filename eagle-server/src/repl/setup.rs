@@ -1,0 +1,62 @@
+//! A replica's report of its settings: `REPLCONF ACK offset SETUP name=number,...`. Other servers ignore the last two words.
+
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+const BYTES_MAX: usize = 4096;
+
+/// Other releases may report more names, or fewer.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct Setup(String);
+
+impl Setup {
+    pub fn new(figures: impl Iterator<Item = (&'static str, u64)>) -> Setup {
+        Setup(
+            figures
+                .map(|(name, number)| format!("{name}={number},"))
+                .collect(),
+        )
+    }
+
+    pub fn parse(text: &[u8]) -> Setup {
+        let text = str::from_utf8(text)
+            .ok()
+            .filter(|text| text.len() <= BYTES_MAX);
+        Setup(text.unwrap_or_default().to_owned())
+    }
+
+    pub fn as_bytes(&self) -> &[u8] {
+        self.0.as_bytes()
+    }
+
+    pub fn get(&self, name: &str) -> Option<u64> {
+        let mut figures = self
+            .0
+            .split(',')
+            .filter_map(|figure| figure.split_once('='));
+        figures.find(|(found, _)| *found == name)?.1.parse().ok()
+    }
+}
+
+/// This node's report.
+#[derive(Default)]
+pub(crate) struct OwnSetup {
+    latest: Mutex<Setup>,
+    changes: AtomicU64,
+}
+
+impl OwnSetup {
+    pub fn set(&self, setup: &Setup) {
+        let mut latest = self.latest.lock();
+        if *latest != *setup {
+            latest.clone_from(setup);
+            self.changes.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// The report, if it has changed since the last call with `seen`, which begins as 0.
+    pub fn news(&self, seen: &mut u64) -> Option<Setup> {
+        let changes = self.changes.load(Relaxed);
+        (std::mem::replace(seen, changes) != changes).then(|| self.latest.lock().clone())
+    }
+}

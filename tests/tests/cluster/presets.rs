@@ -1,0 +1,239 @@
+//! `preset`: its defaults, and the promises of servers that have little else.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
+
+use eagledb_tests::damage::reboot;
+use eagledb_tests::failures::{Conditions, Network};
+use eagledb_tests::replicas::{LONG, number};
+use eagledb_tests::resources::ControlGroup;
+use eagledb_tests::sketches::must;
+use eagledb_tests::{Client, Launch, Server, wait_for, wait_until};
+
+fn logged_in(server: &Server) -> Client {
+    let mut client = server.client();
+    client.call(&["AUTH", "word"]);
+    client
+}
+
+/// `expected` has `name=value` for each directive.
+#[track_caller]
+fn assert_settings(server: &Server, expected: &str) {
+    for (name, value) in expected
+        .split_whitespace()
+        .filter_map(|pair| pair.split_once('='))
+    {
+        let found = logged_in(server).call(&["CONFIG", "GET", name]);
+        assert_eq!(found.items()[1].text(), value, "{name}");
+    }
+}
+
+/// These values are released.
+#[test]
+fn a_preset_changes_only_defaults() {
+    for (file, expected) in [
+        (
+            "requirepass word",
+            "dialect=redis-7.0 appendonly=no masterauth= maxmemory=0",
+        ),
+        (
+            "preset durable\nrequirepass word",
+            "dialect=redis-8.8 appendonly=yes appendfsync=everysec masterauth=word cluster-enabled=no cluster-lossless=no",
+        ),
+        (
+            "preset durable\nrequirepass word\ncluster-form 1 2 127.0.0.1",
+            "cluster-enabled=yes cluster-lossless=yes cluster-replicas-vote=yes shutdown-on-sigterm=failover cluster-sharing=yes \
+             cluster-bus-secret=c0b77fe301716c88249c3fc98609724a364533cd1bebed4d1a85e84d5fdc5e19",
+        ),
+        (
+            "preset cache\ncluster-enabled yes",
+            "dialect=redis-8.8 appendonly=no maxmemory-policy=allkeys-lru cluster-lossless=no cluster-replica-validity-factor=0 \
+             cluster-sharing=no cluster-bus-secret=",
+        ),
+        (
+            "dialect redis-7.0\nappendonly no\ncluster-bus-secret ''\npreset durable\nrequirepass word\nprimaryauth other\ncluster-enabled yes",
+            "dialect=redis-7.0 appendonly=no masterauth=other cluster-bus-secret= cluster-sharing=no",
+        ),
+    ] {
+        assert_settings(&Launch::eagledb().config_file(file).start(), expected);
+    }
+}
+
+#[test]
+fn config_rewrite_keeps_the_values_that_differ_from_the_preset() {
+    let file = "preset cache\nrequirepass old\ncluster-enabled yes";
+    let mut server = Launch::eagledb().config_file(file).start();
+    let mut client = server.client();
+    must(&mut client, "AUTH old");
+    let secret = must(&mut client, "CONFIG GET cluster-bus-secret").items()[1].text();
+    must(
+        &mut client,
+        "CONFIG SET maxmemory-policy noeviction requirepass word",
+    );
+    must(&mut client, "CONFIG REWRITE");
+    let text = std::fs::read_to_string(server.config_path()).unwrap();
+    assert!(
+        !text.contains("maxmemory ") && !text.contains("dialect"),
+        "{text}"
+    );
+    server.kill9();
+    server.start();
+    assert_settings(
+        &server,
+        &format!("maxmemory-policy=noeviction cluster-bus-secret={secret}"),
+    );
+}
+
+#[test]
+fn a_cache_runs_full_in_its_container() {
+    let Some(group) = ControlGroup::with_memory(512 << 20) else {
+        return;
+    };
+    let server = group
+        .contain(Launch::eagledb().option("preset", "cache"))
+        .start();
+    assert_settings(&server, &format!("maxmemory={}", 256 << 20));
+    let mut client = server.client();
+    for bytes in [1000, 17_000] {
+        let (value, batch) = ("v".repeat(bytes), (1 << 20) / bytes);
+        for megabyte in 0..300 {
+            let keys: Vec<String> = (0..batch)
+                .map(|key| format!("{bytes}:{megabyte}:{key}"))
+                .collect();
+            let requests: Vec<Vec<&str>> =
+                keys.iter().map(|key| vec!["SET", key, &value]).collect();
+            client
+                .pipeline(&requests)
+                .iter()
+                .for_each(|reply| reply.ok());
+        }
+    }
+    assert!(number(&mut client, "evicted_keys") > 100_000);
+}
+
+/// Each node has a client on its own host, so one goes on writing to a primary that is cut off.
+#[test]
+fn three_durable_nodes_lose_no_write_by_a_kill_a_partition_or_a_power_cut() {
+    let mut network = Network::named("preset-", 3);
+    let hosts = network.hosts.clone();
+    let mut nodes = [0, 1, 2].map(|host| {
+        let under = hosts.on(host);
+        (Launch::eagledb()
+            .option("preset", "durable")
+            .option("requirepass", "word"))
+        .option("bind", &hosts.address(host).to_string())
+        .under(&under.iter().map(String::as_str).collect::<Vec<_>>())
+        .settle()
+    });
+    let addresses =
+        [0, 1, 2].map(|host| SocketAddr::from((hosts.address(host), nodes[host].port())));
+    for node in &mut nodes {
+        node.set_option(
+            "cluster-form",
+            &format!("1 2 {}", addresses.map(|it| it.to_string()).join(" ")),
+        );
+        node.start();
+    }
+    let ask = |host: usize, request: &[&str]| {
+        let mut client = hosts
+            .connect(host, addresses[host], Duration::from_secs(5))
+            .ok()?;
+        client.try_call(&["AUTH", "word"]).ok()?;
+        client
+            .try_call(request)
+            .ok()
+            .filter(|reply| reply.error().is_none())
+    };
+    let settled_primary = || {
+        wait_for("three copies", 2 * LONG, || {
+            let infos = [0, 1, 2].map(|host| {
+                ask(host, &["CLUSTER", "INFO"]).map_or(String::new(), |info| info.text())
+            });
+            let count = |words| infos.iter().filter(|info| info.contains(words)).count();
+            let primary = infos
+                .iter()
+                .position(|info| info.contains("voters:settled"));
+            primary.filter(|_| count("state:synchronous") == 2 && count("copies:3") == 3)
+        })
+    };
+    let (counts, is_over) = (<[AtomicUsize; 3]>::default(), AtomicBool::new(false));
+    let wait_writes = |without: Option<usize>| {
+        let sum = || {
+            (0..3)
+                .filter(|host| Some(*host) != without)
+                .map(|host| counts[host].load(SeqCst))
+                .sum::<usize>()
+        };
+        let before = sum();
+        wait_until("writes", 2 * LONG, || sum() > before + 20);
+    };
+    std::thread::scope(|scope| {
+        for (host, count) in counts.iter().enumerate() {
+            let (ask, is_over) = (&ask, &is_over);
+            scope.spawn(move || {
+                while !is_over.load(SeqCst) {
+                    let reply = ask(
+                        host,
+                        &["SADD", "writes", &format!("{host}:{}", count.load(SeqCst))],
+                    );
+                    count.fetch_add(usize::from(reply.is_some()), SeqCst);
+                    // It only limits the load.
+                    std::thread::sleep(Duration::from_millis(10));
+                }
+            });
+        }
+        let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+            for is_power_cut in [false, true] {
+                wait_writes(None);
+                let primary = settled_primary();
+                nodes[primary].kill9();
+                if is_power_cut {
+                    // It returns at once, without its pool and its last writes.
+                    reboot(&nodes[primary].dir().join("eagle.pool"));
+                    drop_last_writes(&nodes[primary]);
+                } else {
+                    wait_writes(Some(primary));
+                }
+                nodes[primary].start();
+            }
+            wait_writes(None);
+            if network.has_faults() {
+                let primary = settled_primary();
+                let others = (0..3).filter(|host| *host != primary);
+                let cut = others
+                    .flat_map(|host| [(host, primary), (primary, host)])
+                    .collect();
+                network.set(Conditions {
+                    cut,
+                    ..Conditions::default()
+                });
+                wait_writes(Some(primary));
+                network.set(Conditions::default());
+            }
+        }));
+        is_over.store(true, SeqCst);
+        outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    });
+    let found = wait_for("the writes", LONG, || {
+        ask(settled_primary(), &["SMEMBERS", "writes"])
+    });
+    let found: std::collections::BTreeSet<String> =
+        found.items().iter().map(|item| item.text()).collect();
+    for (host, count) in counts.iter().enumerate() {
+        for write in 0..count.load(SeqCst) {
+            assert!(found.contains(&format!("{host}:{write}")), "{host}:{write}");
+        }
+    }
+}
+
+fn drop_last_writes(node: &Server) {
+    for file in std::fs::read_dir(node.dir().join("appendonlydir")).unwrap() {
+        let path = file.unwrap().path();
+        if path.to_string_lossy().ends_with(".incr.aof") {
+            let file = std::fs::File::options().write(true).open(path).unwrap();
+            file.set_len(file.metadata().unwrap().len().saturating_sub(200))
+                .unwrap();
+        }
+    }
+}
