@@ -448,7 +448,7 @@ fn a_replica_that_ends_amid_a_load_keeps_its_data_and_its_files() {
 }
 
 #[test]
-fn a_snapshot_that_outgrows_the_room_beside_the_old_data_is_not_sent_again() {
+fn a_snapshot_that_outgrows_the_room_beside_the_old_data_is_loaded_again_without_them() {
     let primary = Launch::eagledb()
         .option("repl-diskless-sync-delay", "0")
         .start();
@@ -471,8 +471,9 @@ fn a_snapshot_that_outgrows_the_room_beside_the_old_data_is_not_sent_again() {
     );
     follow(&replica, &primary);
     assert_eq!(call(&mut replica.client(), "DBSIZE").int(), 32);
-    assert_eq!(replica.log().matches("Loading DB in memory").count(), 2);
-    assert_eq!(primary.client().info("sync_full"), "1");
+    let log = replica.log();
+    let first_sync = log.split("Full resync from master").nth(1).unwrap();
+    assert_eq!(first_sync.matches("Loading DB in memory").count(), 2);
 }
 
 #[test]

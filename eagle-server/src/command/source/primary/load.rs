@@ -160,6 +160,7 @@ fn drop_data(
     load_guard: &LoadGuard<'_>,
 ) -> io::Result<()> {
     const REAP_BLOCKS: usize = 4096;
+    const RELEASE_WAIT_MAX: Duration = Duration::from_millis(500);
     load_guard.show();
     tracing::info!("MASTER <-> REPLICA sync: Flushing old data");
     super::lossless::note_full_sync(node, true);
@@ -179,6 +180,12 @@ fn drop_data(
         payload.keep_alive()?;
     }
     keyspace.release_freed(&mut worker);
+    // Freed blocks are usable only when all threads have left their present batch.
+    let began = Instant::now();
+    while keyspace.deferred_bytes() > 0 && began.elapsed() < RELEASE_WAIT_MAX {
+        std::thread::sleep(Duration::from_millis(1));
+        keyspace.release_freed(&mut worker);
+    }
     Ok(())
 }
 
