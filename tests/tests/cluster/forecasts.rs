@@ -55,7 +55,11 @@ const HARMFUL: [(&str, &str, &str); 8] = [
         "finding_primary_lost",
         "CONFIG SET masterauth the-password",
     ),
-    ("cluster-databases 2", "another cluster-databases", ""),
+    (
+        "min-replicas-to-write 2",
+        "min-replicas-to-write is 2",
+        "CONFIG SET min-replicas-to-write 0",
+    ),
 ];
 
 fn connect(node: &Server) -> Client {
@@ -323,4 +327,27 @@ fn lossless_failover_stays_with_its_shard_until_a_primary_turns_it_off() {
     set_at_primary(&nodes, "no");
     nodes[first].start();
     wait_all(&nodes, "cluster_lossless_state", false);
+}
+
+#[test]
+fn a_node_that_has_replaced_the_primarys_machine_votes_for_its_successor() {
+    let mut nodes = form(1, 2, |_| "cluster-lossless yes".to_owned());
+    ask(&nodes[0], &["SET", "key", "kept"]).ok();
+    wait_until("two synchronous replicas", LONG, || {
+        nodes
+            .iter()
+            .all(|node| connect(node).cluster_info("cluster_lossless_copies") == "3")
+    });
+    let primary = with_role(&nodes, "master")[0];
+    nodes.swap(0, primary);
+    nodes.iter_mut().for_each(Server::kill9);
+    let empty = nodes[0].dir().join("empty");
+    std::fs::create_dir(&empty).unwrap();
+    nodes[0].set_option("dir", &empty.display().to_string());
+    nodes[..2].iter_mut().for_each(Server::start);
+    wait_until("the new node to join", LONG, || {
+        connect(&nodes[1]).cluster_info("cluster_known_nodes") == "4"
+    });
+    nodes[2].start();
+    assert_eq!(ask(&nodes[1], &["GET", "key"]).text(), "kept");
 }

@@ -2,8 +2,8 @@
 
 use eagledb_tests::admin::{self, Running};
 use eagledb_tests::port::Port;
-use eagledb_tests::replicas::LONG;
-use eagledb_tests::{Client, Launch, Reply, Server, wait_until};
+use eagledb_tests::replicas::{LONG, follow};
+use eagledb_tests::{Client, Launch, Reply, Server, wait_for, wait_until};
 use rustix::process::Signal;
 
 fn call(client: &mut Client, line: &str) -> Reply {
@@ -81,7 +81,9 @@ fn each_node_describes_the_shard_and_takes_a_planned_failover() {
         ]
         .map(|name| field(&primary, name));
         assert_eq!(fields, ["main", "master", "1", "2", "2"]);
-        assert_eq!(call(&mut client, "SENTINEL MASTERS").items(), [primary]);
+        let listed = call(&mut client, "SENTINEL MASTERS");
+        assert_eq!(listed.items().len(), 1);
+        assert_eq!(listed.items()[0].items()[..10], primary.items()[..10]);
         let replicas = call(&mut client, "SENTINEL SLAVES main");
         assert_eq!(field(&replicas.items()[0], "name"), nodes[1].address());
         assert_eq!(
@@ -117,12 +119,19 @@ fn each_node_describes_the_shard_and_takes_a_planned_failover() {
                 .expect_error()
                 .starts_with("READONLY")
         );
+        call(&mut writer, "SADD names a b");
+        for (client, command) in [(&mut writer, "SORT"), (&mut reader, "SORT_RO")] {
+            let sorted = call(client, &format!("{command} names BY * GET *"));
+            assert_eq!(sorted.items()[1].text(), round.to_string());
+        }
+        let mut listener = old.client();
+        call(&mut listener, "SUBSCRIBE news");
         call(&mut nodes[asked].client(), "SENTINEL FAILOVER main").ok();
         for subscriber in &mut subscribers {
             assert_switch(subscriber, old, new);
         }
         wait_until("the old primary to close its client", LONG, || {
-            writer.try_call(&["PING"]).is_err()
+            writer.try_call(&["PING"]).is_err() && listener.try_call(&["PING"]).is_err()
         });
         wait_settled(&nodes);
     }
@@ -190,6 +199,75 @@ fn a_node_without_a_majority_names_no_primary_and_sends_its_clients_away() {
     wait_until("the new primary to serve", LONG, || {
         call(&mut nodes[1].client(), "GET kept").bytes() == Some(b"1")
     });
+}
+
+/// The names of the fields of the first node in a list, once that node has `flags`.
+fn field_names(sentinel: &Server, question: &str, flags: &str) -> Vec<String> {
+    wait_for(flags, LONG, || {
+        let list = call(&mut sentinel.client(), question);
+        let first = list
+            .items()
+            .first()
+            .filter(|first| field(first, "flags") == flags)?;
+        Some(first.items().iter().step_by(2).map(Reply::text).collect())
+    })
+}
+
+#[test]
+fn descriptions_have_the_fields_of_a_real_sentinel_in_its_order() {
+    let [primary, mut replica] = [(); 2].map(|()| {
+        Launch::redis()
+            .option("repl-diskless-sync-delay", "0")
+            .start()
+    });
+    follow(&replica, &primary);
+    // The quorum is out of reach, so that no failover begins.
+    let config = format!(
+        "sentinel monitor main 127.0.0.1 {} 3\nsentinel down-after-milliseconds main 2000\n",
+        primary.port()
+    );
+    let sentinels = [(); 2].map(|()| Launch::sentinel(&config).start());
+    let [_primary, mut own_replica, witness] = shard();
+    let compare = |question, flags| {
+        let [real, own] =
+            [&sentinels[0], &witness].map(|sentinel| field_names(sentinel, question, flags));
+        assert_eq!(own, real, "{question}");
+    };
+    compare("SENTINEL MASTERS", "master");
+    compare("SENTINEL SENTINELS main", "sentinel");
+    compare("SENTINEL REPLICAS main", "slave");
+    replica.kill9();
+    own_replica.kill9();
+    compare("SENTINEL REPLICAS main", "s_down,slave,disconnected");
+}
+
+#[test]
+fn each_node_knows_that_a_replica_has_no_link() {
+    let mut nodes = shard();
+    let wait_link = |nodes: &[Server], status: &str| {
+        wait_until(status, LONG, || {
+            nodes.iter().all(|node| {
+                let replicas = call(&mut node.client(), "SENTINEL REPLICAS main");
+                let has = |replica| {
+                    field(replica, "flags") == "slave"
+                        && field(replica, "master-link-status") == status
+                };
+                replicas.items().iter().any(has)
+            })
+        });
+    };
+    wait_link(&nodes, "ok");
+    let pool = nodes[1].pool_path().unwrap();
+    nodes[1].kill9();
+    std::fs::remove_file(pool).unwrap();
+    nodes[1].set_option("masterauth", "wrong");
+    nodes[1].start();
+    wait_link(&nodes, "err");
+    nodes[1]
+        .client()
+        .call(&["CONFIG", "SET", "masterauth", ""])
+        .ok();
+    wait_link(&nodes, "ok");
 }
 
 #[test]

@@ -50,7 +50,7 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
             "Start the node again. If it is lost, use `eagledb cluster replace` or `eagledb cluster remove`."
         }
         Reason::NodeSilent => {
-            "Check that the node runs, and that firewalls admit both its client port and its bus port."
+            "Check that the node runs and has the same bus secret, and that firewalls admit both its client port and its bus port."
         }
         Reason::ShardWithoutReplica => {
             "Start its replica again, or add one with `eagledb cluster add --shards 0`."

@@ -6,7 +6,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Command, Docs, Family, Flags};
 use crate::command::service::sentinel::{NoService, Service};
-use eagle_cluster::lossless::Rules;
+use eagle_cluster::lossless::{Rules, Sighting};
 use eagle_cluster::outbound::{Client, Login, error_text};
 use eagle_cluster::state::Takeover;
 use eagle_cluster::{NodeFlags, NodeIndex};
@@ -221,7 +221,7 @@ fn describe_all(
     Ok(Flow::Done)
 }
 
-/// The first five fields are in the order of Sentinel, as some clients read them by position.
+/// The fields are those of Sentinel, in its order, as some clients read them by position.
 fn describe(cx: &mut Context<'_>, service: &Service, index: NodeIndex, role: Role) {
     let (topology, client) = (&service.topology, &cx.session.info);
     let ((host, port), id) = (
@@ -237,53 +237,84 @@ fn describe(cx: &mut Context<'_>, service: &Service, index: NodeIndex, role: Rol
         true => format!("s_down,{kind},disconnected"),
         false => kind.to_owned(),
     };
+    let (seen, timeout_ms) = (
+        sighting(cx, service, index),
+        cx.config.cluster.cluster_node_timeout,
+    );
+    let number = |name, value: u64| (name, value.to_string());
     let mut fields = vec![
         ("name", name),
         ("ip", host),
         ("port", port.to_string()),
         ("runid", id),
         ("flags", flags),
-        (
-            "down-after-milliseconds",
-            cx.config.cluster.cluster_node_timeout.to_string(),
-        ),
+        number("link-pending-commands", u64::from(seen.pinged_ms > 0)),
+        number("link-refcount", 1),
+        number("last-ping-sent", seen.pinged_ms),
+        number("last-ok-ping-reply", seen.silent_ms),
+        number("last-ping-reply", seen.silent_ms),
+    ];
+    if service.is_down(index) {
+        fields.push(number(
+            "s-down-time",
+            seen.silent_ms.saturating_sub(timeout_ms),
+        ));
+    }
+    fields.push(number("down-after-milliseconds", timeout_ms));
+    let reported = [
+        number("info-refresh", seen.silent_ms),
+        ("role-reported", kind.to_owned()),
+        number("role-reported-time", seen.silent_ms),
     ];
     match role {
         Role::Primary => {
+            fields.extend(reported);
             fields.extend([
-                ("role-reported", kind.to_owned()),
-                ("num-slaves", service.replicas().count().to_string()),
-                (
-                    "num-other-sentinels",
-                    service.sentinels().count().to_string(),
-                ),
-                ("quorum", service.votes().1.to_string()),
+                number("config-epoch", seen.config_epoch),
+                number("num-slaves", service.replicas().count() as u64),
+                number("num-other-sentinels", service.sentinels().count() as u64),
+                number("quorum", service.votes().1 as u64),
+                number("failover-timeout", 2 * timeout_ms),
+                number("parallel-syncs", service.replicas().count() as u64),
             ]);
         }
         Role::Replica => {
-            // The bus does not tell of the links of other nodes.
-            let is_linked = match index == topology.myself() {
-                true => cx.node.following.link().is_some_and(|link| link.is_up()),
-                false => !service.is_down(index) && !service.is_down(service.primary),
-            };
+            let is_linked =
+                seen.is_linked && !service.is_down(index) && !service.is_down(service.primary);
+            let may_lead = !topology.node(index).flags.contains(NodeFlags::NOFAILOVER);
             let (host, port) = service.address(service.primary, client);
+            fields.extend(reported);
             fields.extend([
-                ("role-reported", kind.to_owned()),
+                number("master-link-down-time", 0),
                 (
                     "master-link-status",
                     if is_linked { "ok" } else { "err" }.to_owned(),
                 ),
                 ("master-host", host),
                 ("master-port", port.to_string()),
+                number("slave-priority", if may_lead { 100 } else { 0 }),
+                number("slave-repl-offset", seen.offset),
+                number("replica-announced", 1),
             ]);
         }
-        Role::Sentinel => {}
+        Role::Sentinel => fields.extend([
+            number("last-hello-message", seen.silent_ms),
+            ("voted-leader", "?".to_owned()),
+            number("voted-leader-epoch", 0),
+        ]),
     }
     cx.out.map(fields.len());
     for (name, value) in &fields {
         cx.out.bulk(name);
         cx.out.bulk(value);
     }
+}
+
+fn sighting(cx: &Context<'_>, service: &Service, index: NodeIndex) -> Sighting {
+    let (cluster, id) = (cx.node.cluster.as_ref(), &service.topology.node(index).id);
+    cluster
+        .and_then(|cluster| cluster.look(|state| state.sighting(id)))
+        .unwrap_or_default()
 }
 
 /// Sends CLUSTER FAILOVER to a replica. As in Sentinel, the reply comes before the roles have changed.
@@ -293,8 +324,14 @@ fn failover(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let may_lead = |index: &NodeIndex| {
         !service.is_down(*index) && !topology.node(*index).flags.contains(NodeFlags::NOFAILOVER)
     };
+    let rank = |index: &NodeIndex| {
+        (
+            sighting(cx, &service, *index).is_linked,
+            *index == topology.myself(),
+        )
+    };
     let candidates = service.replicas().filter(may_lead);
-    let Some(chosen) = candidates.max_by_key(|index| *index == topology.myself()) else {
+    let Some(chosen) = candidates.max_by_key(rank) else {
         return Err(CommandError::new(
             "NOGOODSLAVE No suitable replica to promote",
         ));

@@ -14,6 +14,9 @@ use std::sync::Arc;
 /// A refused client stays connected for so long, or it would do nothing but reconnect until the election is over.
 const STAY_MIN_MS: u64 = 1000;
 
+/// The channels on which a node publishes as a sentinel.
+const EVENTS: [&str; 4] = ["+switch-master", "+slave", "+sdown", "-sdown"];
+
 const FAILED: NodeFlags = NodeFlags::PFAIL
     .with(NodeFlags::FAIL)
     .with(NodeFlags::NOADDR);
@@ -155,15 +158,26 @@ pub(crate) fn follow(node: &Node) {
         );
     }
     if std::mem::take(&mut told.has_refused) || has_ended {
-        // Subscribers get the cluster's messages at any node, and some wait for the next one.
         let must_go = |client: &ClientInfo| {
-            client.kind() == ClientKind::Normal
-                && !client.is_node()
-                && (has_ended || client.ends_after_reply())
+            uses_data(client) && !client.is_node() && (has_ended || client.ends_after_reply())
         };
         for client in node.clients.all_if(must_go) {
             client.kill();
         }
+    }
+}
+
+/// A subscriber must follow the primary too, which alone has all keyspace events and counts its subscriptions. But one that listens to
+/// a sentinel's channels waits for the next `+switch-master`.
+fn uses_data(client: &ClientInfo) -> bool {
+    match client.kind() {
+        ClientKind::Normal => true,
+        ClientKind::Pubsub => {
+            let topics = client.subscriptions.lock();
+            let mut names = topics.channels.iter().chain(topics.patterns.keys());
+            !names.any(|name| EVENTS.iter().any(|event| event.as_bytes() == &name[..]))
+        }
+        _ => false,
     }
 }
 

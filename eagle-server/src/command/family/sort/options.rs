@@ -5,6 +5,7 @@ use crate::command::request::context::Context;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::permission::may_follow_patterns;
 use crate::command::request::scan::slot_of_pattern;
+use crate::command::service::sentinel::Service;
 use eagle_core::store::key_slot;
 use std::ops::Range;
 
@@ -47,10 +48,11 @@ impl<'a> Options<'a> {
             store: None,
         };
         let may_look_up = |option: &str, pattern: &[u8]| {
-            // A primary has already run the request, so its patterns are not checked again.
+            // A primary has already run the request, so its patterns are not checked again. A service for clients of Sentinel has all slots.
             let has_slots = cx.is_clustered()
                 && cx.session.namespace().is_none()
-                && !cx.origin().has_run_before();
+                && !cx.origin().has_run_before()
+                && Service::of(cx.node).is_err();
             let reason = if has_slots && !cx.config.manners().sorts_by_patterns_of_one_slot {
                 "in Cluster mode."
             } else if has_slots

@@ -37,7 +37,7 @@ pub(super) fn measure(node: &Node, cluster: &Cluster, users: &mut Users) {
         "No replica is connected and has all data. Unless a synchronisation is running, read the replica's log.".to_owned()
     });
     let mut harms = Vec::new();
-    for replica in replicas {
+    for replica in &replicas {
         let theirs = replica.setup.lock().clone();
         let pair = Pair {
             own: &own,
@@ -45,7 +45,8 @@ pub(super) fn measure(node: &Node, cluster: &Cluster, users: &mut Users) {
             name: replica.name(),
         };
         harms.extend(pair.memory(node));
-        let others = pair.settings(lossless::gate(cluster).is_on());
+        let mut others = pair.settings(lossless::gate(cluster).is_on());
+        others.extend(pair.limits(node.clients.len(), replicas.len() - 1));
         harms.extend(others.into_iter().map(|text| (Level::Warning, text)));
     }
     harms.sort_by(|one, other| (other.0, &one.1).cmp(&(one.0, &other.1)));
@@ -112,6 +113,24 @@ impl Pair<'_> {
             let (name, limit) = (&self.name, size(theirs));
             Some((level, format!("{name} would evict keys or refuse writes {when}: its {directive} is only {limit}.")))
         })
+    }
+
+    /// The replica would have so many `clients` and `replicas`.
+    fn limits(&self, clients: usize, replicas: usize) -> Vec<String> {
+        let (name, mut harms) = (&self.name, Vec::new());
+        if let Some((own, most)) = self.both("maxclients")
+            && most < own.min(clients as u64)
+        {
+            harms.push(format!(
+                "{name} would refuse clients: its maxclients is only {most}."
+            ));
+        }
+        if let Some(least) = self.theirs.get("min-replicas")
+            && least > replicas as u64
+        {
+            harms.push(format!("{name} would refuse writes until this node is back: its min-replicas-to-write is {least}. Lower that, or add a replica."));
+        }
+        harms
     }
 
     fn settings(&self, is_lossless: bool) -> Vec<String> {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Directives on which clients rely, each with the effect of another value.
-pub(super) const COMPARED: [(&str, &str); 5] = [
+pub(super) const COMPARED: [(&str, &str); 8] = [
     ("dialect", "replies would change"),
     ("cluster-routing", "clients could get MOVED"),
     (
@@ -22,6 +22,9 @@ pub(super) const COMPARED: [(&str, &str); 5] = [
         "clients could get CROSSSLOT",
     ),
     ("cluster-databases", "clients could miss databases"),
+    ("notify-keyspace-events", "subscribers could miss events"),
+    ("proto-max-bulk-len", "large values could be refused"),
+    ("maxmemory-policy", "it would evict differently"),
     ("user-namespaces", "clients would see other keys"),
 ];
 
@@ -61,6 +64,11 @@ pub(super) fn of(node: &Node, users: &mut Users) -> Setup {
         ("users", users.digest(node)),
         ("login", u64::from(could_replicate_itself(node, config))),
         ("maxmemory", config.memory.maxmemory),
+        ("maxclients", config.clients.maxclients.into()),
+        (
+            "min-replicas",
+            config.replication.min_replicas_to_write.into(),
+        ),
         ("pool-size", config.pool.pool_size),
         (
             "power-cut",

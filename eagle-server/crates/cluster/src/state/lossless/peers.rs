@@ -1,6 +1,7 @@
 //! What nodes tell each other in every header: support for lossless failover, witnesses, and whether a crash needs a timeout.
 
 use crate::NodeId;
+use crate::lossless::Sighting;
 use crate::state::node::{Node, NodeKey};
 use crate::state::open::ClusterState;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +34,8 @@ impl Marks {
     const TAKES_REQUESTS: u8 = 0x08;
     /// The node has `cluster-replicas-vote`.
     const WANTS_SEAT: u8 = 0x04;
+    /// The node is a replica that receives its primary's stream.
+    const LINKED: u8 = 0x02;
 
     pub(super) const OF_WITNESS: Marks = Marks(Marks::SUPPORTS | Marks::WITNESS);
 }
@@ -91,7 +94,43 @@ impl ClusterState {
             0
         };
         let seat = u8::from(self.lossless.settings.replicas_vote) * Marks::WANTS_SEAT;
-        Marks(Marks::SUPPORTS | Marks::TAKES_REQUESTS | witness | replaceable | seat)
+        let linked = u8::from(self.lossless.shows_link) * Marks::LINKED;
+        Marks(Marks::SUPPORTS | Marks::TAKES_REQUESTS | witness | replaceable | seat | linked)
+    }
+
+    /// Clients of Sentinel ask any node about a replica's link, and the next heartbeat may be half a node timeout away.
+    pub(super) fn show_link(&mut self) {
+        let is_linked = self.me().is_replica() && self.is_linked;
+        if std::mem::replace(&mut self.lossless.shows_link, is_linked) != is_linked
+            && self.me().wants_seat
+            && self.has_few_shards()
+        {
+            self.broadcast_pong();
+        }
+    }
+
+    pub(super) fn sighting_of(&self, key: NodeKey) -> Sighting {
+        let node = self.node(key);
+        let age_of = |at_ms: u64| self.now_ms.saturating_sub(at_ms.max(node.created_ms));
+        match key == self.myself {
+            true => Sighting {
+                is_linked: self.lossless.shows_link,
+                offset: self.replication.offset,
+                config_epoch: node.config_epoch,
+                ..Sighting::default()
+            },
+            false => Sighting {
+                is_linked: node.has_mark(Marks::LINKED) && node.inbound.is_some(),
+                offset: node.offset,
+                config_epoch: node.config_epoch,
+                silent_ms: age_of(node.data_received_ms),
+                pinged_ms: if node.ping_sent_ms == 0 {
+                    0
+                } else {
+                    age_of(node.ping_sent_ms)
+                },
+            },
+        }
     }
 
     pub(super) fn note_marks(&mut self, key: NodeKey, marks: Marks) {
@@ -132,7 +171,7 @@ impl ClusterState {
     }
 
     /// Whether the primaries are too few to replace one of them.
-    pub(super) fn has_few_shards(&self) -> bool {
+    pub(in crate::state) fn has_few_shards(&self) -> bool {
         let primaries = self.nodes.values().filter(|node| node.serves_slots());
         (1..VOTERS_MIN).contains(&primaries.take(VOTERS_MIN).count())
     }
