@@ -70,8 +70,10 @@ pub(crate) struct Forecast {
 pub(crate) struct Turns {
     /// Taking the role that the cluster has given to this node.
     pub role: Mutex<Turn>,
-    /// Waiting for the last writes before a planned failover.
+    /// Waiting for the last writes before CLUSTER FAILOVER.
     pub failover: Mutex<Turn>,
+    /// The same for FAILOVER.
+    pub handover: Mutex<Turn>,
     /// Serving blocked clients.
     pub posted_keys: Mutex<Turn>,
 }

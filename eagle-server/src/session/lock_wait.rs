@@ -1,6 +1,6 @@
 //! The wait of a request for locks, over all of its attempts: its length, and the request's place in the queue.
 
-use eagle_core::store::Turn;
+use eagle_core::store::{Access, Turn};
 use std::time::Instant;
 
 /// A request that does not get its locks in time is put off, and tried again after other clients have had their turn.
@@ -10,7 +10,11 @@ pub struct LockWait {
     put_off_at: Option<Instant>,
     /// The time waited until then, in nanoseconds.
     before_ns: u64,
+    /// Claims last for the rest of a pipeline. Otherwise each of its requests would wait for a round of slow commands.
     turn: Turn,
+    /// The slots that the requests of this turn have missed.
+    missed: Vec<u16>,
+    needs_all: bool,
     /// The present attempt has missed its slots.
     has_missed: bool,
 }
@@ -35,18 +39,30 @@ impl LockWait {
         &self.turn
     }
 
-    /// Like [`LockWait::put_off`], for a request that keeps its turn.
-    pub(crate) fn miss(&mut self) -> &mut Turn {
+    /// Like [`LockWait::put_off`], for a request that keeps its turn. Returns that, and the slots to claim.
+    pub(crate) fn miss(&mut self, access: Access<'_>) -> (&mut Turn, Access<'_>) {
         self.put_off();
         self.has_missed = true;
-        &mut self.turn
+        let Access::Slots(slots) = access else {
+            self.needs_all = true;
+            return (&mut self.turn, Access::All);
+        };
+        self.missed.extend(slots);
+        self.missed.sort();
+        self.missed.dedup();
+        (&mut self.turn, Access::Slots(&self.missed))
     }
 
-    /// Call it before each wait. A request that waits for anything but slots, such as the end of a pause, must not hold up others.
+    pub(crate) fn end_turn(&mut self) {
+        self.turn.end();
+        (self.missed, self.needs_all) = (Vec::new(), false);
+    }
+
+    /// Call it before each wait. A client that waits for anything but slots, such as the end of a pause, must not hold up others.
     #[inline]
     pub(crate) fn end_attempt(&mut self) {
         if !std::mem::take(&mut self.has_missed) {
-            self.turn.end();
+            self.end_turn();
         }
     }
 
@@ -60,6 +76,10 @@ impl LockWait {
 
     /// Ends the request; returns how long it had waited before its last attempt, in nanoseconds.
     pub fn end(&mut self) -> u64 {
-        std::mem::take(self).before_ns
+        if self.needs_all || !self.turn.has_claims() {
+            self.end_turn();
+        }
+        (self.put_off_at, self.has_missed) = (None, false);
+        std::mem::take(&mut self.before_ns)
     }
 }

@@ -92,11 +92,11 @@ impl Crowd {
     fn lets_pass(&self, name: &str, mut is_done: impl FnMut() -> bool) {
         let (before, mut overtaken) = (self.count(), 0);
         wait_until(name, LONG, || {
-            assert!(overtaken <= OVERTAKEN_MAX, "{name} starves");
+            assert!(overtaken <= OVERTAKEN_MAX, "{name:.80} starves");
             overtaken = self.count() - before;
             is_done()
         });
-        println!("{overtaken:4} overtook {name}");
+        println!("{overtaken:4} overtook {name:.80}");
     }
 
     fn lets_run(&self, client: &mut Client, line: &str) {
@@ -170,6 +170,31 @@ fn beside_scripts_on_undeclared_keys() {
 fn beside_scripts_on_the_same_thread() {
     let launch = launch().option("worker-threads", "2").on_all_threads();
     each_way_gets_its_turn(launch, &writing_script("1 $"));
+}
+
+/// No lock is involved: the clients move from one stalled worker to the next.
+#[test]
+fn a_client_gets_a_worker_while_all_are_stalled() {
+    let server = launch().option("worker-threads", "2").start();
+    let mut established = server.client();
+    Crowd::beside(&server, &writing_script("1 $"), |crowd| {
+        for _ in 0..5 {
+            crowd.lets_run(&mut established, "PING");
+            crowd.lets_run(&mut server.client(), "ECHO new");
+        }
+    });
+}
+
+#[test]
+fn a_pipeline_waits_only_once_for_each_slot() {
+    let server = launch().on_all_threads().start();
+    let mut client = server.client();
+    let line = KEYS.map(|key| format!("INCR {key}")).join(";");
+    // Scripts so slow that a request is queued, even on a fast machine.
+    let slow = format!("EVAL {{{WORK} {WORK}}} 1 $");
+    Crowd::beside(&server, &slow, |crowd| {
+        crowd.lets_run(&mut client, &vec![line; 100].join(";"))
+    });
 }
 
 #[test]

@@ -22,6 +22,9 @@ fn note(thread: &Thread, session: &mut Session, is_put_off: bool) {
         return session.lock_wait.note_blocked(blocked_ns);
     }
     let nanos = session.lock_wait.end() + blocked_ns;
+    if session.is_file {
+        session.lock_wait.end_turn();
+    }
     thread.stats.lock_waits.add(1);
     thread.stats.lock_wait_ns.add(nanos);
     let threshold_ms = thread.with_config(|config| config.monitoring.latency_monitor_threshold);

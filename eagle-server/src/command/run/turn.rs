@@ -68,8 +68,8 @@ pub(super) fn miss(
     plan: &Plan,
     waited: Duration,
 ) {
-    let turn = session.lock_wait.miss();
     with_slots(&thread.node, session.info.id, request, plan, |access| {
+        let (turn, access) = session.lock_wait.miss(access);
         miss_slots(thread, turn, access, waited)
     });
 }

@@ -14,7 +14,7 @@ use crate::node::Node;
 use crate::repl::{Handover, HandoverPhase, Phase, Replica};
 use crate::session::{PauseMode, PausedBy};
 use eagle_base::config::special::PrimaryAddress;
-use eagle_core::store::{Access, Guard, Turn};
+use eagle_core::store::{Access, Guard};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -69,7 +69,8 @@ pub fn abort(node: &Node, guard: &Guard, why: &str) {
 }
 
 /// Continues a failover that waits for a replica, if possible. Called several times a second, without any slot locked.
-pub fn go_on(node: &Arc<Node>, turn: &mut Turn) {
+pub fn go_on(node: &Arc<Node>) {
+    let turn = &mut node.services().turns.handover.lock();
     let Some(handover) = node.failover.waiting() else {
         return turn.end();
     };

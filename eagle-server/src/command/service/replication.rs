@@ -21,7 +21,6 @@ pub struct Rounds {
     /// Unix seconds.
     looked_at_s: u64,
     pinged_at_s: u64,
-    failover_turn: Turn,
 }
 
 impl Rounds {
@@ -29,7 +28,7 @@ impl Rounds {
     pub fn follow(&mut self, node: &Arc<Node>) {
         start_due(node);
         super::backup::release_if_gone(node);
-        failover::go_on(node, &mut self.failover_turn);
+        failover::go_on(node);
         let now_s = unix_ms() / 1000;
         if !node.replicas.follow() {
             // The first ping comes a period after the first replica.

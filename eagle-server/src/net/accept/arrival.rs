@@ -24,8 +24,7 @@ use tokio::net::TcpStream;
 
 /// Begins to serve the first connection that was handed to this worker, if there still is one.
 pub(in crate::net) async fn serve_next(reactor: Rc<Reactor>) {
-    let arrival = reactor.seat.member.arrivals.lock().pop_front();
-    match arrival {
+    match reactor.seat.member.next_arrival() {
         Some(Arrival::New(Incoming::Tcp(stream))) => serve_tcp(reactor, stream),
         Some(Arrival::New(Incoming::Unix(stream, path))) => serve_unix(reactor, stream, &path),
         // On the heap, so that the tasks of plain clients stay as small as they are.

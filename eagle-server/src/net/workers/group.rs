@@ -70,6 +70,25 @@ struct Lists {
 pub(in crate::net) struct Visit {
     pub(in crate::net) place: Arc<Place>,
     pub(in crate::net) cause: Cause,
+    /// When the watchdog first met this visit; `u64::MAX` until then. It is 0 for replies that a stalled worker has left unsent.
+    met_ns: u64,
+}
+
+impl Visit {
+    /// Such replies must not wait for the next visit, which may stall too.
+    #[inline]
+    pub(in crate::net) fn has_late_replies(&self) -> bool {
+        self.met_ns == 0
+    }
+
+    #[inline]
+    fn new(place: Arc<Place>, cause: Cause) -> Visit {
+        Visit {
+            place,
+            cause,
+            met_ns: u64::MAX,
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -125,7 +144,7 @@ impl Place {
 
     fn queue(self: &Arc<Self>, cause: Cause) {
         let place = self.clone();
-        self.group().queue([Visit { place, cause }]);
+        self.group().queue([Visit::new(place, cause)]);
     }
 
     fn group(&self) -> Arc<Group> {
@@ -228,6 +247,22 @@ impl Group {
         }
     }
 
+    /// Queues the visits of a stalled worker by their age. At the back, they would never get their turn while each worker stalls in turn.
+    pub(in crate::net) fn take_over(&self, visits: Vec<Visit>, now_ns: u64) {
+        if visits.is_empty() {
+            return;
+        }
+        let mut lists = self.lists.lock();
+        lists.ready.extend(visits);
+        let ready = lists.ready.make_contiguous();
+        ready
+            .iter_mut()
+            .for_each(|visit| visit.met_ns = visit.met_ns.min(now_ns));
+        ready.sort_by_key(|visit| visit.met_ns);
+        drop(lists);
+        self.queue([]);
+    }
+
     /// Queues the connections whose sockets are ready. `events` is the buffer for `epoll_wait`. Returns the length of
     /// the queue, and whether all ready sockets have been seen. The worker must then call [`Group::next`] until it
     /// returns `None`.
@@ -308,10 +343,14 @@ impl Group {
         lists.queue_sockets(events);
         lists.is_attended = false;
         let held = lists.held.drain(..).map(|(_, place)| place);
-        let ready = lists.ready.drain(..).map(|visit| visit.place);
-        let places = lists.answered.drain(..).chain(held).chain(ready);
         let cause = Cause::Unknown;
-        places.map(|place| Visit { place, cause }).collect()
+        let unsent = lists.answered.drain(..).chain(held).map(|place| Visit {
+            place,
+            cause,
+            met_ns: 0,
+        });
+        let ready = lists.ready.drain(..).map(|visit| Visit { cause, ..visit });
+        unsent.chain(ready).collect()
     }
 
     /// Closes all connections of the group. Call it only after all workers have ended.
@@ -339,7 +378,7 @@ impl Lists {
                     false => Cause::Bytes,
                 };
                 let place = place.clone();
-                self.ready.push_back(Visit { place, cause });
+                self.ready.push_back(Visit::new(place, cause));
             }
         }
     }

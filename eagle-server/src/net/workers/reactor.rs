@@ -62,6 +62,9 @@ const LOOKS_MAX: usize = 8;
 /// The most visits after one poll. Other threads may keep queuing more.
 const VISITS_MAX: usize = 2 * EVENTS_MAX;
 
+/// After visits that have taken so long, no client gets a second one before the tasks and new connections have had their turn.
+const ROUND_NS_MAX: u64 = 5_000_000;
+
 /// How long a reply waits for those of other connections. If all replies of deep pipelines left at the end, the clients
 /// and the thread would work in turns, and the thread would never look busy enough to be given help.
 const REPLY_WAIT_NS_MAX: u64 = 200_000;
@@ -143,7 +146,10 @@ impl Reactor {
         let mut is_done = true;
         for _ in 0..LOOKS_MAX {
             let (found, has_seen_all) = self.group().look(events);
-            is_done = (found == 0 || self.visit_all(found > 1)) && has_seen_all;
+            if found > 0 && !self.visit_all(found) {
+                return false;
+            }
+            is_done = has_seen_all;
             if found < EVENTS_MANY {
                 break;
             }
@@ -151,8 +157,9 @@ impl Reactor {
         is_done
     }
 
-    /// Makes the visits that are queued, and sends the replies. Returns whether no visit is left.
-    fn visit_all(&self, are_several: bool) -> bool {
+    /// Makes the `found` visits and any that follow, and sends the replies. Returns false if the other tasks must get their turn now.
+    fn visit_all(&self, found: usize) -> bool {
+        let are_several = found > 1;
         let (node, group) = (&self.thread.node, self.group());
         node.following.catch_up();
         // Costly setup, such as pinning the epoch, is done once for all visits.
@@ -166,7 +173,11 @@ impl Reactor {
             true => REPLY_WAIT_REPLICATED_NS_MAX,
             false => REPLY_WAIT_NS_MAX,
         };
-        while visits < VISITS_MAX {
+        let began = batch.clock;
+        let has_time = |batch: &Batch<'_>, visits| {
+            visits < found || batch.clock.nanos_since(began) < ROUND_NS_MAX
+        };
+        while visits < VISITS_MAX && has_time(&batch, visits) {
             if are_several && visits == looked_at {
                 batch.end_passed_on();
                 looked_at += self.receive_ahead(&mut batch);
@@ -188,7 +199,8 @@ impl Reactor {
             let waited_ns = batch
                 .clock
                 .nanos_since(*answered_at.get_or_insert(batch.clock));
-            if group.note_answered(visit.place) >= MESSAGES_MAX || waited_ns >= wait_ns_max {
+            let is_due = waited_ns >= wait_ns_max || visit.has_late_replies();
+            if group.note_answered(visit.place) >= MESSAGES_MAX || is_due {
                 batch.end_passed_on();
                 self.send_replies();
                 answered_at = None;
@@ -196,7 +208,7 @@ impl Reactor {
         }
         batch.end_passed_on();
         self.send_replies();
-        visits < VISITS_MAX
+        visits < VISITS_MAX && has_time(&batch, found)
     }
 
     /// Serves one connection. Returns whether it is parked again, with replies to send.

@@ -31,6 +31,8 @@ pub(in crate::net) struct Member {
     /// Notified when the worker must end.
     pub(in crate::net) is_dismissed: Notify,
     sheddings: AtomicUsize,
+    /// Some of `arrivals` have waited at another worker.
+    has_old_arrivals: AtomicBool,
 }
 
 impl Member {
@@ -42,6 +44,7 @@ impl Member {
             arrivals: Mutex::default(),
             has_arrivals: Notify::new(),
             is_dismissed: Notify::new(),
+            has_old_arrivals: AtomicBool::new(false),
             sheddings: AtomicUsize::new(0),
         }))
     }
@@ -58,6 +61,27 @@ impl Member {
     fn receive(&self, arrival: Arrival) {
         self.arrivals.lock().push_back(arrival);
         self.has_arrivals.notify_one();
+    }
+
+    /// The first connection that was handed to this worker, if there still is one.
+    pub(in crate::net) fn next_arrival(&self) -> Option<Arrival> {
+        self.has_old_arrivals.store(false, Ordering::Relaxed);
+        self.arrivals.lock().pop_front()
+    }
+
+    /// A connection moves a second time only to an idle worker. Otherwise it could always move to one whose slow command has just begun.
+    pub(in crate::net) fn take_over_arrivals(&self, stalled: &Member) {
+        if self.is_stuck()
+            || stalled.has_old_arrivals.load(Ordering::Relaxed) && !self.heartbeat.is_idle()
+        {
+            return;
+        }
+        let arrivals = std::mem::take(&mut *stalled.arrivals.lock());
+        stalled.has_old_arrivals.store(false, Ordering::Relaxed);
+        for arrival in arrivals {
+            self.has_old_arrivals.store(true, Ordering::Relaxed);
+            self.receive(arrival);
+        }
     }
 }
 

@@ -60,8 +60,9 @@ fn watch(team: &Team, stop: &OwnedFd) {
         for stalled in members.iter().filter(|one| one.heartbeat.is_stalled(now)) {
             timeout = Some(&LOOK);
             if let Some(free) = team.free_member(now) {
-                free.group.queue(stalled.group.take_work(&mut events));
-                team.reassign_arrivals(stalled);
+                free.group
+                    .take_over(stalled.group.take_work(&mut events), now);
+                free.take_over_arrivals(stalled);
                 watched.push(PollFd::new(&*stalled.group, PollFlags::IN));
             }
         }

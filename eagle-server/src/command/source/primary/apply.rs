@@ -176,6 +176,7 @@ impl<'t> Applier<'t> {
                 ));
             }
             let is_drained = self.run_batch(wire)?;
+            self.session.lock_wait.end_turn();
             if std::mem::take(&mut self.awaits_mark) {
                 incomplete::mark(node, &self.link)?;
                 self.go_on_incomplete();
