@@ -256,7 +256,7 @@ fn health_names_a_lack_of_votes_and_a_primary_that_could_not_return() {
         .ok();
     wait_named(&nodes, "This node could not follow the next primary");
     let (has_passed, said) = status(primary, "--fail-on warning");
-    let losses = "A crash would lose no acknowledged write.\nA power cut of all machines would lose the last writes.\n\
+    let losses = "A crash would lose the last writes.\nA power cut of all machines would lose the last writes.\n\
                   A lost machine would lose the last writes.\n";
     assert!(!has_passed && said.contains(losses), "{said}");
     wait_until("no critical finding", LONG, || {
@@ -280,6 +280,11 @@ fn health_names_a_zone_with_most_votes_and_replicas_that_may_not_stand() {
         "CONFIG SET availability-zone b",
     );
     wait_named(&nodes, "Without the zone a");
+    must(
+        &mut connect(&nodes[replicas[1]]),
+        "CONFIG SET availability-zone b",
+    );
+    wait_named(&nodes, "Without the zone b");
     must(
         &mut connect(&nodes[replicas[1]]),
         "CONFIG SET availability-zone c",

@@ -17,6 +17,15 @@ pub struct Findings {
     warnings: Vec<String>,
 }
 
+/// Whether the bus of `node` requires a secret, and `other` has none.
+fn locks_out(node: &mut Peer<'_>, other: &mut Peer<'_>) -> Result<bool, Failure> {
+    let has_secret = |peer: &mut Peer<'_>| {
+        let secret = peer.setting("cluster-bus-secret");
+        secret.map(|secret| secret.is_some_and(|secret| !secret.is_empty()))
+    };
+    Ok(has_secret(node)? && node.is_on("cluster-bus-secret-required")? && !has_secret(other)?)
+}
+
 impl Findings {
     pub fn obstacle(&mut self, text: String) {
         self.obstacles.push(text);
@@ -52,6 +61,12 @@ impl Findings {
                     old.address, new.address
                 ));
             }
+        }
+        if new.info()?.is_cluster() && (locks_out(old, new)? || locks_out(new, old)?) {
+            self.obstacle(format!(
+                "`cluster-bus-secret` is set at only one of {} and {}. A preset derives one from the password; Redis and Valkey need `cluster-bus-secret \"\"`",
+                old.address, new.address
+            ));
         }
         self.check_successor(old, new)
     }

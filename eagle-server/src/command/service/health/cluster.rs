@@ -105,6 +105,14 @@ pub(super) fn state(case: &Case<'_>) -> Option<Finding> {
         )
     } else if needs_all && unserved > 0 {
         (slots, false)
+    } else if 2 * topology
+        .nodes()
+        .filter(|(_, node)| is_unreachable(node))
+        .count()
+        >= topology.nodes().count()
+    {
+        let cause = "half of the nodes or more do not answer, and this node may need their votes. Start them, or CLUSTER FORGET those that are gone for good";
+        (cause.to_owned(), true)
     } else {
         (
             "this node is waiting to hear from the other nodes".to_owned(),

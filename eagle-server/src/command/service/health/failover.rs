@@ -1,4 +1,4 @@
-//! The forecast of a cluster's primary: if this node or its zone failed now, would a replica be elected, and would clients work there?
+//! The forecast of a cluster's primary: if this node or a zone failed now, would a replica be elected, and would clients work there?
 
 use super::replication::complete_copies;
 use super::setup::{self, COMPARED, Users};
@@ -73,7 +73,7 @@ fn describe(obstacle: Obstacle) -> String {
         ),
         Obstacle::Votes { left, needed, zone: Some(zone) } => format!(
             "Without the zone {zone} the shard would stay down, with {left} of the {needed} votes that it needs. Spread the voters over \
-             three zones, by CLUSTER FAILOVER or with a witness."
+             three zones; a witness can be the third."
         ),
         Obstacle::Forbidden => "Each replica has cluster-replica-no-failover. Turn it off at one.".to_owned(),
         Obstacle::Asynchronous => "No replica is synchronous. If that lasts, check the replica's link and speed; before release 0.4.0 it \

@@ -4,6 +4,7 @@ use super::replication::complete_copies;
 use crate::node::Node;
 use eagle_base::config::topic::lossless::LosslessMode;
 use eagle_base::config::{Config, Fsync};
+use eagle_cluster::lossless;
 use eagle_core::pmem::MediumKind;
 use eagle_metrics::losses::Loss;
 
@@ -13,7 +14,7 @@ pub(crate) fn losses(node: &Node) -> Option<[Loss; 3]> {
     let all = || {
         [
             by_crash(node, config),
-            by_power_cut(node, config),
+            by_power_cut(node, config).max(by_failover(node)),
             by_lost_machine(node),
         ]
     };
@@ -22,9 +23,29 @@ pub(crate) fn losses(node: &Node) -> Option<[Loss; 3]> {
 
 fn by_crash(node: &Node, config: &Config) -> Loss {
     match node.opened.0.path.is_some() && super::measured(node).pool_loss.is_none() {
-        true => Loss::Nothing,
-        false => beyond_files(config),
+        true => by_failover(node),
+        false => beyond_files(config).max(by_failover(node)),
     }
+}
+
+/// A cluster may elect a replica before this node is back with its data.
+fn by_failover(node: &Node) -> Loss {
+    let may_lose = node.cluster.as_ref().is_some_and(|cluster| {
+        let topology = cluster.topology();
+        let has_replica = topology
+            .nodes()
+            .any(|(_, other)| other.primary == Some(topology.myself()));
+        has_replica && !(lossless::gate(cluster).is_on() && covers_all_clients(node))
+    });
+    if may_lose {
+        Loss::LastWrites
+    } else {
+        Loss::Nothing
+    }
+}
+
+fn covers_all_clients(node: &Node) -> bool {
+    node.config.added().load().lossless.cluster_lossless != Some(LosslessMode::OnRequest)
 }
 
 pub(super) fn by_power_cut(node: &Node, config: &Config) -> Loss {
@@ -47,9 +68,7 @@ fn beyond_files(config: &Config) -> Loss {
 }
 
 fn by_lost_machine(node: &Node) -> Loss {
-    let covers_all =
-        node.config.added().load().lossless.cluster_lossless != Some(LosslessMode::OnRequest);
-    if covers_all && node.services().forecast.lock().has_synchronous_replica {
+    if covers_all_clients(node) && node.services().forecast.lock().has_synchronous_replica {
         Loss::Nothing
     } else if complete_copies(node).is_empty() {
         Loss::Everything

@@ -1,9 +1,10 @@
-//! Whether a replica would be elected if this primary, or its zone, failed now.
+//! Whether a replica would be elected if this primary, or a zone, failed now.
 
 use crate::NodeFlags;
 use crate::lossless::Obstacle;
 use crate::state::node::Node;
 use crate::state::open::ClusterState;
+use std::collections::BTreeSet;
 
 fn answers(node: &Node) -> bool {
     !node.is_unreachable() && !node.refuses_connections()
@@ -34,19 +35,27 @@ impl ClusterState {
                 return Some(Obstacle::ChangingKeepers);
             }
         }
-        // A shard within one zone is not meant to survive it.
-        let zone = &*me.details.zone;
-        let is_spread = !zone.is_empty() && heirs.iter().any(|node| &*node.details.zone != zone);
-        is_spread.then(|| self.lack_of_votes(Some(zone))).flatten()
+        // A shard within one zone is not meant to survive it. Without another zone's votes, this node would stop serving.
+        let is_spread = heirs
+            .iter()
+            .any(|node| node.details.zone != me.details.zone);
+        let voters = self
+            .nodes
+            .values()
+            .filter(|node| is_spread && node.is_voter());
+        let zones: BTreeSet<&str> = voters
+            .map(|node| &*node.details.zone)
+            .filter(|zone| !zone.is_empty())
+            .collect();
+        zones
+            .into_iter()
+            .find_map(|zone| self.lack_of_votes(Some(zone)))
     }
 
     fn lack_of_votes(&self, zone: Option<&str>) -> Option<Obstacle> {
-        let is_left = |node: &&Node| {
-            node.is_voter()
-                && answers(node)
-                && node.id != self.my_id()
-                && Some(&*node.details.zone) != zone
-        };
+        let is_lost =
+            |node: &Node| zone.map_or(node.id == self.my_id(), |zone| *node.details.zone == *zone);
+        let is_left = |node: &&Node| node.is_voter() && answers(node) && !is_lost(node);
         let (left, needed) = (self.nodes.values().filter(is_left).count(), self.quorum());
         let zone = zone.map(str::to_owned);
         (left < needed).then_some(Obstacle::Votes { left, needed, zone })
