@@ -159,6 +159,17 @@ fn damaged_roots_cost_only_what_they_named() {
 }
 
 #[test]
+fn salvage_warns_of_the_damaged_roots_of_a_killed_pool() {
+    let (mut server, pool) = filled();
+    server.kill9();
+    assert!(!salvage(&pool).0.contains("may be lost"));
+    let file = File::options().write(true).open(&pool).unwrap();
+    file.write_all_at(&[0; 8], ROOT_AT + 64).unwrap();
+    let report = salvage(&pool).0;
+    assert!(report.contains("may be lost"), "{report}");
+}
+
+#[test]
 fn damage_of_one_superblock_loses_no_key() {
     let (mut server, pool) = filled();
     for is_killed in [false, true] {

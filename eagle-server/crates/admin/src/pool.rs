@@ -197,8 +197,14 @@ fn salvage(file: &Path, snapshot: &Path) -> ExitCode {
     let is_position = |key: &[u8]| key.starts_with(POSITION_PREFIX.as_bytes());
     match eagle_persist::salvage::write(&pool, snapshot, Format::whole(RDB_VERSION), is_position) {
         Ok(salvaged) => {
+            let mut text = report(&pool, &salvaged, snapshot);
+            if salvaged.lost.is_empty() && has_other_faults(pool, file) {
+                text.extend(
+                    b"But `eagledb pool check` finds faults. If the server was killed, keys may be lost without a trace: compare their number.\n",
+                );
+            }
             // The snapshot is complete even if nobody reads this.
-            let _ = io::stdout().write_all(&report(&pool, &salvaged, snapshot));
+            let _ = io::stdout().write_all(&text);
             ExitCode::SUCCESS
         }
         Err(error) => {
@@ -206,6 +212,14 @@ fn salvage(file: &Path, snapshot: &Path) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Whether a check finds more than salvage has reported. Only its walk shows damaged roots in a killed pool.
+fn has_other_faults(pool: Salvage, file: &Path) -> bool {
+    let reported = pool.faults().to_vec();
+    drop(pool);
+    !on_pool(file, store::check)
+        .is_ok_and(|found| found.faults.iter().all(|fault| reported.contains(fault)))
 }
 
 /// A line for each loss, and the totals.
