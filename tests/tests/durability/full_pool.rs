@@ -109,6 +109,30 @@ fn a_full_replica_keeps_its_data_until_its_primary_fits() {
     assert_same(&primary, &replica);
 }
 
+#[test]
+fn a_full_replica_keeps_its_data_when_it_falls_out_of_the_backlog() {
+    let primary = Launch::eagledb()
+        .option("repl-diskless-sync-delay", "0")
+        .option("repl-backlog-size", "64mb")
+        .option("rdbcompression", "no")
+        .start();
+    let launch = Launch::eagledb().option("pool-size", "12mb");
+    let replica = launch.option("pool-log-size", "1mb").start();
+    follow(&replica, &primary);
+    let mut client = primary.client();
+    write_all(&mut client, "key", string::<100_000>, 16 << 20);
+    wait_until("the replica to be full", LONG, || {
+        replica.log().contains("there is no room")
+    });
+    client.call(&["DEBUG", "CHANGE-REPL-ID"]).ok();
+    wait_until("a snapshot that does not fit", LONG, || {
+        replica.log().contains("no room for what the master has")
+    });
+    assert!(replica.client().call(&["DBSIZE"]).int() > 50);
+    client.call(&["FLUSHALL"]).ok();
+    assert_same(&primary, &replica);
+}
+
 /// What a server on a small disk is.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Role {

@@ -14,6 +14,7 @@
 //! A replica that [starts over](super::shortage) has no room for two datasets: it drops its data first, and reads the
 //! snapshot from the link.
 
+use super::shortage::Course;
 use crate::command::run::full_pool;
 use crate::command::service::libraries::load_libraries;
 use crate::command::service::saving;
@@ -35,14 +36,15 @@ use std::time::{Duration, Instant};
 
 /// Replaces the dataset by the snapshot, which is the state of the history `id` at `offset`. Returns the database that
 /// is selected in the stream after it.
-pub(in crate::command) fn take_over(
+pub(super) fn take_over(
     node: &Node,
     link: &Link,
     payload: &mut Payload<'_>,
     id: String,
     offset: u64,
-    starts_over: bool,
+    course: Course,
 ) -> io::Result<u8> {
+    let starts_over = course == Course::StartOver;
     let config = node.config.snapshot();
     let mode = node.config.added().load().replication.repl_diskless_load;
     let is_empty = node.keyspace.is_empty();
@@ -93,7 +95,7 @@ pub(in crate::command) fn take_over(
         let load_guard = node.loading.begin(bytes, quiet_bytes, now_s);
         let loaded = match is_empty || bytes < quiet_bytes {
             true => stage_file(node, &file, bytes, payload, &load_guard)?,
-            false => stage_long_file(node, link, &file, bytes, payload, &load_guard)?,
+            false => stage_long_file(node, link, &file, bytes, payload, &load_guard, course)?,
         };
         adopt(node, link, &loaded, id, offset)?;
         loaded
@@ -101,7 +103,8 @@ pub(in crate::command) fn take_over(
     Ok(selected(&loaded))
 }
 
-/// Stages a long snapshot while clients are refused. Drops the present data only if there is no room for both datasets.
+/// Stages a long snapshot while clients are refused. Drops the present data only if there is no room for both datasets,
+/// and may be room for the new one.
 fn stage_long_file(
     node: &Node,
     link: &Link,
@@ -109,6 +112,7 @@ fn stage_long_file(
     bytes: u64,
     payload: &mut Payload<'_>,
     load_guard: &LoadGuard<'_>,
+    course: Course,
 ) -> io::Result<Loaded> {
     if node.config.snapshot().persistence.rdbchecksum
         && trailer::check(file, || payload.keep_alive())? == Trailer::Differs
@@ -122,6 +126,9 @@ fn stage_long_file(
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
             staged => return staged,
         }
+    }
+    if course == Course::KeepData || bytes > node.keyspace.headroom().ceiling {
+        return Err(full(node));
     }
     tracing::warn!(
         "There is no room for two datasets, so this replica drops its data before it loads the snapshot"

@@ -171,13 +171,12 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
         tell_node_id(&mut wire, cluster.look(|state| state.my_id()).as_bytes())?;
     }
     let term = lossless::agree(node, &mut wire)?;
-    let starts_over = match shortage.course(node, &mut wire)? {
-        Course::GoOn => false,
-        Course::StartOver => true,
-        Course::Wait => return Err(io::Error::other("there is no room for what the master has")),
-    };
+    let course = shortage.course(node, &mut wire)?;
+    if course == Course::Wait {
+        return Err(io::Error::other("there is no room for what the master has"));
+    }
     let needs_snapshot =
-        starts_over || incomplete::needs_snapshot(node) || node.is_replacing_pool();
+        course == Course::StartOver || incomplete::needs_snapshot(node) || node.is_replacing_pool();
     let continues = node.keyspace.ring_is_on() && !needs_snapshot;
     let position = continues.then(|| {
         let has = node.keyspace.ring_head();
@@ -224,7 +223,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
         }
         Answer::Full { id, offset } => {
             tracing::info!("Full resync from master: {id}:{offset}");
-            let selected = synchronize(node, &mut wire, id, offset, starts_over)?;
+            let selected = synchronize(node, &mut wire, id, offset, course)?;
             shortage.end();
             selected
         }
@@ -239,7 +238,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
             tracing::info!("Retrying with SYNC...");
             wire.send(&[&[b"SYNC"]])?;
             wire.mute();
-            synchronize(node, &mut wire, random_hex_id(), 0, starts_over)?
+            synchronize(node, &mut wire, random_hex_id(), 0, course)?
         }
     };
     link.set_obstacle(None);
@@ -356,13 +355,13 @@ fn synchronize(
     wire: &mut Wire,
     id: String,
     offset: u64,
-    starts_over: bool,
+    course: Course,
 ) -> io::Result<u8> {
     lossless::note_full_sync(node, false);
     wire.link().set_phase(LinkPhase::Sync);
     let link = wire.link().clone();
     let mut payload = Payload::begin(wire)?;
-    let selected = load::take_over(node, &link, &mut payload, id, offset, starts_over)?;
+    let selected = load::take_over(node, &link, &mut payload, id, offset, course)?;
     replacement::after_synchronising(node)?;
     tracing::info!("MASTER <-> REPLICA sync: Finished with success");
     // A primary that has sent the snapshot with an end mark waits for this ACK.

@@ -19,6 +19,8 @@ const REST_MAX: Duration = Duration::from_secs(60);
 pub(super) enum Course {
     /// The stream from this node's offset on, as always.
     GoOn,
+    /// The same, but the primary's keys would not fit even alone, so the present data do not go for a snapshot.
+    KeepData,
     /// A snapshot, for which the present data must go.
     StartOver,
     /// Nothing yet: the last snapshot did not fit.
@@ -74,9 +76,6 @@ impl Shortage {
         let Some(failures) = &self.0 else {
             return Ok(Course::GoOn);
         };
-        if !failures.is_stuck && failures.snapshots.is_none() {
-            return Ok(Course::GoOn);
-        }
         // Slabs have some waste, and the primary goes on writing.
         let keyspace = &node.keyspace;
         let room = keyspace
@@ -87,13 +86,15 @@ impl Shortage {
             * 15;
         let fits = keyspace_bytes(wire)?.map(|bytes| bytes <= room);
         Ok(match (failures.snapshots, fits) {
+            (None, Some(false)) => Course::KeepData,
+            (None, _) if !failures.is_stuck => Course::GoOn,
             (None, Some(true)) => Course::StartOver,
             (None, None) if failures.since.elapsed() >= REST_MAX => Course::StartOver,
             (None, _) => Course::GoOn,
             (Some((count, at)), Some(true)) if at.elapsed() >= rest(count) => Course::StartOver,
             (Some((_, at)), _) if at.elapsed() < REST_MAX => Course::Wait,
-            // The primary may be another kind of server that needs more room, so try anyway, but keep the local data.
-            (Some(_), Some(false)) => Course::GoOn,
+            // The primary may be another kind of server that needs more room, so try anyway.
+            (Some(_), Some(false)) => Course::KeepData,
             (Some(_), _) => Course::StartOver,
         })
     }
