@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!   a replica whose primary accepts it            synchronises in full
-//!   an empty primary, as after FLUSHALL           starts with no keys
+//!   a primary after FLUSHALL                      starts with no keys
 //!   a primary of a cluster                        hands its slots to a replica that has all writes, and so becomes a replica
 //!   a server whose intact files have all writes   loads them
 //! ```
@@ -17,7 +17,7 @@ use crate::node::{Node, unix_ms};
 use crate::opening;
 use eagle_base::process::threads;
 use eagle_core::pmem::{Damaged, try_undamaged};
-use eagle_core::store::{Access, DATABASES_MAX, View};
+use eagle_core::store::Access;
 use eagle_core::text::human_bytes::human_bytes;
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -144,12 +144,13 @@ impl Repair {
         if node.following.is_recast() {
             return Ok(None);
         }
+        // Without FLUSHALL, a pool may only seem empty: after a kill its roots have no checksum.
         // The pause lets the reply to FLUSHALL leave before its connection is closed.
         let flushed_at = *node.repair().flushed_at.lock();
         if let Some(flushed_at) = flushed_at.filter(|_| node.keyspace.is_empty()) {
             check_restart(node)?;
             check_room(node, 0)?;
-            let catalogue = read(node, |view| view.catalogue().to_vec());
+            let catalogue = try_undamaged(|| catalogue(node));
             let catalogue = catalogue.map_err(|_| "the function libraries are damaged")?;
             return Ok((flushed_at.elapsed() >= PERIOD).then_some(Origin::Flushed(catalogue)));
         }
@@ -160,13 +161,6 @@ impl Repair {
         }
         if node.cluster.is_some() && node.started.elapsed() < REPLICAS_WAIT {
             return Ok(None);
-        }
-        // FLUSHALL may have run before this start.
-        if let Ok(Some(catalogue)) = read(node, catalogue_if_empty) {
-            check_restart(node)?;
-            check_room(node, 0)?;
-            let is_due = self.replacements.is_due() && node.repair().flushed_at.lock().is_none();
-            return Ok(is_due.then_some(Origin::Flushed(catalogue)));
         }
         self.check_files(node)
     }
@@ -221,19 +215,10 @@ fn check_room(node: &Node, bytes: u64) -> Result<(), String> {
     }
 }
 
-fn read<T>(node: &Node, look: impl FnOnce(&View<'_>) -> T) -> Result<T, Damaged> {
-    try_undamaged(|| {
-        let (guard, mut worker) = (node.keyspace.pin(), node.keyspace.worker());
-        let view = (node.keyspace).view(&mut worker, &guard, Access::LockFree, unix_ms());
-        look(&view)
-    })
-}
-
-/// The function libraries, if the pool has nothing else.
-fn catalogue_if_empty(view: &View<'_>) -> Option<Vec<u8>> {
-    let is_empty = |db| view.len(db) == 0 && view.index_definitions(db).is_empty();
-    let mut databases = 0..DATABASES_MAX as u8;
-    databases.all(is_empty).then(|| view.catalogue().to_vec())
+fn catalogue(node: &Node) -> Vec<u8> {
+    let (guard, mut worker) = (node.keyspace.pin(), node.keyspace.worker());
+    let view = (node.keyspace).view(&mut worker, &guard, Access::LockFree, unix_ms());
+    view.catalogue().to_vec()
 }
 
 fn restart(node: &Node, origin: Origin) {
