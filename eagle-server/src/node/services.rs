@@ -63,6 +63,8 @@ pub(crate) struct Forecast {
     pub blocked: Option<Finding>,
     pub harmful: Option<Finding>,
     pub has_synchronous_replica: bool,
+    /// A forecast does not hold after a change of the role.
+    pub is_of_replica: bool,
 }
 
 /// The places in the lock queue of jobs that several threads attempt.

@@ -5,6 +5,7 @@ use crate::command;
 use crate::command::{append_log, own_files, replacement};
 use crate::net::{Listener, Listening, Pool};
 use crate::node::Node;
+use crate::node::repair::Origin;
 use crate::opening::Source;
 use crate::server::service_manager::ServiceManager;
 use crate::server::signals;
@@ -38,7 +39,12 @@ pub(super) async fn serve_until_shutdown(
     tasks.spawn(cron::certificates(node.clone()));
     tasks.spawn(obey_halts(node.clone()));
     let signals = tasks.spawn(signals::obey(node.clone()));
+    let is_repair = node
+        .repair()
+        .with(|new| matches!(new.origin, Some(Origin::Files(_))))
+        == Some(true);
     let data_source = match &source {
+        Some(Source::Files(_)) if is_repair && !node.following.is_replica() => DataSource::Repair,
         None if !node.opened.0.created => DataSource::Pool,
         Some(Source::Files(_)) => DataSource::AppendOnlyFiles,
         _ => DataSource::Other,

@@ -300,6 +300,38 @@ fn health_names_a_zone_with_most_votes_and_replicas_that_may_not_stand() {
 }
 
 #[test]
+fn health_names_a_replica_that_would_be_slow_or_cover_fewer_clients() {
+    let nodes = form(1, 2, |_| "cluster-lossless yes".to_owned());
+    let mut replica = connect(&nodes[with_role(&nodes, "slave")[0]]);
+    must(&mut replica, "CONFIG SET cluster-lossless on-request");
+    wait_named(&nodes, "has cluster-lossless on-request");
+    must(&mut replica, "CONFIG SET cluster-node-timeout 600000");
+    wait_named(&nodes, "could delay the failover");
+}
+
+#[test]
+fn a_replica_says_that_it_has_no_vote_under_redis() {
+    let start = |launch: Launch| launch.cluster_node(15_000).start();
+    let primary = start(Launch::redis().option("repl-diskless-sync-delay", "0"));
+    let replica = start(Launch::eagledb().option("cluster-replicas-vote", "yes"));
+    let (mut theirs, mut ours) = (primary.client(), replica.client());
+    must(&mut theirs, "CLUSTER ADDSLOTSRANGE 0 16383");
+    must(
+        &mut ours,
+        &format!("CLUSTER MEET 127.0.0.1 {}", primary.port()),
+    );
+    let id = must(&mut theirs, "CLUSTER MYID").text();
+    wait_until("the nodes to meet", LONG, || {
+        ours.call(&["CLUSTER", "REPLICATE", &id]).error().is_none()
+    });
+    wait_until("the finding", LONG, || {
+        must(&mut ours, "INFO health")
+            .text()
+            .contains("replicas do not vote")
+    });
+}
+
+#[test]
 fn lossless_failover_stays_with_its_shard_until_a_primary_turns_it_off() {
     let mut nodes = form(1, 2, |_| String::new());
     let wait_all = |nodes: &[Server], words: &str, is_wanted: bool| {

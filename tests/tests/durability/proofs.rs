@@ -412,6 +412,36 @@ fn a_damaged_primary_asks_again_for_a_failover() {
 }
 
 #[test]
+fn a_repaired_primary_does_not_yield_to_a_stale_replica() {
+    for lossless in ["no", "yes"] {
+        let launch = Launch::eagledb()
+            .option("appendonly", "yes")
+            .option("repl-diskless-sync-delay", "0")
+            .option("cluster-lossless", lossless);
+        let mut cluster = Cluster::create(vec![launch.clone(); 3]);
+        let stale = cluster.add_replica(launch, 2);
+        let nodes = &mut cluster.without_failures().nodes;
+        let wait_served = |node: &Server| {
+            wait_until("the primary to serve", LONG, || {
+                call(&mut node.client(), "SET {a}0 0").error().is_none()
+            });
+        };
+        wait_served(&nodes[2]);
+        wait_linked(&nodes[stale]);
+        nodes[stale].kill9();
+        write(&nodes[2]);
+        nodes[2].set_option("cluster-node-timeout", "60000");
+        damage(&mut nodes[2]);
+        nodes[2].start();
+        wait_info(&nodes[2], "pool_replaced:1");
+        nodes[stale].start();
+        wait_served(&nodes[2]);
+        wait_linked(&nodes[stale]);
+        assert_eq!(call(&mut nodes[stale].client(), "DBSIZE").int(), 101);
+    }
+}
+
+#[test]
 fn a_replica_that_ends_amid_a_load_keeps_its_data_and_its_files() {
     for is_killed in [true, false] {
         let launch = Launch::eagledb().option("repl-diskless-sync-delay", "0");
@@ -545,7 +575,7 @@ fn the_proof_for_a_pool_that_cannot_be_opened_outlasts_a_failed_start() {
 }
 
 #[test]
-fn a_damaged_pool_that_was_flushed_before_a_kill_is_replaced() {
+fn a_damaged_pool_that_seems_empty_after_a_kill_stays_until_flushall() {
     let mut server = Launch::eagledb()
         .option("enable-protected-configs", "yes")
         .start();
@@ -558,6 +588,8 @@ fn a_damaged_pool_that_was_flushed_before_a_kill_is_replaced() {
     call(&mut server.client(), "FLUSHALL").ok();
     server.kill9();
     server.start();
+    wait_info(&server, "no file has all writes");
+    call(&mut server.client(), "FLUSHALL").ok();
     wait_info(&server, "pool_replaced:1");
     call(&mut server.client(), "SET new 1").ok();
 }

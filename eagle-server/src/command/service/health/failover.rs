@@ -14,8 +14,9 @@ use eagle_metrics::health::{Finding, Level, Reason};
 const NAMED_MAX: usize = 6;
 
 pub(super) fn blocked(case: &Case<'_>) -> Option<Finding> {
-    let found = case.node.services().forecast.lock().blocked.clone();
-    found.filter(|_| !case.node.following.is_replica())
+    let forecast = case.node.services().forecast.lock();
+    (forecast.blocked.clone())
+        .filter(|_| forecast.is_of_replica == case.node.following.is_replica())
 }
 
 pub(super) fn harmful(case: &Case<'_>) -> Option<Finding> {
@@ -25,6 +26,7 @@ pub(super) fn harmful(case: &Case<'_>) -> Option<Finding> {
 
 /// Renews the forecast of a primary, and the report of a replica.
 pub(super) fn measure(node: &Node, cluster: &Cluster, users: &mut Users) {
+    let is_of_replica = cluster.topology().my_primary().is_some();
     let own = setup::of(node, users);
     node.services().setup.set(&own);
     let (obstacle, has_synchronous_replica) =
@@ -33,7 +35,7 @@ pub(super) fn measure(node: &Node, cluster: &Cluster, users: &mut Users) {
     let is_followed = (topology.nodes()).any(|(_, other)| {
         other.primary == Some(topology.myself()) && !super::cluster::is_unreachable(other)
     });
-    let lacks_copy = (is_followed && replicas.is_empty()).then(|| {
+    let lacks_copy = (!is_of_replica && is_followed && replicas.is_empty()).then(|| {
         "No replica is connected and has all data. Unless a synchronisation is running, read the replica's log.".to_owned()
     });
     let mut harms = Vec::new();
@@ -62,6 +64,7 @@ pub(super) fn measure(node: &Node, cluster: &Cluster, users: &mut Users) {
         harmful: (harms.first())
             .map(|(level, _)| Finding::new(Reason::FailoverHarmful, *level, texts.join(" "))),
         has_synchronous_replica,
+        is_of_replica,
     };
 }
 
@@ -75,6 +78,8 @@ fn describe(obstacle: Obstacle) -> String {
             "Without the zone {zone} the shard would stay down, with {left} of the {needed} votes that it needs. Spread the voters over \
              three zones; a witness can be the third."
         ),
+        Obstacle::ForeignPrimary => "Without its primary the shard would stay down: replicas do not vote under Redis or Valkey. Run CLUSTER \
+                                     FAILOVER here.".to_owned(),
         Obstacle::Forbidden => "Each replica has cluster-replica-no-failover. Turn it off at one.".to_owned(),
         Obstacle::Asynchronous => "No replica is synchronous. If that lasts, check the replica's link and speed; before release 0.4.0 it \
                                    needs cluster-lossless itself.".to_owned(),
@@ -158,6 +163,18 @@ impl Pair<'_> {
         {
             harms.push(format!(
                 "{name} would lose more in a power cut: compare appendonly, appendfsync and save."
+            ));
+        }
+        if let Some((own, theirs)) = self.both("node-timeout")
+            && theirs / 2 > own
+        {
+            harms.push(format!(
+                "{name} could delay the failover: its cluster-node-timeout is {theirs}."
+            ));
+        }
+        if is_lossless && self.both("all-lossless") == Some((1, 0)) {
+            harms.push(format!(
+                "{name} has cluster-lossless on-request, so other clients could lose writes."
             ));
         }
         if is_lossless && self.theirs.get("ends-lossless") == Some(1) {

@@ -44,7 +44,7 @@ fn by_failover(node: &Node) -> Loss {
     }
 }
 
-fn covers_all_clients(node: &Node) -> bool {
+pub(super) fn covers_all_clients(node: &Node) -> bool {
     node.config.added().load().lossless.cluster_lossless != Some(LosslessMode::OnRequest)
 }
 

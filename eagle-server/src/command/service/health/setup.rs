@@ -75,6 +75,11 @@ pub(super) fn of(node: &Node, users: &mut Users) -> Setup {
             super::losses::by_power_cut(node, config) as u64,
         ),
         ("ends-lossless", u64::from(is_turned_off)),
+        (
+            "all-lossless",
+            super::losses::covers_all_clients(node).into(),
+        ),
+        ("node-timeout", config.cluster.cluster_node_timeout),
     ];
     let digests = COMPARED.map(|(name, _)| {
         let directive = find(name.as_bytes()).expect("it is a directive");

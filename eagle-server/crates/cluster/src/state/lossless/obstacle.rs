@@ -13,12 +13,20 @@ fn answers(node: &Node) -> bool {
 impl ClusterState {
     pub(super) fn find_obstacle(&self) -> Option<Obstacle> {
         let me = self.me();
+        if let Some(primary) = me.primary.map(|key| self.node(key)) {
+            // An EagleDB primary reports for itself.
+            let is_blocked = self.lossless.settings.replicas_vote
+                && primary.serves_slots()
+                && primary.is_foreign()
+                && self.lack_of_votes(primary, None).is_some();
+            return is_blocked.then_some(Obstacle::ForeignPrimary);
+        }
         let replicas = me.replicas.iter().map(|key| self.node(*key));
         let mut heirs: Vec<&Node> = replicas.filter(|node| answers(node)).collect();
         if !me.serves_slots() || heirs.is_empty() {
             return None;
         }
-        if let Some(obstacle) = self.lack_of_votes(None) {
+        if let Some(obstacle) = self.lack_of_votes(me, None) {
             return Some(obstacle);
         }
         heirs.retain(|node| !node.flags.contains(NodeFlags::NOFAILOVER));
@@ -49,12 +57,12 @@ impl ClusterState {
             .collect();
         zones
             .into_iter()
-            .find_map(|zone| self.lack_of_votes(Some(zone)))
+            .find_map(|zone| self.lack_of_votes(me, Some(zone)))
     }
 
-    fn lack_of_votes(&self, zone: Option<&str>) -> Option<Obstacle> {
+    fn lack_of_votes(&self, primary: &Node, zone: Option<&str>) -> Option<Obstacle> {
         let is_lost =
-            |node: &Node| zone.map_or(node.id == self.my_id(), |zone| *node.details.zone == *zone);
+            |node: &Node| zone.map_or(node.id == primary.id, |zone| *node.details.zone == *zone);
         let is_left = |node: &&Node| node.is_voter() && answers(node) && !is_lost(node);
         let (left, needed) = (self.nodes.values().filter(is_left).count(), self.quorum());
         let zone = zone.map(str::to_owned);
