@@ -126,7 +126,7 @@ fn a_full_replica_keeps_its_data_when_it_falls_out_of_the_backlog() {
     });
     client.call(&["DEBUG", "CHANGE-REPL-ID"]).ok();
     wait_until("a snapshot that does not fit", LONG, || {
-        replica.log().contains("no room for what the master has")
+        replica.log().contains("SYNC: there is no room")
     });
     assert!(replica.client().call(&["DBSIZE"]).int() > 50);
     client.call(&["FLUSHALL"]).ok();
