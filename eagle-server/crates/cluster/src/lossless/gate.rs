@@ -1,7 +1,7 @@
 //! The gate between the state machine and the threads that serve clients: a reply leaves only when the gate confirms it.
 //!
 //! A request takes a [`Ticket`] before it runs. Its reply is confirmed when all awaited replicas have the stream up to its end
-//! at that time, and the lease holds (rules 1 and 8). If the node stops being the primary first, the ticket is void.
+//! at that time, and the lease holds (rules 1 and 8). If the node stops being its shard's primary first, the ticket is void.
 //!
 //! Requests read only atomics. The state machine and acknowledgements of replicas take a short lock.
 
@@ -314,6 +314,13 @@ impl Gate {
             return;
         }
         let before = std::mem::replace(&mut inner.verdict, verdict.clone());
+        if before
+            .shard
+            .zip(verdict.shard)
+            .is_some_and(|(old, new)| old != new)
+        {
+            self.period.fetch_add(1, SeqCst);
+        }
         if before.term != verdict.term {
             self.lease_until_ms.store(0, SeqCst);
             // Replicas learn the next term when they connect again (rule 6).

@@ -73,6 +73,18 @@ fn new_voters_do_not_take_their_shard_for_a_new_one() {
     moves::run(1_001_999..1_002_000, true);
 }
 
+/// In this run, replies still wait at a replaced primary when it starts a new shard with its imported slots.
+#[test]
+fn a_new_shard_confirms_no_reply_of_the_former_one() {
+    moves::run(1_003_503..1_003_504, true);
+}
+
+/// In this run, a replaced primary restarts while it withholds its slots from a successor that lacks writes.
+#[test]
+fn a_restarted_primary_still_knows_its_successor() {
+    moves::run(1_003_973..1_003_974, true);
+}
+
 /// In these runs, a primary becomes the replica of a node whose shard ID it does not know, and is then asked to take over again.
 #[test]
 fn a_replaced_primary_keeps_its_standing_and_its_marks() {

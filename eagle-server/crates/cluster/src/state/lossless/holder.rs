@@ -494,6 +494,7 @@ impl ClusterState {
                 .union_with(&one.slots);
         }
         let verdict = Verdict {
+            shard: Some(self.my_shard()),
             term: self.held_term(),
             awaited: holder
                 .iter()

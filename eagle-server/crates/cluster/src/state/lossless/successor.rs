@@ -47,16 +47,20 @@ impl ClusterState {
         claimed: &SlotSet,
     ) -> bool {
         let (me, node) = (self.me(), self.node(claimant));
+        // After a restart, only the saved ID may tell the successor.
+        let is_known = (self.lossless.successor.as_ref()).is_some_and(|known| known.id == node.id);
         let is_successor = self.is_lossless()
             && config_epoch >= me.config_epoch
             && claimed.intersects(&me.slots)
             && !node.is_foreign()
-            && (node.succeeds == Some(self.myself) || self.shard_of(claimant) == self.my_shard());
+            && (is_known
+                || node.succeeds == Some(self.myself)
+                || self.shard_of(claimant) == self.my_shard());
         if !is_successor || claimed.contains_all(&me.slots) {
             return false;
         }
         let id = node.id;
-        if (self.lossless.successor.as_ref()).is_none_or(|known| known.id != id) {
+        if !is_known {
             self.lossless.successor = Some(Successor::new(id));
             self.leave_term();
             self.save(true);
