@@ -53,6 +53,10 @@ pub(crate) struct Repair {
     pub failures: AtomicU32,
     /// The path of the snapshot file when the node started.
     pub first_snapshot: OnceLock<PathBuf>,
+    /// The pool's path, if shortened append-only files have replaced a pool there that was not deleted before the start.
+    pub beside_ahead: OnceLock<PathBuf>,
+    /// That pool, as last measured.
+    pub ahead: Mutex<Option<PathBuf>>,
     /// Why the damaged pool is not replaced now.
     pub obstacle: Mutex<Option<String>>,
     /// When the primary of a damaged replica last answered PING.

@@ -25,6 +25,8 @@ pub(crate) struct Services {
     pub shm_pool: OnceLock<Arc<ShmPool>>,
     /// The digest of the snapshot file that the node last wrote or loaded, and the node's count of loads then.
     pub saved: Mutex<Option<(u64, u64)>>,
+    /// Set if the node has loaded append-only files at its start.
+    pub files_end: OnceLock<FilesEnd>,
     pub repair: super::repair::Repair,
     pub sentinel_clients: Mutex<SentinelClients>,
     pub archiving: Archiving,
@@ -55,6 +57,14 @@ pub(crate) struct Services {
     pub definitions_file: Mutex<Option<(Log, u64)>>,
     /// The version of the pool's definitions that was last compared with the catalogue. It is locked before any slot.
     pub definitions_compared: Mutex<Option<u64>>,
+}
+
+/// How far append-only files have the replication stream.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct FilesEnd {
+    pub offset: Option<u64>,
+    /// They have changes from a server that writes no offsets.
+    pub has_changes_without_offset: bool,
 }
 
 /// The effects that a failure of this primary would have, as last measured.

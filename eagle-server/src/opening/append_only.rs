@@ -5,9 +5,11 @@ use crate::node::Node;
 use eagle_base::config::Config;
 use eagle_core::pmem::MediumKind;
 use eagle_core::store::{Keyspace, OpenReport};
+use eagle_persist::aof::lost_end::{self, LostEnd};
 use eagle_persist::aof::written::{Standing, is_altered, standing};
 use eagle_persist::aof::{AofPlace, FoundFiles};
 use eagle_persist::load::Marks;
+use eagle_persist::old_pool::Reason;
 use std::io;
 use std::sync::Arc;
 
@@ -52,14 +54,14 @@ impl Files {
         is_older
     }
 
-    /// Whether the pool has all the data of these files. `used_at_ns` is when the pool was last used, in nanoseconds
-    /// since 1970.
-    pub fn are_held(
+    /// Why these files replace the pool; `None` if the pool has all their data. `used_at_ns` is when the pool was last used, in
+    /// nanoseconds since 1970.
+    pub fn reason_to_load(
         &self,
         keyspace: &Keyspace,
         report: &OpenReport,
         used_at_ns: i64,
-    ) -> Result<bool, String> {
+    ) -> Result<Option<Reason>, String> {
         let FoundFiles {
             place,
             manifest,
@@ -77,23 +79,34 @@ impl Files {
                      they are written again"
                 );
             }
-            Standing::Foreign => return Ok(false),
+            Standing::Foreign => {
+                match lost_end::find(keyspace, place, manifest).map_err(unreadable)? {
+                    None => return Ok(Some(Reason::Replaced)),
+                    Some(LostEnd::Shortened) => return Ok(Some(Reason::Ahead)),
+                    Some(LostEnd::Torn) => self.set_aside(
+                        "The append-only files are damaged: they break off amid a request. The pool has all their data",
+                    )?,
+                }
+            }
             // An older version of the server used this pool without reading the files, or they were put there later.
             Standing::Unknown if keyspace.is_empty() || *changed_at_ns >= used_at_ns => {
-                return Ok(false);
+                return Ok(Some(Reason::Replaced));
             }
-            Standing::Unknown => {
-                let aside = place
-                    .set_aside()
-                    .map_err(|error| format!("Can't set the append-only files aside: {error}"))?;
-                tracing::warn!(
-                    "The pool was in use after the append-only files were written, without them. It is served; they were set \
-                     aside as {}. To have them instead, move them back, and the pool away",
-                    aside.display()
-                );
-            }
+            Standing::Unknown => self.set_aside(
+                "The pool was in use after the append-only files were written, without them",
+            )?,
         }
-        Ok(true)
+        Ok(None)
+    }
+
+    fn set_aside(&self, cause: &str) -> Result<(), String> {
+        let aside = (self.found.place.set_aside())
+            .map_err(|error| format!("Can't set the append-only files aside: {error}"))?;
+        tracing::warn!(
+            "{cause}. It is served; they were set aside as {}. To have them instead, move them back, and the pool away",
+            aside.display()
+        );
+        Ok(())
     }
 
     /// Remembers the fingerprint of the snapshot file beside them.
@@ -106,8 +119,9 @@ impl Files {
         let FoundFiles {
             place, manifest, ..
         } = &self.found;
-        replay::load(node, place, manifest)?;
-        let noted = replay::adopt(node, place, manifest).and_then(|()| {
+        let end = replay::load_to_end(node, place, manifest)?;
+        node.services().files_end.get_or_init(|| end);
+        let noted = replay::adopt_at(node, place, manifest, end).and_then(|()| {
             // Marks the snapshot file as known. Otherwise it would be loaded once `appendonly` is turned off.
             node.keyspace.set_origin(self.snapshot.unwrap_or_default())
         });

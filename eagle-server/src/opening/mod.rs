@@ -9,6 +9,7 @@
 //! The pool holds every acknowledged write, so it wins over files that it wrote itself or was loaded from. Any other
 //! file, even an earlier snapshot of the same pool, was put there by an operator who wants its data. Then a new pool is
 //! filled from the file. The old one is renamed, never deleted, and [returns](eagle_persist::old_pool) if the file does not load.
+//! The pool's own append-only files never replace it if they are [torn](eagle_persist::aof::lost_end).
 
 mod append_only;
 mod damaged;
@@ -33,7 +34,7 @@ use eagle_persist::aof::found_files::ns;
 use eagle_persist::failure_note::FailureNote;
 use eagle_persist::lineage::{self, LOADING};
 use eagle_persist::load::{Marks, fingerprint, is_short_fingerprint, marks_of};
-use eagle_persist::old_pool::{OldPool, Reason};
+use eagle_persist::old_pool::{OldPool, Reason, released};
 use eagle_persist::shm_pool::ShmPool;
 pub use old_pool::restore;
 pub use place::{free_bytes, settle_place};
@@ -57,6 +58,8 @@ pub struct Opened {
     pub replacement: Option<Replacement>,
     /// The snapshot file had all writes of this pool when it was closed.
     pub is_saved: bool,
+    /// The pool's path, if a pool that was [ahead](Reason::Ahead) of its files waits or lies beside it.
+    pub beside_ahead: Option<PathBuf>,
 }
 
 /// The file to load.
@@ -204,7 +207,11 @@ fn choose(
     let marks = found.as_ref().map(|(_, marks)| marks);
     let mut is_followed = true;
     if let Some(mut files) = files {
-        if !is_new && files.are_held(&keyspace, &report, used_at_ns)? {
+        let reason = match is_new {
+            true => None,
+            false => files.reason_to_load(&keyspace, &report, used_at_ns)?,
+        };
+        if !is_new && reason.is_none() {
             if is_own == Some(false) {
                 // Do not mark the snapshot as known: the operator can still have it loaded, by turning `appendonly`
                 // off.
@@ -216,12 +223,14 @@ fn choose(
                 );
             }
         } else {
-            if !is_new {
+            if let Some(reason) = reason {
                 close(keyspace);
-                ((keyspace, report), old) = replace(Reason::Replaced)?;
-                tracing::warn!(
-                    "The append-only files hold what this pool does not have, and are loaded into a new pool"
-                );
+                ((keyspace, report), old) = replace(reason)?;
+                let state = match reason {
+                    Reason::Ahead => "have been shortened",
+                    _ => "hold what this pool does not have",
+                };
+                tracing::warn!("The append-only files {state}, and are loaded into a new pool");
             }
             let snapshot = found.as_ref().map(|(fingerprint, _)| *fingerprint);
             files.replace_pool = !is_new;
@@ -255,7 +264,10 @@ fn choose(
         lineage::follow(&keyspace, &path, marks)
             .map_err(|error| format!("Can't write the pool: {error}"))?;
     }
+    let is_ahead = old.as_ref().is_some_and(|old| old.reason == Reason::Ahead);
+    let beside_ahead = home.filter(|home| is_ahead || released(home, Reason::Ahead).is_some());
     Ok(Opened {
+        beside_ahead: beside_ahead.map(Path::to_owned),
         keyspace,
         report,
         took: Duration::ZERO,

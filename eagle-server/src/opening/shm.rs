@@ -113,6 +113,7 @@ pub(super) fn settle(
         source: opened.source,
         replacement: opened.replacement,
         is_saved: opened.is_saved,
+        beside_ahead: opened.beside_ahead,
     })
 }
 

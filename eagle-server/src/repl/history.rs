@@ -305,6 +305,22 @@ impl History {
         Ok(())
     }
 
+    /// Lets the stream begin at `offset`. Call it before anything is added to the stream.
+    pub(crate) fn skip_to(
+        &self,
+        keyspace: &Keyspace,
+        offset: u64,
+        kept_bytes: u64,
+    ) -> Result<(), OutOfSpace> {
+        let _turn = self.keeping.lock();
+        let (guard, was_on) = (keyspace.pin(), keyspace.ring_is_on());
+        keyspace.resize_ring(&guard, None)?;
+        keyspace.set_ring_head(&guard, offset)?;
+        // Without room, the next call of `keep` makes a smaller ring.
+        let _ = keyspace.resize_ring(&guard, was_on.then_some(kept_bytes));
+        Ok(())
+    }
+
     /// Begins a new ID. No replica can continue from the old one.
     pub fn renew(&self, keyspace: &Keyspace, guard: &Guard) {
         let mut identity = self.identity.lock();

@@ -83,19 +83,22 @@ pub(super) fn start(
     replaces_pool: bool,
 ) -> impl Future<Output = ()> + use<> {
     let (node, gate) = (node.clone(), lossless::gate(cluster).clone());
-    let is_from_log = source == DataSource::AppendOnlyFiles;
+    let files_end = node.services().files_end.get();
+    // The files of an earlier release cannot be compared, and a replica may lag behind them.
+    let is_beyond_comparison = source == DataSource::AppendOnlyFiles
+        && files_end.is_some_and(|end| end.offset.is_none() && end.has_changes_without_offset)
+        && fsyncs_always(&node)
+        && !node.following.is_replica();
     let loaded = Loaded {
         source,
         pool: u128::from_be_bytes(match node.opened.0.path {
             Some(_) => node.keyspace.pool_id(),
             None => eagle_base::process::boot_id(),
         }),
-        is_trusted: replaces_pool
-            || is_from_log && fsyncs_always(&node) && !node.following.is_replica(),
-        offset: if is_from_log {
-            0
-        } else {
-            node.keyspace.ring_head()
+        is_trusted: replaces_pool || is_beyond_comparison,
+        offset: match files_end {
+            Some(end) => end.offset.unwrap_or(0),
+            None => node.keyspace.ring_head(),
         },
     };
     gate.set_keys(count_keys(&node));

@@ -288,6 +288,9 @@ fn run_node(
     if let Some(shm) = opened.shm {
         node.services().shm_pool.get_or_init(|| shm);
     }
+    if let Some(pool) = opened.beside_ahead {
+        node.repair().beside_ahead.get_or_init(|| pool);
+    }
     if let Some(signals) = signals {
         node.shutdown.obey(signals);
     }

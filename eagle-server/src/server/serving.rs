@@ -43,13 +43,14 @@ pub(super) async fn serve_until_shutdown(
         .repair()
         .with(|new| matches!(new.origin, Some(Origin::Files(_))))
         == Some(true);
+    let replaces_pool = source.as_ref().is_some_and(Source::replaces_pool);
     let data_source = match &source {
+        _ if replaces_pool => DataSource::Other,
         Some(Source::Files(_)) if is_repair && !node.following.is_replica() => DataSource::Repair,
         None if !node.opened.0.created => DataSource::Pool,
         Some(Source::Files(_)) => DataSource::AppendOnlyFiles,
         _ => DataSource::Other,
     };
-    let replaces_pool = source.as_ref().is_some_and(Source::replaces_pool);
     let mut loading = pin!(async {
         let outcome = make_ready(node, source).await;
         command::sharing::hold_clients(node);

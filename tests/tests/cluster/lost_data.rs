@@ -1,6 +1,7 @@
 //! A primary that returns with less data does not overwrite a replica that has more.
 
-use crate::lossless::{NEVER_MS, PRIMARY, REPLICA, served, shard_with_witness};
+use crate::lossless::{NEVER_MS, PRIMARY, REPLICA, served, shard_of, shard_with_witness, state};
+use eagledb_tests::damage::{PoolImage, flip_text};
 use eagledb_tests::replicas::{LONG, wait_linked};
 use eagledb_tests::{Cluster, Kind, Launch, Reply, Server, admin, wait_for, wait_until};
 
@@ -86,6 +87,157 @@ fn a_primary_whose_append_only_file_lacks_the_last_writes_hands_over() {
     std::fs::write(file, synced).unwrap();
     nodes[PRIMARY].start();
     assert_eq!(value(&nodes), "new");
+}
+
+fn fsyncing(launch: Launch) -> Launch {
+    launch
+        .option("appendonly", "yes")
+        .option("appendfsync", "always")
+}
+
+/// The primary's disk loses fsynced bytes: a part of the last write, all of it, or the whole file.
+fn assert_fsynced_files_are_compared(shard: impl Fn() -> Vec<Server>) {
+    for (kept_share, is_replica_cut_too) in [(0.5, false), (0.0, true), (-1e3, false)] {
+        let mut nodes = shard();
+        write(&nodes[PRIMARY], "old");
+        let folder = nodes[PRIMARY].dir().join("appendonlydir");
+        let file = folder.join("appendonly.aof.1.incr.aof");
+        let before = file.metadata().unwrap().len() as f64;
+        write(&nodes[PRIMARY], "new");
+        wait_until("the nodes to rely on their files", LONG, || {
+            nodes[..2].iter().all(|node| {
+                let file = std::fs::read_to_string(node.dir().join("nodes.conf")).unwrap();
+                !file.contains(" standing ") || file.contains("/1/1 ")
+            })
+        });
+        cut_power(&mut nodes[PRIMARY]);
+        let file = std::fs::File::options().write(true).open(file).unwrap();
+        let added = file.metadata().unwrap().len() as f64 - before;
+        file.set_len((before + added * kept_share) as u64).unwrap();
+        if is_replica_cut_too {
+            let folder = nodes[REPLICA].dir().join("appendonlydir");
+            wait_until("the replica's files to have the write", LONG, || {
+                let log = nodes[REPLICA]
+                    .client()
+                    .call(&["INFO", "persistence"])
+                    .text();
+                let files = folder.read_dir().unwrap().flatten();
+                let mut contents = files.flat_map(|file| std::fs::read(file.path()));
+                log.contains("aof_rewrite_in_progress:0")
+                    && contents.any(|bytes| bytes.windows(3).any(|text| text == b"new"))
+            });
+            cut_power(&mut nodes[REPLICA]);
+            nodes[REPLICA].start();
+        }
+        nodes[PRIMARY].start();
+        assert_eq!(value(&nodes), "new", "{kept_share}");
+    }
+}
+
+#[test]
+fn a_primary_whose_fsynced_file_has_lost_its_end_hands_over() {
+    assert_fsynced_files_are_compared(|| cluster(fsyncing(Launch::eagledb()), 1, 1));
+}
+
+#[test]
+fn a_lossless_primary_whose_fsynced_file_has_lost_its_end_hands_over() {
+    assert_fsynced_files_are_compared(|| shard_of("yes", |_, launch| fsyncing(launch)));
+}
+
+#[test]
+fn fsynced_files_win_over_a_replica_that_was_late_also_after_a_second_power_cut() {
+    let mut nodes = cluster(fsyncing(Launch::eagledb()), 1, 1);
+    write(&nodes[PRIMARY], &"old".repeat(1000));
+    nodes[REPLICA].kill9();
+    served(&nodes[PRIMARY], &["SET", "bar", "newer"]);
+    cut_power(&mut nodes[PRIMARY]);
+    nodes[PRIMARY].set_option("cluster-node-timeout", "300");
+    nodes[PRIMARY].start();
+    served(&nodes[PRIMARY], &["SET", "bar", "newest"]);
+    served(&nodes[PRIMARY], &["BGREWRITEAOF"]);
+    wait_until("the rewrite to end", LONG, || {
+        nodes[PRIMARY].client().info("aof_rewrite_in_progress") == "0"
+    });
+    cut_power(&mut nodes[PRIMARY]);
+    nodes[PRIMARY].set_option("cluster-node-timeout", &NEVER_MS.to_string());
+    nodes[REPLICA].start();
+    nodes[PRIMARY].start();
+    assert_eq!(value(&nodes), "newest");
+}
+
+#[test]
+fn a_lossless_primary_goes_on_with_intact_fsynced_files() {
+    let mut nodes = shard_of("yes", |_, launch| fsyncing(launch));
+    write(&nodes[PRIMARY], "kept");
+    wait_until("the primary to rely on its files", LONG, || {
+        let file = std::fs::read_to_string(nodes[PRIMARY].dir().join("nodes.conf"));
+        file.unwrap().contains("/1/1 ")
+    });
+    nodes[..2].iter_mut().for_each(cut_power);
+    // The replica has nothing left.
+    std::fs::remove_dir_all(nodes[REPLICA].dir().join("appendonlydir")).unwrap();
+    nodes[..2].iter_mut().for_each(Server::start);
+    assert_eq!(value(&nodes), "kept");
+    assert_eq!(state(&nodes[PRIMARY]), "serving");
+    assert!(!nodes[PRIMARY].log().contains("may be lost"));
+}
+
+/// A shard whose replica is stopped, and has a flipped bit in a value that is neither `bar` nor at the end of the backlog.
+fn with_damaged_replica() -> Vec<Server> {
+    let mut nodes = cluster(Launch::eagledb(), 1, 1);
+    let padding = "-".repeat(100_000);
+    let wide = format!("{padding}the-damaged-value{padding}");
+    served(&nodes[PRIMARY], &["SET", "wide", &wide]);
+    write(&nodes[PRIMARY], "kept");
+    assert!(nodes[REPLICA].stop().success());
+    flip_text(
+        &nodes[REPLICA].dir().join("eagle.pool"),
+        "the-damaged-value",
+    );
+    nodes
+}
+
+fn wait_logged(node: &Server, line: &str) {
+    wait_until(line, LONG, || node.log().contains(line));
+}
+
+#[test]
+fn a_damaged_replica_keeps_its_keys_from_a_primary_that_returns_empty() {
+    let mut nodes = with_damaged_replica();
+    cut_power(&mut nodes[PRIMARY]);
+    nodes[REPLICA].start();
+    wait_logged(&nodes[REPLICA], "Bytes on the disk have changed");
+    nodes[PRIMARY].start();
+    assert_eq!(value(&nodes), "kept");
+}
+
+#[test]
+fn so_does_a_replica_that_has_begun_its_repair() {
+    let mut nodes = with_damaged_replica();
+    let delay = ["CONFIG", "SET", "rdb-key-save-delay", "100000000"];
+    nodes[PRIMARY].client().call(&delay).ok();
+    nodes[REPLICA].start();
+    wait_logged(&nodes[REPLICA], "restarts with a new pool");
+    cut_power(&mut nodes[PRIMARY]);
+    nodes[PRIMARY].start();
+    assert_eq!(value(&nodes), "kept");
+}
+
+#[test]
+fn an_empty_primary_waits_for_a_decision_if_the_pool_of_its_replica_cannot_be_opened() {
+    let mut nodes = with_damaged_replica();
+    cut_power(&mut nodes[PRIMARY]);
+    let pool = nodes[REPLICA].dir().join("eagle.pool");
+    let at = PoolImage::read(&pool).places_of("kept")[0];
+    let pool = std::fs::File::options().write(true).open(pool);
+    pool.unwrap().set_len(at).unwrap();
+    nodes.iter_mut().rev().for_each(Server::start);
+    wait_logged(&nodes[PRIMARY], "has more data than this primary");
+    let mut primary = nodes[PRIMARY].client();
+    assert!(primary.call(&["GET", "bar"]).error().is_some());
+    let id = nodes[REPLICA].client().call(&["CLUSTER", "MYID"]).text();
+    primary.call(&["CLUSTER", "FORGET", &id]).ok();
+    assert!(served(&nodes[PRIMARY], &["GET", "bar"]).is_nil());
 }
 
 #[test]

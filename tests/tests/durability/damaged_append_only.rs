@@ -5,7 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use eagledb_tests::{Kind, Launch, Server, binary, tool};
+use eagledb_tests::replicas::LONG;
+use eagledb_tests::{Kind, Launch, Server, binary, tool, wait_until};
 
 const FOLDER: &str = "appendonlydir";
 
@@ -243,5 +244,59 @@ fn a_tail_that_is_cut_off_is_kept_beside_the_file() {
             let copy = format!("{}.behind-{}", file.display(), a.len());
             assert_eq!(fs::read_to_string(copy).unwrap(), tail);
         }
+    }
+}
+
+/// Wherever the pool's own file ends, either the pool is served, or health reports the loss until the old pool is deleted.
+#[test]
+fn a_file_that_has_lost_its_end_takes_no_key_without_a_finding() {
+    let launch = Launch::eagledb().option("appendonly", "yes");
+    let transaction = [request(&["MULTI"]), set("b"), set("c"), request(&["EXEC"])];
+    let (exec, all) = (transaction[3].len(), transaction.concat().len());
+    for (lost, zeros) in [(1, 0), (exec, 0), (all - 4, 0), (0, 512), (all, 0)] {
+        let mut server = launch.clone().start();
+        let mut client = server.client();
+        for line in [
+            "SET a 1",
+            "MULTI",
+            "SET b 1",
+            "SET c 1",
+            "EXEC",
+            "WAITAOF 1 0 0",
+        ] {
+            client.call(&Vec::from_iter(line.split(' ')));
+        }
+        server.kill9();
+        let path = server.dir().join(FOLDER).join("appendonly.aof.1.incr.aof");
+        let mut bytes = fs::read(&path).unwrap();
+        bytes.resize(bytes.len() - lost + zeros, 0);
+        fs::write(&path, bytes).unwrap();
+        let is_reported = |server: &Server| {
+            let health = server.client().call(&["INFO", "health"]).text();
+            health.contains("writes_left_out")
+        };
+        if lost != all {
+            assert_eq!(keys(&mut server), "abc", "{lost}");
+            assert!(server.log().contains("they were set aside as"));
+            // The new files have the keys too.
+            fs::remove_file(server.dir().join("eagle.pool")).unwrap();
+            assert_eq!(keys(&mut server), "abc", "{lost}");
+            continue;
+        }
+        // Operators undo a FLUSHALL in this way.
+        server.start();
+        assert!(is_reported(&server));
+        server.kill9();
+        assert_eq!(keys(&mut server), "a");
+        server.start();
+        assert!(is_reported(&server));
+        let ahead = server.dir().join("eagle.pool.replaced-ahead-1");
+        let kept = server.dir().join("kept");
+        fs::rename(ahead, &kept).unwrap();
+        wait_until("the finding to end", LONG, || !is_reported(&server));
+        server.stop();
+        fs::remove_dir_all(server.dir().join(FOLDER)).unwrap();
+        fs::rename(kept, server.dir().join("eagle.pool")).unwrap();
+        assert_eq!(keys(&mut server), "abc");
     }
 }

@@ -200,12 +200,13 @@ impl Cluster {
             latest_ms,
         } = &mut *inner;
         *latest_ms = unix_ms().max(*latest_ms);
-        state.set_progress(self.gate.progress(lossless::clock_ms()));
         if let Some(listener) = self.listener.get() {
             state.set_linked(listener.is_linked());
             // If `change` promotes this replica to primary, the replication offset must be up to date.
             state.set_replication(listener.replication());
         }
+        // The listener has just told the gate about its copy.
+        state.set_progress(self.gate.progress(lossless::clock_ms()));
         let result = change(state, *latest_ms);
         let mut effects = state.drain_effects().into_iter().peekable();
         if let Some(save) = effects.next_if(|effect| matches!(effect, Effect::SaveConfig { .. })) {

@@ -52,7 +52,7 @@ impl ReleasedReason {
             Reason::FailoverBlocked | Reason::FailoverHarmful => {
                 Some(ReleasedReason::ShardWithoutReplica)
             }
-            Reason::PoolDamaged => Some(ReleasedReason::PoolLost),
+            Reason::PoolDamaged | Reason::WritesLeftOut => Some(ReleasedReason::PoolLost),
             Reason::ThreadsRefused | Reason::JobStuck => Some(ReleasedReason::ScriptBusy),
             Reason::CpuStarved | Reason::DiskSlow => Some(ReleasedReason::Paused),
             _ => Self::ALL.iter().copied().find(|it| it.full() == reason),

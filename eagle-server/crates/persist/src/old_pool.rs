@@ -21,6 +21,8 @@ pub enum Reason {
     Damaged,
     /// An operator has put other files in place.
     Replaced,
+    /// The pool is ahead of its own append-only files, which may have been shortened on purpose.
+    Ahead,
 }
 
 impl Reason {
@@ -29,6 +31,7 @@ impl Reason {
         match self {
             Reason::Damaged => "damaged",
             Reason::Replaced => "replaced",
+            Reason::Ahead => "replaced-ahead",
         }
     }
 }
@@ -58,7 +61,7 @@ impl OldPool {
             home: home.to_owned(),
             reason,
         };
-        let all = [Reason::Damaged, Reason::Replaced].map(of);
+        let all = [Reason::Damaged, Reason::Replaced, Reason::Ahead].map(of);
         all.into_iter().find(|old| old.path().exists())
     }
 
@@ -102,6 +105,14 @@ impl OldPool {
         pmem::rename(&self.path(), &self.home).map_err(io::Error::other)?;
         sync_folder(&self.home).map(|()| None)
     }
+}
+
+/// The first pool that was released for `reason`, and is still beside `home`.
+pub fn released(home: &Path, reason: Reason) -> Option<PathBuf> {
+    /// A released pool takes the lowest free number.
+    const NUMBER_MAX: u32 = 16;
+    let name = |number| home.with_added_extension(format!("{}-{number}", reason.name()));
+    (1..=NUMBER_MAX).map(name).find(|path| path.exists())
 }
 
 /// True also for a file that cannot be read as a pool: nothing shows that it may be deleted.

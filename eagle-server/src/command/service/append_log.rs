@@ -22,6 +22,9 @@ const TERMS: &[&str] = &[
 
 /// Applies the configuration, now and whenever it changes.
 pub fn watch(node: &Arc<Node>) {
+    if node.cluster.is_some() {
+        aof::offset::keep_in(&node.append_log);
+    }
     node.append_log.set_terms(terms(node, &node.config.load()));
     let owner = Arc::downgrade(node);
     node.config.on_apply(TERMS, move |change| {

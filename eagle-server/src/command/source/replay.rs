@@ -14,6 +14,7 @@ use crate::command::request::table::{Lookup, table};
 use crate::command::run::batch::Batch;
 use crate::command::service::saving::{self, Present};
 use crate::command::source::failure;
+use crate::node::services::FilesEnd;
 use crate::node::{Node, Thread, unix_ms};
 use crate::session::{ClientInfo, Origin, Routing, Session};
 use eagle_base::config::Config;
@@ -22,9 +23,8 @@ use eagle_core::resp::{Protocol, Reply, ReplyLimits, Writer};
 use eagle_core::store::DATABASES_MAX;
 use eagle_persist::aof::form::Flaw;
 use eagle_persist::aof::read::{Fault, Requests};
-use eagle_persist::aof::tail;
 use eagle_persist::aof::written::{Ledger, StreamEnd, note_content};
-use eagle_persist::aof::{AofPlace, Manifest, Part};
+use eagle_persist::aof::{AofPlace, Manifest, Part, offset, tail};
 use eagle_persist::load::{self, Options};
 use eagle_persist::loading::LoadGuard;
 use std::fs::{self, File};
@@ -47,6 +47,15 @@ const SIGNATURES: [&[u8]; 2] = [b"REDIS", b"VALKE"];
 /// Loads the files of `manifest` into the keyspace, which must be empty. The error text is meant as the last log line
 /// of the load; some files may be loaded by then. Never call it while holding a slot lock.
 pub fn load(node: &Arc<Node>, place: &AofPlace, manifest: &Manifest) -> Result<(), String> {
+    load_to_end(node, place, manifest).map(drop)
+}
+
+/// Like [`load`], and returns how far the files have the stream.
+pub(crate) fn load_to_end(
+    node: &Arc<Node>,
+    place: &AofPlace,
+    manifest: &Manifest,
+) -> Result<FilesEnd, String> {
     let config = node.config.snapshot();
     let (total_bytes, now_s) = (total_bytes(place, manifest)?, unix_ms() / 1000);
     let quiet_bytes = config.debug.loading_process_events_interval_bytes;
@@ -59,15 +68,17 @@ pub fn load(node: &Arc<Node>, place: &AofPlace, manifest: &Manifest) -> Result<(
         loaded_bytes: 0,
         out: Writer::new(Protocol::Resp2),
         failed: None,
+        end: FilesEnd::default(),
     };
     let mut parts = manifest.live().peekable();
     while let Some(part) = parts.next() {
         let (started, is_last) = (Instant::now(), parts.peek().is_none());
         replay.file(place, part, is_last)?;
-        let kind = match manifest.base.as_ref() == Some(part) {
-            true => "base",
-            false => "incr",
-        };
+        let is_base = manifest.base.as_ref() == Some(part);
+        if is_base {
+            replay.end = FilesEnd::default();
+        }
+        let kind = if is_base { "base" } else { "incr" };
         tracing::info!(
             "DB loaded from {kind} file {}: {:.3} seconds",
             part.name.display(),
@@ -75,13 +86,27 @@ pub fn load(node: &Arc<Node>, place: &AofPlace, manifest: &Manifest) -> Result<(
         );
     }
     saving::log_unreachable(node, &replay.config);
-    Ok(())
+    Ok(replay.end)
 }
 
 /// Records in the pool that these files, which were just loaded, hold all of its data. A new history begins, since the
 /// replication stream does not contain the load.
 pub fn adopt(node: &Node, place: &AofPlace, manifest: &Manifest) -> io::Result<()> {
+    adopt_at(node, place, manifest, FilesEnd::default())
+}
+
+/// Like [`adopt`]. The new history continues the offsets of the files, so that no outdated copy in the shard has a higher one.
+pub(crate) fn adopt_at(
+    node: &Node,
+    place: &AofPlace,
+    manifest: &Manifest,
+    end: FilesEnd,
+) -> io::Result<()> {
     let keyspace = &node.keyspace;
+    if let Some(offset) = end.offset {
+        let kept_bytes = node.config.load().kept_log_bytes();
+        (node.history.skip_to(keyspace, offset, kept_bytes)).map_err(io::Error::other)?;
+    }
     if !node.following.is_replica() {
         node.history.renew(keyspace, &keyspace.pin());
     }
@@ -119,6 +144,8 @@ struct Replay<'l> {
     out: Writer,
     /// The name of the first write that has failed.
     failed: Option<String>,
+    /// As of the last complete request or transaction.
+    end: FilesEnd,
 }
 
 impl Replay<'_> {
@@ -256,7 +283,10 @@ impl Replay<'_> {
                         );
                         return Ok((whole, Some(Fault::Cut)));
                     }
-                    Ok(false) => return Ok((whole, None)),
+                    Ok(false) => {
+                        self.end.offset = offset::reached(requests).or(self.end.offset);
+                        return Ok((whole, None));
+                    }
                     Err(fault) => return Ok((whole, Some(fault))),
                 }
                 self.run(&mut batch, &mut session, &requests.words(), name)?;
@@ -265,6 +295,7 @@ impl Replay<'_> {
                     break;
                 }
                 if !session.in_multi() {
+                    self.note_end(requests, whole == position);
                     whole = requests.position();
                 }
                 rest(self.config.debug.key_load_delay);
@@ -274,6 +305,14 @@ impl Replay<'_> {
             if !self.guard.has_read(self.loaded_bytes + requests.position()) {
                 return Err("Loading was called off".to_owned());
             }
+        }
+    }
+
+    /// Call it after each complete request or transaction. The first one of a file is SELECT.
+    fn note_end(&mut self, requests: &Requests<File>, is_first: bool) {
+        match offset::reached(requests) {
+            None => self.end.has_changes_without_offset |= !is_first,
+            offset => self.end.offset = offset,
         }
     }
 

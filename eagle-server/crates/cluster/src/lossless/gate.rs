@@ -5,7 +5,7 @@
 //!
 //! Requests read only atomics. The state machine and acknowledgements of replicas take a short lock.
 
-use super::{Progress, Role, Term, Verdict};
+use super::{OwnCopy, Progress, Role, Term, Verdict};
 use crate::NodeId;
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
@@ -71,6 +71,7 @@ struct Inner {
     linked_in: Option<Term>,
     is_fsynced: bool,
     keys: u64,
+    copy: OwnCopy,
 }
 
 struct Link {
@@ -246,6 +247,11 @@ impl Gate {
         self.inner.lock().keys = keys;
     }
 
+    /// See [`Progress::copy`].
+    pub fn set_copy(&self, copy: OwnCopy) {
+        self.inner.lock().copy = copy;
+    }
+
     /// See [`Progress::linked_in`].
     pub fn set_linked(&self, term: Option<Term>) {
         self.inner.lock().linked_in = term;
@@ -267,6 +273,7 @@ impl Gate {
             clock_ms,
             neglected: neglected.map(|link| link.replica).collect(),
             keys: inner.keys,
+            copy: inner.copy,
             acknowledged: inner.acknowledged().collect(),
             linked_in: inner.linked_in,
             is_fsynced: inner.is_fsynced,

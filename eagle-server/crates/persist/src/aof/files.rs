@@ -2,7 +2,7 @@
 //!
 //! An incremental file holds the replication stream as it is in the log ring, byte for byte. It must begin with a
 //! SELECT. A primary's stream has a SELECT at that point. A replica's stream, copied from its primary, may not, so a
-//! SELECT is written first. Time stamps and [sums](super::sum) are written between two records.
+//! SELECT is written first. Time stamps, [offsets](super::offset) and [sums](super::sum) are written between two records.
 
 use super::content::Checksum;
 use super::growing::GrowingFile;

@@ -101,6 +101,8 @@ pub struct AppendLog {
 pub(super) struct AppendLogState {
     pub mode: Mode,
     pub terms: Terms,
+    /// The files get [offset lines](super::offset).
+    pub keeps_offsets: bool,
     pub rewrite: Option<Rewrite>,
     /// A rewrite must begin as soon as possible.
     pub is_scheduled: bool,

@@ -9,6 +9,7 @@
 //! Only a checksum (`sum.rs`) shows a hole inside a value, or a changed byte, which is an I/O error.
 
 use super::form::{Flaw, Scan, Scanner};
+use super::offset;
 use super::sum::{MARK, SECTOR_BYTES, SUMMED_BYTES_MAX, Sum};
 use memchr::memmem;
 use std::io::{self, Read};
@@ -57,6 +58,8 @@ pub struct Requests<R> {
     scanner: Scanner,
     /// If an argument of the previous request was not followed by CR LF: the position, and the flaw.
     odd_end: Option<(u64, Flaw)>,
+    /// See [`offset::reached`].
+    pub(super) offset: Option<u64>,
 }
 
 impl<R: Read> Requests<R> {
@@ -71,6 +74,7 @@ impl<R: Read> Requests<R> {
             window_at: position,
             scanner: Scanner::default(),
             odd_end: None,
+            offset: None,
         }
     }
 
@@ -89,6 +93,7 @@ impl<R: Read> Requests<R> {
                         }
                         self.odd_end = self.broken();
                         self.len = len;
+                        self.offset = self.offset.map(|offset| offset + len as u64);
                         return Ok(true);
                     }
                     // Read no further if the rest of the file is too short for the request.
@@ -125,6 +130,7 @@ impl<R: Read> Requests<R> {
             });
         }
         let sum = Sum::parse(&rest[..=end]);
+        self.offset = offset::parse(&rest[..=end]).or(self.offset);
         self.at += end + 1;
         if let Some(sum) = sum {
             self.look_at(sum)?;

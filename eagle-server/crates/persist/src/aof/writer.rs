@@ -15,7 +15,7 @@
 use super::files::{AppendError, Files};
 use super::growing::GrowingFile;
 use super::log::{AppendLog, Mode, Terms};
-use super::requests;
+use super::{offset, requests};
 use eagle_base::config::special::os_error_text;
 use eagle_base::config::topic::Fsync;
 use eagle_base::process::threads;
@@ -59,6 +59,7 @@ pub(super) const SYNC_FAILED: u8 = 2;
 pub(super) fn run(log: &AppendLog, reader: RingReader) {
     // Positions may have started again from 0.
     log.durable.advance(0);
+    let keeps_offsets = log.state.lock().keeps_offsets;
     let writer = AofWriter {
         log,
         reader,
@@ -70,6 +71,8 @@ pub(super) fn run(log: &AppendLog, reader: RingReader) {
         syncing: None,
         synced_at: Instant::now(),
         stamped_s: 0,
+        keeps_offsets,
+        lacks_offset: keeps_offsets,
         waker: unparker(),
     };
     progress::run("append", || writer.run());
@@ -92,6 +95,9 @@ struct AofWriter<'l> {
     synced_at: Instant,
     /// The second of the last time stamp.
     stamped_s: u64,
+    keeps_offsets: bool,
+    /// This thread has written no offset line into the last file yet.
+    lacks_offset: bool,
     waker: Waker,
 }
 
@@ -185,6 +191,7 @@ impl AofWriter<'_> {
                     switched.is_ok()
                 };
                 self.stamped_s = 0;
+                self.lacks_offset = self.keeps_offsets;
                 self.log.note_switched(has_switched);
             }
         }
@@ -192,6 +199,7 @@ impl AofWriter<'_> {
         if len == 0 && ends_between {
             files.note_between();
         }
+        self.note_offset(files, dies);
         self.append(files, (len, ends_between), terms, dies);
         drop(held);
         self.reader.release();
@@ -248,6 +256,22 @@ impl AofWriter<'_> {
                 self.fail(&error, dies);
                 false
             }
+        }
+    }
+
+    /// Writes the offset line, if one is due. After an error it is due again: the next write reports a full disk.
+    fn note_offset(&mut self, files: &mut Files, syncs_at_once: bool) {
+        if !self.lacks_offset || !files.is_between() {
+            return;
+        }
+        match files.annotate(offset::line(files.position()).as_bytes()) {
+            Ok(()) => self.lacks_offset = false,
+            Err(error) if error.is_spoiled => self.need_base(),
+            Err(_) => {}
+        }
+        if syncs_at_once && !self.lacks_offset {
+            // A file without the line looks as if the disk had lost all of it.
+            self.synced = None;
         }
     }
 

@@ -187,6 +187,17 @@ pub fn is_altered(keyspace: &Keyspace, place: &AofPlace, manifest: &Manifest) ->
     Ok(are_same && end.hash() != written.end)
 }
 
+/// The length of the last file, as the pool has noted it. `None` if these are other files.
+pub(super) fn noted_bytes(
+    keyspace: &Keyspace,
+    place: &AofPlace,
+    manifest: &Manifest,
+) -> io::Result<Option<u64>> {
+    let identity = identity(place, manifest)?;
+    let written = Written::of(keyspace).filter(|written| written.files == identity);
+    Ok(written.map(|written| written.bytes))
+}
+
 /// The length of the last file and the checksum of the incremental files, as the pool has noted them. `None` if it has no checksum,
 /// or if these are other files.
 pub fn noted_content(

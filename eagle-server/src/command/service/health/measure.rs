@@ -9,6 +9,7 @@ use eagle_cluster::lossless::Rules;
 use eagle_metrics::health::{DiskSpace, Measured, Reason};
 use eagle_metrics::process;
 use eagle_persist::aof::Mode;
+use eagle_persist::old_pool;
 use rustix::event::{EventfdFlags, eventfd};
 use rustix::io::Errno;
 use std::os::unix::fs::MetadataExt;
@@ -69,6 +70,10 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
 pub(crate) fn measure_anew(node: &Node) {
     let measured = measure(node);
     *node.health.measured.lock() = Some(measured);
+    if let Some(pool) = node.repair().beside_ahead.get() {
+        let ahead = old_pool::released(pool, old_pool::Reason::Ahead);
+        *node.repair().ahead.lock() = ahead;
+    }
 }
 
 /// The last measurement. A server has one from its start; for any other node the caller makes one.

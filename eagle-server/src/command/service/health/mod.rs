@@ -45,6 +45,7 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     snapshots,
     append_log,
     damage,
+    left_out,
     pool_file,
     clients,
     pause,
@@ -166,6 +167,15 @@ fn damage(case: &Case<'_>) -> Option<Finding> {
         detail += &format!(" The pool is not replaced: {obstacle}.");
     }
     Some(Finding::critical(Reason::PoolDamaged, detail).sending_away(true))
+}
+
+fn left_out(case: &Case<'_>) -> Option<Finding> {
+    let pool = case.node.repair().ahead.lock().clone()?;
+    let detail = format!(
+        "The append-only files had been shortened, and were loaded. Only {} has the writes that they lacked.",
+        pool.display()
+    );
+    Some(Finding::warning(Reason::WritesLeftOut, detail))
 }
 
 fn pool_file(case: &Case<'_>) -> Option<Finding> {

@@ -212,10 +212,9 @@ impl ClusterState {
         {
             return;
         }
-        let is_fit = latest.members.is_empty()
-            || latest.members.contains(&self.my_id()) && self.is_complete();
-        // A shard without members has given no guarantee yet, but a replica may hold more all the same.
-        let must_compare = latest.members.is_empty() && self.lossless.loss.is_some();
+        let is_fit = latest.members.is_empty() || self.is_complete_in(&latest);
+        // A replica may hold more all the same: the shard has given no guarantee yet, or the disk has lost fsynced writes.
+        let must_compare = self.lossless.loss.is_some();
         if is_fit && !must_compare || !self.is_lossless() {
             return self.begin_term(term, latest);
         }
@@ -226,6 +225,10 @@ impl ClusterState {
             standings,
             ticks: 0,
         });
+    }
+
+    fn is_complete_in(&self, record: &Record) -> bool {
+        record.members.contains(&self.my_id()) && self.is_complete()
     }
 
     /// The voters that have answered may all be new. That does not make the shard new (rule 4).
@@ -254,9 +257,7 @@ impl ClusterState {
             "rule 4: a new term follows the latest record"
         );
         debug_assert!(
-            !is_on
-                || record.members.is_empty()
-                || record.members.contains(&self.my_id()) && self.is_complete(),
+            !is_on || record.members.is_empty() || self.is_complete_in(&record),
             "rules 4 and 7: only a complete member continues a record"
         );
         debug_assert!(
@@ -291,10 +292,37 @@ impl ClusterState {
         nodes
     }
 
+    /// This member has loaded fsynced files. They have all acknowledged writes, unless the disk has lost their end. Only a complete
+    /// member with a higher offset can show that.
+    fn check_files(&mut self) {
+        let Phase::Unfit(unfit) = &self.lossless.phase else {
+            return;
+        };
+        let (term, record) = (unfit.term, unfit.latest.clone());
+        let mut others = self.better_nodes(unfit);
+        others.retain(|id| self.holds_more(id) != Some(false));
+        if others.is_empty() {
+            return self.begin_term(term, record);
+        }
+        let is_ahead =
+            |id: &NodeId| unfit.standings.contains_key(id) && self.holds_more(id) == Some(true);
+        if others.iter().any(is_ahead) {
+            return self.lose_completeness();
+        }
+        let question = Message::Resign {
+            shard: record.shard,
+            is_chosen: false,
+        };
+        others.into_iter().for_each(|id| self.tell(id, &question));
+    }
+
     pub(super) fn tick_unfit(&mut self) {
         let Phase::Unfit(unfit) = &self.lossless.phase else {
             return;
         };
+        if self.is_complete_in(&unfit.latest) {
+            return self.check_files();
+        }
         let better = self.better_nodes(unfit);
         if better.is_empty() {
             if self.awaits_holdings() {

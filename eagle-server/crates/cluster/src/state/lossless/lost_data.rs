@@ -1,12 +1,12 @@
 //! A node that has lost data, as by a power cut, must not overwrite a replica that has more.
 //!
 //! Such a primary serves no client and no replica until it has asked its replicas how much they hold. If one holds more, the
-//! primary [asks it to take over](crate::state::succession). With lossless failover the shard's record decides first, and this comparison
-//! only if no member is complete (`acquire.rs`).
+//! primary [asks it to take over](crate::state::succession). With lossless failover the shard's record decides first. This comparison
+//! then checks a member's fsynced files, or decides if no member is complete (`acquire.rs`).
 
 use crate::NodeId;
-use crate::lossless::Holding;
 use crate::lossless::message::Message;
+use crate::lossless::{Holding, OwnCopy};
 use crate::state::effect::LogLevel;
 use crate::state::node::NodeKey;
 use crate::state::open::ClusterState;
@@ -76,12 +76,24 @@ impl ClusterState {
     /// Answers this replica's primary.
     pub(super) fn on_compare(&mut self, sender: NodeKey, keys: u64) {
         let offset = self.replication.offset;
-        let holding = match &self.lossless.loss {
+        let holding = match (&self.lossless.loss, self.lossless.progress.copy) {
             _ if self.me().primary != Some(sender) => return,
-            Some(loss) => loss.left,
+            // The primary asks again.
+            (_, OwnCopy::Changing) => return,
+            // This stops only a primary without keys.
+            (_, OwnCopy::Unreadable) => Holding {
+                keys: 1,
+                ..Holding::default()
+            },
+            (Some(loss), _) => loss.left,
+            (None, OwnCopy::Flawed(offset)) => Holding {
+                is_whole: false,
+                offset,
+                keys,
+            },
             // Any keys are those of another shard, or a part of a snapshot.
-            None if offset == 0 => Holding::default(),
-            None => Holding {
+            (None, OwnCopy::AsShown) if offset == 0 => Holding::default(),
+            (None, OwnCopy::AsShown) => Holding {
                 is_whole: true,
                 offset,
                 keys,
@@ -119,13 +131,31 @@ impl ClusterState {
         let mut most = self.lossless.loss.as_ref()?.left;
         let mut found = None;
         for key in &self.me().replicas {
-            let counts = |held: &Holding| held.exceeds(&most) && !self.is_given_up(*key);
+            // Of two replicas with the same offset, one may be damaged.
+            let is_sounder =
+                |held: &Holding| found.is_some() && held.is_whole && held.offset == most.offset;
+            let counts = |held: &Holding| {
+                (held.exceeds(&most) || is_sounder(held) && !most.is_whole)
+                    && !self.is_given_up(*key)
+            };
             if let Some(held) = self.holding_of(*key).filter(counts) {
                 most = held;
                 found = Some(*key);
             }
         }
         found
+    }
+
+    /// Whether a node is a replica that holds more than this primary has left. `None` if it may still answer.
+    pub(super) fn holds_more(&self, id: &NodeId) -> Option<bool> {
+        let replica = self.lookup(id);
+        let replica = replica.filter(|key| self.me().replicas.contains(key));
+        match (&self.lossless.loss, replica) {
+            (Some(loss), Some(key)) if !self.is_given_up(key) => {
+                Some(self.holding_of(key)?.exceeds(&loss.left))
+            }
+            _ => Some(false),
+        }
     }
 
     /// Whether a replica may still tell that it holds more.

@@ -1,0 +1,51 @@
+//! The pool's own append-only files, with less in them than the pool has written.
+
+use super::manifest::{AofPlace, Manifest};
+use super::read::{Fault, Requests};
+use super::written::noted_bytes;
+use eagle_core::store::Keyspace;
+use std::fs::File;
+use std::io;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LostEnd {
+    /// The last file breaks off within a request or a transaction. No program that edits or restores the files leaves them so.
+    Torn,
+    /// It ends between two requests, as after an operator has removed the last ones, or has restored an earlier copy.
+    Shortened,
+}
+
+/// Reads the last file. `None` if these are other files, or if they may have a request that the pool lacks.
+pub fn find(
+    keyspace: &Keyspace,
+    place: &AofPlace,
+    manifest: &Manifest,
+) -> io::Result<Option<LostEnd>> {
+    let noted = noted_bytes(keyspace, place, manifest)?;
+    let (Some(noted), Some(last)) = (noted, manifest.increments.last()) else {
+        return Ok(None);
+    };
+    let file = File::open(place.path_of(&last.name))?;
+    let bytes = file.metadata()?.len();
+    let mut requests = Requests::new(file, 0, bytes);
+    let (mut complete_bytes, mut in_multi) = (0, false);
+    let is_torn = loop {
+        match requests.advance() {
+            Ok(true) => {}
+            Ok(false) => break in_multi,
+            Err(Fault::Cut | Fault::Hole) => break true,
+            // The loader refuses such a file, and says why.
+            Err(Fault::Format(..) | Fault::Io(_)) => return Ok(None),
+        }
+        let words = requests.words();
+        let is = |name: &[u8]| matches!(words[..], [word] if word.eq_ignore_ascii_case(name));
+        in_multi = is(b"multi") || in_multi && !is(b"exec");
+        if !in_multi {
+            complete_bytes = requests.position();
+        }
+    };
+    Ok(match is_torn {
+        true => (complete_bytes <= noted).then_some(LostEnd::Torn),
+        false => (bytes < noted).then_some(LostEnd::Shortened),
+    })
+}
