@@ -47,6 +47,7 @@ mod long_transfers;
 mod memory_figures;
 mod module_types;
 mod move_by_scan;
+mod move_cluster_by_scan;
 mod move_command;
 mod move_faults;
 mod moving;

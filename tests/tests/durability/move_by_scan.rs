@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use eagledb_tests::admin::{self, Running};
 use eagledb_tests::replicas::{LONG, digest, fill};
-use eagledb_tests::{Client, Launch, Peer, Server, wait_until};
+use eagledb_tests::{Certificates, Client, Launch, Peer, Server, wait_until};
 
 const QUESTION: &str = "Have all writers stopped?";
 
@@ -93,7 +93,7 @@ fn a_move_amid_writers_leaves_equal_data() {
     assert!(
         run("--yes")
             .failure()
-            .contains("--by-scan moves a single server")
+            .contains("--by-scan moves without them")
     );
     assert!(
         run("--by-scan --check")
@@ -201,6 +201,110 @@ fn replace_deletes_no_key_unless_the_old_server_can_be_read() {
         1,
         "{said}"
     );
+}
+
+#[test]
+fn a_large_key_that_keeps_changing_is_copied_only_a_few_times() {
+    let ((old, new), stop) = (servers(""), AtomicBool::new(false));
+    let mut client = old.client();
+    call(&mut client, "DEBUG POPULATE 5000");
+    let mut running = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !stop.load(Relaxed) {
+                call(&mut client, "ZINCRBY big:zset 1 member:1");
+                std::thread::sleep(std::time::Duration::from_millis(1));
+            }
+        });
+        let asked = catch_unwind(AssertUnwindSafe(|| {
+            let mut running = begin(&old, &new, "--by-scan");
+            running.wait_said(QUESTION);
+            running
+        }));
+        stop.store(true, Relaxed);
+        asked.unwrap()
+    });
+    running.answer("yes");
+    running.finish().success();
+    assert_eq!(digest(&old), digest(&new));
+    let figures = client.call(&["INFO", "commandstats"]).text();
+    let (_, calls) = figures.split_once("cmdstat_dump:calls=").unwrap();
+    let dumps: u64 = calls.split(',').next().unwrap().parse().unwrap();
+    // Each key once, and the stream twice. A changed key is looked for in both databases.
+    assert!(dumps <= 5008 + 2 * 6, "{dumps}");
+}
+
+#[test]
+fn a_value_that_is_too_large_for_restore_moves_in_pieces_or_is_named() {
+    let old = Launch::eagledb().option("rdbcompression", "no").start();
+    let new = Launch::eagledb()
+        .option("proto-max-bulk-len", "1mb")
+        .start();
+    let (mut client, filler) = (old.client(), "x".repeat(4000));
+    for at in 0..300 {
+        let score = f64::from(at) / 7.0;
+        for start in [
+            "RPUSH list",
+            "SADD set",
+            &format!("ZADD zset {score}"),
+            &format!("HSET hash {at}"),
+            &format!("HSET timed {at}"),
+            "XADD stream * field",
+        ] {
+            call(&mut client, &format!("{start} {at}{filler}"));
+        }
+    }
+    for line in [
+        "ZADD zset -inf low",
+        "EXPIRE list 9999",
+        "HEXPIRE timed 9999 FIELDS 2 7 299",
+        // Only its payload is beyond the limit.
+        "SETRANGE string 1048575 x",
+    ] {
+        call(&mut client, line);
+    }
+    let (from, to) = (old.address(), new.address());
+    let line = ["move", "--from", &from, "--to", &to, "--by-scan"];
+    let said = admin::run(&[&line[..], &["--check"]].concat()).failure();
+    let causes = ["\"stream\"", "Raise proto-max-bulk-len"];
+    assert!(causes.iter().all(|cause| said.contains(cause)), "{said}");
+
+    call(&mut client, "DEL stream");
+    let mut running = Running::start(&line);
+    running.wait_said(QUESTION);
+    call(&mut client, "LPOP list");
+    running.answer("yes");
+    running.finish().success();
+    assert_eq!(digest(&old), digest(&new));
+}
+
+#[test]
+fn each_side_has_its_own_tls_options() {
+    let (one, other) = (Certificates::make(), Certificates::make());
+    let [old, same, foreign] = [&one, &one, &other].map(|it| Launch::eagledb().tls(it).start());
+    let plain = Launch::eagledb().start();
+    let of_old = one.cli_args().join(" ");
+    let of_new = format!(" {}", other.cli_args().join(" ")).replace(" --", " --to-");
+    let check = |from: &Server, to: &Server, options: &str| {
+        let (from, to) = (from.address(), to.address());
+        let line = format!("move --by-scan --check --from {from} --to {to} {options}");
+        admin::run(&Vec::from_iter(line.split_whitespace()))
+    };
+    check(&old, &same, &of_old).success();
+    check(&old, &foreign, &format!("{of_old} {of_new}")).success();
+    check(&old, &plain, &format!("{of_old} --to-no-tls")).success();
+    check(&plain, &foreign, &of_new).success();
+    assert!(
+        check(&old, &foreign, &of_old)
+            .failure()
+            .contains("--to-tls")
+    );
+    for wrong in [
+        "--to-tls",
+        "--to-cacert file",
+        &format!("{of_new} --to-no-tls"),
+    ] {
+        assert_eq!(check(&plain, &foreign, wrong).code, 2, "{wrong}");
+    }
 }
 
 #[test]

@@ -56,7 +56,7 @@ pub struct TlsOptions {
     pub key: Option<PathBuf>,
     /// The server name to send (SNI). The default is the host.
     #[arg(long, value_name = "NAME", requires = "tls")]
-    sni: Option<String>,
+    pub sni: Option<String>,
     /// The files are read once.
     #[arg(skip)]
     connector: OnceLock<Result<Connector, String>>,

@@ -3,7 +3,8 @@
 use super::waiting;
 pub use eagle_cluster::outbound::BlockingClient as Client;
 use eagle_cluster::outbound::Dial;
-use eagle_core::resp::Writer;
+use eagle_core::resp::{Reply, Writer};
+use eagle_core::text::integer::parse_u64;
 use eagle_tls::BlockingStream;
 use std::io;
 use std::net::TcpStream;
@@ -18,6 +19,41 @@ pub fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
 /// A client whose waits end at Ctrl-C.
 pub fn over(stream: BlockingStream) -> io::Result<Client> {
     Client::over(stream, waiting::is_interrupted)
+}
+
+/// Waits for the next reply. Unlike [`Client::receive`], it also takes a string of more than 512 MB, such as the DUMP of a large value.
+pub fn receive_any_size(client: &mut Client) -> io::Result<Reply> {
+    /// A longer string is collected here, which also saves the client a second copy of it.
+    const SHORT_BYTES_MAX: u64 = 1 << 20;
+    const HEAD_BYTES_MAX: usize = 32;
+    let (head_bytes, len) = loop {
+        let received = client.received();
+        let head = &received[..received.len().min(HEAD_BYTES_MAX)];
+        match (head.first(), memchr::memchr(b'\n', head)) {
+            (Some(b'$'), Some(end)) => match parse_u64(head[1..end].trim_ascii_end()) {
+                Some(len) if len > SHORT_BYTES_MAX => break (end + 1, len),
+                _ => return client.receive(),
+            },
+            (None | Some(b'$'), None) if head.len() < HEAD_BYTES_MAX => client.read_more()?,
+            _ => return client.receive(),
+        }
+    };
+    client.pass(head_bytes);
+    let whole = usize::try_from(len.saturating_add(2)).map_err(io::Error::other)?;
+    let mut bytes = Vec::new();
+    loop {
+        let count = client.received().len().min(whole - bytes.len());
+        bytes.extend_from_slice(&client.received()[..count]);
+        client.pass(count);
+        if bytes.len() == whole {
+            break;
+        }
+        client.read_more()?;
+    }
+    match &bytes.split_off(whole - 2)[..] {
+        b"\r\n" => Ok(Reply::Bulk(bytes)),
+        _ => Err(io::Error::other("a string in its reply has no line end")),
+    }
 }
 
 pub fn append_request(out: &mut Writer, words: &[impl AsRef<[u8]>]) {

@@ -6,8 +6,10 @@ use super::full_copy;
 use super::outcome::{Failure, counted, fail};
 use super::peer::Peer;
 use super::waiting::{self, wait_for};
+use eagle_cluster::address::IpText;
 use eagle_cluster::config_file::{ClusterFile, NodeLine};
 use eagle_cluster::{NodeFlags, NodeId, SlotSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long it may take until all nodes know of a change.
@@ -36,15 +38,18 @@ pub struct Layout {
 impl Layout {
     /// Reads the layout from a node. From then on, a proxying node reports only its own keys on this connection.
     pub fn of(peer: &mut Peer<'_>) -> Result<Layout, Failure> {
-        let text = peer.ask_cluster("NODES")?;
+        let (text, long_hosts) = take_long_hosts(&peer.ask_cluster("NODES")?);
         let unreadable = |why: &str| format!("{}: can't read CLUSTER NODES: {why}", peer.address);
         let file = ClusterFile::parse(&text).map_err(|error| unreadable(&error.to_string()))?;
         let lines = file.map_or_else(Vec::new, |file| file.nodes).into_iter();
         let member = |line: NodeLine| Member {
-            // A node that has met no other does not know its own address.
-            address: match line.ip.is_empty() && line.flags.contains(NodeFlags::MYSELF) {
-                true => peer.address.clone(),
-                false => Address::new(line.ip.as_str(), line.port),
+            address: match long_hosts.get(&line.id) {
+                Some(host) => Address::new(host, line.port),
+                // A node that has met no other does not know its own address.
+                None if line.ip.is_empty() && line.flags.contains(NodeFlags::MYSELF) => {
+                    peer.address.clone()
+                }
+                None => Address::new(line.ip.as_str(), line.port),
             },
             line,
         };
@@ -215,6 +220,25 @@ impl Layout {
     }
 }
 
+/// Returns the text of CLUSTER NODES without the hosts that are too long for a [`NodeLine`], and those hosts. A managed service may
+/// have a long DNS name in place of a node's IP address.
+fn take_long_hosts(text: &str) -> (String, BTreeMap<NodeId, String>) {
+    let (mut rest, mut hosts) = (String::new(), BTreeMap::new());
+    for line in text.lines() {
+        if let Some((id, after)) = line.split_once(' ')
+            && let Some((host, after)) = after.split_once(':')
+            && host.len() >= IpText::FIELD_BYTES
+            && let Some(known) = NodeId::parse(id.as_bytes())
+        {
+            hosts.insert(known, host.to_owned());
+            rest += &format!("{id} :{after}\n");
+        } else {
+            rest += &format!("{line}\n");
+        }
+    }
+    (rest, hosts)
+}
+
 /// Gives a node its own epoch, so that no two nodes have the same one and must resolve that. A node accepts this only
 /// while it knows no other.
 pub(crate) fn give_epoch(node: &mut Peer<'_>, epoch: u32) -> Result<(), Failure> {
@@ -269,4 +293,18 @@ pub fn slots_named(slots: &SlotSet) -> String {
         list.push_str(",...");
     }
     format!("{} ({list})", counted(slots.len() as u64, "slot"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_name_may_stand_for_an_ip_address() {
+        let (id, host) = ("a".repeat(40), "shard-0001-001.".repeat(4) + "example");
+        let line = format!("{id} {host}:6379@1122 myself,master - 0 0 1 connected 0-16383");
+        let (text, hosts) = take_long_hosts(&line);
+        let nodes = ClusterFile::parse(&text).unwrap().unwrap().nodes;
+        assert_eq!((&hosts[&nodes[0].id], nodes[0].port), (&host, 6379));
+    }
 }

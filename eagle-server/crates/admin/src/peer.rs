@@ -2,7 +2,7 @@
 
 use super::access::Access;
 use super::address::Address;
-use super::client::{Client, append_request};
+use super::client::{Client, append_request, receive_any_size};
 use super::outcome::{Failure, fail, shell_word};
 use super::waiting;
 use eagle_base::clock::unix_ms;
@@ -63,6 +63,15 @@ impl<'a> Peer<'a> {
         Peer {
             is_node: true,
             ..Peer::new(address, access)
+        }
+    }
+
+    /// A peer for the same server with a connection of its own, which sees the same keys.
+    pub(crate) fn another(&self) -> Peer<'a> {
+        Peer {
+            is_node: self.is_node,
+            cluster_question: self.cluster_question,
+            ..Peer::new(&self.address, self.access)
         }
     }
 
@@ -195,7 +204,7 @@ impl<'a> Peer<'a> {
                     .for_each(|words| append_request(&mut encoded, words));
                 client.send(encoded.as_bytes())?;
                 for _ in requests {
-                    replies.push(unless_refused(client.receive()?));
+                    replies.push(unless_refused(receive_any_size(client)?));
                 }
             }
             if db != 0 {
@@ -425,7 +434,8 @@ impl Info {
     }
 
     pub fn is_cluster(&self) -> bool {
-        self.text("cluster_enabled") == "1"
+        // A node with `cluster-sentinel-port` shows its cluster once the connection has left its namespace.
+        self.text("cluster_enabled") == "1" || self.text("cluster_hidden") == "1"
     }
 
     pub fn is_primary(&self) -> bool {

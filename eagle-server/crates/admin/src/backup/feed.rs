@@ -200,6 +200,11 @@ impl<'a> Target<'a> {
         )
     }
 
+    /// Sends a write whose second word is a key of `db`.
+    pub(crate) fn write(&mut self, db: u64, words: &[&[u8]]) -> Result<(), Failure> {
+        self.add(db, words, &[])
+    }
+
     pub(crate) fn remove(&mut self, db: u64, key: &[u8]) -> Result<(), Failure> {
         self.add(db, &[b"UNLINK", key], &[])
     }

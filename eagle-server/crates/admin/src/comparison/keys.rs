@@ -4,20 +4,19 @@
 //! Keys are read in batches at both servers. Those that seem to differ are read again, at the replica only once that has caught up. A
 //! difference counts only if the key has not changed at the primary meanwhile, which WATCH tells.
 
-use super::summary::{Reader, Summary};
+use super::readers::{BATCH_KEYS, Owner, Readers};
+use super::summary::Summary;
 use super::terms::{Method, Terms};
 use crate::full_copy::wait_for_offset;
-use crate::outcome::{Failure, Progress, fail, percent};
-use crate::peer::{Peer, items_of, number_of, request, strings_of, text_of};
+use crate::outcome::{Failure, Progress, percent};
+use crate::peer::{Info, Peer, request};
 use crate::snapshot::{SomeKeys, shown_key};
-use crate::waiting;
 use eagle_cluster::SlotSet;
 use eagle_core::resp::Reply;
 use eagle_core::store::key_slot;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-const BATCH_KEYS: usize = 250;
 /// How often the suspects are read together, before each is watched.
 const ROUNDS: usize = 5;
 const CATCH_UP_MAX: Duration = Duration::from_secs(300);
@@ -51,15 +50,22 @@ impl Findings {
     }
 }
 
-/// Brings a copy that is no replica up to date with all writes so far.
-pub type CatchUp<'c> = &'c mut dyn FnMut() -> Result<(), Failure>;
+/// Keeps a copy that is no replica up to date.
+pub trait Follower {
+    /// Copies all writes so far to these keys, unless they are deferred.
+    fn catch_up(&mut self, keys: &[Vec<u8>]) -> Result<(), Failure>;
+
+    /// Whether the copy of this key is left outdated for now, because the key keeps changing.
+    fn is_deferred(&self, key: &[u8]) -> bool;
+}
 
 struct Comparison<'r, 'a, 'c> {
-    catch_up: Option<CatchUp<'c>>,
-    old: Reader<'r, 'a>,
-    new: Reader<'r, 'a>,
-    /// A second connection to the old server.
-    watcher: Peer<'a>,
+    follower: Option<&'c mut dyn Follower>,
+    old: Readers<'r, 'a>,
+    new: Readers<'r, 'a>,
+    /// A second connection to each old server.
+    watchers: Vec<Peer<'a>>,
+    db: u64,
     extent: Extent,
     terms: Terms,
     /// The keys that seemed to differ, perhaps because the replica was behind.
@@ -69,20 +75,23 @@ struct Comparison<'r, 'a, 'c> {
     found: Findings,
 }
 
-/// Compares `new` with `old`. A copy that is no replica needs `catch_up`.
-pub fn compare<'a>(
-    old: &mut Peer<'a>,
-    new: &mut Peer<'a>,
+/// Compares `new` with `old`. A copy that is no replica needs a `follower`. A replica and its primary are one server each.
+pub fn compare<'r, 'a>(
+    old: Vec<Owner<'r, 'a>>,
+    new: Vec<Owner<'r, 'a>>,
     extent: Extent,
     method: Method,
-    catch_up: Option<CatchUp<'_>>,
+    follower: Option<&mut dyn Follower>,
 ) -> Result<Findings, Failure> {
+    let (mut old, mut new) = (Readers::new(old)?, Readers::new(new)?);
+    let terms = Terms::of(&mut old.peers(), &mut new.peers(), method)?;
     let mut comparison = Comparison {
-        catch_up,
-        terms: Terms::of(old, new, method)?,
-        watcher: Peer::new(&old.address, old.access),
-        old: Reader::new(old)?,
-        new: Reader::new(new)?,
+        follower,
+        terms,
+        watchers: old.all.iter().map(|reader| reader.peer.another()).collect(),
+        old,
+        new,
+        db: 0,
         extent,
         suspects: Vec::new(),
         large_suspects: Vec::new(),
@@ -92,62 +101,34 @@ pub fn compare<'a>(
     Ok(comparison.found)
 }
 
-/// The keys at `cursor`, which is advanced; `None` after the last batch.
-pub fn scan(
-    reader: &mut Reader<'_, '_>,
-    cursor: &mut Option<String>,
-) -> Result<Option<Vec<Vec<u8>>>, Failure> {
-    waiting::go_on()?;
-    let Some(from) = cursor.take() else {
-        return Ok(None);
-    };
-    let replies = reader.peer.call_all(
-        reader.db,
-        [request(&["SCAN", &from, "COUNT", &BATCH_KEYS.to_string()])],
-    )?;
-    let [next, keys] = items_of(&replies[0]) else {
-        return fail(format!(
-            "{} gives a wrong reply to SCAN",
-            reader.peer.address
-        ));
-    };
-    *cursor = Some(text_of(next)).filter(|next| next != "0");
-    Ok(Some(strings_of(keys).map(<[u8]>::to_vec).collect()))
-}
-
 impl Comparison<'_, '_, '_> {
     fn compare_all(&mut self) -> Result<(), Failure> {
-        let old = self.old.peer.section("keyspace")?;
-        let new = self.new.peer.section("keyspace")?;
-        let databases = old.numbered("db").chain(new.numbered("db"));
+        let (old, new) = (self.old.keyspaces()?, self.new.keyspaces()?);
+        let total: u64 = old.iter().map(Info::keys).sum();
+        let databases = old.iter().chain(&new).flat_map(|info| info.numbered("db"));
         let mut progress = Progress::begin();
         for db in databases.map(|(db, _)| db).collect::<BTreeSet<_>>() {
-            (self.old.db, self.new.db) = (db, db);
-            let mut cursor = Some("0".to_owned());
-            while !self.has_enough()
-                && let Some(keys) = scan(&mut self.old, &mut cursor)?
-            {
-                self.compare(keys)?;
-                progress.show(|| {
-                    format!(
-                        "Comparing the keys: {}",
-                        percent(self.found.equal, old.keys())
-                    )
-                });
+            self.db = db;
+            self.old.select(db);
+            self.new.select(db);
+            for at in 0..old.len() {
+                let mut cursor = Some("0".to_owned());
+                while !self.has_enough()
+                    && let Some(keys) = self.old.scan(at, &mut cursor)?
+                {
+                    self.compare(keys)?;
+                    let done = self.found.equal;
+                    progress.show(|| format!("Comparing the keys: {}", percent(done, total)));
+                }
             }
-            cursor = Some("0".to_owned());
-            while !self.has_enough()
-                && let Some(keys) = scan(&mut self.new, &mut cursor)?
-            {
-                let counts = self
-                    .old
-                    .ask(keys.iter().map(|key| request(&[&b"EXISTS"[..], key])))?;
-                let is_missing = |count: &Reply| number_of(count) == Some(0);
-                let extra = keys
-                    .into_iter()
-                    .zip(counts)
-                    .filter(|(_, count)| count.as_ref().is_ok_and(is_missing));
-                self.compare(extra.map(|(key, _)| key).collect())?;
+            for at in 0..new.len() {
+                let mut cursor = Some("0".to_owned());
+                while !self.has_enough()
+                    && let Some(keys) = self.new.scan(at, &mut cursor)?
+                {
+                    let extra = self.old.missing(keys)?;
+                    self.compare(extra)?;
+                }
             }
             self.settle_suspects()?;
         }
@@ -164,21 +145,22 @@ impl Comparison<'_, '_, '_> {
             || (self.extent == Extent::AllSlots && !self.found.slots.contains(key_slot(key)))
     }
 
+    fn is_deferred(&self, key: &[u8]) -> bool {
+        (self.follower.as_ref()).is_some_and(|follower| follower.is_deferred(key))
+    }
+
     fn read(&mut self, keys: &[Vec<u8>]) -> Result<Vec<(Summary, Summary)>, Failure> {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
         self.terms.renew_horizon();
         let old = self.old.summaries(keys, &self.terms)?;
-        match &mut self.catch_up {
-            Some(catch_up) => catch_up()?,
+        match &mut self.follower {
+            Some(follower) => follower.catch_up(keys)?,
             None => {
-                let offset = self
-                    .old
-                    .peer
-                    .section("replication")?
-                    .number("master_repl_offset");
-                wait_for_offset(self.new.peer, offset, CATCH_UP_MAX)?;
+                let info = self.old.all[0].peer.section("replication")?;
+                let offset = info.number("master_repl_offset");
+                wait_for_offset(self.new.all[0].peer, offset, CATCH_UP_MAX)?;
             }
         }
         let new = self.new.summaries(keys, &self.terms)?;
@@ -187,8 +169,11 @@ impl Comparison<'_, '_, '_> {
 
     fn compare(&mut self, mut keys: Vec<Vec<u8>>) -> Result<(), Failure> {
         // Nothing else keeps such a copy from falling behind.
-        if let Some(catch_up) = &mut self.catch_up {
-            catch_up()?;
+        if let Some(follower) = &mut self.follower {
+            follower.catch_up(&keys)?;
+            for key in keys.extract_if(.., |key| follower.is_deferred(key)) {
+                self.found.busy.add(&key);
+            }
         }
         keys.retain(|key| self.matters(key));
         if keys.is_empty() {
@@ -251,17 +236,16 @@ impl Comparison<'_, '_, '_> {
     }
 
     fn compare_watched(&mut self, key: Vec<u8>) -> Result<(), Failure> {
-        let db = self.old.db;
+        let (db, owner) = (self.db, self.old.owner(&key));
         let keys = std::slice::from_ref(&key);
-        self.watcher
-            .try_call_all(db, &[request(&[&b"WATCH"[..], &key])])?;
+        self.watchers[owner].try_call_all(db, &[request(&[&b"WATCH"[..], &key])])?;
         let (old, new) = self.read(keys)?.remove(0);
         // WATCH may be forbidden, and misses some changes, such as those of consumer groups.
-        let is_stable = self.is_suspect(&old, &new) && {
+        let is_stable = self.is_suspect(&old, &new) && !self.is_deferred(&key) && {
             let again = self.old.summaries(keys, &self.terms)?.remove(0);
             old.difference(&again, &self.terms).is_none() && old.has_failed == again.has_failed
         };
-        let outcome = self.watcher.with(|client| {
+        let outcome = self.watchers[owner].with(|client| {
             client.request(&["MULTI"])?;
             client.request(&["EXEC"])
         })?;

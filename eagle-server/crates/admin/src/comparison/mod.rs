@@ -3,6 +3,7 @@
 mod content;
 mod digest;
 mod keys;
+mod readers;
 mod summary;
 mod terms;
 
@@ -14,8 +15,10 @@ use crate::peer::Peer;
 use crate::seed::Seed;
 use crate::site::Site;
 use clap::Args;
-pub use keys::scan;
-use keys::{CatchUp, Extent, Findings};
+pub use keys::Follower;
+use keys::{Extent, Findings};
+pub use readers::{Owner, scan};
+use std::fmt::Display;
 pub use summary::Reader;
 use terms::Method;
 
@@ -75,8 +78,8 @@ impl Compare {
             return fail(format!("{replica} has no link to its primary"));
         }
         let found = keys::compare(
-            &mut primary_peer,
-            &mut replica_peer,
+            Owner::only(&mut primary_peer),
+            Owner::only(&mut replica_peer),
             Extent::AllSlots,
             Method::Replication,
             None,
@@ -108,8 +111,15 @@ pub fn before_handover<'a>(old: &mut Peer<'a>, new: &mut Peer<'a>) -> Result<(),
             return Ok(());
         }
     }
-    let found = keys::compare(old, new, Extent::FirstKeys, Method::Replication, None)?;
-    demand_no_difference(&found, old, new).map_err(|failure| {
+    let (primary, replica) = (Owner::only(old), Owner::only(new));
+    let found = keys::compare(
+        primary,
+        replica,
+        Extent::FirstKeys,
+        Method::Replication,
+        None,
+    )?;
+    demand_no_difference(&found, &old.address, &new.address).map_err(|failure| {
         failure.and(
             "Write these keys again at the old server, or start the new one again with an empty directory. --no-compare \
              accepts the differences",
@@ -120,35 +130,38 @@ pub fn before_handover<'a>(old: &mut Peer<'a>, new: &mut Peer<'a>) -> Result<(),
 }
 
 /// The same for a copy by DUMP and RESTORE. If its writers have stopped, it also fails unless each key was compared.
-pub fn of_scanned<'a>(
-    old: &mut Peer<'a>,
-    new: &mut Peer<'a>,
+/// Each side has a name, and its primaries.
+pub fn of_scanned<'r, 'a>(
+    (old_name, old): (&str, Vec<Owner<'r, 'a>>),
+    (new_name, new): (&str, Vec<Owner<'r, 'a>>),
     have_writers_stopped: bool,
-    catch_up: CatchUp<'_>,
+    follower: &mut dyn Follower,
 ) -> Result<(), Failure> {
     let method = match have_writers_stopped {
         true => Method::FinishedScan,
         false => Method::Scan,
     };
-    let found = keys::compare(old, new, Extent::FirstKeys, method, Some(catch_up))?;
-    demand_no_difference(&found, old, new)?;
+    let found = keys::compare(old, new, Extent::FirstKeys, method, Some(follower))?;
+    demand_no_difference(&found, old_name, new_name)?;
     // A refusal would come again in the end, when the writers wait.
     if found.refused.count > 0 || have_writers_stopped && found.busy.count > 0 {
         warn_of_unread(&found);
         return fail("not all keys could be compared. --no-compare moves without that proof");
     }
-    report_equal(&found, &new.address);
+    report_equal(&found, new_name);
     Ok(())
 }
 
-fn demand_no_difference(found: &Findings, old: &Peer<'_>, new: &Peer<'_>) -> Result<(), Failure> {
+fn demand_no_difference(
+    found: &Findings,
+    old: impl Display,
+    new: impl Display,
+) -> Result<(), Failure> {
     if found.differences.is_empty() {
         return Ok(());
     }
     fail(format!(
-        "the data of {} differ from those of {}{}:\n- {}",
-        new.address,
-        old.address,
+        "the data of {new} differ from those of {old}{}:\n- {}",
         match found.is_list_full() {
             true => ", at least in these keys",
             false => "",
@@ -172,7 +185,7 @@ fn warn_of_unread(found: &Findings) {
     }
 }
 
-fn report_equal(found: &Findings, replica: &Address) {
+fn report_equal(found: &Findings, replica: impl Display) {
     warn_of_unread(found);
     if found.partial.count > 0 {
         warn(&format!(

@@ -30,13 +30,24 @@ pub(super) struct Terms {
     pub has_field_expiry: bool,
     /// Fields that expire up to this time of the first server are left out.
     pub horizon_ms: u64,
-    /// How far that server's clock is ahead of this machine's.
+    /// How far that server's clock is ahead of this machine's. In a cluster, the fastest clock counts.
     clock_ahead_ms: i64,
 }
 
 impl Terms {
-    pub fn of(old: &mut Peer<'_>, new: &mut Peer<'_>, method: Method) -> Result<Terms, Failure> {
-        let releases = [Release::of(&old.info()?), Release::of(&new.info()?)];
+    /// Each side has at least one server.
+    pub fn of<'p, 'a>(
+        old: &mut [&'p mut Peer<'a>],
+        new: &mut [&'p mut Peer<'a>],
+        method: Method,
+    ) -> Result<Terms, Failure> {
+        let (mut releases, mut clock_ahead_ms) = (Vec::new(), i64::MIN);
+        for peer in old.iter_mut().chain(new) {
+            releases.push(Release::of(&peer.info()?));
+        }
+        for peer in old {
+            clock_ahead_ms = clock_ahead_ms.max(peer.clock_ahead_ms()?);
+        }
         let is_since = |release: &Release, redis: (u32, u32), valkey: u32| match *release {
             Release::EagleDb => true,
             Release::Redis(major, minor) => (major, minor) >= redis,
@@ -44,12 +55,12 @@ impl Terms {
         };
         Ok(Terms {
             method,
-            is_exact: releases == [Release::EagleDb; 2],
+            is_exact: releases.iter().all(|it| *it == Release::EagleDb),
             has_expiry_times: releases.iter().all(|it| is_since(it, (7, 0), 0)),
             may_expire_later: method == Method::Replication && !is_since(&releases[0], (7, 0), 0),
             has_field_expiry: releases.iter().all(|it| is_since(it, (7, 4), 9)),
             horizon_ms: 0,
-            clock_ahead_ms: old.clock_ahead_ms()?,
+            clock_ahead_ms,
         })
     }
 

@@ -163,7 +163,7 @@ impl Findings {
         if !is_allowed || matches!(flags_of(old, "psync")?, Known::No) {
             self.obstacle(format!(
                 "{address} does not allow replication: the user needs +psync +replconf, and neither may be renamed. \
-                 Managed services forbid them; --by-scan moves a single server without them"
+                 Managed services forbid them; --by-scan moves without them"
             ));
         }
         if let Ok(modules) = old.try_call(&["MODULE", "LIST"])? {
@@ -266,7 +266,13 @@ impl Findings {
                 );
             }
             // EagleDB's nodes and this command send these.
-            if ["client|routing", "client|no-touch", "json.debug|memory"].contains(&name)
+            if [
+                "client|routing",
+                "client|namespace",
+                "client|no-touch",
+                "json.debug|memory",
+            ]
+            .contains(&name)
                 || !matches!(flags_of(new, name)?, Known::No)
             {
                 continue;

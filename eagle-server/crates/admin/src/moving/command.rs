@@ -1,12 +1,13 @@
 //! The command line of `eagledb move`.
 
-use crate::access::{Access, secret, secret_in};
+use crate::access::{Access, TlsOptions, secret, secret_in};
 use crate::address::Address;
 use crate::outcome::Failure;
 use crate::peer::Peer;
 use crate::waiting;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use eagle_base::config::Secret;
+use std::path::PathBuf;
 
 /// Move a running Redis, Valkey or KeyDB to EagleDB, or back, without losing an acknowledged write.
 ///
@@ -48,7 +49,7 @@ pub struct Move {
     #[arg(long, value_name = "HOST:PORT")]
     pub follow: Option<Address>,
     /// Copy the keys by SCAN and DUMP, and follow their changes, if the old server forbids replication. You must stop the
-    /// writers when the command says so, and there is no way back.
+    /// writers when the command says so, and there is no way back. --from and --to are each a server, or any node of a cluster.
     #[arg(long, conflicts_with = "follow")]
     pub by_scan: bool,
     #[command(flatten)]
@@ -66,19 +67,68 @@ pub struct Move {
     #[arg(long, value_name = "PASSWORD", help_heading = "Authentication")]
     #[arg(value_parser = secret, allow_hyphen_values = true)]
     sentinel_pass: Option<Secret>,
+    #[command(flatten)]
+    to_tls_options: ToTlsOptions,
+}
+
+#[derive(Args)]
+#[command(next_help_heading = "TLS")]
+#[command(group = ArgGroup::new("to_authority").multiple(true).requires("to_tls"))]
+struct ToTlsOptions {
+    /// Connect to the new server with TLS, and only with the following options. Without this or --to-no-tls, --tls and its options
+    /// apply to both servers.
+    #[arg(long, requires = "to_authority")]
+    to_tls: bool,
+    /// Like --cacert, for the new server.
+    #[arg(long, value_name = "FILE", group = "to_authority")]
+    to_cacert: Option<PathBuf>,
+    /// Like --cacertdir, for the new server.
+    #[arg(long, value_name = "DIR", group = "to_authority")]
+    to_cacertdir: Option<PathBuf>,
+    /// Like --cert, for the new server.
+    #[arg(long, value_name = "FILE", requires_all = ["to_tls", "to_key"])]
+    to_cert: Option<PathBuf>,
+    /// Like --key, for the new server.
+    #[arg(long, value_name = "FILE", requires = "to_cert")]
+    to_key: Option<PathBuf>,
+    /// Like --sni, for the new server.
+    #[arg(long, value_name = "NAME", requires = "to_tls")]
+    to_sni: Option<String>,
+    /// Connect to the new server without TLS, although --tls is given for the old one.
+    #[arg(long, conflicts_with_all = ["to_tls", "to_authority", "to_cert", "to_key", "to_sni"])]
+    to_no_tls: bool,
+}
+
+impl ToTlsOptions {
+    /// `None` if those of the old server apply.
+    fn own(&self) -> Option<TlsOptions> {
+        let mut own = TlsOptions::default();
+        own.tls = self.to_tls;
+        own.cacert.clone_from(&self.to_cacert);
+        own.cacertdir.clone_from(&self.to_cacertdir);
+        own.cert.clone_from(&self.to_cert);
+        own.key.clone_from(&self.to_key);
+        own.sni.clone_from(&self.to_sni);
+        (self.to_tls || self.to_no_tls).then_some(own)
+    }
 }
 
 impl Move {
-    /// The credentials for the new server, if they differ from those for the old one.
+    /// The credentials and TLS options for the new server, if they differ from those for the old one.
     pub fn to_access(&self) -> Option<Access> {
         let pass = self
             .to_pass
             .clone()
             .or_else(|| secret_in("EAGLEDB_TO_AUTH"));
-        (self.to_user.is_some() || pass.is_some()).then(|| {
+        let has_login = self.to_user.is_some() || pass.is_some();
+        let tls = self.to_tls_options.own();
+        (has_login || tls.is_some()).then(|| {
             let mut access = self.access.clone();
-            access.user.clone_from(&self.to_user);
-            access.pass = pass.or(access.pass);
+            if has_login {
+                access.user.clone_from(&self.to_user);
+                access.pass = pass.or(access.pass);
+            }
+            access.tls = tls.unwrap_or(access.tls);
             access
         })
     }

@@ -4,7 +4,6 @@
 //! The way back is a move in the other direction, which finds the old server following already.
 
 mod by_scan;
-mod changes;
 mod checks;
 mod cluster;
 mod command;
@@ -14,7 +13,6 @@ mod modules;
 mod sentinels;
 mod single;
 mod versions;
-mod witness;
 
 pub use command::Move;
 
@@ -24,26 +22,22 @@ use super::peer::Peer;
 pub fn run(options: &Move) -> Result<(), Failure> {
     let to_access = options.to_access();
     let mut old = Peer::new(&options.from, &options.access);
+    let new = |to| Peer::new(to, to_access.as_ref().unwrap_or(&options.access));
     match (old.info()?.is_cluster(), &options.to[..]) {
-        (true, _) if options.by_scan => fail(
-            "--by-scan is for a single server. Export a snapshot of each primary, and use `restore`",
-        ),
-        (true, _) if to_access.is_some() => {
-            fail("all nodes of a cluster need the same user and password")
+        (_, [to]) if options.by_scan => by_scan::run(options, old, new(to)),
+        _ if options.by_scan => {
+            fail("with --by-scan, --to is one server, or any one node of the new cluster")
         }
+        (true, _) if to_access.is_some() => fail(
+            "all nodes of a cluster need the same user, password and TLS options; --by-scan moves to another cluster",
+        ),
         (true, _) if options.replace || options.follow.is_some() => fail(
             "--replace and --follow are for single servers; new nodes of a cluster must be empty",
         ),
         (true, _) => cluster::run(options, old),
-        (false, [to]) => {
-            let new = Peer::new(to, to_access.as_ref().unwrap_or(&options.access));
-            match options.by_scan {
-                true => by_scan::run(options, old, new),
-                false => single::run(options, old, new),
-            }
-        }
+        (false, [to]) => single::run(options, old, new(to)),
         (false, _) => fail(format!(
-            "{} is a single server, so --to is one server; `backup` and `restore` copy its keys into a cluster",
+            "{} is a single server, so --to is one server; --by-scan moves its keys into a cluster",
             options.from
         )),
     }

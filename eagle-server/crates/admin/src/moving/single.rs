@@ -150,8 +150,7 @@ impl Single<'_> {
         let (address, replaces) = (&self.new.address, self.options.replace);
         if info.is_cluster() {
             findings.obstacle(format!(
-                "{address} is a node of a cluster, and the old server is not; `backup` and `restore` copy its keys \
-                 there"
+                "{address} is a node of a cluster, and the old server is not; --by-scan moves its keys there"
             ));
         } else if !info.is_primary() && !replaces {
             findings.obstacle(format!(
@@ -313,7 +312,7 @@ impl Single<'_> {
     fn tell_the_way_back(&self) {
         let (old, new) = (&self.old.address, &self.new.address);
         let login = match self.options.to_access() {
-            Some(_) => " (with the two logins exchanged)".to_owned(),
+            Some(_) => " (with the two servers' logins and TLS options exchanged)".to_owned(),
             None => self.options.access.options_to_type(),
         };
         if self.sentinel.is_some() {

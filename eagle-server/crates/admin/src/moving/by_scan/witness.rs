@@ -1,6 +1,6 @@
-//! Watches the INFO of both servers during a move by scan, for all that the reports of changed keys do not show.
+//! Watches the INFO of the primaries during a move by scan, for all that the reports of changed keys do not show.
 
-use super::checks::{Known, flags_of};
+use crate::moving::checks::{Known, flags_of};
 use crate::outcome::{Failure, counted, fail, warn};
 use crate::peer::{Info, Peer, part};
 use std::collections::BTreeMap;
@@ -24,10 +24,10 @@ pub(super) struct Counters {
     write_calls: Option<u64>,
 }
 
+/// Watches one old primary.
 pub(super) struct Witness {
-    /// The INFO of both servers at the start.
+    /// The server's INFO at the start.
     old: Info,
-    new: Info,
     /// As they were before the reports were last read.
     last: Counters,
     /// The calls one round earlier. The two counters are not read at one instant, so a call may show a round before its change.
@@ -37,7 +37,7 @@ pub(super) struct Witness {
 }
 
 impl Witness {
-    pub fn begin(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<Witness, Failure> {
+    pub fn begin(old: &mut Peer<'_>) -> Result<Witness, Failure> {
         let info = old.info()?;
         if info.text(CHANGES).is_empty() {
             warn(&format!(
@@ -47,7 +47,6 @@ impl Witness {
         }
         let mut witness = Witness {
             old: info,
-            new: new.info()?,
             last: Counters::default(),
             earlier_calls: None,
             may_write: BTreeMap::new(),
@@ -82,19 +81,6 @@ impl Witness {
         })
     }
 
-    /// Fails unless the new server has been the same primary since the start, and has evicted nothing.
-    pub fn check_new(&self, new: &mut Peer<'_>) -> Result<(), Failure> {
-        let evicted = same_primary(new, &self.new)?.number("evicted_keys");
-        match evicted.saturating_sub(self.new.number("evicted_keys")) {
-            0 => Ok(()),
-            keys => fail(format!(
-                "{} has evicted {} to make room; raise its maxmemory",
-                new.address,
-                counted(keys, "key")
-            )),
-        }
-    }
-
     /// Whether a client has written since the last call. `before` is from before the reports were read, and `after` from after that, if
     /// there were any. Reports that no expiry or eviction explains are writes too, whatever the counter of changes says.
     pub fn has_writes(&mut self, before: Counters, after: Option<Counters>) -> bool {
@@ -117,6 +103,19 @@ impl Witness {
             ));
         }
         Ok(())
+    }
+}
+
+/// The INFO of a new primary. Fails unless it has been the same primary since it gave `first`, and has evicted nothing.
+pub(super) fn check_new(new: &mut Peer<'_>, first: &Info) -> Result<Info, Failure> {
+    let info = same_primary(new, first)?;
+    match (info.number("evicted_keys")).saturating_sub(first.number("evicted_keys")) {
+        0 => Ok(info),
+        keys => fail(format!(
+            "{} has evicted {} to make room; raise its maxmemory",
+            new.address,
+            counted(keys, "key")
+        )),
     }
 }
 

@@ -32,7 +32,7 @@ impl<'a> Changes<'a> {
     /// Begins to collect the changes at `old`.
     pub fn begin(old: &mut Peer<'a>) -> Result<Changes<'a>, Failure> {
         let sweeps = sweeps(old)?;
-        let mut peer = Peer::new(&old.address, old.access);
+        let mut peer = old.another();
         let source = match peer.with(track)? {
             None => Source::Tracking,
             Some(refusal) => {

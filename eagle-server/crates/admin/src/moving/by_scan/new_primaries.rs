@@ -1,0 +1,145 @@
+//! Sends each key of a move by scan to the new primary that owns its slot.
+
+use super::pieces;
+use super::side::Side;
+use super::witness::check_new;
+use crate::backup::feed::Target;
+use crate::outcome::{Failure, fail};
+use crate::peer::{Info, Peer};
+use eagle_cluster::SlotSet;
+use eagle_core::store::key_slot;
+use eagle_core::text::human_bytes::human_bytes;
+use eagle_rdb::module_value::AnyValue;
+use std::collections::BTreeSet;
+
+/// The default of `proto-max-bulk-len`, for a server that does not show its settings.
+const DEFAULT_WORD_BYTES_MAX: u64 = 512 << 20;
+/// The room in a query buffer for the other words of a request, and for the requests around it.
+const QUERY_MARGIN_BYTES: u64 = 512 << 10;
+
+pub(super) struct NewPrimaries<'a> {
+    all: Vec<NewPrimary<'a>>,
+    /// The keys are checked, but not sent.
+    pub is_rehearsal: bool,
+}
+
+struct NewPrimary<'a> {
+    target: Target<'a>,
+    /// For questions: `target` may await replies, and selects other databases.
+    inspector: Peer<'a>,
+    /// Its INFO at the start.
+    first: Info,
+    /// How far its clock is ahead of this machine's.
+    clock_ahead_ms: i64,
+    /// The longest word of a request that it accepts.
+    word_bytes_max: u64,
+}
+
+impl<'a> NewPrimaries<'a> {
+    pub fn of(side: &Side<'a>) -> Result<NewPrimaries<'a>, Failure> {
+        let mut all = Vec::new();
+        for (mut inspector, primary) in side.connect()?.into_iter().zip(&side.primaries) {
+            let bulk = inspector.number_setting("proto-max-bulk-len")?;
+            let query = inspector.number_setting("client-query-buffer-limit")?;
+            let room = query.map_or(u64::MAX, |bytes| bytes.saturating_sub(QUERY_MARGIN_BYTES));
+            all.push(NewPrimary {
+                target: Target::new(inspector.another(), primary.slots.clone())?,
+                first: inspector.info()?,
+                clock_ahead_ms: inspector.clock_ahead_ms()?,
+                word_bytes_max: bulk.unwrap_or(DEFAULT_WORD_BYTES_MAX).min(room),
+                inspector,
+            });
+        }
+        Ok(NewPrimaries {
+            all,
+            is_rehearsal: false,
+        })
+    }
+
+    fn owner(&mut self, key: &[u8]) -> &mut NewPrimary<'a> {
+        let slot = key_slot(key);
+        let owner = (self.all.iter_mut()).find(|primary| primary.target.slots.contains(slot));
+        owner.expect("the primaries of a side have all slots")
+    }
+
+    /// Stores a key in place of any other. `expires_at_ms` is by this machine's clock, and `encoded` is `value` with its type byte.
+    pub fn put(
+        &mut self,
+        db: u64,
+        key: &[u8],
+        expires_at_ms: Option<u64>,
+        encoded: &[u8],
+        value: &AnyValue<'_>,
+    ) -> Result<(), Failure> {
+        let is_rehearsal = self.is_rehearsal;
+        let owner = self.owner(key);
+        let (target, bytes_max) = (&mut owner.target, owner.word_bytes_max);
+        let at_ms = expires_at_ms.map(|at_ms| {
+            let at_ms = at_ms.saturating_add_signed(owner.clock_ahead_ms);
+            at_ms.min(i64::MAX as u64)
+        });
+        let payload = target.whole_payload(encoded)?;
+        let bytes = payload.len() as u64;
+        if bytes <= bytes_max {
+            return match is_rehearsal {
+                true => Ok(()),
+                false => target.put(db, key, at_ms.unwrap_or(0), &payload),
+            };
+        }
+        drop(payload);
+        if let Some(obstacle) = pieces::obstacle(value, bytes_max) {
+            return fail(format!(
+                "a value of {} is too large for {}, which accepts {} at once, and {obstacle}. Raise proto-max-bulk-len and \
+                 client-query-buffer-limit there.",
+                human_bytes(bytes),
+                target.peer.address,
+                human_bytes(bytes_max)
+            ));
+        }
+        match is_rehearsal {
+            true => Ok(()),
+            false => pieces::send(key, value, at_ms, &mut |words| target.write(db, words)),
+        }
+    }
+
+    pub fn remove(&mut self, db: u64, key: &[u8]) -> Result<(), Failure> {
+        match self.is_rehearsal {
+            true => Ok(()),
+            false => self.owner(key).target.remove(db, key),
+        }
+    }
+
+    /// Returns when all keys so far are acknowledged.
+    pub fn finish(&mut self) -> Result<(), Failure> {
+        (self.all.iter_mut()).try_for_each(|primary| primary.target.finish())
+    }
+
+    /// Fails unless the owners of `slots` are the primaries of the start, and have evicted nothing. Returns their databases with keys.
+    pub fn inspect(&mut self, slots: &SlotSet) -> Result<BTreeSet<u64>, Failure> {
+        let mut databases = BTreeSet::new();
+        for primary in &mut self.all {
+            if primary.target.slots.intersects(slots) {
+                let info = check_new(&mut primary.inspector, &primary.first)?;
+                databases.extend(info.numbered("db").map(|(db, _)| db));
+            }
+        }
+        Ok(databases)
+    }
+
+    /// Makes the next inspection use new connections.
+    pub fn reconnect(&mut self) {
+        (self.all.iter_mut()).for_each(|primary| primary.inspector.close());
+    }
+
+    /// Gives each primary the libraries in a payload of FUNCTION DUMP.
+    pub fn add_functions(&mut self, payload: &[u8]) -> Result<(), Failure> {
+        let words: [&[u8]; 4] = [b"FUNCTION", b"RESTORE", payload, b"REPLACE"];
+        for NewPrimary { inspector, .. } in &mut self.all {
+            if let Err(refusal) = inspector.try_call(&words)? {
+                let address = &inspector.address;
+                return fail(format!("{address} refuses the functions: {refusal}"));
+            }
+        }
+        Ok(())
+    }
+}

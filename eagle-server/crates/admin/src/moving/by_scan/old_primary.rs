@@ -1,0 +1,267 @@
+//! Reads the keys of one old primary, and reads them again when it reports their changes.
+
+use super::changes::{Changes, Source};
+use super::hot_keys::{HotKeys, LARGE_BYTES};
+use super::new_primaries::NewPrimaries;
+use super::witness::Witness;
+use crate::client::{append_request, receive_any_size};
+use crate::outcome::{Failure, fail, warn};
+use crate::peer::{Peer, text_of};
+use crate::snapshot::shown_key;
+use crate::waiting;
+use eagle_base::clock::unix_ms;
+use eagle_cluster::SlotSet;
+use eagle_core::resp::{Protocol, Reply, Writer};
+use eagle_core::store::key_slot;
+use eagle_rdb::module_value::AnyValue;
+use eagle_rdb::{Value, Versions, dump};
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+/// The keys of one pipeline. The old server keeps their payloads until they are read.
+const BATCH_KEYS: usize = 64;
+/// How often the reports are read while other work goes on.
+const REPORTS_INTERVAL: Duration = Duration::from_millis(200);
+/// After so many rounds with writes, and none with an event, the events count as off.
+const SILENT_ROUNDS_MAX: u64 = 3;
+
+pub(super) struct OldPrimary<'a> {
+    pub peer: Peer<'a>,
+    slots: SlotSet,
+    changes: Changes<'a>,
+    collected_at: Instant,
+    witness: Witness,
+    /// The rounds in which the server has counted writes; `None` if its reports are known to come.
+    silent_rounds: Option<u64>,
+    pub hot_keys: HotKeys,
+    /// The streams, with their databases. No server reports all changes of consumer groups.
+    streams: BTreeSet<(u64, Vec<u8>)>,
+}
+
+/// A client has written to an old primary.
+pub(super) struct Write {
+    /// A key that has changed meanwhile.
+    key: Option<Vec<u8>>,
+}
+
+impl Write {
+    pub fn fail<T>(&self, text: &str) -> Result<T, Failure> {
+        match &self.key {
+            Some(key) => fail(format!(
+                "{text}; {} has changed, for example",
+                shown_key(key)
+            )),
+            None => fail(text),
+        }
+    }
+}
+
+impl<'a> OldPrimary<'a> {
+    pub fn begin(mut peer: Peer<'a>, slots: SlotSet) -> Result<OldPrimary<'a>, Failure> {
+        let witness = Witness::begin(&mut peer)?;
+        let changes = Changes::begin(&mut peer)?;
+        Ok(OldPrimary {
+            silent_rounds: (changes.source == Source::Events).then_some(0),
+            peer,
+            slots,
+            changes,
+            collected_at: Instant::now(),
+            witness,
+            hot_keys: HotKeys::default(),
+            streams: BTreeSet::new(),
+        })
+    }
+
+    /// A node may also have keys of other slots, which no client can read.
+    pub fn owns(&self, key: &[u8]) -> bool {
+        self.slots.contains(key_slot(key))
+    }
+
+    /// The databases that have keys.
+    pub fn databases(&mut self) -> Result<BTreeSet<u64>, Failure> {
+        let keyspace = self.peer.section("keyspace")?;
+        Ok(keyspace.numbered("db").map(|(db, _)| db).collect())
+    }
+
+    pub fn lacks_events(&self) -> bool {
+        self.silent_rounds > Some(0)
+    }
+
+    /// Whether it is time to read the reports.
+    pub fn is_due(&self) -> bool {
+        self.collected_at.elapsed() >= REPORTS_INTERVAL
+    }
+
+    /// Reads the reports. Returns how many keys wait.
+    pub fn collect(&mut self) -> Result<usize, Failure> {
+        self.collected_at = Instant::now();
+        self.changes.collect()
+    }
+
+    /// Fails if the server has changed in a way that no report tells.
+    pub fn check_complete(&mut self) -> Result<(), Failure> {
+        self.changes.check_complete(&mut self.peer)
+    }
+
+    pub fn warn_of_lost_replicas(&mut self) -> Result<(), Failure> {
+        self.witness.warn_of_lost_replicas(&mut self.peer)
+    }
+
+    /// Copies all writes that were acknowledged before this call, except to deferred keys. Tells whether a client has written since the
+    /// last call. Expiry and eviction are no writes.
+    pub fn copy_changed(&mut self, new: &mut NewPrimaries<'_>) -> Result<Option<Write>, Failure> {
+        // If all connections were lost, that of the reports is the one to name.
+        self.copy_reported(new)
+            .or_else(|failure| self.collect().and(Err(failure)))
+    }
+
+    fn copy_reported(&mut self, new: &mut NewPrimaries<'_>) -> Result<Option<Write>, Failure> {
+        waiting::go_on()?;
+        new.finish()?;
+        // Each write that the server has counted by now is among the reports, unless it has none.
+        let before = self.witness.count(&mut self.peer)?;
+        let mut databases = new.inspect(&self.slots)?;
+        self.collect()?;
+        let mut keys = self.changes.take();
+        let after = match keys.is_empty() {
+            true => None,
+            false => Some(self.witness.count(&mut self.peer)?),
+        };
+        let has_writes = self.witness.has_writes(before, after);
+        match after {
+            Some(_) => self.silent_rounds = None,
+            None => self.note_silence(has_writes, new.is_rehearsal)?,
+        }
+        let write = has_writes.then(|| Write {
+            key: keys.first().cloned(),
+        });
+        keys.retain(|key| self.owns(key));
+        let keys = self.hot_keys.due(keys, Instant::now());
+        if !keys.is_empty() {
+            // A report does not name the database.
+            databases.extend(self.databases()?);
+            let mut large = BTreeSet::new();
+            for db in databases {
+                large.extend(self.copy(db, &keys, new)?);
+            }
+            large.into_iter().for_each(|key| self.hot_keys.add(key));
+            new.finish()?;
+        }
+        Ok(write)
+    }
+
+    /// Fails early if events seem to be off. Consumer groups change without events, so with streams only the comparison can tell.
+    fn note_silence(&mut self, has_writes: bool, is_rehearsal: bool) -> Result<(), Failure> {
+        if let Some(rounds) = &mut self.silent_rounds {
+            *rounds += u64::from(has_writes);
+            if *rounds >= SILENT_ROUNDS_MAX && self.streams.is_empty() && !is_rehearsal {
+                return fail("the changes cannot be followed");
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the keys with large values.
+    pub fn copy<'k>(
+        &mut self,
+        db: u64,
+        keys: &'k [Vec<u8>],
+        new: &mut NewPrimaries<'_>,
+    ) -> Result<Vec<&'k [u8]>, Failure> {
+        let mut large = Vec::new();
+        for keys in keys.chunks(BATCH_KEYS) {
+            let mut requests = Writer::new(Protocol::Resp2);
+            if db != 0 {
+                append_request(&mut requests, &["SELECT", &db.to_string()]);
+            }
+            for key in keys {
+                append_request(&mut requests, &[&b"PTTL"[..], key]);
+                append_request(&mut requests, &[&b"DUMP"[..], key]);
+            }
+            self.peer.send(requests.as_bytes())?;
+            let asked_ms = unix_ms();
+            if db != 0 {
+                self.reply("SELECT")?;
+            }
+            for key in keys {
+                let bytes = self.copy_next(db, key, asked_ms, new).map_err(|failure| {
+                    failure.and(format!("The key is {} of database {db}.", shown_key(key)))
+                })?;
+                large.extend((bytes >= LARGE_BYTES).then_some(&key[..]));
+            }
+            if db != 0 {
+                self.peer.call(&["SELECT", "0"])?;
+            }
+        }
+        Ok(large)
+    }
+
+    fn reply(&mut self, command: &str) -> Result<Reply, Failure> {
+        match self.peer.with(receive_any_size)? {
+            Reply::Error(text) => fail(format!(
+                "{} refuses {command}: {}",
+                self.peer.address,
+                text.escape_ascii()
+            )),
+            reply => Ok(reply),
+        }
+    }
+
+    /// Reads the replies to PTTL and DUMP of `key`, which were asked for at `asked_ms`. If the key has changed between the two, that is
+    /// reported. Returns the size of the payload.
+    fn copy_next(
+        &mut self,
+        db: u64,
+        key: &[u8],
+        asked_ms: u64,
+        new: &mut NewPrimaries<'_>,
+    ) -> Result<usize, Failure> {
+        let (Reply::Integer(ttl_ms @ -1..), Reply::Bulk(payload)) =
+            (self.reply("PTTL")?, self.reply("DUMP")?)
+        else {
+            self.streams.remove(&(db, key.to_vec()));
+            return new.remove(db, key).map(|()| 0);
+        };
+        if let Some(data) = dump::unsupported_data(&payload) {
+            return fail(format!("EagleDB does not have {data}"));
+        }
+        let unreadable = |error: dump::DumpError| format!("its value cannot be read: {error}");
+        let encoded = dump::open_of(Versions::Any, &payload).map_err(unreadable)?;
+        let value = dump::read_any_unchecked(&payload).map_err(unreadable)?;
+        if let AnyValue::Redis(Value::Stream(_)) | AnyValue::Produced(..) = value {
+            self.streams.insert((db, key.to_vec()));
+        }
+        let ttl_ms = u64::try_from(ttl_ms).ok();
+        let expires_at_ms = ttl_ms.map(|ttl_ms| asked_ms.saturating_add(ttl_ms));
+        new.put(db, key, expires_at_ms, encoded, &value)?;
+        Ok(payload.len())
+    }
+
+    pub fn copy_streams(&mut self, new: &mut NewPrimaries<'_>) -> Result<(), Failure> {
+        let streams = Vec::from_iter(std::mem::take(&mut self.streams));
+        for of_db in streams.chunk_by(|one, other| one.0 == other.0) {
+            let keys: Vec<Vec<u8>> = of_db.iter().map(|(_, key)| key.clone()).collect();
+            self.copy(of_db[0].0, &keys, new)?;
+        }
+        new.finish()
+    }
+
+    /// The payload for FUNCTION RESTORE; `None` if the server has no functions, or does not show them.
+    pub fn functions(&mut self) -> Result<Option<Vec<u8>>, Failure> {
+        match self.peer.try_call(&["FUNCTION", "DUMP"])? {
+            Ok(Reply::Bulk(payload)) => {
+                let libraries = dump::open_of(Versions::Any, &payload)
+                    .map_err(|error| format!("FUNCTION DUMP: {error}"))?;
+                Ok((!libraries.is_empty()).then(|| dump::seal(libraries.to_vec())))
+            }
+            other => {
+                let cause = other.map_or_else(|refusal| refusal, |reply| text_of(&reply));
+                warn(&format!(
+                    "the functions of {} are not copied, if there are any: {cause}",
+                    self.peer.address
+                ));
+                Ok(None)
+            }
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Sends a value that is too large for one RESTORE, by ordinary writes of some elements each.
+
+use crate::outcome::{Failure, fail};
+use eagle_rdb::Value;
+use eagle_rdb::module_value::AnyValue;
+use std::borrow::Cow;
+
+/// A request is sent once it has so many bytes.
+const PIECE_BYTES: usize = 64 << 10;
+/// About what the protocol adds to each word.
+const WORD_OVERHEAD_BYTES: usize = 16;
+
+/// Takes a request whose second word is the key.
+type Sink<'s> = &'s mut dyn FnMut(&[&[u8]]) -> Result<(), Failure>;
+/// The words of one element: a member, a score with its member, or a field with its value.
+type Element<'v> = (Cow<'v, [u8]>, Option<&'v [u8]>);
+type Elements<'v> = Box<dyn Iterator<Item = Element<'v>> + 'v>;
+
+/// Why `value` cannot be sent in pieces to a server that accepts words of `word_bytes_max`.
+pub(super) fn obstacle(value: &AnyValue<'_>, word_bytes_max: u64) -> Option<&'static str> {
+    let Some((_, mut elements)) = elements_of(value) else {
+        return Some("only lists, sets, sorted sets and hashes can be sent in pieces");
+    };
+    let is_too_long = |word: &[u8]| word.len() as u64 > word_bytes_max;
+    elements
+        .any(|(first, second)| is_too_long(&first) || second.is_some_and(is_too_long))
+        .then_some("a single string in it is longer than that")
+}
+
+/// Replaces `key`. The expiry comes last, so that the key cannot expire between two pieces and come back without one.
+pub(super) fn send(
+    key: &[u8],
+    value: &AnyValue<'_>,
+    expires_at_ms: Option<u64>,
+    sink: Sink<'_>,
+) -> Result<(), Failure> {
+    let Some((command, elements)) = elements_of(value) else {
+        return fail("this type cannot be sent in pieces");
+    };
+    sink(&[b"UNLINK", key])?;
+    let mut elements = elements.peekable();
+    while elements.peek().is_some() {
+        let (mut piece, mut bytes) = (Vec::new(), 0);
+        while bytes < PIECE_BYTES
+            && let Some((first, second)) = elements.next()
+        {
+            for word in [Some(first), second.map(Cow::Borrowed)]
+                .into_iter()
+                .flatten()
+            {
+                bytes += word.len() + WORD_OVERHEAD_BYTES;
+                piece.push(word);
+            }
+        }
+        let mut words = vec![command.as_bytes(), key];
+        words.extend(piece.iter().map(|word| &word[..]));
+        sink(&words)?;
+    }
+    if let AnyValue::Redis(Value::TimedHash(fields)) = value {
+        for (field, _, at_ms) in fields {
+            if let Some(at_ms) = at_ms.map(|at_ms| at_ms.to_string()) {
+                sink(&[
+                    b"HPEXPIREAT",
+                    key,
+                    at_ms.as_bytes(),
+                    b"FIELDS",
+                    b"1",
+                    &field[..],
+                ])?;
+            }
+        }
+    }
+    match expires_at_ms {
+        Some(at_ms) => sink(&[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]),
+        None => Ok(()),
+    }
+}
+
+/// The command that adds elements to a value of this type, and the elements; `None` if the type has no such command.
+fn elements_of<'v>(value: &'v AnyValue<'v>) -> Option<(&'static str, Elements<'v>)> {
+    let AnyValue::Redis(value) = value else {
+        return None;
+    };
+    let alone = |word: &'v Cow<'v, [u8]>| (Cow::Borrowed(&word[..]), None);
+    let pair = |field: &'v [u8], text: &'v [u8]| (Cow::Borrowed(field), Some(text));
+    let found: (&str, Elements<'v>) = match value {
+        // A string may fit although its payload does not.
+        Value::String(text) => ("SET", Box::new(std::iter::once(alone(text)))),
+        Value::List(elements) => ("RPUSH", Box::new(elements.iter().map(alone))),
+        Value::Set(members) => ("SADD", Box::new(members.iter().map(alone))),
+        Value::Zset(members) | Value::PackedZset(members) => {
+            let scored = members.iter().map(|(member, score)| {
+                let score = format!("{score:e}").into_bytes();
+                (Cow::Owned(score), Some(&member[..]))
+            });
+            ("ZADD", Box::new(scored))
+        }
+        Value::Hash(fields) | Value::PackedHash(fields) => {
+            let pairs = fields.iter().map(move |it| pair(&it.0, &it.1));
+            ("HSET", Box::new(pairs))
+        }
+        Value::TimedHash(fields) => {
+            let pairs = fields.iter().map(move |it| pair(&it.0, &it.1));
+            ("HSET", Box::new(pairs))
+        }
+        Value::PackedString(_) | Value::Stream(_) | Value::Array(_) => return None,
+    };
+    Some(found)
+}

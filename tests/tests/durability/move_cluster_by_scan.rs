@@ -1,0 +1,132 @@
+//! `eagledb move --by-scan` from and to clusters. The source forbids replication and CONFIG, as managed services do.
+
+use std::collections::BTreeMap;
+
+use eagledb_tests::admin::Running;
+use eagledb_tests::replicas::{LONG, wait_online};
+use eagledb_tests::routed::key_slot;
+use eagledb_tests::sketches::must;
+use eagledb_tests::{Cluster, KEYS_OF_ALL, Launch, Server, wait_until};
+
+const QUESTION: &str = "Have all writers stopped?";
+const LOGIN: &str = "--user shop --pass secret --to-user default";
+
+fn redis() -> Launch {
+    let user = "user shop on >secret ~* &* +@all -psync -sync -replconf -config\n";
+    (Launch::redis().config_file(user)).option("repl-diskless-sync-delay", "0")
+}
+
+/// Three shards of Redis with some keys, and four empty ones of EagleDB, which forward commands.
+fn clusters() -> (Cluster, Cluster) {
+    let old = Cluster::create(vec![redis(); 3]).without_failures();
+    let mut client = old.client();
+    for key in (0..600).map(|number| format!("key:{number}")) {
+        client.call(&["SET", &key, &key]).unwrap().ok();
+    }
+    let launch = Launch::eagledb().option("cluster-routing", "proxy");
+    (old, Cluster::create(vec![launch; 4]).without_failures())
+}
+
+fn begin(from: &Server, to: &Server, more: &str) -> Running {
+    let (from, to) = (from.address(), to.address());
+    let line = format!("move --by-scan --from {from} --to {to} {more}");
+    Running::start(&Vec::from_iter(line.split(' ')))
+}
+
+fn until_asked(from: &Server, to: &Server, more: &str) -> Running {
+    let mut running = begin(from, to, more);
+    running.wait_said(QUESTION);
+    running
+}
+
+/// The digest of each key of these primaries.
+fn digests(primaries: &[Server]) -> BTreeMap<String, String> {
+    let mut all = BTreeMap::new();
+    for mut client in primaries.iter().map(Server::client) {
+        // From now on, a forwarding node lists only its own keys.
+        client.call(&["CLUSTER", "INFO"]);
+        for key in must(&mut client, "KEYS *").items() {
+            let digest = client.call(&["DEBUG", "DIGEST-VALUE", &key.text()]);
+            assert_eq!(all.insert(key.text(), digest.items()[0].text()), None);
+        }
+    }
+    all
+}
+
+#[test]
+fn a_cluster_moves_amid_writers_to_other_shards_and_to_a_single_server() {
+    let ((old, new), single) = (clusters(), [Launch::eagledb().start()]);
+    let library = "#!lua name=lib\nredis.register_function('f', function() return 7 end)";
+    old.nodes[2].client().call(&["FUNCTION", "LOAD", library]);
+    let mut moves = Vec::new();
+    old.while_writing(|| {
+        moves.extend([&new.nodes[1], &single[0]].map(|to| until_asked(&old.nodes[1], to, LOGIN)));
+    });
+    moves.iter_mut().for_each(|running| running.answer("yes"));
+    for running in moves {
+        let said = running.finish().success();
+        assert!(said.contains("has all writes"), "{said}");
+    }
+    let wanted = digests(&old.nodes);
+    assert!(wanted.len() > 600);
+    assert_eq!(digests(&new.nodes), wanted);
+    assert_eq!(digests(&single), wanted);
+    for node in &new.nodes {
+        assert_eq!(node.client().info("number_of_libraries"), "1");
+    }
+
+    let said = begin(&new.nodes[0], &new.nodes[1], "--replace").finish();
+    assert!(said.failure().contains("the same cluster"));
+    for key in KEYS_OF_ALL {
+        new.client().call(&["SET", key, "stale"]).unwrap().ok();
+    }
+    let mut running = until_asked(&single[0], &new.nodes[0], "--replace");
+    running.answer("yes");
+    running.finish().success();
+    assert_eq!(digests(&new.nodes), wanted);
+}
+
+#[test]
+fn a_failover_or_a_moved_slot_ends_the_move_with_that_cause() {
+    let (mut old, new) = clusters();
+    let heir = old.add_replica(redis(), 2);
+    wait_online(&old.nodes[2]);
+    let fail_over = || {
+        let mut client = old.nodes[heir].client();
+        must(&mut client, "CLUSTER FAILOVER TAKEOVER");
+        wait_until("the failover", LONG, || client.info("role") == "master");
+    };
+    // It has no key, so no key goes astray.
+    let slot = key_slot(b"bar");
+    let named = format!("slot {slot} ");
+    let changes: [(&dyn Fn(), &str, &str); 3] = [
+        (&|| old.move_slot(slot, 0, 1), "old", &named),
+        (&|| new.move_slot(slot, 1, 0), "new", &named),
+        (&fail_over, "old", "in a failover"),
+    ];
+    for (change, side, cause) in changes {
+        old.wait_agreed();
+        new.wait_agreed();
+        let mut running = until_asked(&old.nodes[0], &new.nodes[0], &format!("{LOGIN} --replace"));
+        change();
+        running.answer_unless_ended("yes");
+        let said = running.finish().failure();
+        let has_side = said.contains(&format!("the {side} cluster is changing"));
+        assert!(has_side && said.contains(cause), "{said}");
+    }
+}
+
+#[test]
+fn a_write_that_no_shard_reports_is_found() {
+    let (old, new) = clusters();
+    for node in &old.nodes {
+        must(&mut node.client(), "ACL SETUSER shop -client");
+    }
+    let mut running = until_asked(&old.nodes[0], &new.nodes[0], LOGIN);
+    old.client().call(&["SET", "foo", "1"]).unwrap().ok();
+    new.client().call(&["SET", "{foo}extra", "1"]).unwrap().ok();
+    running.answer("yes");
+    let said = running.finish().failure();
+    let causes = ["\"foo\" of database 0 is missing", "\"{foo}extra\" of"];
+    assert!(causes.iter().all(|cause| said.contains(cause)), "{said}");
+}
