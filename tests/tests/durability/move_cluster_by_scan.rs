@@ -130,3 +130,24 @@ fn a_write_that_no_shard_reports_is_found() {
     let causes = ["\"foo\" of database 0 is missing", "\"{foo}extra\" of"];
     assert!(causes.iter().all(|cause| said.contains(cause)), "{said}");
 }
+
+#[test]
+fn a_user_with_a_namespace_deletes_no_key_of_others() {
+    let old = Launch::redis().start();
+    let new = (Launch::eagledb().config_file("user shop on >secret ~* &* +@all\n"))
+        .option("user-namespaces", "shop")
+        .start_alone();
+    must(&mut new.client(), "SET precious 1");
+    let mut running = begin(&old, &new, "--to-user shop --to-pass secret --replace");
+    running.answer_unless_ended("yes");
+    let said = running.finish().text;
+    assert_eq!(must(&mut new.client(), "DBSIZE").int(), 1, "{said}");
+    assert!(said.contains("has a namespace"), "{said}");
+}
+
+#[test]
+fn the_checks_do_not_warn_of_their_own_commands() {
+    let (old, new) = (Launch::eagledb().start_alone(), Launch::redis().start());
+    let said = begin(&old, &new, "--check").finish().success();
+    assert!(!said.contains("clients have used"), "{said}");
+}

@@ -77,7 +77,6 @@ fn check(options: &Move, old: &Side<'_>, new: &Side<'_>) -> Result<bool, Failure
         if !info.is_primary() {
             findings.obstacle(format!("{} is a replica; move its primary", peer.address));
         }
-        findings.check_indexes(peer, &info, "by --by-scan")?;
     }
     for peer in &mut new_peers {
         let (info, address) = (peer.info()?, &peer.address);
@@ -106,6 +105,11 @@ fn check(options: &Move, old: &Side<'_>, new: &Side<'_>) -> Result<bool, Failure
                 findings.check_successor(old_peer, new_peer)?;
             }
         }
+    }
+    // After the check of the commands in use, which would take this FT._LIST for that of a client.
+    for peer in &mut old_peers {
+        let info = peer.info()?;
+        findings.check_indexes(peer, &info, "by --by-scan")?;
     }
     if !old.is_cluster() && new.primaries.len() > 1 {
         findings.warning(
