@@ -143,6 +143,27 @@ fn an_append_only_file_on_a_full_disk_is_critical() {
 }
 
 #[test]
+fn a_failed_rewrite_is_a_finding_only_while_the_files_need_one() {
+    let watched = Watched::start(Launch::eagledb().option("appendonly", "yes"));
+    let mut client = watched.server.client();
+    // A folder has the name of the rewrite's file.
+    let name = format!(
+        "temp-rewriteaof-bg-{}.aof",
+        watched.server.pid().as_raw_nonzero()
+    );
+    fs::create_dir(watched.server.dir().join("appendonlydir").join(name)).unwrap();
+    client.call(&["SET", "a", &"x".repeat(10_000)]).ok();
+    client.call(&["BGREWRITEAOF"]).text();
+    wait_until("the rewrite to fail", LONG, || {
+        client.info("aof_last_bgrewrite_status") == "err"
+    });
+    set(&mut client, "auto-aof-rewrite-min-size", "1");
+    watched.wait_finding("aof_failing", "warning", true);
+    set(&mut client, "auto-aof-rewrite-min-size", "64mb");
+    watched.wait_well();
+}
+
+#[test]
 fn clients_scripts_and_the_pools_file_are_judged() {
     let watched = Watched::start(Launch::eagledb().option("busy-reply-threshold", "10"));
     let (mut client, port) = (watched.server.client(), watched.port());

@@ -87,12 +87,7 @@ impl AppendLog {
         if figures.rewriting_s.is_some() {
             return false;
         }
-        let (bytes, base) = (figures.live_bytes, figures.base_bytes.max(1));
-        let growth = (u128::from(bytes) * 100 / u128::from(base)).saturating_sub(100);
-        let has_grown = figures.mode == Mode::On
-            && percentage != 0
-            && bytes > bytes_min
-            && growth >= u128::from(percentage);
+        let (growth, has_grown) = (figures.growth(), figures.has_grown(percentage, bytes_min));
         let is_urgent = figures.mode == Mode::On && self.trouble.load(Relaxed) & SYNC_FAILED != 0;
         if !figures.is_scheduled && !has_grown && !is_urgent {
             return false;
@@ -107,6 +102,22 @@ impl AppendLog {
             tracing::info!("Starting automatic rewriting of AOF on {growth}% growth");
         }
         !is_limited
+    }
+}
+
+impl super::log::Figures {
+    /// How much the files have grown since the last rewrite, in percent.
+    fn growth(&self) -> u128 {
+        (u128::from(self.live_bytes) * 100 / u128::from(self.base_bytes.max(1))).saturating_sub(100)
+    }
+
+    /// Whether the files are large enough for an automatic rewrite.
+    #[doc(hidden)]
+    pub fn has_grown(&self, percentage: u64, bytes_min: u64) -> bool {
+        self.mode == Mode::On
+            && percentage != 0
+            && self.live_bytes > bytes_min
+            && self.growth() >= u128::from(percentage)
     }
 }
 

@@ -149,7 +149,12 @@ fn append_log(case: &Case<'_>) -> Option<Finding> {
         return Some(Finding::critical(Reason::AofFailing, detail));
     }
     let detail = "The last rewrite failed. The log has the cause.";
-    let has_failed = case.config.persistence.appendonly && log.figures().past.has_failed;
+    let (persistence, figures) = (&case.config.persistence, log.figures());
+    let percentage = u64::from(persistence.auto_aof_rewrite_percentage);
+    // Otherwise the files work without the rewrite, and the server does not repeat it.
+    let is_needed = figures.mode != eagle_persist::aof::Mode::On
+        || figures.has_grown(percentage, persistence.auto_aof_rewrite_min_size);
+    let has_failed = persistence.appendonly && figures.past.has_failed && is_needed;
     has_failed.then(|| Finding::warning(Reason::AofFailing, detail))
 }
 
