@@ -1,6 +1,8 @@
 //! `cluster-routing proxy` for operations that need several requests or much time: transactions, watched keys,
 //! blocked clients.
 
+use std::io::Write;
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use eagledb_tests::binary::workspace;
@@ -501,4 +503,25 @@ fn a_redis_node_serves_what_takes_more_than_one_request() {
         .call(&["RPUSH", "{foo}list", "x"])
         .int();
     assert_eq!(client.receive().unwrap().items()[1].text(), "x");
+}
+
+/// Only 4,096 forwarded requests may be unanswered at once.
+#[test]
+fn a_long_pipeline_without_replies_runs_after_its_client_has_closed() {
+    let cluster = Cluster::forwarding().without_failures();
+    let mut socket = TcpStream::connect(cluster.nodes[0].address()).unwrap();
+    let requests = "CLIENT REPLY OFF\r\n".to_owned() + &"INCR foo\r\n".repeat(5000);
+    cluster.nodes[2].signal(Signal::STOP);
+    socket.write_all(requests.as_bytes()).unwrap();
+    let mut admin = cluster.nodes[0].client();
+    let rest = format!(" qbuf={} ", (5000 - 4096) * "INCR foo\r\n".len());
+    wait_until("the rest to wait", WAIT, || {
+        admin.call(&["CLIENT", "LIST"]).text().contains(&rest)
+    });
+    drop(socket);
+    cluster.nodes[2].signal(Signal::CONT);
+    let mut owner = cluster.nodes[2].client();
+    wait_until("the last request", WAIT, || {
+        owner.call(&["INCRBY", "foo", "0"]).int() == 5000
+    });
 }

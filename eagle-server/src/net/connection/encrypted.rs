@@ -1,5 +1,6 @@
 //! The socket of a TLS client while it is registered with the tokio runtime.
 
+use crate::net::connection::replies::drop_if_closed;
 use crate::net::connection::stream::ClientStream;
 use eagle_tls::Records;
 use socket2::{SockRef, Socket};
@@ -79,7 +80,9 @@ impl AsyncWrite for EncryptedStream {
         plain: &[u8],
     ) -> Poll<io::Result<usize>> {
         let (socket, records) = self.get_mut().parts();
-        let write = |bytes: &[u8]| now(Pin::new(&mut *socket).poll_write(cx, bytes));
+        // Records that stayed unsent would end the reading too.
+        let write =
+            |bytes: &[u8]| drop_if_closed(now(Pin::new(&mut *socket).poll_write(cx, bytes)), bytes);
         later(records.write(write, plain))
     }
 

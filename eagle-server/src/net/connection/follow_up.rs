@@ -4,11 +4,11 @@ use crate::command::Hold;
 use crate::command::blocking::Blocked;
 use crate::net::connection::state::{Connection, Event, Progress};
 use crate::net::connection::stream::ClientStream;
-use crate::net::workers::reactor::READ_BYTES;
 use crate::session::{Alert, Answer, has_hung_up};
 use eagle_base::clock::unix_ms;
 use eagle_metrics::SlotUsage;
 use socket2::SockRef;
+use std::future::pending;
 use std::net::Shutdown;
 use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
@@ -17,8 +17,8 @@ use std::sync::atomic::Ordering;
 pub(in crate::net) enum Next {
     /// Another turn, without waiting.
     Turn,
-    /// Waits for the socket. With `Some(bytes)` it also reads, and the buffer should have room for that many.
-    Wait(Option<usize>),
+    /// Waits for the socket. The read buffer should have room for so many bytes.
+    Wait(usize),
     End,
 }
 
@@ -31,15 +31,13 @@ impl Connection {
         written: usize,
     ) -> Next {
         match progress {
-            Progress::Drained { room } => Next::Wait(Some(room)),
+            Progress::Drained { room } => Next::Wait(room),
             Progress::Yield => {
                 tokio::task::yield_now().await;
                 Next::Turn
             }
-            Progress::OutputFull if written > 0 => Next::Turn,
-            Progress::OutputFull => {
-                Next::Wait((self.input.len() < self.query_bytes_max()).then_some(READ_BYTES))
-            }
+            Progress::OutputFull if written > 0 || !self.is_output_full() => Next::Turn,
+            Progress::OutputFull => self.wait_for_output(stream).await,
             Progress::Closing => {
                 self.finish(stream).await;
                 Next::End
@@ -52,6 +50,21 @@ impl Connection {
             Progress::Later(reply) => self.wait_for_reply(stream, reply).await,
             Progress::Blocked(blocked) => self.wait_blocked(stream, blocked).await,
         }
+    }
+
+    /// Waits until replies are written or bytes arrive. If the client has closed its side, the requests in the read buffer still run.
+    async fn wait_for_output<S: ClientStream>(&mut self, stream: &mut S) -> Next {
+        let mut event = self.wait_on(stream, true, pending()).await;
+        if matches!(event, Event::Ended) {
+            event = self.wait_on(stream, false, pending()).await;
+        }
+        match event {
+            Event::Alert(Alert::Killed) | Event::Ended => return Next::End,
+            Event::Alert(_) | Event::Other(()) => {}
+            Event::Sent(count) => self.count_sent(count),
+            Event::Read(count) => self.count_read(count),
+        }
+        Next::Turn
     }
 
     /// Waits until a request that was held may be tried again.

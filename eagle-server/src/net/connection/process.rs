@@ -62,7 +62,7 @@ impl Connection {
             if self.session.info.is_killed() {
                 return Progress::Closing;
             }
-            if self.out.len() + self.replies.len() > OUTPUT_BYTES_HIGH || self.replies.is_full() {
+            if self.is_output_full() {
                 return Progress::OutputFull;
             }
             let input = &self.input[*done..];
@@ -116,6 +116,12 @@ impl Connection {
             }
         }
         Progress::Yield
+    }
+
+    /// Whether replies must be written before more requests run.
+    #[inline(always)]
+    pub(super) fn is_output_full(&self) -> bool {
+        self.out.len() + self.replies.len() > OUTPUT_BYTES_HIGH || self.replies.is_full()
     }
 
     /// Runs the present request, which has `bytes` from `start` on in the read buffer. Returns the flow of the last

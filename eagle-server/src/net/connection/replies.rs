@@ -15,6 +15,7 @@ use eagle_persist::aof::Durable;
 use std::collections::VecDeque;
 use std::future::Future;
 use std::io;
+use std::io::ErrorKind::{BrokenPipe, ConnectionReset};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
@@ -141,19 +142,26 @@ impl Replies {
         self.pending += 1;
     }
 
-    /// Writes what can be written now; completes with the count of bytes. Never completes while
-    /// there is nothing to write and no reply arrives.
+    /// Writes what can be written now; completes with the count of bytes, which is 0 if only empty replies have arrived. Never
+    /// completes while there is nothing to write and no reply arrives.
+    ///
+    /// If the client has closed the connection, the bytes are dropped. The requests that it has sent must still run, so only a read
+    /// ends the connection then.
     pub fn poll_send<W: AsyncWrite + Unpin>(
         &mut self,
         writer: &mut W,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
+        let pending = self.pending;
         self.poll_arrived(cx);
         let next = self.next_bytes();
         if next.is_empty() {
-            return Poll::Pending;
+            return match self.pending < pending {
+                true => Poll::Ready(Ok(0)),
+                false => Poll::Pending,
+            };
         }
-        let count = ready!(Pin::new(writer).poll_write(cx, next))?;
+        let count = drop_if_closed(ready!(Pin::new(writer).poll_write(cx, next)), next)?;
         self.drop_sent(count);
         Poll::Ready(if count == 0 {
             Err(io::ErrorKind::WriteZero.into())
@@ -258,6 +266,14 @@ impl Replies {
             }
             self.queue.pop_front();
         }
+    }
+}
+
+/// Counts `bytes` as written if the write has failed because the client has closed the connection.
+pub(super) fn drop_if_closed(written: io::Result<usize>, bytes: &[u8]) -> io::Result<usize> {
+    match written {
+        Err(error) if matches!(error.kind(), BrokenPipe | ConnectionReset) => Ok(bytes.len()),
+        written => written,
     }
 }
 

@@ -197,7 +197,7 @@ impl Connection {
                 leave.go(Detached { idle, socket }, &reactor.seat);
                 return false;
             }
-            let mut input = connection.lend_input(room.filter(|_| !waits.is_trimmed));
+            let mut input = connection.lend_input((!waits.is_trimmed).then_some(room));
             let event = if !waits.is_trimmed && input.is_empty() && connection.replies.is_empty() {
                 waits.calm += 1;
                 // If a slow script blocks this thread, its hook finds the connection in `parking` and serves it.
@@ -210,8 +210,9 @@ impl Connection {
                 connection = parked;
                 event
             } else {
-                let input = room.map(|_| &mut input);
-                connection.wait_busy(&mut stream, input, &mut waits).await
+                connection
+                    .wait_busy(&mut stream, &mut input, &mut waits)
+                    .await
             };
             connection.return_input(input);
             if !connection.note_event(&mut stream, event, &mut waits).await {
@@ -276,33 +277,31 @@ impl Connection {
     }
 
     /// Waits in the states in which a script's hook cannot serve the connection: it has unsent replies, a partial
-    /// request, or no read buffer. Reads into `input`, if there is one.
+    /// request, or no read buffer. Reads into `input`.
     async fn wait_busy<S: ClientStream>(
         &mut self,
         stream: &mut S,
-        input: Option<&mut BytesMut>,
+        input: &mut BytesMut,
         waits: &mut Waits,
     ) -> Event<()> {
         // Waiting for the disk or for replicas counts like waiting for a request.
         if !self.holds_replies() {
             waits.calm = 0;
         }
-        match input {
-            // A read buffer that was released is allocated again only when bytes arrive.
-            Some(input) if waits.is_trimmed => {
-                let mut first = BytesMut::new();
-                first.reserve(1);
-                let event = self.wait(stream, Some(&mut first), pending()).await;
-                if matches!(event, Event::Read(_)) {
-                    waits.is_trimmed = false;
-                    input.reserve(READ_BYTES);
-                    self.input_size = input.capacity();
-                    input.extend_from_slice(&first);
-                }
-                event
-            }
-            input => self.wait(stream, input, pending()).await,
+        if !waits.is_trimmed {
+            return self.wait(stream, Some(input), pending()).await;
         }
+        // A read buffer that was released is allocated again only when bytes arrive.
+        let mut first = BytesMut::new();
+        first.reserve(1);
+        let event = self.wait(stream, Some(&mut first), pending()).await;
+        if matches!(event, Event::Read(_)) {
+            waits.is_trimmed = false;
+            input.reserve(READ_BYTES);
+            self.input_size = input.capacity();
+            input.extend_from_slice(&first);
+        }
+        event
     }
 
     /// Acts on the event that ended a wait. Returns whether the connection goes on.
