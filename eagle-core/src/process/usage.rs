@@ -27,6 +27,12 @@ fn times_of(who: libc::c_int) -> (Duration, Duration) {
     (duration(usage.ru_utime), duration(usage.ru_stime))
 }
 
+/// How long the calling thread has run.
+pub(crate) fn own_thread_time() -> Duration {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
 /// How long the process's first thread has run, in user mode and in the kernel. `None` if the system does not tell.
 pub fn main_thread_time() -> Option<Duration> {
     /// Linux names a clock of a thread by the complement of its ID, above three bits: 4 for a thread, 2 for its run time.

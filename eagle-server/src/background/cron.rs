@@ -353,10 +353,12 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
         let mut busy = !node.cron_paused.load(Ordering::Relaxed);
         let mut evicts = false;
         // Eviction must not wait, and work on an idle processor delays no other thread. In both cases the loop may use
-        // the whole period.
+        // the whole period. It also goes on while requests wait for its turn to end.
+        worker.begin_duties();
         while busy
             && progress::goes_on(stop)
-            && (started.elapsed() < budget
+            && (worker.keeps_turn()
+                || started.elapsed() < budget
                 || started.elapsed() < period && (evicts || spare.is_there()))
         {
             busy = node.keyspace.reap_step(&mut worker, REAP_BUDGET);
@@ -381,6 +383,8 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
                 if room == Room::Making {
                     node.evicting.store(true, Ordering::Relaxed);
                     busy = true;
+                } else {
+                    node.pressure.note_caught_up();
                 }
             }
             if make_headroom(node, &mut worker, &mut candidates) {
@@ -425,6 +429,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
             // Leave the loop if writes are waiting for an urgent defragmentation walk.
             busy &= !defrag::is_urgent(node);
         }
+        worker.end_duties();
         if node.following.is_replica() && node.active_expire.load(Ordering::Relaxed) {
             expire_own(node, &mut worker, &mut own_key);
         }

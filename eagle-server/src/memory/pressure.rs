@@ -21,6 +21,8 @@ pub struct Pressure {
     idle_at: Mutex<Option<Instant>>,
     /// When the threads were last asked to release the pages that they keep for their next writes.
     recalled_at: Mutex<Option<Instant>>,
+    /// While eviction is behind: the least bytes of data since it fell behind. Otherwise 0.
+    least_behind: AtomicU64,
     /// Set to wake the keyspace thread before its period ends.
     is_called: Mutex<bool>,
     call: Condvar,
@@ -88,6 +90,22 @@ impl Pressure {
         self.call
             .wait_while_for(&mut is_called, |is_called| !*is_called, time);
         *is_called = false;
+    }
+
+    /// Notes that eviction has stopped at `data_bytes`, although more keys must go.
+    pub(crate) fn note_behind(&self, data_bytes: u64) {
+        let lower = |least| (least == 0 || data_bytes < least).then_some(data_bytes);
+        let _ = self.least_behind.try_update(Relaxed, Relaxed, lower);
+    }
+
+    /// Notes that the data fit, or that no key is left to evict.
+    pub(crate) fn note_caught_up(&self) {
+        self.least_behind.store(0, Relaxed);
+    }
+
+    /// The least bytes of data since eviction fell behind; `None` if it is not behind.
+    pub(crate) fn least_behind(&self) -> Option<u64> {
+        Some(self.least_behind.load(Relaxed)).filter(|bytes| *bytes != 0)
     }
 
     /// Notes that no room can be made while `used` bytes are in use.

@@ -3,9 +3,12 @@
 //! Six clients repeat slow requests without a pause, and the test counts their replies. Those requests compute, so a busy machine slows
 //! them as much as the request under test.
 
+use std::io::{self, Write};
+use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
+use eagledb_tests::filling::{call, for_each};
 use eagledb_tests::replicas::{follow, wait_linked, wait_online};
 use eagledb_tests::steps::Counted;
 use eagledb_tests::{Client, Cluster, Launch, Reply, Server, wait_until};
@@ -219,6 +222,79 @@ fn beside_readers_that_lock_a_large_string() {
 
 fn reading_script() -> String {
     format!("EVAL_RO {{{WORK}}} 1 $")
+}
+
+#[test]
+fn eviction_gets_its_turn_and_writes_wait_for_it() {
+    let launch = launch().option("maxmemory-policy", "volatile-lru");
+    let server = launch.on_all_threads().start();
+    let mut client = server.client();
+    let used = |client: &mut Client| client.info_number("memory", "used_memory").unwrap();
+    let (small, large) = ("x".repeat(2000), "x".repeat(100_000));
+    for key in KEYS {
+        for_each(
+            &mut client,
+            0..500,
+            &format!("SET {{{key}}}# {small} EX 9999"),
+        );
+    }
+    let limit: usize = used(&mut client);
+    call(&mut client, &format!("CONFIG SET maxmemory {limit}")).ok();
+    Crowd::beside(&server, &reading_script(), |crowd| {
+        for number in 0..40 {
+            crowd.lets_run(&mut client, &format!("SET large{number} {large}"));
+            let excess = used(&mut client).saturating_sub(limit);
+            assert!(excess < 2 << 20, "{excess} bytes above the limit");
+        }
+        crowd.lets_pass("eviction", || used(&mut client) < limit + large.len());
+    });
+}
+
+#[test]
+fn expiry_gets_its_turn() {
+    let server = launch().on_all_threads().start();
+    let mut client = server.client();
+    call(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0").ok();
+    // Among keys that stay, each lock finds only a few to remove.
+    for key in KEYS {
+        for_each(&mut client, 0..500, &format!("SET {{{key}}}# v PX 1"));
+        for_each(&mut client, 500..2500, &format!("SET {{{key}}}# v EX 9999"));
+    }
+    Crowd::beside(&server, &reading_script(), |crowd| {
+        call(&mut client, "DEBUG SET-ACTIVE-EXPIRE 1").ok();
+        crowd.lets_pass("expiry", || client.info("expired_keys") == "3000");
+    });
+}
+
+#[test]
+fn a_pipeline_runs_to_its_end_after_its_client_has_closed() {
+    let server = launch().on_all_threads().start();
+    let mut client = server.client();
+    let mut wait_count = |count: &str| {
+        wait_until("the last request", LONG, || {
+            call(&mut client, "GET count").text() == count
+        })
+    };
+    let send = |requests: String| {
+        let mut socket = TcpStream::connect(server.address()).unwrap();
+        socket.write_all(requests.as_bytes()).unwrap();
+        socket
+    };
+    run(
+        &mut server.client(),
+        "SET count 0; SETRANGE large 1000000 x",
+    );
+    // It waits for slots.
+    Crowd::beside(&server, &format!("EVAL {{{WORK} {WORK}}} 1 $"), |_| {
+        let writes = KEYS.map(|key| format!("INCR count\r\nINCR {key}\r\n"));
+        drop(send(writes.concat()));
+        wait_count("6");
+    });
+    // It waits for the client to read.
+    let mut socket = send("GET large\r\n".repeat(60) + "INCR count\r\n");
+    socket.shutdown(Shutdown::Write).unwrap();
+    io::copy(&mut socket, &mut io::sink()).unwrap();
+    wait_count("7");
 }
 
 fn is_primary(client: &mut Client) -> bool {

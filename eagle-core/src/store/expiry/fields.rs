@@ -18,7 +18,7 @@ use crate::store::error::StoreError;
 use crate::store::field_index::{Dues, index_of, tree_at};
 use crate::store::keyspace::totals::{GROUP_SLOTS, GROUPS};
 use crate::store::keyspace::{Keyspace, Worker};
-use crate::store::locks::Access;
+use crate::store::locks::duty::SLOT_WAIT_MAX;
 use crate::store::view::View;
 
 /// About how many fields one transaction removes.
@@ -107,7 +107,11 @@ impl Keyspace {
                 Some(0) => continue,
                 Some(_) => {}
             }
-            let mut view = self.view(worker, &guard, Access::Slots(&[slot]), now_ms);
+            let Some(locks) = self.try_lock_for_duty(worker, slot, SLOT_WAIT_MAX) else {
+                due = 0;
+                continue;
+            };
+            let mut view = self.view_with(locks, worker, &guard, now_ms, SLOT_WAIT_MAX);
             view.use_reserve(true);
             let lapsed = view.lapse_slot(db, slot, (budget - removed).min(FIELDS_MAX));
             due = due.min(match lapsed {

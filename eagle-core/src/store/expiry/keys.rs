@@ -10,7 +10,6 @@
 //! Each removed key earns more work, until less than one key in [`LOOKS_PER_REMOVAL`] has expired.
 
 use smallvec::SmallVec;
-use std::time::Duration;
 
 use crate::store::blocks::{Blob, has_ttl};
 use crate::store::dash::layout::NodeRef;
@@ -18,7 +17,7 @@ use crate::store::dash::{Words, walk};
 use crate::store::keyspace::key_cycle::{KeyCycle, Passes};
 use crate::store::keyspace::totals::GROUP_SLOTS;
 use crate::store::keyspace::{Guard, Keyspace, Worker, counts};
-use crate::store::locks::Access;
+use crate::store::locks::duty::SLOT_WAIT_MAX;
 use crate::store::root::{self};
 use crate::store::view::View;
 use crate::store::{Among, DATABASES_MAX, SLOTS};
@@ -41,9 +40,6 @@ const PAGED_LOOKS_PER_REMOVAL: usize = RICH_ONE_IN;
 
 /// The most looks that can be saved up. They only even out chance.
 const CREDIT_MAX: usize = 64 * LOOKS_PER_REMOVAL;
-
-/// Keys whose slot is locked for longer, as by a slow script, are left for the next pass.
-const LOCK_WAIT_MAX: Duration = Duration::from_millis(500);
 
 impl Keyspace {
     /// Removes expired keys. Looks at about `budget` keys with an expiry, or at a tenth of that in each database if there are many,
@@ -114,7 +110,7 @@ struct Step<'s> {
     removed: usize,
     /// The work so far, in buckets.
     cost: usize,
-    /// A slot could not be locked in time.
+    /// A slot could not be locked in time. Its keys are left for the next pass.
     is_locked_out: bool,
 }
 
@@ -259,15 +255,12 @@ impl<'s> Step<'s> {
 
     /// Removes those of the keys that are still expired. Returns whether those were all.
     fn remove(&mut self, guard: &Guard, (db, slot): (u8, u16), keys: &[&[u8]]) -> bool {
-        let (slots, now_ms) = ([slot], self.now_ms);
-        let access = Access::Slots(&slots);
-        let Some(mut view) =
-            self.keyspace
-                .try_view(self.worker, guard, access, now_ms, LOCK_WAIT_MAX)
-        else {
+        let keyspace = self.keyspace;
+        let Some(locks) = keyspace.try_lock_for_duty(self.worker, slot, SLOT_WAIT_MAX) else {
             self.is_locked_out = true;
             return false;
         };
+        let mut view = keyspace.view_with(locks, self.worker, guard, self.now_ms, SLOT_WAIT_MAX);
         view.use_reserve(true);
         for key in keys {
             // A large key stays until the snapshots have taken it.

@@ -2,12 +2,32 @@
 
 use std::time::{Duration, Instant};
 
-use super::Keyspace;
+use super::{Keyspace, Worker};
 use crate::store::hashed_key::HashedKey;
 use crate::store::key_slot;
 use crate::store::locks::several::RightOfWay;
 use crate::store::locks::turn::Turn;
 use crate::store::locks::{Access, Locks};
+
+impl Worker {
+    /// From now on, eviction and expiry with this worker claim the slots that keep them waiting. The thread must serve no clients.
+    #[doc(hidden)]
+    pub fn begin_duties(&mut self) {
+        self.duty = Some(Box::default());
+    }
+
+    /// Whether requests wait for the duties, which should use that time. Ends the claims if the time is up.
+    #[doc(hidden)]
+    pub fn keeps_turn(&mut self) -> bool {
+        self.duty.as_mut().is_some_and(|duty| duty.goes_on())
+    }
+
+    /// Ends the duties and their claims.
+    #[doc(hidden)]
+    pub fn end_duties(&mut self) {
+        self.duty = None;
+    }
+}
 
 impl Keyspace {
     /// Takes the locks that `access` asks for, waiting as long as it takes.
@@ -58,6 +78,21 @@ impl Keyspace {
         wait_max: Duration,
     ) -> Option<Locks<'_>> {
         self.slots.lock_in_turn(turn, access, wait_max)
+    }
+
+    /// Locks a slot for eviction or expiry; `None` if that takes too long. `wait_max` applies unless the worker has
+    /// [begun duties](Worker::begin_duties).
+    #[doc(hidden)]
+    pub fn try_lock_for_duty(
+        &self,
+        worker: &mut Worker,
+        slot: u16,
+        wait_max: Duration,
+    ) -> Option<Locks<'_>> {
+        match &mut worker.duty {
+            Some(duty) => self.slots.lock_for_duty(duty, slot),
+            None => self.try_lock(Access::Slots(&[slot]), wait_max),
+        }
     }
 
     /// Whether any request or job waits for its turn.

@@ -30,6 +30,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use super::blocks::{Pending, Reader};
 use super::dash::hash::KeyHasher;
+use super::locks::duty::DutyTurn;
 use super::locks::slot::Slots;
 use super::root::TRASH_LISTS;
 use super::{DATABASES_MAX, SLOTS};
@@ -114,6 +115,8 @@ pub struct Keyspace {
 pub struct Worker {
     pub(super) lane: Lane,
     pub(super) trash_list: usize,
+    /// Set while the thread does [background duties](Worker::begin_duties).
+    duty: Option<Box<DutyTurn>>,
 }
 
 impl Worker {
@@ -202,6 +205,7 @@ impl Keyspace {
         Worker {
             lane: self.pool.lane_or_new(),
             trash_list: self.workers.fetch_add(1, Relaxed) % TRASH_LISTS,
+            duty: None,
         }
     }
 

@@ -1,5 +1,6 @@
 //! The locks that a view has on its slots.
 
+pub(super) mod duty;
 pub(super) mod several;
 pub(super) mod sharing;
 pub(super) mod slot;

@@ -21,7 +21,7 @@ pub(super) enum Stop {
     Refuse(CommandError),
     /// The request may be redirected or forwarded. Whatever of it would run at this node gets this error.
     NotHere(CommandError),
-    /// Clients are paused, a script has just begun, or the data are on the disk: try the same request again later.
+    /// Clients are paused, a script has just begun, room is being made, or the data are on the disk: try the same request again later.
     Wait(Flow),
 }
 
@@ -72,7 +72,7 @@ pub(super) fn admit_here(
     let passed = match pass_gates_here(batch, session, request) {
         Ok(()) if batch.thread.lossless.is_on() => lossless::admit(batch, session, request),
         Ok(()) => return Ok(()),
-        Err(error) => Err(Stop::Refuse(error)),
+        Err(stop) => Err(stop),
     };
     match passed {
         Err(Stop::Refuse(error)) => {
@@ -120,22 +120,22 @@ fn pass_gates_here(
     batch: &Batch<'_>,
     session: &Session,
     request: &Request<'_>,
-) -> Result<(), CommandError> {
+) -> Result<(), Stop> {
     let (node, config, client) = (&*batch.thread.node, &**batch.config, &*session.info);
     if config.memory.maxmemory != 0 {
         checks::memory_within_limit(batch, session, request)?;
     }
     if gates::any_may_be_closed(node, config) {
-        checks::served_by_node(batch, session, request)?;
+        checks::served_by_node(batch, session, request).map_err(Stop::Refuse)?;
     }
     if client.subscriptions.any() {
-        checks::allowed_among_messages(session, request)?;
+        checks::allowed_among_messages(session, request).map_err(Stop::Refuse)?;
     }
     if node.scripts.running.is_busy() {
-        checks::allowed_while_busy(node, request)?;
+        checks::allowed_while_busy(node, request).map_err(Stop::Refuse)?;
     }
     if client.is_replica.load(Ordering::Relaxed) {
-        checks::kept_from_data(request)?;
+        checks::kept_from_data(request).map_err(Stop::Refuse)?;
     }
     Ok(())
 }

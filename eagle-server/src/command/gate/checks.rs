@@ -1,6 +1,8 @@
 //! What each gate checks, once [`admit`](super::admit) has found that it applies. None of this is on the way of a usual
 //! request.
 
+use super::admit::Stop;
+use super::headroom::may_allocate;
 use crate::command::request::Request;
 use crate::command::request::blocking;
 use crate::command::request::errors::{self, CommandError};
@@ -8,8 +10,9 @@ use crate::command::request::namespace;
 use crate::command::request::permission;
 use crate::command::request::spec::{Flags, Traits};
 use crate::command::run::batch::Batch;
+use crate::command::run::full_pool::WAIT_FOR_ROOM;
 use crate::command::run::{gates, script};
-use crate::command::service::evict::{Evictor, Room};
+use crate::command::service::evict::{Evictor, Room, holds_writes};
 use crate::command::service::follow;
 use crate::command::service::{pool_file, saving};
 use crate::node::Node;
@@ -83,13 +86,13 @@ pub(super) fn within_namespace(request: &Request<'_>) -> Checked {
     namespace::refusal(request.entry).map_or(Ok(()), Err)
 }
 
-/// `maxmemory`: evicts keys, or refuses commands that need memory. A full pool is detected by the write itself.
+/// `maxmemory`: evicts keys, and holds or refuses commands that need memory. A full pool is detected by the write itself.
 #[inline(never)]
 pub(super) fn memory_within_limit(
     batch: &Batch<'_>,
     session: &Session,
     request: &Request<'_>,
-) -> Checked {
+) -> Result<(), Stop> {
     // There was room a moment ago, and eviction waits for slots, which must not happen in a section.
     if batch.section.is_some() {
         return Ok(());
@@ -103,11 +106,27 @@ pub(super) fn memory_within_limit(
     let room = Evictor::of_thread(thread, |evictor| {
         evictor.make_room(&batch.config, batch.now_ms)
     });
-    if room == Some(Room::None) && denies_oom(batch, session, request) {
-        thread.node.health.maxmemory_refusals.note(batch.now_ms);
-        return Err(errors::OUT_OF_MEMORY);
+    match room {
+        Some(Room::None) if denies_oom(batch, session, request) => {
+            thread.node.health.maxmemory_refusals.note(batch.now_ms);
+            Err(Stop::Refuse(errors::OUT_OF_MEMORY))
+        }
+        Some(Room::Making) if waits_for_eviction(batch, session, request) => {
+            thread.node.pressure.call();
+            Err(Stop::Wait(WAIT_FOR_ROOM))
+        }
+        _ => Ok(()),
     }
-    Ok(())
+}
+
+/// Beside a script that is busy, the request goes on to be refused.
+#[cold]
+fn waits_for_eviction(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> bool {
+    let node = &batch.thread.node;
+    may_allocate(session, request.entry)
+        && session.origin().may_wait()
+        && !node.scripts.running.is_busy()
+        && holds_writes(node, &batch.config)
 }
 
 /// Whether the request needs memory. In Redis 7.0 a transaction's queue does when it grows, whatever the command.
@@ -155,11 +174,7 @@ pub(super) fn allowed_among_messages(session: &Session, request: &Request<'_>) -
     {
         return Ok(());
     }
-    Err(CommandError::owned(format!(
-        "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this \
-         context",
-        request.entry.full_name
-    )))
+    Err(errors::not_among_messages(&request.entry.full_name))
 }
 
 /// While a slow script runs: only serves commands that may end it.

@@ -65,7 +65,7 @@ pub(super) fn before(batch: &Batch<'_>, session: &Session, request: &Request<'_>
     Some(WAIT_FOR_ROOM)
 }
 
-fn may_allocate(session: &Session, entry: &Entry) -> bool {
+pub(super) fn may_allocate(session: &Session, entry: &Entry) -> bool {
     match session.in_multi() {
         true => entry.is(Traits::RUNS_QUEUE),
         false => entry.has(Flags::DENYOOM) || entry.runs_script() && !entry.has(Flags::READONLY),

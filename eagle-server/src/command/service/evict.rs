@@ -3,6 +3,9 @@
 //! Each thread checks before it runs a command, and makes room if necessary. It samples keys, takes the best candidate
 //! by `maxmemory-policy`, and deletes it; logged deletions share a commit. After the time that
 //! `maxmemory-eviction-tenacity` allows, the command runs, and the keyspace thread goes on in the background.
+//!
+//! A thread that serves clients also stops at a victim whose slot stays locked. The keyspace thread claims such slots. If the data
+//! grow all the same, [writes wait](holds_writes).
 
 use crate::command::notify::caches::tell_caches;
 use crate::command::notify::clock::{idle_s, lfu_decayed};
@@ -34,6 +37,17 @@ pub enum Room {
     None,
 }
 
+/// The result of an attempt to evict the best candidate.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Attempt {
+    Evicted,
+    /// It was gone already, or has been used.
+    Spared,
+    /// Its slot stays locked.
+    Locked,
+    NoCandidate,
+}
+
 /// What a thread needs for eviction.
 pub struct Evictor<'a> {
     pub node: &'a Node,
@@ -48,6 +62,13 @@ const REAP_BLOCKS: usize = 1024;
 
 /// After how many useless candidates in a row eviction gives up. Mostly these were deleted by others.
 const FRUITLESS_MAX: usize = 1000;
+
+/// How long a thread that serves clients waits for the slot of a victim.
+const VICTIM_WAIT_MAX: Duration = Duration::from_millis(1);
+
+/// While eviction is behind, the data may grow by one part in this many of `maxmemory`, or by the minimum.
+const GROWTH_SHARE: u64 = 16;
+const GROWTH_BYTES_MIN: u64 = 1 << 20;
 
 impl Evictor<'_> {
     /// Lends `work` the evictor of a thread that serves clients; `None` while a script on that thread uses its worker.
@@ -108,14 +129,21 @@ impl Evictor<'_> {
                 TrashLeft::More => {}
                 TrashLeft::ToOthers => std::thread::yield_now(),
                 TrashLeft::Nothing | TrashLeft::NoRoom => match self.evict_one(config, now_ms) {
-                    Some(true) => fruitless = 0,
-                    Some(false) if !is_in_force(self.node, config) => {
+                    Attempt::Evicted => fruitless = 0,
+                    Attempt::Locked => {
+                        self.node.pressure.call();
+                        break self.fall_behind();
+                    }
+                    Attempt::Spared if !is_in_force(self.node, config) => {
                         // Checks again with the new limits.
                         self.node.evicting.store(true, Relaxed);
                         break Room::Making;
                     }
-                    Some(false) if fruitless < FRUITLESS_MAX => fruitless += 1,
-                    _ => break self.reap(bytes_max),
+                    Attempt::Spared if fruitless < FRUITLESS_MAX => fruitless += 1,
+                    Attempt::Spared | Attempt::NoCandidate => {
+                        self.node.pressure.note_caught_up();
+                        break self.reap(bytes_max);
+                    }
                 },
             }
             if self.fits(bytes_max) {
@@ -123,8 +151,7 @@ impl Evictor<'_> {
                 break Room::Enough;
             }
             if time_max.is_some_and(|max| started.elapsed() >= max) {
-                self.node.evicting.store(true, Relaxed);
-                break Room::Making;
+                break self.fall_behind();
             }
         };
         let took_ms = started.elapsed().as_millis() as u64;
@@ -133,6 +160,13 @@ impl Evictor<'_> {
             .latency
             .record("eviction-cycle", now_ms / 1000, took_ms, threshold_ms);
         room
+    }
+
+    /// Leaves the rest to the keyspace thread and to later requests.
+    fn fall_behind(&self) -> Room {
+        self.node.pressure.note_behind(self.node.data_bytes());
+        self.node.evicting.store(true, Relaxed);
+        Room::Making
     }
 
     /// After a start, slabs count as full until they are indexed. `None` if the count is exact, and the data still do not fit.
@@ -160,7 +194,7 @@ impl Evictor<'_> {
         while !self.candidates.coming().is_empty()
             && let excess @ 1.. = self.node.data_bytes().saturating_sub(bytes_max)
             && !self.node.keyspace.has_trash()
-            && self.evict(config, now_ms, excess) == Some(true)
+            && self.evict(config, now_ms, excess) == Attempt::Evicted
         {}
     }
 
@@ -206,17 +240,22 @@ impl Evictor<'_> {
         }
     }
 
-    /// Deletes the best candidate. Returns `Some(false)` if it was gone already or has been used, `None` if there is none.
-    pub(super) fn evict_one(&mut self, config: &Config, now_ms: u64) -> Option<bool> {
+    /// Deletes the best candidate.
+    pub(super) fn evict_one(&mut self, config: &Config, now_ms: u64) -> Attempt {
         self.evict(config, now_ms, 0)
     }
 
     /// The same. If deletions are logged, further victims of the round share the commit, until they have `wanted_bytes`.
-    fn evict(&mut self, config: &Config, now_ms: u64, wanted_bytes: u64) -> Option<bool> {
-        let first = self.choose(config, now_ms)?;
+    fn evict(&mut self, config: &Config, now_ms: u64, wanted_bytes: u64) -> Attempt {
+        let Some(first) = self.choose(config, now_ms) else {
+            return Attempt::NoCandidate;
+        };
         let (node, keyspace, db) = (self.node, &self.node.keyspace, first.db);
-        let (guard, slot) = (keyspace.pin(), [key_slot(&first.key)]);
-        let mut view = keyspace.view(self.worker, &guard, Access::Slots(&slot), now_ms);
+        let (guard, slot) = (keyspace.pin(), key_slot(&first.key));
+        let Some(locks) = keyspace.try_lock_for_duty(self.worker, slot, VICTIM_WAIT_MAX) else {
+            return Attempt::Locked;
+        };
+        let mut view = keyspace.view_with(locks, self.worker, &guard, now_ms, VICTIM_WAIT_MAX);
         let mut stream = node.stream();
         let (mut next, mut freed_bytes) = (Some(first), 0u64);
         let mut gone = SmallVec::<[Box<[u8]>; 16]>::new();
@@ -235,7 +274,7 @@ impl Evictor<'_> {
             next = goes_on.then(|| self.candidates.take()).flatten();
         }
         if gone.is_empty() {
-            return Some(false);
+            return Attempt::Spared;
         }
         node.note_changes(view.dirty());
         let committed = end::commit(node, &mut view, &mut stream);
@@ -246,7 +285,7 @@ impl Evictor<'_> {
         }
         drop(committed);
         node.stats.evicted_keys.add_shared(gone.len() as u64);
-        Some(true)
+        Attempt::Evicted
     }
 
     /// Chooses the key to evict next.
@@ -325,6 +364,19 @@ fn remove(node: &Node, config: &Config, view: &mut View<'_>, victim: &Candidate)
     };
     let bytes = View::knowing(view, |view| view, Some(node.keyspace.know(key)), remove);
     bytes.inspect(|_| (node.indexes()).note_eviction(&node.keyspace, db, key, memory.maxmemory))
+}
+
+/// For [`Room::Making`]: whether writes must wait, because the data grow faster than keys are evicted.
+///
+/// What counts is the growth, not the excess: writes go on while eviction works down to a limit that was lowered.
+#[cold]
+pub(in crate::command) fn holds_writes(node: &Node, config: &Config) -> bool {
+    let memory = &config.memory;
+    let growth_max = GROWTH_BYTES_MIN.max(memory.maxmemory / GROWTH_SHARE);
+    node.pressure.least_behind().is_some_and(|least| {
+        time_max(memory.maxmemory_eviction_tenacity).is_none()
+            || node.data_bytes() > least.max(memory.maxmemory).saturating_add(growth_max)
+    })
 }
 
 /// Whether the policy allows eviction, and there is a key that it may take.

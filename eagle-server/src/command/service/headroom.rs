@@ -15,7 +15,7 @@
 //! Those who write do this in short steps before their commands, as they evict, and so does the keyspace thread. A
 //! write that finds the pool full all the same [waits](Evictor::meet) and is run again.
 
-use super::evict::{Evictor, can_evict};
+use super::evict::{Attempt, Evictor, can_evict};
 use crate::memory::pressure::Demand;
 use crate::node::{Node, unix_ms};
 use eagle_base::config::Config;
@@ -219,7 +219,10 @@ impl Evictor<'_> {
         let keyspace = &node.keyspace;
         let enough = keyspace.used_bytes().saturating_sub(BYTES_MAX);
         for _ in 0..EVICT_KEYS {
-            let has_tried = self.evict_one(config, now_ms).is_some();
+            let has_tried = matches!(
+                self.evict_one(config, now_ms),
+                Attempt::Evicted | Attempt::Spared
+            );
             if !has_tried || keyspace.used_bytes() <= enough || keyspace.has_trash() {
                 break;
             }
