@@ -9,13 +9,16 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use eagledb_tests::admin::{self, Running};
+use eagledb_tests::archives::text;
 use eagledb_tests::binary::workspace;
 use eagledb_tests::disk::Disk;
 use eagledb_tests::filling::{call, for_each};
 use eagledb_tests::replicas::{digest, follow, wait_online};
 use eagledb_tests::resources::{ControlGroup, allow_descriptors, allow_threads, limitable};
-use eagledb_tests::{Client, Cluster, Reply, Server, wait_for, wants_all};
+use eagledb_tests::{Client, Cluster, Launch, Reply, Server, wait_for, wants_all};
 use rustix::process::Signal;
+use tempfile::TempDir;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 /// A shortage lasts at least so long, and until health names it.
@@ -23,7 +26,7 @@ const SHORTAGE: Duration = Duration::from_secs(4);
 /// A repeated command must not interrupt the attempt before it.
 const REPEAT_PERIOD: Duration = Duration::from_secs(6);
 /// Trials mostly wait, as some findings last for 15 s.
-const TRIALS_AT_ONCE: usize = 6;
+const TRIALS_AT_ONCE: usize = 8;
 const DOCUMENTS: usize = 200;
 
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -49,14 +52,24 @@ impl Shortage {
 struct Case<'a> {
     name: &'a str,
     lines: &'a str,
-    is_cluster: bool,
+    site: &'a str,
     victim: usize,
     shortage: Shortage,
     is_in_middle: bool,
 }
 
+impl Case<'_> {
+    /// Whether a primary may close its connections when it is replaced.
+    fn closes_connections(&self) -> bool {
+        self.site == "sentinel" || self.name.contains("lossless")
+    }
+}
+
 struct Trial<'a> {
     case: Case<'a>,
+    /// The archiver and the follower.
+    programs: Vec<Running>,
+    archive: TempDir,
     nodes: Vec<Server>,
     /// They have connected before the shortage.
     clients: Vec<Client>,
@@ -86,7 +99,7 @@ fn repeat(
     request: &'static [&str],
 ) -> impl FnOnce() -> u64 + use<> {
     let (mut client, (stop, stopped)) = (server.client(), mpsc::channel::<()>());
-    call(&mut client, "PING");
+    let _ = client.try_call(&["PING"]);
     let thread = thread::spawn(move || {
         let mut count = 0;
         while stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout)
@@ -102,12 +115,43 @@ fn repeat(
     }
 }
 
+/// Starts the nodes of a site. The last one is a replica of the first.
+fn start_site(site: &str, launch: impl Fn(usize) -> Launch) -> Vec<Server> {
+    match site {
+        "cluster" => {
+            let mut cluster = Cluster::create((0..3).map(&launch).collect()).without_failures();
+            cluster.add_replica(launch(3), 0);
+            cluster.without_failures().nodes
+        }
+        "sentinel" => {
+            let start = |(node, role)| {
+                let launch = launch(node).option("cluster-sentinel-name", "main");
+                launch.option(role, "yes").start()
+            };
+            let roles = ["cluster-lossless", "cluster-witness", "cluster-lossless"];
+            let nodes = Vec::from_iter(roles.into_iter().enumerate().map(start));
+            let [a, b, c] = [0, 2, 1].map(|node| nodes[node].address());
+            admin::run(&["cluster", "create", &a, &b, &c, "--replicas", "1", "--yes"]).success();
+            nodes
+        }
+        _ => {
+            let mut nodes = vec![launch(0).start()];
+            if site == "standby" {
+                nodes.push(launch(1).option("standby-mode", "yes").start());
+            }
+            nodes.push(launch(nodes.len()).start());
+            follow(nodes.last().unwrap(), &nodes[0]);
+            nodes
+        }
+    }
+}
+
 impl<'a> Trial<'a> {
     fn start(case: Case<'a>) -> Option<Trial<'a>> {
         // Nodes that are slowed down by many starts may give up meeting each other.
         static STARTING: Mutex<()> = Mutex::new(());
         let starting = STARTING.lock();
-        let disks = (0..if case.is_cluster { 4 } else { 2 }).map(|_| Disk::mount("64m"));
+        let disks = (0..4).map(|_| Disk::mount("64m"));
         let disks: Vec<Disk> = disks.collect::<Option<_>>()?;
         let cpu = match case.shortage {
             Shortage::Cpu => Some(ControlGroup::create()?),
@@ -120,20 +164,14 @@ impl<'a> Trial<'a> {
                 .option("repl-backlog-size", "1mb")
                 .option("worker-threads", "2")
         };
-        let nodes = if case.is_cluster {
-            let mut cluster = Cluster::create((0..3).map(launch).collect()).without_failures();
-            cluster.add_replica(launch(3), 0);
-            cluster.without_failures().nodes
-        } else {
-            let nodes = vec![launch(0).start(), launch(1).start()];
-            follow(&nodes[1], &nodes[0]);
-            nodes
-        };
+        let nodes = start_site(case.site, launch);
         drop(starting);
         wait_online(&nodes[0]);
         let clients = nodes.iter().map(Server::client).collect();
         let mut trial = Trial {
             case,
+            programs: Vec::new(),
+            archive: TempDir::new().unwrap(),
             nodes,
             clients,
             disks,
@@ -162,6 +200,12 @@ impl<'a> Trial<'a> {
         match rest.split_once(" => ").unwrap_or((rest, "")) {
             ("SIGSTOP", _) => self.nodes[node].signal(Signal::STOP),
             ("SIGCONT", _) => self.nodes[node].signal(Signal::CONT),
+            (command, _) if command.starts_with("eagledb ") => {
+                let port = self.nodes[node].port().to_string();
+                let mut words = Vec::from_iter(command.split(' ').skip(1));
+                words.extend([text(self.archive.path()), "-p", &port]);
+                self.programs.push(Running::start(&words));
+            }
             (command, wanted) => {
                 let words = Vec::from_iter(command.split(' ').map(|word| match word {
                     "PORT0" => self.nodes[0].port().to_string(),
@@ -169,7 +213,13 @@ impl<'a> Trial<'a> {
                     "ID1" => call(&mut self.clients[1], "CLUSTER MYID").text(),
                     _ => word.replace('~', " "),
                 }));
-                let reply = self.clients[node].call(&words);
+                let reply = match self.clients[node].try_call(&words) {
+                    Err(error) if self.case.closes_connections() => {
+                        self.clients[node] = self.nodes[node].client();
+                        return Err(format!("{line}: {error}"));
+                    }
+                    reply => reply.expect(line),
+                };
                 if reply.error().is_some() || !format!("{reply:?}").contains(wanted) {
                     return Err(format!("{line}: {reply:?}"));
                 }
@@ -213,13 +263,17 @@ impl<'a> Trial<'a> {
         } = self.case;
         self.allow(false);
         // An idle server does not lack processor time.
-        let _load = (shortage == Shortage::Cpu).then(|| {
-            repeat(
-                &self.nodes[victim],
-                Duration::ZERO,
-                &["EVAL_RO", "for i = 1, 1e6 do end", "0"],
-            )
-        });
+        let start_load = |node: &Server| {
+            let script = &["EVAL_RO", "for i = 1, 1e6 do end", "0"];
+            (shortage == Shortage::Cpu).then(|| repeat(node, Duration::ZERO, script))
+        };
+        let mut _load = start_load(&self.nodes[victim]);
+        let is_named = format!("{victim} INFO health => {}", shortage.finding());
+        // A replaced primary closes its connections there, and cannot accept new ones.
+        let gets_unreachable = self.case.site == "sentinel" && shortage == Shortage::Descriptors;
+        if gets_unreachable && !is_in_middle {
+            self.wait(&is_named);
+        }
         let _ = self.attempt_stage(if is_in_middle { "release" } else { "begin" });
         let began = Instant::now();
         wait_ok(|| {
@@ -229,7 +283,13 @@ impl<'a> Trial<'a> {
             if began.elapsed() < SHORTAGE {
                 return Err("the shortage goes on".to_owned());
             }
-            let named = self.attempt(&format!("{victim} INFO health => {}", shortage.finding()));
+            if gets_unreachable {
+                return Ok(());
+            }
+            let named = self.attempt(&is_named);
+            if named.is_err() && self.case.closes_connections() {
+                _load = start_load(&self.nodes[victim]);
+            }
             if named.is_err() && shortage == Shortage::Threads {
                 // The duty has needed no thread.
                 call(&mut self.clients[victim], "BGSAVE");
@@ -301,6 +361,10 @@ impl<'a> Trial<'a> {
                 "{count} of {acknowledged}"
             );
         }
+        if self.case.site == "standby" {
+            let count = call(&mut self.clients[0], "GET {bar}count");
+            self.wait(&format!("1 GET {{bar}}count => {count:?}"));
+        }
         wait_ok(
             || match digest(&self.nodes[0]) == digest(&self.nodes[last]) {
                 true => Ok(()),
@@ -351,7 +415,7 @@ fn cases(duties: &str, shortage: Shortage) -> Vec<Case<'_>> {
                     cases.push(Case {
                         name,
                         lines,
-                        is_cluster: site == "cluster",
+                        site,
                         victim: victim.parse().unwrap(),
                         shortage,
                         is_in_middle,
