@@ -2,6 +2,8 @@
 
     faults.py SERVER INSTALLED [--tls]
 
+As in the manual, each node is a sentinel on a second port, and only the data have a password.
+
 A writer adds rising numbers to the set with its library's name, and prints "ok NUMBER" or "error TEXT" for each. After a fault,
 each writer must go on by itself, and the primary must have every acknowledged number. `run.sh` fills the folder INSTALLED.
 """
@@ -20,6 +22,7 @@ from pathlib import Path
 HOSTS = ["10.77.0.1", "10.77.0.2", "10.77.0.3"]
 CLIENTS = "10.77.0.9"
 PASSWORD = "secret"
+SENTINEL_PORT = "26379"
 
 
 def run(*command: str) -> str:
@@ -63,9 +66,10 @@ class Shard:
     def __init__(self, server: str, folder: Path, has_tls: bool) -> None:
         self.server, self.folder = server, folder
         self.certificate, key = f"{folder}/tls.crt" if has_tls else "", f"{folder}/tls.key"
-        self.options = ["--cluster-sentinel-name", "main", "--cluster-node-timeout", "3000", "--logfile", "log"]
+        self.options = ["--cluster-sentinel-name", "main", "--cluster-sentinel-port", SENTINEL_PORT]
+        self.options += ["--cluster-node-timeout", "3000", "--logfile", "log"]
         self.options += ["--requirepass", PASSWORD, "--masterauth", PASSWORD]
-        self.client_options = ["--no-auth-warning", "-a", PASSWORD]
+        self.tls_options: list[str] = []
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         if has_tls:
             names = "subjectAltName=" + ",".join(f"IP:{host}" for host in HOSTS)
@@ -74,7 +78,7 @@ class Shard:
             self.options += ["--port", "0", "--tls-port", "6379", "--tls-cluster", "yes", "--tls-replication", "yes"]
             self.options += ["--tls-cert-file", self.certificate, "--tls-key-file", key, "--tls-ca-cert-file", self.certificate]
             self.options += ["--tls-auth-clients", "no"]
-            self.client_options += ["--tls", "--cacert", self.certificate]
+            self.tls_options = ["--tls", "--cacert", self.certificate]
 
     def start(self, host: str) -> None:
         (self.folder / host).mkdir(exist_ok=True)
@@ -87,20 +91,22 @@ class Shard:
         self.processes[host].kill()
         self.processes[host].wait()
 
-    def call(self, host: str, line: str) -> list[str]:
-        """The words of the reply, or none if the node is away."""
-        with contextlib.suppress(subprocess.CalledProcessError):
-            return run(*inside(CLIENTS), "redis-cli", "-h", host, *self.client_options, *line.split()).split()
-        return []
+    def send(self, host: str, options: list[str], *lines: str) -> list[str]:
+        """The words of the replies on one connection, or none if the node is away."""
+        command = [*inside(CLIENTS), "redis-cli", "-h", host, *self.tls_options, *options]
+        return subprocess.run(command, check=False, input="\n".join(lines), text=True, capture_output=True).stdout.split()
+
+    def call(self, host: str, *lines: str) -> list[str]:
+        return self.send(host, ["-a", PASSWORD], *lines)
 
     def form(self) -> None:
         for host in HOSTS:
             self.start(host)
-        create = ["cluster", "create", *(f"{host}:6379" for host in HOSTS), "--replicas", "1", "--yes", *self.client_options[1:]]
+        create = ["cluster", "create", *(f"{host}:6379" for host in HOSTS), "--replicas", "1", "--yes", "-a", PASSWORD, *self.tls_options]
         run(*inside(CLIENTS), self.server, *create)
 
     def named(self, host: str = HOSTS[2]) -> str:
-        return "".join(self.call(host, "SENTINEL GET-MASTER-ADDR-BY-NAME main")[:1])
+        return "".join(self.send(host, ["-p", SENTINEL_PORT], "SENTINEL GET-MASTER-ADDR-BY-NAME main")[:1])
 
     def wait_settled(self) -> str:
         """Returns the primary, once all nodes name it and it has a synchronous replica."""
@@ -108,7 +114,8 @@ class Shard:
         def is_settled() -> bool:
             primary = self.named()
             is_agreed = primary in HOSTS and all(self.named(host) == primary for host in HOSTS)
-            return is_agreed and "cluster_lossless_copies:2" in self.call(primary, "CLUSTER INFO")
+            # The data port refuses CLUSTER INFO until it has seen another CLUSTER command.
+            return is_agreed and "cluster_lossless_copies:2" in self.call(primary, "CLUSTER MYID", "CLUSTER INFO")
 
         wait_until("a primary with a replica", is_settled)
         return self.named()

@@ -5,7 +5,7 @@ import Redis from "ioredis";
 import { createSentinel } from "redis";
 
 const [library, ...hosts] = process.argv.slice(2);
-const sentinels = hosts.map((host) => ({ host, port: 6379 }));
+const sentinels = hosts.map((host) => ({ host, port: 26379 }));
 const password = process.env.PASSWORD;
 const tls = process.env.CERTIFICATE && { ca: readFileSync(process.env.CERTIFICATE) };
 const report = (error) => console.log("error", String(error.message ?? error).slice(0, 80));
@@ -16,7 +16,6 @@ const libraries = {
       name: "main",
       sentinels,
       password,
-      sentinelPassword: password,
       socketTimeout: 5000,
       connectTimeout: 2000,
       sentinelCommandTimeout: 2000,
@@ -26,8 +25,9 @@ const libraries = {
     return (number) => client.sadd(library, number);
   },
   async "node-redis"() {
-    const options = { password, socket: { connectTimeout: 2000, socketTimeout: 5000, ...(tls && { tls: true, ...tls }) }, pingInterval: 1000 };
-    const client = createSentinel({ name: "main", sentinelRootNodes: sentinels, nodeClientOptions: options, sentinelClientOptions: options });
+    const options = { socket: { connectTimeout: 2000, socketTimeout: 5000, ...(tls && { tls: true, ...tls }) }, pingInterval: 1000 };
+    const nodeClientOptions = { ...options, password };
+    const client = createSentinel({ name: "main", sentinelRootNodes: sentinels, nodeClientOptions, sentinelClientOptions: options });
     client.on("error", report);
     await client.connect();
     return (number) => client.sAdd(library, number);

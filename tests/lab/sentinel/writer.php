@@ -10,7 +10,7 @@ function primary(array $hosts, string $scheme, string $password): Redis
 {
     foreach ($hosts as $host) {
         try {
-            $address = (new RedisSentinel($scheme . $host, 6379, 2, null, 0, 2, $password))->getMasterAddrByName("main");
+            $address = (new RedisSentinel($scheme . $host, 26379, 2, null, 0, 2))->getMasterAddrByName("main");
         } catch (RedisException) {
             continue;
         }
