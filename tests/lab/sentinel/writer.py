@@ -15,7 +15,8 @@ if certificate := os.environ.get("CERTIFICATE"):
     options |= {"ssl": True, "ssl_ca_certs": certificate}
 # By default, a sentinel that has disappeared is tried eleven times before the next one.
 once = options | {"retry": Retry(NoBackoff(), 0)}
-sentinel = redis.Sentinel([(host, 26379) for host in sys.argv[1:]], min_other_sentinels=2, sentinel_kwargs=once, password=os.environ["PASSWORD"], **options)
+addresses = [(host, 26379) for host in sys.argv[1:]]
+sentinel = redis.Sentinel(addresses, min_other_sentinels=2, sentinel_kwargs=once, password=os.environ["PASSWORD"], **options)
 client = sentinel.master_for("main")
 for number in itertools.count():
     try:
