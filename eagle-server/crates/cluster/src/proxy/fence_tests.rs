@@ -59,3 +59,16 @@ fn a_slow_script_is_told_of_and_a_missing_permission_is_not_the_clients_concern(
         assert_eq!(client.call(node.peer(), "SET k new", LONG).await, "+OK\r\n");
     });
 }
+
+#[test]
+fn a_request_behind_one_that_has_timed_out_is_not_forgotten() {
+    run(async {
+        let told = Rc::new(Cell::new(None));
+        let (node, client) = (node(told.clone()).await, Client::of(Arc::default()));
+        client.call(node.peer(), "SET k lost", SHORT).await;
+        let [early, late] = [SHORT, LONG].map(|time| client.send(node.peer(), "SET k new", time));
+        assert!(text(early).await.starts_with("-CLUSTERDOWN forwarding"));
+        told.set(Some(":1\r\n"));
+        assert_eq!(text(late).await, "+OK\r\n");
+    });
+}

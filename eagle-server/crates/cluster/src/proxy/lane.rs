@@ -349,6 +349,10 @@ impl<'a> Wire<'a> {
             self.held = None;
             self.lane.fail(request, Fate::NotRun, UNCONFIRMED);
         }
+        // Only `held` makes the lane look at the fence again.
+        if !queue.is_empty() {
+            self.held.get_or_insert((now, queue.len()));
+        }
     }
 
     fn take_answers(&mut self) -> io::Result<()> {
