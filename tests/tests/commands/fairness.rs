@@ -295,6 +295,16 @@ fn a_pipeline_runs_to_its_end_after_its_client_has_closed() {
     socket.shutdown(Shutdown::Write).unwrap();
     io::copy(&mut socket, &mut io::sink()).unwrap();
     wait_count("7");
+    // It never reads.
+    let socket = send("CLIENT SETNAME deaf\r\n".to_owned() + &"GET large\r\n".repeat(60));
+    let is_listed = || {
+        call(&mut server.client(), "CLIENT LIST")
+            .text()
+            .contains("deaf")
+    };
+    wait_until("the client to be there", LONG, is_listed);
+    socket.shutdown(Shutdown::Write).unwrap();
+    wait_until("the client to be dropped", LONG, || !is_listed());
 }
 
 fn is_primary(client: &mut Client) -> bool {

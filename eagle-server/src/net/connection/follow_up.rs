@@ -12,6 +12,10 @@ use std::future::pending;
 use std::net::Shutdown;
 use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// How long a client that has closed its sending side may leave its replies unread. The rest of its requests must not run much later.
+const UNREAD_MAX: Duration = Duration::from_secs(1);
 
 /// What the loop of a connection does after a turn.
 pub(in crate::net) enum Next {
@@ -56,7 +60,12 @@ impl Connection {
     async fn wait_for_output<S: ClientStream>(&mut self, stream: &mut S) -> Next {
         let mut event = self.wait_on(stream, true, pending()).await;
         if matches!(event, Event::Ended) {
-            event = self.wait_on(stream, false, pending()).await;
+            event = self
+                .wait_on(stream, false, tokio::time::sleep(UNREAD_MAX))
+                .await;
+            if matches!(event, Event::Other(())) && self.replies.has_ready_bytes() {
+                return Next::End;
+            }
         }
         match event {
             Event::Alert(Alert::Killed) | Event::Ended => return Next::End,

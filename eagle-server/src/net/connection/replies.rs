@@ -242,6 +242,11 @@ impl Replies {
         self.ready.is_empty() && self.queue.is_empty()
     }
 
+    /// Whether some bytes wait only for the socket.
+    pub fn has_ready_bytes(&self) -> bool {
+        !self.next_bytes().is_empty()
+    }
+
     /// Moves replies that have arrived to `ready`. Stops at the first one that has not arrived or is long, and when
     /// `ready` has enough to send.
     fn poll_arrived(&mut self, cx: &mut Context<'_>) {

@@ -152,9 +152,14 @@ fn append_log(case: &Case<'_>) -> Option<Finding> {
     let (persistence, figures) = (&case.config.persistence, log.figures());
     let percentage = u64::from(persistence.auto_aof_rewrite_percentage);
     // Otherwise the files work without the rewrite, and the server does not repeat it.
-    let is_needed = figures.mode != eagle_persist::aof::Mode::On
-        || figures.has_grown(percentage, persistence.auto_aof_rewrite_min_size);
-    let has_failed = persistence.appendonly && figures.past.has_failed && is_needed;
+    let is_needed = || {
+        figures.mode != eagle_persist::aof::Mode::On
+            || figures.has_grown(percentage, persistence.auto_aof_rewrite_min_size)
+            || !eagle_persist::aof::AofPlace::of(case.config)
+                .manifest()
+                .exists()
+    };
+    let has_failed = persistence.appendonly && figures.past.has_failed && is_needed();
     has_failed.then(|| Finding::warning(Reason::AofFailing, detail))
 }
 
