@@ -11,6 +11,7 @@ use eagle_persist::aof::{AofPlace, FoundFiles};
 use eagle_persist::load::Marks;
 use eagle_persist::old_pool::Reason;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// Append-only files that were found.
@@ -30,7 +31,12 @@ pub fn look(settings: &Config) -> Result<Option<Files>, String> {
         return Ok(None);
     };
     // Redis versions before 7 start with an empty file.
-    let is_empty = replay::total_bytes(&found.place, &found.manifest)? == 0;
+    let is_empty = replay::total_bytes(&found.place, &found.manifest)? == 0
+        && !found
+            .manifest
+            .base
+            .as_ref()
+            .is_some_and(replay::is_snapshot_name);
     Ok((!is_empty).then_some(Files {
         found,
         snapshot: None,
@@ -83,7 +89,9 @@ impl Files {
                 match lost_end::find(keyspace, place, manifest).map_err(unreadable)? {
                     None => return Ok(Some(Reason::Replaced)),
                     Some(LostEnd::Shortened) => return Ok(Some(Reason::Ahead)),
-                    Some(LostEnd::Torn) => self.set_aside(
+                    // They stay until a new base is complete: after a power cut they would be the only copy.
+                    Some(LostEnd::Torn) => report_aside(
+                        place.copy_aside(manifest),
                         "The append-only files are damaged: they break off amid a request. The pool has all their data",
                     )?,
                 }
@@ -92,21 +100,12 @@ impl Files {
             Standing::Unknown if keyspace.is_empty() || *changed_at_ns >= used_at_ns => {
                 return Ok(Some(Reason::Replaced));
             }
-            Standing::Unknown => self.set_aside(
+            Standing::Unknown => report_aside(
+                place.set_aside(),
                 "The pool was in use after the append-only files were written, without them",
             )?,
         }
         Ok(None)
-    }
-
-    fn set_aside(&self, cause: &str) -> Result<(), String> {
-        let aside = (self.found.place.set_aside())
-            .map_err(|error| format!("Can't set the append-only files aside: {error}"))?;
-        tracing::warn!(
-            "{cause}. It is served; they were set aside as {}. To have them instead, move them back, and the pool away",
-            aside.display()
-        );
-        Ok(())
     }
 
     /// Remembers the fingerprint of the snapshot file beside them.
@@ -129,4 +128,13 @@ impl Files {
         tracing::info!("DB loaded from append only file");
         Ok(())
     }
+}
+
+fn report_aside(aside: io::Result<PathBuf>, cause: &str) -> Result<(), String> {
+    let aside = aside.map_err(|error| format!("Can't set the append-only files aside: {error}"))?;
+    tracing::warn!(
+        "{cause}. It is served; they were set aside as {}. To have them instead, move them back, and the pool away",
+        aside.display()
+    );
+    Ok(())
 }

@@ -250,7 +250,7 @@ fn a_tail_that_is_cut_off_is_kept_beside_the_file() {
 /// Wherever the pool's own file ends, either the pool is served, or health reports the loss until the old pool is deleted.
 #[test]
 fn a_file_that_has_lost_its_end_takes_no_key_without_a_finding() {
-    let launch = Launch::eagledb().option("appendonly", "yes");
+    let launch = (Launch::eagledb().option("appendonly", "yes")).option("save", "3600 1");
     let transaction = [request(&["MULTI"]), set("b"), set("c"), request(&["EXEC"])];
     let (exec, all) = (transaction[3].len(), transaction.concat().len());
     for (lost, zeros) in [(1, 0), (exec, 0), (all - 4, 0), (0, 512), (all, 0)] {
@@ -296,7 +296,56 @@ fn a_file_that_has_lost_its_end_takes_no_key_without_a_finding() {
         wait_until("the finding to end", LONG, || !is_reported(&server));
         server.stop();
         fs::remove_dir_all(server.dir().join(FOLDER)).unwrap();
+        fs::remove_file(server.dir().join("dump.rdb")).unwrap();
         fs::rename(kept, server.dir().join("eagle.pool")).unwrap();
         assert_eq!(keys(&mut server), "abc");
     }
+}
+
+#[test]
+fn a_file_that_breaks_off_stays_until_a_new_base_is_complete() {
+    let mut server = Launch::eagledb().option("appendonly", "yes").start();
+    let mut client = server.client();
+    for line in ["SET a 1", "SET b 1", "WAITAOF 1 0 0"] {
+        client.call(&Vec::from_iter(line.split(' ')));
+    }
+    server.kill9();
+    let path = server.dir().join(FOLDER).join("appendonly.aof.1.incr.aof");
+    let bytes = fs::read(&path).unwrap();
+    fs::write(&path, &bytes[..bytes.len() - 1]).unwrap();
+    // A folder in its place makes the new incremental file fail.
+    let blocker = server.dir().join(FOLDER).join("temp-appendonly.aof.incr");
+    fs::create_dir(&blocker).unwrap();
+    let (dir, port) = (
+        server.dir().display().to_string(),
+        server.port().to_string(),
+    );
+    let line = ["--dir", &dir, "--port", &port, "--appendonly", "yes"];
+    tool::run(binary::eagledb(), &line, "", LONG).failure();
+    fs::remove_dir(blocker).unwrap();
+    fs::remove_file(server.dir().join("eagle.pool")).unwrap();
+    assert_eq!(keys(&mut server), "a");
+}
+
+#[test]
+fn an_empty_snapshot_is_refused_as_a_base_and_an_unlisted_file_is_kept() {
+    let mut server = stopped(Kind::EagleDb);
+    server.start();
+    server.client().call(&["SET", "a", "1"]).ok();
+    server.stop();
+    let folder = server.dir().join(FOLDER);
+    let base = folder.join("appendonly.aof.1.base.rdb");
+    let snapshot = fs::read(&base).unwrap();
+    fs::write(&base, "").unwrap();
+    assert!(refusal(&server).contains("appendonly.aof.1.base.rdb is empty"));
+
+    fs::write(&base, snapshot).unwrap();
+    let writes = fs::read(folder.join("appendonly.aof.1.incr.aof")).unwrap();
+    let first_line = "file appendonly.aof.1.base.rdb seq 1 type b\n";
+    fs::write(folder.join("appendonly.aof.manifest"), first_line).unwrap();
+    assert_eq!(keys(&mut server), "");
+    assert_eq!(
+        fs::read(folder.join("appendonly.aof.1.incr.aof.behind-0")).unwrap(),
+        writes
+    );
 }

@@ -76,7 +76,7 @@ pub(crate) fn load_to_end(
         replay.file(place, part, is_last)?;
         let is_base = manifest.base.as_ref() == Some(part);
         if is_base {
-            replay.end = FilesEnd::default();
+            replay.end.has_changes_without_offset = false;
         }
         let kind = if is_base { "base" } else { "incr" };
         tracing::info!(
@@ -133,6 +133,11 @@ pub fn total_bytes(place: &AofPlace, manifest: &Manifest) -> Result<u64, String>
     manifest.live().map(length).sum()
 }
 
+/// Whether a file was written as a snapshot, which is never empty.
+pub(crate) fn is_snapshot_name(part: &Part) -> bool {
+    part.name.as_encoded_bytes().ends_with(b".base.rdb")
+}
+
 /// The loading of some files.
 struct Replay<'l> {
     thread: Rc<Thread>,
@@ -159,6 +164,11 @@ impl Replay<'_> {
         };
         let mut file = File::open(&path).map_err(failed)?;
         let bytes = file.metadata().map_err(failed)?.len();
+        if bytes == 0 && is_snapshot_name(part) {
+            return Err(format!(
+                "The RDB base file {name} is empty, AOF loading aborted"
+            ));
+        }
         let mut position = 0;
         if begins_as_snapshot(&file).map_err(failed)? {
             let is_single = part.name == place.single_name();
@@ -181,7 +191,17 @@ impl Replay<'_> {
             file.seek(SeekFrom::Start(position)).map_err(failed)?;
         }
         let mut requests = Requests::new(file, position, bytes - position);
+        let earlier_end = self.end.offset;
         let (whole, fault) = self.requests(&mut requests, position, &name)?;
+        if let (Some(end), Some(start)) = (earlier_end, offset::first(&requests))
+            && start > end
+        {
+            return Err(format!(
+                "{} bytes of writes are missing before the append only file {name}: the file before it has lost its end. To load \
+                 it without them, remove its first #OFFSET: line",
+                start - end
+            ));
+        }
         // Report damage first, as it can make a write fail. But check before truncating: a refused file stays
         // unchanged.
         if let Some(write) = &self.failed
@@ -228,7 +248,7 @@ impl Replay<'_> {
     }
 
     /// Loads the snapshot at the start of a file. Returns where it ends.
-    fn snapshot(&self, file: &File, bytes: u64) -> Result<u64, String> {
+    fn snapshot(&mut self, file: &File, bytes: u64) -> Result<u64, String> {
         let node = &self.thread.node;
         let options = Options {
             // Later requests may change keys that have expired by now.
@@ -245,6 +265,7 @@ impl Replay<'_> {
         )
         .map_err(|error| error.to_string())?;
         saving::log_notes(&loaded);
+        self.end.offset = offset::of_base(&loaded.notes);
         node.following.note_origin(&loaded.notes);
         saving::add_functions(node, &loaded.functions, Present::Kept)?;
         node.loaded.keys.store(loaded.keys, Relaxed);
@@ -311,7 +332,8 @@ impl Replay<'_> {
     /// Call it after each complete request or transaction. The first one of a file is SELECT.
     fn note_end(&mut self, requests: &Requests<File>, is_first: bool) {
         match offset::reached(requests) {
-            None => self.end.has_changes_without_offset |= !is_first,
+            None if is_first => {}
+            None => (self.end.offset, self.end.has_changes_without_offset) = (None, true),
             offset => self.end.offset = offset,
         }
     }

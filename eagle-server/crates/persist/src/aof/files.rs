@@ -493,6 +493,16 @@ pub(super) fn remove_leftovers(place: &AofPlace) -> io::Result<()> {
     for entry in fs::read_dir(place.folder())? {
         let entry = entry?;
         if is_left(&entry.file_name()) {
+            // Writes follow the manifest, so this manifest has lost a line.
+            if entry.file_name() == coming[0][1]
+                && entry.metadata()?.len() > super::read::HEAD_BYTES_MAX
+            {
+                let copy = super::tail::keep(&entry.path(), 0)?;
+                tracing::warn!(
+                    "An append-only file is not in the manifest, and was not loaded. It is kept as {}",
+                    copy.display()
+                );
+            }
             disk::remove(&entry.path())?;
             has_removed = true;
         }

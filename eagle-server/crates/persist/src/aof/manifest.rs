@@ -122,16 +122,34 @@ impl AofPlace {
             let other = format!("{} belongs to another server", path.display());
             return Err(io::Error::other(other));
         }
+        let aside = self.unused_folder()?;
+        fs::rename(&self.folder, &aside)?;
+        sync_folder(&self.folder)?;
+        Ok(aside)
+    }
+
+    /// Like [`set_aside`](AofPlace::set_aside), but the files of `manifest` also stay in place.
+    pub fn copy_aside(&self, manifest: &Manifest) -> io::Result<PathBuf> {
+        let aside = self.unused_folder()?;
+        fs::create_dir(&aside)?;
+        let parts = manifest.live().map(|part| self.path_of(&part.name));
+        for path in parts.chain([self.manifest()]) {
+            let copy = aside.join(path.file_name().unwrap_or_default());
+            fs::hard_link(&path, &copy).or_else(|_| fs::copy(&path, &copy).map(drop))?;
+            sync_folder(&copy)?;
+        }
+        sync_folder(&aside)?;
+        Ok(aside)
+    }
+
+    fn unused_folder(&self) -> io::Result<PathBuf> {
         let name = |number: u32| {
             let mut name = self.folder.clone().into_os_string();
             name.push(format!(".unused-{number}"));
             PathBuf::from(name)
         };
         let free = (1..).map(name).find(|path| !path.exists());
-        let aside = free.ok_or(io::ErrorKind::AlreadyExists)?;
-        fs::rename(&self.folder, &aside)?;
-        sync_folder(&self.folder)?;
-        Ok(aside)
+        Ok(free.ok_or(io::ErrorKind::AlreadyExists)?)
     }
 }
 

@@ -1,27 +1,44 @@
 //! The replication offset in the incremental files of a cluster node, as a `#` line:
 //!
 //! ```text
-//! #OFFSET:<bytes of the stream before the next request>
+//! #OFFSET:<bytes of the stream before the next request>:<hash of that number>
 //! ```
 //!
 //! It stands at the beginning of each file, and where a new process continues one. The requests after it are the stream, byte for byte.
-//! So a node that has loaded its files knows their offset, and can tell whether a replica has more.
+//! So a node that has loaded its files knows their offset, and can tell whether a replica has more. A base has its offset as
+//! a note. When a full synchronisation replaces the stream, the old files end with the offset 0, which means unknown.
 
 use super::AppendLog;
 use super::read::Requests;
+use xxhash_rust::xxh3::xxh3_64;
 
 const MARK: &str = "#OFFSET:";
+
+/// The name of the note in a base.
+pub(super) const NOTE: &str = "eagledb-offset";
 
 /// Larger offsets are invalid: no stream gets that long.
 const OFFSET_MAX: u64 = 1 << 62;
 
 pub(super) fn line(offset: u64) -> String {
-    format!("{MARK}{offset}\r\n")
+    format!("{MARK}{offset}:{:016x}\r\n", xxh3_64(&offset.to_le_bytes()))
 }
 
-/// Parses a line (with its end) if it is an offset line.
-pub(super) fn parse(line: &[u8]) -> Option<u64> {
-    let digits = line.strip_prefix(MARK.as_bytes())?.strip_suffix(b"\r\n")?;
+/// Parses a line (with its end) if it is an undamaged offset line.
+pub(super) fn parse(text: &[u8]) -> Option<u64> {
+    let mut words = text
+        .strip_prefix(MARK.as_bytes())?
+        .split(|&byte| byte == b':');
+    parse_digits(words.next()?).filter(|&offset| line(offset).as_bytes() == text)
+}
+
+/// The offset of a base with these notes.
+pub fn of_base(notes: &[(Vec<u8>, Vec<u8>)]) -> Option<u64> {
+    let note = notes.iter().find(|(name, _)| name == NOTE.as_bytes());
+    parse_digits(&note?.1)
+}
+
+fn parse_digits(digits: &[u8]) -> Option<u64> {
     let offset = str::from_utf8(digits).ok()?.parse().ok()?;
     (offset <= OFFSET_MAX).then_some(offset)
 }
@@ -36,9 +53,25 @@ pub fn reached<R>(requests: &Requests<R>) -> Option<u64> {
     requests.offset
 }
 
+/// The offset at which the file begins. `None` if it has more than a SELECT before its first line.
+pub fn first<R>(requests: &Requests<R>) -> Option<u64> {
+    requests.first_offset
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_line_with_a_flipped_bit_gives_no_offset() {
+        let whole = line(1734).into_bytes();
+        assert_eq!(parse(&whole), Some(1734));
+        for bit in 0..whole.len() * 8 {
+            let mut damaged = whole.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(parse(&damaged), None);
+        }
+    }
 
     #[test]
     fn requests_count_from_the_last_line_and_remarks_do_not() {

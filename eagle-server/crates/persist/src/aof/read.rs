@@ -60,7 +60,12 @@ pub struct Requests<R> {
     odd_end: Option<(u64, Flaw)>,
     /// See [`offset::reached`].
     pub(super) offset: Option<u64>,
+    /// See [`offset::first`].
+    pub(super) first_offset: Option<u64>,
 }
+
+/// The length of the SELECT with which an incremental file begins, at most.
+pub(super) const HEAD_BYTES_MAX: u64 = 25;
 
 impl<R: Read> Requests<R> {
     /// Starts to read at `position` of a file that has `behind` more bytes.
@@ -75,6 +80,7 @@ impl<R: Read> Requests<R> {
             scanner: Scanner::default(),
             odd_end: None,
             offset: None,
+            first_offset: None,
         }
     }
 
@@ -131,6 +137,9 @@ impl<R: Read> Requests<R> {
         }
         let sum = Sum::parse(&rest[..=end]);
         self.offset = offset::parse(&rest[..=end]).or(self.offset);
+        if self.window_at + self.at as u64 <= HEAD_BYTES_MAX {
+            self.first_offset = self.first_offset.or(self.offset);
+        }
         self.at += end + 1;
         if let Some(sum) = sum {
             self.look_at(sum)?;

@@ -197,12 +197,14 @@ impl RewriteGuard {
         let base = place.path_of(&next.next_base(place, form).name.clone());
         let name = temporary_base();
         let draft = Draft::create(place.path_of(&name), &base, 0o644)?;
-        let at_cut = |_: &Snapshot<'_>| {
+        let has_offset = mode != Mode::Off && log.state.lock().keeps_offsets;
+        let at_cut = |snapshot: &Snapshot<'_>| {
             if mode == Mode::First {
                 self.begin_first(place)?;
             }
             log.wake_writer();
-            Ok(Vec::new())
+            let offset = (super::offset::NOTE, snapshot.ring_head().to_string());
+            Ok(Vec::from_iter(has_offset.then_some(offset)))
         };
         let (keyspace, progress) = (&log.keyspace, &self.progress);
         let draft = snapshot::fill(

@@ -41,7 +41,7 @@ fn is_empty(rest: &mut impl BufRead) -> io::Result<bool> {
 
 /// Durably copies the bytes from offset `whole` on to `<file>.behind-<whole>`. If that file exists with other content,
 /// from an earlier truncation at the same offset, a number is appended to the name.
-fn keep(path: &Path, whole: u64) -> io::Result<PathBuf> {
+pub(super) fn keep(path: &Path, whole: u64) -> io::Result<PathBuf> {
     let mut options = OpenOptions::new();
     options.write(true).create_new(true);
     for number in 1_u32.. {

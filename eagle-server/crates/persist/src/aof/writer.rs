@@ -121,6 +121,7 @@ impl AofWriter<'_> {
             };
             let round = self.log.on_disk.round();
             let Ok((read, ends_between)) = self.read() else {
+                self.void_offset();
                 return self.log.break_off();
             };
             if !self.write(mode, terms, ends_between, ends_at.is_some()) {
@@ -272,6 +273,20 @@ impl AofWriter<'_> {
         if syncs_at_once && !self.lacks_offset {
             // A file without the line looks as if the disk had lost all of it.
             self.synced = None;
+        }
+    }
+
+    /// The offsets of a stream that was replaced say nothing about those of the new one.
+    fn void_offset(&self) {
+        let mut held = self.log.files.lock();
+        let files = held
+            .as_mut()
+            .filter(|it| self.keeps_offsets && it.is_between());
+        if let Some(files) = files
+            && files.annotate(offset::line(0).as_bytes()).is_ok()
+        {
+            // A new base follows, so an error does no lasting harm.
+            let _ = files.file().0.sync();
         }
     }
 
