@@ -10,6 +10,10 @@ replicas: 1
 # The name of a service for clients of Redis Sentinel. It needs `shards: 1` and `replicas: 1`, and adds a third pod, the witness. Each pod
 # answers as a sentinel. Choose this at the installation.
 sentinel: ""
+# Gives the sentinels port 26379. Port 6379 then presents a single server, which more client libraries accept.
+sentinelPort: false
+# A Secret whose key `password` protects port 26379. Without one, that port only answers questions.
+sentinelPasswordSecret: ""
 
 # Choose durable or cache for a new installation. Empty keeps the defaults of earlier releases of the chart. The chart manages the
 # passwords itself, so a preset derives no bus secret and shares no users.

@@ -180,7 +180,8 @@ fn sample(node: &Node, now_ms: u64) {
     node.monitors
         .key_samples
         .tick(&node.tap, counters[0], now_ms);
-    node.used_peak.note(node.keyspace.counted_bytes());
+    let peak = node.used_peak.note(node.keyspace.counted_bytes());
+    node.services().later_counts.note_peak(peak, now_ms / 1000);
 }
 
 /// Keys to check in one step of active expiry.
@@ -417,6 +418,9 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
                 let fields =
                     keyspace.expire_fields_step(&mut worker, now_ms, EXPIRE_BUDGET, &mut commit);
                 node.note_changes((keys + fields) as u64);
+                let counts = &node.services().later_counts;
+                (counts.keys_expired_actively).fetch_add(keys as u64, Ordering::Relaxed);
+                (counts.fields_expired_actively).fetch_add(fields as u64, Ordering::Relaxed);
                 busy |= keyspace.has_expired_keys() || fields > EXPIRE_BUDGET / 4;
                 let threshold_ms = node.config.load().monitoring.latency_monitor_threshold;
                 let took = began.elapsed();

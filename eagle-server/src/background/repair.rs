@@ -112,6 +112,9 @@ impl Repair {
     /// `None` if it is too early to tell. An error is the obstacle.
     fn find_origin(&mut self, node: &Node) -> Result<Option<Origin>, String> {
         if let Some(link) = node.following.link() {
+            if link.leaves_cluster() {
+                return Err("this primary follows a server outside its cluster".to_owned());
+            }
             if link.is_up() {
                 link.hang_up();
             }

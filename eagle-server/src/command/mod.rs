@@ -54,7 +54,9 @@ pub use service::{
     append_log, ending, evict, failover, follow, headroom, health, key_sizes, libraries, pool_file,
     replication,
 };
-pub(crate) use service::{own_files, replacement, search, sentinel, sharing, standby, step_down};
+pub(crate) use service::{
+    fsync_claim, own_files, replacement, search, sentinel, sharing, standby, step_down,
+};
 pub use source::{SOURCES, replay};
 
 /// Clients that wait for keys.

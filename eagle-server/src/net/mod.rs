@@ -2,8 +2,10 @@
 
 mod accept;
 mod connection;
+mod sentinel_port;
 mod workers;
 
 pub use accept::listener::{Listener, bind_all, bind_configured, bind_unix};
 pub use accept::listening::Listening;
+pub(crate) use sentinel_port::SentinelPort;
 pub use workers::worker::{Incoming, Pool};

@@ -3,6 +3,7 @@
 pub(crate) mod archiving;
 pub(crate) mod cursors;
 pub(crate) mod debug_sleep;
+mod later_counts;
 pub(crate) mod paging;
 pub(crate) mod quiet;
 pub(crate) mod repair;

@@ -18,6 +18,7 @@ use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::sync::{Arc, OnceLock};
+use tokio::sync::broadcast;
 
 #[derive(Default)]
 pub(crate) struct Services {
@@ -27,6 +28,10 @@ pub(crate) struct Services {
     pub saved: Mutex<Option<(u64, u64)>>,
     /// Set if the node has loaded append-only files at its start.
     pub files_end: OnceLock<FilesEnd>,
+    /// The end of the stream when replies were first seen to wait for the present append-only files.
+    pub fsynced_from: Mutex<Option<u64>>,
+    /// This primary serves nobody until it has compared its data with those of its replicas, as last measured.
+    pub compares_data: AtomicBool,
     pub repair: super::repair::Repair,
     pub sentinel_clients: Mutex<SentinelClients>,
     pub archiving: Archiving,
@@ -34,6 +39,7 @@ pub(crate) struct Services {
     pub cursors: Cursors,
     /// The thread that follows the primary could not be started.
     pub lacks_follower: AtomicBool,
+    pub later_counts: super::later_counts::LaterCounts,
     pub series_counts: SeriesCounts,
     /// The kernel's numbers of the worker threads, the first worker's first.
     pub worker_ids: Mutex<Vec<i32>>,
@@ -137,11 +143,38 @@ pub(crate) struct SlotsAudience {
 #[derive(Default)]
 pub(crate) struct SentinelClients {
     /// The topology and the primary, as subscribers were last told.
-    pub view: Option<(Arc<Topology>, NodeIndex)>,
+    pub view: Option<SentinelView>,
+    /// The same at the last look, even if the primary was down, with the other sentinels.
+    pub health: Option<(SentinelView, Vec<NodeIndex>)>,
+    /// The way to the clients of `cluster-sentinel-port`.
+    pub port: Option<broadcast::Sender<SentinelEvent>>,
+    /// The clients below this ID had connected before the last look.
+    pub next_id: u64,
+    /// The clients below this ID may have seen this node's former role.
+    pub role_changed_at_id: u64,
     /// They take this node for the primary.
     pub is_served_here: bool,
     /// Some were refused, and must be closed.
     pub has_refused: bool,
+}
+
+type SentinelView = (Arc<Topology>, NodeIndex);
+
+/// A message of a sentinel. Its addresses depend on how the subscriber has connected.
+#[derive(Clone)]
+pub(crate) struct SentinelEvent {
+    pub channel: &'static str,
+    pub text_for: Arc<dyn Fn(Entrance) -> String + Send + Sync>,
+}
+
+impl SentinelEvent {
+    pub fn new(
+        channel: &'static str,
+        text_for: impl Fn(Entrance) -> String + Send + Sync + 'static,
+    ) -> SentinelEvent {
+        let text_for = Arc::new(text_for);
+        SentinelEvent { channel, text_for }
+    }
 }
 
 impl Node {

@@ -34,7 +34,7 @@ use eagle_persist::aof::found_files::ns;
 use eagle_persist::failure_note::FailureNote;
 use eagle_persist::lineage::{self, LOADING};
 use eagle_persist::load::{Marks, fingerprint, is_short_fingerprint, marks_of};
-use eagle_persist::old_pool::{OldPool, Reason, released};
+use eagle_persist::old_pool::{OldPool, Reason, find_released};
 use eagle_persist::shm_pool::ShmPool;
 pub use old_pool::restore;
 pub use place::{free_bytes, settle_place};
@@ -265,7 +265,7 @@ fn choose(
             .map_err(|error| format!("Can't write the pool: {error}"))?;
     }
     let is_ahead = old.as_ref().is_some_and(|old| old.reason == Reason::Ahead);
-    let beside_ahead = home.filter(|home| is_ahead || released(home, Reason::Ahead).is_some());
+    let beside_ahead = home.filter(|home| is_ahead || find_released(home, Reason::Ahead).is_some());
     Ok(Opened {
         beside_ahead: beside_ahead.map(Path::to_owned),
         keyspace,

@@ -160,7 +160,7 @@ impl Replica {
         self.acked.load(RELAXED)
     }
 
-    pub(super) fn has_acked(&self) -> bool {
+    pub(crate) fn has_acked(&self) -> bool {
         self.has_acked.load(Ordering::Acquire)
     }
 

@@ -2,7 +2,7 @@
 
 use crate::command;
 use crate::node::Node;
-use crate::repl::{LinkPhase, Recast};
+use crate::repl::{HandoverPhase, LinkPhase, Recast};
 use crate::session::{PauseMode, PausedBy};
 use eagle_base::clock::unix_ms;
 use eagle_base::config::special::PrimaryAddress;
@@ -57,7 +57,9 @@ impl cluster::Listener for ClientsOf {
             return Default::default();
         };
         let link = node.following.link();
-        let is_paused = node.pause.is_asked_by(PausedBy::Failover, unix_ms());
+        // The command FAILOVER has the same pause, and the bus has no part in that.
+        let is_paused = node.pause.is_asked_by(PausedBy::Failover, unix_ms())
+            && node.failover.phase() == HandoverPhase::None;
         let mut turn = node.services().turns.failover.lock();
         if !is_paused {
             turn.end();

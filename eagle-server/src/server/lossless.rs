@@ -1,8 +1,9 @@
 //! Connects lossless failover with the node's configuration, its start, and its append-only files.
 
+use crate::command::fsync_claim;
 use crate::node::Node;
+use eagle_base::config::Settings;
 use eagle_base::config::topic::lossless::LosslessMode;
-use eagle_base::config::{Fsync, Settings};
 use eagle_cluster::Cluster;
 use eagle_cluster::lossless::{self, DataSource, Loaded, Rules};
 use eagle_core::store::DATABASES_MAX;
@@ -20,6 +21,15 @@ const PERIOD: Duration = Duration::from_millis(100);
 
 /// How often the keys are counted while lossless failover is off.
 const COUNT_PERIOD: Duration = Duration::from_secs(1);
+
+/// Call it before the append-only file follows the configuration, so that the claim ends first.
+pub(super) fn guard_fsync_claim(node: &Arc<Node>) {
+    let weak = Arc::downgrade(node);
+    node.config.on_apply(fsync_claim::DIRECTIVES, move |_| {
+        weak.upgrade().inspect(|node| fsync_claim::withdraw(node));
+        Ok(())
+    });
+}
 
 /// Applies the directives now, and whenever they change.
 pub(super) fn configure(node: &Arc<Node>) -> Result<(), String> {
@@ -57,7 +67,16 @@ fn is_on(settings: &Settings) -> bool {
 }
 
 fn apply(node: &Node, settings: &Settings) -> Result<(), String> {
+    let sentinel = &settings.added.sentinel;
+    let sentinel_port = match (
+        sentinel.cluster_sentinel_port,
+        sentinel.cluster_sentinel_announce_port,
+    ) {
+        (0, _) => 0,
+        (port, 0) | (_, port) => port,
+    };
     let wanted = lossless::Settings {
+        sentinel_port: (!sentinel.cluster_sentinel_name.is_empty()).then_some(sentinel_port),
         is_on: is_on(settings),
         is_turned_off: settings.added.lossless.cluster_lossless == Some(LosslessMode::No),
         replicas_vote: settings.added.lossless.cluster_replicas_vote,
@@ -87,7 +106,7 @@ pub(super) fn start(
     // The files of an earlier release cannot be compared, and a replica may lag behind them.
     let is_beyond_comparison = source == DataSource::AppendOnlyFiles
         && files_end.is_some_and(|end| end.offset.is_none() && end.has_changes_without_offset)
-        && fsyncs_always(&node)
+        && fsync_claim::fsyncs_always(&node)
         && !node.following.is_replica();
     let loaded = Loaded {
         source,
@@ -104,9 +123,6 @@ pub(super) fn start(
     gate.set_keys(count_keys(&node));
     cluster.act(|state, _| state.note_loaded(loaded));
     async move {
-        let mut is_fsynced = false;
-        // The end of the stream when replies began to wait for the disk.
-        let mut earlier_end = None;
         loop {
             let next_look = async {
                 let _ = tokio::time::timeout(COUNT_PERIOD, gate.turned_on()).await;
@@ -117,15 +133,7 @@ pub(super) fn start(
                 () = next_look => {}
             }
             gate.set_keys(count_keys(&node));
-            let durable = &node.append_log.durable;
-            let waits = gate.is_on() && durable.is_awaited() && fsyncs_always(&node);
-            earlier_end = earlier_end
-                .or(Some(node.keyspace.ring_head()))
-                .filter(|_| waits);
-            let has_all = earlier_end.is_some_and(|end| durable.has(end));
-            if std::mem::replace(&mut is_fsynced, has_all) || has_all {
-                gate.set_fsynced(has_all);
-            }
+            fsync_claim::renew(&node);
         }
     }
 }
@@ -134,9 +142,4 @@ fn count_keys(node: &Node) -> u64 {
     (0..DATABASES_MAX as u8)
         .map(|db| node.keyspace.len(db))
         .sum()
-}
-
-fn fsyncs_always(node: &Node) -> bool {
-    let persistence = &node.config.load().persistence;
-    persistence.appendfsync == Fsync::Always && !persistence.no_appendfsync_on_rewrite
 }

@@ -231,6 +231,7 @@ fn run_node(
         let _inside = runtime.enter();
         net::bind_configured(&settings)?
     };
+    let sentinel_port = net::SentinelPort::bind(&config.settings())?;
     // Log the port, so that the operator or a start script can see it.
     tracing::warn!(
         "Listening on port {}, PID: {}",
@@ -305,6 +306,7 @@ fn run_node(
     }
     follow_config(&node);
     archiving::configure(&node);
+    lossless::guard_fsync_claim(&node);
     append_log::watch(&node);
     command::sharing::restore(&node)?;
     // After the shared settings: a node that starts without lossless failover no longer counts as complete.
@@ -313,6 +315,7 @@ fn run_node(
     command::follow::start(&node);
     command::moves::restore(&node);
     node.follow_ring();
+    let sentinel = sentinel_port.map(|port| port.serve(&node)).transpose()?;
     let serving = serve_until_shutdown(
         &node,
         listeners,
@@ -321,7 +324,7 @@ fn run_node(
         service_manager,
     );
     let outcome = runtime.block_on(serving);
-    drop(runtime);
+    drop((sentinel, runtime));
     if let Some(monitoring) = monitoring {
         monitoring.join();
     }

@@ -87,11 +87,15 @@ pub struct ClientInfo {
     pub bytes_out: Counter,
     /// Completed commands; counted only if the emulated version shows this figure.
     pub commands: Counter,
+    /// The requests that have run. `commands` also has their calls, but is counted only in Valkey's dialect.
+    pub(crate) requests: Counter,
     pub blocked: AtomicBool,
     /// The client's shard channels stay subscribed when their slots move to other nodes (`cluster-routing proxy`).
     pub follows_slots: AtomicBool,
     /// Another node forwards commands on this connection, or subscribes for its clients.
     is_node: AtomicBool,
+    /// See [`ClientInfo::sees_single_server`].
+    sees_single_server: AtomicBool,
     /// The connection does not count toward `maxclients`.
     is_uncounted: AtomicBool,
     killed: AtomicBool,
@@ -203,9 +207,11 @@ impl ClientInfo {
             bytes_in: Counter::default(),
             bytes_out: Counter::default(),
             commands: Counter::default(),
+            requests: Counter::default(),
             blocked: AtomicBool::new(false),
             follows_slots: AtomicBool::new(false),
             is_node: AtomicBool::new(false),
+            sees_single_server: AtomicBool::new(false),
             is_uncounted: AtomicBool::new(false),
             killed: AtomicBool::new(false),
             line: Mutex::default(),
@@ -267,6 +273,15 @@ impl ClientInfo {
 
     pub(crate) fn set_node(&self) {
         self.is_node.store(true, RELAXED);
+    }
+
+    /// The node has `cluster-sentinel-port`, and hides its cluster until this client shows that it knows of it.
+    pub(crate) fn sees_single_server(&self) -> bool {
+        self.sees_single_server.load(RELAXED)
+    }
+
+    pub(crate) fn hide_cluster(&self, is_hidden: bool) {
+        self.sees_single_server.store(is_hidden, RELAXED);
     }
 
     pub(crate) fn stop_counting(&self) {
@@ -565,6 +580,11 @@ impl Registry {
     /// An id never used before.
     pub fn next_id(&self) -> u64 {
         self.last_id.fetch_add(1, RELAXED) + 1
+    }
+
+    /// The id that the next client will get.
+    pub(crate) fn upcoming_id(&self) -> u64 {
+        self.last_id.load(RELAXED) + 1
     }
 
     /// Adds a client unless `clients_max` are connected already.

@@ -60,7 +60,9 @@ class Release:
     def shards(self) -> list[list[str]]:
         """The pods of each shard, the primary first."""
         names = {pod.address: name for name, pod in self.kubelet.nodes().items()}
-        lines = [line.split() for line in self.connect("db-0").call("CLUSTER", "NODES").splitlines()]
+        node = self.connect("db-0")
+        node.call("CLUSTER", "MYID")
+        lines = [line.split() for line in node.call("CLUSTER", "NODES").splitlines()]
         pods = {line[0]: names.get(line[1].split(":6379@")[0], "lost") for line in lines}
         return [[pods[line[0]], *(pods[other[0]] for other in lines if other[3] == line[0])] for line in lines if line[8:]]
 
@@ -231,6 +233,11 @@ def sentinel(kubelet: Kubelet) -> Release:
     db.wait_ready()
     db.upgrade("busSecret=second")
     run("helm test db")
+    assert db.connect(primary()).call("GET", "kept") == "1"
+    db.upgrade("sentinelPort=true,sentinelPasswordSecret=second")
+    run("helm test db")
+    assert run(f"redis-cli -h {kubelet.nodes()['db-2'].address} -p 26379 role").startswith("NOAUTH")
+    assert "redis_mode:standalone" in db.connect(primary()).call("INFO", "server")
     assert db.connect(primary()).call("GET", "kept") == "1"
     return db
 

@@ -14,21 +14,6 @@ use crate::Reply;
 const ALL: &[Reference] = &[Redis70, Redis80, Redis88, Valkey91];
 const LATER: &[Reference] = &[Redis80, Redis88, Valkey91];
 
-/// The refusals of wrong arguments by commands on expiring fields.
-const FIELD_ARGUMENT_ERRORS: &[&str] = &[
-    "-ERR *FIELDS *",
-    "-ERR *`numfields`*",
-    "-ERR *`numFields`*",
-    "-ERR *umber of fields*",
-    "-ERR * expire time*",
-    "-ERR Multiple condition flags specified",
-    "-ERR Only one of *",
-    "-ERR syntax error",
-    "-ERR unknown argument: *",
-    "-ERR value is not an integer or out of range",
-    "-ERR wrong number of arguments*",
-];
-
 /// A difference in the reply alone. Each rule gives the empty fields itself.
 const REPLY: Known = Known {
     name: "",
@@ -113,25 +98,6 @@ pub(super) const KNOWN: &[Known] = &[
         ours: &["[+RW, +update]", "~{+RW, +update}"],
         theirs: &["[+OW, +update]", "~{+OW, +update}"],
         example: "COMMAND GETKEYSANDFLAGS SINTERSTORE a b",
-        ..REPLY
-    },
-    // Both servers refuse the request, with different errors.
-    Known {
-        name: "commands on expiring fields have the errors of Redis 8.0 for wrong arguments",
-        references: &[Redis88],
-        requests: &[
-            "hexpire* *",
-            "hpexpire* *",
-            "hsetex *",
-            "hgetex *",
-            "httl *",
-            "hpttl *",
-            "hpersist *",
-            "hgetdel *",
-        ],
-        ours: FIELD_ARGUMENT_ERRORS,
-        theirs: FIELD_ARGUMENT_ERRORS,
-        example: "HSET k f v ; HPEXPIRE k 100000 NX FIELDS 2 f",
         ..REPLY
     },
     Known {
@@ -432,7 +398,12 @@ pub(super) const KNOWN: &[Known] = &[
     Known {
         name: "HSETEX takes Valkey's NX and XX",
         references: &[Redis80, Redis88],
-        requests: &["hsetex * nx *", "hsetex * xx *"],
+        requests: &[
+            "hsetex * nx *",
+            "hsetex * xx *",
+            "hsetex * nx",
+            "hsetex * xx",
+        ],
         ours: &[
             ":0",
             ":1",

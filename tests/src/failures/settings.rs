@@ -60,7 +60,10 @@ const VALUES: [(Setting, &[&str]); 17] = [
     (Setting::Tls, SWITCH),
     (Setting::Users, SWITCH),
     (Setting::Namespaces, SWITCH),
-    (Setting::Dialect, &["redis-7.0", "redis-8.0", "valkey-9.1"]),
+    (
+        Setting::Dialect,
+        &["redis-7.0", "redis-8.0", "redis-8.8", "valkey-9.1"],
+    ),
     (Setting::Threads, &["0", "1", "128", "4"]),
     (Setting::Archive, SWITCH),
     (Setting::Events, SWITCH),

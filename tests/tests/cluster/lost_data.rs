@@ -3,7 +3,10 @@
 use crate::lossless::{NEVER_MS, PRIMARY, REPLICA, served, shard_of, shard_with_witness, state};
 use eagledb_tests::damage::{PoolImage, flip_text};
 use eagledb_tests::replicas::{LONG, wait_linked};
-use eagledb_tests::{Cluster, Kind, Launch, Reply, Server, admin, wait_for, wait_until};
+use eagledb_tests::{
+    Client, Cluster, Kind, Launch, Reply, Server, admin, binary, tool, wait_for, wait_until,
+};
+use rustix::process::Signal;
 
 /// A cluster in which no node is ever marked as failed. The primaries come first.
 pub fn cluster(launch: Launch, shards: usize, replicas: usize) -> Vec<Server> {
@@ -31,9 +34,9 @@ pub fn cluster(launch: Launch, shards: usize, replicas: usize) -> Vec<Server> {
 /// The first reply of any node that is neither a redirection nor a refusal.
 pub fn served_by_any(nodes: &[Server], command: &[&str]) -> Reply {
     wait_for("a node to serve", LONG, || {
-        let mut replies = nodes
-            .iter()
-            .flat_map(|node| node.client().try_call(command));
+        // A node that repairs its pool does not listen for a moment.
+        let clients = nodes.iter().flat_map(|node| Client::connect(node.port()));
+        let mut replies = clients.flat_map(|mut client| client.try_call(command));
         replies.find(|reply| reply.error().is_none())
     })
 }
@@ -43,7 +46,7 @@ fn write(primary: &Server, value: &str) {
     served(primary, &["GET", "bar"]);
     let mut client = primary.client();
     client.call(&["SET", "bar", value]).ok();
-    assert_eq!(client.call(&["WAIT", "1", "0"]).int(), 1);
+    assert!(client.call(&["WAIT", "1", "0"]).int() >= 1);
 }
 
 fn cut_power(node: &mut Server) {
@@ -105,10 +108,8 @@ fn assert_fsynced_files_are_compared(shard: impl Fn() -> Vec<Server>) {
         let before = file.metadata().unwrap().len() as f64;
         write(&nodes[PRIMARY], "new");
         wait_until("the nodes to rely on their files", LONG, || {
-            nodes[..2].iter().all(|node| {
-                let file = std::fs::read_to_string(node.dir().join("nodes.conf")).unwrap();
-                !file.contains(" standing ") || file.contains("/1/1 ")
-            })
+            !nodes[PRIMARY].is_started_with("cluster-lossless")
+                || nodes[..2].iter().all(claims_fsynced_files)
         });
         cut_power(&mut nodes[PRIMARY]);
         let file = std::fs::File::options().write(true).open(file).unwrap();
@@ -170,8 +171,7 @@ fn a_lossless_primary_goes_on_with_intact_fsynced_files() {
     let mut nodes = shard_of("yes", |_, launch| fsyncing(launch));
     write(&nodes[PRIMARY], "kept");
     wait_until("the primary to rely on its files", LONG, || {
-        let file = std::fs::read_to_string(nodes[PRIMARY].dir().join("nodes.conf"));
-        file.unwrap().contains("/1/1 ")
+        claims_fsynced_files(&nodes[PRIMARY])
     });
     nodes[..2].iter_mut().for_each(cut_power);
     // The replica has nothing left.
@@ -201,6 +201,263 @@ fn wait_logged(node: &Server, line: &str) {
     wait_until(line, LONG, || node.log().contains(line));
 }
 
+fn claims_fsynced_files(node: &Server) -> bool {
+    let file = std::fs::read_to_string(node.dir().join("nodes.conf")).unwrap();
+    let standing = file
+        .split_once(" standing ")
+        .map(|(_, rest)| rest.split(' ').next());
+    standing
+        .flatten()
+        .is_some_and(|it| it.trim_end().ends_with("/1"))
+}
+
+#[test]
+fn a_node_never_claims_files_that_lack_an_acknowledged_write() {
+    let nodes = shard_of("yes", |_, launch| fsyncing(launch));
+    let (primary, replica) = (&nodes[PRIMARY], &nodes[REPLICA]);
+    let set = |node: &Server, name, value| node.client().call(&["CONFIG", "SET", name, value]).ok();
+    let wait_claim = |node| wait_until("the claim", LONG, || claims_fsynced_files(node));
+    for number in 0..100 {
+        served(primary, &["SET", &number.to_string(), "v"]);
+    }
+    // The synchronisation outlasts several looks at the files, and no new base is completed after it.
+    set(primary, "rdb-key-save-delay", "25000");
+    set(replica, "rdb-key-save-delay", "100000000");
+    wait_claim(replica);
+    let syncs = primary.client().info("sync_full");
+    primary.client().call(&["DEBUG", "CHANGE-REPL-ID"]).ok();
+    primary
+        .client()
+        .call(&["CLIENT", "KILL", "TYPE", "replica"]);
+    wait_until("a full synchronisation", LONG, || {
+        primary.client().info("sync_full") != syncs
+    });
+    wait_linked(replica);
+    assert!(!claims_fsynced_files(replica));
+
+    wait_claim(primary);
+    set(primary, "appendfsync", "everysec");
+    assert!(!claims_fsynced_files(primary));
+}
+
+#[test]
+fn a_member_with_more_takes_over_from_shortened_files_even_if_it_has_no_fsynced_ones() {
+    let mut nodes = shard_of("yes", |role, launch| match role {
+        PRIMARY => fsyncing(launch),
+        _ => launch.option("save", "3600 1"),
+    });
+    write(&nodes[PRIMARY], "old");
+    write(&nodes[PRIMARY], "new");
+    served(&nodes[REPLICA], &["SAVE"]);
+    wait_until("the claim", LONG, || claims_fsynced_files(&nodes[PRIMARY]));
+    nodes[..2].iter_mut().for_each(cut_power);
+    let file = nodes[PRIMARY]
+        .dir()
+        .join("appendonlydir/appendonly.aof.1.incr.aof");
+    std::fs::write(file, "").unwrap();
+    nodes[..2].iter_mut().for_each(Server::start);
+    assert_eq!(value(&nodes), "new");
+}
+
+#[test]
+fn a_deposed_primary_does_not_win_by_writes_that_its_successor_never_had() {
+    let mut nodes = cluster(fsyncing(Launch::eagledb()), 1, 2);
+    write(&nodes[PRIMARY], "old");
+    nodes[1..].iter().for_each(wait_linked);
+    nodes[1..].iter_mut().for_each(Server::kill9);
+    served(&nodes[PRIMARY], &["SET", "bar", &"abandoned".repeat(2000)]);
+    cut_power(&mut nodes[PRIMARY]);
+    nodes[1..].iter_mut().for_each(Server::start);
+    served(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    write(&nodes[REPLICA], "new");
+    let replicas = |node: &Server| {
+        let id = node.client().call(&["CLUSTER", "MYID"]).text();
+        node.client()
+            .call(&["CLUSTER", "REPLICAS", &id])
+            .items()
+            .len()
+    };
+    wait_until("the other replica to follow", LONG, || {
+        replicas(&nodes[REPLICA]) == 1
+    });
+    nodes[1..].iter_mut().for_each(cut_power);
+    // The successor still waits for its other replica when the deposed primary answers.
+    nodes[..2].iter_mut().for_each(Server::start);
+    wait_until("the deposed primary to follow", LONG, || {
+        replicas(&nodes[REPLICA]) == 2
+    });
+    nodes[2].start();
+    assert_eq!(value(&nodes), "new");
+}
+
+#[test]
+fn nor_does_it_after_a_second_failover() {
+    let mut nodes = cluster(Launch::eagledb(), 1, 2);
+    write(&nodes[PRIMARY], "old");
+    nodes[1..].iter().for_each(wait_linked);
+    nodes[1..].iter_mut().for_each(Server::kill9);
+    served(&nodes[PRIMARY], &["SET", "bar", &"abandoned".repeat(2000)]);
+    nodes[PRIMARY].kill9();
+    nodes[1..].iter_mut().for_each(Server::start);
+    for (heir, other) in [(1, 2), (2, 1)] {
+        served(&nodes[heir], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+        wait_until("the other node to follow", LONG, || {
+            nodes[other].client().call(&["ROLE"]).items().get(2)
+                == Some(&Reply::Int(nodes[heir].port().into()))
+        });
+        write(&nodes[heir], "new");
+        if heir == 1 {
+            served(&nodes[other], &["SAVE"]);
+            write(&nodes[heir], "new");
+        }
+    }
+    // Only the snapshot from before the second failover is left.
+    nodes[1..].iter_mut().for_each(cut_power);
+    nodes[2].start();
+    nodes[PRIMARY].start();
+    let id = nodes[2].client().call(&["CLUSTER", "MYID"]).text();
+    wait_until("the deposed primary to follow", LONG, || {
+        served(&nodes[2], &["CLUSTER", "REPLICAS", &id])
+            .items()
+            .len()
+            == 2
+    });
+    nodes[1].start();
+    assert_eq!(value(&nodes), "new");
+}
+
+#[test]
+fn a_replica_does_not_win_with_the_data_of_its_former_shard() {
+    let mut nodes = cluster(fsyncing(Launch::eagledb()), 2, 1);
+    let has_bar = |node: &Server| node.client().call(&["GET", "bar"]).error().is_none();
+    nodes[..2].sort_by_cached_key(|node| !has_bar(node));
+    write(&nodes[0], "kept");
+    let mut client = nodes[1].client();
+    client.call(&["SET", "foo", &"other".repeat(4000)]).ok();
+    assert_eq!(client.call(&["WAITAOF", "0", "1", "0"]).items()[1].int(), 1);
+    let port = nodes[1].port().to_string();
+    nodes[2..].sort_by_cached_key(|node| node.client().info("master_port") != port);
+    served(
+        &nodes[0],
+        &["CONFIG", "SET", "repl-diskless-sync-delay", "1000"],
+    );
+    let id = served(&nodes[0], &["CLUSTER", "MYID"]).text();
+    served(&nodes[2], &["CLUSTER", "REPLICATE", &id]);
+    wait_until("the primary to know both replicas", LONG, || {
+        served(&nodes[0], &["CLUSTER", "REPLICAS", &id])
+            .items()
+            .len()
+            == 2
+    });
+    for place in [0, 2] {
+        cut_power(&mut nodes[place]);
+    }
+    for place in [2, 0] {
+        nodes[place].start();
+    }
+    assert_eq!(value(&nodes), "kept");
+}
+
+#[test]
+fn nor_does_a_replica_by_writes_that_its_primary_went_on_without() {
+    let mut nodes = cluster(fsyncing(Launch::eagledb()), 1, 1);
+    write(&nodes[PRIMARY], "old");
+    let file = nodes[PRIMARY]
+        .dir()
+        .join("appendonlydir/appendonly.aof.1.incr.aof");
+    let shorter = std::fs::read(&file).unwrap();
+    write(&nodes[PRIMARY], &"abandoned".repeat(2000));
+    nodes.iter_mut().for_each(cut_power);
+    std::fs::write(&file, shorter).unwrap();
+    nodes[PRIMARY].set_option("cluster-node-timeout", "300");
+    nodes[PRIMARY].start();
+    served(&nodes[PRIMARY], &["SET", "bar", "new"]);
+    cut_power(&mut nodes[PRIMARY]);
+    nodes[PRIMARY].set_option("cluster-node-timeout", &NEVER_MS.to_string());
+    nodes[REPLICA].start();
+    nodes[PRIMARY].start();
+    assert_eq!(value(&nodes), "new");
+}
+
+#[test]
+fn a_gap_between_two_files_is_refused() {
+    let mut nodes = cluster(fsyncing(Launch::eagledb()), 1, 1);
+    let node = &mut nodes[PRIMARY];
+    write(node, "old");
+    let folder = node.dir().join("appendonlydir");
+    let file = folder.join("appendonly.aof.1.incr.aof");
+    let shorter = std::fs::read(&file).unwrap();
+    write(node, "new");
+    served(node, &["CONFIG", "SET", "rdb-key-save-delay", "100000000"]);
+    served(node, &["BGREWRITEAOF"]);
+    wait_until("a write in the second file", LONG, || {
+        write(node, "newest");
+        let second = std::fs::read_to_string(folder.join("appendonly.aof.2.incr.aof"));
+        second.is_ok_and(|text| text.contains("newest"))
+    });
+    cut_power(node);
+    let whole = std::fs::read(&file).unwrap();
+    std::fs::write(&file, shorter).unwrap();
+    let (dir, port) = (node.dir().display().to_string(), node.port().to_string());
+    let line = [
+        "--dir",
+        &dir,
+        "--port",
+        &port,
+        "--appendonly",
+        "yes",
+        "--cluster-enabled",
+        "yes",
+    ];
+    let refusal = tool::run(binary::eagledb(), &line, "", LONG).failure();
+    assert!(
+        refusal.contains("are missing before the append only file"),
+        "{refusal}"
+    );
+    std::fs::write(&file, whole).unwrap();
+    node.start();
+    assert_eq!(value(&nodes), "newest");
+}
+
+#[test]
+fn of_two_members_that_have_loaded_their_files_the_one_with_more_takes_over() {
+    for shorter in [1, 2] {
+        let launch = fsyncing(Launch::eagledb()).option("cluster-lossless", "yes");
+        let mut nodes = cluster(
+            launch.option("cluster-lossless-timeout", &NEVER_MS.to_string()),
+            1,
+            2,
+        );
+        wait_until("three copies", LONG, || {
+            let copies = nodes[PRIMARY]
+                .client()
+                .cluster_info("cluster_lossless_copies");
+            copies == "3" && nodes.iter().all(claims_fsynced_files)
+        });
+        let last_file = |node: &Server| {
+            let folder = node.dir().join("appendonlydir");
+            let manifest = std::fs::read_to_string(folder.join("appendonly.aof.manifest")).unwrap();
+            folder.join(manifest.lines().last().unwrap().split(' ').nth(1).unwrap())
+        };
+        let mut ends = Vec::new();
+        for (place, text) in [(PRIMARY, "old"), (shorter, "newer")] {
+            served(&nodes[PRIMARY], &["SET", "bar", text]);
+            let file = last_file(&nodes[place]);
+            ends.push((std::fs::read(&file).unwrap(), file));
+        }
+        served(&nodes[PRIMARY], &["SET", "bar", "newest"]);
+        nodes.iter().for_each(|node| node.signal(Signal::STOP));
+        nodes.iter_mut().for_each(cut_power);
+        for (bytes, file) in ends {
+            std::fs::write(file, bytes).unwrap();
+        }
+        for place in [PRIMARY, shorter, 3 - shorter] {
+            nodes[place].start();
+        }
+        assert_eq!(value(&nodes), "newest");
+    }
+}
+
 #[test]
 fn a_damaged_replica_keeps_its_keys_from_a_primary_that_returns_empty() {
     let mut nodes = with_damaged_replica();
@@ -217,7 +474,11 @@ fn so_does_a_replica_that_has_begun_its_repair() {
     let delay = ["CONFIG", "SET", "rdb-key-save-delay", "100000000"];
     nodes[PRIMARY].client().call(&delay).ok();
     nodes[REPLICA].start();
-    wait_logged(&nodes[REPLICA], "restarts with a new pool");
+    wait_until("the new pool to wait for its data", LONG, || {
+        let log = nodes[REPLICA].log();
+        let restart = log.split_once("restarts with a new pool");
+        restart.is_some_and(|(_, later)| later.contains("Ready to accept"))
+    });
     cut_power(&mut nodes[PRIMARY]);
     nodes[PRIMARY].start();
     assert_eq!(value(&nodes), "kept");
@@ -235,6 +496,9 @@ fn an_empty_primary_waits_for_a_decision_if_the_pool_of_its_replica_cannot_be_op
     wait_logged(&nodes[PRIMARY], "has more data than this primary");
     let mut primary = nodes[PRIMARY].client();
     assert!(primary.call(&["GET", "bar"]).error().is_some());
+    wait_until("health to be critical", LONG, || {
+        primary.info("health_status") == "critical"
+    });
     let id = nodes[REPLICA].client().call(&["CLUSTER", "MYID"]).text();
     primary.call(&["CLUSTER", "FORGET", &id]).ok();
     assert!(served(&nodes[PRIMARY], &["GET", "bar"]).is_nil());

@@ -58,6 +58,7 @@ mod replica_validity;
 mod reshape;
 mod search;
 mod search_amid_changes;
+mod sentinel_port;
 mod sentinel_view;
 mod sharing;
 mod sketches;

@@ -6,16 +6,16 @@ use eagledb_tests::replicas::{LONG, follow};
 use eagledb_tests::{Client, Launch, Reply, Server, wait_for, wait_until};
 use rustix::process::Signal;
 
-fn call(client: &mut Client, line: &str) -> Reply {
+pub fn call(client: &mut Client, line: &str) -> Reply {
     client.call(&Vec::from_iter(line.split(' ')))
 }
 
-fn named_port(client: &mut Client) -> Option<u16> {
+pub fn named_port(client: &mut Client) -> Option<u16> {
     let address = call(client, "SENTINEL GET-MASTER-ADDR-BY-NAME main");
     (!address.is_nil()).then(|| address.items()[1].text().parse().unwrap())
 }
 
-fn field(description: &Reply, name: &str) -> String {
+pub fn field(description: &Reply, name: &str) -> String {
     let mut pairs = description.items().chunks(2);
     pairs.find(|pair| pair[0].text() == name).expect(name)[1].text()
 }

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use eagledb_tests::admin;
+use eagledb_tests::port::Port;
 use eagledb_tests::replicas::{LONG, follow, wait_linked, wait_online};
 use eagledb_tests::{Client, Launch, Peer, Reply, Server, wait_until};
 
@@ -295,6 +296,99 @@ fn move_goes_in_and_back_under_a_sentinel_without_losing_a_write() {
     for server in [&redis, &other, &ours] {
         wait_has(server, &reads);
     }
+}
+
+#[test]
+fn move_goes_into_a_shard_without_sentinels_and_back_without_losing_a_write() {
+    let Some(launch) = Peer::Redis88.launch() else {
+        return;
+    };
+    let (redis, other) = (start(launch.clone()), start(launch));
+    let ports = [(); 3].map(|()| Port::claim());
+    let roles = ["cluster-lossless", "cluster-lossless", "cluster-witness"];
+    let node = |(port, role): (&Port, &str)| {
+        let launch = (Launch::eagledb().option("cluster-sentinel-name", "data"))
+            .option("cluster-sentinel-port", &port.number().to_string())
+            .option("appendonly", "yes");
+        start(launch.option("dialect", "redis-8.8").option(role, "yes"))
+    };
+    let mut nodes: Vec<Server> = ports.iter().zip(roles).map(node).collect();
+    let [a, b, c] = [0, 1, 2].map(|at| nodes[at].address());
+    admin::run(&["cluster", "create", &a, &b, &c, "--replicas", "1", "--yes"]).success();
+    nodes[..2].sort_by_cached_key(|node| node.client().info("role"));
+    let mut reads = write_all_types(&redis, "0");
+    follow(&other, &redis);
+    let (sentinel, stop) = (watch(&redis, ""), AtomicBool::new(false));
+    sentinel
+        .client()
+        .call(&["SENTINEL", "SET", "data", "down-after-milliseconds", "3000"])
+        .ok();
+    let priority = |server: &Server| call(server, "CONFIG GET replica-priority").items()[1].text();
+    let go = |from: &Server, to: &Server| {
+        admin::run(&[
+            "move",
+            "--from",
+            &from.address(),
+            "--to",
+            &to.address(),
+            "--yes",
+        ])
+        .success()
+    };
+    let last = std::thread::scope(|scope| {
+        let writer = scope.spawn(|| count_up(&sentinel, &stop));
+        let moves = scope.spawn(|| {
+            wait_watches(&sentinel, &redis);
+            let said = go(&redis, &nodes[2]);
+            assert!(said.contains("The sentinels announce it"), "{said}");
+            assert_eq!(named_port(&sentinel), nodes[0].port());
+            assert_eq!([&redis, &other, &nodes[1]].map(priority), ["0", "0", "100"]);
+            wait_follows(&other, &nodes[0]);
+            reads.extend(write_all_types(&nodes[0], "1"));
+            // A real sentinel cannot make the primary copy another server.
+            let order = format!("REPLICAOF 127.0.0.1 {}", other.port());
+            assert!(
+                call(&nodes[0], &order)
+                    .expect_error()
+                    .contains("not allowed")
+            );
+
+            // The old sentinel follows a failover of the shard.
+            wait_until("the sentinel to know the replica", LONG, || {
+                let known = call(&sentinel, "SENTINEL REPLICAS data");
+                let is_ready = |fields: &Reply| {
+                    let fields = Vec::from_iter(fields.items().iter().map(Reply::text));
+                    fields.contains(&nodes[1].address()) && fields.contains(&"ok".to_owned())
+                };
+                known.items().iter().any(is_ready)
+            });
+            nodes[0].kill9();
+            wait_watches(&sentinel, &nodes[1]);
+            nodes[0].start();
+            for server in [&redis, &other, &nodes[0]] {
+                wait_follows(server, &nodes[1]);
+            }
+            reads.extend(write_all_types(&nodes[1], "2"));
+
+            go(&nodes[2], &redis);
+            assert_eq!(named_port(&sentinel), redis.port());
+            let servers = [&redis, &other, &nodes[0], &nodes[1]];
+            assert_eq!(servers.map(priority), ["100", "100", "0", "0"]);
+            assert!(
+                call(&nodes[1], "SET a 1")
+                    .expect_error()
+                    .starts_with("READONLY")
+            );
+            reads.extend(write_all_types(&redis, "3"));
+            servers.iter().for_each(|server| wait_has(server, &reads));
+            // Otherwise the restarted node would be killed with the thread that has started it.
+            nodes[0].kill9();
+        });
+        let moved = moves.join();
+        stop.store(true, Relaxed);
+        moved.and(writer.join()).unwrap()
+    });
+    assert!(last > 0 && call(&redis, "GET counter").text().parse::<i64>().unwrap() >= last);
 }
 
 #[test]

@@ -32,8 +32,14 @@ call() (
   timeout 10 redis-cli "${tls[@]}" --user default -h "$NAME-$1.$DOMAIN" "${@:2}" 2>/dev/null | tr -d '\r'
 )
 
-# field NAME POD WORD...: a field of INFO or CLUSTER INFO.
+# report POD info|nodes: a node with a port for its sentinel gives these only after another CLUSTER command.
+report() { printf 'cluster myid\ncluster %s\n' "$2" | call "$1" | tail -n +2; }
+
+# field NAME POD WORD...: a field of INFO.
 field() { call "${@:2}" | sed -n "s/^$1://p"; }
+
+# cluster_field NAME POD: a field of CLUSTER INFO.
+cluster_field() { report "$2" info | sed -n "s/^$1://p"; }
 
 # setting POD DIRECTIVE
 setting() { call "$1" config get "$2" | tail -n +2; }
@@ -76,7 +82,7 @@ may_upgrade() {
   obstacle="$NAME-0 is not ready, or refuses this job. A new password needs previousPasswordSecret, and a new certificate needs an"
   obstacle+=" authority that the pods trust."
   log_in 0 && is_ready 0 || return 1
-  mapfile -t members < <(call 0 cluster nodes | sed -n "s/.*,$NAME-\([0-9]*\)\.${DOMAIN}[ ,].*/\1/p" | sort -nu)
+  mapfile -t members < <(report 0 nodes | sed -n "s/.*,$NAME-\([0-9]*\)\.${DOMAIN}[ ,].*/\1/p" | sort -nu)
   ((${#members[@]} > 0)) || return 1
   running=()
   for pod in "${members[@]}"; do
@@ -93,7 +99,7 @@ may_upgrade() {
 # Fails if a new maxmemory, or a lower number of shards, leaves too little room for the data.
 check_memory() {
   local pod used present
-  present=$(field cluster_size 0 cluster info)
+  present=$(cluster_field cluster_size 0)
   for pod in "${running[@]}"; do
     [[ $(setting "$pod" maxmemory-policy) == noeviction ]] || continue
     used=$(field used_memory "$pod" info memory)
@@ -133,7 +139,7 @@ links_have_secret() {
   local pod
   for pod in "${running[@]}"; do
     obstacle="$NAME-$pod has links without the new bus secret. Nodes outside this release need it too."
-    [[ $(call "$pod" cluster info | grep -cE '^cluster_bus_links_with(out|_second)_secret:0$') == 2 ]] || return 1
+    [[ $(report "$pod" info | grep -cE '^cluster_bus_links_with(out|_second)_secret:0$') == 2 ]] || return 1
   done
 }
 
@@ -161,8 +167,8 @@ change_bus_secret() {
 has_shape() {
   local nodes lease primary
   obstacle="the cluster does not have $SHARDS shards with $REPLICAS replicas each."
-  nodes=$(call 0 cluster nodes) && lease=$(call 0 cluster lease status) || return 1
-  [[ $(field cluster_size 0 cluster info) == "$SHARDS" && ! $lease =~ [0-9a-f]{40} ]] || return 1
+  nodes=$(report 0 nodes) && lease=$(call 0 cluster lease status) || return 1
+  [[ $(cluster_field cluster_size 0) == "$SHARDS" && ! $lease =~ [0-9a-f]{40} ]] || return 1
   while read -r primary; do
     [[ $(grep -c " $primary " <<<"$nodes") == "$REPLICAS" ]] || return 1
   done < <(awk 'NF > 8 { print $1 }' <<<"$nodes")
@@ -184,7 +190,7 @@ is_at_rest() {
     uptime=$(field uptime_in_seconds "$pod" info server)
     ((${uptime:-0} > 30)) || return 1
     # A pod that was drained for an upgrade which then failed is ready only when it is added again.
-    is_ready "$pod" || [[ $(field cluster_form_state "$pod" cluster info) == stopped ]] || return 1
+    is_ready "$pod" || [[ $(cluster_field cluster_form_state "$pod") == stopped ]] || return 1
   done
 }
 
@@ -200,13 +206,13 @@ scale() {
 
 is_up() {
   obstacle="the cluster is not up."
-  [[ $(field cluster_state 0 cluster info) == ok ]]
+  [[ $(cluster_field cluster_state 0) == ok ]]
 }
 
 # The witness is the pod after those with data.
 has_witness() {
   obstacle="$NAME-$count has not joined as the witness."
-  [[ $(field cluster_known_nodes "$count" cluster info) != 1 ]] ||
+  [[ $(cluster_field cluster_known_nodes "$count") != 1 ]] ||
     eagledb cluster add "$NAME-$count.$DOMAIN:6379" --yes --host "$NAME-0.$DOMAIN" --port 6379 "${tls[@]}" || return 1
   [[ $(call "$count" sentinel ckquorum "$SENTINEL") == OK* ]]
 }
@@ -243,8 +249,9 @@ case $1 in
     key=helm-test:$RANDOM$RANDOM pods=(0 $((count - 1)))
     if [[ -n ${SENTINEL:-} ]]; then
       wait_for 60 has_witness
-      # A replica would refuse the writes. The witness redirects them.
-      pods=("$count" "$count")
+      # A replica would refuse the writes.
+      pods=(0 0)
+      [[ $(field role 0 info replication) == master ]] || pods=(1 1)
     fi
     [[ $(call "${pods[0]}" -c set "$key" written nx ex 60) == OK && $(call "${pods[1]}" -c getdel "$key") == written ]] ||
       fail "A key could not be written and read."

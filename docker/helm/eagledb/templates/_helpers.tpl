@@ -52,6 +52,13 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- $role := `case $POD_NAME in *-2) set -- --cluster-witness yes "$@" ;; *) set -- "--cluster-form $CLUSTER_FORM" "$@" ;; esac; ` -}}
 {{- $args = list "sh" "-c" (print $role $start) "sh" "--metrics-port" "9121" "--cluster-sentinel-name" . -}}
 {{- end -}}
+{{- if .Values.sentinelPort -}}
+{{- $_ := required "sentinelPort needs sentinel" .Values.sentinel -}}
+{{- $args = concat $args (list "--cluster-sentinel-port" "26379") -}}
+{{- end -}}
+{{- if .Values.sentinelPasswordSecret -}}
+{{- $args = concat $args (list "--cluster-sentinel-password" "$(SENTINEL_PASSWORD)") -}}
+{{- end -}}
 {{- with .Values.dialect -}}
 {{- $args = concat $args (list "--dialect" .) -}}
 {{- end -}}

@@ -17,7 +17,11 @@ spec:
         {{- range .Values.networkPolicy.nodes }}
         - {{ toJson . }}
         {{- end }}
-    {{- range $port, $peers := dict "6379" .Values.networkPolicy.clients "9121" .Values.networkPolicy.metrics }}
+    {{- $ports := dict "6379" .Values.networkPolicy.clients "9121" .Values.networkPolicy.metrics }}
+    {{- if .Values.sentinelPort }}
+    {{- $_ := set $ports "26379" .Values.networkPolicy.clients }}
+    {{- end }}
+    {{- range $port, $peers := $ports }}
     - ports: [{port: {{ $port }}}]
       {{- with $peers }}
       from: {{ toJson . }}

@@ -12,6 +12,9 @@ spec:
     - {name: client, port: 6379}
     - {name: bus, port: 16379}
     - {name: metrics, port: 9121}
+    {{- if .Values.sentinelPort }}
+    - {name: sentinel, port: 26379}
+    {{- end }}
 ---
 # Where clients connect first.
 apiVersion: v1
@@ -23,3 +26,6 @@ spec:
   selector: {{- include "eagledb.labels" . | nindent 4 }}
   ports:
     - {name: client, port: 6379}
+    {{- if .Values.sentinelPort }}
+    - {name: sentinel, port: 26379}
+    {{- end }}

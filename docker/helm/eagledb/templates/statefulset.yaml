@@ -49,10 +49,16 @@ spec:
             - {name: ZONE, valueFrom: {fieldRef: {fieldPath: {{ .Values.zoneField | quote }}}}}
             - {name: CLUSTER_FORM, valueFrom: {configMapKeyRef: {name: {{ include "eagledb.name" . }}-form, key: line}}}
             {{- include "eagledb.secrets" . | nindent 12 }}
+            {{- with .Values.sentinelPasswordSecret }}
+            - {name: SENTINEL_PASSWORD, valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: password}}}
+            {{- end }}
           ports:
             - {name: client, containerPort: 6379}
             - {name: bus, containerPort: 16379}
             - {name: metrics, containerPort: 9121}
+            {{- if .Values.sentinelPort }}
+            - {name: sentinel, containerPort: 26379}
+            {{- end }}
           # Liveness does not depend on other nodes, so a node that waits for them is not restarted.
           livenessProbe:
             httpGet: {path: /healthz, port: metrics}

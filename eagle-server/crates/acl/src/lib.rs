@@ -38,6 +38,7 @@ pub use file::Declaration;
 pub use identity::Identity;
 pub use log::{DenialContext, Log, LogEntry, Numbered, Reason};
 pub use login::Login;
+pub use password::PasswordHash;
 pub use rule_error::{RuleError, syntax_error_cause};
 pub use selector::{AccessRequest, ChannelUse, DatabaseUse, Denial, KeyUse, Selector};
 pub use user::{User, allows_key, key_patterns, may_read_key};

@@ -102,7 +102,9 @@ pub fn if_whole<'a, T>(
     if info.is_cluster() {
         // After a CLUSTER command, a proxying node counts only its own keys.
         primary.cluster_info()?;
-        heir.cluster_info()?;
+        if heir.section("cluster")?.is_cluster() {
+            heir.cluster_info()?;
+        }
     }
     let pause_ms = PAUSE_MAX.as_millis().to_string();
     primary.call(&["CLIENT", "PAUSE", &pause_ms, "WRITE"])?;

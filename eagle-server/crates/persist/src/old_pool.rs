@@ -108,7 +108,7 @@ impl OldPool {
 }
 
 /// The first pool that was released for `reason`, and is still beside `home`.
-pub fn released(home: &Path, reason: Reason) -> Option<PathBuf> {
+pub fn find_released(home: &Path, reason: Reason) -> Option<PathBuf> {
     /// A released pool takes the lowest free number.
     const NUMBER_MAX: u32 = 16;
     let name = |number| home.with_added_extension(format!("{}-{number}", reason.name()));

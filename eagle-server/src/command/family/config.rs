@@ -196,6 +196,7 @@ fn reset_statistics(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         cluster.act(|state, _| state.reset_counters());
     }
     cx.node.used_peak.reset();
+    cx.node.services().later_counts.reset();
     cx.node.replicas.reset_counts();
     cx.node.saving.reset_count();
     cx.node.append_log.reset_counts();

@@ -165,7 +165,12 @@ const AUTH: Command = Command::new(
 .secretive()
 .family(Categories::CONNECTION);
 
-const WRONG_PASSWORD: CommandError =
+pub(super) const NO_PASSWORD: CommandError = CommandError::new(
+    "ERR AUTH <password> called without any password configured for the default user. Are you sure your \
+     configuration is correct?",
+);
+
+pub(super) const WRONG_PASSWORD: CommandError =
     CommandError::new("WRONGPASS invalid username-password pair or user is disabled.");
 
 fn auth(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
@@ -174,10 +179,7 @@ fn auth(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return Err(errors::SYNTAX);
     }
     if args.len() == 1 && cx.node.acl.default_user().user().is_nopass() {
-        return Err(CommandError::new(
-            "ERR AUTH <password> called without any password configured for the default user. Are you sure your \
-             configuration is correct?",
-        ));
+        return Err(NO_PASSWORD);
     }
     let user = if args.len() == 2 {
         args.word()?
@@ -250,14 +252,18 @@ fn hello(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     cx.out.bulk("id");
     cx.out.integer(cx.session.info.id as i64);
     cx.out.bulk("mode");
-    cx.out.bulk(if cx.is_clustered() {
+    cx.out.bulk(if cx.shows_cluster() {
         "cluster"
     } else {
         "standalone"
     });
     cx.out.bulk("role");
     let is_replica = cx.node.following.is_replica() || with_primary(cx, |_| ()).is_some();
-    cx.out.bulk(if is_replica { "replica" } else { "master" });
+    cx.out.bulk(if is_replica {
+        "replica"
+    } else {
+        cx.role_of_primary()
+    });
     cx.out.bulk("modules");
     cx.out.array(0);
     if has_zone {
@@ -289,27 +295,14 @@ fn read_hello(cx: &mut Context<'_>, args: &mut Args<'_>) -> Result<Option<Protoc
                 false => cx.session.info.set_name(checked),
             }
         } else {
-            return Err(CommandError::quoting(&[
-                b"ERR Syntax error in HELLO option '",
-                option,
-                b"'",
-            ]));
+            return Err(unknown_hello_option(option));
         }
     }
     if let Some((user, password)) = login {
         authenticate(cx, args.argv()[0], user, password)?;
     }
     if !cx.session.authenticated {
-        let form = if is_deferred {
-            "HELLO <proto>"
-        } else {
-            "HELLO"
-        };
-        return Err(CommandError::owned(format!(
-            "NOAUTH HELLO must be called with the client already authenticated, otherwise the {form} AUTH <user> \
-             <pass> option can be used to authenticate the client and select the RESP protocol version at the \
-             same time"
-        )));
+        return Err(hello_needs_login(&cx.config));
     }
     if let Some(name) = name {
         cx.session.info.set_name(name);
@@ -317,7 +310,23 @@ fn read_hello(cx: &mut Context<'_>, args: &mut Args<'_>) -> Result<Option<Protoc
     Ok(protocol)
 }
 
-fn read_protocol(args: &mut Args<'_>) -> Result<Protocol, CommandError> {
+pub(super) fn unknown_hello_option(option: &[u8]) -> CommandError {
+    CommandError::quoting(&[b"ERR Syntax error in HELLO option '", option, b"'"])
+}
+
+pub(super) fn hello_needs_login(config: &eagle_base::config::Config) -> CommandError {
+    let form = match config.manners().hello_is_all_or_nothing {
+        true => "HELLO <proto>",
+        false => "HELLO",
+    };
+    CommandError::owned(format!(
+        "NOAUTH HELLO must be called with the client already authenticated, otherwise the {form} AUTH <user> \
+         <pass> option can be used to authenticate the client and select the RESP protocol version at the \
+         same time"
+    ))
+}
+
+pub(super) fn read_protocol(args: &mut Args<'_>) -> Result<Protocol, CommandError> {
     match args.integer() {
         Ok(2) => Ok(Protocol::Resp2),
         Ok(3) => Ok(Protocol::Resp3),

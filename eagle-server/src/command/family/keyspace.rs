@@ -7,7 +7,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::{Forwarding, Gather, Merge};
 use crate::command::request::scan::{ScanOptions, Scanned, read_cursor, slot_of_pattern};
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Scope, Traits};
-use crate::command::service::{pool_file, saving};
+use crate::command::service::{pool_file, saving, sentinel};
 use crate::node::{Node, Thread};
 use crate::session::OUTPUT_BYTES_FREE;
 use eagle_base::process::threads::offload;
@@ -375,7 +375,8 @@ const SWAPDB: Command = Command::new(
 .is(Traits::LEAVES_NAMESPACE);
 
 fn swapdb(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    if cx.is_clustered() {
+    let is_checked = cx.is_clustered() && !cx.origin().has_run_before();
+    if is_checked && !sentinel::keeps_all_slots(cx.node) {
         return Err(CommandError::new(
             "ERR SWAPDB is not allowed in cluster mode",
         ));
@@ -395,6 +396,18 @@ fn swapdb(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         CommandError::new("ERR invalid second DB index"),
     )?;
     let (a, b) = (cx.parse_db(first)?, cx.parse_db(second)?);
+    if is_checked {
+        let definitions = cx.node.services().definitions.read();
+        if definitions
+            .schemas
+            .keys()
+            .any(|(db, _)| [a, b].contains(db))
+        {
+            return Err(CommandError::new(
+                "ERR SWAPDB is not allowed in cluster mode for a database with a search index",
+            ));
+        }
+    }
     if a != b {
         // A watched key changes unless it is missing before and after.
         for (db, other) in [(a, b), (b, a)] {

@@ -42,7 +42,7 @@ mod pubsub;
 mod replication;
 pub mod scripting;
 mod search;
-mod sentinel;
+pub(crate) mod sentinel;
 pub(in crate::command) mod series;
 mod server;
 mod set;

@@ -13,6 +13,7 @@ use crate::command::service::failover;
 use crate::command::service::follow;
 use crate::command::service::older_replicas;
 use crate::command::service::replication;
+use crate::command::service::sentinel;
 use crate::repl::{Feed, Handover, HandoverPhase, Member, Phase, Start, Transfer};
 use crate::session::ADDRESS_BYTES_MAX;
 use eagle_base::config::special::PrimaryAddress;
@@ -189,9 +190,14 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
 fn become_primary_in_place_of(cx: &Context<'_>, id: &[u8]) -> Result<(), CommandError> {
     let node = cx.node;
     let _locks = node.keyspace.lock(Access::All);
-    if !node.following.is_replica() {
+    let Some(link) = node.following.link() else {
         return Err(CommandError::new(
             "ERR PSYNC FAILOVER can't be sent to a master.",
+        ));
+    };
+    if node.cluster.is_some() && !link.leaves_cluster() {
+        return Err(CommandError::new(
+            "ERR PSYNC FAILOVER not allowed in cluster mode.",
         ));
     }
     if !node
@@ -214,12 +220,7 @@ fn become_primary_in_place_of(cx: &Context<'_>, id: &[u8]) -> Result<(), Command
 /// Returns the client as CLIENT LIST shows it.
 fn client_of(cx: &Context<'_>) -> String {
     let mut client = String::new();
-    describe(
-        cx.now_ms,
-        &cx.session.info,
-        cx.config.manners(),
-        &mut client,
-    );
+    describe(cx.now_ms, &cx.session.info, cx.node.dialect(), &mut client);
     eagle_base::log::user_data(client.trim_end())
 }
 
@@ -437,6 +438,10 @@ fn acknowledge(cx: &mut Context<'_>, value: &[u8], rest: &[&[u8]]) {
         {
             *replica.setup.lock() = crate::repl::setup::Setup::parse(text);
         }
+        if let Some(cluster) = cx.node.cluster.as_ref().filter(|_| !replica.has_acked()) {
+            let address = replica.offer.name(&replica.client);
+            cluster.act(|state, _| eagle_cluster::lossless::Rules::note_follower(state, &address));
+        }
         replica.acknowledge(position, cx.now_ms / 1000);
         if cx.session.replica_term.is_some() {
             cx.thread.lossless.acknowledge(info.id, position);
@@ -507,8 +512,14 @@ const SLAVEOF: Command = Command::new(
 .scope(Scope::All)
 .forwarded(Forwarding::Here);
 
+/// Whether this cluster node may follow a server outside its cluster, as `eagledb move` makes it do. The client must know of the cluster:
+/// a real sentinel that still watches this node does not, and would have it copy an outdated server after a failover.
+fn may_move_service(cx: &Context<'_>) -> bool {
+    cx.session.knows_cluster.get() && sentinel::keeps_all_slots(cx.node)
+}
+
 fn replicaof(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    if cx.is_clustered() {
+    if cx.is_clustered() && !may_move_service(cx) {
         return Err(CommandError::new(
             "ERR REPLICAOF not allowed in cluster mode.",
         ));
@@ -559,7 +570,7 @@ fn replicaof(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         cx.out.simple("OK Already connected to specified master");
         return Ok(Flow::Done);
     }
-    follow::become_replica(node, primary, false);
+    follow::become_replica_by_order(node, primary);
     asked_by(&format!("REPLICAOF {host}:{port} enabled"));
     cx.reply_ok()
 }
@@ -583,7 +594,7 @@ const FAILOVER: Command = Command::new(
 .forwarded(Forwarding::Here);
 
 fn failover(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
-    if cx.is_clustered() {
+    if cx.is_clustered() && !may_move_service(cx) {
         return Err(CommandError::new(
             "ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead.",
         ));

@@ -89,7 +89,7 @@ fn role(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         }
         None => {
             cx.out.array(3);
-            cx.out.bulk("master");
+            cx.out.bulk(cx.role_of_primary());
             cx.out.integer(cx.node.keyspace.ring_head() as i64);
             let mut replicas = cx.node.replicas.all();
             replicas.retain(|replica| replica.phase() == Phase::Online);

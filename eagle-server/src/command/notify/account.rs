@@ -81,6 +81,7 @@ fn log_command(cx: &Context<'_>, limits: &Monitoring, argv: &[&[u8]], us: u64, r
     let reaches = |figure: u64, least: i64| u64::try_from(least).is_ok_and(|least| figure >= least);
     if reaches(us, limits.slowlog_log_slower_than) {
         push(cx, &cx.node.slowlog, argv, us, limits.slowlog_max_len);
+        cx.node.services().later_counts.note_slow(us);
     }
     let request_bytes = Args::new(argv, 0).request_bytes() as u64;
     if reaches(request_bytes, limits.commandlog_request_larger_than) {
@@ -146,6 +147,7 @@ impl LateAccount {
         // With a threshold of 0, the handler's call is in the log already.
         if (1..=us as i64).contains(&limits.slowlog_log_slower_than) {
             let len_max = limits.slowlog_max_len as usize;
+            thread.node.services().later_counts.note_slow(us);
             thread.node.slowlog.push_clipped(
                 &client.addr,
                 client.name(),

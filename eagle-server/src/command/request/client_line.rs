@@ -2,7 +2,7 @@
 
 use super::table::table;
 use crate::session::{CachingFlags, ClientInfo};
-use eagle_base::config::Manners;
+use eagle_base::config::Differences;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The letters of the field `flags`.
@@ -49,7 +49,7 @@ pub(in crate::command) fn capabilities(client: &ClientInfo) -> &'static str {
 pub(in crate::command) fn describe(
     now_ms: u64,
     client: &ClientInfo,
-    manners: &Manners,
+    manners: &Differences,
     text: &mut String,
 ) {
     describe_without(0, now_ms, client, manners, text);
@@ -60,7 +60,7 @@ pub(in crate::command) fn describe_without(
     running_bytes: usize,
     now_ms: u64,
     client: &ClientInfo,
-    manners: &Manners,
+    manners: &Differences,
     text: &mut String,
 ) {
     number(text, "id=", client.id);
@@ -125,7 +125,7 @@ fn write_buffers(running_bytes: usize, client: &ClientInfo, text: &mut String) {
     word(text, " events=", if output > 0 { "rw" } else { "r" });
 }
 
-fn write_later_fields(client: &ClientInfo, manners: &Manners, text: &mut String) {
+fn write_later_fields(client: &ClientInfo, manners: &Differences, text: &mut String) {
     // Clients for 7.0 never set these, so they do not see them.
     let (library, version) = client.library();
     if manners.client_line_has_watch_and_library || !library.is_empty() || !version.is_empty() {
@@ -136,10 +136,15 @@ fn write_later_fields(client: &ClientInfo, manners: &Manners, text: &mut String)
         // As in a Redis without I/O threads: the thread that runs a request has read it.
         text.push_str(" io-thread=0");
     }
-    if manners.client_line_has_totals {
+    if manners.client_line_has_totals || manners.reports_as_redis_8_8 {
         number(text, " tot-net-in=", client.bytes_in.value());
         number(text, " tot-net-out=", client.bytes_out.value());
-        number(text, " tot-cmds=", client.commands.value());
+        // Counting the calls of scripts and transactions too would slow down every command.
+        let commands = match manners.client_line_has_totals {
+            true => &client.commands,
+            false => &client.requests,
+        };
+        number(text, " tot-cmds=", commands.value());
     }
 }
 

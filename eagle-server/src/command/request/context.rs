@@ -223,6 +223,24 @@ impl Context<'_> {
         self.config.cluster.cluster_enabled
     }
 
+    /// Whether the client is told that this node is part of a cluster.
+    pub(crate) fn shows_cluster(&self) -> bool {
+        self.is_clustered() && !self.session.info.sees_single_server()
+    }
+
+    /// The role that a client is told of a node that is no replica. Load balancers send writes to each `master`.
+    pub(crate) fn role_of_primary(&self) -> &'static str {
+        let cluster = self.node.cluster.as_ref();
+        let topology = cluster
+            .filter(|_| !self.shows_cluster())
+            .map(|it| it.topology());
+        match topology.is_some_and(|it| !it.serving().contains(&it.myself())) {
+            false => "master",
+            true if self.thread.with_added(|it| it.lossless.cluster_witness) => "witness",
+            true => "none",
+        }
+    }
+
     /// Whether this node knows no database but number 0.
     pub fn has_one_database(&self) -> bool {
         self.is_clustered() && !self.config.has_cluster_databases()

@@ -478,7 +478,7 @@ fn note(
     now_ms: u64,
 ) {
     let mut line = String::new();
-    client_line::describe(now_ms, client, node.config.load().manners(), &mut line);
+    client_line::describe(now_ms, client, node.dialect(), &mut line);
     let entry = LogEntry {
         count: 1,
         reason,

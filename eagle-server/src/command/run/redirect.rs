@@ -204,6 +204,9 @@ fn by_slots(
         Route::Moved(slot, _) if is_plain_replica && topology.is_my_primarys(slot) => {
             Route::Refused(READ_ONLY)
         }
+        Route::Moved(..) if session.info.sees_single_server() && !is_on(config, session) => {
+            Route::Refused("ERR This node has no data. Ask a sentinel for the primary")
+        }
         route => route,
     }
 }

@@ -222,7 +222,7 @@ fn prepare(
     if flags.has(ScriptFlags::COMPATIBLE) {
         return Ok(());
     }
-    if flags.has(ScriptFlags::NO_CLUSTER) && cx.is_clustered() {
+    if flags.has(ScriptFlags::NO_CLUSTER) && cx.shows_cluster() {
         return Err(CommandError::new(
             "ERR Can not run script on cluster, 'no-cluster' flag is set.",
         ));

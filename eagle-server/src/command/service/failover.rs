@@ -9,7 +9,7 @@
 //!
 //! No node accepts writes between the moment when the replica has everything and the moment when it is the primary.
 
-use super::follow::{become_primary, become_replica};
+use super::follow::{become_primary, become_replica_by_order};
 use crate::node::Node;
 use crate::repl::{Handover, HandoverPhase, Phase, Replica};
 use crate::session::{PauseMode, PausedBy};
@@ -111,7 +111,7 @@ pub fn go_on(node: &Arc<Node>) {
             tracing::info!("Failover target is synced, failing over.");
         }
         node.failover.proceed(target.clone());
-        become_replica(node, target, false);
+        become_replica_by_order(node, target);
     }
 }
 

@@ -8,6 +8,7 @@ pub mod evict;
 pub mod failover;
 pub(crate) mod feeds;
 pub mod follow;
+pub(crate) mod fsync_claim;
 pub mod headroom;
 pub mod health;
 pub(crate) mod key_names;

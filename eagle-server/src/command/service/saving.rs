@@ -98,8 +98,10 @@ pub(super) fn write(node: &Node, guard: SaveGuard<'_>, at_cut: impl FnOnce()) ->
         &guard.progress,
         at_cut,
     );
+    let failures = &node.services().later_counts.failed_saves_in_a_row;
     match &written {
         Ok(()) => {
+            failures.store(0, Relaxed);
             own_files::note_snapshot(node, &config, loads);
             node.forgive_changes(changes);
             guard.succeed(unix_ms() / 1000);
@@ -111,7 +113,10 @@ pub(super) fn write(node: &Node, guard: SaveGuard<'_>, at_cut: impl FnOnce()) ->
         Err(error) if error.kind() == io::ErrorKind::Interrupted => {
             tracing::warn!("Writing the snapshot was cancelled");
         }
-        Err(error) => tracing::warn!("Error saving DB on disk: {error}"),
+        Err(error) => {
+            failures.fetch_add(1, Relaxed);
+            tracing::warn!("Error saving DB on disk: {error}");
+        }
     }
     written
 }

@@ -197,8 +197,8 @@ impl Replay<'_> {
             && start > end
         {
             return Err(format!(
-                "{} bytes of writes are missing before the append only file {name}: the file before it has lost its end. To load \
-                 it without them, remove its first #OFFSET: line",
+                "{} bytes of writes are missing before the append only file {name}: the file before it has lost its end. Move the \
+                 files away, and a replica takes over. Only if there is no other copy, remove the first #OFFSET: line of that file",
                 start - end
             ));
         }

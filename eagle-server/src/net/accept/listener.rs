@@ -162,7 +162,7 @@ impl Listener {
 }
 
 /// Sets the options of TCP for clients, with the seconds of `tcp-keepalive`. A Unix socket refuses them.
-fn set_options(socket: &Socket, keepalive_s: u64) {
+pub(in crate::net) fn set_options(socket: &Socket, keepalive_s: u64) {
     let _ = socket.set_tcp_nodelay(true);
     let probes = TcpKeepalive::new()
         .with_time(Duration::from_secs(keepalive_s))

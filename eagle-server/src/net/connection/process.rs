@@ -100,6 +100,7 @@ impl Connection {
                     false => Progress::Paused(hold),
                 };
             }
+            self.session.info.requests.add(1 + in_series as u64);
             if batch.counted.is_some() {
                 self.count_for_slot(batch, &flow, consumed);
             }

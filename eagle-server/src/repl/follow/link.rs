@@ -59,6 +59,8 @@ pub struct Link {
     copy_until_s: AtomicU64,
     /// The primary continues this node's data, e.g. after a failover in which this node was the old primary.
     keeps_copy: bool,
+    /// This node is the primary of its cluster, and follows a server outside it during a move.
+    pub(crate) leaves_cluster: AtomicBool,
     /// When data last arrived, in Unix seconds.
     heard_at_s: AtomicU64,
     /// The unsupported command or data of the primary that keeps the link down, if any.
@@ -87,6 +89,7 @@ impl Link {
             down_since_s: AtomicU64::new(0),
             copy_until_s: AtomicU64::new(copy_until_s),
             keeps_copy,
+            leaves_cluster: AtomicBool::new(false),
             heard_at_s: AtomicU64::new(0),
             obstacle: Mutex::default(),
             arrivals,
@@ -159,6 +162,11 @@ impl Link {
             LinkPhase::Sync => 0,
             _ => self.copy_until_s.load(Relaxed),
         }
+    }
+
+    /// Whether a primary of a cluster follows a server outside it. The cluster's rules for replicas do not apply to such a link.
+    pub(crate) fn leaves_cluster(&self) -> bool {
+        self.leaves_cluster.load(Relaxed)
     }
 
     /// Whether this node's data, until it loads a snapshot, are those of its primary at some earlier time.

@@ -36,6 +36,8 @@ pub struct Settings {
     pub has_login: bool,
     /// The offset from a node's client port to its metrics port.
     pub metrics_offset: Option<i32>,
+    /// The same for the port of its sentinel.
+    pub sentinel_offset: Option<i32>,
     pub witness_port: Option<u16>,
     /// Configuration lines shared by all nodes.
     lines: Zeroizing<Vec<u8>>,
@@ -81,6 +83,7 @@ impl Settings {
             node_timeout: Duration::from_millis(startup.config.cluster.cluster_node_timeout),
             has_login: has_login(&startup),
             metrics_offset: None,
+            sentinel_offset: None,
             witness_port: None,
             lines,
         })
@@ -114,12 +117,14 @@ impl Settings {
         if self.witness_port == Some(port) {
             add(&mut text, "cluster-witness", b"yes");
         }
-        if let Some(offset) = self.metrics_offset {
-            add(
-                &mut text,
-                "metrics-port",
-                (i32::from(port) + offset).to_string().as_bytes(),
-            );
+        for (directive, offset) in [
+            ("metrics-port", self.metrics_offset),
+            ("cluster-sentinel-port", self.sentinel_offset),
+        ] {
+            if let Some(offset) = offset {
+                let port = (i32::from(port) + offset).to_string();
+                add(&mut text, directive, port.as_bytes());
+            }
         }
         text
     }

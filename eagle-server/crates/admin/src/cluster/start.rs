@@ -37,6 +37,10 @@ pub struct Start {
     /// this name. Default: as at the last start.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["nodes", "replicas"], value_parser = clap::builder::NonEmptyStringValueParser::new())]
     sentinel: Option<String>,
+    /// The port of the first node's sentinel. The other nodes get the next ports. Without it, each node is a sentinel on its usual port.
+    /// Default: as at the last start.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..65534))]
+    sentinel_port: Option<u16>,
     /// The directory for the data and logs of the nodes.
     #[arg(long, default_value = DEFAULT_DIR)]
     dir: PathBuf,
@@ -73,6 +77,8 @@ impl Start {
         let options = [self.service_options(&manifest)?, self.options.clone()].concat();
         let mut settings = Settings::new(&self.dir, manifest.base_port, &options, &self.access)?;
         settings.witness_port = manifest.witness_port();
+        settings.sentinel_offset = (self.first_sentinel_port(&manifest)?)
+            .map(|first| i32::from(first) - i32::from(manifest.base_port));
         settings.metrics_offset = self
             .metrics_port
             .map(|first| i32::from(first) - i32::from(manifest.base_port));
@@ -188,6 +194,23 @@ impl Start {
         Ok(Some(name.trim().to_owned()))
     }
 
+    /// The port of the first node's sentinel, if the sentinels have their own. A file keeps it for the next start.
+    fn first_sentinel_port(&self, manifest: &Manifest) -> Result<Option<u16>, Failure> {
+        let file = self.dir.join("sentinel-port");
+        let failed = |error: io::Error| format!("{}: {error}", file.display());
+        match self.sentinel_port {
+            Some(_) if !manifest.has_witness => return fail("--sentinel-port needs --sentinel"),
+            Some(port) => std::fs::write(&file, port.to_string()).map_err(failed)?,
+            None if !file.exists() => return Ok(None),
+            None => {}
+        }
+        let port = std::fs::read_to_string(&file)
+            .map_err(failed)?
+            .trim()
+            .parse();
+        Ok(Some(port.map_err(io::Error::other).map_err(failed)?))
+    }
+
     fn service_options(&self, manifest: &Manifest) -> Result<Vec<String>, Failure> {
         let options = |name: String| {
             [
@@ -250,8 +273,15 @@ impl Start {
         let options = settings.access.options_to_type();
         let last_port = manifest.ports().last().unwrap_or(port);
         let order = |order: &str| control::command_line(&format!("{order} {last_port}"), &self.dir);
-        let first = match self.service(manifest) {
-            Ok(Some(name)) => (
+        let first = match (self.service(manifest), settings.sentinel_offset) {
+            (Ok(Some(name)), Some(offset)) => (
+                format!(
+                    "redis-cli -p {}{options} sentinel get-master-addr-by-name {name}",
+                    i32::from(port) + offset
+                ),
+                "find the primary; the next two ports are sentinels too",
+            ),
+            (Ok(Some(name)), None) => (
                 format!("redis-cli -p {port}{options} sentinel get-master-addr-by-name {name}"),
                 "find the primary; each port is a sentinel",
             ),

@@ -54,7 +54,11 @@ impl Findings {
     pub fn check_pair(&mut self, old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
         self.check_replication(old)?;
         // Both must match, because each server replicates from the other at some stage.
-        for name in ["tls-replication", "tls-cluster"] {
+        let share_cluster = old.info()?.is_cluster() && new.info()?.is_cluster();
+        for name in ["tls-replication"]
+            .into_iter()
+            .chain(share_cluster.then_some("tls-cluster"))
+        {
             if old.is_on(name)? != new.is_on(name)? {
                 self.obstacle(format!(
                     "`{name}` must be the same at {} and {}",
@@ -62,7 +66,7 @@ impl Findings {
                 ));
             }
         }
-        if new.info()?.is_cluster() && (locks_out(old, new)? || locks_out(new, old)?) {
+        if share_cluster && (locks_out(old, new)? || locks_out(new, old)?) {
             self.obstacle(format!(
                 "`cluster-bus-secret` is set at only one of {} and {}. A preset derives one from the password; Redis and Valkey need `cluster-bus-secret \"\"`",
                 old.address, new.address

@@ -11,6 +11,7 @@ mod follow;
 mod handover;
 mod modules;
 mod sentinels;
+mod service;
 mod single;
 mod versions;
 
@@ -18,12 +19,35 @@ pub use command::Move;
 
 use super::outcome::{Failure, fail};
 use super::peer::Peer;
+use service::Service;
+use single::Ends;
 
 pub fn run(options: &Move) -> Result<(), Failure> {
     let to_access = options.to_access();
     let mut old = Peer::new(&options.from, &options.access);
     let new = |to| Peer::new(to, to_access.as_ref().unwrap_or(&options.access));
-    match (old.info()?.is_cluster(), &options.to[..]) {
+    let is_cluster = old.info()?.is_cluster();
+    if let [to] = &options.to[..]
+        && !options.by_scan
+    {
+        let mut new = new(to);
+        let has_service = match is_cluster {
+            true => Service::is_at(&mut old)? && !new.info()?.is_cluster(),
+            false => Service::is_at(&mut new)?,
+        };
+        if has_service && to_access.is_some() {
+            return fail(
+                "the nodes of the service log in to each other as to the other server, so both sides need the same user, password and TLS options; or use --by-scan",
+            );
+        } else if has_service && is_cluster {
+            let (service, old) = Service::of(old)?;
+            return single::run(options, old, new, Ends::OutOf(service));
+        } else if has_service {
+            let (service, new) = Service::of(new)?;
+            return single::run(options, old, new, Ends::Into(service));
+        }
+    }
+    match (is_cluster, &options.to[..]) {
         (_, [to]) if options.by_scan => by_scan::run(options, old, new(to)),
         _ if options.by_scan => {
             fail("with --by-scan, --to is one server, or any one node of the new cluster")
@@ -35,7 +59,7 @@ pub fn run(options: &Move) -> Result<(), Failure> {
             "--replace and --follow are for single servers; new nodes of a cluster must be empty",
         ),
         (true, _) => cluster::run(options, old),
-        (false, [to]) => single::run(options, old, new(to)),
+        (false, [to]) => single::run(options, old, new(to), Ends::Servers),
         (false, _) => fail(format!(
             "{} is a single server, so --to is one server; --by-scan moves its keys into a cluster",
             options.from

@@ -8,7 +8,7 @@
 
 use crate::access::Access;
 use crate::address::Address;
-use crate::outcome::{Failure, fail, say, shell_word};
+use crate::outcome::{Failure, fail, say, shell_word, warn};
 use crate::peer::{Peer, items_of, text_of};
 use crate::waiting::wait_for;
 use eagle_core::resp::Reply;
@@ -32,6 +32,8 @@ pub struct Sentinel<'a> {
     service: String,
     /// The priority that the new server gets back in the end.
     priority: u64,
+    /// The run IDs and addresses of the working replicas besides the new server, as of [`Sentinel::prefer`].
+    pub other_replicas: Vec<(String, Address)>,
 }
 
 impl<'a> Sentinel<'a> {
@@ -65,6 +67,7 @@ impl<'a> Sentinel<'a> {
         let mut sentinel = Sentinel {
             peer,
             service,
+            other_replicas: Vec::new(),
             // An earlier run may have left its own value.
             priority: if priority < 2 {
                 DEFAULT_PRIORITY
@@ -109,8 +112,7 @@ impl<'a> Sentinel<'a> {
             "the sentinel to prefer the new server",
             NOTICE_WAIT_MAX,
             || {
-                let replicas = self.peer.call(&["SENTINEL", "SLAVES", &self.service])?;
-                let mut first: Vec<Fields> = items_of(&replicas).iter().map(fields).collect();
+                let mut first = self.replicas_besides(&run_id)?;
                 first.retain(|replica| field(replica, PRIORITY) == "1");
                 match &first[..] {
                     [own]
@@ -126,6 +128,115 @@ impl<'a> Sentinel<'a> {
                 }
             },
         )
+    }
+
+    /// Like [`Sentinel::prefer`], after the roles have been exchanged.
+    pub fn find(&mut self, new: &mut Peer<'_>) -> Result<[String; 2], Failure> {
+        let run_id = new.info()?.text("run_id").to_owned();
+        let is_preferred = is_preferred(new)?;
+        wait_for(
+            "the sentinel to know the new server",
+            NOTICE_WAIT_MAX,
+            || {
+                let primary = fields(&self.peer.call(&["SENTINEL", "MASTER", &self.service])?);
+                let replicas = self.replicas_besides(&run_id)?;
+                // Without the priority, a failover might choose another replica.
+                let mut servers = [&primary]
+                    .into_iter()
+                    .chain(replicas.iter().filter(|_| is_preferred));
+                match servers.find(|server| field(server, "runid") == run_id) {
+                    Some(own) => Ok(["ip", "port"].map(|name| field(own, name).to_owned())),
+                    None => fail("it names another primary"),
+                }
+            },
+        )
+    }
+
+    /// Returns all replicas, and notes the others than `run_id`.
+    fn replicas_besides(&mut self, run_id: &str) -> Result<Vec<Fields>, Failure> {
+        let replicas = self.peer.call(&["SENTINEL", "SLAVES", &self.service])?;
+        let replicas: Vec<Fields> = items_of(&replicas).iter().map(fields).collect();
+        let other = |replica: &Fields| {
+            let (id, port) = (
+                field(replica, "runid"),
+                field(replica, "port").parse().ok()?,
+            );
+            let is_other = id != run_id && !field(replica, "flags").contains("s_down");
+            is_other.then(|| (id.to_owned(), Address::new(field(replica, "ip"), port)))
+        };
+        self.other_replicas = replicas.iter().filter_map(other).collect();
+        Ok(replicas)
+    }
+
+    /// Waits until each sentinel that answers has learnt of these replicas, which it does only from a working primary.
+    pub fn wait_until_all_know(&mut self, replicas: &mut [Peer<'_>]) -> Result<(), Failure> {
+        let run_ids = replicas
+            .iter_mut()
+            .map(|replica| Ok(replica.info()?.text("run_id").to_owned()));
+        let run_ids = run_ids.collect::<Result<Vec<String>, Failure>>()?;
+        let others = self.peer.call(&["SENTINEL", "SENTINELS", &self.service])?;
+        let address = |other: Fields| {
+            Some(Address::new(
+                field(&other, "ip"),
+                field(&other, "port").parse().ok()?,
+            ))
+        };
+        let addresses = items_of(&others).iter().map(fields).filter_map(address);
+        for address in addresses.chain([self.peer.address.clone()]) {
+            let mut sentinel = Peer::new(&address, self.peer.access);
+            wait_for(
+                "the sentinels to know the new replicas",
+                NOTICE_WAIT_MAX,
+                || {
+                    let Ok(known) = sentinel.call(&["SENTINEL", "SLAVES", &self.service]) else {
+                        return Ok(());
+                    };
+                    let known: Vec<Fields> = items_of(&known).iter().map(fields).collect();
+                    match run_ids
+                        .iter()
+                        .all(|id| known.iter().any(|replica| field(replica, "runid") == id))
+                    {
+                        true => Ok(()),
+                        false => fail(format!("{address} has not seen them yet")),
+                    }
+                },
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Like [`Sentinel::announce`], if the old replicas refuse REPLICAOF. The sentinel would wait for them, and name the old primary
+    /// in SENTINEL MASTERS, until its `failover-timeout`.
+    pub fn announce_without_replicas(
+        &mut self,
+        new: &mut Peer<'_>,
+        known_as: &[String; 2],
+    ) -> Result<(), Failure> {
+        const TIMEOUT: &str = "failover-timeout";
+        let primary = |this: &mut Self| {
+            Ok::<_, Failure>(fields(&this.peer.call(&[
+                "SENTINEL",
+                "MASTER",
+                &this.service,
+            ])?))
+        };
+        let set = |this: &mut Self, ms: &str| {
+            this.peer
+                .try_call(&["SENTINEL", "SET", &this.service, TIMEOUT, ms])
+                .map(drop)
+        };
+        let usual = primary(self)?;
+        // If that is refused, the failover only takes longer.
+        set(self, "5000")?;
+        let announced = self.announce(new, known_as).map(|()| {
+            let _ = wait_for("the failover to end", NOTICE_WAIT_MAX, || {
+                match field(&primary(self)?, "flags").contains("failover_in_progress") {
+                    true => fail("it is in progress"),
+                    false => Ok(()),
+                }
+            });
+        });
+        announced.and(set(self, field(&usual, TIMEOUT)))
     }
 
     /// Has the sentinels announce `new`, which is the primary already. `known_as` is its address there.
@@ -168,6 +279,34 @@ impl<'a> Sentinel<'a> {
         // The sentinel has had the server save the priority 1. A server without a file refuses.
         new.try_call(&["CONFIG", "REWRITE"]).map(drop)
     }
+}
+
+/// Whether a server has the priority that it gets just before the handover, and loses once the sentinels announce it.
+pub fn is_preferred(server: &mut Peer<'_>) -> Result<bool, Failure> {
+    Ok(server.number_setting(PRIORITY)? == Some(1))
+}
+
+/// A sentinel may close the connection as it reconfigures a server.
+pub fn repeat(step: impl FnMut() -> Result<(), Failure>) -> Result<(), Failure> {
+    wait_for("a server to take a setting", Duration::from_secs(5), step)
+}
+
+/// Lets sentinels promote a server, or keeps them from it, also after its restart.
+pub fn allow_promotion(server: &mut Peer<'_>, is_allowed: bool) -> Result<(), Failure> {
+    repeat(|| {
+        if (server.number_setting(PRIORITY)? != Some(0)) != is_allowed {
+            let priority = if is_allowed { DEFAULT_PRIORITY } else { 0 };
+            server.set(PRIORITY, priority.to_string().as_bytes())?;
+        }
+        if server.try_call(&["CONFIG", "REWRITE"])?.is_err() && !is_allowed {
+            warn(&format!(
+                "{} cannot save `replica-priority 0`. Add it to its configuration before any restart, or the sentinels may make it a \
+                 second primary.",
+                server.address
+            ));
+        }
+        Ok(())
+    })
 }
 
 /// The address of a sentinel, and its name for the service.

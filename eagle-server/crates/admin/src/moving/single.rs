@@ -4,7 +4,8 @@ use super::checks::{self, Findings, Known, flags_of};
 use super::command::Move;
 use super::follow::{self, Changed};
 use super::handover;
-use super::sentinels::Sentinel;
+use super::sentinels::{self, Sentinel};
+use super::service::Service;
 use super::{modules, versions};
 use crate::address::Address;
 use crate::outcome::{Failure, counted, fail, program, say, warn};
@@ -19,10 +20,18 @@ struct Single<'a> {
     old: Peer<'a>,
     new: Peer<'a>,
     /// Where the new server finds the old one.
-    old_at: &'a Address,
+    old_at: Address,
+    ends: Ends<'a>,
     sentinel: Option<Sentinel<'a>>,
     /// The old server's `run_id` when it was checked.
     run_id: String,
+}
+
+/// Whether one of the two is the primary of a service.
+pub enum Ends<'a> {
+    Servers,
+    Into(Service<'a>),
+    OutOf(Service<'a>),
 }
 
 /// How far an earlier run has come.
@@ -33,14 +42,20 @@ enum Stage {
     HandedOver,
 }
 
-pub fn run<'a>(options: &'a Move, old: Peer<'a>, new: Peer<'a>) -> Result<(), Failure> {
-    let old_at = options.follow.as_ref().unwrap_or(&options.from);
+pub fn run<'a>(
+    options: &'a Move,
+    old: Peer<'a>,
+    new: Peer<'a>,
+    ends: Ends<'a>,
+) -> Result<(), Failure> {
+    let old_at = options.follow.as_ref().unwrap_or(&old.address).clone();
     let sentinel_access = options.sentinel_access();
     let mut single = Single {
         options,
         old,
         new,
         old_at,
+        ends,
         sentinel: None,
         run_id: String::new(),
     };
@@ -48,6 +63,14 @@ pub fn run<'a>(options: &'a Move, old: Peer<'a>, new: Peer<'a>) -> Result<(), Fa
         .check()
         .map_err(|failure| failure.and("Nothing was changed."))?;
     if stage == Stage::HandedOver {
+        // An earlier run may have ended between the exchange of roles and its last step.
+        if !matches!(single.ends, Ends::Servers) || sentinels::is_preferred(&mut single.new)? {
+            single.sentinel = Sentinel::of(&mut single.old, &mut single.new, &sentinel_access)?;
+        }
+        if let Some(sentinel) = single.sentinel.as_mut().filter(|_| !options.check) {
+            let known_as = sentinel.find(&mut single.new)?;
+            waiting::uninterrupted(|| single.tell_sentinels(&known_as))?;
+        }
         say("The move has been made already.");
         single.tell_the_way_back();
         return Ok(());
@@ -70,8 +93,12 @@ pub fn run<'a>(options: &'a Move, old: Peer<'a>, new: Peer<'a>) -> Result<(), Fa
     }
     single.tell_versions(stage)?;
     single.follow(stage)?;
-    let known_as = (single.agree().and_then(|()| single.prepare_sentinel()))
-        .map_err(|failure| failure.and(single.still_following()))?;
+    let known_as =
+        (single.agree().and_then(|()| single.prepare_sentinel())).map_err(|failure| {
+            single
+                .hold_back_after(failure)
+                .and(single.still_following())
+        })?;
     waiting::uninterrupted(|| single.hand_over(known_as))
 }
 
@@ -80,6 +107,17 @@ impl Single<'_> {
         let (old, new) = (self.old.info()?, self.new.info()?);
         if old.text("run_id") == new.text("run_id") {
             return fail("--from and --to are the same server");
+        }
+        for (peer, info) in [(&self.old, &old), (&self.new, &new)] {
+            if ["redis_mode", "server_mode"]
+                .iter()
+                .any(|mode| info.text(mode) == "sentinel")
+            {
+                return fail(format!(
+                    "{} is a sentinel; give the address of a server with data",
+                    peer.address
+                ));
+            }
         }
         old.text("run_id").clone_into(&mut self.run_id);
         checks::introduce("From", &self.old, &old);
@@ -93,7 +131,7 @@ impl Single<'_> {
         if follows(&old, &new, &self.new.address) {
             return Ok(Stage::HandedOver);
         }
-        let stage = match follows(&new, &old, self.old_at) {
+        let stage = match follows(&new, &old, &self.old_at) {
             true => Stage::Following,
             false => Stage::Apart,
         };
@@ -148,7 +186,7 @@ impl Single<'_> {
 
     fn check_new(&self, info: &Info, findings: &mut Findings) {
         let (address, replaces) = (&self.new.address, self.options.replace);
-        if info.is_cluster() {
+        if info.is_cluster() && !matches!(self.ends, Ends::Into(_)) {
             findings.obstacle(format!(
                 "{address} is a node of a cluster, and the old server is not; --by-scan moves its keys there"
             ));
@@ -205,7 +243,7 @@ impl Single<'_> {
                     sentinel.hold_back(&mut self.new)?;
                 }
                 changed.give_login(&mut self.new, follow::login_at(&self.old))?;
-                handover::replicate(&mut self.new, self.old_at)
+                handover::replicate(&mut self.new, &self.old_at)
             })?;
         }
         say(&format!(
@@ -255,6 +293,9 @@ impl Single<'_> {
             return fail("the roles of the two servers have changed meanwhile");
         }
         follow::wait_until_whole(&mut self.old, &mut self.new)?;
+        if let Ends::Into(service) = &mut self.ends {
+            service.wait_for_replicas(&mut self.new)?;
+        }
         if !self.options.yes {
             self.options.compare(&mut self.old, &mut self.new)?;
         }
@@ -271,12 +312,14 @@ impl Single<'_> {
 
     fn hand_over(&mut self, known_as: Option<[String; 2]>) -> Result<(), Failure> {
         const LINK_TIMEOUT: Duration = Duration::from_secs(15);
-        handover::exchange(&mut self.old, &mut self.new, self.old_at)?;
-        let clients = match self.sentinel.as_mut().zip(known_as) {
-            Some((sentinel, known_as)) => {
-                sentinel.announce(&mut self.new, &known_as)?;
+        handover::exchange(&mut self.old, &mut self.new, &self.old_at)
+            .map_err(|failure| self.hold_back_after(failure))?;
+        let clients = match known_as {
+            Some(known_as) => {
+                self.tell_sentinels(&known_as)?;
                 "The sentinels announce it."
             }
+            None if matches!(self.ends, Ends::Into(_)) => "Give clients its sentinels now.",
             None => "Give clients this address now.",
         };
         say(&format!(
@@ -300,12 +343,96 @@ impl Single<'_> {
         })
     }
 
+    /// Ends the sentinels' preference for the new server. With a service on either side, their choice would give two primaries, or none.
+    fn hold_back_after(&mut self, failure: Failure) -> Failure {
+        let (Some(sentinel), Ends::Into(_) | Ends::OutOf(_)) = (&self.sentinel, &self.ends) else {
+            return failure;
+        };
+        self.new.close();
+        let held_back =
+            waiting::uninterrupted(|| match self.new.section("replication")?.is_primary() {
+                true => Ok(()),
+                false => sentinel.hold_back(&mut self.new),
+            });
+        failure.and(match held_back {
+            Ok(()) => "If you give the move up, send SENTINEL RESET to each sentinel afterwards."
+                .to_owned(),
+            Err(_) => format!("Set `replica-priority 0` at {} now.", self.new.address),
+        })
+    }
+
+    /// The steps after the exchange of roles. They can be repeated.
+    fn tell_sentinels(&mut self, known_as: &[String; 2]) -> Result<(), Failure> {
+        let Some(sentinel) = &mut self.sentinel else {
+            return Ok(());
+        };
+        match self.ends {
+            Ends::OutOf(_) => sentinel.announce_without_replicas(&mut self.new, known_as)?,
+            _ => sentinel.announce(&mut self.new, known_as)?,
+        }
+        if let Err(failure) = self.keep_sentinels_on_new_side(known_as) {
+            warn(&format!(
+                "{failure}. Set `replica-priority 0` on the old servers by hand, or the sentinels may promote one beside a node of the new side."
+            ));
+        }
+        if let (Some(sentinel), Ends::Into(service)) = (&mut self.sentinel, &mut self.ends)
+            && let Err(failure) = sentinel.wait_until_all_know(&mut service.replicas)
+        {
+            warn(&format!(
+                "{failure}. Until then, the sentinels cannot follow a failover of the new nodes."
+            ));
+        }
+        Ok(())
+    }
+
+    /// A service elects its own primary. The old sentinels may follow that election, but must promote no server of the other side.
+    fn keep_sentinels_on_new_side(&mut self, [host, port]: &[String; 2]) -> Result<(), Failure> {
+        let (Some(sentinel), Ends::Into(service) | Ends::OutOf(service)) =
+            (&self.sentinel, &mut self.ends)
+        else {
+            return Ok(());
+        };
+        let mut nodes = Vec::new();
+        for replica in &mut service.replicas {
+            nodes.push((
+                replica.info()?.text("run_id").to_owned(),
+                replica.address.clone(),
+            ));
+        }
+        let is_into = matches!(self.ends, Ends::Into(_));
+        let others = sentinel.other_replicas.iter();
+        let others = others.filter(|(run_id, _)| {
+            *run_id != self.run_id && nodes.iter().all(|(of_node, _)| of_node != run_id)
+        });
+        let connect = |(_, address): &(String, Address)| Peer::new(address, self.old.access);
+        // The sentinels have just closed the clients of these servers.
+        sentinels::allow_promotion(&mut Peer::new(&self.old.address, self.old.access), false)?;
+        for node in &nodes {
+            sentinels::allow_promotion(&mut connect(node), is_into)?;
+        }
+        for other in others {
+            // The sentinel may have given up on the nodes before it came to this replica.
+            if let Some(port) = port.parse().ok().filter(|_| !is_into) {
+                let mut replica = Peer::new(&other.1, self.old.access);
+                sentinels::repeat(|| handover::replicate(&mut replica, &Address::new(host, port)))?;
+            }
+            sentinels::allow_promotion(&mut connect(other), !is_into)?;
+        }
+        Ok(())
+    }
+
     fn still_following(&self) -> String {
         format!(
             "The old server was not changed, and {} keeps replicating from it. The same command resumes from here; \
-             `{} replicaof no one` stops the replication.",
+             `{}` stops the replication.",
             self.new.address,
-            self.new.redis_cli()
+            match self.ends {
+                Ends::Into(_) => format!(
+                    "printf 'cluster myid\\nreplicaof no one\\n' | {}",
+                    self.new.redis_cli()
+                ),
+                _ => format!("{} replicaof no one", self.new.redis_cli()),
+            }
         )
     }
 
@@ -315,10 +442,21 @@ impl Single<'_> {
             Some(_) => " (with the two servers' logins and TLS options exchanged)".to_owned(),
             None => self.options.access.options_to_type(),
         };
-        if self.sentinel.is_some() {
+        let to_stay = match (&self.ends, &self.sentinel) {
+            (Ends::Servers, None) => None,
+            (Ends::Servers, Some(_)) => Some(
+                "add EagleDB replicas, stop the old servers, and send SENTINEL RESET to each sentinel",
+            ),
+            (Ends::Into(_), _) => Some(
+                "give clients the sentinels of the new nodes; then stop the old sentinels and servers",
+            ),
+            (Ends::OutOf(_), _) => Some(
+                "stop all old nodes, which take writes again after a restart or a failover; then send SENTINEL RESET to each real sentinel",
+            ),
+        };
+        if let Some(to_stay) = to_stay {
             return say(&format!(
-                "{old} replicates from it.\nTo go back:  {} move --from {new} --to {old}{login}\nTo stay:     add EagleDB \
-                 replicas, stop the old servers, and send SENTINEL RESET to each sentinel",
+                "{old} replicates from it.\nTo go back:  {} move --from {new} --to {old}{login}\nTo stay:     {to_stay}",
                 program()
             ));
         }

@@ -501,4 +501,10 @@ differences! {
     checks_version_of_files: bool = [false, false, true];
     /// XINFO STREAM has the figures of idempotent producers even if the stream has none, and with FULL it has `nacked-count`.
     stream_info_has_all_counts: bool = [false, false, false], redis_8_8 true;
+    /// XGROUP lowers `ENTRIESREAD` to the number of entries that were ever added.
+    limits_entries_read: bool = [false, false, false], redis_8_8 true;
+    /// The commands that set the expiry of fields take `FIELDS` and their options in any order.
+    orders_field_arguments_freely: bool = [false, false, false], redis_8_8 true;
+    /// INFO and CLIENT LIST have the fields that Redis has added since 8.0.
+    reports_as_redis_8_8: bool = [false, false, false], redis_8_8 true;
 }

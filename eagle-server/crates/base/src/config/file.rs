@@ -174,13 +174,7 @@ pub fn load_all(
         given = settings.clone();
         settings.take_implied(&given, |name| !named.contains(&name));
     }
-    if !settings.added.sentinel.cluster_sentinel_name.is_empty()
-        && !settings.config.cluster.cluster_enabled
-    {
-        return Err(ConfigError::Whole(
-            "cluster-sentinel-name needs cluster-enabled yes".into(),
-        ));
-    }
+    super::topic::sentinel::check(&settings).map_err(|lack| ConfigError::Whole(lack.into()))?;
     super::topic::bus_secret::check_protection(&settings).map_err(ConfigError::Whole)?;
     startup.config = settings.config;
     if !named.contains(&"pool-path") {

@@ -15,9 +15,7 @@ impl Settings {
     /// Assigns the defaults that follow from the values in `given` to the directives whose names satisfy `is_unset`.
     pub(super) fn take_implied(&mut self, given: &Settings, is_unset: impl Fn(&str) -> bool) {
         self.take_defaults(given.config.process.dialect, &is_unset);
-        if !given.added.sentinel.cluster_sentinel_name.is_empty() {
-            self.take(super::topic::sentinel::DEFAULTS, &is_unset);
-        }
+        self.take_service(given, &is_unset);
         self.take_preset(given, &is_unset);
     }
 

@@ -43,6 +43,8 @@ pub enum Message {
     Holds(Holding),
     /// To one replica: the primary asks it to take over now.
     Succeed,
+    /// To each node, by a node that answers as a sentinel: its `cluster-sentinel-port`, as clients reach it, or 0.
+    SentinelPort(u16),
 }
 
 impl Message {
@@ -78,6 +80,7 @@ impl Message {
                 )
             }
             Message::Succeed => "succeed".to_owned(),
+            Message::SentinelPort(port) => format!("sentinel {port}"),
         };
         Body::Module {
             module: MODULE,
@@ -131,6 +134,7 @@ impl Message {
                 keys: keys.parse().ok()?,
             }),
             ["succeed"] => Message::Succeed,
+            ["sentinel", port] => Message::SentinelPort(port.parse().ok()?),
             ["standing", is_complete] => Message::Standing {
                 is_complete: parse_flag(is_complete)?,
             },

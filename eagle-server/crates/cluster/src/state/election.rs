@@ -274,7 +274,7 @@ impl ClusterState {
         );
         self.election.abandon();
         self.end_manual();
-        self.notify_lossless(LosslessEvent::DataSettled);
+        self.notify_lossless(LosslessEvent::Promoted);
         let shard_id = self.shard_of(self.myself);
         let slots = self.slots.kept_by(self.node(primary));
         self.become_primary(self.myself);

@@ -175,7 +175,7 @@ impl ClusterState {
         if !has_my_data {
             // With any other offset, other nodes would list this replica for clients before it has the data.
             self.replication.offset = 0;
-            self.notify_lossless(LosslessEvent::DataSettled);
+            self.notify_lossless(LosslessEvent::TakesOtherData);
         }
         self.attach_replica(self.myself, primary);
         self.election.abandon();

@@ -21,6 +21,7 @@ const CONNECT_TIMEOUT_MS: u64 = 5000;
 /// Unix time at the beginning of a run.
 const EPOCH_MS: u64 = 1_700_000_000_000;
 pub const BUS_PORT: u16 = 17_000;
+pub const PORT: u16 = 7000;
 
 /// How bad the network and the hosts are; each value is a probability per event out of a million.
 #[derive(Clone, Copy, Default)]
@@ -144,7 +145,7 @@ impl World {
     /// Starts another host, whose `nodes.conf` is `disk`.
     pub fn add_host(&mut self, id: NodeId, disk: String, config: &Config) {
         let config = Config {
-            port: 7000,
+            port: PORT,
             cport: BUS_PORT,
             ..config.clone()
         };

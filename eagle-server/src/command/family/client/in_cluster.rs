@@ -53,6 +53,7 @@ fn routing(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     } else {
         return Err(errors::SYNTAX);
     };
+    cx.session.info.hide_cluster(false);
     cx.reply_ok()
 }
 

@@ -35,7 +35,7 @@ fn info(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 /// The line of `client`, in the reply to the request `args`.
 fn describe(cx: &Context<'_>, args: &Args<'_>, client: &ClientInfo, text: &mut String) {
-    let manners = cx.config.manners();
+    let manners = cx.node.dialect();
     let is_left_out =
         client.id == cx.session.info.id && !manners.query_buffer_holds_running_request;
     let running_bytes = if is_left_out { args.request_bytes() } else { 0 };

@@ -86,7 +86,16 @@ const O_1: &str = "O(1)";
 /// The cluster of this node. A client that asks about it is marked as aware of the cluster.
 fn cluster<'a>(cx: &Context<'a>) -> Result<&'a Arc<Cluster>, CommandError> {
     cx.session.knows_cluster.set(true);
+    cx.session.info.hide_cluster(false);
     cx.node.cluster.as_ref().ok_or(errors::CLUSTER_DISABLED)
+}
+
+/// The same for the commands by which libraries find out whether a server is a cluster node.
+fn shown_cluster<'a>(cx: &Context<'a>) -> Result<&'a Arc<Cluster>, CommandError> {
+    match cx.session.info.sees_single_server() {
+        true => Err(errors::CLUSTER_DISABLED),
+        false => cluster(cx),
+    }
 }
 
 fn refused(error: AdminError) -> CommandError {
@@ -253,7 +262,7 @@ fn readwrite(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
 fn set_readonly(cx: &mut Context<'_>, readonly: bool) -> Outcome {
     let takes_redirects = cx.session.info.takes_redirects.load(Ordering::Relaxed);
     if !takes_redirects && !cx.config.manners().readonly_without_cluster {
-        cluster(cx)?;
+        shown_cluster(cx)?;
     }
     cx.session.readonly = readonly;
     cx.session.info.readonly.store(readonly, Ordering::Relaxed);

@@ -1,7 +1,7 @@
 //! CLUSTER subcommands that only report.
 
 use super::migrate_slots::is_left_over;
-use super::{O_1, cluster, docs, refused};
+use super::{O_1, cluster, docs, refused, shown_cluster};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
@@ -43,7 +43,7 @@ pub(super) const INFO: Command = report(
 
 fn info(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let counts_failed_nodes = cx.config.manners().counts_failed_nodes;
-    let text = cluster(cx)?.look(|state| {
+    let text = shown_cluster(cx)?.look(|state| {
         let mut text = state.info_text();
         if let Some(at) = text
             .find("cluster_known_nodes")
@@ -68,7 +68,7 @@ pub(super) const NODES: Command = report(
 
 fn nodes(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let client = entrance(&cx.session.info);
-    let text = cluster(cx)?.look(|state| state.nodes_text(client));
+    let text = shown_cluster(cx)?.look(|state| state.nodes_text(client));
     cx.out.verbatim(b"txt", text);
     cx.session.knows_nodes = cx.is_clustered();
     Ok(Flow::Done)
@@ -150,7 +150,7 @@ fn slots(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         protocol: cx.out.protocol(),
         shows_zones: Differences::of(&cx.config).shows_zones,
     };
-    let (cluster, kept) = (cluster(cx)?, &cx.node.services().slots_replies);
+    let (cluster, kept) = (shown_cluster(cx)?, &cx.node.services().slots_replies);
     let known = {
         let kept = kept.lock();
         let known = kept.replies.iter().find(|(of, _)| *of == audience);
@@ -235,7 +235,7 @@ pub(super) const SHARDS: Command = report(
 fn shards(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let client = entrance(&cx.session.info);
     let shows_zones = Differences::of(&cx.config).shows_zones;
-    let (shards, zones) = cluster(cx)?.look(|state| {
+    let (shards, zones) = shown_cluster(cx)?.look(|state| {
         let shards = state.shards_for(client);
         let nodes = shards
             .iter()

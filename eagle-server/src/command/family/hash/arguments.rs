@@ -2,7 +2,7 @@
 //!
 //! Redis expects each option at its place, and mostly checks the key's type first. Valkey searches for `FIELDS`, reads
 //! what stands before it like the options of SET or EXPIRE, and looks at the key last. They accept nearly the same
-//! requests, but their errors differ.
+//! requests, but their errors differ. Redis 8.8 takes `FIELDS` with its fields as one option among the others.
 //!
 //! Requests of a primary or an append-only file are read in one way in all dialects, which takes the forms of both
 //! families. That includes options after the fields, which Redis 8.8 accepts and propagates.
@@ -26,6 +26,11 @@ const NOT_POSITIVE: CommandError =
 pub(super) const WRONG_COUNT: CommandError = CommandError::new(
     "ERR numfields should be greater than 0 and match the provided number of fields",
 );
+
+const TWO_LISTS: CommandError = CommandError::new("ERR FIELDS keyword specified multiple times");
+const NO_LIST: CommandError = CommandError::new("ERR missing FIELDS argument");
+const NO_FIELDS: CommandError =
+    CommandError::new("ERR Parameter `numFields` should be greater than 0");
 
 /// What becomes of the expiry of fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +72,9 @@ impl<'a> Options<'a> {
             return Options::search(cx, key, args, false);
         }
         cx.view.hash(cx.db(), key)?;
+        if cx.node.dialect().orders_field_arguments_freely {
+            return Options::in_order_given(cx, args, false);
+        }
         let expiry = match Unit::accept(&mut args) {
             Some(unit) => Expiry::At(deadline(args.word()?, unit, cx)?),
             None if args.accept("PERSIST") => Expiry::Forever,
@@ -86,52 +94,71 @@ impl<'a> Options<'a> {
     pub(super) fn of_set(
         cx: &Context<'_>,
         key: &[u8],
+        args: Args<'a>,
+    ) -> Result<Options<'a>, CommandError> {
+        match searches(cx) {
+            true => Options::search(cx, key, args, true),
+            false => Options::in_order_given(cx, args, true),
+        }
+    }
+
+    /// Reads the arguments of HSETEX, if it `sets`, or of HGETEX, one by one. Before Redis 8.8 the fields come last.
+    fn in_order_given(
+        cx: &Context<'_>,
         mut args: Args<'a>,
+        sets: bool,
     ) -> Result<Options<'a>, CommandError> {
         const TWO_CONDITIONS: CommandError =
             CommandError::new("ERR Only one of FXX or FNX arguments can be specified");
-        const TWO_EXPIRIES: CommandError = CommandError::new(
-            "ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified",
-        );
         const NO_TIME: CommandError = CommandError::new("ERR missing expire time");
         const NO_COUNT: CommandError = CommandError::new("ERR invalid number of fields");
-        if searches(cx) {
-            return Options::search(cx, key, args, true);
-        }
+        let is_free = cx.node.dialect().orders_field_arguments_freely;
+        let (word, meaning, field_words) = match sets {
+            true => ("KEEPTTL", Expiry::Keep, 2),
+            false => ("PERSIST", Expiry::Forever, 1),
+        };
         let arity = || errors::wrong_arity(&cx.entry.full_name);
         let mut options = Options::NONE;
-        while !args.accept("FIELDS") {
+        while let Some(next) = args.peek() {
             let unit = Unit::accept(&mut args);
-            if unit.is_some() || args.accept("KEEPTTL") {
+            if unit.is_some() || args.accept(word) {
                 if options.expiry != Expiry::Unsaid {
-                    return Err(TWO_EXPIRIES);
+                    return Err(CommandError::owned(format!(
+                        "ERR Only one of EX, PX, EXAT, PXAT or {word} arguments can be specified"
+                    )));
                 }
                 options.expiry = match unit {
                     Some(unit) => {
                         Expiry::At(deadline(args.word().map_err(|_| NO_TIME)?, unit, cx)?)
                     }
-                    None => Expiry::Keep,
+                    None => meaning,
                 };
-            } else if let Some(exist) = accept_either(&mut args, "FXX", "FNX") {
+            } else if args.accept("FIELDS") {
+                if !options.fields.is_empty() {
+                    return Err(TWO_LISTS);
+                } else if args.len() < if is_free { 1 } else { 3 } {
+                    return Err(arity());
+                }
+                let words = field_words * field_count(&mut args, NO_COUNT)?;
+                if !is_free && words != args.len() {
+                    return Err(arity());
+                }
+                options.fields = take_words(&mut args, words)?;
+            } else if sets && let Some(exist) = accept_either(&mut args, "FXX", "FNX") {
                 if options.fields_exist.replace(exist).is_some() {
                     return Err(TWO_CONDITIONS);
                 }
-            } else if let Some(exists) = accept_either(&mut args, "XX", "NX") {
+            } else if sets && let Some(exists) = accept_either(&mut args, "XX", "NX") {
                 require(&mut options.key_exists, exists)?;
             } else {
-                let word = args.word().map_err(|_| arity())?;
-                return Err(CommandError::quoting(&[b"ERR unknown argument: ", word]));
+                return Err(unknown_argument(next));
             }
         }
-        if args.len() < 3 {
-            return Err(arity());
+        match options.fields {
+            [] if is_free => Err(NO_LIST),
+            [] => Err(arity()),
+            _ => Ok(options),
         }
-        let count = args.integer_in(1..=i64::from(i32::MAX), NO_COUNT);
-        if 2 * count.map_err(|_| NO_COUNT)? as usize != args.len() {
-            return Err(arity());
-        }
-        options.fields = args.rest();
-        Ok(options)
     }
 
     /// Reads the arguments of HSETEX, if it `sets`, or of HGETEX, where `FIELDS` is searched for.
@@ -223,8 +250,6 @@ pub(super) fn of_expire<'a>(
     mut args: Args<'a>,
     unit: Unit,
 ) -> Result<(u64, Condition, Fields<'a>), CommandError> {
-    const NO_FIELDS: CommandError =
-        CommandError::new("ERR Parameter `numFields` should be greater than 0");
     let time = args.word()?;
     if searches(cx) {
         let (words, counted) = options_and_fields(cx, args, 1)?;
@@ -234,12 +259,67 @@ pub(super) fn of_expire<'a>(
     }
     cx.view.hash(cx.db(), key)?;
     let at_ms = deadline(time, unit, cx)?;
+    if cx.node.dialect().orders_field_arguments_freely {
+        let (condition, fields) = condition_and_fields(args)?;
+        return Ok((at_ms, condition, fields));
+    }
     let rest = args.rest();
     let has_condition = ["NX", "XX", "GT", "LT"]
         .iter()
         .any(|word| args.accept(word));
     let condition = Condition::parse(&rest[..usize::from(has_condition)])?;
     Ok((at_ms, condition, placed_fields(args, NO_FIELDS)?))
+}
+
+/// Reads a condition, which may be repeated, and the fields, in any order.
+fn condition_and_fields(mut args: Args<'_>) -> Result<(Condition, Fields<'_>), CommandError> {
+    const TWO_CONDITIONS: CommandError =
+        CommandError::new("ERR Multiple condition flags specified");
+    const TOO_SHORT: CommandError =
+        CommandError::new("ERR FIELDS requires at least numfields and one field argument");
+    let (mut conditions, mut fields) = (Vec::new(), None);
+    while let Some(next) = args.peek() {
+        if ["NX", "XX", "GT", "LT"]
+            .iter()
+            .any(|word| args.accept(word))
+        {
+            conditions.push(next);
+        } else if !args.accept("FIELDS") {
+            return Err(unknown_argument(next));
+        } else if fields.is_some() {
+            return Err(TWO_LISTS);
+        } else if args.len() < 2 {
+            return Err(TOO_SHORT);
+        } else {
+            let count = field_count(&mut args, NO_FIELDS)?;
+            fields = Some(take_words(&mut args, count)?);
+        }
+    }
+    let fields = fields.ok_or(NO_LIST)?;
+    match conditions
+        .iter()
+        .all(|word| word.eq_ignore_ascii_case(conditions[0]))
+    {
+        true => Ok((Condition::parse(&conditions)?, fields)),
+        false => Err(TWO_CONDITIONS),
+    }
+}
+
+fn field_count(args: &mut Args<'_>, error: CommandError) -> Result<usize, CommandError> {
+    let count = args.integer().ok();
+    let count = count.filter(|count| (1..=i64::from(i32::MAX)).contains(count));
+    Ok(count.ok_or(error)? as usize)
+}
+
+fn take_words<'a>(args: &mut Args<'a>, count: usize) -> Result<Fields<'a>, CommandError> {
+    let words = args.rest().get(..count);
+    let words = words.ok_or(CommandError::new("ERR wrong number of arguments"))?;
+    *args = Args::new(args.argv(), args.position() + count);
+    Ok(words)
+}
+
+fn unknown_argument(word: &[u8]) -> CommandError {
+    CommandError::quoting(&[b"ERR unknown argument: ", word])
 }
 
 /// Reads what follows the key of a command without options. `wrong_count` is its error where `FIELDS` is searched for.

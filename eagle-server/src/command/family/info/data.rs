@@ -59,6 +59,15 @@ pub(super) fn persistence(report: &mut Report, cx: &Context<'_>) {
             seconds(current.map(|(_, seconds)| seconds)),
         ),
         ("rdb_saves", past.saves as i64),
+    ]);
+    if cx.node.dialect().reports_as_redis_8_8 {
+        let failures = &cx.node.services().later_counts.failed_saves_in_a_row;
+        report.field(
+            "rdb_saves_consecutive_failures",
+            failures.load(Ordering::Relaxed),
+        );
+    }
+    report.integers(&[
         ("rdb_last_cow_size", 0),
         (
             "rdb_last_load_keys_expired",
@@ -214,7 +223,7 @@ pub(super) fn replication(report: &mut Report, cx: &Context<'_>) {
         report.field("slave_read_only", u8::from(replication.replica_read_only));
         report.field("replica_announced", u8::from(replication.replica_announced));
     } else {
-        report.field("role", "master");
+        report.field("role", cx.role_of_primary());
     }
     report.field("connected_slaves", cx.node.replicas.len());
     let replication = &cx.config.replication;
@@ -292,7 +301,10 @@ fn older_replica(report: &mut Report, cx: &Context<'_>, index: usize, replica: &
 }
 
 pub(super) fn cluster(report: &mut Report, cx: &Context<'_>) {
-    report.field("cluster_enabled", u8::from(cx.is_clustered()));
+    report.field("cluster_enabled", u8::from(cx.shows_cluster()));
+    if cx.session.info.sees_single_server() {
+        report.field("cluster_hidden", 1);
+    }
 }
 
 pub(super) fn keyspace(report: &mut Report, cx: &Context<'_>) {

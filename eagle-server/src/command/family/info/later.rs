@@ -114,6 +114,29 @@ pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
             ("acl_access_denied_channel", denied(Reason::Channel)),
         ]);
     }
+    if node.dialect().reports_as_redis_8_8 {
+        let counts = &node.services().later_counts;
+        report.integers(&[
+            (
+                "expired_subkeys_active",
+                counts.fields_expired_actively.load(Relaxed),
+            ),
+            (
+                "expired_keys_active",
+                counts.keys_expired_actively.load(Relaxed),
+            ),
+            ("slowlog_commands_count", counts.slow_commands.load(Relaxed)),
+        ]);
+        for (name, us) in [
+            ("slowlog_commands_time_ms_max", &counts.slow_us_max),
+            ("slowlog_commands_time_ms_sum", &counts.slow_us),
+        ] {
+            report.field(
+                name,
+                format_args!("{:.2}", us.load(Relaxed) as f64 / 1000.0),
+            );
+        }
+    }
     if manners.info_has_valkey_fields {
         report.field("acl_access_denied_tls_cert", denied(Reason::Certificate));
         report.field("acl_access_denied_db", denied(Reason::Database));

@@ -47,7 +47,7 @@ pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
         } else {
             Differences::of(config).mode_in_info
         },
-        if cx.is_clustered() {
+        if cx.shows_cluster() {
             "cluster"
         } else {
             "standalone"
@@ -189,6 +189,13 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     sized(report, "used_memory", used);
     sized(report, "used_memory_rss", resident);
     sized(report, "used_memory_peak", peak);
+    if cx.node.dialect().reports_as_redis_8_8 {
+        let counts = &cx.node.services().later_counts;
+        report.field(
+            "used_memory_peak_time",
+            counts.note_peak(peak, cx.now_ms / 1000),
+        );
+    }
     report.field(
         "used_memory_peak_perc",
         format_args!("{:.2}%", percent(used, peak)),

@@ -73,6 +73,47 @@ impl Options {
     }
 }
 
+/// The count of read entries that a group gets for `ENTRIESREAD`.
+fn entries_read(
+    cx: &Context<'_>,
+    key: &[u8],
+    given: Option<u64>,
+) -> Result<Option<u64>, CommandError> {
+    // An EagleDB primary sends the count that it has stored.
+    let is_final = cx.origin().has_run_before() && cx.node.following.is_from_eagledb();
+    if is_final || !cx.node.dialect().limits_entries_read {
+        return Ok(given);
+    }
+    let added = cx
+        .view
+        .stream(cx.db(), key)?
+        .map_or(0, |stream| stream.entries_added());
+    Ok(given.map(|given| given.min(added)))
+}
+
+/// Replicas in another dialect would keep the given count.
+fn replicate_lowered(
+    cx: &mut Context<'_>,
+    argv: &[&[u8]],
+    given: Option<u64>,
+    stored: Option<u64>,
+) {
+    let Some(stored) = stored
+        .filter(|_| given != stored)
+        .map(|count| count.to_string())
+    else {
+        return;
+    };
+    let mut words = argv.to_vec();
+    if let Some(at) = argv
+        .iter()
+        .rposition(|word| word.eq_ignore_ascii_case(b"entriesread"))
+    {
+        words[at + 1] = stored.as_bytes();
+    }
+    cx.effects.instead(cx.session.db, &words);
+}
+
 /// Changes the stream at `key`. Returns an error if the stream is missing, or the group that `group` names.
 fn edit<T>(
     cx: &mut Context<'_>,
@@ -123,12 +164,13 @@ fn create(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         b"$" => stream.map_or(StreamId::MIN, |stream| stream.last_id()),
         id => id::strict(id, 0)?,
     };
-    let created = cx.view.edit_stream(db, key, true, |stream| {
-        stream.create_group(group, id, options.read)
-    })?;
+    let read = entries_read(cx, key, options.read)?;
+    let created =
+        (cx.view).edit_stream(db, key, true, |stream| stream.create_group(group, id, read))?;
     if created != Some(true) {
         return Err(BUSY);
     }
+    replicate_lowered(cx, args.argv(), options.read, read);
     cx.notify(EventClasses::STREAM, "xgroup-create", key);
     cx.reply_ok()
 }
@@ -155,6 +197,7 @@ fn setid(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let words = args.argv().len();
     let (key, group, id) = (args.word()?, args.word()?, args.word()?);
     let options = Options::parse(cx, &mut args, false)?;
+    let read = entries_read(cx, key, options.read)?;
     let set = edit(cx, key, Some(group), |stream| {
         if words != 5 && words != 7 {
             return Ok(Err(subcommand_syntax("XGROUP", args.argv()[1])));
@@ -167,11 +210,12 @@ fn setid(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             (Ok(id), Some(group)) => (id, group),
             (id, _) => return Ok(id.map(drop)),
         };
-        stream.set_group(&group, id, options.read)?;
+        stream.set_group(&group, id, read)?;
         stream.note(1);
         Ok(Ok(()))
     })?;
     set?;
+    replicate_lowered(cx, args.argv(), options.read, read);
     cx.notify(EventClasses::STREAM, "xgroup-setid", key);
     cx.reply_ok()
 }

@@ -5,8 +5,8 @@ mod own_keys;
 mod role;
 
 pub use own_keys::expire_own;
-pub(crate) use role::begin_again;
 pub use role::{become_primary, become_replica, begin, follow_cluster, start};
+pub(crate) use role::{become_replica_by_order, begin_again};
 
 use crate::command::request::Request;
 use crate::command::request::context::Context;

@@ -4,10 +4,11 @@
 //! the replication stream is the same throughout.
 
 use crate::command::request::blocking;
-use crate::command::service::replacement;
+use crate::command::service::{replacement, sentinel};
 use crate::node::{Node, unix_ms};
 use crate::repl::History;
 use crate::repl::Link;
+use crate::session::PausedBy;
 use eagle_base::config::special::PrimaryAddress;
 use eagle_base::process::threads;
 use eagle_cluster::Cluster;
@@ -21,8 +22,19 @@ use std::time::Duration;
 /// Makes this node a replica of `primary`. The caller has locked all slots. `keeps_copy`: `primary` continues the data
 /// of the node that was followed before.
 pub fn become_replica(node: &Arc<Node>, primary: PrimaryAddress, keeps_copy: bool) {
-    let link = node.following.follow(primary.clone(), keeps_copy);
-    note_configured(node, Some(primary));
+    let link = node.following.follow(primary, keeps_copy);
+    take_link(node, link);
+}
+
+/// The same for REPLICAOF and FAILOVER. In a cluster, this node stays the primary of its shard.
+pub(crate) fn become_replica_by_order(node: &Arc<Node>, primary: PrimaryAddress) {
+    let link = node.following.follow(primary, false);
+    link.leaves_cluster.store(node.cluster.is_some(), Relaxed);
+    take_link(node, link);
+}
+
+fn take_link(node: &Arc<Node>, link: Arc<Link>) {
+    note_configured(node, Some(link.primary.clone()));
     // Blocked clients wait for writes, and from now on only the primary writes.
     blocking::disconnect_all(node);
     begin(node, link);
@@ -59,15 +71,23 @@ pub fn follow_cluster(node: &Arc<Node>) {
     let Some(recast) = node.following.take_recast() else {
         return node.following.end_recast();
     };
+    let was_replica = node.following.is_replica();
     match recast.primary {
         Some(primary) => {
+            if node.failover.end().is_some() {
+                tracing::info!("Aborting failover, as the cluster has replaced this primary");
+                node.pause.end(PausedBy::Failover);
+            }
             let link = node.following.link();
-            if link.is_none_or(|link| link.primary != primary) {
+            if link.is_none_or(|link| link.primary != primary || link.leaves_cluster()) {
                 become_replica(node, primary, recast.keeps_copy);
             }
         }
         None if node.following.is_replica() => become_primary(node, &node.keyspace.pin()),
         None => {}
+    }
+    if was_replica != node.following.is_replica() {
+        sentinel::note_new_role(node);
     }
     node.following.end_recast();
     drop(locks);

@@ -85,6 +85,15 @@ pub(super) fn state(case: &Case<'_>) -> Option<Finding> {
     if is_whole {
         return lossless_refusal(case);
     }
+    if case
+        .node
+        .services()
+        .compares_data
+        .load(std::sync::atomic::Ordering::Relaxed)
+    {
+        let detail = "Commands are refused with CLUSTERDOWN: this primary has lost data, and a replica may have more. The log says which.";
+        return Some(Finding::critical(Reason::ClusterDown, detail).sending_away(true));
+    }
     let (level, slots) = match is_forming {
         true => (Level::Warning, "are not assigned yet"),
         false => (Level::Critical, "have no working primary"),

@@ -48,6 +48,11 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
         }
         if let Some(cluster) = &node.cluster {
             super::failover::measure(node, cluster, &mut users);
+            let compares =
+                node.is_serving.load(Ordering::Acquire) && cluster.look(Rules::withholds_data);
+            node.services()
+                .compares_data
+                .store(compares, Ordering::Relaxed);
             let flag = &node.health.is_catching_up;
             flag.store(cluster.look(Rules::is_catching_up), Ordering::Relaxed);
         }
@@ -71,7 +76,7 @@ pub(crate) fn measure_anew(node: &Node) {
     let measured = measure(node);
     *node.health.measured.lock() = Some(measured);
     if let Some(pool) = node.repair().beside_ahead.get() {
-        let ahead = old_pool::released(pool, old_pool::Reason::Ahead);
+        let ahead = old_pool::find_released(pool, old_pool::Reason::Ahead);
         *node.repair().ahead.lock() = ahead;
     }
 }

@@ -1,5 +1,6 @@
 //! A replica's side of lossless failover: it agrees on a term with its primary, and acknowledges each batch at once.
 
+use crate::command::service::fsync_claim;
 use crate::node::Node;
 use crate::repl::follow::Wire;
 use eagle_cluster::lossless::{self, Rules, Term};
@@ -59,10 +60,12 @@ pub(super) fn agree(node: &Node, wire: &mut Wire) -> io::Result<Option<Term>> {
     Ok(term)
 }
 
-/// Call it before a full synchronisation, and again with `deletes` before that deletes the old data (rule 7).
+/// Call it before and after a full synchronisation, and with `deletes` before that deletes the old data (rule 7).
 pub(super) fn note_full_sync(node: &Node, deletes: bool) {
     if let Some(cluster) = &node.cluster {
-        lossless::gate(cluster).set_fsynced(false);
+        // A primary whose data an administrator replaces stays complete: its replicas will copy it.
+        let deletes = deletes && !node.following.link().is_some_and(|it| it.leaves_cluster());
+        fsync_claim::withdraw(node);
         cluster.act(|state, _| state.note_full_sync(deletes));
     }
 }

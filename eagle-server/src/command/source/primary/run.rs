@@ -163,14 +163,18 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     tracing::info!("MASTER <-> REPLICA sync started");
     link.set_phase(LinkPhase::Handshake);
     greet(&mut wire, &introduction(&config))?;
-    check_identity(node, &mut wire)?;
+    let cluster = node.cluster.as_ref().filter(|_| !link.leaves_cluster());
+    if cluster.is_some() {
+        check_identity(node, &mut wire)?;
+    }
     if node.is_damaged() {
         return report_primary(node, &mut wire);
     }
-    if let Some(cluster) = &node.cluster {
+    let mut term = None;
+    if let Some(cluster) = cluster {
         tell_node_id(&mut wire, cluster.look(|state| state.my_id()).as_bytes())?;
+        term = lossless::agree(node, &mut wire)?;
     }
-    let term = lossless::agree(node, &mut wire)?;
     let course = shortage.course(node, &mut wire)?;
     if course == Course::Wait {
         return Err(io::Error::other("there is no room for what the master has"));
@@ -243,6 +247,10 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     };
     link.set_obstacle(None);
     link.set_phase(LinkPhase::Connected);
+    if let Some(cluster) = &node.cluster {
+        // Each action reads the link's phase. The node must save that it has this shard's data before it acknowledges a write.
+        cluster.act(|_, _| ());
+    }
     node.replicas.accounts.note_primary(wire.ends()?.0);
     let applier = Applier::new(thread, &wire, selected)?;
     thread.lossless.set_linked(term);
@@ -362,6 +370,7 @@ fn synchronize(
     let link = wire.link().clone();
     let mut payload = Payload::begin(wire)?;
     let selected = load::take_over(node, &link, &mut payload, id, offset, course)?;
+    lossless::note_full_sync(node, false);
     replacement::after_synchronising(node)?;
     tracing::info!("MASTER <-> REPLICA sync: Finished with success");
     // A primary that has sent the snapshot with an end mark waits for this ACK.

@@ -104,7 +104,7 @@ topic! {
     /// slots.
     cluster_slot_migration_write_pause_timeout: u64 = 10_000, "cluster-slot-migration-write-pause-timeout", int(0, LONG_MAX), LATER;
     /// The number of databases of a cluster node, as in Valkey 9; 1 means database 0 only, as in Redis.
-    cluster_databases: u32 = 1, "cluster-databases", int(1, 16), IMMUTABLE, OWN;
+    cluster_databases: u32 = 1, "cluster-databases", int(1, 128), IMMUTABLE, OWN;
     /// Count the resources used by each slot, for CLUSTER SLOT-STATS; otherwise it knows only the number of keys.
     cluster_slot_stats_enabled: bool = false, "cluster-slot-stats-enabled", YesNo, OWN;
     /// Let one command, transaction or script use keys of several slots, if this node has them all.

@@ -292,28 +292,19 @@ impl ClusterState {
         nodes
     }
 
-    /// This member has loaded fsynced files. They have all acknowledged writes, unless the disk has lost their end. Only a complete
-    /// member with a higher offset can show that.
+    /// This member has loaded fsynced files. They have all acknowledged writes, unless the disk has lost their end. Only another member
+    /// with a higher offset can show that.
     fn check_files(&mut self) {
         let Phase::Unfit(unfit) = &self.lossless.phase else {
             return;
         };
         let (term, record) = (unfit.term, unfit.latest.clone());
-        let mut others = self.better_nodes(unfit);
-        others.retain(|id| self.holds_more(id) != Some(false));
-        if others.is_empty() {
-            return self.begin_term(term, record);
+        let answers = Vec::from_iter(record.members.iter().map(|id| self.is_ahead(id)));
+        if answers.contains(&Some(true)) {
+            self.lose_completeness();
+        } else if !answers.contains(&None) {
+            self.begin_term(term, record);
         }
-        let is_ahead =
-            |id: &NodeId| unfit.standings.contains_key(id) && self.holds_more(id) == Some(true);
-        if others.iter().any(is_ahead) {
-            return self.lose_completeness();
-        }
-        let question = Message::Resign {
-            shard: record.shard,
-            is_chosen: false,
-        };
-        others.into_iter().for_each(|id| self.tell(id, &question));
     }
 
     pub(super) fn tick_unfit(&mut self) {
@@ -342,7 +333,7 @@ impl ClusterState {
         let fit = better
             .iter()
             .filter(|id| record.members.contains(id) && unfit.standings.contains_key(id));
-        let fit: Vec<NodeId> = fit.copied().collect();
+        let fit = self.fullest(fit.copied().collect(), &unfit.standings);
         let chosen = fit.get(turn as usize % fit.len().max(1));
         if unfit.ticks == 0 {
             let text = format!(

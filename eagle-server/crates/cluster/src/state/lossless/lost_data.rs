@@ -58,9 +58,9 @@ impl ClusterState {
     }
 
     pub(super) fn end_loss(&mut self) {
-        if self.lossless.loss.take().is_some() {
+        if let Some(loss) = self.lossless.loss.take() {
             self.pending.health = true;
-            self.save(true);
+            self.fork_at(loss.left.offset);
         }
     }
 
@@ -78,6 +78,7 @@ impl ClusterState {
         let offset = self.replication.offset;
         let holding = match (&self.lossless.loss, self.lossless.progress.copy) {
             _ if self.me().primary != Some(sender) => return,
+            _ if self.lossless.has_other_data => Holding::default(),
             // The primary asks again.
             (_, OwnCopy::Changing) => return,
             // This stops only a primary without keys.
@@ -122,6 +123,9 @@ impl ClusterState {
                 keys: u64::from(node.offset != 0),
             }
         };
+        if let Some(fork) = &self.lossless.fork {
+            holding = fork.shared_part(&node.id, holding, &loss.left);
+        }
         holding.is_whole &= !loss.outdated.contains(&node.id);
         Some(holding)
     }
@@ -146,16 +150,43 @@ impl ClusterState {
         found
     }
 
-    /// Whether a node is a replica that holds more than this primary has left. `None` if it may still answer.
-    pub(super) fn holds_more(&self, id: &NodeId) -> Option<bool> {
+    /// Whether a node is a replica whose offset shows that it has more than this primary. `None` if it may still answer.
+    pub(super) fn is_ahead(&self, id: &NodeId) -> Option<bool> {
         let replica = self.lookup(id);
         let replica = replica.filter(|key| self.me().replicas.contains(key));
         match (&self.lossless.loss, replica) {
             (Some(loss), Some(key)) if !self.is_given_up(key) => {
-                Some(self.holding_of(key)?.exceeds(&loss.left))
+                let held = self.holding_of(key)?;
+                Some(held.offset != 0 && held.exceeds(&loss.left))
             }
             _ => Some(false),
         }
+    }
+
+    /// Those of these complete members that may take over. One that has loaded its files may lack their end, so it must have the
+    /// highest offset of all replicas that answer.
+    pub(super) fn fullest(
+        &self,
+        mut members: Vec<NodeId>,
+        standings: &BTreeMap<NodeId, bool>,
+    ) -> Vec<NodeId> {
+        let held = |id: &NodeId| self.holding_of(self.lookup(id)?);
+        let most = members
+            .iter()
+            .filter_map(held)
+            .map(|held| held.offset)
+            .max();
+        // A replica tells its offset and its standing in two messages.
+        let has_told_both =
+            |key: &NodeKey| standings.contains_key(&self.node(*key).id) || self.is_given_up(*key);
+        let is_decided = !self.awaits_holdings() && self.me().replicas.iter().all(has_told_both);
+        if self.lossless.loss.is_some() {
+            members.retain(|id| {
+                held(id)
+                    .is_some_and(|held| held.is_whole || is_decided && Some(held.offset) == most)
+            });
+        }
+        members
     }
 
     /// Whether a replica may still tell that it holds more.
@@ -178,6 +209,14 @@ impl ClusterState {
         // A node that is cut off cannot tell who has failed.
         let is_heard = self.heard_ms() + self.config.node_timeout_ms >= self.now_ms;
         silent_ms.min(listened_ms) > wait_ms && is_heard
+    }
+
+    pub(super) fn note_own_data(&mut self) {
+        let is_own =
+            self.me().is_primary() || self.is_linked && self.replication.data_age_ms.is_some();
+        if is_own && std::mem::take(&mut self.lossless.has_other_data) {
+            self.save(true);
+        }
     }
 
     pub(super) fn tick_loss(&mut self) {

@@ -2,6 +2,7 @@
 
 use crate::NodeId;
 use crate::lossless::Sighting;
+use crate::lossless::message::Message;
 use crate::state::node::{Node, NodeKey};
 use crate::state::open::ClusterState;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,13 +36,13 @@ impl Marks {
     /// The node has `cluster-replicas-vote`.
     const WANTS_SEAT: u8 = 0x04;
     /// The node is a replica that receives its primary's stream.
-    const LINKED: u8 = 0x02;
+    pub(super) const LINKED: u8 = 0x02;
 
     pub(super) const OF_WITNESS: Marks = Marks(Marks::SUPPORTS | Marks::WITNESS);
 }
 
 impl Node {
-    fn has_mark(&self, mark: u8) -> bool {
+    pub(super) fn has_mark(&self, mark: u8) -> bool {
         self.marks.is_some_and(|marks| marks.0 & mark != 0)
     }
 
@@ -109,6 +110,21 @@ impl ClusterState {
         }
     }
 
+    /// Clients of Sentinel learn the other sentinels from any of them.
+    pub(super) fn tell_sentinel_port(&mut self) {
+        const EVERY_TICKS: u64 = 10;
+        let port = self.lossless.settings.sentinel_port;
+        let is_due = self.ticks.is_multiple_of(EVERY_TICKS) && self.has_few_shards();
+        let Some(port) = port.filter(|_| is_due) else {
+            return;
+        };
+        let ids: Vec<_> = self.nodes.values().map(|node| node.id).collect();
+        (self.lossless.sentinel_ports).retain(|id, _| ids.contains(id));
+        for id in ids {
+            self.tell(id, &Message::SentinelPort(port));
+        }
+    }
+
     pub(super) fn sighting_of(&self, key: NodeKey) -> Sighting {
         let node = self.node(key);
         let age_of = |at_ms: u64| self.now_ms.saturating_sub(at_ms.max(node.created_ms));
@@ -117,12 +133,14 @@ impl ClusterState {
                 is_linked: self.lossless.shows_link,
                 offset: self.replication.offset,
                 config_epoch: node.config_epoch,
+                sentinel_port: self.lossless.settings.sentinel_port.unwrap_or(0),
                 ..Sighting::default()
             },
             false => Sighting {
                 is_linked: node.has_mark(Marks::LINKED) && node.inbound.is_some(),
                 offset: node.offset,
                 config_epoch: node.config_epoch,
+                sentinel_port: (self.lossless.sentinel_ports.get(&node.id)).map_or(0, |port| *port),
                 silent_ms: age_of(node.data_received_ms),
                 pinged_ms: if node.ping_sent_ms == 0 {
                     0

@@ -1,0 +1,65 @@
+//! One shard that answers clients of Sentinel (`cluster-sentinel-name`), as a side of the move of a single server.
+//!
+//! Its primary takes the place of that server: it follows the other side, or hands over to it, and stays the primary of its shard.
+
+use super::follow;
+use crate::address::Address;
+use crate::layout::Layout;
+use crate::outcome::{Failure, fail, say};
+use crate::peer::Peer;
+
+pub struct Service<'a> {
+    /// The nodes with data besides the primary, as far as they work.
+    pub replicas: Vec<Peer<'a>>,
+}
+
+impl<'a> Service<'a> {
+    pub fn is_at(node: &mut Peer<'_>) -> Result<bool, Failure> {
+        let name = node.setting("cluster-sentinel-name")?;
+        Ok(name.is_some_and(|name| !name.is_empty()))
+    }
+
+    /// The service of any of its nodes, and its primary.
+    pub fn of(mut node: Peer<'a>) -> Result<(Service<'a>, Peer<'a>), Failure> {
+        let (layout, access) = (Layout::of(&mut node)?, node.access);
+        let [primary] = layout.primaries().collect::<Vec<_>>()[..] else {
+            return fail(format!(
+                "the cluster of {} must have one shard; `cluster create` forms it, and --by-scan moves several",
+                node.address
+            ));
+        };
+        layout.check_slots_rest(access)?;
+        let connect = |address: &Address| {
+            let mut peer = Peer::node(address, access);
+            // The node takes SLAVEOF and FAILOVER only on a connection that has asked about its cluster.
+            peer.cluster_info().map(|_| peer)
+        };
+        let replicas = layout
+            .replicas_of(primary.line.id)
+            .filter(|it| !it.is_failing());
+        let replicas = replicas.map(|replica| connect(&replica.address));
+        let service = Service {
+            replicas: replicas.collect::<Result<_, _>>()?,
+        };
+        // The given address may be a tunnel.
+        let is_given = primary.line.id == layout.myself().line.id;
+        let address = if is_given {
+            &node.address
+        } else {
+            &primary.address
+        };
+        Ok((service, connect(address)?))
+    }
+
+    /// Waits until the replicas have the data that `primary` has received. Otherwise a failover would find none.
+    pub fn wait_for_replicas(&mut self, primary: &mut Peer<'_>) -> Result<(), Failure> {
+        for replica in &mut self.replicas {
+            say(&format!(
+                "{} replicates from {}",
+                replica.address, primary.address
+            ));
+            follow::wait_until_whole(primary, replica)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,155 @@
+//! Makes clients follow the primary, by messages and by closing their connections.
+
+use super::events::{self, CHANNELS_OF_ROLES};
+use super::{Service, has_port};
+use crate::node::Node;
+use crate::node::services::{SentinelClients, SentinelEvent};
+use crate::session::{ClientInfo, ClientKind};
+use eagle_base::clock::unix_ms;
+use eagle_cluster::{Entrance, NodeIndex, Topology};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// A refused client stays connected for so long, or it would do nothing but reconnect until the election is over.
+const STAY_MIN_MS: u64 = 1000;
+
+/// Tells the clients of changes. Called several times a second.
+pub(crate) fn follow(node: &Node) {
+    // A client with a higher ID may have come because another sentinel has named this node.
+    let next_id = node.clients.upcoming_id();
+    let Ok(now) = Service::of(node) else {
+        return;
+    };
+    let (mut told, has_port) = (node.services().sentinel_clients.lock(), has_port(node));
+    // A client that comes back at once must find the new role.
+    if has_port && now.is_served_here() && node.following.is_recast() {
+        return;
+    }
+    let has_switched = announce(node, &mut told, &now);
+    let earlier_id = std::mem::replace(&mut told.next_id, next_id);
+    let outdated_ids = ..std::mem::take(&mut told.role_changed_at_id).max(if has_switched {
+        earlier_id
+    } else {
+        0
+    });
+    // After the message: ioredis gives up for good if that comes while it asks for the primary.
+    let has_ended =
+        std::mem::replace(&mut told.is_served_here, now.is_served_here()) && !now.is_served_here();
+    if has_ended {
+        tracing::info!(
+            "This node no longer serves '{}', so it closes its clients' connections",
+            now.name
+        );
+    }
+    if std::mem::take(&mut told.has_refused) || has_ended || outdated_ids.end > 0 && has_port {
+        // Sentinel also closes the clients of the replicas that it promotes or redirects.
+        let is_outdated =
+            |client: &ClientInfo| client.sees_single_server() && outdated_ids.contains(&client.id);
+        let must_go = |client: &ClientInfo| {
+            uses_data(client, has_port)
+                && !client.is_node()
+                && (has_ended || client.ends_after_reply() || is_outdated(client))
+        };
+        for client in node.clients.all_if(must_go) {
+            client.kill();
+        }
+    }
+}
+
+/// Call it after this node has become a primary or a replica. Some clients ask for the role only when they connect.
+pub(crate) fn note_new_role(node: &Node) {
+    if has_port(node) {
+        node.services().sentinel_clients.lock().role_changed_at_id = node.clients.upcoming_id();
+    }
+}
+
+/// A subscriber must follow the primary too, which alone has all keyspace events and counts its subscriptions. But on a shared port,
+/// one that listens to a sentinel's channels waits for the next `+switch-master`.
+fn uses_data(client: &ClientInfo, has_port: bool) -> bool {
+    match client.kind() {
+        ClientKind::Normal => true,
+        ClientKind::Pubsub => {
+            let topics = client.subscriptions.lock();
+            let mut names = topics.channels.iter().chain(topics.patterns.keys());
+            let is_event = |name: &[u8]| CHANNELS_OF_ROLES.iter().any(|it| it.as_bytes() == name);
+            has_port || !names.any(|name| is_event(name))
+        }
+        _ => false,
+    }
+}
+
+/// Publishes the changes since the last call. Returns whether the service has another primary.
+fn announce(node: &Node, told: &mut SentinelClients, now: &Service) -> bool {
+    let view = || (now.topology.clone(), now.primary);
+    let service = |(topology, primary): (Arc<Topology>, NodeIndex)| Service {
+        name: now.name.clone(),
+        topology,
+        primary,
+    };
+    let mut events = Vec::new();
+    if has_port(node)
+        && let Some((before, listed)) = told.health.replace((view(), now.sentinels(node)))
+    {
+        events = events::of_health(node, (&service(before), &listed), now);
+    }
+    // A client that hears of a primary asks for it at once, and must not be told that it is down.
+    let before = (!now.is_down(now.primary)).then(|| told.view.replace(view()));
+    let before = before.flatten().map(service);
+    events.extend(before.iter().flat_map(|it| events::of_roles(it, now)));
+    for event in events {
+        match &told.port {
+            // It fails without subscribers.
+            Some(port) => _ = port.send(event),
+            None => publish(node, &event),
+        }
+    }
+    before.is_some_and(|before| events::has_switched(&before, now))
+}
+
+/// Sends a message to the subscribers of a shared port. Its addresses depend on how each has connected.
+fn publish(node: &Node, event: &SentinelEvent) {
+    let text_for = |client: &ClientInfo| {
+        (event.text_for)(Entrance {
+            has_tls: client.is_tls,
+            local: client.laddr.parse().ok(),
+        })
+    };
+    let subscribers = node
+        .clients
+        .all_if(|client| client.kind() == ClientKind::Pubsub);
+    let texts: BTreeSet<String> = subscribers.iter().map(|client| text_for(client)).collect();
+    for text in texts {
+        let guard = node.broker.lock();
+        guard.publish(
+            event.channel.as_bytes(),
+            text.as_bytes(),
+            &mut |client, message| {
+                if text_for(client) == text {
+                    node.send(client, message);
+                }
+            },
+        );
+    }
+}
+
+/// Makes a client ask for the primary again, after this node has refused its request for the state of the cluster.
+pub(crate) fn send_away(node: &Node, client: &ClientInfo) {
+    let is_on = !node
+        .config
+        .added()
+        .load()
+        .sentinel
+        .cluster_sentinel_name
+        .is_empty();
+    if is_on && !client.is_node() && unix_ms().abs_diff(client.connected_at_ms) >= STAY_MIN_MS {
+        client.end_after_reply();
+        node.services().sentinel_clients.lock().has_refused = true;
+    }
+}
+
+/// The same after a write was refused at a replica. If that is news, the client is closed without the error, with the others.
+pub(crate) fn refuse_write(node: &Node) {
+    if node.services().sentinel_clients.lock().is_served_here {
+        follow(node);
+    }
+}

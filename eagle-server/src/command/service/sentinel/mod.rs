@@ -1,0 +1,174 @@
+//! One shard as clients of Redis Sentinel see it (`cluster-sentinel-name`).
+//!
+//! The bus elects the primary, and each node reports its own view of that. Such a client stays connected to the primary that it was
+//! told of, and asks again only after a message, or when the connection ends. So a node that cannot serve as the primary
+//! any more closes its clients' connections, and a node that is cut off from the majority names no primary.
+//!
+//! With `cluster-sentinel-port`, the sentinel has that port, and the others present a single server. Without it, each port is both.
+
+mod clients;
+mod events;
+
+pub(crate) use clients::{follow, note_new_role, refuse_write, send_away};
+
+use crate::node::Node;
+use eagle_cluster::lossless::{Rules, Sighting};
+use eagle_cluster::state::ClusterState;
+use eagle_cluster::{Entrance, NodeFlags, NodeIndex, Topology};
+use std::sync::Arc;
+
+const FAILED: NodeFlags = NodeFlags::PFAIL
+    .with(NodeFlags::FAIL)
+    .with(NodeFlags::NOADDR);
+
+/// The service that a node answers for, at one version of the topology.
+#[derive(Clone)]
+pub(crate) struct Service {
+    pub name: String,
+    pub topology: Arc<Topology>,
+    pub primary: NodeIndex,
+}
+
+/// Why a node has no service to report.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum NoService {
+    IsOff,
+    /// The cluster has not formed yet.
+    NoShard,
+    SeveralShards,
+}
+
+impl Service {
+    pub fn of(node: &Node) -> Result<Service, NoService> {
+        let name = node
+            .config
+            .added()
+            .load()
+            .sentinel
+            .cluster_sentinel_name
+            .clone();
+        let cluster = node.cluster.as_ref().filter(|_| !name.is_empty());
+        let topology = Arc::clone(&cluster.ok_or(NoService::IsOff)?.topology());
+        match topology.serving()[..] {
+            [] => Err(NoService::NoShard),
+            [primary] => Ok(Service {
+                name,
+                topology,
+                primary,
+            }),
+            _ => Err(NoService::SeveralShards),
+        }
+    }
+
+    /// Whether this node has reason to doubt that a node works. Without a majority it doubts the primary.
+    pub fn is_down(&self, index: NodeIndex) -> bool {
+        self.is_silent(index) || index == self.primary && !self.topology.is_ok()
+    }
+
+    pub fn is_silent(&self, index: NodeIndex) -> bool {
+        self.topology.node(index).flags.intersects(FAILED)
+    }
+
+    /// Whether a majority has found the primary down.
+    pub fn has_failed(&self) -> bool {
+        self.topology
+            .node(self.primary)
+            .flags
+            .contains(NodeFlags::FAIL)
+    }
+
+    /// How many nodes this node believes to work, and how many are a majority. With a witness, all nodes vote.
+    pub fn votes(&self) -> (usize, usize) {
+        let failed = |index: &NodeIndex| self.is_silent(*index);
+        let count = self.others().count() + 1;
+        (count - self.others().filter(failed).count(), count / 2 + 1)
+    }
+
+    /// Whether another node is likely to know the primary better.
+    pub fn is_in_doubt(&self) -> bool {
+        let (usable, majority) = self.votes();
+        self.is_down(self.primary) && (usable < majority || self.primary == self.topology.myself())
+    }
+
+    /// As in Sentinel, a replaced primary is a replica even before it has returned.
+    pub fn replicas(&self) -> impl Iterator<Item = NodeIndex> {
+        let shard = self.topology.node(self.primary).shard;
+        self.topology.nodes().filter_map(move |(index, node)| {
+            let is_in_shard = node.primary == Some(self.primary) || node.shard == shard;
+            (is_in_shard && index != self.primary).then_some(index)
+        })
+    }
+
+    /// The other nodes that a client of this node can use as sentinels. A port of its own has another password than the others.
+    pub fn sentinels(&self, node: &Node) -> Vec<NodeIndex> {
+        let has_port = has_port(node);
+        let is_usable =
+            |index: &NodeIndex| !has_port || sighting(node, self, *index).sentinel_port != 0;
+        self.others().filter(is_usable).collect()
+    }
+
+    /// The host and port of another node's sentinel, as `client` is told.
+    pub fn sentinel_address(
+        &self,
+        node: &Node,
+        index: NodeIndex,
+        client: Entrance,
+    ) -> (String, u16) {
+        let (host, port) = self.address(index, client);
+        match has_port(node) {
+            true => (host, sighting(node, self, index).sentinel_port),
+            false => (host, port),
+        }
+    }
+
+    /// The other nodes that have an address.
+    fn others(&self) -> impl Iterator<Item = NodeIndex> {
+        let nodes = self.topology.nodes();
+        let reachable = nodes.filter(|(_, node)| !node.flags.contains(NodeFlags::NOADDR));
+        (reachable.map(|(index, _)| index)).filter(|index| *index != self.topology.myself())
+    }
+
+    /// The host and port of a node, as `client` is told.
+    pub fn address(&self, index: NodeIndex, client: Entrance) -> (String, u16) {
+        // Unlike a cluster's client, this one has no rule for a missing host.
+        let (host, port) = self.topology.endpoint(index, client);
+        let host = match (host, self.topology.node(index).ip.as_str(), client.local) {
+            ("" | "?", "", Some(local)) => local.ip().to_string(),
+            ("" | "?", ip, _) => ip.to_owned(),
+            (host, ..) => host.to_owned(),
+        };
+        (host, port)
+    }
+
+    fn is_served_here(&self) -> bool {
+        self.primary == self.topology.myself() && self.topology.is_ok()
+    }
+
+    /// The same node in an earlier or later version of the service.
+    fn index_in(&self, other: &Service, index: NodeIndex) -> Option<NodeIndex> {
+        let id = self.topology.node(index).id;
+        let mut nodes = other.topology.nodes();
+        nodes.find_map(|(index, node)| (node.id == id).then_some(index))
+    }
+}
+
+/// Whether the node has a sentinel on a port of its own.
+pub(crate) fn has_port(node: &Node) -> bool {
+    node.config.added().load().sentinel.cluster_sentinel_port != 0
+}
+
+/// Whether the node is the primary of a service, and so has all slots, and none of them is being moved.
+pub(crate) fn keeps_all_slots(node: &Node) -> bool {
+    let is_at_rest =
+        |state: &ClusterState| state.moves().is_empty() && state.open_slots().is_empty();
+    Service::of(node).is_ok_and(|service| service.primary == service.topology.myself())
+        && !node.following.is_recast()
+        && node.cluster.iter().all(|cluster| cluster.look(is_at_rest))
+}
+
+pub(crate) fn sighting(node: &Node, service: &Service, index: NodeIndex) -> Sighting {
+    let (cluster, id) = (node.cluster.as_ref(), &service.topology.node(index).id);
+    cluster
+        .and_then(|cluster| cluster.look(|state| state.sighting(id)))
+        .unwrap_or_default()
+}
