@@ -77,7 +77,7 @@ skipped_tests() {
   local line like=$1 list=$2.txt
   [[ -z ${version_of[$1]-}${dialect_of[$1]-} ]] || list=${1%-internal}/$list
   case $1 in
-    nodebug) like=standalone ;;
+    nodebug | service) like=standalone ;;
     replica) like=proxy ;;
     tls | *-internal) like=internal ;;
   esac
@@ -85,7 +85,7 @@ skipped_tests() {
     case $line in
       "$1: "* | "$like: "*) printf '%s\n' "${line#*: }" ;;
       'forwarded: '*) [[ -z ${port_of_forwarding[$1]-} ]] || printf '%s\n' "${line#*: }" ;;
-      'standalone: '* | 'nodebug: '* | 'cluster: '* | 'namespace: '* | 'proxy: '* | 'replica: '* | 'internal: '* | 'tls: '*) ;;
+      'standalone: '* | 'nodebug: '* | 'service: '* | 'cluster: '* | 'namespace: '* | 'proxy: '* | 'replica: '* | 'internal: '* | 'tls: '*) ;;
       *) printf '%s\n' "$line" ;;
     esac
   done
@@ -194,7 +194,7 @@ part_of() {
 
 # run_mode MODE [PART]: the files of a mode of the suite of 7.0, or those of one part.
 run_mode() {
-  local mode=$1 part=${2:-} failed=0 file standalone nodebug cluster namespace internal tls proxy replica reference
+  local mode=$1 part=${2:-} failed=0 file standalone nodebug service cluster namespace internal tls proxy replica reference
   local tree=$PWD/.work/$mode$part
   mkdir -p ".work/log/$mode"
   # Each run has its own tree, as it clears that tree's temporary folder.
@@ -208,6 +208,12 @@ run_mode() {
     file=${file#'*'}
     [[ $mode != tls ]] || tls=$(tls_reference "$file" "$internal")
     proxy=$(listed_in forwarding.txt "$file") && replica=$proxy
+    # These two have SWAPDB, and commands on several slots.
+    case $file:$standalone in
+      *:-) service=- ;;
+      unit/keyspace:* | unit/multi:*) service=${standalone#'*'} ;;
+      *) service="*${standalone#'*'}" ;;
+    esac
     reference=${!mode}
     [[ -z $part || $part == "$(part_of "$file")" ]] || continue
     # They are EagleDB's own.

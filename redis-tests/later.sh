@@ -1,9 +1,9 @@
-# Sourced by run.sh: the suites of Redis 8.0 and Valkey 9.1, in external mode, against the server in the dialect of that name.
+# Sourced by run.sh: the later suites in external mode, against the server in the dialect of the mode. `redis-8.8` has the suite of 8.6.
 
 # The patch release of each that the lists were made with.
-declare -A version_of=([redis-8.0]=8.0.6 [valkey-9.1]=9.1.2)
+declare -A version_of=([redis-8.0]=8.0.6 [redis-8.8]=8.6.3 [valkey-9.1]=9.1.2)
 # Behind the run's first port.
-declare -A port_of_later=([redis-8.0]=200 [valkey-9.1]=500)
+declare -A port_of_later=([redis-8.0]=200 [redis-8.8]=1065 [valkey-9.1]=500)
 
 # later_files MODE: the lines of MODE.txt that are to be run. Of several about one file the last one counts.
 later_files() {

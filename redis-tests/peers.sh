@@ -23,10 +23,14 @@ not_offered=3
 # The releases that may have a series, the newest first. Those with a name keep their versions.
 declare -A releases_of=(
   [debian/redis-7.0]=bookworm [debian/redis-8.0]='unstable testing trixie' [debian/valkey-9.1]='unstable testing stable'
+  [debian/redis-8.6]='experimental unstable testing'
   [ubuntu/redis-7.0]=noble [ubuntu/redis-8.0]=resolute
 )
 # conda-forge keeps all versions, but has no suites.
 declare -A conda_package_of=([redis-8.8]=redis-server=8.8.0 [valkey-9.1]=valkey-server=9.1.0)
+
+# No package has the suite of Redis 8.8, so the newest one stands in.
+declare -A suite_series_of=([redis-8.8]=redis-8.6)
 
 # release_with SERIES
 release_with() {
@@ -85,7 +89,7 @@ fetch_conda() {
 # fetch_suite DIRECTORY SERIES
 fetch_suite() {
   local name=${2%-*} release programs
-  release=$(release_with "$2") || fail "the suite of $2" $?
+  release=$(release_with "${suite_series_of[$2]-$2}") || fail "the suite of $2" $?
   programs=$(fetched programs "$2")
   unpack_source "$release" "$1" "$name"
   offered_version "$release" "$name-tools" >"$1/version"

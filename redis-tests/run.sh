@@ -3,8 +3,8 @@
 # Runs the test suites of Redis 7.0, Redis 8.0 and Valkey 9.1 against a server binary. README.md describes the modes.
 #
 # usage: redis-tests/run.sh [--all | --quick] [--tls] [--mode MODE] [--no-skip] [FILE...]
-#   MODE         standalone, nodebug, cluster, namespace, proxy, replica, internal, tls, legacy-cluster, sentinel, redis-8.0, valkey-9.1,
-#                or one of the last two with -internal or -cluster at its end (default: of each, what shows something new)
+#   MODE         standalone, nodebug, service, cluster, namespace, proxy, replica, internal, tls, legacy-cluster, sentinel, redis-8.8,
+#                redis-8.0, valkey-9.1, or one of the last two with -internal or -cluster at its end (default: of each, what shows something new)
 #   --all        each file and unit in all its modes, with every test. excused.txt names the rest of the suites
 #   --quick      only the default files of the modes standalone and cluster
 #   --tls        all that can be run with TLS: mode tls, and all units of the two suites of many servers
@@ -26,7 +26,8 @@ binary=${EAGLEDB_BIN:-$(dirname "$0")/../target/release/eagledb}
 cd "$(dirname "$0")"
 file_seconds_max=900
 port_base=${REDIS_TESTS_PORT:-10500}
-modes=(standalone nodebug cluster namespace proxy replica internal tls legacy-cluster sentinel {redis-8.0,valkey-9.1}{,-internal,-cluster})
+modes=(standalone nodebug service cluster namespace proxy replica internal tls legacy-cluster sentinel)
+modes+=(redis-8.8 {redis-8.0,valkey-9.1}{,-internal,-cluster})
 known=" ${modes[*]} " skipping=yes files=() whole=no all=no units_tls=no
 usage() { sed -n '3,/^set/{/^#/p}' run.sh && exit 2; }
 while (($#)); do
@@ -37,7 +38,7 @@ while (($#)); do
     --tls) units_tls=yes whole=yes && { ((${#modes[@]} == 1)) || modes=(tls legacy-cluster sentinel); } ;;
     --no-skip) skipping=no ;;
     -*) usage ;;
-    redis-8.0*/* | valkey-9.1*/*) modes=("${1%%/*}") files+=("${1#*/}") whole=yes ;;
+    redis-8.[08]*/* | valkey-9.1*/*) modes=("${1%%/*}") files+=("${1#*/}") whole=yes ;;
     *) files+=("$1") whole=yes ;;
   esac
   shift
@@ -59,7 +60,7 @@ fi
 # check_lists: fails if the lists leave out a file or a test of a suite that this run uses.
 check_lists() {
   local series faults status=0
-  for series in redis-7.0 "${!version_of[@]}"; do
+  for series in redis-7.0 redis-8.0 valkey-9.1; do
     [[ $series == redis-7.0 || ${modes[*]} == *"$series"* ]] || continue
     # Its modes report a suite that is missing.
     ./peers.sh --suite "$series" &>/dev/null || continue
@@ -75,8 +76,8 @@ check_lists() {
 }
 
 # What runs at the same time, as MODE or MODE:PART. The short modes share lanes: more at once would only slow the long ones down.
-lanes=(internal:{0..3} 'standalone proxy replica' 'cluster namespace' 'nodebug tls redis-8.0 valkey-9.1')
-[[ $whole == no ]] || lanes=(internal:{0..3} standalone nodebug cluster namespace 'proxy replica' tls 'redis-8.0 valkey-9.1')
+lanes=(internal:{0..3} 'standalone proxy replica redis-8.8' 'cluster namespace service' 'nodebug tls redis-8.0 valkey-9.1')
+[[ $whole == no ]] || lanes=(internal:{0..3} standalone 'nodebug service' cluster namespace 'proxy replica' 'tls redis-8.8' 'redis-8.0 valkey-9.1')
 
 run_lane() {
   local step mode failed=0

@@ -12,11 +12,13 @@ start_server() {
   local cluster=no allowed=yes
   [[ $1 == cluster ]] && cluster=yes port=$((port_base + 300))
   [[ $1 == nodebug ]] && allowed=no port=$((port_base + 900))
+  [[ $1 == service ]] && cluster=yes port=$((port_base + 1000))
   port=$((port + ${port_of_later[$1]-0}))
   : >"$log.server"
   # As a shell reads them: '""' is an empty value.
   local server_args=()
   eval "server_args=($server_options)"
+  [[ $1 != service ]] || server_args+=(--cluster-sentinel-name main --cluster-sentinel-port $((port + 1)))
   if [[ -n ${port_of_forwarding[$1]-} ]]; then
     start_nodes "$1" "${server_args[@]}"
     return
@@ -30,10 +32,9 @@ start_server() {
     grep -q 'Ready to accept connections' "$log.server" && break
     sleep 0.05
   done
-  if [[ $1 == cluster ]]; then
-    redis-cli -p "$port" cluster addslotsrange 0 16383 >/dev/null
-    await_cluster "$port"
-  fi
+  [[ $cluster == no ]] || redis-cli -p "$port" cluster addslotsrange 0 16383 >/dev/null
+  [[ $1 != cluster ]] || await_cluster "$port"
+  [[ $1 != service ]] || await_text $((port + 1)) status=ok info sentinel
 }
 
 # await_text PORT TEXT WORD...: repeats a command until its reply has the text.
