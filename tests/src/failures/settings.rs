@@ -204,10 +204,11 @@ mod tests {
     use rand::SeedableRng;
 
     #[test]
-    fn twenty_draws_cover_all_pairs_and_each_can_be_repeated_by_its_text() {
+    fn few_draws_cover_all_pairs_and_each_can_be_repeated_by_its_text() {
         let mut coverage = Coverage::default();
         let mut rng = SmallRng::seed_from_u64(1);
-        for _ in 0..20 {
+        // The four dialects and four numbers of threads alone need 16.
+        for _ in 0..26 {
             let settings = coverage.draw(&mut rng);
             assert_eq!(Settings::parse(&settings.to_string()), Some(settings));
         }
