@@ -5,7 +5,7 @@
 //! `maxmemory-eviction-tenacity` allows, the command runs, and the keyspace thread goes on in the background.
 //!
 //! A thread that serves clients also stops at a victim whose slot stays locked. The keyspace thread claims such slots. If the data
-//! grow all the same, [writes wait](holds_writes).
+//! grow all the same, writes wait (`holds_writes`).
 
 use crate::command::notify::caches::tell_caches;
 use crate::command::notify::clock::{idle_s, lfu_decayed};
