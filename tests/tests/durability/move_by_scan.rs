@@ -335,3 +335,25 @@ fn expiry_and_snapshots_are_no_writes() {
         }
     });
 }
+
+#[test]
+fn a_reset_of_the_statistics_is_no_flush_and_hides_no_swap() {
+    for swaps in [false, true] {
+        let (old, new) = servers("");
+        call(&mut old.client(), "FLUSHALL");
+        call(&mut old.client(), "SET kept 1");
+        let mut running = begin(&old, &new, "--by-scan");
+        running.wait_said(QUESTION);
+        if swaps {
+            call(&mut old.client(), "SWAPDB 0 1");
+        }
+        call(&mut old.client(), "CONFIG RESETSTAT");
+        running.answer("yes");
+        if swaps {
+            let said = running.finish().failure();
+            assert!(said.contains("\"kept\" of database"), "{said}");
+        } else {
+            running.finish().success();
+        }
+    }
+}

@@ -151,3 +151,27 @@ fn the_checks_do_not_warn_of_their_own_commands() {
     let said = begin(&old, &new, "--check").finish().success();
     assert!(!said.contains("clients have used"), "{said}");
 }
+
+#[test]
+fn libraries_that_differ_between_shards_stop_the_move() {
+    let old = Cluster::create(vec![redis(); 3]).without_failures();
+    let new = Launch::eagledb().start();
+    let load = |shard: usize, name: &str, value: u8| {
+        let code = format!(
+            "#!lua name={name}\nredis.register_function('f', function() return {value} end)"
+        );
+        let words = ["FUNCTION", "LOAD", "REPLACE", &code];
+        assert_eq!(old.nodes[shard].client().call(&words).text(), "lib");
+    };
+    (0..3).for_each(|shard| load(shard, "lib", 1));
+    let mut running = until_asked(&old.nodes[0], &new, LOGIN);
+    load(2, "'lib'", 2);
+    running.answer("yes");
+    let said = running.finish().failure();
+    assert!(said.contains("library lib differs"), "{said}");
+    let said = begin(&old.nodes[0], &new, LOGIN).finish().failure();
+    assert!(
+        said.contains("library lib differs") && said.contains("Nothing was changed"),
+        "{said}"
+    );
+}

@@ -25,7 +25,7 @@ pub struct Changes<'a> {
     /// The keys that were reported and not taken yet.
     keys: BTreeSet<Vec<u8>>,
     is_flushed: bool,
-    sweeps: Vec<String>,
+    sweeps: [u64; SWEEPING.len()],
 }
 
 impl<'a> Changes<'a> {
@@ -80,9 +80,11 @@ impl<'a> Changes<'a> {
     }
 
     /// Fails if `old` has changed in a way that no report tells.
-    pub fn check_complete(&self, old: &mut Peer<'_>) -> Result<(), Failure> {
+    pub fn check_complete(&mut self, old: &mut Peer<'_>) -> Result<(), Failure> {
         let now = sweeps(old)?;
-        match (0..SWEEPING.len()).find(|at| now[*at] != self.sweeps[*at]) {
+        let before = std::mem::replace(&mut self.sweeps, now);
+        // CONFIG RESETSTAT sets the counts to 0. The comparison finds a call that it has hidden.
+        match (0..SWEEPING.len()).find(|at| ![0, before[*at]].contains(&self.sweeps[*at])) {
             Some(at) => self.swept(&SWEEPING[at].to_uppercase()),
             None => Ok(()),
         }
@@ -97,13 +99,10 @@ impl<'a> Changes<'a> {
 }
 
 /// How often each of [`SWEEPING`] has run, as far as the server tells.
-fn sweeps(old: &mut Peer<'_>) -> Result<Vec<String>, Failure> {
+fn sweeps(old: &mut Peer<'_>) -> Result<[u64; SWEEPING.len()], Failure> {
     let counts: Info = old.section("commandstats")?;
-    let calls = |name| match part(counts.text(&format!("cmdstat_{name}")), "calls") {
-        "" => "0".to_owned(),
-        calls => calls.to_owned(),
-    };
-    Ok(SWEEPING.map(calls).into())
+    let calls = |name| part(counts.text(&format!("cmdstat_{name}")), "calls");
+    Ok(SWEEPING.map(|name| calls(name).parse().unwrap_or(0)))
 }
 
 /// Returns the server's refusal, if any.

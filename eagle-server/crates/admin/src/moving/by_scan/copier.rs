@@ -1,10 +1,11 @@
 //! Copies the keys of all old primaries, and follows their changes, on connections of its own.
 
+use super::libraries::Libraries;
 use super::new_primaries::NewPrimaries;
 use super::old_primary::{OldPrimary, Write};
 use super::side::Side;
 use crate::comparison::{Follower, Reader, scan};
-use crate::outcome::{Failure, Progress, percent};
+use crate::outcome::{Failure, Progress, percent, warn};
 use crate::waiting;
 use std::sync::mpsc::{self, TryRecvError};
 use std::time::{Duration, Instant};
@@ -161,14 +162,13 @@ impl<'s, 'a> Copier<'s, 'a> {
             old.hot_keys.stop_deferring();
         }
         self.copy_changed(|_| true)?;
-        let mut functions = Vec::new();
+        let mut libraries = Libraries::default();
         for old in &mut self.old {
             old.copy_streams(&mut self.new)?;
-            functions.push(old.functions()?);
+            libraries.add(&mut old.peer)?;
         }
-        // The shards normally have the same libraries. If two differ in one, the first shard wins.
-        functions.dedup();
-        (functions.iter().flatten().rev()).try_for_each(|payload| self.new.add_functions(payload))
+        libraries.warnings.iter().for_each(|text| warn(text));
+        (libraries.payload()).map_or(Ok(()), |payload| self.new.add_functions(&payload))
     }
 
     /// The last check: no client has written, and the primaries and their slots are those of the start.

@@ -13,6 +13,7 @@
 mod changes;
 mod copier;
 mod hot_keys;
+mod libraries;
 mod new_primaries;
 mod old_primary;
 mod pieces;

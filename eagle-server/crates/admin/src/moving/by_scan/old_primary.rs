@@ -5,8 +5,8 @@ use super::hot_keys::{HotKeys, LARGE_BYTES};
 use super::new_primaries::NewPrimaries;
 use super::witness::Witness;
 use crate::client::{append_request, receive_any_size};
-use crate::outcome::{Failure, fail, warn};
-use crate::peer::{Peer, text_of};
+use crate::outcome::{Failure, fail};
+use crate::peer::Peer;
 use crate::snapshot::shown_key;
 use crate::waiting;
 use eagle_base::clock::unix_ms;
@@ -244,24 +244,5 @@ impl<'a> OldPrimary<'a> {
             self.copy(of_db[0].0, &keys, new)?;
         }
         new.finish()
-    }
-
-    /// The payload for FUNCTION RESTORE; `None` if the server has no functions, or does not show them.
-    pub fn functions(&mut self) -> Result<Option<Vec<u8>>, Failure> {
-        match self.peer.try_call(&["FUNCTION", "DUMP"])? {
-            Ok(Reply::Bulk(payload)) => {
-                let libraries = dump::open_of(Versions::Any, &payload)
-                    .map_err(|error| format!("FUNCTION DUMP: {error}"))?;
-                Ok((!libraries.is_empty()).then(|| dump::seal(libraries.to_vec())))
-            }
-            other => {
-                let cause = other.map_or_else(|refusal| refusal, |reply| text_of(&reply));
-                warn(&format!(
-                    "the functions of {} are not copied, if there are any: {cause}",
-                    self.peer.address
-                ));
-                Ok(None)
-            }
-        }
     }
 }

@@ -1,6 +1,7 @@
 //! The steps of a move by scan, and what the operator is told.
 
 use super::copier::Copier;
+use super::libraries::Libraries;
 use super::side::Side;
 use crate::comparison::{self, Owner};
 use crate::moving::checks::{self, Findings};
@@ -106,8 +107,10 @@ fn check(options: &Move, old: &Side<'_>, new: &Side<'_>) -> Result<bool, Failure
             }
         }
     }
-    // After the check of the commands in use, which would take this FT._LIST for that of a client.
+    // After the check of the commands in use, which would take FUNCTION DUMP and FT._LIST for those of a client.
+    let mut libraries = Libraries::default();
     for peer in &mut old_peers {
+        libraries.add(peer)?;
         let info = peer.info()?;
         findings.check_indexes(peer, &info, "by --by-scan")?;
     }
