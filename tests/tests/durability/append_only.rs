@@ -190,3 +190,38 @@ fn what_the_ring_cannot_hold_is_in_the_files() {
     let (redis, _copy) = read_by_redis(server.dir());
     assert_eq!(redis.client().call(&["DEBUG", "DIGEST"]).text(), digest);
 }
+
+#[test]
+fn files_that_are_removed_or_replaced_are_reported_until_there_are_new_ones() {
+    const LAST: &str = "appendonly.aof.1.incr.aof";
+    let faults: [fn(&Path) -> std::io::Result<()>; 4] = [
+        |folder| fs::remove_dir_all(folder),
+        |folder| fs::remove_file(folder.join("appendonly.aof.manifest")),
+        |folder| fs::remove_file(folder.join("appendonly.aof.1.base.rdb")),
+        |folder| {
+            fs::copy(folder.join(LAST), folder.join("copy"))?;
+            fs::rename(folder.join("copy"), folder.join(LAST))
+        },
+    ];
+    let mut server = logged("always").start();
+    let (mut client, folder) = (server.client(), server.dir().join("appendonlydir"));
+    let is_reported = || {
+        let health = server.client().call(&["INFO", "health"]).text();
+        health.contains("aof_failing")
+    };
+    for fault in faults {
+        fault(&folder).unwrap();
+        wait_until("the finding", PATIENCE, is_reported);
+        client.call(&["INCR", "count"]).int();
+        assert_eq!(client.call(&["WAITAOF", "1", "0", "1"]).items()[0].int(), 0);
+        client.call(&["CONFIG", "SET", "appendonly", "no"]).ok();
+        let _ = fs::remove_dir_all(&folder);
+        client.call(&["CONFIG", "SET", "appendonly", "yes"]).ok();
+        assert_eq!(client.call(&["WAITAOF", "1", "0", "0"]).items()[0].int(), 1);
+        assert!(!is_reported());
+    }
+    server.kill9();
+    fs::remove_file(server.dir().join("eagle.pool")).unwrap();
+    server.start();
+    assert_eq!(server.client().call(&["GET", "count"]).text(), "4");
+}

@@ -17,8 +17,8 @@ use eagle_core::store::Keyspace;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Why bytes were not appended.
@@ -156,6 +156,26 @@ impl Files {
     /// The directory of the files, and their manifest.
     pub fn present(&self) -> (AofPlace, Manifest) {
         (self.place.clone(), self.manifest.clone())
+    }
+
+    /// A file that a start would not find, or the last one if another file has taken its name.
+    pub fn missing(&self) -> Option<PathBuf> {
+        if self.is_temporary {
+            return None;
+        }
+        let mut parts = self
+            .manifest
+            .live()
+            .map(|part| self.place.path_of(&part.name));
+        let last = parts.next_back()?;
+        let is_gone = match fs::metadata(&last) {
+            Ok(named) => (self.file.file().metadata()).is_ok_and(|open| open.ino() != named.ino()),
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        };
+        if is_gone {
+            return Some(last);
+        }
+        (parts.chain([self.place.manifest()])).find(|path| matches!(path.try_exists(), Ok(false)))
     }
 
     /// The replication ID of the stream in the files.

@@ -93,6 +93,7 @@ pub struct AppendLog {
     pub(super) is_sync_wanted: AtomicBool,
     /// Since the last rewrite began, the pool has taken a write that the stream lacks.
     pub(super) has_unlogged_write: AtomicBool,
+    pub(super) is_file_missing: AtomicBool,
     /// Microseconds to sleep before each write; for tests.
     pub write_delay_us: AtomicU64,
 }
@@ -179,6 +180,7 @@ impl AppendLog {
             trouble: AtomicU8::new(0),
             is_sync_wanted: AtomicBool::new(false),
             has_unlogged_write: AtomicBool::new(false),
+            is_file_missing: AtomicBool::new(false),
             write_delay_us: AtomicU64::new(0),
         })
     }
@@ -217,6 +219,12 @@ impl AppendLog {
     /// Whether a write or sync has failed, and none has succeeded since.
     pub fn is_failing(&self) -> bool {
         self.trouble.load(Relaxed) != 0
+    }
+
+    /// Whether one of the files was removed or replaced. The writer looks once a second.
+    #[doc(hidden)]
+    pub fn is_file_missing(&self) -> bool {
+        self.is_file_missing.load(Relaxed)
     }
 
     /// Why writes must be refused now, if they must.

@@ -70,6 +70,7 @@ pub(super) fn run(log: &AppendLog, reader: RingReader) {
         released: 0,
         syncing: None,
         synced_at: Instant::now(),
+        checked_at: Instant::now(),
         stamped_s: 0,
         keeps_offsets,
         lacks_offset: keeps_offsets,
@@ -77,6 +78,7 @@ pub(super) fn run(log: &AppendLog, reader: RingReader) {
     };
     progress::run("append", || writer.run());
     log.on_disk.forget();
+    log.is_file_missing.store(false, Relaxed);
 }
 
 struct AofWriter<'l> {
@@ -93,6 +95,8 @@ struct AofWriter<'l> {
     released: u64,
     syncing: Option<Syncing>,
     synced_at: Instant,
+    /// When the files were last looked for.
+    checked_at: Instant,
     /// The second of the last time stamp.
     stamped_s: u64,
     keeps_offsets: bool,
@@ -135,10 +139,29 @@ impl AofWriter<'_> {
                 return self.end();
             }
             self.sync(mode, terms);
-            let is_whole = mode == Mode::On && self.log.trouble.load(Relaxed) & SYNC_FAILED == 0;
+            self.check_files();
+            let is_whole = mode == Mode::On
+                && !self.log.is_file_missing()
+                && self.log.trouble.load(Relaxed) & SYNC_FAILED == 0;
             let on_disk = self.synced.max(base_at).filter(|_| is_whole);
             self.log.on_disk.note(round, on_disk);
             self.rest(read);
+        }
+    }
+
+    /// Notices files that were removed or replaced. It writes no new ones, as an operator may be putting a backup there.
+    fn check_files(&mut self) {
+        if self.checked_at.elapsed() < SECOND {
+            return;
+        }
+        self.checked_at = Instant::now();
+        let missing = self.log.files.lock().as_ref().and_then(Files::missing);
+        let was_missing = self.log.is_file_missing.swap(missing.is_some(), Relaxed);
+        if let Some(path) = missing.filter(|_| !was_missing) {
+            tracing::error!(
+                "The append-only file {} was removed or replaced, so a power cut would lose writes",
+                path.display()
+            );
         }
     }
 

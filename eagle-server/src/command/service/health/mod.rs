@@ -148,6 +148,11 @@ fn append_log(case: &Case<'_>) -> Option<Finding> {
         let detail = format!("Writes are refused with MISCONF: {error}.");
         return Some(Finding::critical(Reason::AofFailing, detail));
     }
+    if log.is_file_missing() {
+        let detail = "A file was removed or replaced, so a power cut would lose writes. Set appendonly no, move the other files \
+                      away, and set it to yes.";
+        return Some(Finding::critical(Reason::AofFailing, detail));
+    }
     let detail = "The last rewrite failed. The log has the cause.";
     let (persistence, figures) = (&case.config.persistence, log.figures());
     let percentage = u64::from(persistence.auto_aof_rewrite_percentage);
