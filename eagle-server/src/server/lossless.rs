@@ -115,9 +115,10 @@ pub(super) fn start(
             None => eagle_base::process::boot_id(),
         }),
         is_trusted: replaces_pool || is_beyond_comparison,
-        offset: match files_end {
-            Some(end) => end.offset.unwrap_or(0),
-            None => node.keyspace.ring_head(),
+        offset: match (files_end, node.services().snapshot_offset.get()) {
+            (Some(end), _) => end.offset.unwrap_or(0),
+            (None, Some(offset)) => *offset,
+            (None, None) => node.keyspace.ring_head(),
         },
     };
     gate.set_keys(count_keys(&node));

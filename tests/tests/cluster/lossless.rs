@@ -71,6 +71,11 @@ pub fn wait_synchronous(nodes: &[Server], replica: usize) {
 
 /// Whether a node has stored a record with two members and three keepers.
 pub fn has_full_record(node: &Server) -> bool {
+    has_record(node, 2)
+}
+
+/// The same with so many members.
+pub fn has_record(node: &Server, members: usize) -> bool {
     let dir = node.client().call(&["CONFIG", "GET", "dir"]).items()[1].text();
     let file = std::fs::read_to_string(format!("{dir}/nodes.conf")).unwrap();
     let record = file
@@ -79,7 +84,7 @@ pub fn has_full_record(node: &Server) -> bool {
     let lists = record.unwrap_or_default().split('/').skip(3).take(3);
     lists
         .map(|ids| ids.split_terminator('+').count())
-        .eq([2, 3, 0])
+        .eq([members, 3, 0])
 }
 
 pub fn state(node: &Server) -> String {

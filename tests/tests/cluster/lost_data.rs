@@ -1,6 +1,8 @@
 //! A primary that returns with less data does not overwrite a replica that has more.
 
-use crate::lossless::{NEVER_MS, PRIMARY, REPLICA, served, shard_of, shard_with_witness, state};
+use crate::lossless::{
+    NEVER_MS, PRIMARY, REPLICA, has_record, served, shard_of, shard_with_witness, state,
+};
 use eagledb_tests::damage::{PoolImage, flip_text};
 use eagledb_tests::replicas::{LONG, wait_linked};
 use eagledb_tests::{
@@ -419,6 +421,12 @@ fn a_gap_between_two_files_is_refused() {
     assert_eq!(value(&nodes), "newest");
 }
 
+fn last_file(node: &Server) -> std::path::PathBuf {
+    let folder = node.dir().join("appendonlydir");
+    let manifest = std::fs::read_to_string(folder.join("appendonly.aof.manifest")).unwrap();
+    folder.join(manifest.lines().last().unwrap().split(' ').nth(1).unwrap())
+}
+
 #[test]
 fn of_two_members_that_have_loaded_their_files_the_one_with_more_takes_over() {
     for shorter in [1, 2] {
@@ -434,11 +442,6 @@ fn of_two_members_that_have_loaded_their_files_the_one_with_more_takes_over() {
                 .cluster_info("cluster_lossless_copies");
             copies == "3" && nodes.iter().all(claims_fsynced_files)
         });
-        let last_file = |node: &Server| {
-            let folder = node.dir().join("appendonlydir");
-            let manifest = std::fs::read_to_string(folder.join("appendonly.aof.manifest")).unwrap();
-            folder.join(manifest.lines().last().unwrap().split(' ').nth(1).unwrap())
-        };
         let mut ends = Vec::new();
         for (place, text) in [(PRIMARY, "old"), (shorter, "newer")] {
             served(&nodes[PRIMARY], &["SET", "bar", text]);
@@ -566,4 +569,188 @@ fn a_snapshot_that_an_administrator_has_put_beside_the_pool_wins() {
     std::fs::copy(from, to).unwrap();
     nodes[PRIMARY].start();
     assert_eq!(value(&nodes), "old");
+}
+
+/// The first primary has files with abandoned writes, and has synchronised in full with its successor, in which `bar` is `new`.
+fn with_abandoned_writes(launch: Launch) -> Vec<Server> {
+    let mut nodes = cluster(launch, 1, 1);
+    write(&nodes[PRIMARY], "old");
+    nodes[REPLICA].kill9();
+    for key in ["bar", "more"] {
+        served(&nodes[PRIMARY], &["SET", key, &"abandoned".repeat(2000)]);
+    }
+    served(&nodes[PRIMARY], &["SAVE"]);
+    nodes[PRIMARY].kill9();
+    nodes[REPLICA].start();
+    served(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    served(&nodes[REPLICA], &["SET", "bar", "new"]);
+    if nodes[PRIMARY].is_started_with("appendfsync") {
+        // It completes no new base.
+        nodes[PRIMARY].set_option("rdb-key-save-delay", "100000000");
+    }
+    nodes[PRIMARY].start();
+    write(&nodes[REPLICA], "new");
+    nodes
+}
+
+fn value_after_power_cut(nodes: &mut [Server]) -> String {
+    nodes.iter_mut().for_each(cut_power);
+    nodes.iter_mut().for_each(Server::start);
+    value(nodes)
+}
+
+#[test]
+fn a_snapshot_with_abandoned_writes_loses_in_either_role() {
+    for is_promoted in [false, true] {
+        let mut nodes = with_abandoned_writes(Launch::eagledb());
+        served(&nodes[REPLICA], &["SAVE"]);
+        if is_promoted {
+            served(&nodes[PRIMARY], &["CLUSTER", "FAILOVER"]);
+            write(&nodes[PRIMARY], "new");
+        }
+        assert_eq!(value_after_power_cut(&mut nodes), "new");
+    }
+}
+
+#[test]
+fn a_snapshot_with_abandoned_writes_is_replaced_at_once() {
+    let mut nodes = with_abandoned_writes(Launch::eagledb().option("save", "3600 1"));
+    wait_logged(&nodes[PRIMARY], "Background saving terminated with success");
+    assert_eq!(value_after_power_cut(&mut nodes), "new");
+}
+
+#[test]
+fn append_only_files_with_abandoned_writes_lose_although_they_have_more_keys() {
+    let mut nodes = with_abandoned_writes(fsyncing(Launch::eagledb()));
+    wait_logged(&nodes[PRIMARY], "The dataset was replaced");
+    nodes[PRIMARY].set_option("rdb-key-save-delay", "0");
+    assert_eq!(value_after_power_cut(&mut nodes), "new");
+}
+
+#[test]
+fn keys_that_expire_in_a_snapshot_do_not_make_it_later() {
+    let mut nodes = cluster(Launch::eagledb(), 1, 1);
+    write(&nodes[PRIMARY], "old");
+    served(&nodes[PRIMARY], &["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
+    served(&nodes[PRIMARY], &["SET", &"k".repeat(9000), "v", "PX", "1"]);
+    served(&nodes[PRIMARY], &["SAVE"]);
+    write(&nodes[PRIMARY], "new");
+    served(&nodes[REPLICA], &["SAVE"]);
+    assert_eq!(value_after_power_cut(&mut nodes), "new");
+}
+
+#[test]
+fn an_elected_replica_compares_its_files_with_those_of_the_other() {
+    for is_shortened in [true, false] {
+        let launch = fsyncing(Launch::eagledb())
+            .option("cluster-lossless", "yes")
+            .option("cluster-lossless-timeout", &NEVER_MS.to_string())
+            .option("cluster-replicas-vote", "yes");
+        let mut nodes = cluster(launch, 1, 2);
+        wait_until("three copies", LONG, || {
+            nodes
+                .iter()
+                .all(|node| claims_fsynced_files(node) && has_record(node, 3))
+        });
+        served(&nodes[PRIMARY], &["SET", "bar", "old"]);
+        let file = last_file(&nodes[REPLICA]);
+        let shorter = std::fs::read(&file).unwrap();
+        served(&nodes[PRIMARY], &["SET", "bar", "new"]);
+        nodes.iter().for_each(|node| node.signal(Signal::STOP));
+        nodes.iter_mut().for_each(cut_power);
+        if is_shortened {
+            std::fs::write(file, shorter).unwrap();
+        }
+        nodes[2].set_option("cluster-replica-no-failover", "yes");
+        for node in &mut nodes[1..] {
+            node.set_option("cluster-node-timeout", "3000");
+            node.start();
+        }
+        assert_eq!(value(&nodes[1..]), "new");
+    }
+}
+
+#[test]
+fn an_elected_replica_waits_for_the_other_through_a_second_power_cut() {
+    let mut nodes = cluster(
+        Launch::eagledb().option("cluster-replicas-vote", "yes"),
+        1,
+        4,
+    );
+    nodes[1..].iter().for_each(wait_linked);
+    for (place, text) in [(1, "old"), (2, "new")] {
+        served(&nodes[PRIMARY], &["GET", "bar"]);
+        let mut client = nodes[PRIMARY].client();
+        client.call(&["SET", "bar", text]).ok();
+        assert_eq!(client.call(&["WAIT", "4", "0"]).int(), 4);
+        served(&nodes[place], &["SAVE"]);
+    }
+    nodes.iter_mut().for_each(cut_power);
+    // Without lossless failover, only a replica that starts from its pool stands for election.
+    nodes[1].set_option("cluster-replica-validity-factor", "0");
+    nodes[1].start();
+    nodes[1].kill9();
+    let set_timeout = |node: &Server, ms: u32| {
+        served(
+            node,
+            &["CONFIG", "SET", "cluster-node-timeout", &ms.to_string()],
+        )
+    };
+    for place in [3, 4, 1] {
+        nodes[place].start();
+        set_timeout(&nodes[place], 5000);
+    }
+    wait_logged(&nodes[1], "Failover election won");
+    for place in [1, 3, 4] {
+        set_timeout(&nodes[place], NEVER_MS);
+    }
+    cut_power(&mut nodes[1]);
+    nodes[1].start();
+    wait_logged(&nodes[1], "This primary did not keep its data");
+    let saved = std::fs::read_to_string(nodes[1].dir().join("nodes.conf")).unwrap();
+    nodes[2].start();
+    assert_eq!(value(&nodes[1..]), "new");
+    assert!(saved.contains(" siblings "), "{saved}");
+}
+
+#[test]
+fn no_stale_copy_replaces_a_pool_that_cannot_be_opened() {
+    let mut nodes = cluster(Launch::eagledb(), 1, 2);
+    nodes[1..].iter().for_each(wait_linked);
+    write(&nodes[PRIMARY], "old");
+    served(&nodes[PRIMARY], &["SAVE"]);
+    nodes[2].kill9();
+    write(&nodes[PRIMARY], "newest");
+    served(&nodes[REPLICA], &["SAVE"]);
+    nodes[REPLICA].kill9();
+    cut_power(&mut nodes[PRIMARY]);
+    let pool = nodes[REPLICA].dir().join("eagle.pool");
+    let at = PoolImage::read(&pool).places_of("newest")[0];
+    let file = std::fs::File::options().write(true).open(&pool);
+    file.unwrap().set_len(at).unwrap();
+    nodes.iter_mut().rev().for_each(Server::start);
+    wait_until("the primary to stop", LONG, || {
+        for node in &nodes {
+            assert!(node.client().call(&["GET", "bar"]).error().is_some());
+        }
+        nodes[PRIMARY].log().contains("cannot open its pool")
+    });
+    // As the log advises.
+    assert!(nodes[REPLICA].stop().success());
+    std::fs::remove_file(pool).unwrap();
+    nodes[REPLICA].start();
+    assert_eq!(value(&nodes), "newest");
+}
+
+#[test]
+fn a_lossless_primary_does_not_wait_for_an_asynchronous_replica_that_has_less() {
+    let mut nodes = shard_of("yes", |_, launch| launch.option("appendonly", "yes"));
+    write(&nodes[PRIMARY], "old");
+    nodes[REPLICA].kill9();
+    let mut client = nodes[PRIMARY].client();
+    client.call(&["SET", "bar", "new"]).ok();
+    assert_eq!(client.call(&["WAITAOF", "1", "0", "0"]).items()[0].int(), 1);
+    cut_power(&mut nodes[PRIMARY]);
+    nodes[..2].iter_mut().for_each(Server::start);
+    assert_eq!(value(&nodes), "new");
 }

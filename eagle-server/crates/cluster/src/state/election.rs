@@ -262,19 +262,24 @@ impl ClusterState {
         }
         self.election.voters.insert(voter);
         if self.election.voters.len() >= self.quorum() {
-            self.become_primary_in_place_of(primary, epoch);
+            self.become_primary_in_place_of(primary, epoch, self.takes_over());
         }
     }
 
-    /// Becomes the primary, and takes the slots of the failed one.
-    pub(super) fn become_primary_in_place_of(&mut self, primary: NodeKey, epoch: u64) {
+    /// Becomes the primary, and takes the slots of the failed one. `is_chosen`: that one or an administrator has asked for it.
+    pub(super) fn become_primary_in_place_of(
+        &mut self,
+        primary: NodeKey,
+        epoch: u64,
+        is_chosen: bool,
+    ) {
         self.log(
             LogLevel::Warning,
             format!("Failover election won: I'm the new master. The epoch is {epoch}."),
         );
         self.election.abandon();
         self.end_manual();
-        self.notify_lossless(LosslessEvent::Promoted);
+        self.notify_lossless(LosslessEvent::Promoted { is_chosen });
         let shard_id = self.shard_of(self.myself);
         let slots = self.slots.kept_by(self.node(primary));
         self.become_primary(self.myself);

@@ -82,7 +82,7 @@ impl ClusterState {
                 self.log(LogLevel::Warning, "Taking over the master (user request).");
                 self.bump_epoch();
                 let epoch = self.me().config_epoch;
-                self.become_primary_in_place_of(primary, epoch);
+                self.become_primary_in_place_of(primary, epoch, true);
                 self.notify_lossless(LosslessEvent::TookOver);
             }
             (Takeover::Forced, _) => {

@@ -282,7 +282,8 @@ impl ClusterState {
         let mut nodes = unfit.latest.members.clone();
         if !self.is_complete() && !nodes.is_empty() {
             // Even a replica that was late has more than a primary without data.
-            nodes.extend(self.replica_ids());
+            let has_less = |id: &NodeId| unfit.standings.contains_key(id) && self.is_surpassed(id);
+            nodes.extend(self.replica_ids().into_iter().filter(|id| !has_less(id)));
         }
         nodes.retain(|id| {
             *id != self.my_id()

@@ -3,9 +3,12 @@
 //! Such a primary serves no client and no replica until it has asked its replicas how much they hold. If one holds more, the
 //! primary [asks it to take over](crate::state::succession). With lossless failover the shard's record decides first. This comparison
 //! then checks a member's fsynced files, or decides if no member is complete (`acquire.rs`).
+//!
+//! An election does not see the offsets of loaded files. So a replica that has lost data compares too, once it is elected.
 
 use crate::NodeId;
 use crate::lossless::message::Message;
+use crate::lossless::record::NODES_MAX;
 use crate::lossless::{Holding, OwnCopy};
 use crate::state::effect::LogLevel;
 use crate::state::node::NodeKey;
@@ -28,9 +31,20 @@ pub(super) struct Loss {
     answers: BTreeMap<NodeId, Holding>,
     /// The replica that was last asked to take over.
     heir: Option<NodeKey>,
+    /// Saved: the other replicas when this node was elected. They answer only once they have become its replicas.
+    pub siblings: BTreeSet<NodeId>,
+    /// The tick since which those are awaited.
+    siblings_tick: u64,
 }
 
 impl Holding {
+    /// A pool that cannot be opened. No other copy can be shown to have all its writes.
+    const UNREADABLE: Holding = Holding {
+        is_whole: false,
+        offset: 0,
+        keys: u64::MAX,
+    };
+
     /// Whether these data are later than those of a node that has lost some.
     fn exceeds(&self, other: &Holding) -> bool {
         if self.offset != 0 && other.offset != 0 {
@@ -44,6 +58,7 @@ impl Holding {
 impl ClusterState {
     /// Call it at the start, before any message has come.
     pub(super) fn note_loss(&mut self, offset: u64) {
+        let siblings = self.lossless.loss.take().map(|loss| loss.siblings);
         let replicas = self.me().replicas.iter().map(|key| self.node(*key));
         let failed = replicas.filter(|node| node.is_failed());
         self.lossless.loss = Some(Loss {
@@ -54,7 +69,45 @@ impl ClusterState {
             outdated: failed.map(|node| node.id).collect(),
             answers: BTreeMap::new(),
             heir: None,
+            siblings: siblings.unwrap_or_default(),
+            siblings_tick: 0,
         });
+    }
+
+    pub(super) fn note_promotion(&mut self, is_chosen: bool) {
+        let primary = self.node(self.me().primary.unwrap_or(self.myself));
+        let others = primary.replicas.iter().filter(|key| **key != self.myself);
+        let siblings = BTreeSet::from_iter(others.take(NODES_MAX).map(|key| self.node(*key).id));
+        if self.lossless.loss.is_some() && !is_chosen && !siblings.is_empty() {
+            let text = "This node did not keep its data. It serves after it has compared them with those of the other replicas.";
+            self.log(LogLevel::Warning, text);
+            self.lossless.fork = None;
+            self.pending.health = true;
+            return self.await_siblings(siblings);
+        }
+        self.end_loss();
+        self.lossless.fork = None;
+        self.fork_at(self.replication.offset);
+    }
+
+    pub(super) fn await_siblings(&mut self, siblings: BTreeSet<NodeId>) {
+        if let Some(loss) = &mut self.lossless.loss {
+            (loss.siblings, loss.siblings_tick) = (siblings, self.ticks);
+            loss.answers.clear();
+        }
+    }
+
+    /// The siblings that are not this node's replicas yet, and are still awaited.
+    fn late_siblings(&self) -> impl Iterator<Item = &NodeId> {
+        // One that has gone to another shard is never silent.
+        let is_recent = |loss: &&Loss| {
+            (self.ticks - loss.siblings_tick) * super::TICK_MS
+                <= SILENT_TIMEOUTS * self.config.node_timeout_ms
+        };
+        let is_late = |key: NodeKey| !self.me().replicas.contains(&key) && !self.is_given_up(key);
+        let loss = self.lossless.loss.iter().filter(is_recent);
+        loss.flat_map(|loss| &loss.siblings)
+            .filter(move |id| self.lookup(id).is_some_and(is_late))
     }
 
     pub(super) fn end_loss(&mut self) {
@@ -69,7 +122,7 @@ impl ClusterState {
         let me = self.me();
         self.lossless.loss.is_some()
             && me.serves_slots()
-            && !me.replicas.is_empty()
+            && (!me.replicas.is_empty() || self.late_siblings().next().is_some())
             && !self.is_lossless()
     }
 
@@ -81,11 +134,7 @@ impl ClusterState {
             _ if self.lossless.has_other_data => Holding::default(),
             // The primary asks again.
             (_, OwnCopy::Changing) => return,
-            // This stops only a primary without keys.
-            (_, OwnCopy::Unreadable) => Holding {
-                keys: 1,
-                ..Holding::default()
-            },
+            (_, OwnCopy::Unreadable) => Holding::UNREADABLE,
             (Some(loss), _) => loss.left,
             (None, OwnCopy::Flawed(offset)) => Holding {
                 is_whole: false,
@@ -130,11 +179,30 @@ impl ClusterState {
         Some(holding)
     }
 
-    /// The replica that holds the most, if that is more than this node has left.
+    /// This also holds while the replica is silent: an administrator may have stopped it for a repair.
+    fn is_unreadable(&self, replica: NodeKey) -> bool {
+        self.holding_of(replica) == Some(Holding::UNREADABLE)
+    }
+
+    /// Whether the offsets show that this primary, or another replica, has all that this replica holds.
+    pub(super) fn is_surpassed(&self, id: &NodeId) -> bool {
+        let (Some(loss), Some(key)) = (&self.lossless.loss, self.lookup(id)) else {
+            return false;
+        };
+        loss.left.offset != 0
+            && self.holding_of(key).is_some_and(|held| held.offset != 0)
+            && !self.is_given_up(key)
+            && self.fuller_replica() != Some(key)
+    }
+
+    /// The replica that holds the most, if that is more than this node has left. One with an unreadable pool may do so.
     pub(super) fn fuller_replica(&self) -> Option<NodeKey> {
         let mut most = self.lossless.loss.as_ref()?.left;
         let mut found = None;
         for key in &self.me().replicas {
+            if self.is_unreadable(*key) {
+                return Some(*key);
+            }
             // Of two replicas with the same offset, one may be damaged.
             let is_sounder =
                 |held: &Holding| found.is_some() && held.is_whole && held.offset == most.offset;
@@ -159,6 +227,7 @@ impl ClusterState {
                 let held = self.holding_of(key)?;
                 Some(held.offset != 0 && held.exceeds(&loss.left))
             }
+            _ if self.late_siblings().any(|late| late == id) => None,
             _ => Some(false),
         }
     }
@@ -193,6 +262,7 @@ impl ClusterState {
     pub(super) fn awaits_holdings(&self) -> bool {
         let is_awaited = |key: &NodeKey| self.holding_of(*key).is_none() && !self.is_given_up(*key);
         self.lossless.loss.is_some() && self.me().replicas.iter().any(is_awaited)
+            || self.late_siblings().next().is_some()
     }
 
     fn is_given_up(&self, replica: NodeKey) -> bool {
@@ -269,11 +339,18 @@ impl ClusterState {
             } else {
                 "FORCE"
             };
-            let text = format!(
-                "The replica {} has more data than this primary, and is asked to take over. If it does not, run CLUSTER FAILOVER \
-                 {way} there, or CLUSTER FORGET it here to go on with the data of this node.",
-                self.named(replica)
-            );
+            let name = self.named(replica);
+            let text = if self.is_unreadable(replica) {
+                format!(
+                    "The replica {name} cannot open its pool, and perhaps has more data than this primary. Restart it without that \
+                     pool to compare its files, or CLUSTER FORGET it here. `eagledb pool salvage` reads the keys of the pool."
+                )
+            } else {
+                format!(
+                    "The replica {name} has more data than this primary, and is asked to take over. If it does not, run CLUSTER \
+                     FAILOVER {way} there, or CLUSTER FORGET it here to go on with the data of this node."
+                )
+            };
             self.log(LogLevel::Warning, text);
         }
         if self.node(replica).takes_requests() {
