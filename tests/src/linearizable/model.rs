@@ -286,6 +286,12 @@ impl Model {
         let mut expiries = self.keys.values().filter_map(|entry| entry.expiry);
         expiries.any(|expiry| expiry.last < now)
     }
+
+    /// Removes those keys.
+    pub(super) fn remove_overdue(&mut self, now: Nanos) {
+        self.keys
+            .retain(|_, entry| entry.expiry.is_none_or(|expiry| expiry.last >= now));
+    }
 }
 
 impl Expiry {

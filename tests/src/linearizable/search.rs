@@ -106,8 +106,8 @@ enum Step {
     End(usize),
     /// A key expires.
     Expire(String),
-    /// The next blocked client is served, by this moment.
-    Serve(Nanos),
+    /// The next blocked client is served, between these moments.
+    Serve([Nanos; 2]),
 }
 
 impl Open {
@@ -115,12 +115,12 @@ impl Open {
         let (now, mut open) = state.open(history);
         let mut steps: Vec<Step> = state
             .model
-            .expiring(state.serving.unwrap_or(now))
+            .expiring(state.serving.map_or(now, |[_, end]| end))
             .cloned()
             .map(Step::Expire)
             .collect();
-        if let Some(until) = state.serving {
-            steps.push(Step::Serve(until));
+        if let Some(span) = state.serving {
+            steps.push(Step::Serve(span));
             return Open { state, steps };
         }
         if let Some((client, _)) = state.packet {
@@ -142,15 +142,15 @@ impl Open {
 }
 
 /// How far each client is, and the state of the keys.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub(super) struct State {
     /// How many operations each client has completed, not counting a blocked one.
     done: Vec<usize>,
     /// The client whose packet is running, and how many of its requests have run. Until the next one, only the expiry
     /// of a key may happen.
     packet: Option<(usize, usize)>,
-    /// While blocked clients are being served: the end of the operation that serves them. Then too, keys may only expire.
-    serving: Option<Nanos>,
+    /// While blocked clients are being served: the start and end of the operation that serves them. Then too, keys may only expire.
+    serving: Option<[Nanos; 2]>,
     model: Model,
 }
 
@@ -170,7 +170,9 @@ impl State {
         // An operation that started after this moment cannot come before it.
         let now = open.iter().map(|(_, op)| op.end).min();
         let now = now.unwrap_or(Nanos::MAX);
-        open.retain(|(_, op)| op.start <= now && !self.model.is_overdue(op.start));
+        // A key that none of them may find must expire first.
+        let must_expire = open.iter().all(|(_, op)| self.model.is_overdue(op.start));
+        open.retain(|(_, op)| op.start <= now && !must_expire);
         (now, open)
     }
 
@@ -180,6 +182,8 @@ impl State {
             let (_, open) = self.open(history);
             let mut idle = open.into_iter().filter(|(_, op)| op.is_idle());
             let passed = idle.find(|(_, op)| match op.action.is_read() {
+                // Only `after` checks that it does not depend on such a key.
+                _ if self.model.is_overdue(op.start) => false,
                 true => self.model.run_all(op, &history.heard),
                 // It may still change something here, and then this is not its place.
                 false => self.model.clone().run_all(op, &history.heard),
@@ -199,8 +203,27 @@ impl State {
         (self.done.clone(), hasher.finish())
     }
 
-    /// The state after a step; `None` if that contradicts a reply.
+    /// The state after a step; `None` if that contradicts a reply, or depends on a key that had expired when its request was sent.
     fn after(&self, step: &Step, history: &History) -> Option<State> {
+        let next = self.take(step, history)?;
+        let sent = match *step {
+            Step::Run(client) => history.clients[client][self.done[client]].start,
+            Step::Serve([start, _]) => start,
+            Step::End(_) | Step::Expire(_) => return Some(next),
+        };
+        if !self.model.is_overdue(sent) {
+            return Some(next);
+        }
+        let expired = |state: &State| {
+            let mut state = state.clone();
+            state.model.remove_overdue(sent);
+            state
+        };
+        (expired(self).take(step, history)? == expired(&next)).then_some(next)
+    }
+
+    /// The state after a step, whatever the time is.
+    fn take(&self, step: &Step, history: &History) -> Option<State> {
         match step {
             Step::Run(client) => {
                 let op = &history.clients[*client][self.done[*client]];
@@ -210,7 +233,7 @@ impl State {
                 let op = &history.clients[*client][self.done[*client]];
                 self.without(*client, op)
             }
-            Step::Serve(until) => {
+            Step::Serve(span) => {
                 let mut state = self.clone();
                 if let Some((client, reply)) = state.model.serve_next() {
                     let op = &history.clients[client][state.done[client]];
@@ -219,7 +242,7 @@ impl State {
                     }
                     state.done[client] += 1;
                 }
-                state.look_for_waiters(*until);
+                state.look_for_waiters(*span);
                 Some(state)
             }
             Step::Expire(key) => {
@@ -278,13 +301,13 @@ impl State {
                 state.done[client] += 1;
             }
         }
-        state.look_for_waiters(op.end);
+        state.look_for_waiters([op.start, op.end]);
         Some(state)
     }
 
     /// Decides whether the next step serves a blocked client.
-    fn look_for_waiters(&mut self, until: Nanos) {
-        self.serving = self.model.may_serve().then_some(until);
+    fn look_for_waiters(&mut self, span: [Nanos; 2]) {
+        self.serving = self.model.may_serve().then_some(span);
         if self.serving.is_none() {
             self.model.round.clear();
             self.model.ready.clear();

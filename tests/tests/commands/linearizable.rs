@@ -5,9 +5,9 @@
 //! `EAGLEDB_LINEAR_SECONDS` asks for a long run of each server, `EAGLEDB_LINEAR_SEED` is the first seed. The
 //! seed determines the commands of a round, but not their exact timing, so it may take several rounds with a seed to
 //! repeat its failure. `EAGLEDB_LINEAR_WITHOUT` excludes kinds of operations, such as "packets expiry": see
-//! `Plan::new`.
+//! `Plan::new`. A history without an order is saved in `target/tmp`.
 
-use eagledb_tests::linearizable::{Plan, Verdict, explain, furthest, record, smallest};
+use eagledb_tests::linearizable::{History, Plan, Verdict, explain, furthest, record, smallest};
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::sketches::must;
 use eagledb_tests::{Launch, Seeds, Server, number_from_env, wait_until};
@@ -44,6 +44,17 @@ fn first_seed() -> u64 {
     number_from_env("EAGLEDB_LINEAR_SEED").unwrap_or(1)
 }
 
+/// Writes a history to a file that outlasts the run, and returns its path.
+fn save(history: &History, what: &str, seed: u64) -> String {
+    let folder = env!("CARGO_TARGET_TMPDIR");
+    let path = format!("{folder}/linearizable-{seed}.txt");
+    let text = format!("{what}, in microseconds:\n{history}");
+    match std::fs::create_dir_all(folder).and_then(|()| std::fs::write(&path, &text)) {
+        Ok(()) => path,
+        Err(error) => format!("{text}({path}: {error})"),
+    }
+}
+
 /// Runs the rounds. A long run gives this server one of `shares` equal parts of its time.
 fn try_rounds(server: &Server, what: &str, shares: u32) {
     let mut seeds =
@@ -56,8 +67,9 @@ fn try_rounds(server: &Server, what: &str, shares: u32) {
                 Verdict::Explained => explained += part.len(),
                 Verdict::GivenUp => given_up += part.len(),
                 Verdict::Impossible => panic!(
-                    "{what}: no order explains this (microseconds):\n{}\n{}\nAgain: EAGLEDB_LINEAR_SEED={seed} \
+                    "{what}: no order explains {}, nor this part of it (microseconds):\n{}\n{}\nAgain: EAGLEDB_LINEAR_SEED={seed} \
                      tests/run.sh one linearizable:: --nocapture",
+                    save(&part, what, seed),
                     smallest(&part),
                     furthest(&part, STATES_MAX)
                 ),

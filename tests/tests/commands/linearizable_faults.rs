@@ -208,6 +208,85 @@ fn an_expired_key_that_comes_back() {
     faulty(&[set, "2, 40, 41: GET k -> v"]);
 }
 
+/// A slow request finds a key, and takes effect after the key's time. `expiry_order` has the server do that.
+#[test]
+fn only_a_request_that_was_sent_in_time_finds_an_expired_key() {
+    let set = "0, 0, 1: SET k v PX 10 -> OK";
+    for (slow, earlier) in [
+        ("script|GET k; SET j 1 -> v; OK", "GET j -> nil"),
+        ("multi|GET k; SET j 1 -> v; OK", "GET j -> nil"),
+        ("script|GET k; KEYS * -> v; [j k]", "SET j 1 -> OK"),
+        ("MGET k j -> [v 1]", "SET j 1 -> OK"),
+    ] {
+        let [in_time, late] = [5, 20].map(|start| format!("1, {start}, 50: {slow}"));
+        let earlier = &format!("2, 30, 31: {earlier}");
+        right(&[set, &in_time, earlier]);
+        // A client that has been blocked all the time excuses no other.
+        faulty(&[set, &late, earlier, "3, 0, 60: wait|BLPOP l 0 -> nil"]);
+        // Meanwhile nobody else finds the key, and nobody learns that it is gone.
+        for other in [
+            "GET k -> v",
+            "GET k -> nil",
+            "KEYS * -> [k]",
+            "KEYS * -> []",
+            "PERSIST k -> :1",
+            "DEL k -> :0",
+        ] {
+            faulty(&[set, &in_time, &format!("2, 20, 21: {other}"), earlier]);
+        }
+    }
+}
+
+#[test]
+fn a_slow_script_that_publishes_after_its_key_has_expired() {
+    let verdict = |[start, end]: [u64; 2], read: &str| {
+        let mut all = history(&[
+            "0, 0, 1: SET k v PX 10 -> OK",
+            &format!("1, {start}, {end}: script|GET k; PUBLISH one slow -> v; :1"),
+            &format!("2, 20, 21: GET {read} -> nil"),
+            "2, 30, 31: PUBLISH one fast -> :1",
+        ]);
+        all.heard = vec![
+            ["fast", "slow"]
+                .map(|text| ["one", text].map(str::to_owned))
+                .into(),
+        ];
+        explain(&all, 1000)
+    };
+    assert_eq!(verdict([5, 50], "j"), Verdict::Explained);
+    assert_eq!(verdict([5, 50], "k"), Verdict::Impossible);
+    assert_eq!(verdict([20, 50], "j"), Verdict::Impossible);
+    assert_eq!(verdict([5, 25], "j"), Verdict::Impossible);
+}
+
+#[test]
+fn an_element_that_is_lost_in_an_expired_key() {
+    let set = "0, 0, 1: multi|RPUSH b x; PEXPIRE b 10 -> :1; :1";
+    let pushes = "2, 30, 31: RPUSH a y -> :1";
+    let waits = "3, 2, 60: wait|BLPOP l 0 -> nil";
+    for moves in [
+        "1, 2, 40: wait|BLMOVE a b LEFT RIGHT 0 -> y",
+        "1, 35, 40: LMOVE a b LEFT RIGHT -> y",
+    ] {
+        right(&[set, moves, pushes, waits, "2, 45, 46: LLEN b -> :1"]);
+        faulty(&[set, moves, pushes, waits, "2, 45, 46: LLEN b -> :2"]);
+    }
+    faulty(&[
+        set,
+        pushes,
+        waits,
+        "2, 35, 40: LMOVE a b LEFT RIGHT -> y",
+        "2, 45, 46: LLEN b -> :0",
+    ]);
+    // For a client that a push serves, the time of the push counts.
+    faulty(&[
+        set,
+        "1, 2, 40: wait|BLMOVE a b LEFT RIGHT 0 -> y",
+        "2, 30, 31: packet|RPUSH a y; LLEN a -> :1; :0",
+        "2, 45, 46: LLEN b -> :0",
+    ]);
+}
+
 #[test]
 fn two_subscribers_that_hear_different_orders() {
     let published = [
