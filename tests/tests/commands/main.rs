@@ -14,6 +14,7 @@ mod dialect_reports;
 mod dialect_users;
 mod differential;
 mod error_codes;
+mod expiry_order;
 mod fairness;
 mod field_expiry;
 mod generated_scripts;

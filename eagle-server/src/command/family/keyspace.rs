@@ -52,7 +52,7 @@ fn keys(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     // All names are to be of one instant. Mostly none comes or goes meanwhile.
     let (mark, keyspace) = (cx.out.mark(), &cx.node.keyspace);
-    let version = keyspace.names_version();
+    let version = keyspace.names_version().filter(|_| !cx.is_behind_expiry());
     list_keys(cx, pattern);
     let is_whole = version.is_some() && keyspace.names_version() == version;
     // Whoever has the lock of a key may know better than its time.

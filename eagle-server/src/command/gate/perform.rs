@@ -274,9 +274,8 @@ fn passed(
         true => multi::queue(batch, session, out, request),
         false => execute(batch, session, out, request),
     };
-    if request.has(Flags::ADMIN) || request.is(Traits::RUNS_QUEUE) {
-        // The next request of the batch already runs under what CONFIG SET has set.
-        batch.follow_config();
+    if request.has(Flags::ADMIN) || request.is(Traits::RUNS_QUEUE.with(Traits::SCRIPT)) {
+        batch.catch_up();
     }
     if session.asking || session.caching_said || session.reply != ReplyMode::On {
         return use_up_modes(session, out, Some(entry), mark, flow);

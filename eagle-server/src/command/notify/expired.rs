@@ -3,9 +3,16 @@
 use super::deliver::{by_hash, publish_expired};
 use super::end::commit;
 use crate::command::request::blocking::post_ready;
-use crate::command::request::context::SLOTS_WAIT_MAX;
+use crate::command::request::context::{Context, SLOTS_WAIT_MAX};
 use crate::node::{Thread, unix_ms};
 use eagle_core::store::{Access, FoundExpired, Guard, Locks, Worker, key_slot};
+
+impl Context<'_> {
+    /// Whether a request with a later time than this one's has found a key expired.
+    pub(in crate::command) fn is_behind_expiry(&self) -> bool {
+        self.node.expiry_clock.not_before(self.now_ms) != self.now_ms
+    }
+}
 
 /// Deletes the expired keys and fields that a command without key arguments (SCAN) came across. It could not do so
 /// itself, as it had no slots locked.

@@ -124,9 +124,7 @@ impl Entry {
     /// Whether the command runs a script, which its first argument names.
     #[inline]
     pub fn runs_script(&self) -> bool {
-        self.is(Traits::SCRIPT_BY_BODY
-            .with(Traits::SCRIPT_BY_SHA)
-            .with(Traits::SCRIPT_BY_NAME))
+        self.is(Traits::SCRIPT)
     }
 }
 

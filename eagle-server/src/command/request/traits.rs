@@ -47,6 +47,10 @@ impl Traits {
     pub const SCRIPT_BY_SHA: Traits = Traits(1 << 15);
     /// Its first argument is the name of a function.
     pub const SCRIPT_BY_NAME: Traits = Traits(1 << 16);
+    /// All three: a command with any of them runs a script.
+    pub(in crate::command) const SCRIPT: Traits = Traits::SCRIPT_BY_BODY
+        .with(Traits::SCRIPT_BY_SHA)
+        .with(Traits::SCRIPT_BY_NAME);
 
     /// Is refused in a namespace: it names keys of others, or by names that are not translated.
     pub const LEAVES_NAMESPACE: Traits = Traits(1 << 17);

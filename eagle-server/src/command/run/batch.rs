@@ -110,6 +110,13 @@ impl<'a> Batch<'a> {
         (self.config_version, self.config) = (version, self.thread.config());
     }
 
+    /// Call after a request that may have changed the configuration or taken long. The next one then has the present settings and time.
+    #[inline(never)]
+    pub(in crate::command) fn catch_up(&mut self) {
+        self.follow_config();
+        self.now_ms = unix_ms();
+    }
+
     /// Ends the section, so that others can use the slot before the next request.
     #[inline]
     pub fn end_section(&mut self) {

@@ -164,7 +164,7 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow
     if cx.view.saw_expired() || cx.view.has_met() {
         cx.node.expiry_clock.note(cx.now_ms);
     }
-    if !cx.view.may_write() && cx.again.is_none() && must_lock(cx, entry) {
+    if !cx.view.may_write() && cx.again.is_none() && must_lock(cx, request) {
         cx.again = Some(Again::WithKeys);
     }
     if matches!(start, Start::InGroup(_)) && (outcome.is_err() || cx.again.is_some()) {
@@ -277,9 +277,20 @@ fn count(cx: &Context<'_>, entry: &Entry, nanos: u64) {
 /// - It came across an expired key or field. A thread that has the lock may still see it alive, such as a script that
 ///   began earlier. And a key reported as gone to one client must be gone for all, so it must be deleted first.
 #[inline]
-fn must_lock(cx: &Context<'_>, entry: &Entry) -> bool {
+fn must_lock(cx: &Context<'_>, request: &Request<'_>) -> bool {
+    let entry = request.entry;
     let has_keys = || entry.command.find_keys.is_some() || !entry.command.keys.is_empty();
-    !cx.view.saw_one_instant() || cx.view.has_met() && has_keys()
+    request.only_key().is_none() && is_torn(cx, request) || cx.view.has_met() && has_keys()
+}
+
+/// KEYS reports an expired key as gone, but does not delete it. A read with an older time could find that key beside a later write.
+#[inline(never)]
+fn is_torn(cx: &Context<'_>, request: &Request<'_>) -> bool {
+    !cx.view.saw_one_instant()
+        || cx.is_behind_expiry()
+            && request.may_have_several_keys()
+            && request.has(Flags::READONLY)
+            && cx.compound.is_none()
 }
 
 /// Takes back the changes, events, effects and reply of a command.
