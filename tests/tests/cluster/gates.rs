@@ -262,13 +262,10 @@ fn a_stale_replica_serves_no_read() {
     }
 }
 
-#[test]
-fn a_pause_outlasts_a_failover_and_its_reversal() {
-    let [old, new] = [(); 2].map(|()| {
-        Launch::eagledb()
-            .option("repl-diskless-sync-delay", "0")
-            .start()
-    });
+/// The reply to a write that a pause holds through FAILOVER, and for some seconds after it. The pause ends after `last`.
+fn write_paused_through_failover(launch: Launch, last: &str) -> Reply {
+    let launch = launch.option("repl-diskless-sync-delay", "0");
+    let [old, new] = [(); 2].map(|()| launch.clone().start());
     follow(&new, &old);
     call(&old, "CLIENT PAUSE 600000 WRITE").ok();
     let mut writer = begin(&old, "SET k v");
@@ -295,9 +292,26 @@ fn a_pause_outlasts_a_failover_and_its_reversal() {
         };
         writers.any(|line| age_s(line) >= Some(4))
     });
-    call(&old, "REPLICAOF NO ONE").ok();
+    assert_eq!(call(&old, last).error(), None);
     call(&old, "CLIENT UNPAUSE").ok();
-    writer.receive().unwrap().ok();
+    writer.receive().unwrap()
+}
+
+#[test]
+fn a_pause_outlasts_a_failover_and_its_reversal() {
+    for launch in [Launch::eagledb, Launch::redis] {
+        write_paused_through_failover(launch(), "REPLICAOF NO ONE").ok();
+    }
+}
+
+#[test]
+fn a_node_that_stays_a_replica_refuses_a_paused_write_only_after_the_pause() {
+    let reply = write_paused_through_failover(Launch::eagledb(), "PING");
+    assert!(reply.expect_error().starts_with("READONLY"));
+    assert_eq!(
+        reply,
+        write_paused_through_failover(Launch::redis(), "PING")
+    );
 }
 
 #[test]
