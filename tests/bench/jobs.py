@@ -17,13 +17,12 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from statistics import median
 
 from servers import Server, free_ports, peers
 from table import named
 from workloads import bullmq, setups
 from workloads.model import WORK
-from workloads.report import table
+from workloads.report import medians
 
 INSTALLED, DRIVERS = WORK / "jobs", Path(__file__).resolve().parent / "workloads"
 NPM, PIP = [f"bullmq@{bullmq.VERSION}"], ["celery==5.7.0", "redis==8.1.0", "packaging"]
@@ -111,13 +110,7 @@ def main() -> None:
     for number in range(options.rounds):
         for name in list(servers)[::-1 if number % 2 else 1]:
             found[name].append(measure(name, servers[name], options.libraries))
-
-    def cell(name: str, row: str) -> str:
-        values = [figures[row] for figures in found[name]]
-        return f"{median(values):.0f} ({min(values):.0f}–{max(values):.0f})"
-
-    rows = next(iter(found.values()))[0]
-    print(table([f"{options.rounds} rounds", *servers], [[row, *(cell(name, row) for name in servers)] for row in rows]))
+    print(medians(found, decimals=0))
 
 
 if __name__ == "__main__":

@@ -29,6 +29,16 @@ def table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
     return "".join(f"| {' | '.join(str(cell).replace('|', '/') for cell in row)} |\n" for row in (head, ["---"] * len(head), *rows))
 
 
+def medians(found: dict[str, list[dict[str, float]]], decimals: int) -> str:
+    """A column for each server, with the median and the spread of its rounds."""
+    def cell(name: str, row: str) -> str:
+        values = [figures[row] for figures in found[name]]
+        return f"{statistics.median(values):.{decimals}f} ({min(values):.{decimals}f}–{max(values):.{decimals}f})"
+
+    rounds = next(iter(found.values()))
+    return table([f"{len(rounds)} rounds", *found], [[row, *(cell(name, row) for name in found)] for row in rounds[0]])
+
+
 def cell(number: float | None, form: str = ".2f") -> str:
     return "-" if number is None else format(number, form)
 

@@ -4,8 +4,12 @@
  *
  * LOGIN is empty, or the request that each client sends first.
  * sender.py writes the plan, in which requests are encoded but for their numbers and values. Once all clients are connected the
- * program prints "ready". For each line "REQUESTS CLIENTS" of its input it then sends so many requests through so many clients, waits
+ * program prints "ready". For each line "REQUESTS CLIENTS RATE" of its input it then sends so many requests through so many clients, waits
  * for all replies, and prints "done SECONDS EMPTY_REPLIES". A failure is a line "failed REASON".
+ *
+ * Unless the rate is 0, so many requests a second come due at random times, and each goes to the client that has
+ * been free longest. As in a cache, a client that gets an empty reply sends the plan's last command for the same key. "done" is followed by
+ * three more figures: the seconds from when a request was due until its reply, at the percentiles 50, 99 and 99.9.
  */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
@@ -20,6 +24,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <sys/prctl.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -66,6 +71,10 @@ struct client {
     long due, lacking, elements, skip;
     int scans, at_cursor, line_size;
     char line[LINE];
+    /* At a fixed rate: when its request was due, whether that follows a miss, and the next free client. */
+    double due_at;
+    int refills;
+    struct client *next_free;
 };
 
 static int port, poller;
@@ -73,6 +82,9 @@ static long unsent_requests, due_replies, empty_replies, out_size, out_room;
 static uint64_t serial, now_ms;
 static char *out, *login;
 static SSL_CTX *tls;
+static long rate, latency_count;
+static double *latencies;
+static struct client *first_free, *last_free;
 
 static void fail(const char *reason) {
     printf("failed %s\n", reason);
@@ -162,7 +174,7 @@ static uint64_t next_key(struct client *client) {
 
 static uint64_t number_for(struct client *client, char kind) {
     switch (kind) {
-    case KEY: return client->key = next_key(client);
+    case KEY: return client->refills ? client->key : (client->key = next_key(client));
     case SAME: return client->key;
     case CLIENT: return client->number;
     case CYCLE: return client->cycles + 1;
@@ -215,7 +227,7 @@ static void advance(struct client *client) {
 }
 
 static void append_request(struct client *client) {
-    struct command *command = &client->group->commands[client->command];
+    struct command *command = &client->group->commands[client->refills ? client->group->count - 1 : client->command];
     for (struct part *part = command->parts; part < command->parts + command->count; part++) {
         if (part->kind == TEXT) {
             append(part->text, part->size);
@@ -224,7 +236,7 @@ static void append_request(struct client *client) {
             part += part->size;
         }
     }
-    advance(client);
+    if (!client->refills) advance(client);
 }
 
 static void watch(struct client *client, int operation, int events) {
@@ -304,7 +316,27 @@ static void send_pipeline(struct client *client) {
     send_requests(client, count);
 }
 
+static void send_due(struct client *client, double due_at) {
+    client->due_at = due_at;
+    due_replies++;
+    send_requests(client, 1);
+}
+
+static void set_free(struct client *client) {
+    client->next_free = NULL;
+    *(first_free ? &last_free->next_free : &first_free) = client;
+    last_free = client;
+}
+
 /* Replies. */
+
+static void end_due(struct client *client, int was_empty) {
+    double now = seconds(CLOCK_MONOTONIC);
+    latencies[latency_count++] = now - client->due_at;
+    client->refills = was_empty && !client->refills;
+    if (client->refills) send_due(client, now);
+    else set_free(client);
+}
 
 static void end_element(struct client *client) {
     if (--client->lacking) return;
@@ -373,16 +405,19 @@ static void receive(struct client *client) {
     static char in[1 << 18];
     long size = receive_some(client, in, sizeof in);
     if (!size) return;
+    long empty_before = empty_replies;
     take_bytes(client, in, in + size);
     if (client->due) return;
-    if (client->group->role == COUNTED) send_pipeline(client);
+    if (client->group->role == COUNTED && rate) end_due(client, empty_replies > empty_before);
+    if (client->group->role == COUNTED && !rate) send_pipeline(client);
     if (client->group->role == BLOCKED) send_requests(client, 1);
 }
 
 /* Serves the clients that are ready within so many milliseconds, and returns whether there were any. */
-static int serve(int milliseconds) {
+static int serve(double milliseconds) {
     struct epoll_event events[EVENTS];
-    int count = epoll_wait(poller, events, EVENTS, milliseconds);
+    struct timespec timeout = {milliseconds / 1000, fmod(milliseconds, 1000) * 1e6};
+    int count = epoll_pwait2(poller, events, EVENTS, &timeout, NULL);
     check(count >= 0 || errno == EINTR);
     now_ms = seconds(CLOCK_REALTIME) * 1000;
     for (int index = 0; index < count; index++) {
@@ -396,6 +431,29 @@ static int serve(int milliseconds) {
 static void await_replies(void) {
     while (due_replies)
         if (!serve(PATIENCE_MS)) fail("the server does not reply");
+}
+
+static int compare(const void *left, const void *right) {
+    return (*(double *)left > *(double *)right) - (*(double *)left < *(double *)right);
+}
+
+/* Sends all requests at the rate, and sorts their latencies. */
+static void send_at_rate(void) {
+    free(latencies);
+    latencies = allocate(2 * unsent_requests, sizeof(double));
+    latency_count = 0;
+    check(prctl(PR_SET_TIMERSLACK, 1) == 0);
+    for (double due_at = seconds(CLOCK_MONOTONIC), left; unsent_requests; unsent_requests--) {
+        due_at -= log1p(-((draw() >> 11) * 0x1p-53)) / rate;
+        while ((left = due_at - seconds(CLOCK_MONOTONIC)) > 0) serve(left * 1000);
+        while (!first_free)
+            if (!serve(PATIENCE_MS)) fail("the server does not reply");
+        send_due(first_free, due_at);
+        first_free = first_free->next_free;
+    }
+    await_replies();
+    first_free = NULL;
+    qsort(latencies, latency_count, sizeof(double), compare);
 }
 
 static struct client *start_group(struct group *group) {
@@ -444,15 +502,18 @@ int main(int count, char **arguments) {
         if (!index) counted = clients;
     }
     puts("ready");
-    while (scanf("%ld %ld", &unsent_requests, &active) == 2) {
+    while (scanf("%ld %ld %ld", &unsent_requests, &active, &rate) == 3) {
         double began = seconds(CLOCK_MONOTONIC);
         now_ms = seconds(CLOCK_REALTIME) * 1000;
         empty_replies = 0;
-        for (long number = 0; number < active && number < counted->group->clients; number++) send_pipeline(&counted[number]);
+        for (long number = 0; number < active && number < counted->group->clients; number++) (rate ? set_free : send_pipeline)(&counted[number]);
+        if (rate) send_at_rate();
         await_replies();
         double ended = seconds(CLOCK_MONOTONIC);
         while (groups > 1 && serve(QUIET_MS)) ended = seconds(CLOCK_MONOTONIC);
-        printf("done %.9f %ld\n", ended - began, empty_replies);
+        printf("done %.9f %ld", ended - began, empty_replies);
+        for (int *share = (int[]){500, 990, 999, 0}; rate && *share; share++) printf(" %.9f", latencies[latency_count * *share / 1000]);
+        puts("");
     }
     return 0;
 }

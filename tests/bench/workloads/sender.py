@@ -85,9 +85,15 @@ class Sender:
 
     def send(self, requests: int, clients: int) -> tuple[float, int]:
         """Returns the seconds until all replies had come, and how many were null, empty, zero or negative."""
-        self.input.write(b"%d %d\n" % (requests, clients))
+        self.input.write(b"%d %d 0\n" % (requests, clients))
         seconds, empty = self.answer().split()
         return float(seconds), int(empty)
+
+    def send_at_rate(self, requests: int, clients: int, rate: int) -> tuple[int, list[float]]:
+        """Returns the number of misses, each of which has added a request, and the p50, p99 and p99.9 of the latency in seconds."""
+        self.input.write(b"%d %d %d\n" % (requests, clients, rate))
+        _, misses, *latencies = self.answer().split()
+        return int(misses), [float(latency) for latency in latencies]
 
     def close(self) -> None:
         self.process.kill()
