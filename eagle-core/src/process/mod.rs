@@ -3,6 +3,7 @@
 mod bus_error;
 mod hangup;
 mod heap;
+mod processor_timer;
 mod receiver;
 mod reclaim;
 mod sender;
@@ -14,6 +15,8 @@ pub mod usage;
 pub use bus_error::report_bus_errors;
 pub use hangup::{has_unread, hung_up, hung_up_or_closed};
 pub use heap::{CountingAllocator, give_back_heap, keep_heap_small};
+#[doc(hidden)]
+pub use processor_timer::ProcessorTimer;
 pub use receiver::{Receiver, receive};
 pub(crate) use reclaim::Reclaim;
 pub use sender::{MESSAGES_MAX, Sender};

@@ -1,51 +1,108 @@
-//! Notices whether anything happens at a node, and so decides when the node is [quiet](crate::node::quiet).
+//! Notices how much happens at a node, and so decides when the node is [quiet](crate::node::quiet).
 
-use crate::command::table;
+use crate::command::{Entry, headroom, table};
 use crate::node::Node;
+use crate::node::quiet::Level;
+use std::mem::replace;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// A node is quiet after so many looks that have found no change.
+/// A node reaches a level after so many looks in a row that allow it.
 const LOOKS_MIN: u32 = 20;
 
-/// Primaries, replicas and probes send these all the time, and they leave no work.
-const HEARTBEATS: [&str; 2] = ["ping", "replconf"];
+/// A steady node runs at most so many commands between two looks. Above that, wake-ups cost little beside the requests.
+const COMMANDS_MAX: u64 = 3000;
 
+/// Its data and its pages stay within so many bytes of their sizes at the last change.
+const DRIFT_BYTES_MAX: u64 = 2 << 20;
+
+/// The kinds of commands, by the work that they may leave to background threads.
+#[derive(Clone, Copy)]
+enum Kind {
+    /// Primaries, replicas and probes send these all the time, and they leave no work.
+    Heartbeat,
+    /// These leave work to the keyspace thread, and to other threads only by the size of the data.
+    Application,
+    Other,
+}
+
+impl Kind {
+    fn of(entry: &Entry) -> Kind {
+        match (&*entry.full_name, entry.command.docs.group) {
+            ("ping" | "replconf", _) => Kind::Heartbeat,
+            (_, "server" | "cluster") => Kind::Other,
+            (_, "connection" | "transactions" | "pubsub" | "generic") => Kind::Application,
+            _ if entry.command.keys.is_empty() => Kind::Other,
+            _ => Kind::Application,
+        }
+    }
+}
+
+#[derive(Default)]
 pub(super) struct Activity {
-    heartbeats: Vec<usize>,
-    signs: [u64; 5],
-    unchanged_looks: u32,
+    /// The commands that have been called, and the count of all calls less theirs.
+    used: Vec<(usize, Kind)>,
+    unexplained: u64,
+    /// A steady node keeps `settings` and stays near `sizes`. An idle one also keeps `traffic`.
+    settings: [u64; 3],
+    sizes: [u64; 2],
+    traffic: [u64; 3],
+    steady_looks: u32,
+    idle_looks: u32,
 }
 
 impl Activity {
-    pub(super) fn new() -> Activity {
-        let entries = table().entries().iter();
-        let heartbeats = entries.filter(|entry| HEARTBEATS.contains(&&*entry.full_name));
-        Activity {
-            heartbeats: heartbeats.map(|entry| entry.id).collect(),
-            signs: [0; 5],
-            unchanged_looks: 0,
-        }
-    }
-
     /// Call it ten times a second.
     pub(super) fn follow(&mut self, node: &Node) {
-        let calls = |id: &usize| node.stats.sum(|worker| &worker.commands[*id].calls);
-        let commands = node.stats.sum(|worker| &worker.commands_processed);
-        let topology = node.cluster.as_ref().map(|cluster| cluster.topology());
-        let signs = [
-            commands.wrapping_sub(self.heartbeats.iter().map(calls).sum()),
-            node.clients.len() as u64,
-            node.keyspace.used_bytes(),
-            node.config.shared().version(),
-            topology.map_or(0, |topology| topology.version()),
-        ];
-        let is_unchanged = std::mem::replace(&mut self.signs, signs) == signs
+        let [_, of_applications, others] = self.count_calls(node);
+        let topology = (node.cluster.as_ref()).map_or(0, |cluster| cluster.topology().version());
+        let settings = [others, node.config.shared().version(), topology];
+        let is_settled = replace(&mut self.settings, settings) == settings
             && node.is_serving.load(Relaxed)
             && !node.following.is_recast();
-        self.unchanged_looks = match is_unchanged {
-            true => LOOKS_MIN.min(self.unchanged_looks + 1),
-            false => 0,
+
+        let (keyspace, usage) = (&node.keyspace, node.keyspace.usage());
+        let traffic = [of_applications, node.clients.len() as u64, usage.used];
+        let before = replace(&mut self.traffic, traffic);
+        let sizes = [usage.used, usage.pages];
+        let is_steady = is_settled
+            && of_applications.abs_diff(before[0]) <= COMMANDS_MAX
+            && (sizes.iter().zip(self.sizes))
+                .all(|(now, then)| now.abs_diff(then) <= DRIFT_BYTES_MAX)
+            && keyspace.headroom().free > headroom::target(node).saturating_add(DRIFT_BYTES_MAX)
+            && !keyspace.journal_is_on();
+        if !is_steady {
+            self.sizes = sizes;
+        }
+
+        let count = |looks: u32, holds| if holds { LOOKS_MIN.min(looks + 1) } else { 0 };
+        self.steady_looks = count(self.steady_looks, is_steady);
+        self.idle_looks = count(self.idle_looks, is_settled && traffic == before);
+        node.set_level(match (self.idle_looks, self.steady_looks) {
+            (LOOKS_MIN, _) => Level::Idle,
+            (_, LOOKS_MIN) => Level::Steady,
+            _ => Level::Changing,
+        });
+    }
+
+    /// The calls of each [`Kind`] so far. The counters of all commands are read only if those in use do not explain the total.
+    fn count_calls(&mut self, node: &Node) -> [u64; 3] {
+        let count = |used: &[(usize, Kind)]| {
+            let mut calls = [0; 3];
+            for &(id, kind) in used {
+                calls[kind as usize] += node.stats.sum(|worker| &worker.commands[id].calls);
+            }
+            calls
         };
-        node.set_quiet(self.unchanged_looks == LOOKS_MIN);
+        let total = node.stats.sum(|worker| &worker.commands_processed);
+        let calls = count(&self.used);
+        let unexplained = total.wrapping_sub(calls.iter().sum());
+        if replace(&mut self.unexplained, unexplained) == unexplained {
+            return calls;
+        }
+        let used = node.stats.used_commands().into_iter();
+        self.used = Vec::from_iter(used.map(|id| (id, Kind::of(&table().entries()[id]))));
+        let calls = count(&self.used);
+        self.unexplained = total.wrapping_sub(calls.iter().sum());
+        calls
     }
 }

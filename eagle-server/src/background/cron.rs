@@ -22,7 +22,9 @@ use crate::command::replication::Rounds;
 use crate::command::saving;
 use crate::command::sentinel;
 use crate::memory::eviction::Candidates;
+use crate::net::Pool;
 use crate::node::Node;
+use crate::node::quiet::Level;
 use crate::node::spare_time::SpareTime;
 use crate::session::{ClientInfo, ClientKind, Turns};
 use eagle_base::clock::unix_ms;
@@ -40,14 +42,18 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// The periodic work for clients, ten times a second until shutdown.
-pub async fn clients(node: Arc<Node>) {
-    let (ticks, mut activity) = (Ticks::every(Duration::from_millis(100)), Activity::new());
+pub async fn clients(node: Arc<Node>, workers: Arc<Pool>) {
+    let (ticks, mut activity) = (
+        Ticks::every(Duration::from_millis(100)),
+        Activity::default(),
+    );
     let (mut shape, mut rounds) = (Shape::default(), Rounds::default());
     let (mut pool_file, mut turns) = (pool_file::Watch::default(), Turns::default());
     loop {
         tokio::select! {
-            () = node.shutdown.requested() => return node.set_quiet(false),
+            () = node.shutdown.requested() => return node.set_level(Level::Changing),
             () = ticks.next() => {
+                workers.look_for_stalls();
                 activity.follow(&node);
                 if node.cron_paused.load(Ordering::Relaxed) {
                     continue;
@@ -459,6 +465,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
             defragmenter.run(node, &mut worker, period, &mut spare);
         }
         let is_needed = busy
+            || !node.is_idle()
             || census.is_counting()
             || !defragmenter.is_idle(node)
             || (0..node.config.load().databases()).any(|db| node.keyspace.may_expire(db as u8));

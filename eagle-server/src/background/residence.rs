@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 /// The shortest time between two counts of the reclaimed pages. Counting takes at most one part in `COUNT_DUTY` of the time.
 const COUNT_PERIOD: Duration = Duration::from_secs(1);
 const COUNT_DUTY: u32 = 2000;
+/// A quiet node counts this much later.
+const QUIET_DELAY: Duration = Duration::from_secs(15);
 
 /// The log names a loss of more than one part in `LOSS_SHARE` of the pool and `LOSS_BYTES_MIN`, once in `WARNING_PERIOD`.
 const LOSS_SHARE: u64 = 16;
@@ -29,9 +31,10 @@ impl Residence {
         if let Some(is_locked) = node.keyspace.disk().keep_in_memory(allowed.min(bound)) {
             node.paging.is_locked.store(is_locked, Relaxed);
         }
+        let delay = QUIET_DELAY * u32::from(node.is_quiet());
         if bound == 0 {
             node.paging.reclaimed_bytes.store(0, Relaxed);
-        } else if self.count_at.is_none_or(|at| at <= Instant::now()) {
+        } else if self.count_at.is_none_or(|at| at + delay <= Instant::now()) {
             self.count(node);
         }
     }

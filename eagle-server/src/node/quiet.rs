@@ -1,26 +1,43 @@
-//! While nothing happens at a node, its background threads look for work less often. `background/activity.rs` decides that.
+//! While little changes at a node, its background threads look for work less often. `background/activity.rs` decides that.
 
 use super::Node;
 use parking_lot::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::thread::Thread;
 use std::time::Duration;
 
 /// The time between two looks at a quiet node.
 const QUIET_PERIOD: Duration = Duration::from_secs(2);
 
+/// A node is quiet at the last two levels.
+#[derive(Clone, Copy)]
+pub(crate) enum Level {
+    Changing,
+    /// Applications send requests at a moderate rate, and the size of the data stays about the same.
+    Steady,
+    Idle,
+}
+
 #[derive(Default)]
 pub(crate) struct Quiet {
-    is_on: AtomicBool,
+    level: AtomicU8,
     /// They are unparked when the quiet ends.
     pub threads: Mutex<Vec<Thread>>,
 }
 
 impl Node {
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.services().quiet.level.load(Relaxed) != Level::Changing as u8
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.services().quiet.level.load(Relaxed) == Level::Idle as u8
+    }
+
     /// The pause of a background thread whose usual one is `period`. A thread with work that comes due by the clock alone says
     /// that it `is_needed`.
     pub(crate) fn pause_for(&self, period: Duration, is_needed: bool) -> Duration {
-        match self.services().quiet.is_on.load(Relaxed) && !is_needed {
+        match self.is_quiet() && !is_needed {
             true => period.max(QUIET_PERIOD),
             false => period,
         }
@@ -31,10 +48,10 @@ impl Node {
         std::thread::park_timeout(self.pause_for(period, is_needed));
     }
 
-    /// Begins or ends the quiet. The end wakes all background threads.
-    pub(crate) fn set_quiet(&self, is_on: bool) {
+    /// A lower level than before wakes all background threads.
+    pub(crate) fn set_level(&self, level: Level) {
         let quiet = &self.services().quiet;
-        if quiet.is_on.swap(is_on, Relaxed) && !is_on {
+        if quiet.level.swap(level as u8, Relaxed) > level as u8 {
             quiet.threads.lock().iter().for_each(Thread::unpark);
             self.pressure.call();
             self.cluster.iter().for_each(|cluster| cluster.jobs.wake());

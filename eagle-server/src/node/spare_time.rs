@@ -48,7 +48,10 @@ impl SpareTime {
 
 /// How long the calling thread has waited for a processor since it started.
 pub fn waited() -> Option<Duration> {
-    let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
+    let mut bytes = [0; 64];
+    let file = std::fs::File::open("/proc/thread-self/schedstat").ok()?;
+    let len = rustix::io::read(file, &mut bytes).ok()?;
+    let text = str::from_utf8(&bytes[..len]).ok()?;
     let nanos = text.split_whitespace().nth(1)?.parse().ok()?;
     Some(Duration::from_nanos(nanos))
 }

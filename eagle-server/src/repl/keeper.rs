@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 /// The time between two looks: while a replica lacks a part of the stream, while the stream goes out with replies, and
 /// while nothing changes.
 const LAGGING_PERIOD: Duration = Duration::from_millis(5);
-const FLOWING_PERIOD: Duration = Duration::from_millis(50);
+const FLOWING_PERIOD: Duration = Duration::from_millis(200);
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
 
 /// The shares of the ring that may be unread before the thread is woken.

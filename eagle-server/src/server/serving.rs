@@ -35,7 +35,7 @@ pub(super) async fn serve_until_shutdown(
     let memory = cron::Background::keep_memory(node)
         .map_err(|error| format!("Can't start the memory thread: {error}"))?;
     let mut tasks = tokio::task::JoinSet::new();
-    tasks.spawn(cron::clients(node.clone()));
+    tasks.spawn(cron::clients(node.clone(), pool.clone()));
     tasks.spawn(cron::certificates(node.clone()));
     tasks.spawn(obey_halts(node.clone()));
     let signals = tasks.spawn(signals::obey(node.clone()));

@@ -1,8 +1,10 @@
-//! No ordinary setting makes the server read each request, or send each reply, by a system call of its own.
+//! No ordinary setting makes the server read each request, or send each reply, by a system call of its own. A request that arrives alone
+//! takes no more calls than in Valkey.
 
 use eagledb_tests::replicas::{LONG, follow, wait_linked, wait_online};
 use eagledb_tests::{Certificates, Client, Launch, Server, skip, wait_until};
 use rustix::process::Signal;
+use std::time::Duration;
 use tempfile::NamedTempFile;
 
 const CLIENTS: usize = 60;
@@ -17,17 +19,22 @@ const CALLS: &str = "sendto,sendmsg,writev,io_uring_enter,epoll_ctl,recvfrom,rec
 const CACHE: [&str; 2] = ["GET app:key", "SET app:key value EX 100"];
 const QUEUE: [&str; 2] = ["BRPOP app:jobs 1000", "LPUSH app:jobs job"];
 
-/// A server whose calls for sockets are recorded.
+/// A server whose calls are recorded.
 struct Traced {
     server: Server,
     trace: NamedTempFile,
 }
 
 impl Traced {
+    /// Records the calls for sockets of a server with one worker.
     fn start(launch: Launch) -> Traced {
+        Traced::recording(CALLS, launch.option("worker-threads", "1"))
+    }
+
+    fn recording(calls: &str, launch: Launch) -> Traced {
         let trace = NamedTempFile::new().unwrap();
         let output = format!("--output={}", trace.path().display());
-        let calls = format!("--trace={CALLS}");
+        let calls = format!("--trace={calls}");
         // Other calls must not stop the server: a reply waits for its batch only for a moment.
         let strace = [
             "strace",
@@ -38,7 +45,7 @@ impl Traced {
             &calls,
             &output,
         ];
-        let server = launch.option("worker-threads", "1").under(&strace).start();
+        let server = launch.under(&strace).start();
         Traced { server, trace }
     }
 
@@ -71,6 +78,32 @@ impl Traced {
         for client in clients {
             assert_eq!(client.receive().unwrap().error(), None);
         }
+    }
+
+    /// Waits until most of some lone requests take at most `calls_max` calls, all of one thread. Periodic work falls between the others.
+    #[track_caller]
+    fn wait_for_lone(&self, request: &[&str], calls_max: usize) {
+        const REQUESTS: usize = 20;
+        let mut client = self.server.client();
+        wait_until("few calls for a lone request", LONG, || {
+            let before = self.calls().len();
+            for _ in 0..REQUESTS {
+                assert_eq!(client.call(request).error(), None);
+                assert!(!client.has_reply_within(Duration::from_millis(4)).unwrap());
+            }
+            // Some machines cannot read the clock without a call.
+            let mut calls = self.calls().split_off(before);
+            calls.retain(|call| !call.contains("clock_gettime") || call.contains("CPUTIME"));
+            let is_read = |call: &String| call.contains("recvfrom") && call.contains(request[1]);
+            let cycles = Vec::from_iter(calls.chunk_by(|_, next| !is_read(next)));
+            println!("{:#?}", cycles.get(REQUESTS / 2));
+            let thread = |call: &String| call.split(' ').next().map(str::to_owned);
+            let cheap = cycles.iter().filter(|cycle| {
+                cycle.len() <= calls_max
+                    && cycle.iter().all(|call| thread(call) == thread(&cycle[0]))
+            });
+            cheap.count() >= REQUESTS * 3 / 4
+        });
     }
 
     #[track_caller]
@@ -127,4 +160,21 @@ fn sockets_are_served_in_batches_under_each_ordinary_setting() {
 
     let encrypted = Traced::start(Launch::eagledb().tls(&Certificates::make()));
     encrypted.assert_batched("TLS");
+}
+
+/// The calls wait, read and reply. A write also goes to the replica.
+#[test]
+fn a_lone_request_wakes_one_thread_for_three_calls() {
+    let launch = Launch::eagledb()
+        .option("worker-threads", "4")
+        .option("maxmemory", "1gb")
+        .option("maxmemory-policy", "allkeys-lru")
+        .option("repl-diskless-sync-delay", "0");
+    let primary = Traced::recording("all", launch);
+    let replica = Launch::eagledb().start();
+    follow(&replica, &primary.server);
+    wait_linked(&replica);
+    wait_online(&primary.server);
+    primary.wait_for_lone(&["SET", "lone", "value"], 4);
+    primary.wait_for_lone(&["GET", "lone"], 3);
 }

@@ -107,6 +107,16 @@ fn a_script_that_never_ends_holds_up_no_other_client() {
     }
 }
 
+/// The main thread's tick finds such a stall, as it finds a worker that waits for the disk.
+#[test]
+fn a_stall_is_found_without_the_timers_of_workers() {
+    let server = launch().under(&["prlimit", "--sigpending=0"]).start();
+    assert!(server.log().contains("Can't start the workers' timers"));
+    let [mut runs, mut writes] = clients(&server);
+    begin_endless(&server, &mut runs, "a");
+    writes.call(&["SET", "b", "1"]).ok();
+}
+
 /// The element takes two moves, and a script holds the last destination.
 #[test]
 fn a_push_waits_for_the_destinations_of_blocked_moves() {

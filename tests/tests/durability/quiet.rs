@@ -1,7 +1,9 @@
-//! The threads of a node at which nothing happens sleep, and wake for new work. Their wake-ups are counted against those of the
+//! The threads of a node at which little changes sleep, and wake for new work. Their wake-ups are counted against those of the
 //! main thread, which ticks ten times a second.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 use eagledb_tests::replicas::{LONG, follow};
 use eagledb_tests::{Launch, Server, wait_until};
@@ -91,5 +93,31 @@ fn a_cluster_node_becomes_quiet_and_wakes_for_requests() {
         ["keyspace", "space", "memory", "moves", "disk"]
             .iter()
             .all(|name| woken[*name] >= 8)
+    });
+}
+
+#[test]
+fn steady_traffic_wakes_few_threads_until_the_data_grow() {
+    let server = Launch::eagledb().start();
+    let grows = AtomicBool::new(false);
+    let (mut client, piece) = (server.client(), "x".repeat(100_000));
+    std::thread::scope(|threads| {
+        let checks = threads.spawn(|| {
+            let others = ["space", "memory", "disk", "health"];
+            wait_for(&server, "only the keyspace thread", |woken| {
+                woken["keyspace"] >= 8 && others.iter().all(|name| woken[*name] <= 4)
+            });
+            grows.store(true, Relaxed);
+            wait_for(&server, "all threads", |woken| {
+                others.iter().all(|name| woken[*name] >= 8)
+            });
+        });
+        while !checks.is_finished() {
+            client.call(&["INCR", "counter"]).int();
+            if grows.load(Relaxed) {
+                client.call(&["RPUSH", "list", &piece]).int();
+            }
+            assert!(!client.has_reply_within(Duration::from_millis(20)).unwrap());
+        }
     });
 }

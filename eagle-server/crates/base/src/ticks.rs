@@ -33,11 +33,14 @@ impl Ticks {
         let Some(timer) = &self.timer else {
             return tokio::time::sleep(self.period).await;
         };
-        // A read that finds no tick lets the runtime wait for one.
-        let read = |timer: &OwnedFd| Ok(rustix::io::read(timer, &mut [0; 8])?);
-        if timer.async_io(Interest::READABLE, read).await.is_err() {
-            tokio::time::sleep(self.period).await;
+        while let Ok(mut ready) = timer.readable().await {
+            // One read takes all ticks.
+            ready.clear_ready();
+            if rustix::io::read(timer, &mut [0; 8]).is_ok() {
+                return;
+            }
         }
+        tokio::time::sleep(self.period).await;
     }
 }
 

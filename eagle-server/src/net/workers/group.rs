@@ -1,7 +1,7 @@
 //! The parked connections of one worker, and the lists of work pending for them. All threads can access them.
 //!
 //! ```text
-//!   socket is readable --- epoll ---+
+//!   socket is readable -- runtime --+
 //!                                   +--> ready --> answered --> socket
 //!   message, kill, trim --- waker --+                 ^  |
 //!                                                     |  v
@@ -11,36 +11,38 @@
 //! The worker keeps these lists here, and not on its stack, so that the [watchdog](crate::net::workers::watchdog) can give them to
 //! another worker while a slow command runs.
 //!
+//! The worker waits in its runtime, which has each socket, so one system call finds the ready ones. No other thread can poll a runtime.
+//! So the group has the sockets in an `epoll` of its own too, which is polled only while the worker is stalled.
+//!
 //! Rules:
 //!
 //! 1. A thread takes a connection out of its [`Place`] to serve it, and puts it back. A thread that finds the place
 //!    empty does not wait: the thread that puts the connection back queues it again. So an entry of a list may be stale
 //!    or a duplicate, but nothing is lost.
-//! 2. A socket is registered with one group or with one runtime. Only the thread that has taken the connection changes
+//! 2. A socket belongs to one group or to one task. Only the thread that has taken the connection changes
 //!    that.
-//! 3. The `epoll` is edge-triggered: it reports arriving bytes once. Registering a socket again reports bytes that are
+//! 3. Both polls are edge-triggered: they report arriving bytes once. Registering a socket again reports bytes that are
 //!    still unread.
-//! 4. While `ready` has entries, the bell has rung or the worker is working through them (`is_attended`).
-//! 5. The locks of places and lists are held only briefly, and no other lock is taken under them.
+//! 4. While `ready` has entries, the worker has been woken or is working through them.
+//! 5. The locks of places and lists are held only briefly, and no other lock of ours is taken under them.
 
 use crate::net::connection::idle::Detached;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use rustix::buffer::spare_capacity;
+use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
-use rustix::event::{EventfdFlags, Timespec, eventfd};
 use socket2::Socket;
 use std::collections::VecDeque;
 use std::io;
 use std::mem;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
-use std::sync::Arc;
-use std::task::{Wake, Waker};
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, Wake, Waker};
+use tokio::io::{Interest, unix::AsyncFd};
+use tokio::runtime::Handle;
 
 /// The most sockets that one `epoll_wait` reports.
 pub(in crate::net) const EVENTS_MAX: usize = 128;
-
-/// The `epoll` event data of the bell. A socket's event data is its descriptor.
-const BELL: u64 = u64::MAX;
 
 const NO_TIME: Timespec = Timespec {
     tv_sec: 0,
@@ -48,9 +50,9 @@ const NO_TIME: Timespec = Timespec {
 };
 
 pub(in crate::net) struct Group {
+    /// A socket's event data is its descriptor.
     epoll: OwnedFd,
-    /// An `eventfd` in `epoll`, which wakes the worker. Nobody reads it: each write is an edge.
-    bell: OwnedFd,
+    runtime: OnceLock<Handle>,
     lists: Mutex<Lists>,
 }
 
@@ -63,7 +65,8 @@ struct Lists {
     answered: Vec<Arc<Place>>,
     /// Connections whose replies wait until the disk has the replication stream up to a position.
     held: Vec<(u64, Arc<Place>)>,
-    is_attended: bool,
+    /// Wakes the worker. `None` while it works through `ready`.
+    waker: Option<Waker>,
 }
 
 /// A connection that is to be served.
@@ -110,8 +113,11 @@ struct PlaceState {
     connection: Option<Detached>,
     /// A thread has found the place empty.
     is_wanted: bool,
-    /// The group that has the socket.
+    /// A visit that will read the socket is queued. A second one would give the client more turns than others.
+    is_queued: bool,
+    /// The group that has the socket, and the socket's registration with the group's runtime.
     group: Arc<Group>,
+    watched: Option<AsyncFd<RawFd>>,
     /// The number of the last split that has considered this connection.
     split: u64,
 }
@@ -121,14 +127,16 @@ impl Place {
     #[inline]
     pub(in crate::net) fn take(&self) -> Option<Detached> {
         let mut state = self.0.lock();
-        state.is_wanted = state.connection.is_none();
+        (state.is_wanted, state.is_queued) = (state.connection.is_none(), false);
         state.connection.take()
     }
 
     /// Takes the connection out if it is there. Unlike [`Place::take`], a failure causes no visit.
     #[inline]
     pub(in crate::net) fn try_take(&self) -> Option<Detached> {
-        self.0.lock().connection.take()
+        let mut state = self.0.lock();
+        state.is_queued = false;
+        state.connection.take()
     }
 
     /// Puts the connection back.
@@ -147,6 +155,20 @@ impl Place {
         self.group().queue([Visit::new(place, cause)]);
     }
 
+    /// Queues a visit for a socket that has become readable.
+    fn queue_read(self: &Arc<Self>, mut state: MutexGuard<'_, PlaceState>, has_ended: bool) {
+        if !mem::replace(&mut state.is_queued, true) || has_ended {
+            let group = state.group.clone();
+            drop(state);
+            let cause = if has_ended {
+                Cause::Unknown
+            } else {
+                Cause::Bytes
+            };
+            group.queue([Visit::new(self.clone(), cause)]);
+        }
+    }
+
     fn group(&self) -> Arc<Group> {
         self.0.lock().group.clone()
     }
@@ -162,6 +184,8 @@ impl Place {
 
     /// Takes the socket out of its group. The caller has taken the connection.
     pub(in crate::net) fn leave(&self, socket: &Socket) {
+        let watched = self.0.lock().watched.take();
+        drop(watched);
         let group = self.group();
         // Fails only if it was not registered.
         let _ = epoll::delete(&group.epoll, socket);
@@ -181,10 +205,12 @@ impl Place {
         }
         lists.places[number] = Some(self.clone());
         drop(lists);
-        let data = EventData::new_u64(number as u64);
-        let flags = EventFlags::IN | EventFlags::RDHUP | EventFlags::ET;
-        match epoll::add(&group.epoll, &connection.socket, data, flags) {
-            Ok(()) => self.put(connection),
+        match group.watch(&connection.socket) {
+            Ok(watched) => {
+                self.0.lock().watched = Some(watched);
+                self.put(connection);
+                Arc::new(SocketWaker(self.clone())).wake();
+            }
             Err(error) => {
                 tracing::warn!("Closing a client, as its socket cannot be watched: {error}");
                 self.leave(&connection.socket);
@@ -200,21 +226,54 @@ impl Wake for Place {
     }
 }
 
+/// The runtime has this waker for the socket. It takes the event, and registers itself for the next one.
+struct SocketWaker(Arc<Place>);
+
+impl Wake for SocketWaker {
+    fn wake(self: Arc<Self>) {
+        let (waker, state) = (Waker::from(self.clone()), self.0.0.lock());
+        let (mut is_ready, mut has_ended) = (false, false);
+        while !has_ended
+            && let Some(watched) = &state.watched
+            && let Poll::Ready(Ok(mut event)) =
+                watched.poll_read_ready(&mut Context::from_waker(&waker))
+        {
+            (is_ready, has_ended) = (true, event.ready().is_read_closed());
+            event.clear_ready();
+        }
+        if is_ready {
+            self.0.queue_read(state, has_ended);
+        }
+    }
+}
+
 fn number_of(socket: &Socket) -> usize {
     socket.as_raw_fd() as usize
 }
 
 impl Group {
     pub(in crate::net) fn new() -> io::Result<Group> {
-        let epoll = epoll::create(CreateFlags::CLOEXEC)?;
-        let bell = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-        let flags = EventFlags::IN | EventFlags::ET;
-        epoll::add(&epoll, &bell, EventData::new_u64(BELL), flags)?;
         Ok(Group {
-            epoll,
-            bell,
+            epoll: epoll::create(CreateFlags::CLOEXEC)?,
+            runtime: OnceLock::new(),
             lists: Mutex::default(),
         })
+    }
+
+    pub(in crate::net) fn set_runtime(&self, runtime: &Handle) {
+        self.runtime.get_or_init(|| runtime.clone());
+    }
+
+    #[expect(
+        deprecated,
+        reason = "its successor is unsafe; a socket leaves its group before it is closed"
+    )]
+    fn watch(&self, socket: &Socket) -> io::Result<AsyncFd<RawFd>> {
+        let data = EventData::new_u64(number_of(socket) as u64);
+        let flags = EventFlags::IN | EventFlags::RDHUP | EventFlags::ET;
+        epoll::add(&self.epoll, socket, data, flags)?;
+        let _entered = self.runtime.get().expect("the worker has started").enter();
+        AsyncFd::with_interest(socket.as_raw_fd(), Interest::READABLE)
     }
 
     /// Parks a connection here.
@@ -222,7 +281,9 @@ impl Group {
         let place = Arc::new(Place(Mutex::new(PlaceState {
             connection: None,
             is_wanted: false,
+            is_queued: false,
             group: self.clone(),
+            watched: None,
             split: 0,
         })));
         let info = connection.idle.info();
@@ -239,12 +300,9 @@ impl Group {
     pub(in crate::net) fn queue(&self, visits: impl IntoIterator<Item = Visit>) {
         let mut lists = self.lists.lock();
         lists.ready.extend(visits);
-        let must_ring = !lists.ready.is_empty() && !mem::replace(&mut lists.is_attended, true);
+        let waker = lists.waker.take();
         drop(lists);
-        if must_ring {
-            // It cannot fail: the counter would be full after 2^64 rings.
-            let _ = rustix::io::write(&self.bell, &1u64.to_ne_bytes());
-        }
+        waker.into_iter().for_each(Waker::wake);
     }
 
     /// Queues the visits of a stalled worker by their age. At the back, they would never get their turn while each worker stalls in turn.
@@ -263,31 +321,39 @@ impl Group {
         self.queue([]);
     }
 
-    /// Queues the connections whose sockets are ready. `events` is the buffer for `epoll_wait`. Returns the length of
-    /// the queue, and whether all ready sockets have been seen. The worker must then call [`Group::next`] until it
-    /// returns `None`.
-    pub(in crate::net) fn look(&self, events: &mut Vec<epoll::Event>) -> (usize, bool) {
-        let has_seen_all = self.ask_system(events);
+    /// Waits for visits, and returns their number.
+    pub(in crate::net) fn poll_visits(&self, cx: &mut Context<'_>) -> Poll<usize> {
         let mut lists = self.lists.lock();
-        lists.queue_sockets(events);
-        lists.is_attended = !lists.ready.is_empty();
-        (lists.ready.len(), has_seen_all)
+        if lists.ready.is_empty() {
+            lists.waker = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        Poll::Ready(lists.ready.len())
     }
 
-    /// Fills `events` from `epoll_wait`. Returns whether all ready sockets were reported.
-    fn ask_system(&self, events: &mut Vec<epoll::Event>) -> bool {
+    pub(in crate::net) fn has_visits(&self) -> bool {
+        !self.lists.lock().ready.is_empty()
+    }
+
+    /// Queues the connections whose sockets are ready, in place of the runtime. `events` is the buffer for `epoll_wait`.
+    fn poll_sockets(&self, events: &mut Vec<epoll::Event>) {
+        let ended = EventFlags::RDHUP | EventFlags::HUP | EventFlags::ERR;
         events.reserve_exact(EVENTS_MAX);
-        let found = epoll::wait(&self.epoll, spare_capacity(events), Some(&NO_TIME));
-        found.is_ok_and(|count| count < EVENTS_MAX)
+        let _ = epoll::wait(&self.epoll, spare_capacity(events), Some(&NO_TIME));
+        for event in events.drain(..) {
+            let (flags, number) = (event.flags, event.data.u64() as usize);
+            // The socket may have left the group since the event.
+            let place = self.lists.lock().places[number].clone();
+            if let Some(place) = place {
+                place.queue_read(place.0.lock(), flags.intersects(ended));
+            }
+        }
     }
 
     /// The next visit for the worker.
     #[inline]
     pub(in crate::net) fn next(&self) -> Option<Visit> {
-        let mut lists = self.lists.lock();
-        let visit = lists.ready.pop_front();
-        lists.is_attended = visit.is_some();
-        visit
+        self.lists.lock().ready.pop_front()
     }
 
     /// Moves the worker's next visits, at most `count_max`, into `visits`. The worker must return them at once, by
@@ -338,10 +404,8 @@ impl Group {
 
     /// Takes all pending work from the group, whose worker is stalled. The caller must ensure that the visits are made.
     pub(in crate::net) fn take_work(&self, events: &mut Vec<epoll::Event>) -> Vec<Visit> {
-        self.ask_system(events);
+        self.poll_sockets(events);
         let lists = &mut *self.lists.lock();
-        lists.queue_sockets(events);
-        lists.is_attended = false;
         let held = lists.held.drain(..).map(|(_, place)| place);
         let cause = Cause::Unknown;
         let unsent = lists.answered.drain(..).chain(held).map(|place| Visit {
@@ -356,43 +420,18 @@ impl Group {
     /// Closes all connections of the group. Call it only after all workers have ended.
     pub(in crate::net) fn close(&self) {
         let lists = mem::take(&mut *self.lists.lock());
-        let places = lists.places.into_iter().flatten();
-        places
-            .filter_map(|place| place.take())
-            .for_each(Detached::close);
-    }
-}
-
-impl Lists {
-    /// Empties `events` into `ready`.
-    fn queue_sockets(&mut self, events: &mut Vec<epoll::Event>) {
-        const ENDED: EventFlags = EventFlags::RDHUP
-            .union(EventFlags::HUP)
-            .union(EventFlags::ERR);
-        for event in events.drain(..) {
-            let (flags, number) = (event.flags, event.data.u64());
-            // The bell has no place, nor has a socket that has left the group since the event.
-            if let Some(Some(place)) = self.places.get(number as usize) {
-                let cause = match flags.intersects(ENDED) {
-                    true => Cause::Unknown,
-                    false => Cause::Bytes,
-                };
-                let place = place.clone();
-                self.ready.push_back(Visit::new(place, cause));
+        for place in lists.places.into_iter().flatten() {
+            if let Some(connection) = place.take() {
+                place.leave(&connection.socket);
+                connection.close();
             }
         }
     }
 }
 
-/// The descriptor is readable while sockets are ready or the bell has rung.
+/// The descriptor is readable while sockets are ready.
 impl AsFd for Group {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.epoll.as_fd()
-    }
-}
-
-impl AsRawFd for Group {
-    fn as_raw_fd(&self) -> RawFd {
-        self.epoll.as_raw_fd()
     }
 }

@@ -19,8 +19,7 @@
 //!
 //! 1. The group reports arriving bytes once. So the reactor reads until a read does not fill the buffer, or gives the
 //!    connection a task.
-//! 2. The runtime watches the group in the same way. So the reactor does not wait before it has seen all sockets that are
-//!    ready.
+//! 2. The runtime polls the sockets and runs the other tasks between two rounds of visits.
 //! 3. Requests are [received together](crate::net::workers::receiving) if several sockets are ready. Replies are
 //!    [sent together](crate::net::workers::sending), once all sockets that were ready have been served, or
 //!    the first reply has waited too long.
@@ -41,26 +40,16 @@ use crate::net::workers::sending::Sending;
 use crate::node::{Parked, Thread};
 use eagle_core::process::MESSAGES_MAX;
 use eagle_tls::HandshakeQueue;
-use rustix::event::epoll;
 use socket2::Socket;
 use std::cell::Cell;
-use std::io;
+use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
 use tokio::sync::Semaphore;
 
-/// With this many connections ready at once, the reactor polls again right after serving them: more are likely to be
-/// ready by then.
-const EVENTS_MANY: usize = 3;
-
-/// How many times the reactor polls for ready sockets before the other tasks of the thread get their turn.
-const LOOKS_MAX: usize = 8;
-
-/// The most visits after one poll. Other threads may keep queuing more.
-const VISITS_MAX: usize = 2 * EVENTS_MAX;
+/// The most visits that join a round after its start. Other threads may keep queuing more.
+const LATE_VISITS_MAX: usize = EVENTS_MAX;
 
 /// After visits that have taken so long, no client gets a second one before the tasks and new connections have had their turn.
 const ROUND_NS_MAX: u64 = 5_000_000;
@@ -81,7 +70,7 @@ pub(in crate::net) struct Reactor {
     this: Weak<Reactor>,
     pub(in crate::net) thread: Rc<Thread>,
     pub(in crate::net) seat: Rc<Seat>,
-    group: AsyncFd<Arc<Group>>,
+    group: Arc<Group>,
     pub(in crate::net) receiving: Receiving,
     /// An empty queue of replies, which is lent to each connection for its visit.
     replies: Cell<Option<Replies>>,
@@ -94,26 +83,13 @@ pub(in crate::net) struct Reactor {
 }
 
 impl Reactor {
-    /// Registers a group with the caller's tokio runtime.
-    #[expect(
-        deprecated,
-        reason = "what replaces it asks for a descriptor that stays what it is, and that of a group does"
-    )]
-    pub(in crate::net) fn watch(group: Arc<Group>) -> io::Result<AsyncFd<Arc<Group>>> {
-        AsyncFd::with_interest(group, Interest::READABLE)
-    }
-
     /// Creates the reactor of this thread.
-    pub(in crate::net) fn new(
-        thread: Rc<Thread>,
-        seat: Rc<Seat>,
-        group: AsyncFd<Arc<Group>>,
-    ) -> Rc<Reactor> {
+    pub(in crate::net) fn new(thread: Rc<Thread>, seat: Rc<Seat>) -> Rc<Reactor> {
         Rc::new_cyclic(|this| Reactor {
             this: this.clone(),
             thread,
+            group: seat.member.group.clone(),
             seat,
-            group,
             receiving: Receiving::new(),
             replies: Cell::new(None),
             sending: Sending::new(),
@@ -125,40 +101,21 @@ impl Reactor {
 
     #[inline]
     pub(in crate::net) fn group(&self) -> &Arc<Group> {
-        self.group.get_ref()
+        &self.group
     }
 
     /// Serves the connections as requests come.
     pub(in crate::net) async fn run(self: Rc<Self>) {
-        let mut events = Vec::new();
-        // Fails only when the runtime ends.
-        while let Ok(mut ready) = self.group.readable().await {
-            if self.serve_ready(&mut events) {
-                ready.clear_ready();
-            } else {
+        loop {
+            self.visit_all(poll_fn(|cx| self.group.poll_visits(cx)).await);
+            if self.group.has_visits() {
                 tokio::task::yield_now().await;
             }
         }
     }
 
-    /// Serves the connections that are ready. Returns whether none is left.
-    fn serve_ready(&self, events: &mut Vec<epoll::Event>) -> bool {
-        let mut is_done = true;
-        for _ in 0..LOOKS_MAX {
-            let (found, has_seen_all) = self.group().look(events);
-            if found > 0 && !self.visit_all(found) {
-                return false;
-            }
-            is_done = has_seen_all;
-            if found < EVENTS_MANY {
-                break;
-            }
-        }
-        is_done
-    }
-
-    /// Makes the `found` visits and any that follow, and sends the replies. Returns false if the other tasks must get their turn now.
-    fn visit_all(&self, found: usize) -> bool {
+    /// Makes the `found` visits and some that follow, and sends the replies.
+    fn visit_all(&self, found: usize) {
         let are_several = found > 1;
         let (node, group) = (&self.thread.node, self.group());
         node.following.catch_up();
@@ -177,7 +134,7 @@ impl Reactor {
         let has_time = |batch: &Batch<'_>, visits| {
             visits < found || batch.clock.nanos_since(began) < ROUND_NS_MAX
         };
-        while visits < VISITS_MAX && has_time(&batch, visits) {
+        while visits < found + LATE_VISITS_MAX && has_time(&batch, visits) {
             if are_several && visits == looked_at {
                 batch.end_passed_on();
                 looked_at += self.receive_ahead(&mut batch);
@@ -208,7 +165,6 @@ impl Reactor {
         }
         batch.end_passed_on();
         self.send_replies();
-        visits < VISITS_MAX && has_time(&batch, found)
     }
 
     /// Serves one connection. Returns whether it is parked again, with replies to send.

@@ -13,8 +13,8 @@ use rustix::time::{ClockId, clock_gettime};
 use std::cell::Cell;
 use std::sync::Arc;
 
-/// A worker that is busy for less than this share of a window does not ask the system how long it has waited for a core.
-const BUSY_LITTLE: f32 = 0.1;
+/// A worker that is busy for less than this share of a window does not ask the system how long it has run, or waited for a core.
+const BUSY_LITTLE: f32 = HINDERED;
 
 pub(in crate::net) struct Seat {
     pub(in crate::net) member: Arc<Member>,
@@ -36,7 +36,7 @@ pub(in crate::net) struct Seat {
 #[derive(Clone, Copy, Default)]
 struct Clocks {
     wall: u64,
-    processor: u64,
+    processor: Option<u64>,
     waited_for_locks: u64,
     waited_for_core: Option<u64>,
     /// The number of commands that the thread has run.
@@ -134,7 +134,7 @@ impl Seat {
         let waited = (busy >= BUSY_LITTLE).then(spare_time::waited).flatten();
         let ended = Clocks {
             wall: now_ns,
-            processor: nanos(clock_gettime(ClockId::ThreadCPUTime)),
+            processor: (busy >= BUSY_LITTLE).then(|| nanos(clock_gettime(ClockId::ThreadCPUTime))),
             waited_for_locks: waited_ns(),
             waited_for_core: waited.map(|waited| waited.as_nanos() as u64),
             commands,
@@ -144,12 +144,14 @@ impl Seat {
         let for_locks = share(ended.waited_for_locks - began.waited_for_locks);
         let for_core = (ended.waited_for_core.zip(began.waited_for_core))
             .map_or(0.0, |(now, before)| share(now.saturating_sub(before)));
+        let ran = (ended.processor.zip(began.processor))
+            .map_or(busy, |(now, before)| share(now - before));
         let heartbeat = &self.member.heartbeat;
-        heartbeat.note_crowding(for_core >= HINDERED, now_ns);
+        heartbeat.note_crowding(for_core >= HINDERED);
         let load = Load {
             busy,
             // Waiting for a lock begins with spinning, which takes processor time.
-            worked: share(ended.processor - began.processor).min(busy - for_locks),
+            worked: ran.min(busy - for_locks),
             hindered: for_locks + for_core,
             locked_out: for_locks,
             rate: 1e9 * share(commands.saturating_sub(began.commands)),

@@ -39,7 +39,7 @@ impl Member {
     pub(in crate::net) fn new() -> io::Result<Arc<Member>> {
         Ok(Arc::new(Member {
             group: Arc::new(Group::new()?),
-            heartbeat: Heartbeat::new()?,
+            heartbeat: Heartbeat::new(),
             stuck: Arc::default(),
             arrivals: Mutex::default(),
             has_arrivals: Notify::new(),
@@ -157,6 +157,10 @@ impl Team {
     pub(in crate::net) fn reassign_arrivals(&self, member: &Member) {
         let arrivals = std::mem::take(&mut *member.arrivals.lock());
         arrivals.into_iter().for_each(|one| self.assign(one));
+    }
+
+    pub(in crate::net) fn stalled(&self, now_ns: u64) -> impl Iterator<Item = &Arc<Member>> {
+        (self.members.iter()).filter(move |member| member.heartbeat.is_stalled(now_ns))
     }
 
     /// A worker that is not stalled; an idle one if there is any.

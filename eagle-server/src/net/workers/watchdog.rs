@@ -1,64 +1,94 @@
 //! The thread that gives the work of a stalled worker to the others.
 //!
-//! It sleeps until the timer of a [heartbeat](crate::net::workers::heartbeat) goes off. While a worker is stalled, the watchdog waits
-//! for that worker's sockets in its place, and queues the ready connections for a free worker. The connections stay in
-//! their group, so nothing has to be undone when the slow command ends.
+//! It looks at the [heartbeats](crate::net::workers::heartbeat) whenever a worker has run for `RUN_PERIOD`, so an idle worker costs
+//! nothing. A worker that stalls in a wait, as for the disk, uses no processor time: the main thread's tick finds that one.
 //!
-//! The watchdog keeps no state: each round begins by checking which workers are stalled. A wrong answer does no harm,
+//! While a worker is stalled, the watchdog waits for that worker's sockets in its place, and queues the ready connections for a free
+//! worker. The connections stay in their group, so nothing has to be undone when the slow command ends.
+//!
+//! Each round begins by checking which workers are stalled. A wrong answer does no harm,
 //! as any worker may serve any parked connection.
 
 use crate::net::workers::heartbeat::{STALL_NS, now_ns};
 use crate::net::workers::team::Team;
-use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
+use eagle_core::process::{ProcessorTimer, Signals};
+use rustix::event::{EventfdFlags, PollFd, PollFlags, eventfd, poll};
 use std::io;
 use std::os::fd::OwnedFd;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
+use std::time::Duration;
+
+const RUN_PERIOD: Duration = Duration::from_millis(2);
 
 /// The longest wait while a worker is stalled. No event reports that the worker has resumed, or that another worker has
-/// become free.
-const LOOK: Timespec = Timespec {
-    tv_sec: 0,
-    tv_nsec: STALL_NS as _,
-};
+/// become free. Stalls come in bursts, so afterwards the wait doubles up to `WAIT_MAX`, and then has no limit.
+const LOOK: Duration = Duration::from_nanos(STALL_NS);
+const WAIT_MAX: Duration = Duration::from_millis(64);
+
+/// The bell's count ends the thread if it has reached this.
+const STOP: u64 = 1 << 63;
 
 /// The watchdog's thread ends when this handle is dropped.
 pub(in crate::net) struct Watchdog {
-    /// An `eventfd` that ends the thread.
-    stop: Arc<OwnedFd>,
+    /// An `eventfd` that wakes the thread.
+    bell: Arc<OwnedFd>,
     thread: Option<JoinHandle<()>>,
+    _timers: Vec<ProcessorTimer>,
 }
 
 impl Watchdog {
-    pub(in crate::net) fn start(team: Arc<Team>) -> io::Result<Watchdog> {
-        let stop = Arc::new(eventfd(0, EventfdFlags::CLOEXEC)?);
-        let stopped = stop.clone();
+    pub(in crate::net) fn start<'w>(
+        team: Arc<Team>,
+        workers: impl Iterator<Item = &'w JoinHandle<()>>,
+    ) -> io::Result<Watchdog> {
+        let bell = Arc::new(eventfd(0, EventfdFlags::CLOEXEC)?);
+        let (rung, (starting, started)) = (bell.clone(), mpsc::channel());
         let thread = std::thread::Builder::new().name("watchdog".to_owned());
-        let thread = Some(thread.spawn(move || watch(&team, &stopped))?);
-        Ok(Watchdog { stop, thread })
+        let thread = thread.spawn(move || match Signals::take(&[ProcessorTimer::SIGNAL]) {
+            Ok(signals) => {
+                let _ = starting.send(Ok(rustix::thread::gettid().as_raw_pid()));
+                watch(&team, &rung, &signals);
+            }
+            Err(error) => drop(starting.send(Err(error))),
+        })?;
+        let id = started.recv().map_err(io::Error::other)??;
+        let timers = workers.map(|worker| ProcessorTimer::start(worker, RUN_PERIOD, id));
+        let timers = io::Result::from_iter(timers).inspect_err(|error| {
+            tracing::warn!("Can't start the workers' timers (see ulimit -i): {error}. A slow command may delay other clients for 100 ms");
+        });
+        Ok(Watchdog {
+            bell,
+            thread: Some(thread),
+            _timers: timers.unwrap_or_default(),
+        })
+    }
+
+    pub(in crate::net) fn wake(&self) {
+        let _ = rustix::io::write(&self.bell, &1u64.to_ne_bytes());
     }
 }
 
 impl Drop for Watchdog {
     fn drop(&mut self) {
-        let is_told = rustix::io::write(&self.stop, &1u64.to_ne_bytes()).is_ok();
+        let is_told = rustix::io::write(&self.bell, &STOP.to_ne_bytes()).is_ok();
         if let Some(thread) = self.thread.take().filter(|_| is_told) {
             let _ = thread.join();
         }
     }
 }
 
-fn watch(team: &Team, stop: &OwnedFd) {
+fn watch(team: &Team, bell: &OwnedFd, signals: &Signals) {
     let (mut events, mut watched) = (Vec::new(), Vec::new());
-    let members = team.members();
-    loop {
+    let (mut wait, mut count) = (None, [0; 8]);
+    while u64::from_ne_bytes(count) < STOP {
         watched.clear();
-        watched.push(PollFd::new(stop, PollFlags::IN));
-        let timers = members.iter().map(|member| &member.heartbeat);
-        watched.extend(timers.map(|timer| PollFd::new(timer, PollFlags::IN)));
-        let (now, mut timeout) = (now_ns(), None);
-        for stalled in members.iter().filter(|one| one.heartbeat.is_stalled(now)) {
-            timeout = Some(&LOOK);
+        watched.push(PollFd::new(bell, PollFlags::IN));
+        watched.push(PollFd::new(signals, PollFlags::IN));
+        let now = now_ns();
+        wait = wait.map(|wait| 2 * wait).filter(|wait| *wait <= WAIT_MAX);
+        for stalled in team.stalled(now) {
+            wait = Some(LOOK);
             if let Some(free) = team.free_member(now) {
                 free.group
                     .take_over(stalled.group.take_work(&mut events), now);
@@ -66,15 +96,12 @@ fn watch(team: &Team, stop: &OwnedFd) {
                 watched.push(PollFd::new(&*stalled.group, PollFlags::IN));
             }
         }
+        let timeout = wait.and_then(|wait| wait.try_into().ok());
         // If `poll` fails because of a signal or for lack of memory, the loop just runs again.
-        let _ = poll(&mut watched, timeout);
+        let _ = poll(&mut watched, timeout.as_ref());
         if !watched[0].revents().is_empty() {
-            return;
+            let _ = rustix::io::read(bell, &mut count);
         }
-        for (member, timer) in members.iter().zip(&watched[1..]) {
-            if !timer.revents().is_empty() {
-                member.heartbeat.acknowledge();
-            }
-        }
+        while !watched[1].revents().is_empty() && signals.next().is_some() {}
     }
 }

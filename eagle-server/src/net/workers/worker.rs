@@ -5,13 +5,15 @@
 
 use crate::command::{blocking, serve_relay};
 use crate::net::accept::arrival;
-use crate::net::workers::group::Group;
+use crate::net::workers::group::EVENTS_MAX;
+use crate::net::workers::heartbeat::now_ns;
 use crate::net::workers::reactor::Reactor;
 use crate::net::workers::seat::Seat;
 use crate::net::workers::team::{Arrival, Member, Team};
 use crate::net::workers::watchdog::Watchdog;
 use crate::node::{Node, Parked, Thread};
 use eagle_base::config::topic::Assignment;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -20,7 +22,6 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::{Arc, Weak, mpsc};
 use std::thread::JoinHandle;
-use tokio::io::unix::AsyncFd;
 use tokio::runtime::Runtime;
 use tokio::task::{LocalSet, spawn_local};
 
@@ -66,10 +67,11 @@ impl Pool {
                 Some(starting.clone()),
             )
         });
-        let workers = workers.collect::<io::Result<_>>()?;
+        let workers = workers.collect::<io::Result<Vec<_>>>()?;
         drop(starting);
         let Err(mpsc::RecvError) = started.recv();
-        let watchdog = is_on_demand.then(|| Watchdog::start(team.clone()));
+        let threads = workers.iter().flat_map(|worker| &worker.thread);
+        let watchdog = is_on_demand.then(|| Watchdog::start(team.clone(), threads));
         Ok(Arc::new(Pool {
             watchdog: watchdog.transpose()?,
             workers,
@@ -80,6 +82,13 @@ impl Pool {
     /// Hands a connection to the next worker in turn.
     pub fn assign(&self, incoming: Incoming) {
         self.team.assign(Arrival::New(incoming));
+    }
+
+    /// Wakes the watchdog if a worker is stalled. Call it periodically.
+    pub(crate) fn look_for_stalls(&self) {
+        if self.team.stalled(now_ns()).next().is_some() {
+            self.watchdog.iter().for_each(Watchdog::wake);
+        }
     }
 
     /// The number of connections that wait for a worker.
@@ -156,12 +165,10 @@ impl Worker {
         let member = seat.member.clone();
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
+            .max_io_events_per_tick(EVENTS_MAX)
             .build()?;
+        member.group.set_runtime(runtime.handle());
         let mut runtime = Unstarted(Some(runtime));
-        let group = {
-            let _entered = runtime.0.as_ref().map(Runtime::enter);
-            Reactor::watch(member.group.clone())?
-        };
         let is_first = name == "worker-0";
         let thread = std::thread::Builder::new()
             .name(name)
@@ -173,7 +180,9 @@ impl Worker {
                 ids.insert(place, rustix::thread::gettid().as_raw_pid());
                 drop(ids);
                 let (seat, tasks) = (Rc::new(seat), LocalSet::new());
-                let mut serving = pin!(tasks.run_until(serve(node, seat.clone(), group, starting)));
+                // In this set, the future is polled only when it was woken, and not with each task.
+                let mut main = FuturesUnordered::from_iter([serve(node, seat.clone(), starting)]);
+                let mut serving = pin!(tasks.run_until(main.next()));
                 runtime.block_on(poll_fn(|cx| seat.while_busy(|| serving.as_mut().poll(cx))));
             })?;
         Ok(Worker {
@@ -212,12 +221,7 @@ async fn give_back_when_asked(thread: Rc<Thread>) {
     thread.node.surrender.obey(|| thread.give_back()).await;
 }
 
-async fn serve(
-    node: Arc<Node>,
-    seat: Rc<Seat>,
-    group: AsyncFd<Arc<Group>>,
-    starting: Option<Starting>,
-) {
+async fn serve(node: Arc<Node>, seat: Rc<Seat>, starting: Option<Starting>) {
     let member = &seat.member;
     let mut thread = Thread::new(node.clone());
     thread.stuck = member.stuck.clone();
@@ -225,7 +229,7 @@ async fn serve(
     spawn_local(blocking::serve_posted(thread.clone()));
     spawn_local(serve_relay(thread.clone()));
     thread.park(Rc::<Seat>::downgrade(&seat));
-    let reactor = Reactor::new(thread.clone(), seat.clone(), group);
+    let reactor = Reactor::new(thread.clone(), seat.clone());
     thread.park(Rc::<Reactor>::downgrade(&reactor));
     spawn_local(reactor.clone().run());
     spawn_local(reactor.clone().send_held());

@@ -8,6 +8,7 @@
 //!   | clients, and connections to other servers | the bus | files |
 //! ```
 
+use crate::clock::unix_ms;
 use rustix::process::{Resource, getrlimit};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
@@ -19,6 +20,8 @@ static FOR_BUS: AtomicU64 = AtomicU64::new(0);
 
 /// The limit when it was last read. It is read again before each refusal.
 static LIMIT: AtomicU64 = AtomicU64::new(0);
+
+static REFUSED_AT_MS: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Use {
@@ -43,8 +46,14 @@ pub fn check(socket: &impl AsFd, purpose: Use) -> io::Result<()> {
         let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         LIMIT.store(limit, Relaxed);
         if needed >= limit {
+            REFUSED_AT_MS.store(unix_ms(), Relaxed);
             return Err(rustix::io::Errno::MFILE.into());
         }
     }
     Ok(())
+}
+
+/// When [`check`] last failed, in Unix milliseconds; 0 if it never did.
+pub fn refused_at_ms() -> u64 {
+    REFUSED_AT_MS.load(Relaxed)
 }

@@ -81,7 +81,7 @@ pub(crate) fn sample_disk_waits(node: &Node, stop: &AtomicBool) {
         }
         match samples {
             1.. => std::thread::park_timeout(WAITING_PERIOD),
-            0 if wrote_at.elapsed() < 2 * IDLE_PERIOD => std::thread::park_timeout(WRITING_PERIOD),
+            0 if wrote_at.elapsed() < 2 * IDLE_PERIOD => node.rest(WRITING_PERIOD, false),
             0 => node.rest(IDLE_PERIOD, false),
         }
     }
