@@ -16,6 +16,7 @@ use std::cell::{Cell, RefCell};
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -52,6 +53,15 @@ struct Port {
     events: broadcast::Sender<SentinelEvent>,
     facts: RefCell<PortFacts>,
     last_id: Cell<u64>,
+}
+
+impl Port {
+    fn count_clients(&self, change: isize) {
+        let clients = &mut self.facts.borrow_mut().clients;
+        *clients = clients.saturating_add_signed(change);
+        let for_health = &self.node.services().sentinel_port_clients;
+        for_health.store(*clients as u64, Relaxed);
+    }
 }
 
 impl SentinelPort {
@@ -129,12 +139,12 @@ async fn accept_all(listener: TcpListener, port: Rc<Port>) {
             continue;
         }
         set_options(&SockRef::from(&socket), config.network.tcp_keepalive as u64);
-        port.facts.borrow_mut().clients += 1;
+        port.count_clients(1);
         let port = port.clone();
         spawn_local(async move {
             // An error only ends this connection.
             let _ = serve(socket, &port).await;
-            port.facts.borrow_mut().clients -= 1;
+            port.count_clients(-1);
         });
     }
 }

@@ -53,6 +53,10 @@ pub(crate) struct Services {
     pub cpu_shortage: Mutex<Option<&'static str>>,
     /// When a connection or the health check last got no descriptor.
     pub descriptor_shortage: Refusals,
+    /// The disk that has few inodes left, in words for a sentence, and their number.
+    pub inode_shortage: Mutex<Option<(&'static str, u64)>>,
+    /// The connections of `cluster-sentinel-port`.
+    pub sentinel_port_clients: AtomicU64,
     /// The last size that was configured for the log ring, and is above its limit.
     pub oversized_ring_bytes: AtomicU64,
     pub slots_replies: Mutex<SlotsReplies>,

@@ -2,7 +2,9 @@
 //! restart.
 
 use eagledb_tests::cluster::Cluster;
+use eagledb_tests::disk::Disk;
 use eagledb_tests::filling::{call, for_each};
+use eagledb_tests::port::Port;
 use eagledb_tests::replicas::{LONG, assert_same, number, wait_linked};
 use eagledb_tests::resources::{allow_threads, limitable};
 use eagledb_tests::{Client, Launch, Server, wait_for, wait_until};
@@ -11,6 +13,12 @@ use rustix::process::Signal;
 fn wait_finding(client: &mut Client, reason: &str) {
     wait_until(reason, LONG, || {
         call(client, "INFO health").text().contains(reason)
+    });
+}
+
+fn wait_no_finding(client: &mut Client, reason: &str) {
+    wait_until("the finding to end", LONG, || {
+        !call(client, "INFO health").text().contains(reason)
     });
 }
 
@@ -122,6 +130,69 @@ fn a_node_that_is_full_of_clients_saves_and_sees_a_failover() {
     });
     call(client, "CLUSTER SAVECONFIG").ok();
     assert!(number(client, "rejected_connections") > 0);
+}
+
+/// No client is refused here: the connections to the owner take the descriptors.
+#[test]
+fn health_names_the_descriptors_that_forwarded_commands_lack() {
+    let limited = Launch::eagledb()
+        .option("worker-threads", "2")
+        .option("cluster-routing", "proxy");
+    let limited = limited.under(&["prlimit", "--nofile=200:200"]);
+    let cluster =
+        Cluster::create(vec![limited, Launch::eagledb(), Launch::eagledb()]).without_failures();
+    let mut client = cluster.nodes[0].client();
+    let mut waiting = Vec::from_iter((0..90).map(|_| cluster.nodes[0].client()));
+    for waiter in &mut waiting {
+        call(waiter, "PING").text();
+    }
+    for waiter in &mut waiting {
+        waiter.send(&["BLPOP", "foo", "0"]).unwrap();
+        waiter.flush().unwrap();
+    }
+    wait_finding(&mut client, "can open no more files");
+    assert_eq!(number(&mut client, "rejected_connections"), 0);
+    drop(waiting);
+    wait_until("forwarding to work", LONG, || {
+        call(&mut client, "BLPOP foo 0.01").is_nil()
+    });
+}
+
+#[test]
+fn health_names_a_full_sentinel_port() {
+    let port = Port::claim();
+    let server = Launch::eagledb()
+        .option("cluster-sentinel-name", "main")
+        .option("cluster-sentinel-port", &port.number().to_string())
+        .option("maxclients", "10")
+        .start();
+    let mut client = server.client();
+    let connect = || Client::connect(port.number()).unwrap();
+    let crowd = Vec::from_iter((0..10).map(|_| connect()));
+    connect().receive().unwrap().expect_error();
+    wait_finding(&mut client, "to the sentinel's port are refused");
+    drop(crowd);
+    wait_no_finding(&mut client, "maxclients_near");
+    assert_eq!(call(&mut connect(), "PING").text(), "PONG");
+}
+
+#[test]
+fn health_names_a_disk_without_inodes() {
+    let Some(disk) = Disk::mount("256m,nr_inodes=100") else {
+        return;
+    };
+    let launch = Launch::eagledb().option("dir", &disk.dir().display().to_string());
+    let server = launch.option("save", "3600 1").start();
+    let mut client = server.client();
+    let paths = (0..100).map(|number| disk.path(&number.to_string()));
+    let files = Vec::from_iter(paths.filter(|path| std::fs::write(path, "").is_ok()));
+    call(&mut client, "SAVE").expect_error();
+    wait_finding(&mut client, "has 0 free inodes");
+    for path in files {
+        std::fs::remove_file(path).unwrap();
+    }
+    wait_no_finding(&mut client, "disk_nearly_full");
+    snapshot_in_background(&mut client);
 }
 
 #[test]

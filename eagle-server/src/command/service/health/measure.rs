@@ -1,6 +1,6 @@
 //! Measures what a judgement cannot wait for: disks, files, memory, and the pings of the cluster bus.
 
-use super::{cpu, examine};
+use super::{cpu, examine, is_nearly_gone};
 use crate::command::service::pool_file;
 use crate::node::Node;
 use eagle_base::clock::unix_ms;
@@ -11,6 +11,7 @@ use eagle_metrics::process;
 use eagle_persist::aof::Mode;
 use eagle_persist::old_pool;
 use rustix::event::{EventfdFlags, eventfd};
+use rustix::fs::StatVfs;
 use rustix::io::Errno;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -98,7 +99,12 @@ fn measure(node: &Node) -> Measured {
         .filter(|_| saves)
         .map_or(0, |file| file.len());
     let pool = node.opened.0.path.as_ref();
-    let pool_disk = pool.and_then(|pool| disk_of(pool.parent()?));
+    let pool_stat = pool.and_then(|pool| stat_of(pool.parent()?));
+    let files_stat = (saves || logs).then(|| stat_of(dir)).flatten();
+    *node.services().inode_shortage.lock() = [("'dir'", &files_stat), ("the pool", &pool_stat)]
+        .into_iter()
+        .find_map(|(name, stat)| Some((name, few_inodes(stat.as_ref()?)?)));
+    let pool_disk = pool_stat.as_ref().and_then(space);
     let pool_bytes_max = match pool {
         Some(pool) => pool.metadata().ok().zip(pool_disk).map(|(file, disk)| {
             // The file is sparse. What it has beyond the heap holds no keys.
@@ -112,7 +118,7 @@ fn measure(node: &Node) -> Measured {
     Measured {
         pool_bytes_max,
         pool_disk,
-        files_disk: (saves || logs).then(|| disk_of(dir)).flatten(),
+        files_disk: files_stat.as_ref().and_then(space),
         next_file_bytes: snapshot_bytes.max(if logs { log.base_bytes } else { 0 }),
         snapshot_at_s: snapshot.and_then(|file| u64::try_from(file.mtime()).ok()),
         pool_loss: pool_file::loss(node).map(|loss| loss.to_string()),
@@ -120,10 +126,19 @@ fn measure(node: &Node) -> Measured {
     }
 }
 
-/// `None` if the file system does not tell its size, as ramfs and a tmpfs without a limit.
-fn disk_of(folder: &Path) -> Option<DiskSpace> {
+fn stat_of(folder: &Path) -> Option<StatVfs> {
     let is_here = folder.as_os_str().is_empty();
-    let stat = rustix::fs::statvfs(if is_here { Path::new(".") } else { folder }).ok()?;
+    rustix::fs::statvfs(if is_here { Path::new(".") } else { folder }).ok()
+}
+
+/// The free inodes, if they are few. A file system without a fixed number, such as btrfs, reports 0 of 0.
+fn few_inodes(stat: &StatVfs) -> Option<u64> {
+    const AMPLE: u64 = 1000;
+    Some(stat.f_favail).filter(|free| *free < AMPLE && is_nearly_gone(*free, stat.f_files))
+}
+
+/// `None` if the file system does not tell its size, as ramfs and a tmpfs without a limit.
+fn space(stat: &StatVfs) -> Option<DiskSpace> {
     (stat.f_blocks != 0).then(|| DiskSpace {
         free: stat.f_bavail.saturating_mul(stat.f_frsize),
         size: stat.f_blocks.saturating_mul(stat.f_frsize),

@@ -25,7 +25,8 @@ use crate::node::Node;
 use crate::session::PausedBy;
 use eagle_base::clock::unix_ms;
 use eagle_base::config::Config;
-use eagle_metrics::health::{Finding, Judgement, Measured, Reason};
+use eagle_base::process::descriptors;
+use eagle_metrics::health::{Finding, Judgement, Measured, Reason, Refusals};
 use eagle_metrics::released_health::{ReleasedFinding, ReleasedJudgement, ReleasedReason};
 use std::sync::atomic::Ordering;
 
@@ -214,18 +215,32 @@ fn pool_file(case: &Case<'_>) -> Option<Finding> {
 }
 
 fn clients(case: &Case<'_>) -> Option<Finding> {
-    if (case.node.services().descriptor_shortage).are_recent(case.now_ms) {
-        let detail = "New connections wait or are refused, as the server can open no more files. Raise 'ulimit -n'.";
+    let refused_ago_s = descriptors::refused_at_ms().abs_diff(case.now_ms) / 1000;
+    if refused_ago_s <= Refusals::RECENT_S
+        || (case.node.services().descriptor_shortage).are_recent(case.now_ms)
+    {
+        let detail = "New connections wait or are refused, and forwarded commands may fail, as the server can open no more files. \
+                      Raise 'ulimit -n'.";
         return Some(Finding::critical(Reason::MaxclientsNear, detail));
     }
     let count = (case.node.clients.len()).saturating_sub(case.node.clients.uncounted()) as u64;
+    // The limit applies to each port by itself.
+    let (count, port) = match case
+        .node
+        .services()
+        .sentinel_port_clients
+        .load(Ordering::Relaxed)
+    {
+        more if more > count => (more, " to the sentinel's port"),
+        _ => (count, ""),
+    };
     let max = u64::from(case.config.clients.maxclients);
     if count >= max {
-        let detail = format!("New connections are refused: maxclients is {max}.");
+        let detail = format!("New connections{port} are refused: maxclients is {max}.");
         return Some(Finding::critical(Reason::MaxclientsNear, detail));
     }
     is_nearly_gone(max - count, max).then(|| {
-        let detail = format!("{count} are connected, and maxclients is {max}.");
+        let detail = format!("{count} are connected{port}, and maxclients is {max}.");
         Finding::warning(Reason::MaxclientsNear, detail)
     })
 }

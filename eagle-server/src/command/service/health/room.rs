@@ -80,11 +80,11 @@ pub(super) fn disk(case: &Case<'_>) -> Option<Finding> {
         )
     } else if let Some(disk) = measured.pool_disk.filter(is_low) {
         format!("The disk of the pool {}.", has(disk))
+    } else if let Some(disk) = measured.files_disk.filter(is_low) {
+        format!("The disk of 'dir' {}.", has(disk))
     } else {
-        format!(
-            "The disk of 'dir' {}.",
-            has(measured.files_disk.filter(is_low)?)
-        )
+        let (disk, free) = (*case.node.services().inode_shortage.lock())?;
+        format!("The disk of {disk} has {free} free inodes, and each new file needs one.")
     };
     Some(Finding::warning(Reason::DiskNearlyFull, detail))
 }
