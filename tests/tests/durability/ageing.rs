@@ -11,8 +11,8 @@ use eagledb_tests::{Client, Launch, Reply, Server, check_deadline};
 const MIB: u64 = 1 << 20;
 
 /// Memory that may stay in use besides the data: free pages kept by the pool for its next writes, and a few clients
-/// and their threads.
-const KEPT_BYTES: u64 = 28 * MIB;
+/// and their threads. That is about 16 MB. Gaps of up to 16 MB start no defragmentation, and stay if one has ended amid the deletions.
+const KEPT_BYTES: u64 = 36 * MIB;
 
 /// Bytes counted for `maxmemory`, resident bytes, and bytes that the pool occupies on disk.
 fn sizes(server: &Server, client: &mut Client) -> [u64; 3] {
