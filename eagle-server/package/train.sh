@@ -55,8 +55,9 @@ says() {
   [[ $(cli "$1" "${@:3}") == *"$2"* ]]
 }
 
-# load REQUESTS ARGUMENT...: on the first server, with and without a pipeline. It fails at the first error reply.
+# load REQUESTS ARGUMENT...: on the first server, from one client, from many, and in pipelines. It fails at the first error reply.
 load() {
+  redis-benchmark -p "$port" -q -r 50000 -n $(($1 / 5)) -c 1 "${@:2}" >/dev/null
   redis-benchmark -p "$port" -q -r 50000 -n $(($1 / 5)) "${@:2}" >/dev/null
   redis-benchmark -p "$port" -q -r 50000 -n "$1" -P 24 "${@:2}" >/dev/null
 }
