@@ -68,7 +68,7 @@ impl SavedIndex {
             }
             Err(error) => {
                 let name = eagle_base::log::user_data(schema.name.escape_ascii());
-                tracing::warn!("The search index {name} is built anew: {error}");
+                tracing::warn!("The search index {name} is built again: {error}");
                 None
             }
         }
@@ -137,7 +137,7 @@ impl Checkpoint {
         let all = keyspace.index_parts();
         let mut list = all.iter().rfind(|part| part.tag() & LIST != 0).cloned();
         if list.take_if(|list| !is_intact(list)).is_some() {
-            tracing::warn!("The search indexes are built anew: the list of their parts is damaged");
+            tracing::warn!("The search indexes are built again: the list of their parts is damaged");
         }
         let (words, _) = list.as_ref().map_or(&[][..], IndexPart::as_ref).as_chunks();
         let words: Vec<_> = words.iter().copied().map(u64::from_le_bytes).collect();

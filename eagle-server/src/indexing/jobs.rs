@@ -137,7 +137,7 @@ impl Jobs<'_> {
         {
             if !is_intact(&part) {
                 self.change(|state| state.discard(self.keyspace, life));
-                tracing::warn!("A search index is built anew: a part of it is damaged");
+                tracing::warn!("A search index is built again: a part of it is damaged");
                 self.indexes.hurry();
             }
         }

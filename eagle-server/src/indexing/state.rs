@@ -234,7 +234,7 @@ impl State {
         source.await_writers()?;
         if self.indexes.all().any(|live| self.progress(live) > 0.0) {
             tracing::warn!(
-                "The search indexes are built anew: more keys have changed since they were stored than the journal holds"
+                "The search indexes are built again: more keys have changed since they were stored than the journal holds"
             );
         }
         for live in Vec::from_iter(self.indexes.all().map(|live| live.anew())) {

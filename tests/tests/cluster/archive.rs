@@ -242,7 +242,7 @@ fn random_instants_equal_the_record_and_a_standby_ends_equal() {
     archiver.signal(Signal::KILL);
     drop(cluster);
     let said = run(line("standby promote", &second.nodes[0])).success();
-    assert!(time_after(&said, "whole up to ") >= ended_ms, "{said}");
+    assert!(time_after(&said, "complete up to ") >= ended_ms, "{said}");
     assert_same(&expected, &facts(primaries(&second)));
     second.client().call(&["SET", "key", "1"]).unwrap().ok();
 }

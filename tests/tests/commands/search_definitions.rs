@@ -170,7 +170,7 @@ fn a_damaged_index_leaves_skipped_keys_out_while_the_journal_has_all_writes() {
         }
         server.start();
         wait_until("the damage to be found", PATIENCE, || {
-            server.log().contains("built anew")
+            server.log().contains("built again")
         });
         expect(
             &mut server.client(),
@@ -223,7 +223,7 @@ fn earlier_fields_answer_while_an_added_one_is_built() {
             &mut server.client(),
             "FT.SEARCH i @u:more LIMIT 0 0 TIMEOUT 60000 => [:8000]",
         );
-        assert!(!server.log().contains("built anew"));
+        assert!(!server.log().contains("built again"));
     }
 }
 

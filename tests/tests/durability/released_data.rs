@@ -67,7 +67,7 @@ fn the_indexes_of_a_released_pool_can_be_changed_without_a_rebuild() {
             server.client().call(&Vec::from_iter(line.split(' '))).ok();
         }
         read_change_and_kill(recording, &mut server);
-        assert!(!server.log().contains("built anew"));
+        assert!(!server.log().contains("built again"));
     }
 }
 

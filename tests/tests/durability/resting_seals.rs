@@ -225,7 +225,7 @@ fn a_damaged_index_is_built_again_and_stops_nothing() {
             set_period(&server, 1);
         }
         wait_until("the log to tell", LONG, || {
-            server.log().contains("is built anew")
+            server.log().contains("is built again")
         });
         call(&mut client, "HSET more tag other").int();
         wait_until("the index to be complete", LONG, || {

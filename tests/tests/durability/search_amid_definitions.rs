@@ -259,6 +259,6 @@ fn queries_equal_a_plain_scan_while_definitions_change() {
             }
         }
         assert!(model.found > 1000, "seed {seed}");
-        assert!(!server.log().contains("built anew"), "seed {seed}");
+        assert!(!server.log().contains("built again"), "seed {seed}");
     }
 }

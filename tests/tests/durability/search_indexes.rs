@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-const REBUILT: &str = "built anew";
+const REBUILT: &str = "built again";
 
 fn words(line: &str) -> Vec<String> {
     line.split(' ').map(str::to_owned).collect()

@@ -154,7 +154,7 @@ fn a_delayed_standby_keeps_expired_keys_for_their_later_writes_and_stops_before_
     follower.wait_said("The standby has");
     follower.signal(Signal::STOP);
     let said = promote(&second, archive, &["--at", &shown(good_ms)]).success();
-    assert_eq!(time_after(&said, "whole up to "), good_ms);
+    assert_eq!(time_after(&said, "complete up to "), good_ms);
     assert_eq!(must(&mut second.client(), "INCR lease").int(), 3);
     assert_eq!(must(&mut second.client(), "DBSIZE").int(), 1);
     follower.signal(Signal::CONT);

@@ -272,7 +272,7 @@ fn report(pool: &Salvage, salvaged: &Salvaged, snapshot: &Path) -> Vec<u8> {
         text.extend(b"lost: the function libraries\n");
     }
     if salvaged.omitted > 0 {
-        text.extend(b"left out: the position of the standby, which must be loaded anew\n");
+        text.extend(b"left out: the position of the standby, which must be loaded again\n");
     }
     let written = counted(salvaged.keys, "key");
     text.extend(format!("{} has {written}", snapshot.display()).bytes());

@@ -35,7 +35,7 @@ const FOLLOWER: &str = "the standby's follower to stop";
 /// Make a standby the site that takes writes.
 ///
 /// With --from, the old site stops taking writes first, and no write is lost; its archiver must be running. Without it, the
-/// standby gets all that the archive has, and the command prints the instant up to which the data are whole. Make sure then
+/// standby gets all that the archive has, and the command prints the instant up to which the data are complete. Make sure then
 /// that the old site stays away from clients. If the command is cut short, run it again.
 #[derive(Args)]
 #[command(disable_help_flag = true)]
@@ -75,7 +75,7 @@ impl Promote {
                 "Promoted with all writes, as of {instant}. {old} and its other nodes are in standby-mode now."
             ),
             None => {
-                format!("Promoted. The data are whole up to {instant}; later writes are not here.")
+                format!("Promoted. The data are complete up to {instant}; later writes are not here.")
             }
         });
         Ok(())
