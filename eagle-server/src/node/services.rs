@@ -26,8 +26,6 @@ pub(crate) struct Services {
     pub shm_pool: OnceLock<Arc<ShmPool>>,
     /// The digest of the snapshot file that the node last wrote or loaded, and the node's count of loads then.
     pub saved: Mutex<Option<(u64, u64)>>,
-    /// A full synchronisation has left the snapshot file with another history than the data.
-    pub is_snapshot_outdated: AtomicBool,
     /// The offset of the snapshot that the node has loaded at its start. The stream is longer by the keys that had expired.
     pub snapshot_offset: OnceLock<u64>,
     /// Set if the node has loaded append-only files at its start.

@@ -571,60 +571,10 @@ fn a_snapshot_that_an_administrator_has_put_beside_the_pool_wins() {
     assert_eq!(value(&nodes), "old");
 }
 
-/// The first primary has files with abandoned writes, and has synchronised in full with its successor, in which `bar` is `new`.
-fn with_abandoned_writes(launch: Launch) -> Vec<Server> {
-    let mut nodes = cluster(launch, 1, 1);
-    write(&nodes[PRIMARY], "old");
-    nodes[REPLICA].kill9();
-    for key in ["bar", "more"] {
-        served(&nodes[PRIMARY], &["SET", key, &"abandoned".repeat(2000)]);
-    }
-    served(&nodes[PRIMARY], &["SAVE"]);
-    nodes[PRIMARY].kill9();
-    nodes[REPLICA].start();
-    served(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
-    served(&nodes[REPLICA], &["SET", "bar", "new"]);
-    if nodes[PRIMARY].is_started_with("appendfsync") {
-        // It completes no new base.
-        nodes[PRIMARY].set_option("rdb-key-save-delay", "100000000");
-    }
-    nodes[PRIMARY].start();
-    write(&nodes[REPLICA], "new");
-    nodes
-}
-
 fn value_after_power_cut(nodes: &mut [Server]) -> String {
     nodes.iter_mut().for_each(cut_power);
     nodes.iter_mut().for_each(Server::start);
     value(nodes)
-}
-
-#[test]
-fn a_snapshot_with_abandoned_writes_loses_in_either_role() {
-    for is_promoted in [false, true] {
-        let mut nodes = with_abandoned_writes(Launch::eagledb());
-        served(&nodes[REPLICA], &["SAVE"]);
-        if is_promoted {
-            served(&nodes[PRIMARY], &["CLUSTER", "FAILOVER"]);
-            write(&nodes[PRIMARY], "new");
-        }
-        assert_eq!(value_after_power_cut(&mut nodes), "new");
-    }
-}
-
-#[test]
-fn a_snapshot_with_abandoned_writes_is_replaced_at_once() {
-    let mut nodes = with_abandoned_writes(Launch::eagledb().option("save", "3600 1"));
-    wait_logged(&nodes[PRIMARY], "Background saving terminated with success");
-    assert_eq!(value_after_power_cut(&mut nodes), "new");
-}
-
-#[test]
-fn append_only_files_with_abandoned_writes_lose_although_they_have_more_keys() {
-    let mut nodes = with_abandoned_writes(fsyncing(Launch::eagledb()));
-    wait_logged(&nodes[PRIMARY], "The dataset was replaced");
-    nodes[PRIMARY].set_option("rdb-key-save-delay", "0");
-    assert_eq!(value_after_power_cut(&mut nodes), "new");
 }
 
 #[test]

@@ -16,7 +16,6 @@ pub mod key_sizes;
 pub mod libraries;
 pub mod moves;
 pub(crate) mod older_replicas;
-pub(crate) mod outdated_snapshot;
 pub(crate) mod own_files;
 pub mod pool_file;
 pub(crate) mod replacement;

@@ -4,11 +4,10 @@
 use crate::command::notify::clock::{CLOCK_MASK, idle_s, lfu_clock, lru_clock};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::service::libraries::load_libraries;
-use crate::command::service::{outdated_snapshot, own_files, pool_file};
+use crate::command::service::{own_files, pool_file};
 use crate::node::{Node, unix_ms};
 use crate::repl::{Batch, Job};
 use eagle_base::config::Differences;
-use eagle_base::config::special::SavePoint;
 use eagle_base::config::topic::VersionCheck;
 use eagle_base::config::{Config, EvictionPolicy};
 use eagle_base::process::affinity::Work;
@@ -103,7 +102,6 @@ pub(super) fn write(node: &Node, guard: SaveGuard<'_>, at_cut: impl FnOnce()) ->
     match &written {
         Ok(()) => {
             failures.store(0, Relaxed);
-            node.services().is_snapshot_outdated.store(false, Relaxed);
             own_files::note_snapshot(node, &config, loads);
             node.forgive_changes(changes);
             guard.succeed(unix_ms() / 1000);
@@ -200,16 +198,8 @@ pub fn file(config: &Config) -> PathBuf {
 
 /// Starts a snapshot if a save point (`save`) is due. Called periodically.
 pub fn follow_save_points(node: &Arc<Node>) {
-    const AT_ONCE: &[SavePoint] = &[SavePoint {
-        seconds: 0,
-        changes: 0,
-    }];
     let config = node.config.load();
-    let mut points = &config.persistence.save[..];
-    let relies_on_snapshot = !points.is_empty() && !config.persistence.appendonly;
-    if relies_on_snapshot && node.services().is_snapshot_outdated.load(Relaxed) {
-        points = AT_ONCE;
-    }
+    let points = &config.persistence.save;
     let changes = node.changes();
     if node.loading.current().is_some() || node.is_damaged() || node.is_replacing_pool() {
         return;
@@ -302,8 +292,7 @@ pub(in crate::command) fn try_loading(node: &Node, path: &Path) -> Result<(), St
 /// Continues the replication stream from the offset of the snapshot at `path`, so that replicas need no full
 /// synchronisation. Returns whether that worked.
 fn resume(node: &Node, config: &Config, path: &Path) -> bool {
-    let outdated = outdated_snapshot::position(node, path);
-    let Some(from) = outdated.or_else(|| load::stream_of(path).ok()?) else {
+    let Ok(Some(from)) = load::stream_of(path) else {
         return false;
     };
     node.services().snapshot_offset.get_or_init(|| from.offset);

@@ -75,7 +75,9 @@ impl Promote {
                 "Promoted with all writes, as of {instant}. {old} and its other nodes are in standby-mode now."
             ),
             None => {
-                format!("Promoted. The data are complete up to {instant}; later writes are not here.")
+                format!(
+                    "Promoted. The data are complete up to {instant}; later writes are not here."
+                )
             }
         });
         Ok(())

@@ -6,7 +6,7 @@
 //!
 //! It stands at the beginning of each file, and where a new process continues one. The requests after it are the stream, byte for byte.
 //! So a node that has loaded its files knows their offset, and can tell whether a replica has more. A base has its offset as
-//! a note. When a full synchronisation replaces the stream, the old files end with the offset 1: they are the oldest copy.
+//! a note. When a full synchronisation replaces the stream, the old files end with the offset 0, which means unknown.
 
 use super::AppendLog;
 use super::read::Requests;

@@ -299,14 +299,14 @@ impl AofWriter<'_> {
         }
     }
 
-    /// The offsets of a stream that was replaced say nothing about those of the new one, and its writes may be abandoned.
+    /// The offsets of a stream that was replaced say nothing about those of the new one.
     fn void_offset(&self) {
         let mut held = self.log.files.lock();
         let files = held
             .as_mut()
             .filter(|it| self.keeps_offsets && it.is_between());
         if let Some(files) = files
-            && files.annotate(offset::line(1).as_bytes()).is_ok()
+            && files.annotate(offset::line(0).as_bytes()).is_ok()
         {
             // A new base follows, so an error does no lasting harm.
             let _ = files.file().0.sync();

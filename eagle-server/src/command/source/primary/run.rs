@@ -1,6 +1,6 @@
 //! The thread that follows a primary.
 
-use crate::command::service::{failover, outdated_snapshot, replacement};
+use crate::command::service::{failover, replacement};
 use crate::command::source::primary::apply::Applier;
 use crate::command::source::primary::incomplete::{self, FailedWrite, Failures};
 use crate::command::source::primary::shortage::{Course, Shortage};
@@ -213,7 +213,6 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
                 .is_some_and(|id| *id != node.history.identity().id);
             let selected = History::selected(&node.keyspace).unwrap_or(0);
             note_followed(node, link, id, selected)?;
-            outdated_snapshot::check(node);
             if is_other {
                 tracing::info!(
                     "Master replication ID changed to {}",
@@ -372,8 +371,6 @@ fn synchronize(
     let mut payload = Payload::begin(wire)?;
     let selected = load::take_over(node, &link, &mut payload, id, offset, course)?;
     lossless::note_full_sync(node, false);
-    outdated_snapshot::cancel_unfinished(node);
-    outdated_snapshot::check(node);
     replacement::after_synchronising(node)?;
     tracing::info!("MASTER <-> REPLICA sync: Finished with success");
     // A primary that has sent the snapshot with an end mark waits for this ACK.
