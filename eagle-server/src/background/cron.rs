@@ -5,6 +5,7 @@ use crate::background::activity::Activity;
 use crate::background::damage;
 use crate::background::defrag::{self, Defragmenter};
 use crate::background::give_back;
+use crate::background::idle_clients::close_idle;
 use crate::background::memory_bound;
 use crate::background::namespaces::NamespaceCounter;
 use crate::background::pool_disk;
@@ -26,7 +27,7 @@ use crate::net::Pool;
 use crate::node::Node;
 use crate::node::quiet::Level;
 use crate::node::spare_time::SpareTime;
-use crate::session::{ClientInfo, ClientKind, Turns};
+use crate::session::{ClientInfo, Turns};
 use eagle_base::clock::unix_ms;
 use eagle_base::config::Config;
 use eagle_base::process::affinity::Work;
@@ -53,8 +54,8 @@ pub async fn clients(node: Arc<Node>, workers: Arc<Pool>) {
         tokio::select! {
             () = node.shutdown.requested() => return node.set_level(Level::Changing),
             () = ticks.next() => {
-                workers.look_for_stalls();
                 activity.follow(&node);
+                workers.look_for_stalls(node.paging.is_on() && !node.is_idle());
                 if node.cron_paused.load(Ordering::Relaxed) {
                     continue;
                 }
@@ -91,25 +92,6 @@ pub async fn certificates(node: Arc<Node>) {
             let node = node.clone();
             let look = move || node.tls.look_after(&node.config, (unix_ms() / 1000) as i64);
             let _ = offload(look).await;
-        }
-    }
-}
-
-/// Closes clients that have been idle for longer than `timeout`, except those that only listen (pub/sub and the
-/// like).
-fn close_idle(node: &Node, clients: &[Arc<ClientInfo>], now_ms: u64) {
-    let idle_max_ms = u64::from(node.config.load().clients.timeout) * 1000;
-    if idle_max_ms == 0 {
-        return;
-    }
-    for client in clients {
-        let idle_ms = now_ms.saturating_sub(client.last_active_ms());
-        let may_be_silent = client.kind() != ClientKind::Normal
-            || client.monitors.load(Ordering::Relaxed)
-            || client.sends_slots.load(Ordering::Relaxed);
-        if idle_ms > idle_max_ms && !may_be_silent && !client.blocked.load(Ordering::Relaxed) {
-            tracing::debug!("Closing idle client: id={} addr={}", client.id, client.addr);
-            client.kill();
         }
     }
 }

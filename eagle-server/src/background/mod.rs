@@ -5,6 +5,7 @@ pub mod cron;
 mod damage;
 mod defrag;
 mod give_back;
+mod idle_clients;
 mod memory_bound;
 mod namespaces;
 mod placement;

@@ -137,7 +137,9 @@ impl Checkpoint {
         let all = keyspace.index_parts();
         let mut list = all.iter().rfind(|part| part.tag() & LIST != 0).cloned();
         if list.take_if(|list| !is_intact(list)).is_some() {
-            tracing::warn!("The search indexes are built again: the list of their parts is damaged");
+            tracing::warn!(
+                "The search indexes are built again: the list of their parts is damaged"
+            );
         }
         let (words, _) = list.as_ref().map_or(&[][..], IndexPart::as_ref).as_chunks();
         let words: Vec<_> = words.iter().copied().map(u64::from_le_bytes).collect();

@@ -64,6 +64,8 @@ pub struct ClientInfo {
     db: AtomicU8,
     resp3: AtomicBool,
     last_active_ms: AtomicU64,
+    /// For `timeout`: the bytes in both directions at the last look, and the time of the last look that found the client active.
+    pub(crate) last_traffic: Mutex<(u64, u64)>,
     last_command: AtomicUsize,
     /// Commands queued in MULTI; -1 without MULTI.
     multi: AtomicI64,
@@ -190,6 +192,7 @@ impl ClientInfo {
             db: AtomicU8::new(0),
             resp3: AtomicBool::new(false),
             last_active_ms: AtomicU64::new(now_ms),
+            last_traffic: Mutex::default(),
             last_command: AtomicUsize::new(usize::MAX),
             multi: AtomicI64::new(-1),
             multi_bytes: AtomicUsize::new(0),

@@ -350,6 +350,46 @@ fn no_more_clients_are_let_in_than_there_are_descriptors() {
 }
 
 #[test]
+fn a_client_that_sends_slowly_or_waits_for_a_script_is_not_idle() {
+    let server = Launch::eagledb()
+        .option("worker-threads", "1")
+        .option("busy-reply-threshold", "0")
+        .option("loglevel", "verbose")
+        .start();
+    // An idle client that has come after the other shows that its time is up too.
+    let closed = || server.log().matches("Closing idle client").count();
+    let known_client = || {
+        let mut client = server.client();
+        client.call(&["CONFIG", "SET", "timeout", "5"]).ok();
+        client
+    };
+    let [mut sends, _idle] = [(); 2].map(|()| known_client());
+    sends.send_raw(b"SET key ").unwrap();
+    wait_until("the idle client to go", Duration::from_secs(60), || {
+        sends.send_raw(b"x").and_then(|()| sends.flush()).unwrap();
+        closed() > 0
+    });
+    sends
+        .send_raw(b"\r\n")
+        .and_then(|()| sends.flush())
+        .unwrap();
+    sends.receive().unwrap().ok();
+
+    let mut waits = known_client();
+    let slow = "redis.log(redis.LOG_WARNING, 'has begun') local last = redis.call('TIME')[1] + 7 \
+                while redis.call('TIME')[1] + 0 < last do end return 1";
+    sends
+        .send(&["EVAL", slow, "0"])
+        .and_then(|()| sends.flush())
+        .unwrap();
+    wait_until("the script", Duration::from_secs(60), || {
+        server.log().contains("has begun")
+    });
+    waits.call(&["SET", "key", "v"]).ok();
+    assert_eq!(sends.receive().unwrap().int(), 1);
+}
+
+#[test]
 fn idle_clients_and_slow_readers_are_let_go() {
     let server = Launch::eagledb().start();
     let mut idle = server.client();

@@ -96,6 +96,21 @@ fn a_cluster_node_becomes_quiet_and_wakes_for_requests() {
     });
 }
 
+/// A worker that waits for the disk uses no processor time, so its timer does not wake the watchdog.
+#[test]
+fn the_watchdog_of_a_paged_server_looks_by_the_clock_unless_that_is_idle() {
+    let launch = Launch::eagledb().option("worker-threads", "2");
+    let server = launch.option("pool-memory", "4mb").start();
+    let client = std::cell::RefCell::new(server.client());
+    let value = "x".repeat(10 << 20);
+    client.borrow_mut().call(&["SET", "large", &value]).ok();
+    wait_for(&server, "no look", |woken| woken["watchdog"] == 0);
+    wait_for(&server, "many looks", |woken| {
+        client.borrow_mut().call(&["GET", "key"]);
+        woken["watchdog"] >= 100
+    });
+}
+
 #[test]
 fn steady_traffic_wakes_few_threads_until_the_data_grow() {
     let server = Launch::eagledb().start();

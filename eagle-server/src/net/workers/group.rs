@@ -212,7 +212,10 @@ impl Place {
                 Arc::new(SocketWaker(self.clone())).wake();
             }
             Err(error) => {
-                tracing::warn!("Closing a client, as its socket cannot be watched: {error}");
+                // Any other error says that the group's worker has ended.
+                if error.raw_os_error().is_some() {
+                    tracing::warn!("Closing a client, as its socket cannot be watched: {error}");
+                }
                 self.leave(&connection.socket);
             }
         }

@@ -96,6 +96,8 @@ pub(in crate::net) struct Team {
     /// The round-robin counter that picks the worker for the next task.
     next: AtomicUsize,
     pub(in crate::net) spare: Spare,
+    /// Workers are likely to wait for the disk, so the watchdog looks by the clock.
+    pub(in crate::net) expects_waits: AtomicBool,
 }
 
 impl Team {
@@ -108,6 +110,7 @@ impl Team {
             balance: is_on_demand.then(|| Mutex::new(Balance::new(count))),
             next: AtomicUsize::new(0),
             spare,
+            expects_waits: AtomicBool::new(false),
         })
     }
 

@@ -15,7 +15,7 @@ use eagle_core::process::{ProcessorTimer, Signals};
 use rustix::event::{EventfdFlags, PollFd, PollFlags, eventfd, poll};
 use std::io;
 use std::os::fd::OwnedFd;
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, atomic::Ordering::Relaxed, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -87,6 +87,9 @@ fn watch(team: &Team, bell: &OwnedFd, signals: &Signals) {
         watched.push(PollFd::new(signals, PollFlags::IN));
         let now = now_ns();
         wait = wait.map(|wait| 2 * wait).filter(|wait| *wait <= WAIT_MAX);
+        if team.expects_waits.load(Relaxed) {
+            wait = Some(RUN_PERIOD);
+        }
         for stalled in team.stalled(now) {
             wait = Some(LOOK);
             if let Some(free) = team.free_member(now) {

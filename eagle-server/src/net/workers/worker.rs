@@ -20,7 +20,7 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::{Arc, Weak, mpsc};
+use std::sync::{Arc, Weak, atomic::Ordering::Relaxed, mpsc};
 use std::thread::JoinHandle;
 use tokio::runtime::Runtime;
 use tokio::task::{LocalSet, spawn_local};
@@ -84,9 +84,10 @@ impl Pool {
         self.team.assign(Arrival::New(incoming));
     }
 
-    /// Wakes the watchdog if a worker is stalled. Call it periodically.
-    pub(crate) fn look_for_stalls(&self) {
-        if self.team.stalled(now_ns()).next().is_some() {
+    /// Wakes the watchdog if a worker is stalled, or is likely to wait for the disk. Call it periodically.
+    pub(crate) fn look_for_stalls(&self, expects_waits: bool) {
+        self.team.expects_waits.store(expects_waits, Relaxed);
+        if expects_waits || self.team.stalled(now_ns()).next().is_some() {
             self.watchdog.iter().for_each(Watchdog::wake);
         }
     }
