@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import disk
+import fixed_rate
 import jobs
 import lossless
 import replication
@@ -66,6 +67,13 @@ def save(path: Path, content: object) -> None:
 def cache(setup: str, seconds: float, run: Run) -> None:
     cases, seconds = ("^cache-(get|set-ex)-pipeline-16", 0.1) if run.is_trial else ("^cache-", seconds)
     run.table("--parts=cpu", f"--setup={setup}", f"--cases={cases}", f"--seconds={seconds}", "--rounds=4")
+
+
+def at_fixed_rates(run: Run) -> None:
+    programs = {OURS: run.programs[OURS], fixed_rate.WITHOUT_IO_URING: run.programs[OURS]} | run.programs
+    seconds = 0.2 if run.is_trial else fixed_rate.SECONDS
+    with fixed_rate.caches({name: [program] for name, program in programs.items()}) as caches:
+        run.in_rounds(5, list(caches), lambda name: caches[name].measure(fixed_rate.RATES, seconds))
 
 
 def job_queues(run: Run) -> None:
@@ -161,6 +169,7 @@ def synchronisation(run: Run) -> None:
 
 # In the order of their importance, each with its usual seconds on two cores. An option gives those of `cases`.
 PARTS: dict[str, tuple[Callable[[Run], None], int | None]] = {
+    "fixed-rate": (at_fixed_rates, 290),
     "production": (functools.partial(cache, "production", 1.2), 85),
     "jobs": (job_queues, 180),
     "tls": (functools.partial(cache, "tls", 0.6), 70),

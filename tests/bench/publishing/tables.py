@@ -7,6 +7,7 @@ from pathlib import Path
 from statistics import geometric_mean, median
 from typing import Any
 
+import fixed_rate
 import jobs
 from workloads.model import APPLICATIONS, CACHE, COSTLY, PACKAGE
 from workloads.report import NOT_REACHED, table
@@ -91,6 +92,11 @@ class Results:
         rounds = self.read(part, "rounds.json")
         return [[found[name][title] for found in rounds] for name in rounds[0]] if rounds else []
 
+    def ratio(self, part: str, title: str) -> str:
+        """EagleDB without io_uring is shown beside the others, but is no rival."""
+        named = zip(self.read(part, "rounds.json")[0], self.columns(part, title))
+        return ratio_of(title, [column for name, column in named if name != fixed_rate.WITHOUT_IO_URING])
+
     def shapes(self) -> dict[str, dict[str, float]]:
         rows = self.read("memory", "table.json").get("memory", [])
         return {row["name"]: {name: cost["used"] for name, cost in row["costs"].items()} for row in rows}
@@ -156,11 +162,16 @@ class Results:
         names, rows = list(rounds[0]), []
         for title in rounds[0][names[0]]:
             columns = self.columns(part, title)
-            ratio = [ratio_of(title, columns)] if names[1:] else []
+            ratio = [self.ratio(part, title)] if names[1:] else []
             rows.append([title.replace(", us", ", µs"), *(with_spread(median(column), column) for column in columns), *ratio])
         return table([f"{len(rounds)} rounds" if rounds[1:] else "1 round", *names, *(["ratio"] if names[1:] else [])], rows)
 
     def headlines(self) -> Iterator[tuple[str, str]]:
+        if self.read("fixed-rate", "rounds.json"):
+            nodes = {"primary": fixed_rate.PRIMARY, "replica": fixed_rate.REPLICA}
+            rate = fixed_rate.RATES[1]
+            yield (f"CPU time of a full cache at {rate:,} requests a second: cluster, replica, ACL",
+                   "; ".join(f"{node} {self.ratio('fixed-rate', fixed_rate.title(rate, figure))}" for node, figure in nodes.items()))
         if cases := self.cases("production"):
             yield ("CPU time of a cache in production: cluster, replica, append-only file, `maxmemory`, ACL",
                    f"primary {mean_of(cases)}, replica {mean_of(cases, REPLICA)}")
