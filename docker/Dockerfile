@@ -1,4 +1,4 @@
-# The EagleDB image: build stage, then a small runtime with one binary and two scripts.
+# The EagleDB image: build stage, then a small runtime with one binary and two scripts. It needs BuildKit.
 #
 #   docker build --file docker/Dockerfile --build-arg EAGLEDB_COMMIT=$(git rev-parse HEAD) --tag eagledb .
 #
@@ -10,15 +10,22 @@ ARG RUST_IMAGE=rust:1.95-bookworm
 ARG BINARY_IMAGE=build
 
 FROM ${RUST_IMAGE} AS build
-RUN rustup component add llvm-tools && apt-get update \
- && apt-get install --yes --no-install-recommends libssl-dev pkg-config python3 redis-tools
-WORKDIR /source
-COPY . .
+RUN { command -v rsync && command -v python3 && pkg-config --exists openssl; } \
+ || { apt-get update && apt-get install --yes --no-install-recommends libssl-dev pkg-config python3 rsync; }
+# `release` is one plain build. `optimised` is two longer ones, and gives a faster server.
+ARG BUILD=release
+RUN [ "$BUILD" = release ] \
+ || { rustup component add llvm-tools && apt-get update && apt-get install --yes --no-install-recommends redis-tools; }
+# Dockerfile.dockerignore lists the sources.
+COPY . /source
 # The commit that --version and INFO show. The context has no .git.
 ARG EAGLEDB_COMMIT
-# `release` is one plain build. `optimised` is two longer ones, and gives a faster server.
-ARG BUILD=optimised
-RUN if [ "$BUILD" = release ]; then cargo build --release --locked --package eagledb; else eagle-server/package/optimise.sh; fi \
+ARG TARGETPLATFORM
+# Cargo finds changes by the times of files, and all checkouts share this cache. So only files with other contents are copied into it.
+RUN --mount=type=cache,id=eagledb-$TARGETPLATFORM,target=/build,sharing=locked \
+    --mount=type=cache,id=eagledb-crates,target=/usr/local/cargo/registry,sharing=locked \
+    rsync --recursive --links --perms --checksum --delete --exclude /target /source/ /build && cd /build \
+ && if [ "$BUILD" = release ]; then cargo build --release --locked --package eagledb; else eagle-server/package/optimise.sh; fi \
  && install "target/$BUILD/eagledb" /usr/local/bin/eagledb \
  && install -D --mode 644 LICENSE /usr/share/doc/eagledb/copyright \
  && eagle-server/package/notices.py >/usr/share/doc/eagledb/NOTICES

@@ -24,15 +24,8 @@
 
 x-node: &node
   image: eagledb
-  build: &build
-    context: ..
-    dockerfile: docker/Dockerfile
-    target: runtime
-    args:
-      DEBIAN_IMAGE: ${DEBIAN_IMAGE:-debian:bookworm-slim}
-      RUST_IMAGE: ${RUST_IMAGE:-rust:1.95-bookworm}
-      BUILD: ${EAGLEDB_BUILD:-release}
-      BINARY_IMAGE: ${BINARY_IMAGE:-build}
+  # node-1 builds the image for all nodes.
+  pull_policy: never
   restart: unless-stopped
   stop_grace_period: 30s
   # PORT is the one that is published.
@@ -55,6 +48,15 @@ x-node: &node
 services:
   node-1:
     <<: *node
+    build:
+      context: ..
+      dockerfile: docker/Dockerfile
+      target: runtime
+      args:
+        DEBIAN_IMAGE: ${DEBIAN_IMAGE:-debian:bookworm-slim}
+        RUST_IMAGE: ${RUST_IMAGE:-rust:1.95-bookworm}
+        BUILD: ${EAGLEDB_BUILD:-release}
+        BINARY_IMAGE: ${BINARY_IMAGE:-build}
     environment: {PORT: 7001, REDISCLI_AUTH: null}
     ports:
       - "${PUBLISH_IP:-${ANNOUNCE_IP:-127.0.0.1}}:7001:7001"
