@@ -164,10 +164,11 @@ fn a_full_cache_in_a_namespace_stays_exact_with_forwarding_and_lossless_failover
     let mut clients = [&primary, &replica].map(|node| {
         let mut client = node.server.client();
         client.call(&words("CONFIG SET cluster-routing proxy")).ok();
-        client.call(&words("CLIENT NAMESPACE shop")).ok();
+        // In a namespace, a cluster that is still down would close the connection.
         wait_until("the shard to serve", LONG, || {
-            client.call(&words("SET count 0")).error().is_none()
+            client.call(&words("SET {shop}:count 0")).error().is_none()
         });
+        client.call(&words("CLIENT NAMESPACE shop")).ok();
         client
     });
     let mut count = 0;
