@@ -49,15 +49,4 @@ if [[ -z ${EAGLEDB_BIN:-} ]]; then
   cargo build --release --locked --package eagledb
   EAGLEDB_BIN=${CARGO_TARGET_DIR:-target}/release/eagledb
 fi
-install -D "$EAGLEDB_BIN" "$work/context/usr/local/bin/eagledb"
-install -D --mode 644 LICENSE "$work/context/usr/share/doc/eagledb/copyright"
-eagle-server/package/notices.py >"$work/context/usr/share/doc/eagledb/NOTICES"
-tar -C "$work/context" -c . | docker import - eagledb-binary
-
-# Without the stage that builds from source, which a Docker without BuildKit would run, too. Of the sources the rest needs
-# two scripts.
-mkdir -p "$work/context/docker"
-cp docker/entrypoint.sh docker/valkey-cli.sh "$work/context/docker/"
-sed '/^FROM .* AS build$/,/^$/d' docker/Dockerfile >"$work/Dockerfile"
-docker build --file "$work/Dockerfile" --tag eagledb \
-  --build-arg DEBIAN_IMAGE=eagledb-debian --build-arg BINARY_IMAGE=eagledb-binary "$work/context"
+DEBIAN_IMAGE=eagledb-debian docker/image-from-binary.sh "$EAGLEDB_BIN" eagledb

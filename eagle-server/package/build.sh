@@ -71,6 +71,7 @@ install -D --mode 644 LICENSE "$root/usr/share/doc/eagledb/copyright"
 eagle-server/package/notices.py >"$work/NOTICES"
 install --mode 644 "$work/NOTICES" "$root/usr/share/doc/eagledb/"
 install_pages "$root/usr/share/doc/eagledb"
+install -D --mode 644 --target-directory "$root/usr/share/eagledb/monitoring" eagle-server/package/monitoring/*
 install -D --mode 644 /dev/stdin "$root/usr/share/bash-completion/completions/eagledb" <<<"$completion"
 install -D --mode 644 /dev/stdin "$root/usr/share/man/man1/eagledb.1.gz" < <(gzip -9n <"$files/eagledb.1")
 
@@ -78,6 +79,7 @@ mkdir -p "$out" "$work/tar"
 name=eagledb-$version-linux-$machine
 mkdir "$work/tar/$name"
 cp "$work/eagledb" "$files/eagledb.conf" "$files"/*.service "$files/eagledb.1" LICENSE "$work/NOTICES" "$work/tar/$name"
+cp -r eagle-server/package/monitoring "$work/tar/$name"
 install_pages "$work/tar/$name"
 tar --create --gzip --owner 0 --group 0 --directory "$work/tar" --file "$out/$name.tar.gz" "$name"
 

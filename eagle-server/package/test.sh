@@ -36,6 +36,7 @@ say "installing"
 chroot "$root" dpkg --install /eagledb.deb
 chroot "$root" getent passwd eagledb >/dev/null || fail "no user"
 chroot "$root" man --where eagledb >/dev/null || fail "no manual page"
+[[ -s $root/usr/share/eagledb/monitoring/alerts.yml ]] || fail "no alert rules"
 # shellcheck disable=SC2016
 chroot "$root" bash -c 'source /usr/share/bash-completion/completions/eagledb
   COMP_WORDS=(eagledb --maxmem) COMP_CWORD=1; _eagledb; [[ " ${COMPREPLY[*]} " == *" --maxmemory "* ]]' ||

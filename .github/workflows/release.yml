@@ -1,0 +1,48 @@
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    runs-on: ubuntu-latest
+    timeout-minutes: 300
+    # The binaries need at least this container's C library. debootstrap mounts file systems.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: git config --global --add safe.directory "$PWD"
+      - run: rustup component add llvm-tools
+      - run: apt-get update && apt-get install --yes --no-install-recommends debootstrap python3 redis-tools
+      - run: micromamba create --yes --prefix /opt/tools --channel conda-forge docker-cli kubernetes-helm
+      - run: PATH=$PATH:/opt/tools/bin eagle-server/package/release.sh "$GITHUB_REF_NAME" target/files
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release
+          path: target/files
+
+  # A maintainer publishes the draft.
+  draft:
+    needs: build
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+      - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag --notes-file NOTES.md ./*
+        env:
+          GH_TOKEN: ${{ github.token }}

@@ -1,0 +1,120 @@
+#!/usr/bin/env bash
+# Makes the files of a release, and tries them. It publishes nothing. It needs root, Docker, Helm, debootstrap, and the tools of build.sh.
+#
+# usage: eagle-server/package/release.sh TAG [FOLDER]     (default: target/TAG)
+#   TAG                v and the version in Cargo.toml
+#   ARCHITECTURES      default: amd64 arm64. The image is for this machine's, which must be among them
+#   EAGLEDB_BIN_amd64  a binary with `vendored-openssl` that is built already; the same for arm64
+#   IMAGE              the image's name in the chart, without its tag; default: eagledb
+#   DEBIAN_IMAGE       another base for the image
+set -euo pipefail
+(($#)) || { sed -n '2,/^set/s/^# \?//p' "$0" && exit 2; }
+out=${2:+$(realpath --canonicalize-missing "$2")}
+cd "$(dirname "$0")/../.."
+out=${out:-$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/$1")}
+version=${1#v}
+image=${IMAGE:-eagledb}:$version
+own=$(dpkg --print-architecture)
+read -ra architectures <<<"${ARCHITECTURES:-amd64 arm64}"
+work=$(mktemp -d)
+files=$work/files
+# The tarball for this machine, unpacked.
+binary=$work/eagledb-$version-linux-$(uname -m)/eagledb
+image_file=$files/eagledb-$version-image-$own.tar.gz
+container=
+trap '[[ -z $container ]] || docker rm --force --volumes "$container" >/dev/null; rm -rf "$work"' EXIT
+
+fail() { echo "FAILED: $*" >&2 && exit 1; }
+
+check_inputs() {
+  local tool
+  grep -qxF "version = \"$version\"" Cargo.toml || fail "Cargo.toml has another version than $version"
+  [[ -z $(git status --porcelain) ]] || fail "the checkout has changes that are not committed"
+  [[ ! -e $out ]] || fail "$out exists already"
+  [[ " ${architectures[*]} " == *" $own "* ]] || fail "ARCHITECTURES lacks this machine's, $own"
+  ((EUID == 0)) || fail "this needs root"
+  for tool in debootstrap docker helm make perl python3 redis-cli; do
+    command -v $tool >/dev/null || fail "$tool is not installed"
+  done
+  docker info >/dev/null || fail "no Docker engine runs"
+}
+
+make_packages() {
+  local architecture given
+  for architecture in "${architectures[@]}"; do
+    given=EAGLEDB_BIN_$architecture
+    ARCHITECTURE=$architecture EAGLEDB_BIN=${!given:-} FEATURES=vendored-openssl eagle-server/package/build.sh "$files"
+    [[ $(dpkg-deb --field "$files/eagledb_${version}_$architecture.deb" Depends) != *libssl* ]] ||
+      fail "the binary for $architecture needs libssl"
+  done
+  tar --extract --directory "$work" --file "$files/eagledb-$version-linux-$(uname -m).tar.gz"
+  [[ $("$binary" --version) == *"$(git rev-parse HEAD | cut -c -8)"* ]] || fail "the binary is of another commit"
+}
+
+make_image() {
+  docker/image-from-binary.sh "$binary" "$image"
+  docker save "$image" | gzip >"$image_file"
+}
+
+make_chart() {
+  cp -r docker/helm/eagledb "$work/chart"
+  sed -i "s|^image: .*|image: $image|" "$work/chart/values.yaml"
+  helm package "$work/chart" --version "$version" --app-version "$version" --destination "$files"
+}
+
+make_notes() {
+  cat >"$files/NOTES.md" <<END
+# EagleDB $version
+
+Built from commit $(git rev-parse HEAD). Check the files with \`sha256sum --check --ignore-missing SHA256SUMS\`.
+
+- The tarballs and Debian packages include the manual. They need $(dpkg-deb --field "$files/eagledb_${version}_$own.deb" Depends | cut -d , -f 1).
+- OpenSSL is built in, so its fixes come only with a new release of EagleDB.
+- \`docker load --input ${image_file##*/}\` adds the image \`$image\`, which the Helm chart \`eagledb-$version.tgz\` uses.
+- \`alerts.yml\` has rules for Prometheus, and \`grafana.json\` a dashboard.
+
+END
+  # The links lead to other pages of the manual, which are not beside the notes.
+  sed -E '/^<!--/d; s/^#+ /#&/; s/\[([^]]*)\]\([^)]*\)/\1/g' eagle-server/docs/upgrading.md >>"$files/NOTES.md"
+}
+
+make_checksums() {
+  cp eagle-server/package/monitoring/* "$files"
+  (cd "$files" && sha256sum -- *) >"$work/SHA256SUMS"
+  mv "$work/SHA256SUMS" "$files"
+}
+
+try_tarball() {
+  # With CI=true, the test cannot be skipped.
+  CI=true EAGLEDB_BIN=$binary tests/run.sh one tutorial:: | tee "$work/tutorial.log"
+  grep -q '^test tutorial::.* ok$' "$work/tutorial.log" || fail "the tutorial has not run"
+}
+
+try_package() {
+  eagle-server/package/test.sh "$files/eagledb_${version}_$own.deb"
+}
+
+try_image() {
+  docker image rm "$image" >/dev/null
+  docker load --input "$image_file"
+  container=$(docker run --detach --network none "$image" --preset durable)
+  for _ in {1..100}; do
+    [[ $(docker exec "$container" redis-cli set key value 2>&1) != OK ]] || return 0
+    sleep 0.2
+  done
+  docker logs "$container"
+  fail "the image does not serve"
+}
+
+try_chart() {
+  [[ $(helm template "$files/eagledb-$version.tgz") == *"$image"* ]] || fail "the chart does not use $image"
+}
+
+for step in check_inputs make_{packages,image,chart,notes,checksums} try_{tarball,package,image,chart}; do
+  echo "== ${step/_/ }"
+  $step
+done
+# The folder appears only for a release that has passed.
+mkdir -p "${out%/*}"
+mv "$files" "$out"
+ls -l "$out"
