@@ -232,7 +232,7 @@ fn redis_and_valkey_take_part_if_they_fork_at_once() {
     );
     let said = run("backup", redis, &dir, &["--check", "--one-instant"]).failure();
     assert!(
-        said.contains("is whole") && said.contains("NOT of one instant"),
+        said.contains("is complete") && said.contains("NOT of one instant"),
         "{said}"
     );
 }

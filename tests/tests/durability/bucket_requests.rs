@@ -179,7 +179,7 @@ fn a_backup_outlasts_requests_that_stall_or_time_out() {
     }
     run(&home.variables(), &format!("backup {PLACE}"), &source).success();
     let said = admin::run_with(&home.variables(), &["backup", "--check", PLACE]).success();
-    assert!(said.contains("is whole: 17 keys"), "{said}");
+    assert!(said.contains("is complete: 17 keys"), "{said}");
 }
 
 #[test]

@@ -226,7 +226,7 @@ fn a_backup_that_lacks_slots_is_not_called_whole() {
     );
     let said = run("backup", &node, folder, &["--allow-gaps"]).success();
     assert!(
-        said.contains("LACKS 5461 slots") && !said.contains("is whole"),
+        said.contains("LACKS 5461 slots") && !said.contains("is complete"),
         "{said}"
     );
     assert!(

@@ -303,7 +303,7 @@ impl Verify {
                 log.archive.store
             ));
         }
-        say(&format!("{} is whole.", log.archive.store));
+        say(&format!("{} is intact.", log.archive.store));
         print_periods(&log)
     }
 }

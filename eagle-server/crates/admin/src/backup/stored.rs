@@ -157,10 +157,10 @@ impl Stored {
     }
 }
 
-/// `is whole`, or what is missing.
+/// `is complete`, or what is missing.
 pub fn wholeness(gaps: &SlotSet) -> String {
     match gaps.is_empty() {
-        true => "is whole".to_owned(),
+        true => "is complete".to_owned(),
         false => format!("LACKS {} that had no owner, and has", slots_named(gaps)),
     }
 }
