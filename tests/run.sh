@@ -27,6 +27,8 @@
 #
 #   EAGLEDB_BIN           the binary under test; by default the workspace's own is built
 #   EAGLEDB_TEST_THREADS  the number of integration tests that run at the same time
+#   EAGLEDB_OPENSSL       yes builds TLS and buckets, and runs their tests. no shares the build of `cargo quick`, and is the default,
+#                         except for `all` and with EAGLEDB_BIN
 set -euo pipefail
 # Before anything that needs Linux or its version of bash.
 "$(dirname "$0")/setup.sh" --check build
@@ -49,7 +51,7 @@ declare -A targets_of=(
 
 # compiling CARGO_ARGUMENT...: cargo, with less optimisation for the test programs.
 compiling() {
-  env "EAGLEDB_RUSTC_WRAPPER=${RUSTC_WRAPPER:-}" "RUSTC_WRAPPER=$PWD/tests/rustc.sh" cargo "$@"
+  env "EAGLEDB_RUSTC_WRAPPER=${RUSTC_WRAPPER:-}" "RUSTC_WRAPPER=$PWD/tests/rustc.sh" cargo "$1" "${features[@]}" "${@:2}"
 }
 
 phase_format() {
@@ -65,7 +67,7 @@ phase_dependencies() {
 }
 
 # Cargo chooses the features of all dependencies by the packages that are named, and by whether any test is built. Each choice
-# compiles everything anew. So all calls here name the whole workspace and a test.
+# compiles everything again. So all calls here name the whole workspace and a test.
 # shellcheck disable=SC2086 # lists of options
 phase_build() {
   local phase targets=${targets_of[code]}
@@ -123,6 +125,8 @@ phase_lints() {
   for targets in --all-targets --test=linked; do
     CARGO_INCREMENTAL=0 cargo clippy --workspace $targets --locked --keep-going -- -D warnings -D deprecated_in_future
   done
+  # The build without OpenSSL.
+  CARGO_INCREMENTAL=0 cargo clippy --workspace --no-default-features --bin eagledb --test commands --locked -- -D warnings
 }
 
 phase_documentation() {
@@ -137,13 +141,13 @@ phase_api() {
 
 # run_tests LANES <PROGRAMS
 run_tests() {
-  "$target/debug/runner" "$set" "$1" "$report" "$inputs" "${repetition[@]}"
+  "$target/debug/runner" "$set" "$1" "$report" "$inputs" "$manual" "${repetition[@]}"
 }
 
 # all_inputs [PATHSPEC...]: a digest of the checkout's files and of the settings. Without git it is new each time.
 all_inputs() {
   {
-    git ls-files -z --cached --others --exclude-standard -- . "$@" | sort -zu | xargs -0 sha256sum 2>&1 || true
+    git ls-files -z --cached --others --exclude-standard -- "$@" | sort -zu | xargs -0 sha256sum 2>&1 || true
     git ls-files --error-unmatch Cargo.toml || date +%s%N
     env | grep -E '^(CI=|CARGO_|RUST|EAGLEDB_|PROPTEST_|CLUSTER_SIM_|LOOM_)' | sort
     [[ -z $given_binary ]] || sha256sum "$(command -v "$given_binary")"
@@ -288,6 +292,14 @@ case ${1:-quick} in
     ;;
 esac
 
+[[ ${1:-} != all && -z $given_binary ]] || : "${EAGLEDB_OPENSSL:=yes}"
+export EAGLEDB_OPENSSL=${EAGLEDB_OPENSSL:-no}
+case $EAGLEDB_OPENSSL in
+  yes) features=() && tests/setup.sh --check openssl ;;
+  no) features=(--no-default-features --features testing) ;;
+  *) usage ;;
+esac
+
 # /tmp may be in memory, and some tests need their pools on a disk. Some start servers as another user.
 TMPDIR=$(mktemp -d "${TMPDIR:-/var/tmp}/eagledb.XXXX")
 export TMPDIR
@@ -304,7 +316,8 @@ fi
 mkdir -p "$report"
 truncate -s 0 "$report"/{phases,counts,times,notes,failures}
 # A change in the sources of a test shows in its program, so it makes only that program run again.
-inputs=$(all_inputs ':!tests/*.rs' ':!tests/cases/*-tests')
+inputs=$(all_inputs ':!tests/*.rs' ':!tests/cases/*-tests' ':!*.md')
+manual=$(all_inputs '*.md')
 run_wanted format scripts dependencies
 if is_wanted build redis "${!targets_of[@]}"; then run_phase build; fi
 if ! grep -q 'build *FAILED' "$report/phases"; then

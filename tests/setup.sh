@@ -2,9 +2,10 @@
 # Installs the system's packages that the build and `tests/run.sh all` need. None of them starts a service. Without root it only
 # prints the command.
 #
-# usage: tests/setup.sh [--check] [build]
+# usage: tests/setup.sh [--check] [build | openssl]
 #   --check  install nothing, even as root
-#   build    only what the build needs
+#   build    only what `cargo quick` and the quick set need
+#   openssl  only what a build with TLS needs
 set -euo pipefail
 PATH+=:/usr/sbin:/sbin
 
@@ -34,11 +35,11 @@ needs() {
 
 cc -E - <<<'#include <stdio.h>' &>/dev/null || missing+=(gcc libc6-dev)
 # With these variables, the build finds OpenSSL without pkg-config.
-if [[ -z ${OPENSSL_DIR:-}${OPENSSL_INCLUDE_DIR:-} ]]; then
+if [[ $* != build && -z ${OPENSSL_DIR:-}${OPENSSL_INCLUDE_DIR:-} ]]; then
   needs pkg-config=pkg-config
   pkg-config --exists openssl 2>/dev/null || missing+=(libssl-dev)
 fi
-if [[ $* != build ]]; then
+if (($# == 0)); then
   needs git=git openssl=openssl ps=procps xz=xz-utils redis-cli=redis-tools
   # For Python clients, counted instructions and system calls, and networks that are cut.
   needs python3=python3 valgrind=valgrind strace=strace ip=iproute2 nft=nftables setpriv=util-linux
@@ -55,7 +56,7 @@ fi
 
 if ! command -v apt-get >/dev/null; then
   packages=${missing[*]}
-  if [[ $* == build ]] && command -v dnf >/dev/null; then
+  if (($#)) && command -v dnf >/dev/null; then
     packages=${packages/libc6-dev/glibc-devel} packages=${packages/libssl-dev/openssl-devel}
     fail "Packages are missing. As root, run: dnf install ${packages/pkg-config/pkgconf-pkg-config}"
   fi

@@ -45,6 +45,13 @@ pub fn require(program: impl AsRef<OsStr>) {
     }
 }
 
+/// Skips the rest of the test in a build without TLS and buckets.
+pub fn require_openssl() {
+    if cfg!(not(feature = "openssl")) {
+        skip_rest("the build lacks OpenSSL; EAGLEDB_OPENSSL=yes adds it");
+    }
+}
+
 /// The root of the workspace.
 pub fn workspace() -> PathBuf {
     let manifest_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -71,6 +78,7 @@ fn build() -> PathBuf {
         .args(["build", "--quiet", "--profile", profile])
         // As `tests/run.sh` does it: with a test, the dependencies get the features that they have for all others.
         .args(["--workspace", "--bin", "eagledb", "--test", "code"])
+        .args(cfg!(not(feature = "openssl")).then_some("--no-default-features"))
         .current_dir(workspace())
         .status()
         .expect("cargo runs");

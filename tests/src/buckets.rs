@@ -127,6 +127,7 @@ pub struct Bucket {
 impl Bucket {
     /// `None` if SeaweedFS cannot be fetched: that counts as a [`skip()`].
     pub fn start() -> Option<Bucket> {
+        crate::binary::require_openssl();
         let Some(programs) = peers::fetch("--seaweedfs") else {
             skip("redis-tests/peers.sh cannot fetch SeaweedFS");
             return None;

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use crate::binary::workspace;
 use crate::{Client, Reply};
 
 /// Examples of commands with keys: first commands that prepare the data, separated by `;`, then the command itself.
@@ -405,8 +404,7 @@ fn row(info: &Reply) -> Row {
 
 /// The kind of forwarding that the document gives for each command.
 pub fn document() -> BTreeMap<String, String> {
-    let path = workspace().join("eagle-server/docs/forwarding.md");
-    let text = std::fs::read_to_string(path).expect("the document is there");
+    let text = crate::pages::Page("forwarding.md").text();
     let (_, commands) = text
         .split_once("\n## Commands\n")
         .expect("its second table");

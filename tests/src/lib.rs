@@ -10,6 +10,7 @@ pub mod archives;
 pub mod binary;
 pub mod buckets;
 pub mod cache;
+#[cfg(feature = "openssl")]
 pub mod chains;
 pub mod client;
 pub mod clock;

@@ -18,6 +18,9 @@ use crate::{Client, binary, tool};
 /// An indented block that calls none of these is taken for a part of a file.
 const PROGRAMS: [&str; 6] = ["eagledb ", "redis-", "docker ", "cargo ", "sudo ", "curl "];
 
+/// Tells the runner that a test depends on the manual.
+pub const READ_MARK: &str = "[reads the manual]";
+
 /// A page of the manual, by its path from `eagle-server/docs`.
 pub struct Page(pub &'static str);
 
@@ -36,10 +39,16 @@ pub enum Mark {
 }
 
 impl Page {
+    /// The text. Tests read pages only through this call, so that an edit of the manual repeats only those tests.
+    pub fn text(&self) -> String {
+        println!("{READ_MARK} {}", self.0);
+        let path = binary::workspace().join("eagle-server/docs").join(self.0);
+        fs::read_to_string(path).expect("the page is there")
+    }
+
     /// All its blocks of commands.
     pub fn blocks(&self) -> Vec<Block> {
-        let path = binary::workspace().join("eagle-server/docs").join(self.0);
-        let text = fs::read_to_string(path).expect("the page is there");
+        let text = self.text();
         let (mut lines, mut blocks, mut before) = (text.lines().peekable(), Vec::new(), "");
         while let Some(line) = lines.next() {
             let mut block = Vec::new();

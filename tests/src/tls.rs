@@ -26,6 +26,7 @@ pub struct Certificates {
 impl Certificates {
     /// Makes a new authority, which knows nothing of any other.
     pub fn make() -> Certificates {
+        crate::binary::require_openssl();
         let dir = TempDir::new().expect("the temporary directory is writable");
         let certificates = Certificates { dir: Arc::new(dir) };
         let name = certificates.dir().file_name().expect("a name").display();

@@ -165,9 +165,9 @@ fn the_reference_of_the_directives_is_current() {
 }
 
 /// Compares the generated part of a page with `wanted`, or replaces it if the environment asks for that.
-fn check(name: &str, wanted: &str) {
+fn check(name: &'static str, wanted: &str) {
     let path = workspace().join("eagle-server/docs").join(name);
-    let page = fs::read_to_string(&path).expect("the page is there");
+    let page = eagledb_tests::pages::Page(name).text();
     let (introduction, found) = page.split_once(MARK).expect("the page has the mark");
     if std::env::var_os("EAGLEDB_WRITE_REFERENCES").is_some() {
         fs::write(&path, [introduction, MARK, wanted].concat()).expect("the page is writable");

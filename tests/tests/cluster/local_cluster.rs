@@ -443,6 +443,7 @@ fn a_primary_without_a_replica_is_upgraded_only_if_gaps_are_allowed() {
 
 #[test]
 fn a_cluster_with_tls_makes_its_certificates_and_all_commands_reach_it() {
+    eagledb_tests::binary::require_openssl();
     let ports = Port::claim_row(2);
     let base = ports[0].number();
     let mut reader = Reader::new(&[], &[]);

@@ -1,4 +1,5 @@
 //! Rules for the source code itself. They need no server.
 
+mod builds;
 mod documents;
 mod layering;

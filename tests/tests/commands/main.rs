@@ -63,6 +63,7 @@ mod system_calls;
 mod threads;
 mod time_series;
 mod tls;
+#[cfg(feature = "openssl")]
 mod tls_chains;
 mod tls_files;
 mod tls_page;
@@ -70,3 +71,5 @@ mod type_dialects;
 mod typed_files;
 mod vector_sets;
 mod waiting;
+#[cfg(not(feature = "openssl"))]
+mod without_openssl;

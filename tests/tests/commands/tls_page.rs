@@ -7,6 +7,7 @@ const PAGE: Page = Page("tls.md");
 
 #[test]
 fn a_server_and_a_client_speak_tls_with_the_certificates_of_the_page() {
+    eagledb_tests::binary::require_openssl();
     let (reader, port) = (Reader::new(&[], &[]), Port::claim());
     reader.run(&PAGE.block("make certificates").join("\n"));
     let placed = |line: &String| line.replace("6380", &port.number().to_string());

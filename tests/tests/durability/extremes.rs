@@ -5,9 +5,8 @@
 //! selects commands by the beginnings of their names, separated by commas.
 
 use std::time::Duration;
-use std::{env, fs, io};
+use std::{env, io};
 
-use eagledb_tests::binary::workspace;
 use eagledb_tests::examples::{self, Row};
 use eagledb_tests::extremes::{self, LARGE_VALUES, run, scatter, split_last, words};
 use eagledb_tests::server::check_pool;
@@ -29,7 +28,7 @@ fn is_left_out(row: &Row) -> bool {
 }
 
 fn unbounded() -> Vec<String> {
-    let page = fs::read_to_string(workspace().join("eagle-server/docs/limits.md")).unwrap();
+    let page = eagledb_tests::pages::Page("limits.md").text();
     let (_, section) = page.split_once("\n## Commands without a bound\n").unwrap();
     let cells = section
         .lines()

@@ -8,7 +8,9 @@ mod archive_history;
 mod archive_losses;
 mod backups;
 mod brought_files;
+#[cfg(feature = "openssl")]
 mod bucket_requests;
+#[cfg(feature = "openssl")]
 mod buckets;
 mod budget;
 mod busy_machine;

@@ -1,6 +1,5 @@
 //! The files of every release give the data that the release had, and that data can be changed.
 
-use eagledb_tests::binary::workspace;
 use eagledb_tests::damage::{PoolImage, flip};
 use eagledb_tests::released::Recording;
 use eagledb_tests::server::check_pool;
@@ -135,7 +134,7 @@ fn in_a_released_directory_the_append_only_files_get_the_new_writes() {
 
 #[test]
 fn each_release_in_the_specification_has_data_of_its_formats() {
-    let page = fs::read_to_string(workspace().join("eagle-core/FORMAT.md")).unwrap();
+    let page = eagledb_tests::pages::Page("../../eagle-core/FORMAT.md").text();
     let (_, section) = page.split_once("\n## Releases\n").expect("the section");
     let table = section.lines().skip_while(|line| !line.starts_with("|-"));
     let mut unlisted = all_but(&[]);

@@ -1,7 +1,7 @@
 //! TLS, on rustls: from the `tls-*` directives to encrypted connections.
 //!
 //! ```text
-//!   directives --> context: certificates, authorities, suites --> live: the context in force
+//!   directives --> setup: certificates, authorities, suites ----> live: the context in force
 //!                    ^                                              |
 //!   files ------> renewal                  port: clients <----------+
 //!                    stream: links between nodes, metrics port <----+
@@ -13,30 +13,27 @@
 
 #![forbid(unsafe_code)]
 
-mod authorities;
-mod certificate;
 mod context;
 mod failure;
-mod issuing;
-mod key;
 mod live;
-mod pem;
 mod port;
 mod renewal;
-mod resumption;
-mod signature;
+#[cfg_attr(not(feature = "openssl"), path = "without_openssl.rs")]
+mod setup;
 mod stream;
-mod suites;
 mod tally;
-mod verify;
 
-pub use certificate::Summary;
-pub use context::{ClientFiles, Context};
+pub use context::{ClientFiles, Context, Summary};
 pub use failure::explained;
-pub use issuing::{Issued, Purpose};
 pub use live::LiveTls;
 pub use port::{
     Accepted, Handshake, HandshakeQueue, RECORD_BYTES_MAX, Records, Wire, accept_client,
 };
+#[cfg(feature = "openssl")]
+pub use setup::{Issued, Purpose};
 pub use stream::{Acceptor, BlockingStream, Connector, HANDSHAKE_TIME_MAX, Stream};
 pub use tally::{Count, Tally};
+
+/// The reason why this build refuses TLS.
+#[cfg(not(feature = "openssl"))]
+pub const NO_OPENSSL: &str = "this build lacks OpenSSL; `cargo build --release` includes it";

@@ -3,14 +3,14 @@
 //! The files are polled, not watched: they may be symbolic links that are switched, as in Kubernetes, or on a network
 //! file system.
 
-use super::authorities;
-use super::certificate::Summary;
-use super::context::{Context, path};
+use super::context::{Context, Summary, path};
 use super::failure::date;
 use super::tally::Tally;
 use eagle_base::config::topic::Tls;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io;
 use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
 const DAY_S: i64 = 24 * 3600;
 
@@ -31,8 +31,7 @@ impl Stamp {
             &settings.tls_client_key_file,
             &settings.tls_ca_cert_file,
         ];
-        let listed =
-            path(&settings.tls_ca_cert_dir).and_then(|dir| authorities::files_in(dir).ok());
+        let listed = path(&settings.tls_ca_cert_dir).and_then(|dir| files_in(dir).ok());
         let listed = listed.iter().flatten().map(|file| file.as_path());
         let mut hasher = DefaultHasher::new();
         for file in named
@@ -46,6 +45,32 @@ impl Stamp {
         }
         Stamp(hasher.finish())
     }
+}
+
+/// The files of a CA directory, sorted. If `openssl rehash` has prepared the directory, only the files with hashed
+/// names, which are the ones that OpenSSL trusts. Otherwise the files that end in `.pem`, `.crt` or `.cer`.
+pub(super) fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = dir.read_dir()?.map(|entry| Ok(entry?.path()));
+    let mut files = entries.collect::<io::Result<Vec<_>>>()?;
+    if files.iter().any(|file| is_hashed(file)) {
+        files.retain(|file| is_hashed(file));
+    } else {
+        files.retain(|file| {
+            let ending = file.extension().unwrap_or_default();
+            let mut usual = ["pem", "crt", "cer"].iter();
+            usual.any(|usual| ending.eq_ignore_ascii_case(usual))
+        });
+    }
+    files.sort_unstable();
+    Ok(files)
+}
+
+/// Whether the name is like `9d66eef0.0`.
+fn is_hashed(file: &Path) -> bool {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    name.split_once('.').is_some_and(|(hash, number)| {
+        hash.len() == 8 && u32::from_str_radix(hash, 16).is_ok() && number.parse::<u32>().is_ok()
+    })
 }
 
 /// The state that is kept between two checks of the files.

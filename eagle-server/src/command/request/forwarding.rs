@@ -257,7 +257,7 @@ mod tests {
     #[test]
     fn the_document_says_what_the_table_says() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/forwarding.md");
-        let found = std::fs::read_to_string(&path).unwrap();
+        let found = eagledb_tests::pages::Page("forwarding.md").text();
         let (prose, _) = found
             .split_once(BEGIN)
             .expect("the mark of the written part");

@@ -4,11 +4,12 @@
 //! leaves out the tests that have passed on the same inputs.
 //!
 //! ```text
-//! runner quick|all LANES REPORT INPUTS <MESSAGES
-//! runner repeat LANES REPORT INPUTS TIMES PATTERN <MESSAGES
+//! runner quick|all LANES REPORT INPUTS MANUAL <MESSAGES
+//! runner repeat LANES REPORT INPUTS MANUAL TIMES PATTERN <MESSAGES
 //!   LANES     the number of tests that run at the same time
 //!   REPORT    the directory whose files `counts`, `times`, `notes` and `failures` get the results
-//!   INPUTS    a digest of all that the tests depend on, apart from their own programs
+//!   INPUTS    a digest of all that the tests depend on, apart from their own programs and the manual
+//!   MANUAL    a digest of the manual
 //!   MESSAGES  the output of `cargo test --no-run --message-format json`
 //!   TIMES     how often each test runs. Earlier passes do not count, and a timeout is final
 //!   PATTERN   a regular expression for a part of the tests' names
@@ -58,14 +59,16 @@ struct Report(PathBuf);
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [set, lanes, report, inputs, rest @ ..] = &arguments[..] else {
-        panic!("usage: runner quick|all|repeat LANES REPORT INPUTS [TIMES PATTERN] <MESSAGES");
+    let [set, lanes, report, inputs, manual, rest @ ..] = &arguments[..] else {
+        panic!(
+            "usage: runner quick|all|repeat LANES REPORT INPUTS MANUAL [TIMES PATTERN] <MESSAGES"
+        );
     };
     let set = Set::parse(set, rest);
     let lanes = lanes.parse().expect("a number of lanes above 0");
     let report = Report(report.into());
     let messages = std::io::read_to_string(std::io::stdin()).expect("cargo prints UTF-8");
-    let programs = Program::all_in(&messages, inputs);
+    let programs = Program::all_in(&messages, inputs, manual);
     assert!(!programs.is_empty(), "cargo has built no test program");
 
     let (long, repeatable) = (LongTests::read(), Repeatable::read());
@@ -199,7 +202,7 @@ impl Test<'_> {
         match verdict {
             Verdict::Passed => {
                 println!("ok {:5.1} s  {title}", run.wall_s);
-                self.program.note_passed(self.name);
+                self.program.note_passed(self.name, &run.output);
                 report.add("counts", "passed");
             }
             Verdict::Skipped => report.add("counts", "skipped"),

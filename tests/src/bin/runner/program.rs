@@ -6,8 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Instant;
 
+use eagledb_tests::pages::READ_MARK;
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use serde_json::Value;
+use xxhash_rust::xxh3::xxh3_128;
 
 /// A test that hangs is ended after this time, and fails.
 const TEST_SECONDS_MAX: &str = "1800";
@@ -35,28 +37,31 @@ pub struct Run {
 
 impl Program {
     /// The test programs that cargo's messages name.
-    pub fn all_in(messages: &str, inputs: &str) -> Vec<Program> {
+    pub fn all_in(messages: &str, inputs: &str, manual: &str) -> Vec<Program> {
         let messages = messages
             .lines()
             .map(|line| serde_json::from_str(line).expect("JSON"));
         let tests = messages.filter(|message: &Value| message["profile"]["test"] == true);
-        tests.map(|message| Program::of(&message, inputs)).collect()
+        tests
+            .map(|message| Program::of(&message, inputs, manual))
+            .collect()
     }
 
-    fn of(message: &Value, inputs: &str) -> Program {
+    fn of(message: &Value, inputs: &str, manual: &str) -> Program {
         let text = |value: &Value| value.as_str().expect("a text of cargo").to_owned();
         let path = PathBuf::from(text(&message["executable"]));
         let ignored = list(&path, &["--ignored"]);
         let mut tests = list(&path, &[]);
         tests.retain(|test| !ignored.contains(test));
-        let digest = openssl::sha::sha256(&fs::read(&path).expect("cargo has built it"));
+        let digest = xxh3_128(&fs::read(&path).expect("cargo has built it"));
         Program {
             name: text(&message["target"]["name"]),
             tests,
             package: Path::new(&text(&message["manifest_path"])).with_file_name(""),
             passed: Passed::open(
                 path.with_extension("passed"),
-                &format!("{inputs} {digest:x?}"),
+                &format!("{inputs} {digest:x}"),
+                manual,
             ),
             path,
         }
@@ -67,8 +72,8 @@ impl Program {
         self.passed.earlier.contains(test)
     }
 
-    pub fn note_passed(&self, test: &str) {
-        crate::append(&self.passed.path, test);
+    pub fn note_passed(&self, test: &str, output: &str) {
+        self.passed.add(test, output);
     }
 
     pub fn run(&self, test: &str) -> Run {
@@ -133,22 +138,38 @@ fn cpu_s_at_exit(child: Pid) -> Option<f64> {
     Some(ticks? / rustix::param::clock_ticks_per_second() as f64)
 }
 
-/// A file with the inputs in its first line, and a test that has passed on them in each further line.
+/// A file with the inputs in its first line, and a test that has passed on them in each further line. A test that has read
+/// the manual has the manual's digest after its name.
 struct Passed {
     path: PathBuf,
+    manual: String,
     earlier: HashSet<String>,
 }
 
 impl Passed {
-    fn open(path: PathBuf, inputs: &str) -> Passed {
+    fn open(path: PathBuf, inputs: &str, manual: &str) -> Passed {
         let head = format!("{inputs}\n");
         let text = fs::read_to_string(&path).unwrap_or_default();
         let names = text.strip_prefix(&head).unwrap_or_else(|| {
             fs::write(&path, &head).expect("the build directory is writable");
             ""
         });
-        let earlier = names.lines().map(str::to_owned).collect();
-        Passed { path, earlier }
+        let earlier = names.lines().filter_map(|line| match line.split_once(' ') {
+            Some((test, digest)) => (digest == manual).then_some(test),
+            None => Some(line),
+        });
+        Passed {
+            path,
+            manual: manual.to_owned(),
+            earlier: earlier.map(str::to_owned).collect(),
+        }
+    }
+
+    fn add(&self, test: &str, output: &str) {
+        match output.contains(READ_MARK) {
+            true => crate::append(&self.path, &format!("{test} {}", self.manual)),
+            false => crate::append(&self.path, test),
+        }
     }
 }
 
@@ -157,9 +178,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_edit_of_the_manual_repeats_only_its_readers() {
+        let folder = tempfile::tempdir().unwrap();
+        let open = |manual| Passed::open(folder.path().join("passed"), "inputs", manual);
+        open("old").add("a::reader", READ_MARK);
+        open("old").add("a::other", "");
+        assert_eq!(open("old").earlier.len(), 2);
+        assert_eq!(open("new").earlier, HashSet::from(["a::other".to_owned()]));
+    }
+
+    #[test]
     fn a_pass_counts_only_for_its_inputs() {
         let folder = tempfile::tempdir().unwrap();
-        let open = |inputs| Passed::open(folder.path().join("passed"), inputs);
+        let open = |inputs| Passed::open(folder.path().join("passed"), inputs, "manual");
         crate::append(&open("old").path, "a::b");
         assert!(open("old").earlier.contains("a::b"));
         assert!(open("new").earlier.is_empty());

@@ -4,11 +4,7 @@
 
 use crate::access::TlsOptions;
 use crate::outcome::{Failure, say};
-use eagle_base::whole_file::{Draft, sync_folder};
-use eagle_tls::{Issued, Purpose};
 use std::error::Error;
-use std::fs;
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 const FOLDER: &str = "tls";
@@ -70,8 +66,23 @@ impl Certificates {
     }
 }
 
+#[cfg(not(feature = "openssl"))]
+fn make(_: &Path) -> Result<(), Box<dyn Error>> {
+    Err(eagle_tls::NO_OPENSSL.into())
+}
+
 /// Creates the certificates in a temporary directory, which is renamed to `folder` when all files are written.
+#[cfg(feature = "openssl")]
 fn make(folder: &Path) -> Result<(), Box<dyn Error>> {
+    use eagle_base::whole_file::{Draft, sync_folder};
+    use eagle_tls::{Issued, Purpose};
+    use std::{fs, io::Write};
+
+    let write = |path: &Path, pem: &[u8], mode| {
+        let mut draft = Draft::create(path.with_extension("tmp"), path, mode)?;
+        draft.write_all(pem)?;
+        draft.replace().map(drop)
+    };
     let draft = folder.with_extension("partial");
     fs::create_dir_all(&draft)?;
     let authority = Issued::new(
@@ -97,10 +108,4 @@ fn make(folder: &Path) -> Result<(), Box<dyn Error>> {
     sync_folder(&draft.join("ca.crt"))?;
     fs::rename(&draft, folder)?;
     Ok(sync_folder(folder)?)
-}
-
-fn write(path: &Path, pem: &[u8], mode: u32) -> io::Result<()> {
-    let mut draft = Draft::create(path.with_extension("tmp"), path, mode)?;
-    draft.write_all(pem)?;
-    draft.replace().map(drop)
 }

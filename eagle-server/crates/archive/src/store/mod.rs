@@ -2,11 +2,14 @@
 //!
 //! All calls block. Names have `/` between their folders. Each error names its object.
 
+#[cfg(feature = "openssl")]
 mod bucket;
+#[cfg(feature = "openssl")]
 mod credentials;
 mod directory;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod memory;
+#[cfg(feature = "openssl")]
 mod transport;
 
 use std::collections::BTreeMap;
@@ -55,7 +58,7 @@ impl Store {
         let at_location = |error| within(location, error);
         let objects: Arc<dyn Objects> = match location.split_once("://") {
             Some((scheme, path)) if scheme.eq_ignore_ascii_case("s3") => {
-                Arc::new(bucket::Bucket::open(path, is_interrupted).map_err(at_location)?)
+                open_bucket(path, is_interrupted).map_err(at_location)?
             }
             _ if is_url(location) => {
                 let why = "of URLs, only s3://BUCKET/PREFIX is supported";
@@ -140,6 +143,18 @@ impl fmt::Display for Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.location)
     }
+}
+
+#[cfg(feature = "openssl")]
+fn open_bucket(path: &str, is_interrupted: fn() -> bool) -> io::Result<Arc<dyn Objects>> {
+    Ok(Arc::new(bucket::Bucket::open(path, is_interrupted)?))
+}
+
+#[cfg(not(feature = "openssl"))]
+fn open_bucket(_: &str, _: fn() -> bool) -> io::Result<Arc<dyn Objects>> {
+    Err(io::Error::other(
+        "buckets need OpenSSL, which this build lacks; `cargo build --release` includes it",
+    ))
 }
 
 fn within(place: &str, error: io::Error) -> io::Error {

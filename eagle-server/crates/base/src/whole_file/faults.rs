@@ -58,16 +58,18 @@ mod plan {
     }
 
     thread_local! {
-        static CALLS: RefCell<Vec<Call>> = const { RefCell::new(Vec::new()) };
-        static FAILURE: Cell<Option<(usize, Failure)>> = const { Cell::new(None) };
-    }
+            /// `None` until a test calls [`fail`], so that a running server records nothing.
+    static CALLS: RefCell<Option<Vec<Call>>> = const { RefCell::new(None) };
+            static FAILURE: Cell<Option<(usize, Failure)>> = const { Cell::new(None) };
+        }
 
     /// Counts a call; returns how it must fail.
     fn next(call: Call) -> Option<Failure> {
         let number = CALLS.with_borrow_mut(|calls| {
+            let calls = calls.as_mut()?;
             calls.push(call);
-            calls.len() - 1
-        });
+            Some(calls.len() - 1)
+        })?;
         let (at, failure) = FAILURE.get()?;
         let fails = match failure {
             Failure::Error(error) => {
@@ -114,12 +116,12 @@ mod plan {
 
     /// Makes the call with this number fail, counted from zero; `None` for none.
     pub fn fail(failure: Option<(usize, Failure)>) {
-        CALLS.with_borrow_mut(Vec::clear);
+        CALLS.set(Some(Vec::new()));
         FAILURE.set(failure);
     }
 
     /// The calls since [`fail`].
     pub fn calls() -> Vec<Call> {
-        CALLS.with_borrow(Vec::clone)
+        CALLS.with_borrow(Option::clone).unwrap_or_default()
     }
 }

@@ -6,12 +6,10 @@ use super::keys::Keys;
 use super::open::record_len;
 use super::queue::HandshakeQueue;
 use super::records::Records;
-use crate::certificate::{self, Summary};
-use crate::failure::{Distrust, explained};
+use crate::failure::explained;
+use crate::setup;
 use crate::stream::{Acceptor, HANDSHAKE_TIME_MAX, of_handshake, too_slow};
-use eagle_base::clock::unix_ms;
 use eagle_base::config::CertificateUser;
-use openssl::nid::Nid;
 use rustls::pki_types::CertificateDer;
 use rustls::server::UnbufferedServerConnection;
 use rustls::unbuffered::{ConnectionState, EncodeError, EncodeTlsData};
@@ -196,11 +194,8 @@ impl Handshake {
         let chain = self.connection.peer_certificates().unwrap_or_default();
         let certificate = chain.first().cloned();
         // A resumed session is not verified again, and gets a new ticket. So it could outlive its certificate.
-        if is_resumed && let Some(parsed) = certificate.as_deref().and_then(certificate::parse) {
-            let summary = Summary::of(&parsed);
-            if !summary.is_valid_at((unix_ms() / 1000) as i64) {
-                return Err(io::Error::other(Distrust::OutOfDate(summary)));
-            }
+        if is_resumed && let Some(der) = &certificate {
+            setup::check_dates(der)?;
         }
         let early = &mut self.incoming[self.shown..];
         let records = (self.connection.dangerous_into_kernel_connection())
@@ -234,20 +229,7 @@ impl Accepted {
     pub fn names(&self, field: CertificateUser) -> Vec<String> {
         let der = self.certificate.as_deref();
         let wanted = der.filter(|_| field != CertificateUser::Off);
-        let Some(parsed) = wanted.and_then(certificate::parse) else {
-            return Vec::new();
-        };
-        if field == CertificateUser::CommonName {
-            // As in Valkey, the bytes of the name count, whatever their encoding.
-            let first = parsed.subject_name().entries_by_nid(Nid::COMMONNAME).next();
-            let name = first.and_then(|name| str::from_utf8(name.data().as_slice()).ok());
-            let name = name.filter(|name| !name.is_empty());
-            return name.map(str::to_owned).into_iter().collect();
-        }
-        let names = parsed.subject_alt_names();
-        let uris = names.iter().flatten().filter_map(|name| name.uri());
-        let uris = uris.filter(|uri| !uri.is_empty() && !uri.contains('\0'));
-        uris.map(str::to_owned).collect()
+        wanted.map_or_else(Vec::new, |der| setup::names(der, field))
     }
 }
 

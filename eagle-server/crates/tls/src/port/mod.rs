@@ -16,7 +16,7 @@ mod open;
 mod queue;
 mod records;
 mod seal;
-#[cfg(test)]
+#[cfg(all(test, feature = "openssl"))]
 mod tests;
 
 pub use handshake::{Accepted, Handshake, accept_client};

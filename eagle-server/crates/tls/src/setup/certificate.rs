@@ -1,27 +1,20 @@
 //! Certificates: reading them from files and from peers, and summarising them.
 
 use super::authorities::Authorities;
+use super::distrust::Distrust;
 use super::{key, pem};
+use crate::context::Summary;
+use eagle_base::clock::unix_ms;
+use eagle_base::config::CertificateUser;
 use openssl::asn1::{Asn1Time, Asn1TimeRef};
+use openssl::nid::Nid;
 use openssl::x509::{X509, X509NameRef, X509Ref};
 use parking_lot::RwLock;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
 use std::collections::BTreeMap;
+use std::io;
 use std::path::Path;
-
-/// The fields of a certificate that logs and reports show.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Summary {
-    /// The subject, with control characters replaced by `?`.
-    pub subject: String,
-    /// The serial number in hex, as `openssl x509 -serial` prints it.
-    pub serial: String,
-    /// When it becomes valid (Unix seconds).
-    pub begins_at_s: i64,
-    /// When it expires (Unix seconds).
-    pub ends_at_s: i64,
-}
 
 impl Summary {
     pub(super) fn of(certificate: &X509Ref) -> Summary {
@@ -33,10 +26,6 @@ impl Summary {
             begins_at_s: unix_s(certificate.not_before()).unwrap_or(0),
             ends_at_s: unix_s(certificate.not_after()).unwrap_or(0),
         }
-    }
-
-    pub(super) fn is_valid_at(&self, now_s: i64) -> bool {
-        (self.begins_at_s..=self.ends_at_s).contains(&now_s)
     }
 }
 
@@ -85,6 +74,34 @@ pub(super) fn remember(der: &[u8], certificate: &X509) {
         parsed.clear();
     }
     parsed.insert(der.to_vec(), certificate.clone());
+}
+
+/// Fails if a certificate is not valid now.
+pub(crate) fn check_dates(der: &[u8]) -> io::Result<()> {
+    match parse(der).map(|parsed| Summary::of(&parsed)) {
+        Some(summary) if !summary.is_valid_at((unix_ms() / 1000) as i64) => {
+            Err(io::Error::other(Distrust::OutOfDate(summary)))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The first common name of a certificate, or all its URIs.
+pub(crate) fn names(der: &[u8], field: CertificateUser) -> Vec<String> {
+    let Some(parsed) = parse(der) else {
+        return Vec::new();
+    };
+    if field == CertificateUser::CommonName {
+        // As in Valkey, the bytes of the name count, whatever their encoding.
+        let first = parsed.subject_name().entries_by_nid(Nid::COMMONNAME).next();
+        let name = first.and_then(|name| str::from_utf8(name.data().as_slice()).ok());
+        let name = name.filter(|name| !name.is_empty());
+        return name.map(str::to_owned).into_iter().collect();
+    }
+    let names = parsed.subject_alt_names();
+    let uris = names.iter().flatten().filter_map(|name| name.uri());
+    let uris = uris.filter(|uri| !uri.is_empty() && !uri.contains('\0'));
+    uris.map(str::to_owned).collect()
 }
 
 /// All certificates in a file. There is at least one.

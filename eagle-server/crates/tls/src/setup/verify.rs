@@ -2,7 +2,7 @@
 //! purpose of the peer's side, the security level, and no flags. So both servers trust the same chains.
 
 use super::authorities::Authorities;
-use super::failure::Distrust;
+use super::distrust::Distrust;
 use super::{certificate, signature};
 use openssl::error::ErrorStack;
 use openssl::ssl::{SslContext, SslMethod};

@@ -1,6 +1,8 @@
 //! The certificates that are trusted: those of `tls-ca-cert-file` and `tls-ca-cert-dir`.
 
-use super::certificate::{self, Summary, name_text};
+use super::certificate::{self, name_text};
+use crate::context::Summary;
+use crate::renewal::files_in;
 use eagle_base::config::special::os_error_text;
 use openssl::error::ErrorStack;
 use openssl::stack::Stack;
@@ -8,8 +10,7 @@ use openssl::x509::store::{X509Store, X509StoreBuilder};
 use openssl::x509::verify::X509VerifyParam;
 use openssl::x509::{X509, X509Ref, X509StoreContext, X509VerifyResult};
 use std::cmp::Ordering;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// The trusted certificates, in the order of their files.
 pub(super) struct Authorities(Vec<X509>);
@@ -87,30 +88,4 @@ impl Authorities {
             name_text(alone.issuer_name())
         ))
     }
-}
-
-/// The files of a CA directory, sorted. If `openssl rehash` has prepared the directory, only the files with hashed
-/// names, which are the ones that OpenSSL trusts. Otherwise the files that end in `.pem`, `.crt` or `.cer`.
-pub(super) fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let entries = dir.read_dir()?.map(|entry| Ok(entry?.path()));
-    let mut files = entries.collect::<io::Result<Vec<_>>>()?;
-    if files.iter().any(|file| is_hashed(file)) {
-        files.retain(|file| is_hashed(file));
-    } else {
-        files.retain(|file| {
-            let ending = file.extension().unwrap_or_default();
-            let mut usual = ["pem", "crt", "cer"].iter();
-            usual.any(|usual| ending.eq_ignore_ascii_case(usual))
-        });
-    }
-    files.sort_unstable();
-    Ok(files)
-}
-
-/// Whether the name is like `9d66eef0.0`.
-fn is_hashed(file: &Path) -> bool {
-    let name = file.file_name().unwrap_or_default().to_string_lossy();
-    name.split_once('.').is_some_and(|(hash, number)| {
-        hash.len() == 8 && u32::from_str_radix(hash, 16).is_ok() && number.parse::<u32>().is_ok()
-    })
 }

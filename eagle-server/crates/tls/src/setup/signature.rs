@@ -4,7 +4,7 @@
 //! for certificates of version 3 and for fewer kinds of keys.
 
 use super::certificate;
-use super::failure::Distrust;
+use super::distrust::Distrust;
 use openssl::error::ErrorStack;
 use openssl::hash::MessageDigest;
 use openssl::nid::Nid;
