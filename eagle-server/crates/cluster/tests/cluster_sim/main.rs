@@ -23,11 +23,9 @@ const SEEDS: std::ops::Range<u64> = 0..40;
 
 #[test]
 fn small_clusters_survive_heavy_faults() {
-    if let Some(seed) = number("CLUSTER_SIM_SEED") {
-        return run(seed, &Plan::small(seed));
-    }
+    let seeds = number("CLUSTER_SIM_SEED").map_or(SEEDS, |seed| seed..seed + 1);
     let more = number("CLUSTER_SIM_SEEDS").unwrap_or(0);
-    for seed in SEEDS.start..SEEDS.end + more {
+    for seed in seeds.start..seeds.end + more {
         run(seed, &Plan::small(seed));
     }
 }
@@ -60,7 +58,10 @@ fn with_lossless_failover_one_order_explains_all_replies() {
 
 #[test]
 fn with_replicas_that_vote_and_follow_their_shard_one_order_explains_all_replies() {
-    let first = number("CLUSTER_SIM_SEED").unwrap_or(moves::FIRST_WITH_SEATS);
+    let first = match number("CLUSTER_SIM_SEED").unwrap_or(0) {
+        seed @ moves::FIRST_WITH_SEATS.. => seed,
+        seed => moves::FIRST_WITH_SEATS + seed,
+    };
     moves::run(
         first..first + number("CLUSTER_SIM_SEATS").unwrap_or(30),
         true,

@@ -1,0 +1,75 @@
+#!/usr/bin/env bash
+# Runs all that `.ci/run` shortens or leaves out, with a new seed. It takes many hours, and needs the same tools and rights.
+#
+# usage: tests/nightly.sh [PART...]     (default: all parts)
+#   quick    the quick set, on the build without OpenSSL
+#   models   unit tests, property tests and simulations
+#   cases    integration tests, with all cases and rounds
+#   threads  integration tests, on servers with 128 threads
+#   suites   each file and unit of the suites of Redis and Valkey, in all its modes
+#   tls      the suite of Redis 7.0 with TLS
+#
+#   NIGHTLY_SEED     repeats an earlier run
+#   NIGHTLY_SECONDS  how long each generated test of `cases` goes on (default: 120)
+#
+# The reports of each part are in target/nightly.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+target=${CARGO_TARGET_DIR:-target}
+seed=${NIGHTLY_SEED:-$((SRANDOM % 900000 + 10000))}
+export EAGLEDB_OPENSSL=yes
+
+# set_all ENDING VALUE: sets each variable of the tests whose name has this ending.
+set_all() {
+  local name
+  while read -r name; do
+    export "$name=$2"
+  done < <(grep -rohE --include '*.rs' "EAGLEDB_[A-Z0-9_]*$1\b" eagle-core eagle-server tests/{src,tests} | sort -u)
+}
+
+part_quick() {
+  EAGLEDB_OPENSSL=no tests/run.sh --again
+}
+
+part_models() {
+  EAGLEDB_ALL=1 PROPTEST_RNG_SEED=$seed CLUSTER_SIM_SEED=$seed CLUSTER_SIM_SEEDS=100 CLUSTER_SIM_MOVES=300 CLUSTER_SIM_LOSSLESS=100 \
+    CLUSTER_SIM_SEATS=100 CLUSTER_SIM_FORMING=100 tests/run.sh --again unit simulation
+}
+
+part_cases() {
+  set_all SECONDS "${NIGHTLY_SECONDS:-120}"
+  EAGLEDB_ALL=1 EAGLEDB_TEST_THREADS=$((2 * $(nproc))) tests/run.sh --again integration
+}
+
+part_threads() {
+  EAGLEDB_ARGS='--worker-threads 128' EAGLEDB_TEST_THREADS=$((2 * $(nproc))) tests/run.sh --again integration
+}
+
+# suites OPTION
+suites() {
+  tests/run.sh build && EAGLEDB_BIN=${EAGLEDB_BIN:-$target/debug/eagledb} redis-tests/run.sh "$1"
+}
+
+(($#)) || set -- quick models cases threads suites tls
+for part; do
+  [[ $part =~ ^(quick|models|cases|threads|suites|tls)$ ]] || { sed -n '2,/^set /s/^# \?//p' tests/nightly.sh && exit 2; }
+done
+
+echo "NIGHTLY_SEED=$seed"
+set_all SEED "$seed"
+mkdir -p "$target/nightly"
+failed=()
+for part; do
+  case $part in
+    suites) reports=redis-tests/.work/log && suites --all ;;
+    tls) reports=redis-tests/.work/log && suites --tls ;;
+    *) reports=$target/tests && ("part_$part") ;;
+  esac || failed+=("$part")
+  rm -rf "$target/nightly/$part"
+  [[ ! -d $reports ]] || cp -r "$reports" "$target/nightly/$part"
+done
+if ((${#failed[@]})); then
+  echo "FAILED. To repeat: NIGHTLY_SEED=$seed tests/nightly.sh ${failed[*]}"
+  exit 1
+fi
+echo "all green in $SECONDS s"
