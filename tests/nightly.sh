@@ -66,7 +66,7 @@ for part; do
     *) reports=$target/tests && ("part_$part") ;;
   esac || failed+=("$part")
   rm -rf "$target/nightly/$part"
-  [[ ! -d $reports ]] || cp -r "$reports" "$target/nightly/$part"
+  [[ ! -d $reports ]] || cp -R "$reports" "$target/nightly/$part"
 done
 if ((${#failed[@]})); then
   echo "FAILED. To repeat: NIGHTLY_SEED=$seed tests/nightly.sh ${failed[*]}"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs tests. It needs no root, installs nothing, and leaves nothing outside the checkout and the caches of cargo and pip.
 #
-#   tests/run.sh            the quick set: the phases code, unit, simulation, integration and redis, without their long tests
+#   tests/run.sh            the quick set: the phase code, an integration test of each module, and a part of Redis's suite
 #   tests/run.sh all        everything that a change has to pass. tests/setup.sh installs its tools; some tests need root
 #   tests/run.sh one NAME   the tests of tests/tests whose path has NAME: a file or a function. Options of `cargo test` may follow
 #   tests/run.sh repeat TIMES PATTERN [PHASE...]
@@ -87,7 +87,7 @@ phase_build() {
 
 phase_code() {
   # These tests read all sources.
-  inputs=$(all_inputs) run_tests "$(nproc)" <"$report/code.json"
+  set=${set/quick/all} inputs=$(all_inputs) run_tests "$(nproc)" <"$report/code.json"
 }
 
 phase_unit() {
@@ -248,7 +248,7 @@ summarise() {
   (($(count unchanged) == 0)) || echo "$(count unchanged) tests had passed on the same inputs, and did not run again."
   [[ ! -s $report/times ]] || echo "$(count passed) passed, $(count failed) failed, $(count skipped) skipped"
   if [[ $set == quick ]]; then
-    echo "Left out: $(count long) long tests (tests/cases/long-tests), most of the suites of Redis and Valkey,"
+    echo "Left out: $(count long) integration tests, the unit tests and simulations, most of the suites of Redis and Valkey,"
     echo "loom, format, lints, documentation, and the checks of interface and dependencies. To run everything: tests/run.sh all"
   fi
 }
@@ -272,7 +272,7 @@ set=all
 repetition=()
 phases=(format scripts dependencies build code unit integration redis simulation loom lints documentation api)
 case ${1:-quick} in
-  quick | changed) set=quick phases=(code unit integration redis simulation) ;;
+  quick | changed) set=quick phases=(code integration redis) ;;
   all | one) ;;
   repeat)
     [[ $# -ge 3 && $2 =~ ^[1-9][0-9]*$ ]] || usage
@@ -324,9 +324,7 @@ if ! grep -q 'build *FAILED' "$report/phases"; then
   ! is_wanted unit integration || use_reference
   run_wanted code
   if [[ $set == quick ]]; then
-    # The quick part of Redis's suite leaves enough processor time for tests that have time limits.
-    run_beside redis 'unit simulation'
-    run_wanted integration
+    run_wanted integration redis
   else
     run_wanted unit
     run_beside 'integration redis' 'lints documentation api simulation loom'

@@ -57,7 +57,7 @@ make_image() {
 }
 
 make_chart() {
-  cp -r docker/helm/eagledb "$work/chart"
+  cp -R docker/helm/eagledb "$work/chart"
   sed -i "s|^image: .*|image: $image|" "$work/chart/values.yaml"
   helm package "$work/chart" --version "$version" --app-version "$version" --destination "$files"
 }

@@ -43,7 +43,23 @@ impl LongTests {
         listed.get(test).or_else(|| listed.get(module_of(test)))
     }
 
-    pub fn is_quick(&self, program: &str, test: &str) -> bool {
+    /// The quick set: the tests with a `+`, and in each other module the first test that is not listed.
+    pub fn quick_set<'t>(&self, program: &str, tests: &'t [String]) -> BTreeSet<&'t str> {
+        let names = tests.iter().map(String::as_str);
+        let (mut chosen, short): (BTreeSet<_>, _) = names
+            .filter(|test| self.is_quick(program, test))
+            .partition(|test| self.find(program, test).is_some());
+        let mut modules: BTreeSet<_> = chosen.iter().map(|test| module_of(test)).collect();
+        chosen.extend(
+            short
+                .into_iter()
+                .filter(|test| modules.insert(module_of(test))),
+        );
+        chosen
+    }
+
+    /// Whether the test may be in the quick set.
+    fn is_quick(&self, program: &str, test: &str) -> bool {
         self.find(program, test)
             .is_none_or(|listed| listed.is_quick)
     }
@@ -83,6 +99,13 @@ fn module_of(test: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_quick_set_has_one_test_of_each_module() {
+        let list = LongTests::parse("- 9 p a::1\n+ 7 p b::2\n- 9 p c::\n");
+        let tests = ["a::1", "a::2", "a::3", "b::1", "b::2", "c::1"].map(str::to_owned);
+        assert_eq!(list.quick_set("p", &tests), ["a::2", "b::2"].into());
+    }
 
     #[test]
     fn a_test_is_quick_unless_it_or_its_module_is_left_out() {
