@@ -175,3 +175,27 @@ fn libraries_that_differ_between_shards_stop_the_move() {
         "{said}"
     );
 }
+
+#[test]
+fn the_libraries_of_the_target_are_checked_before_any_change() {
+    let [old, new] = [(); 2].map(|()| Launch::eagledb().start());
+    let load = |server: &Server, library: &str, function: &str| {
+        let code =
+            format!("#!lua name={library}\nredis.register_function('{function}', function() end)");
+        assert_eq!(
+            server.client().call(&["FUNCTION", "LOAD", &code]).text(),
+            library
+        );
+    };
+    load(&old, "lib", "f");
+    load(&new, "lib", "g");
+    let said = begin(&old, &new, "--check").finish().failure();
+    assert!(said.contains("--replace replaces it"), "{said}");
+    begin(&old, &new, "--check --replace").finish().success();
+    load(&new, "other", "F");
+    let said = begin(&old, &new, "--yes --replace").finish().failure();
+    assert!(
+        said.contains("function f is in") && said.contains("Nothing was changed"),
+        "{said}"
+    );
+}

@@ -1,7 +1,7 @@
 //! The function libraries of all old primaries, which each new primary gets.
 
 use crate::outcome::{Failure, fail};
-use crate::peer::{Peer, text_of};
+use crate::peer::{Peer, field_of, items_of, text_of};
 use eagle_core::resp::Reply;
 use eagle_rdb::{Compression, Versions, dump, function};
 use std::collections::BTreeMap;
@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 pub(super) struct Libraries {
     /// By name: the code, and the first primary that has it.
     found: BTreeMap<Vec<u8>, (Vec<u8>, String)>,
+    /// By the name of a function in lower case: its library, and the first primary that has it.
+    functions: BTreeMap<String, (String, String)>,
     /// One for each primary that does not show its libraries.
     pub warnings: Vec<String>,
 }
@@ -42,7 +44,55 @@ impl Libraries {
                 ));
             }
         }
+        for (function, library) in functions_of(old)? {
+            self.check_name(&function, &library, &address)?;
+            self.functions
+                .entry(function)
+                .or_insert((library, address.clone()));
+        }
         Ok(())
+    }
+
+    /// Fails if `new` would refuse the libraries, or would lose one of its own although `may_replace` is false.
+    pub fn check_target(&self, new: &mut Peer<'_>, may_replace: bool) -> Result<(), Failure> {
+        if self.found.is_empty() {
+            return Ok(());
+        }
+        let mut present = Libraries::default();
+        present.add(new)?;
+        for (function, (library, address)) in &present.functions {
+            if !self.found.contains_key(library.as_bytes()) {
+                self.check_name(function, library, address)?;
+            }
+        }
+        if may_replace {
+            return Ok(());
+        }
+        if !present.warnings.is_empty() {
+            return fail(format!(
+                "{} refuses FUNCTION DUMP, so its libraries cannot be compared. --replace replaces those of the same names",
+                new.address
+            ));
+        }
+        for (name, (code, address)) in &present.found {
+            if self.found.get(name).is_some_and(|(other, _)| other != code) {
+                return fail(format!(
+                    "{address} has another function library named {}. --replace replaces it",
+                    name.escape_ascii()
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if another library has a function of this name.
+    fn check_name(&self, function: &str, library: &str, address: &str) -> Result<(), Failure> {
+        match self.functions.get(function) {
+            Some((other, owner)) if other != library => fail(format!(
+                "the function {function} is in the library {other} of {owner}, and in {library} of {address}. Rename or delete one"
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// The payload for FUNCTION RESTORE; `None` if there is no library.
@@ -53,6 +103,22 @@ impl Libraries {
         }
         (!encoded.is_empty()).then(|| dump::seal(encoded))
     }
+}
+
+/// The name of each function in lower case, and its library. There are none if the server refuses FUNCTION LIST.
+fn functions_of(peer: &mut Peer<'_>) -> Result<Vec<(String, String)>, Failure> {
+    let text = |reply, name| field_of(reply, name).map(text_of).unwrap_or_default();
+    let (listed, mut found) = (peer.try_call(&["FUNCTION", "LIST"])?, Vec::new());
+    for library in listed.iter().flat_map(items_of) {
+        for function in field_of(library, "functions")
+            .into_iter()
+            .flat_map(items_of)
+        {
+            let name = text(function, "name").to_ascii_lowercase();
+            found.push((name, text(library, "library_name")));
+        }
+    }
+    Ok(found)
 }
 
 /// The first line is `#!ENGINE name=NAME`, perhaps with quotes.

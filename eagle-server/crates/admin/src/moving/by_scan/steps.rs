@@ -114,6 +114,9 @@ fn check(options: &Move, old: &Side<'_>, new: &Side<'_>) -> Result<bool, Failure
         let info = peer.info()?;
         findings.check_indexes(peer, &info, "by --by-scan")?;
     }
+    for peer in &mut new_peers {
+        libraries.check_target(peer, options.replace)?;
+    }
     if !old.is_cluster() && new.primaries.len() > 1 {
         findings.warning(
             "the new cluster has several shards, so a command or a script cannot combine keys of any slots.".to_owned(),
