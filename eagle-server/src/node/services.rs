@@ -5,6 +5,7 @@ use super::archiving::Archiving;
 use super::cursors::Cursors;
 use super::series_counts::SeriesCounts;
 use crate::indexing::Indexes;
+use crate::repl::ancestry::Ancestry;
 use bytes::Bytes;
 use eagle_base::config::Differences;
 use eagle_cluster::sharing::{Spread, Subject, file::Log};
@@ -16,6 +17,7 @@ use eagle_persist::shm_pool::ShmPool;
 use eagle_search::schema::Schema;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::broadcast;
@@ -34,6 +36,10 @@ pub(crate) struct Services {
     pub fsynced_from: Mutex<Option<u64>>,
     /// This primary serves nobody until it has compared its data with those of its replicas, as last measured.
     pub compares_data: AtomicBool,
+    /// The ancestry of the data, and the one in the file.
+    pub ancestry: Mutex<(Ancestry, Option<Ancestry>)>,
+    /// The files with data that a primary has replaced after a loss, as last measured.
+    pub kept_copies: Mutex<BTreeSet<PathBuf>>,
     pub repair: super::repair::Repair,
     pub sentinel_clients: Mutex<SentinelClients>,
     pub archiving: Archiving,

@@ -7,7 +7,7 @@ use eagle_core::pmem::MediumKind;
 use eagle_core::store::{Keyspace, OpenReport};
 use eagle_persist::aof::lost_end::{self, LostEnd};
 use eagle_persist::aof::written::{Standing, is_altered, standing};
-use eagle_persist::aof::{AofPlace, FoundFiles};
+use eagle_persist::aof::{AofPlace, FoundFiles, Part};
 use eagle_persist::load::Marks;
 use eagle_persist::old_pool::Reason;
 use std::io;
@@ -31,7 +31,7 @@ pub fn look(settings: &Config) -> Result<Option<Files>, String> {
         return Ok(None);
     };
     // Redis versions before 7 start with an empty file.
-    let is_empty = replay::total_bytes(&found.place, &found.manifest)? == 0
+    let is_empty = replay::total_bytes(&found.place, &found.manifest) == Ok(0)
         && !found
             .manifest
             .base
@@ -73,6 +73,15 @@ impl Files {
             manifest,
             changed_at_ns,
         } = &self.found;
+        if let Err(error) = replay::total_bytes(place, manifest) {
+            let is_gone = |part: &Part| matches!(place.path_of(&part.name).try_exists(), Ok(false));
+            // Only a pool that has written append-only files can have their data.
+            if keyspace.is_empty() || keyspace.note().is_none() || !manifest.live().any(is_gone) {
+                return Err(error);
+            }
+            let cause = "One of the append-only files is missing, but the pool is intact";
+            return report_aside(place.set_aside(), cause).map(|()| None);
+        }
         let outlived = report.recovered && report.medium == MediumKind::Dax;
         let unreadable = |error| format!("Can't read the append-only files: {error}");
         match standing(keyspace, place, manifest, outlived).map_err(unreadable)? {
@@ -118,9 +127,9 @@ impl Files {
         let FoundFiles {
             place, manifest, ..
         } = &self.found;
-        let end = replay::load_to_end(node, place, manifest)?;
+        let (end, extent) = replay::load_to_end(node, place, manifest)?;
         node.services().files_end.get_or_init(|| end);
-        let noted = replay::adopt_at(node, place, manifest, end).and_then(|()| {
+        let noted = replay::adopt_at(node, place, manifest, end, extent).and_then(|()| {
             // Marks the snapshot file as known. Otherwise it would be loaded once `appendonly` is turned off.
             node.keyspace.set_origin(self.snapshot.unwrap_or_default())
         });

@@ -1,6 +1,7 @@
 //! Replication: the replication ID and stream position, this node's replicas, and the link to its own primary if it
 //! is a replica.
 
+pub(crate) mod ancestry;
 mod failover;
 mod feed;
 pub mod follow;

@@ -283,6 +283,8 @@ fn run_node(
     node.set_replacement(opened.replacement);
     node.repair().failures.store(failures, Ordering::Relaxed);
     command::own_files::note_place(&node);
+    command::ancestry::restore(&node);
+    command::kept_copy::find(&node);
     if opened.is_saved {
         command::own_files::note_snapshot(&node, &settings, 0);
     }

@@ -35,8 +35,8 @@ type PauseState = Option<(u64, PauseMode)>;
 pub struct Pause {
     /// The latest end of any pause; 0 without one. Checked for every command, without the lock.
     until_ms: AtomicU64,
-    /// One for each [`PausedBy`], then the hold, then the start.
-    pauses: Mutex<[PauseState; START + 1]>,
+    /// One for each [`PausedBy`], then the hold, the start and the base.
+    pauses: Mutex<[PauseState; BASE + 1]>,
     /// The client that has begun the last hold, and when. It is locked before `pauses`.
     holder: Mutex<Option<(u64, Instant)>>,
     ended: Notify,
@@ -46,6 +46,8 @@ pub struct Pause {
 const HOLD: usize = 3;
 /// The place of the pause in which a starting node gets the shared users.
 const START: usize = 4;
+/// The place of the pause in which a promoted node completes its append-only files.
+const BASE: usize = 5;
 
 /// The longest wait if no pause is in force: the client then waits only for slot locks.
 const OTHER_WAIT_MS_MAX: u64 = 10;
@@ -78,6 +80,27 @@ impl Pause {
         self.publish(&pauses);
         drop(pauses);
         self.ended.notify_waiters();
+    }
+
+    /// Holds writes until [`Pause::end_base_if`] ends that.
+    pub(crate) fn await_base(&self) {
+        let mut pauses = self.pauses.lock();
+        pauses[BASE] = Some((u64::MAX, PauseMode::Write));
+        self.publish(&pauses);
+    }
+
+    pub(crate) fn awaits_base(&self) -> bool {
+        self.pauses.lock()[BASE].is_some()
+    }
+
+    /// `is_over` is called under the lock, so its result cannot end a later pause.
+    pub(crate) fn end_base_if(&self, is_over: impl FnOnce() -> bool) {
+        let mut pauses = self.pauses.lock();
+        if pauses[BASE].take_if(|_| is_over()).is_some() {
+            self.publish(&pauses);
+            drop(pauses);
+            self.ended.notify_waiters();
+        }
     }
 
     /// Holds writes for a backup that `client` takes. Returns false if a hold is in force already.
@@ -116,7 +139,7 @@ impl Pause {
     }
 
     /// Called with the lock held, so that `until_ms` always matches `pauses`.
-    fn publish(&self, pauses: &[PauseState; START + 1]) {
+    fn publish(&self, pauses: &[PauseState; BASE + 1]) {
         let ends = pauses.iter().flatten().map(|(until_ms, _)| *until_ms);
         self.until_ms
             .store(ends.max().unwrap_or(0), Ordering::Release);

@@ -4,7 +4,7 @@ use crate::lossless::{
     NEVER_MS, PRIMARY, REPLICA, has_record, served, shard_of, shard_with_witness, state,
 };
 use eagledb_tests::damage::{PoolImage, flip_text};
-use eagledb_tests::replicas::{LONG, wait_linked};
+use eagledb_tests::replicas::{LONG, follow, wait_linked};
 use eagledb_tests::{
     Client, Cluster, Kind, Launch, Reply, Server, admin, binary, tool, wait_for, wait_until,
 };
@@ -44,19 +44,19 @@ pub fn served_by_any(nodes: &[Server], command: &[&str]) -> Reply {
 }
 
 /// Sets `bar` at the primary and its replica.
-fn write(primary: &Server, value: &str) {
+pub fn write(primary: &Server, value: &str) {
     served(primary, &["GET", "bar"]);
     let mut client = primary.client();
     client.call(&["SET", "bar", value]).ok();
     assert!(client.call(&["WAIT", "1", "0"]).int() >= 1);
 }
 
-fn cut_power(node: &mut Server) {
+pub fn cut_power(node: &mut Server) {
     node.kill9();
     std::fs::remove_file(node.dir().join("eagle.pool")).unwrap();
 }
 
-fn value(nodes: &[Server]) -> String {
+pub fn value(nodes: &[Server]) -> String {
     served_by_any(nodes, &["GET", "bar"]).text()
 }
 
@@ -94,7 +94,7 @@ fn a_primary_whose_append_only_file_lacks_the_last_writes_hands_over() {
     assert_eq!(value(&nodes), "new");
 }
 
-fn fsyncing(launch: Launch) -> Launch {
+pub fn fsyncing(launch: Launch) -> Launch {
     launch
         .option("appendonly", "yes")
         .option("appendfsync", "always")
@@ -199,7 +199,7 @@ fn with_damaged_replica() -> Vec<Server> {
     nodes
 }
 
-fn wait_logged(node: &Server, line: &str) {
+pub fn wait_logged(node: &Server, line: &str) {
     wait_until(line, LONG, || node.log().contains(line));
 }
 
@@ -687,6 +687,14 @@ fn no_stale_copy_replaces_a_pool_that_cannot_be_opened() {
     });
     // As the log advises.
     assert!(nodes[REPLICA].stop().success());
+    nodes[PRIMARY].kill9();
+    nodes[PRIMARY].start();
+    wait_until("the primary to stop again", LONG, || {
+        assert!(nodes[2].client().call(&["GET", "bar"]).error().is_some());
+        nodes[PRIMARY]
+            .log_since_start()
+            .contains("cannot open its pool")
+    });
     std::fs::remove_file(pool).unwrap();
     nodes[REPLICA].start();
     assert_eq!(value(&nodes), "newest");
@@ -703,4 +711,59 @@ fn a_lossless_primary_does_not_wait_for_an_asynchronous_replica_that_has_less() 
     cut_power(&mut nodes[PRIMARY]);
     nodes[..2].iter_mut().for_each(Server::start);
     assert_eq!(value(&nodes), "new");
+}
+
+#[test]
+fn a_promoted_node_hands_back_to_its_intact_former_primary() {
+    let mut nodes = cluster(Launch::eagledb(), 1, 1);
+    wait_linked(&nodes[REPLICA]);
+    write(&nodes[PRIMARY], "kept");
+    nodes[PRIMARY].kill9();
+    served(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    served(&nodes[REPLICA], &["GET", "bar"]);
+    cut_power(&mut nodes[REPLICA]);
+    nodes.iter_mut().rev().for_each(Server::start);
+    wait_until("either node to follow", LONG, || {
+        let mut reports = nodes
+            .iter()
+            .map(|node| served(node, &["INFO", "replication"]));
+        reports.any(|report| report.text().contains("master_link_status:up"))
+    });
+    assert_eq!(value(&nodes), "kept");
+}
+
+#[test]
+fn a_sibling_counts_before_its_first_acknowledgement() {
+    let mut nodes = cluster(Launch::eagledb(), 1, 2);
+    nodes[1..].iter().for_each(wait_linked);
+    write(&nodes[PRIMARY], "old");
+    let wait_keys = |node: &Server, count| {
+        wait_until("the keys", LONG, || {
+            served(node, &["DBSIZE"]).int() == count
+        });
+    };
+    nodes[1..].iter().for_each(|node| wait_keys(node, 1));
+    nodes[PRIMARY].kill9();
+    served(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    served(&nodes[REPLICA], &["SET", "bar", "saved"]);
+    served(&nodes[REPLICA], &["SAVE"]);
+    served(&nodes[REPLICA], &["MSET", "bar", "new", "{bar}2", "new"]);
+    wait_keys(&nodes[2], 2);
+    cut_power(&mut nodes[REPLICA]);
+    nodes[REPLICA].start();
+    assert_eq!(value(&nodes[1..]), "new");
+}
+
+#[test]
+fn a_promoted_node_acknowledges_no_write_before_its_first_base_is_complete() {
+    let launch = fsyncing(Launch::eagledb()).option("repl-diskless-sync-delay", "0");
+    let [primary, mut node] = [launch.clone().start(), launch.start()];
+    served(&primary, &["SET", "bar", "old"]);
+    served(&node, &["CONFIG", "SET", "rdb-key-save-delay", "2000000"]);
+    follow(&node, &primary);
+    served(&node, &["REPLICAOF", "NO", "ONE"]);
+    node.client().call(&["SET", "bar", "new"]).ok();
+    cut_power(&mut node);
+    node.start();
+    assert_eq!(value(&[node]), "new");
 }

@@ -21,6 +21,7 @@ mod gates;
 mod handovers;
 mod health;
 mod json;
+mod kept_copies;
 mod killed_clients;
 mod late_requests;
 mod local_cluster;

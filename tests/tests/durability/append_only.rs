@@ -212,6 +212,8 @@ fn files_that_are_removed_or_replaced_are_reported_until_there_are_new_ones() {
     for fault in faults {
         fault(&folder).unwrap();
         wait_until("the finding", PATIENCE, is_reported);
+        let health = client.call(&["INFO", "health"]).text();
+        assert!(health.contains("loss_by_power_cut:everything"), "{health}");
         client.call(&["INCR", "count"]).int();
         assert_eq!(client.call(&["WAITAOF", "1", "0", "1"]).items()[0].int(), 0);
         client.call(&["CONFIG", "SET", "appendonly", "no"]).ok();
@@ -224,4 +226,47 @@ fn files_that_are_removed_or_replaced_are_reported_until_there_are_new_ones() {
     fs::remove_file(server.dir().join("eagle.pool")).unwrap();
     server.start();
     assert_eq!(server.client().call(&["GET", "count"]).text(), "4");
+}
+
+#[test]
+fn files_that_are_changed_in_place_are_reported_until_a_rewrite() {
+    let server = logged("always").start();
+    let (mut client, folder) = (server.client(), server.dir().join("appendonlydir"));
+    let is_reported = || {
+        server
+            .client()
+            .call(&["INFO", "health"])
+            .text()
+            .contains("aof_failing")
+    };
+    for (name, keeps_length) in [
+        ("1.incr.aof", false),
+        ("2.base.rdb", true),
+        ("manifest", true),
+    ] {
+        client.call(&["INCR", "count"]).int();
+        let path = folder.join(format!("appendonly.aof.{name}"));
+        let bytes = if keeps_length {
+            path.metadata().unwrap().len()
+        } else {
+            0
+        };
+        fs::write(path, vec![b'x'; bytes as usize]).unwrap();
+        client.call(&["INCR", "count"]).int();
+        wait_until("the finding", PATIENCE, is_reported);
+        client.call(&["BGREWRITEAOF"]);
+        wait_until("the finding to end", PATIENCE, || !is_reported());
+    }
+}
+
+#[test]
+fn an_intact_pool_is_served_although_an_increment_was_removed() {
+    let mut server = logged("always").start();
+    server.client().call(&["SET", "key", "kept"]).ok();
+    for name in ["appendonlydir/appendonly.aof.1.incr.aof", "eagle.pool"] {
+        server.kill9();
+        fs::remove_file(server.dir().join(name)).unwrap();
+        server.start();
+        assert_eq!(server.client().call(&["GET", "key"]).text(), "kept");
+    }
 }

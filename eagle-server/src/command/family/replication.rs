@@ -8,13 +8,15 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Command, Docs, Family, Flags, Scope, Traits};
+use crate::command::service::ancestry;
 use crate::command::service::backup;
 use crate::command::service::failover;
 use crate::command::service::follow;
 use crate::command::service::older_replicas;
 use crate::command::service::replication;
 use crate::command::service::sentinel;
-use crate::repl::{Feed, Handover, HandoverPhase, Member, Phase, Start, Transfer};
+use crate::repl::ancestry::CAPABILITY;
+use crate::repl::{Feed, Handover, HandoverPhase, Member, Phase, Replica, Start, Transfer};
 use crate::session::ADDRESS_BYTES_MAX;
 use eagle_base::config::special::PrimaryAddress;
 use eagle_base::config::topic::PoolLog;
@@ -128,6 +130,9 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
         }
     }
     lossless::before_sync(cx)?;
+    if offer.is_eagledb && offer.port != 0 {
+        ancestry::note_replica(cx.node);
+    }
     let replicas = &cx.node.replicas;
     let join = || replicas.join(&info, offer.clone(), from.is_some());
     let offset = from.map(|(id, offset, _)| Ok::<_, CommandError>((id, parse_integer(offset)?)));
@@ -152,6 +157,8 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
         {
             replicas.partial.fetch_add(1, Relaxed);
             let feed = Feed::new(join(), start);
+            // Its data are a part of this history, and it may get writes long before it acknowledges any.
+            note_follower(cx, feed.replica());
             // Under another ID it may have followed another primary, which has left out more.
             let is_own_id = cx.node.history.identity().id.as_bytes() == id;
             let earlier = earlier.filter(|earlier| is_own_id || !earlier.is_whole());
@@ -388,6 +395,10 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             }
         }
     }
+    if words.ends_with(&[b"capa", CAPABILITY]) {
+        cx.out.simple(ancestry::announcement(cx.node).reply());
+        return Ok(Flow::Done);
+    }
     // A replica has told its port by now, and waits for this reply before it sends PSYNC.
     if cx.may_block
         && !had_capabilities
@@ -438,15 +449,22 @@ fn acknowledge(cx: &mut Context<'_>, value: &[u8], rest: &[&[u8]]) {
         {
             *replica.setup.lock() = crate::repl::setup::Setup::parse(text);
         }
-        if let Some(cluster) = cx.node.cluster.as_ref().filter(|_| !replica.has_acked()) {
-            let address = replica.offer.name(&replica.client);
-            cluster.act(|state, _| eagle_cluster::lossless::Rules::note_follower(state, &address));
+        if !replica.has_acked() {
+            note_follower(cx, &replica);
         }
         replica.acknowledge(position, cx.now_ms / 1000);
         if cx.session.replica_term.is_some() {
             cx.thread.lossless.acknowledge(info.id, position);
         }
         replicas.acknowledged.notify_waiters();
+    }
+}
+
+/// Saves that the replica follows this primary's history, for a comparison after a loss of data.
+fn note_follower(cx: &Context<'_>, replica: &Replica) {
+    if let Some(cluster) = &cx.node.cluster {
+        let address = replica.offer.name(&replica.client);
+        cluster.act(|state, _| eagle_cluster::lossless::Rules::note_follower(state, &address));
     }
 }
 

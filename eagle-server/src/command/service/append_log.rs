@@ -1,6 +1,6 @@
 //! The append-only file of a node: started at startup or by CONFIG SET, and rewritten on command or when it has grown.
 
-use super::saving;
+use super::{fsync_claim, saving};
 use crate::node::shutdown::ShutdownRequest;
 use crate::node::{Node, unix_ms};
 use eagle_base::config::{Change, Config};
@@ -165,11 +165,31 @@ pub fn keeps_from_ending(node: &Node, request: ShutdownRequest) -> bool {
     is_lost && !request.force
 }
 
+/// Whether replies must wait for the disk, but the files do not have the dataset yet.
+fn lacks_base(node: &Node) -> bool {
+    let log = &node.append_log;
+    node.config.load().persistence.appendonly
+        && fsync_claim::fsyncs_always(node)
+        && log.on_disk.position().is_none()
+        // Writes go on or are refused in these cases, and health reports them.
+        && !(log.is_file_missing() || log.is_failing() || node.is_damaged())
+}
+
+/// Call it at a promotion, with all slots locked. The base after a full synchronisation may not be complete yet.
+pub(super) fn pause_until_base(node: &Node) {
+    if lacks_base(node) {
+        tracing::warn!("Writes wait until the append-only files are complete (appendfsync always)");
+        node.pause.await_base();
+    }
+}
+
 /// Does the work that is due. Called several times a second.
 pub fn follow(node: &Arc<Node>) {
     let config = node.config.load();
     let log = &node.append_log;
     log.set_terms(terms(node, &config));
+    node.pause
+        .end_base_if(|| node.following.is_replica() || !lacks_base(node));
     if node.loading.current().is_some() || node.saving.in_background() || node.is_damaged() {
         return;
     }

@@ -1,5 +1,6 @@
 //! What the node does by itself, or on a command: eviction, snapshots, following a primary, failover, ending.
 
+pub(crate) mod ancestry;
 pub mod append_log;
 pub(crate) mod backup;
 pub mod confirmation;
@@ -11,6 +12,7 @@ pub mod follow;
 pub(crate) mod fsync_claim;
 pub mod headroom;
 pub mod health;
+pub(crate) mod kept_copy;
 pub(crate) mod key_names;
 pub mod key_sizes;
 pub mod libraries;

@@ -4,7 +4,7 @@
 use crate::command::notify::clock::{CLOCK_MASK, idle_s, lfu_clock, lru_clock};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::service::libraries::load_libraries;
-use crate::command::service::{own_files, pool_file};
+use crate::command::service::{ancestry, own_files, pool_file};
 use crate::node::{Node, unix_ms};
 use crate::repl::{Batch, Job};
 use eagle_base::config::Differences;
@@ -14,6 +14,7 @@ use eagle_base::process::affinity::Work;
 use eagle_base::process::threads;
 use eagle_core::store::{Access, DATABASES_MAX};
 use eagle_persist::encoder::Spelling;
+use eagle_persist::extent::{self, Extent};
 use eagle_persist::load::{self, LoadError, Loaded, Options};
 use eagle_persist::saving::SaveGuard;
 use eagle_persist::snapshot::{self, Form, Parts, Plan, Progress};
@@ -265,6 +266,11 @@ pub fn load(
     add_functions(node, &loaded.functions, present)?;
     if !resumed && !node.following.is_replica() {
         node.history.renew(&node.keyspace, &node.keyspace.pin());
+    }
+    let mut notes = loaded.notes.iter();
+    if resumed && let Some((_, text)) = notes.find(|(name, _)| name == extent::NOTE.as_bytes()) {
+        let extent = Extent::parse(&String::from_utf8_lossy(text));
+        ancestry::note_loaded(node, extent.unwrap_or_default());
     }
     if let Some(origin) = origin {
         node.keyspace

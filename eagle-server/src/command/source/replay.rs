@@ -12,6 +12,7 @@ use crate::command::request::context::Flow;
 use crate::command::request::errors;
 use crate::command::request::table::{Lookup, table};
 use crate::command::run::batch::Batch;
+use crate::command::service::ancestry;
 use crate::command::service::saving::{self, Present};
 use crate::command::source::failure;
 use crate::node::services::FilesEnd;
@@ -25,6 +26,7 @@ use eagle_persist::aof::form::Flaw;
 use eagle_persist::aof::read::{Fault, Requests};
 use eagle_persist::aof::written::{Ledger, StreamEnd, note_content};
 use eagle_persist::aof::{AofPlace, Manifest, Part, offset, tail};
+use eagle_persist::extent::Extent;
 use eagle_persist::load::{self, Options};
 use eagle_persist::loading::LoadGuard;
 use std::fs::{self, File};
@@ -44,6 +46,9 @@ const HOLD_MAX: Duration = Duration::from_millis(10);
 /// The first bytes of snapshots, of Redis and of Valkey.
 const SIGNATURES: [&[u8]; 2] = [b"REDIS", b"VALKE"];
 
+/// The commands in a stream that change no data.
+const NO_WRITES: [&[u8]; 3] = [b"ping", b"replconf", b"select"];
+
 /// Loads the files of `manifest` into the keyspace, which must be empty. The error text is meant as the last log line
 /// of the load; some files may be loaded by then. Never call it while holding a slot lock.
 pub fn load(node: &Arc<Node>, place: &AofPlace, manifest: &Manifest) -> Result<(), String> {
@@ -55,7 +60,7 @@ pub(crate) fn load_to_end(
     node: &Arc<Node>,
     place: &AofPlace,
     manifest: &Manifest,
-) -> Result<FilesEnd, String> {
+) -> Result<(FilesEnd, Extent), String> {
     let config = node.config.snapshot();
     let (total_bytes, now_s) = (total_bytes(place, manifest)?, unix_ms() / 1000);
     let quiet_bytes = config.debug.loading_process_events_interval_bytes;
@@ -69,6 +74,7 @@ pub(crate) fn load_to_end(
         out: Writer::new(Protocol::Resp2),
         failed: None,
         end: FilesEnd::default(),
+        extent: Extent::default(),
     };
     let mut parts = manifest.live().peekable();
     while let Some(part) = parts.next() {
@@ -86,13 +92,19 @@ pub(crate) fn load_to_end(
         );
     }
     saving::log_unreachable(node, &replay.config);
-    Ok(replay.end)
+    Ok((replay.end, replay.extent))
 }
 
 /// Records in the pool that these files, which were just loaded, hold all of its data. A new history begins, since the
 /// replication stream does not contain the load.
 pub fn adopt(node: &Node, place: &AofPlace, manifest: &Manifest) -> io::Result<()> {
-    adopt_at(node, place, manifest, FilesEnd::default())
+    adopt_at(
+        node,
+        place,
+        manifest,
+        FilesEnd::default(),
+        Extent::default(),
+    )
 }
 
 /// Like [`adopt`]. The new history continues the offsets of the files, so that no outdated copy in the shard has a higher one.
@@ -101,6 +113,7 @@ pub(crate) fn adopt_at(
     place: &AofPlace,
     manifest: &Manifest,
     end: FilesEnd,
+    extent: Extent,
 ) -> io::Result<()> {
     let keyspace = &node.keyspace;
     if let Some(offset) = end.offset {
@@ -110,6 +123,7 @@ pub(crate) fn adopt_at(
     if !node.following.is_replica() {
         node.history.renew(keyspace, &keyspace.pin());
     }
+    ancestry::note_loaded(node, extent);
     let id = node.history.identity().id;
     let stream = keyspace.ring_is_on().then(|| StreamEnd {
         history: &id,
@@ -151,6 +165,7 @@ struct Replay<'l> {
     failed: Option<String>,
     /// As of the last complete request or transaction.
     end: FilesEnd,
+    extent: Extent,
 }
 
 impl Replay<'_> {
@@ -306,17 +321,22 @@ impl Replay<'_> {
                     }
                     Ok(false) => {
                         self.end.offset = offset::reached(requests).or(self.end.offset);
+                        offset::extend(&mut self.extent, requests, false);
                         return Ok((whole, None));
                     }
                     Err(fault) => return Ok((whole, Some(fault))),
                 }
-                self.run(&mut batch, &mut session, &requests.words(), name)?;
+                let words = requests.words();
+                self.run(&mut batch, &mut session, &words, name)?;
+                let is_write = !NO_WRITES.iter().any(|it| words[0].eq_ignore_ascii_case(it));
+                drop(words);
                 if session.demand.is_some() {
                     // The request waits for room, which comes only while this thread is not pinned.
                     break;
                 }
                 if !session.in_multi() {
                     self.note_end(requests, whole == position);
+                    offset::extend(&mut self.extent, requests, is_write);
                     whole = requests.position();
                 }
                 rest(self.config.debug.key_load_delay);

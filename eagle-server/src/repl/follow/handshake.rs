@@ -1,6 +1,7 @@
 //! The start of a connection to the primary: this node introduces itself and says which data it has.
 
 use super::wire::Wire;
+use crate::repl::ancestry::{self, Announcement};
 use eagle_cluster::outbound::configured_auth;
 use eagle_core::resp::{Reply, ReplyLimits};
 pub use eagle_persist::transfer::AS_VALKEY;
@@ -39,6 +40,14 @@ fn shown(line: &[u8]) -> String {
 
 /// Introduces this node to the primary.
 pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
+    introduce(wire, own).map(drop)
+}
+
+/// Like [`greet`]. Returns the primary's description of its data, if it gives one.
+pub(crate) fn introduce(
+    wire: &mut Wire,
+    own: &Introduction<'_>,
+) -> io::Result<Option<Announcement>> {
     wire.send(&[&[b"PING"]])?;
     let pong = wire.line().map_err(|error| match error.kind() {
         ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset if !wire.is_tls() => io::Error::other(
@@ -76,6 +85,8 @@ pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
         b"psync2",
         b"capa",
         b"eagledb",
+        b"capa",
+        ancestry::CAPABILITY,
     ]];
     let port: &[&[u8]] = &[b"REPLCONF", b"listening-port", port.as_bytes()];
     requests.insert(0, port);
@@ -83,9 +94,11 @@ pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
         requests.push(address);
     }
     wire.send(&requests)?;
+    let mut announcement = None;
     for _ in &requests {
         // An old primary may not know these options, and works without them.
         let reply = wire.line()?;
+        announcement = Announcement::parse(&reply).or(announcement);
         if reply[0] == b'-' {
             tracing::info!(
                 "(Non critical) Master does not understand REPLCONF: {}",
@@ -95,7 +108,7 @@ pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
     }
     // Redis refuses this, and needs no version.
     wire.send(&[&AS_VALKEY.map(str::as_bytes)])?;
-    wire.line().map(drop)
+    wire.line().map(|_| announcement)
 }
 
 /// Asks the server for its ID in the cluster; `None` if it does not tell, as the user may not be allowed to ask.

@@ -6,8 +6,9 @@
 
 use super::content::Checksum;
 use super::growing::GrowingFile;
-use super::manifest::{AofPlace, BaseForm, Manifest};
+use super::manifest::{AofPlace, BaseForm, Manifest, ManifestError};
 use super::requests;
+use super::stamps::Stamps;
 use super::sum::Sum;
 use super::written::{ASIDE_BYTES_MAX, Ledger, Resume, StreamEnd, written_from};
 use crate::snapshot::Cut;
@@ -47,6 +48,7 @@ pub(super) struct Files {
     synced: u64,
     /// The file is not in the manifest yet, because its base is still being written.
     is_temporary: bool,
+    stamps: Stamps,
     /// The checksum of the last file alone, if it was begun by this process.
     last_checksum: Option<Checksum>,
     /// Bytes of all files in use: now, and after the last rewrite.
@@ -74,6 +76,7 @@ impl Files {
             is_between: true,
             synced: 0,
             is_temporary: true,
+            stamps: Stamps::default(),
             last_checksum,
             live_bytes: bytes,
             base_bytes: 0,
@@ -114,6 +117,7 @@ impl Files {
                 is_between: from.is_between,
                 synced: 0,
                 is_temporary: false,
+                stamps: Stamps::default(),
                 last_checksum,
                 live_bytes: base_bytes + bytes,
                 base_bytes,
@@ -146,6 +150,7 @@ impl Files {
             is_between: from.is_between,
             synced: 0,
             is_temporary: false,
+            stamps: Stamps::default(),
             last_checksum: None,
             live_bytes: manifest.bytes(place)?,
             base_bytes,
@@ -158,11 +163,52 @@ impl Files {
         (self.place.clone(), self.manifest.clone())
     }
 
-    /// A file that a start would not find, or the last one if another file has taken its name.
-    pub fn missing(&self) -> Option<PathBuf> {
+    /// A file that another program has removed, replaced or changed.
+    pub fn unusable(&mut self) -> Option<PathBuf> {
         if self.is_temporary {
             return None;
         }
+        self.missing().or_else(|| self.changed())
+    }
+
+    /// A file that was changed in place. The first call for a file notes its stamp.
+    fn changed(&mut self) -> Option<PathBuf> {
+        let parts = self.manifest.live();
+        let mut paths = Vec::from_iter(parts.map(|part| self.place.path_of(&part.name)));
+        self.stamps
+            .forget(|known| !paths.iter().any(|path| path == known));
+        let last = paths.pop()?;
+        if self.stamps.has_changed(&last, Some(self.bytes)) {
+            return Some(last);
+        }
+        if self.synced != self.bytes {
+            // NFS sets the time when it stores the bytes.
+            self.forget_last_stamp();
+        }
+        let is_listed = match Manifest::read(&self.place) {
+            Ok(Some(found)) => found.live().eq(self.manifest.live()),
+            Err(ManifestError::Invalid { .. }) => false,
+            _ => true,
+        };
+        let earlier = paths
+            .into_iter()
+            .find(|path| self.stamps.has_changed(path, None));
+        earlier.or_else(|| (!is_listed).then(|| self.place.manifest()))
+    }
+
+    /// Call it when the files are new, so that a change before the next check is noticed too.
+    pub fn note_stamps(&mut self) {
+        self.changed();
+    }
+
+    fn forget_last_stamp(&mut self) {
+        if let Some(last) = self.manifest.increments.last() {
+            self.stamps.forget(|known| known.ends_with(&last.name));
+        }
+    }
+
+    /// A file that a start would not find, or the last one if another file has taken its name.
+    fn missing(&self) -> Option<PathBuf> {
         let mut parts = self
             .manifest
             .live()
@@ -279,6 +325,7 @@ impl Files {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => error,
             };
+            self.forget_last_stamp();
             // Remove the partial write: some readers refuse a file that ends within a request.
             if written > 0 && disk::set_len(self.file.file(), self.bytes).is_ok() {
                 written = 0;
@@ -324,6 +371,7 @@ impl Files {
             let _ = disk::remove(&self.place.path_of(&name));
             return Err(error);
         }
+        self.forget_last_stamp();
         (self.manifest, self.file, self.bytes, self.synced) = (next, file, bytes, 0);
         self.last_checksum = Some(Checksum::default().with(&head));
         self.live_bytes += bytes;
@@ -377,6 +425,7 @@ impl Files {
         }
         self.manifest = next;
         self.is_temporary = false;
+        self.note_stamps();
         self.live_bytes = base_bytes + self.bytes;
         self.base_bytes = self.live_bytes;
         Ok(())

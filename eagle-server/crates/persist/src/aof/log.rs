@@ -221,7 +221,7 @@ impl AppendLog {
         self.trouble.load(Relaxed) != 0
     }
 
-    /// Whether one of the files was removed or replaced. The writer looks once a second.
+    /// Whether one of the files was removed, replaced or changed. The writer looks once a second.
     #[doc(hidden)]
     pub fn is_file_missing(&self) -> bool {
         self.is_file_missing.load(Relaxed)
@@ -352,6 +352,7 @@ impl AppendLog {
         let Some(reader) = self.keyspace.ring_archiver(files.position()) else {
             return Ok(false);
         };
+        files.note_stamps();
         *self.files.lock() = Some(files);
         self.start_writer(reader)?;
         let mut state = self.state.lock();

@@ -41,6 +41,7 @@ mod log;
 mod on_disk;
 pub mod requests;
 mod rewrite;
+mod stamps;
 pub mod sum;
 mod writer;
 

@@ -1,18 +1,21 @@
-//! The replication offset in the incremental files of a cluster node, as a `#` line:
+//! The replication offset in the incremental files of a node that replicates or is in a cluster, as `#` lines:
 //!
 //! ```text
 //! #OFFSET:<bytes of the stream before the next request>:<hash of that number>
+//! #HISTORY:<replication ID>
 //! ```
 //!
-//! It stands at the beginning of each file, and where a new process continues one. The requests after it are the stream, byte for byte.
+//! They stand at the beginning of each file, and where the process or the ID changes. The requests after them are the stream, byte for byte.
 //! So a node that has loaded its files knows their offset, and can tell whether a replica has more. A base has its offset as
 //! a note. When a full synchronisation replaces the stream, the old files end with the offset 0, which means unknown.
 
 use super::AppendLog;
 use super::read::Requests;
+use crate::extent::{Extent, parse_id};
 use xxhash_rust::xxh3::xxh3_64;
 
 const MARK: &str = "#OFFSET:";
+const HISTORY_MARK: &str = "#HISTORY:";
 
 /// The name of the note in a base.
 pub(super) const NOTE: &str = "eagledb-offset";
@@ -32,6 +35,35 @@ pub(super) fn parse(text: &[u8]) -> Option<u64> {
     parse_digits(words.next()?).filter(|&offset| line(offset).as_bytes() == text)
 }
 
+/// The ID is valid until the next offset line, as earlier releases write only those.
+pub(super) fn lines(offset: u64, id: &str) -> String {
+    format!("{}{HISTORY_MARK}{id}\r\n", line(offset))
+}
+
+pub(super) fn parse_history(text: &[u8]) -> Option<&str> {
+    parse_id(text.strip_prefix(HISTORY_MARK.as_bytes())?.trim_ascii_end())
+}
+
+/// Adds the requests that were read to `extent`. Call it after each complete request or transaction, and at the end of a file.
+#[doc(hidden)]
+pub fn extend<R>(extent: &mut Extent, requests: &mut Requests<R>, is_write: bool) {
+    if std::mem::take(&mut requests.has_jumped) {
+        extent.ids.clear();
+    }
+    match (requests.offset, &requests.history) {
+        (Some(offset), Some(id)) => {
+            if is_write {
+                extent.written = offset;
+            } else if extent.ids.is_empty() {
+                extent.written = offset - requests.len as u64;
+            }
+            extent.add(id, offset);
+        }
+        (None, _) if !is_write => {}
+        _ => extent.ids.clear(),
+    }
+}
+
 /// The offset of a base with these notes.
 pub fn of_base(notes: &[(Vec<u8>, Vec<u8>)]) -> Option<u64> {
     let note = notes.iter().find(|(name, _)| name == NOTE.as_bytes());
@@ -43,9 +75,10 @@ fn parse_digits(digits: &[u8]) -> Option<u64> {
     (offset <= OFFSET_MAX).then_some(offset)
 }
 
-/// Makes `log` write these lines. Call it before the log is turned on.
+/// Makes `log` write these lines.
 pub fn keep_in(log: &AppendLog) {
     log.state.lock().keeps_offsets = true;
+    log.wake_writer();
 }
 
 /// The offset after the last request that was read; `None` before the first offset line.

@@ -52,7 +52,7 @@ pub struct Requests<R> {
     window: Vec<u8>,
     /// Where the present request begins in the window, and its length.
     at: usize,
-    len: usize,
+    pub(super) len: usize,
     /// Where the window begins in the file.
     window_at: u64,
     scanner: Scanner,
@@ -62,6 +62,10 @@ pub struct Requests<R> {
     pub(super) offset: Option<u64>,
     /// See [`offset::first`].
     pub(super) first_offset: Option<u64>,
+    /// The replication ID for `offset`.
+    pub(super) history: Option<String>,
+    /// An offset line has not continued the requests before it.
+    pub(super) has_jumped: bool,
 }
 
 /// The length of the SELECT with which an incremental file begins, at most.
@@ -81,6 +85,8 @@ impl<R: Read> Requests<R> {
             odd_end: None,
             offset: None,
             first_offset: None,
+            history: None,
+            has_jumped: false,
         }
     }
 
@@ -136,7 +142,12 @@ impl<R: Read> Requests<R> {
             });
         }
         let sum = Sum::parse(&rest[..=end]);
-        self.offset = offset::parse(&rest[..=end]).or(self.offset);
+        if let Some(offset) = offset::parse(&rest[..=end]) {
+            self.has_jumped |= self.offset.replace(offset).is_some_and(|old| old != offset);
+            self.history = None;
+        } else if let Some(id) = offset::parse_history(&rest[..=end]) {
+            self.history = Some(id.to_owned());
+        }
         if self.window_at + self.at as u64 <= HEAD_BYTES_MAX {
             self.first_offset = self.first_offset.or(self.offset);
         }

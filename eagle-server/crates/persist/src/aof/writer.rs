@@ -100,7 +100,7 @@ struct AofWriter<'l> {
     /// The second of the last time stamp.
     stamped_s: u64,
     keeps_offsets: bool,
-    /// This thread has written no offset line into the last file yet.
+    /// This thread has written no offset line into the last file yet, or none with the present ID.
     lacks_offset: bool,
     waker: Waker,
 }
@@ -121,6 +121,8 @@ impl AofWriter<'_> {
             progress::step();
             let (mode, terms, ends_at, base_at) = {
                 let state = self.log.state.lock();
+                self.lacks_offset |= state.keeps_offsets && !self.keeps_offsets;
+                self.keeps_offsets = state.keeps_offsets;
                 (state.mode, state.terms, state.ends_at, state.base_at)
             };
             let round = self.log.on_disk.round();
@@ -149,17 +151,17 @@ impl AofWriter<'_> {
         }
     }
 
-    /// Notices files that were removed or replaced. It writes no new ones, as an operator may be putting a backup there.
+    /// Notices files that were removed, replaced or changed. It writes no new ones, as an operator may be putting a backup there.
     fn check_files(&mut self) {
         if self.checked_at.elapsed() < SECOND {
             return;
         }
         self.checked_at = Instant::now();
-        let missing = self.log.files.lock().as_ref().and_then(Files::missing);
+        let missing = self.log.files.lock().as_mut().and_then(Files::unusable);
         let was_missing = self.log.is_file_missing.swap(missing.is_some(), Relaxed);
         if let Some(path) = missing.filter(|_| !was_missing) {
             tracing::error!(
-                "The append-only file {} was removed or replaced, so a power cut would lose writes",
+                "The append-only file {} was removed or changed, so a power cut would lose writes",
                 path.display()
             );
         }
@@ -242,6 +244,8 @@ impl AofWriter<'_> {
             // This read came after the label was read and did not fail, so it is still the same stream under a new
             // ID.
             files.rename(label::history(&label));
+            self.lacks_offset = self.keeps_offsets;
+            self.note_offset(files, false);
         }
     }
 
@@ -288,7 +292,7 @@ impl AofWriter<'_> {
         if !self.lacks_offset || !files.is_between() {
             return;
         }
-        match files.annotate(offset::line(files.position()).as_bytes()) {
+        match files.annotate(offset::lines(files.position(), files.history()).as_bytes()) {
             Ok(()) => self.lacks_offset = false,
             Err(error) if error.is_spoiled => self.need_base(),
             Err(_) => {}

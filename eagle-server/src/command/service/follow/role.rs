@@ -4,7 +4,7 @@
 //! the replication stream is the same throughout.
 
 use crate::command::request::blocking;
-use crate::command::service::{replacement, sentinel};
+use crate::command::service::{ancestry, append_log, replacement, sentinel};
 use crate::node::{Node, unix_ms};
 use crate::repl::History;
 use crate::repl::Link;
@@ -93,6 +93,7 @@ pub fn follow_cluster(node: &Arc<Node>) {
     drop(locks);
     if recast.flush {
         empty(node);
+        ancestry::forget(node);
     }
 }
 
@@ -182,6 +183,7 @@ pub fn become_primary(node: &Node, guard: &Guard) {
         return replacement::give_up(node);
     }
     node.following.stop();
+    append_log::pause_until_base(node);
     note_configured(node, None);
     node.history.become_primary(&node.keyspace, guard);
     // They learn the new replication ID when they reconnect.

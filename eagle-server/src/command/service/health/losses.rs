@@ -7,6 +7,7 @@ use eagle_base::config::{Config, Fsync};
 use eagle_cluster::lossless;
 use eagle_core::pmem::MediumKind;
 use eagle_metrics::losses::Loss;
+use eagle_persist::aof::Mode;
 
 /// In the order of [`FAILURES`](eagle_metrics::losses::FAILURES). A replica acknowledges no writes, and has `None`.
 pub(crate) fn losses(node: &Node) -> Option<[Loss; 3]> {
@@ -14,7 +15,7 @@ pub(crate) fn losses(node: &Node) -> Option<[Loss; 3]> {
     let all = || {
         [
             by_crash(node, config),
-            by_power_cut(node, config).max(by_failover(node)),
+            by_power_cut_now(node, config).max(by_failover(node)),
             by_lost_machine(node),
         ]
     };
@@ -24,7 +25,7 @@ pub(crate) fn losses(node: &Node) -> Option<[Loss; 3]> {
 fn by_crash(node: &Node, config: &Config) -> Loss {
     match node.opened.0.path.is_some() && super::measured(node).pool_loss.is_none() {
         true => by_failover(node),
-        false => beyond_files(config).max(by_failover(node)),
+        false => beyond_present_files(node, config).max(by_failover(node)),
     }
 }
 
@@ -48,6 +49,25 @@ pub(super) fn covers_all_clients(node: &Node) -> bool {
     node.config.added().load().lossless.cluster_lossless != Some(LosslessMode::OnRequest)
 }
 
+fn by_power_cut_now(node: &Node, config: &Config) -> Loss {
+    match node.opened.0.medium {
+        MediumKind::Dax => Loss::Nothing,
+        _ => beyond_present_files(node, config),
+    }
+}
+
+fn beyond_present_files(node: &Node, config: &Config) -> Loss {
+    let log = &node.append_log;
+    if log.is_file_missing() || log.figures().mode == Mode::First {
+        Loss::Everything
+    } else if log.is_failing() {
+        Loss::LastWrites
+    } else {
+        beyond_files(config)
+    }
+}
+
+/// By the settings alone.
 pub(super) fn by_power_cut(node: &Node, config: &Config) -> Loss {
     match node.opened.0.medium {
         MediumKind::Dax => Loss::Nothing,

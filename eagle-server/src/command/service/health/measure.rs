@@ -1,7 +1,7 @@
 //! Measures what a judgement cannot wait for: disks, files, memory, and the pings of the cluster bus.
 
 use super::{cpu, examine, is_nearly_gone};
-use crate::command::service::pool_file;
+use crate::command::service::{kept_copy, pool_file};
 use crate::node::Node;
 use eagle_base::clock::unix_ms;
 use eagle_base::progress;
@@ -76,6 +76,7 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
 pub(crate) fn measure_anew(node: &Node) {
     let measured = measure(node);
     *node.health.measured.lock() = Some(measured);
+    kept_copy::forget_removed(node);
     if let Some(pool) = node.repair().beside_ahead.get() {
         let ahead = old_pool::find_released(pool, old_pool::Reason::Ahead);
         *node.repair().ahead.lock() = ahead;

@@ -26,7 +26,7 @@ use crate::session::PausedBy;
 use eagle_base::clock::unix_ms;
 use eagle_base::config::Config;
 use eagle_base::process::descriptors;
-use eagle_metrics::health::{Finding, Judgement, Measured, Reason, Refusals};
+use eagle_metrics::health::{Finding, Judgement, Measured, Reason, Refusals, listed};
 use eagle_metrics::released_health::{ReleasedFinding, ReleasedJudgement, ReleasedReason};
 use std::sync::atomic::Ordering;
 
@@ -150,7 +150,7 @@ fn append_log(case: &Case<'_>) -> Option<Finding> {
         return Some(Finding::critical(Reason::AofFailing, detail));
     }
     if log.is_file_missing() {
-        let detail = "A file was removed or replaced, so a power cut would lose writes. Set appendonly no, move the other files \
+        let detail = "A file was removed or changed, so a power cut would lose writes. Set appendonly no, move the other files \
                       away, and set it to yes.";
         return Some(Finding::critical(Reason::AofFailing, detail));
     }
@@ -186,12 +186,23 @@ fn damage(case: &Case<'_>) -> Option<Finding> {
 }
 
 fn left_out(case: &Case<'_>) -> Option<Finding> {
-    let pool = case.node.repair().ahead.lock().clone()?;
-    let detail = format!(
-        "The append-only files had been shortened, and were loaded. Only {} has the writes that they lacked.",
-        pool.display()
-    );
-    Some(Finding::warning(Reason::WritesLeftOut, detail))
+    let mut details = Vec::new();
+    if let Some(pool) = &*case.node.repair().ahead.lock() {
+        details.push(format!(
+            "The append-only files had been shortened, and were loaded. Only {} has the writes that they lacked.",
+            pool.display()
+        ));
+    }
+    let kept = case.node.services().kept_copies.lock();
+    if !kept.is_empty() {
+        let names = Vec::from_iter(kept.iter().map(|path| path.display().to_string()));
+        details.push(format!(
+            "A primary that had lost data has replaced those of this node, which are kept in {}. Bring back the keys that you \
+             need with `eagledb restore`, and remove each file.",
+            listed(&names)
+        ));
+    }
+    (!details.is_empty()).then(|| Finding::warning(Reason::WritesLeftOut, details.join(" ")))
 }
 
 fn pool_file(case: &Case<'_>) -> Option<Finding> {
@@ -246,6 +257,11 @@ fn clients(case: &Case<'_>) -> Option<Finding> {
 }
 
 fn pause(case: &Case<'_>) -> Option<Finding> {
+    if case.node.pause.awaits_base() {
+        let detail = "Writes wait until the append-only files of this new primary are complete. To accept them at the risk of a \
+                      power cut, set appendfsync everysec.";
+        return Some(Finding::warning(Reason::Paused, detail));
+    }
     let detail = "Commands wait because of CLIENT PAUSE.";
     let is_paused = case.node.pause.is_asked_by(PausedBy::Client, case.now_ms);
     is_paused.then(|| Finding::warning(Reason::Paused, detail))

@@ -17,7 +17,7 @@
 use super::shortage::Course;
 use crate::command::run::full_pool;
 use crate::command::service::libraries::load_libraries;
-use crate::command::service::saving;
+use crate::command::service::{ancestry, saving};
 use crate::node::{Node, unix_ms};
 use crate::repl::follow::{Length, Payload};
 use crate::repl::{Identity, Link, nameless};
@@ -294,12 +294,14 @@ fn replace(
     }
     let commit = |identity: &Identity| view.commit_rebased(offset, &identity.label(selected));
     let committed = node.history.replace(identity, commit).map_err(full)?;
+    node.append_log.doubt_on_disk();
     node.tell_caches(|tracking, to| tracking.invalidate_all(None, to));
     for db in 0..DATABASES_MAX as u8 {
         let keys = node.blocked.keys_of(db);
         node.blocked.post(keys.into_iter().map(|key| (db, key)));
     }
     drop(committed);
+    ancestry::note_replaced(node);
     load_libraries(node);
     Ok(())
 }

@@ -1,14 +1,15 @@
 //! The thread that follows a primary.
 
-use crate::command::service::{failover, replacement};
+use crate::command::service::{ancestry, failover, kept_copy, replacement};
 use crate::command::source::primary::apply::Applier;
 use crate::command::source::primary::incomplete::{self, FailedWrite, Failures};
 use crate::command::source::primary::shortage::{Course, Shortage};
 use crate::command::source::primary::{load, lossless, obstacle, while_followed};
 use crate::node::repair::Probe;
 use crate::node::{Node, Thread};
+use crate::repl::ancestry::Announcement;
 use crate::repl::follow::{
-    Answer, Dialing, Introduction, Payload, Wire, ask, greet, node_id, tell_node_id,
+    Answer, Dialing, Introduction, Payload, Wire, ask, introduce, node_id, tell_node_id,
 };
 use crate::repl::{HandoverPhase, History, Link, LinkPhase, random_hex_id};
 use eagle_base::config::Config;
@@ -162,12 +163,13 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     let mut wire = Wire::dial(link, dialing)?;
     tracing::info!("MASTER <-> REPLICA sync started");
     link.set_phase(LinkPhase::Handshake);
-    greet(&mut wire, &introduction(&config))?;
+    let primary = introduce(&mut wire, &introduction(&config))?;
     let cluster = node.cluster.as_ref().filter(|_| !link.leaves_cluster());
     if cluster.is_some() {
         check_identity(node, &mut wire)?;
     }
     if node.is_damaged() {
+        keep_copy(node, &mut wire, primary.as_ref())?;
         return report_primary(node, &mut wire);
     }
     let mut term = None;
@@ -227,6 +229,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
         }
         Answer::Full { id, offset } => {
             tracing::info!("Full resync from master: {id}:{offset}");
+            keep_copy(node, &mut wire, primary.as_ref())?;
             let selected = synchronize(node, &mut wire, id, offset, course)?;
             shortage.end();
             selected
@@ -239,12 +242,16 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
         }
         Answer::Refused(reason) => {
             tracing::info!("Master does not support PSYNC or is in error state (reply: {reason})");
+            keep_copy(node, &mut wire, primary.as_ref())?;
             tracing::info!("Retrying with SYNC...");
             wire.send(&[&[b"SYNC"]])?;
             wire.mute();
             synchronize(node, &mut wire, random_hex_id(), 0, course)?
         }
     };
+    if let Some(primary) = &primary {
+        ancestry::inherit(node, link, primary);
+    }
     link.set_obstacle(None);
     link.set_phase(LinkPhase::Connected);
     if let Some(cluster) = &node.cluster {
@@ -269,6 +276,34 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
         incomplete::mark(node, link)?;
     }
     ended
+}
+
+/// Keeps a copy of the data if the primary has lost some. If that fails, it ends the connection, and waits before the next one.
+fn keep_copy(node: &Node, wire: &mut Wire, primary: Option<&Announcement>) -> io::Result<()> {
+    /// Each attempt costs the primary a snapshot, and may fill this node's disk for a moment.
+    const PAUSE: Duration = Duration::from_secs(60);
+    let link = wire.link().clone();
+    // The copy is completed even if the connection is lost meanwhile.
+    let secure = |primary| kept_copy::secure(node, &link, primary, || drop(wire.keep_alive()));
+    let Some(Err(refusal)) = primary.map(secure) else {
+        wire.forgive_silence();
+        return Ok(());
+    };
+    link.hang_up();
+    link.set_phase(LinkPhase::Connect);
+    let is_over = || link.has_ended() || node.shutdown.is_requested();
+    if !is_over() && link.obstacle().as_ref() != Some(&refusal.text) {
+        tracing::warn!("No full resynchronization: {}", refusal.text);
+        link.set_obstacle(Some(refusal.text));
+    }
+    let copies = || node.services().kept_copies.lock().len();
+    let (began, before) = (Instant::now(), copies());
+    let is_changed = || copies() < before || refusal.path.exists();
+    // A damaged pool has asked for no snapshot.
+    while !node.is_damaged() && began.elapsed() < PAUSE && !is_over() && !is_changed() {
+        std::thread::sleep(SHORT_REST);
+    }
+    Err(io::Error::other("this replica keeps its data"))
 }
 
 /// A damaged pool takes neither a snapshot nor the stream. This tells its repair whether the primary could fill a new pool.

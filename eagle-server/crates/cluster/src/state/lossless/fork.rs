@@ -9,7 +9,7 @@ use crate::lossless::Holding;
 use crate::lossless::record::NODES_MAX;
 use crate::state::node::Node;
 use crate::state::open::ClusterState;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The bound of a node that has followed the present branch.
@@ -85,6 +85,25 @@ impl ClusterState {
             *bound = offset.min(*bound);
         }
         self.save(true);
+    }
+
+    /// The nodes of this shard that are not this primary's replicas yet, and share more of its history than the files with this
+    /// `offset` have. Its former primary may be one.
+    pub(super) fn fuller_former_members(&self, offset: u64) -> BTreeSet<NodeId> {
+        // The files of an unknown offset may have later writes.
+        let is_known = offset != 0 || self.lossless.progress.keys == 0;
+        let is_compared = is_known && self.me().serves_slots() && !self.is_lossless();
+        let fork = self.lossless.fork.iter().filter(|_| is_compared);
+        // `nodes.conf` may lack the shards of other nodes.
+        let is_late = |key| {
+            !self
+                .node(self.node(key).primary.unwrap_or(key))
+                .serves_slots()
+        };
+        fork.flat_map(|fork| &fork.bounds)
+            .filter(|(id, bound)| **bound > offset && self.lookup(id).is_some_and(is_late))
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     pub(super) fn note_follower_at(&mut self, address: &str) {

@@ -28,13 +28,22 @@ pub(super) struct Loss {
     pub left: Holding,
     /// The replicas that had failed before this node ended, and so have missed writes.
     outdated: BTreeSet<NodeId>,
+    /// Saved if they say that a pool is unreadable.
     answers: BTreeMap<NodeId, Holding>,
     /// The replica that was last asked to take over.
     heir: Option<NodeKey>,
-    /// Saved: the other replicas when this node was elected. They answer only once they have become its replicas.
+    /// Saved: other nodes of the shard when this node was promoted. They answer only once they have become its replicas.
     pub siblings: BTreeSet<NodeId>,
     /// The tick since which those are awaited.
     siblings_tick: u64,
+}
+
+impl Loss {
+    /// The replicas that cannot open their pools.
+    pub fn unreadable(&self) -> impl Iterator<Item = &NodeId> {
+        let answers = self.answers.iter();
+        answers.filter_map(|(id, held)| (*held == Holding::UNREADABLE).then_some(id))
+    }
 }
 
 impl Holding {
@@ -58,7 +67,12 @@ impl Holding {
 impl ClusterState {
     /// Call it at the start, before any message has come.
     pub(super) fn note_loss(&mut self, offset: u64) {
-        let siblings = self.lossless.loss.take().map(|loss| loss.siblings);
+        let saved = self
+            .lossless
+            .loss
+            .take()
+            .map(|loss| (loss.siblings, loss.answers));
+        let (siblings, answers) = saved.unwrap_or_default();
         let replicas = self.me().replicas.iter().map(|key| self.node(*key));
         let failed = replicas.filter(|node| node.is_failed());
         self.lossless.loss = Some(Loss {
@@ -67,9 +81,9 @@ impl ClusterState {
                 ..Holding::default()
             },
             outdated: failed.map(|node| node.id).collect(),
-            answers: BTreeMap::new(),
+            answers,
             heir: None,
-            siblings: siblings.unwrap_or_default(),
+            siblings,
             siblings_tick: 0,
         });
     }
@@ -94,6 +108,27 @@ impl ClusterState {
         if let Some(loss) = &mut self.lossless.loss {
             (loss.siblings, loss.siblings_tick) = (siblings, self.ticks);
             loss.answers.clear();
+        }
+    }
+
+    pub(super) fn await_former_members(&mut self, members: BTreeSet<NodeId>) {
+        for id in members {
+            let has_failed = self
+                .lookup(&id)
+                .is_some_and(|key| self.node(key).is_failed());
+            if let Some(loss) = &mut self.lossless.loss
+                && loss.siblings.len() < NODES_MAX
+            {
+                loss.siblings.insert(id);
+                loss.outdated.extend(has_failed.then_some(id));
+            }
+        }
+    }
+
+    pub(super) fn note_unreadable(&mut self, replicas: BTreeSet<NodeId>) {
+        if let Some(loss) = &mut self.lossless.loss {
+            let answers = replicas.into_iter().map(|id| (id, Holding::UNREADABLE));
+            loss.answers.extend(answers);
         }
     }
 
@@ -154,7 +189,10 @@ impl ClusterState {
 
     pub(super) fn on_holds(&mut self, sender: NodeId, holding: Holding) {
         if let Some(loss) = &mut self.lossless.loss {
-            loss.answers.insert(sender, holding);
+            let before = loss.answers.insert(sender, holding);
+            if (before == Some(Holding::UNREADABLE)) != (holding == Holding::UNREADABLE) {
+                self.save(true);
+            }
         }
     }
 

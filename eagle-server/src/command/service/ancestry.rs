@@ -1,0 +1,179 @@
+//! Keeps the node's [ancestry](crate::repl::ancestry) up to date. Its file exists from the first link with another EagleDB server on.
+
+use super::saving;
+use crate::node::Node;
+use crate::repl::Link;
+use crate::repl::ancestry::{Ancestry, Announcement};
+use eagle_base::config::{Config, EvictionPolicy};
+use eagle_base::whole_file::{Draft, sync_folder};
+use eagle_core::pmem::try_undamaged;
+use eagle_persist::aof::offset;
+use eagle_persist::extent::{Extent, end_of_writes};
+use std::io::{self, Write};
+use std::path::PathBuf;
+use xxhash_rust::xxh3::xxh3_128;
+
+const EXTENSION: &str = "ancestry";
+
+/// The path that the snapshot had at the start, with one more extension.
+pub(super) fn beside_snapshot(node: &Node, extension: &str) -> PathBuf {
+    let first = node.repair().first_snapshot.get().cloned();
+    let snapshot = first.unwrap_or_else(|| saving::file(&node.config.load()));
+    snapshot.with_added_extension(extension)
+}
+
+fn pool_id(node: &Node) -> u128 {
+    u128::from_be_bytes(node.keyspace.pool_id())
+}
+
+/// Whether the configuration says that any key may be lost.
+fn is_pure_cache(config: &Config) -> bool {
+    let policy = config.memory.maxmemory_policy;
+    let evicts_any = policy != EvictionPolicy::NoEviction && !policy.is_volatile();
+    let has_files = config.persistence.appendonly || !config.persistence.save.is_empty();
+    !has_files && (evicts_any || config.pool.pool_path.is_empty())
+}
+
+/// Reads the file. Call it before any data are loaded.
+pub(crate) fn restore(node: &Node) {
+    let path = beside_snapshot(node, EXTENSION);
+    let text = std::fs::read_to_string(&path);
+    let saved = text.ok().and_then(|text| Ancestry::parse(&text));
+    if saved.is_some() {
+        offset::keep_in(&node.append_log);
+    } else if path.exists() {
+        tracing::warn!("{} cannot be read, and is ignored", path.display());
+    }
+    let pool = pool_id(node);
+    let mut own = saved.clone().unwrap_or_else(|| Ancestry::new(pool, pool));
+    if own.pool != pool {
+        (own.pool, own.loaded) = (pool, Extent::default());
+        // A repair loses nothing, and an administrator who replaces the files wants the replicas to follow.
+        if !node.is_replacing_pool() {
+            own.origin = pool;
+        }
+    }
+    *node.services().ancestry.lock() = (own, saved);
+}
+
+/// Records the extent of the files that a start has just loaded.
+pub(in crate::command) fn note_loaded(node: &Node, mut extent: Extent) {
+    if !extent.ids.is_empty() {
+        extent.add(&node.history.identity().id, node.keyspace.ring_head());
+        node.services().ancestry.lock().0.loaded = extent;
+    }
+}
+
+/// Brings the file up to date, if there is one.
+pub(crate) fn save(node: &Node) {
+    if node.services().ancestry.lock().1.is_some() {
+        change(node, |_| ());
+    }
+}
+
+/// The node has deleted its data, and left its shard.
+pub(super) fn forget(node: &Node) {
+    node.services().ancestry.lock().0 = Ancestry::new(pool_id(node), rand::random());
+    save(node);
+}
+
+/// Call it before an EagleDB replica gets data from this node.
+pub(in crate::command) fn note_replica(node: &Node) {
+    change(node, |own| own.accepted = own.origin);
+}
+
+/// The data of this primary may replace those of this node.
+pub(super) fn accept(node: &Node, primary: &Announcement) {
+    change(node, |own| own.accepted = primary.origin);
+}
+
+/// This node has the data of its primary now.
+pub(in crate::command) fn inherit(node: &Node, link: &Link, primary: &Announcement) {
+    change(node, |own| {
+        (own.family, own.origin) = (primary.family, primary.origin);
+        own.accepted = primary.origin;
+        own.primary = match node.cluster {
+            Some(_) => 0,
+            None => address_hash(link),
+        };
+    });
+}
+
+/// A snapshot has replaced the data that were loaded at the start.
+pub(in crate::command) fn note_replaced(node: &Node) {
+    node.services().ancestry.lock().0.loaded = Extent::default();
+    save(node);
+}
+
+fn address_hash(link: &Link) -> u128 {
+    xxh3_128(format!("{}:{}", link.primary.host, link.primary.port).as_bytes())
+}
+
+/// Whether the primary's data stem from a loss that this node has not accepted yet.
+pub(super) fn is_new_loss(node: &Node, link: &Link, primary: &Announcement) -> bool {
+    let own = &node.services().ancestry.lock().0;
+    // A primary that has lost its whole directory has only its address left.
+    let is_related = own.family == primary.family || own.primary == address_hash(link);
+    is_related && own.accepted != primary.origin && !is_pure_cache(&node.config.load())
+}
+
+pub(in crate::command) fn announcement(node: &Node) -> Announcement {
+    let mut extent = extent_with(node, node.keyspace.ring_head());
+    let own = &node.services().ancestry.lock().0;
+    // Data that began with these files still have their writes when the stream has forgotten its first ID.
+    for (id, end) in own.loaded.ids.iter().filter(|_| own.origin == own.pool) {
+        extent.add(id, *end);
+    }
+    Announcement {
+        family: own.family,
+        origin: own.origin,
+        extent,
+    }
+}
+
+/// The extent of this node's data.
+pub(super) fn extent(node: &Node) -> Extent {
+    let head = node.keyspace.ring_head();
+    let written = try_undamaged(|| end_of_writes(&node.keyspace, head));
+    extent_with(node, written.unwrap_or(head))
+}
+
+/// The same, if the log ring has no write from the offset `written` on.
+fn extent_with(node: &Node, written: u64) -> Extent {
+    let (identity, head) = (node.history.identity(), node.keyspace.ring_head());
+    let names = Vec::from_iter(identity.names());
+    let mut extent = node.services().ancestry.lock().0.loaded.clone();
+    let is_continued = |last: &&(String, u64)| names.iter().any(|(id, _)| *id == last.0);
+    match extent.ids.last().filter(is_continued) {
+        Some((_, loaded_end)) if written <= *loaded_end => {}
+        Some(_) => extent.written = written,
+        None => (extent.written, extent.ids) = (written, Vec::new()),
+    }
+    for (id, next) in names.into_iter().rev() {
+        extent.add(id, head.min(next.saturating_sub(1)));
+    }
+    extent
+}
+
+/// Changes the ancestry, and saves it. If that fails, the next link tries again.
+fn change(node: &Node, edit: impl FnOnce(&mut Ancestry)) {
+    let (own, saved) = &mut *node.services().ancestry.lock();
+    edit(own);
+    // While a pool is being replaced, the file describes the old one, which may return.
+    if saved.as_ref() == Some(own) || node.is_replacing_pool() || is_pure_cache(&node.config.load())
+    {
+        return;
+    }
+    offset::keep_in(&node.append_log);
+    let path = beside_snapshot(node, EXTENSION);
+    let write = || -> io::Result<()> {
+        let mut draft = Draft::create(path.with_added_extension("tmp"), &path, 0o666)?;
+        draft.write_all(format!("{own}\n").as_bytes())?;
+        draft.replace()?;
+        sync_folder(&path)
+    };
+    match write() {
+        Ok(()) => *saved = Some(own.clone()),
+        Err(error) => tracing::warn!("Can't write {}: {error}", path.display()),
+    }
+}

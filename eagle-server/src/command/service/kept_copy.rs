@@ -1,0 +1,121 @@
+//! Before a primary that has lost data replaces those of this node, they are kept in a snapshot file of their own.
+//!
+//! This holds however that primary was chosen. Health reports each file until an administrator removes it. The name has the replication
+//! ID and the offset of the data, so the same data are kept only once.
+
+use super::ancestry::{self, beside_snapshot};
+use super::saving;
+use crate::node::Node;
+use crate::repl::Link;
+use crate::repl::ancestry::Announcement;
+use eagle_base::whole_file::{Draft, sync_folder};
+use eagle_persist::snapshot::{self, Form, Parts};
+use std::io::{self, BufWriter};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+const KEPT: &str = "kept-";
+const DRAFT: &str = "keeping";
+
+/// With so many files, the node waits for an administrator.
+const COPIES_MAX: usize = 4;
+
+/// The data are not kept, so they must not be replaced.
+pub(in crate::command) struct NotKept {
+    /// If an administrator creates this file, the data count as kept.
+    pub path: PathBuf,
+    /// The cause and the remedy.
+    pub text: String,
+}
+
+/// Lists the kept copies for the health report, and removes an incomplete one.
+pub(crate) fn find(node: &Node) {
+    let _ = std::fs::remove_file(beside_snapshot(node, DRAFT));
+    let prefix = beside_snapshot(node, KEPT);
+    let entries = prefix.parent().and_then(|folder| folder.read_dir().ok());
+    let paths = entries.into_iter().flatten().flatten().map(|it| it.path());
+    let prefix = prefix.as_os_str().as_encoded_bytes();
+    let kept = paths.filter(|path| path.as_os_str().as_encoded_bytes().starts_with(prefix));
+    *node.services().kept_copies.lock() = kept.collect();
+}
+
+/// Takes the files that an administrator has removed off the list.
+pub(super) fn forget_removed(node: &Node) {
+    let listed = node.services().kept_copies.lock().clone();
+    for path in listed {
+        if matches!(path.try_exists(), Ok(false)) {
+            node.services().kept_copies.lock().remove(&path);
+        }
+    }
+}
+
+/// Call it before the data of `primary` replace those of this node. It calls `beat` while it writes.
+pub(in crate::command) fn secure(
+    node: &Node,
+    link: &Link,
+    primary: &Announcement,
+    beat: impl FnMut(),
+) -> Result<(), NotKept> {
+    let is_damaged = node.is_damaged() || node.is_replacing_pool();
+    if !ancestry::is_new_loss(node, link, primary) || !is_damaged && node.keyspace.is_empty() {
+        return Ok(());
+    }
+    let own = ancestry::extent(node);
+    if !primary.extent.contains(&own) {
+        let id = own.complete_ids().next().unwrap_or_default();
+        let path = beside_snapshot(node, &format!("{KEPT}{id:.12}-{}", own.written));
+        find(node);
+        let count = node.services().kept_copies.lock().len();
+        let kept = if path.exists() {
+            sync_folder(&path)
+        } else if is_damaged {
+            Err(io::Error::other("its pool is damaged, and needs a salvage"))
+        } else if count >= COPIES_MAX {
+            Err(io::Error::other(format!(
+                "it has {count} kept copies already"
+            )))
+        } else {
+            write(node, link, &path, beat)
+        };
+        if let Err(error) = kept {
+            let text = format!(
+                "the primary has lost data, and this replica cannot keep a copy of its own first: {error}. Remove the cause, or \
+                 promote this replica. To give its data up, create the empty file {}",
+                path.display()
+            );
+            return Err(NotKept { path, text });
+        }
+        tracing::warn!(
+            "The primary has lost data, and may lack writes that this node has. The data of this node are kept as {}",
+            path.display()
+        );
+        node.services().kept_copies.lock().insert(path);
+    }
+    ancestry::accept(node, primary);
+    Ok(())
+}
+
+fn write(node: &Node, link: &Link, path: &Path, mut beat: impl FnMut()) -> io::Result<()> {
+    let form = Form {
+        key_delay: 0,
+        ..saving::form(node, &node.config.snapshot(), Parts::ALL)
+    };
+    let draft = Draft::create(beside_snapshot(node, DRAFT), path, 0o666)?;
+    let (out, _) = snapshot::stream_in(
+        path.parent().unwrap_or(Path::new(".")),
+        &node.keyspace,
+        &form,
+        &Arc::default(),
+        BufWriter::new(draft),
+        |_| Ok(Vec::new()),
+        |_| {
+            beat();
+            match link.has_ended() || node.shutdown.is_requested() {
+                true => Err(io::ErrorKind::Interrupted.into()),
+                false => Ok(None),
+            }
+        },
+    )?;
+    out.into_inner()?.replace()?;
+    sync_folder(path)
+}

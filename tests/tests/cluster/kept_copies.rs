@@ -1,0 +1,382 @@
+//! Whichever node wins after a power cut, the writes that only another one has are kept in a file, and reported.
+
+use crate::lossless::{PRIMARY, REPLICA, served};
+use crate::lost_data::{cluster, cut_power, fsyncing, value, wait_logged, write};
+use eagledb_tests::damage::{flip_text, reboot};
+use eagledb_tests::disk::Disk;
+use eagledb_tests::replicas::{LONG, follow, wait_linked};
+use eagledb_tests::seeds::Seeds;
+use eagledb_tests::{Launch, Reply, Server, admin, wait_for, wait_until};
+use rand::rngs::SmallRng;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+
+fn launch() -> Launch {
+    Launch::eagledb().option("repl-diskless-sync-delay", "0")
+}
+
+/// A primary and its replica outside a cluster, in which `bar` is `first`.
+fn pair(primary: Launch, replica: Launch) -> [Server; 2] {
+    let primary = primary.start();
+    let address = format!("replicaof 127.0.0.1 {}\n", primary.port());
+    let replica = replica.config_file(&address).start();
+    wait_linked(&replica);
+    write(&primary, "first");
+    [primary, replica]
+}
+
+fn kept(node: &Server) -> Vec<PathBuf> {
+    let paths = node.dir().read_dir().unwrap().map(|it| it.unwrap().path());
+    paths
+        .filter(|path| path.to_str().unwrap().contains(".kept-"))
+        .collect()
+}
+
+fn health(node: &Server) -> String {
+    node.client().call(&["INFO", "health"]).text()
+}
+
+fn is_reported(node: &Server) -> bool {
+    health(node).contains("writes_left_out")
+}
+
+fn has_kept(node: &Server, text: &str) -> bool {
+    let has_text = |path| String::from_utf8_lossy(&fs::read(path).unwrap()).contains(text);
+    kept(node).into_iter().any(has_text) && is_reported(node)
+}
+
+/// Waits until the replica refuses to synchronise. Returns the file that would make it go on.
+fn refusal(node: &Server) -> String {
+    wait_for("the refusal", LONG, || {
+        let report = health(node);
+        let (_, rest) = report.split_once("create the empty file ")?;
+        Some(rest.split_once(". ")?.0.to_owned())
+    })
+}
+
+#[test]
+fn a_late_replica_keeps_its_copy_and_reports_it_until_it_is_removed() {
+    let [mut primary, mut replica] = pair(launch(), launch());
+    served(&primary, &["SAVE"]);
+    write(&primary, "second");
+    replica.kill9();
+    primary.kill9();
+    reboot(&primary.dir().join("eagle.pool"));
+    primary.start();
+    served(&primary, &["SET", "more", &"-".repeat(1000)]);
+    primary.kill9();
+    primary.start();
+    replica.start();
+    write(&primary, "third");
+    cut_power(&mut replica);
+    replica.start();
+    assert!(has_kept(&replica, "second"));
+    let [file] = &kept(&replica)[..] else {
+        panic!("more than one copy")
+    };
+    let port = primary.port().to_string();
+    admin::run(&[
+        "restore",
+        "--port",
+        &port,
+        "--merge",
+        file.to_str().unwrap(),
+    ])
+    .success();
+    assert_eq!(served(&primary, &["GET", "bar"]).text(), "second");
+    fs::remove_file(file).unwrap();
+    wait_until("the finding to end", LONG, || !is_reported(&replica));
+}
+
+#[test]
+fn a_former_primary_keeps_its_copy_from_the_successor_of_a_node_that_lost_data() {
+    let [primary, mut replica] = pair(launch(), launch());
+    cut_power(&mut replica);
+    fs::write(replica.config_path(), "").unwrap();
+    replica.start();
+    let successor = launch().start();
+    follow(&successor, &replica);
+    served(&successor, &["REPLICAOF", "NO", "ONE"]);
+    follow(&primary, &successor);
+    assert!(has_kept(&primary, "first"));
+}
+
+#[test]
+fn the_fifth_copy_waits_until_one_is_removed() {
+    let [mut primary, replica] = pair(launch(), launch());
+    for count in 0..5 {
+        write(&primary, &format!("round {count}"));
+        assert_eq!(kept(&replica).len(), count);
+        cut_power(&mut primary);
+        // Only the address shows that it is the same server.
+        let _ = fs::remove_file(primary.dir().join("dump.rdb.ancestry"));
+        primary.start();
+    }
+    refusal(&replica);
+    fs::remove_file(&kept(&replica)[0]).unwrap();
+    wait_linked(&replica);
+    assert!(has_kept(&replica, "round 4"));
+}
+
+#[test]
+fn a_replica_with_a_full_disk_waits_for_a_decision() {
+    let Some(disk) = Disk::mount("4m") else {
+        return;
+    };
+    let pools = tempfile::tempdir().unwrap();
+    let on_disk = launch()
+        .option("dir", disk.dir().to_str().unwrap())
+        .option("pool-path", pools.path().join("pool").to_str().unwrap())
+        .option("repl-diskless-load", "swapdb");
+    let [mut primary, replica] = pair(launch(), on_disk);
+    disk.fill();
+    cut_power(&mut primary);
+    primary.start();
+    let file = refusal(&replica);
+    assert_eq!(served(&replica, &["GET", "bar"]).text(), "first");
+    fs::write(file, "").unwrap();
+    wait_linked(&replica);
+}
+
+#[test]
+fn a_damaged_replica_is_not_repaired_from_a_primary_that_has_lost_data() {
+    let [mut primary, mut replica] = pair(launch(), launch());
+    let padding = "-".repeat(100_000);
+    served(
+        &primary,
+        &[
+            "SET",
+            "wide",
+            &format!("{padding}the-damaged-value{padding}"),
+        ],
+    );
+    write(&primary, "second");
+    assert!(replica.stop().success());
+    flip_text(&replica.dir().join("eagle.pool"), "the-damaged-value");
+    cut_power(&mut primary);
+    replica.start();
+    wait_logged(&replica, "Bytes on the disk have changed");
+    primary.start();
+    let file = refusal(&replica);
+    assert_eq!(served(&replica, &["GET", "bar"]).text(), "second");
+    fs::write(file, "").unwrap();
+    write(&primary, "third");
+}
+
+#[test]
+fn no_copy_is_kept_after_a_power_cut_with_equal_data() {
+    for (has_log, is_cluster) in [(false, false), (true, false), (true, true)] {
+        let launch = if has_log {
+            fsyncing(launch())
+        } else {
+            launch()
+        };
+        let mut nodes = match is_cluster {
+            true => cluster(launch, 1, 1),
+            false => pair(launch.clone(), launch).into(),
+        };
+        for cut in [1, 2] {
+            let primary = wait_settled(&nodes);
+            nodes.swap(PRIMARY, primary);
+            let mut client = nodes[PRIMARY].client();
+            client.call(&["SET", "bar", "equal"]).ok();
+            client.call(&["SAVE"]).ok();
+            // The request for an acknowledgement makes the replica's offset the higher one.
+            match has_log {
+                true => client.call(&["WAITAOF", "1", "1", "0"]),
+                false => client.call(&["WAIT", "1", "0"]),
+            };
+            served(&nodes[REPLICA], &["SAVE"]);
+            nodes[..cut].iter_mut().for_each(cut_power);
+            nodes[..cut].iter_mut().for_each(Server::start);
+            wait_settled(&nodes);
+            assert!(
+                !nodes.iter().any(is_reported),
+                "{has_log} {is_cluster} {cut}"
+            );
+        }
+    }
+}
+
+#[test]
+fn no_copy_is_kept_after_a_failover_or_a_change_of_the_primary() {
+    let [primary, replica] = pair(launch(), launch());
+    served(&replica, &["REPLICAOF", "NO", "ONE"]);
+    served(&primary, &["SET", "bar", "abandoned"]);
+    follow(&primary, &replica);
+    let mut other = launch().start();
+    cut_power(&mut other);
+    other.start();
+    follow(&primary, &other);
+    assert!(!is_reported(&primary));
+}
+
+#[test]
+fn a_pure_cache_keeps_no_copy() {
+    let cache = launch().option("preset", "cache");
+    let [mut primary, replica] = pair(cache.clone(), cache);
+    cut_power(&mut primary);
+    primary.start();
+    write(&primary, "second");
+    assert!(!is_reported(&replica));
+}
+
+#[test]
+fn files_with_abandoned_writes_do_not_replace_later_ones_in_silence() {
+    for launch in [launch(), fsyncing(launch())] {
+        let mut nodes = cluster(launch, 1, 1);
+        write(&nodes[PRIMARY], "old");
+        nodes[REPLICA].kill9();
+        for key in ["bar", "more"] {
+            served(&nodes[PRIMARY], &["SET", key, &"abandoned".repeat(2000)]);
+        }
+        served(&nodes[PRIMARY], &["SAVE"]);
+        nodes[PRIMARY].kill9();
+        nodes[REPLICA].start();
+        served(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+        // It completes no new base.
+        nodes[PRIMARY].set_option("rdb-key-save-delay", "100000000");
+        nodes[PRIMARY].start();
+        write(&nodes[REPLICA], "latest");
+        served(&nodes[REPLICA], &["SAVE"]);
+        nodes[PRIMARY].set_option("rdb-key-save-delay", "0");
+        nodes.iter_mut().for_each(cut_power);
+        nodes.iter_mut().for_each(Server::start);
+        wait_settled(&nodes);
+        assert!(value(&nodes) == "latest" || has_kept(&nodes[REPLICA], "latest"));
+    }
+}
+
+/// Waits until a write has reached all nodes. Returns the place of the primary.
+fn wait_settled(nodes: &[Server]) -> usize {
+    let replicas = nodes.len() as i64 - 1;
+    wait_for("all nodes to follow one", LONG, || {
+        nodes.iter().position(|node| {
+            let mut client = node.client();
+            let written = client.try_call(&["INCR", "probe"]);
+            written.is_ok_and(|reply| reply.error().is_none())
+                && (client.try_call(&["WAIT", &replicas.to_string(), "100"]))
+                    .is_ok_and(|count| count == Reply::Int(replicas))
+        })
+    })
+}
+
+/// Three nodes, and the keys that they must have.
+struct Shard {
+    nodes: Vec<Server>,
+    rng: SmallRng,
+    has_log: bool,
+    keys: BTreeSet<String>,
+    /// The keys in the files of each node.
+    saved: [BTreeSet<String>; 3],
+}
+
+impl Shard {
+    /// Each write reaches all nodes, since an ordinary failover may lose any other.
+    fn write(&mut self, key: &str) {
+        let mut client = self.nodes[wait_settled(&self.nodes)].client();
+        let value = "-".repeat(self.rng.random_range(1..2000));
+        client.call(&["SET", key, &value]).ok();
+        assert_eq!(client.call(&["WAIT", "2", "0"]).int(), 2);
+        if self.has_log {
+            assert_eq!(client.call(&["WAITAOF", "1", "2", "0"]).items()[1].int(), 2);
+        }
+        self.keys.insert(key.to_owned());
+        for (node, saved) in self.nodes.iter().zip(&mut self.saved) {
+            if self.has_log || self.rng.random_bool(0.3) {
+                served(node, &["SAVE"]);
+                saved.clone_from(&self.keys);
+            }
+        }
+    }
+
+    /// Returns whether each node has lost power.
+    fn disturb(&mut self) -> [bool; 3] {
+        let (mut is_cut, mut order) = ([false; 3], [0, 1, 2]);
+        for _ in 0..self.rng.random_range(1..=4) {
+            order.shuffle(&mut self.rng);
+            for place in order {
+                let node = &mut self.nodes[place];
+                let step = match (node.is_running(), self.rng.random_range(0..6)) {
+                    (false, 0..4) => {
+                        node.start();
+                        "start"
+                    }
+                    (true, 0..2) => {
+                        cut_power(node);
+                        is_cut[place] = true;
+                        "power cut"
+                    }
+                    (true, 2) => {
+                        node.kill9();
+                        "kill"
+                    }
+                    (true, 3..5) => {
+                        node.client().call(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+                        "takeover"
+                    }
+                    _ => continue,
+                };
+                println!("node {place}: {step}");
+            }
+        }
+        for place in order {
+            if !self.nodes[place].is_running() {
+                self.nodes[place].start();
+            }
+        }
+        is_cut
+    }
+
+    /// Each key that any node still had is served, or kept and reported.
+    fn check(&mut self, is_cut: [bool; 3]) {
+        let primary = &self.nodes[wait_settled(&self.nodes)];
+        self.keys.retain(|key| {
+            let was_left = (0..3).any(|place| !is_cut[place] || self.saved[place].contains(key));
+            let is_served = served(primary, &["EXISTS", key]).int() == 1;
+            let is_kept = || self.nodes.iter().any(|node| has_kept(node, key));
+            assert!(is_served || !was_left || is_kept(), "{key} is lost");
+            is_served
+        });
+        for file in self.nodes.iter().flat_map(kept) {
+            assert!(is_cut.contains(&true), "a copy is kept without a loss");
+            fs::remove_file(file).unwrap();
+        }
+    }
+}
+
+/// `POWER_CUTS_SECONDS` makes it a long run, and `POWER_CUTS_SEED` is the first seed.
+#[test]
+fn random_failures_of_a_shard_lose_no_key_in_silence() {
+    for seed in Seeds::new("POWER_CUTS_SECONDS", "POWER_CUTS_SEED", 1, 2) {
+        let has_log = seed.is_multiple_of(2);
+        let mut shard = Shard {
+            nodes: cluster(
+                if has_log {
+                    fsyncing(launch())
+                } else {
+                    launch()
+                },
+                1,
+                2,
+            ),
+            rng: SmallRng::seed_from_u64(seed),
+            has_log,
+            keys: BTreeSet::new(),
+            saved: Default::default(),
+        };
+        for node in &mut shard.nodes {
+            node.set_option("cluster-node-timeout", "1000");
+            served(node, &["CONFIG", "SET", "cluster-node-timeout", "1000"]);
+        }
+        for round in 0..3 {
+            println!("seed {seed}, round {round}");
+            (0..3).for_each(|number| shard.write(&format!("key-{round}-{number}")));
+            let is_cut = shard.disturb();
+            shard.check(is_cut);
+        }
+    }
+}
