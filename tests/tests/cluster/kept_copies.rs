@@ -296,12 +296,17 @@ impl Shard {
     /// Returns whether each node has lost power.
     fn disturb(&mut self) -> [bool; 3] {
         let (mut is_cut, mut order) = ([false; 3], [0, 1, 2]);
-        for _ in 0..self.rng.random_range(1..=4) {
+        for _ in 0..self.rng.random_range(2..=5) {
             order.shuffle(&mut self.rng);
             for place in order {
                 let node = &mut self.nodes[place];
                 let step = match (node.is_running(), self.rng.random_range(0..6)) {
-                    (false, 0..4) => {
+                    (false, 0..3) => {
+                        node.start();
+                        node.client().call(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+                        "start and takeover"
+                    }
+                    (false, 3) => {
                         node.start();
                         "start"
                     }
@@ -322,6 +327,23 @@ impl Shard {
                 };
                 println!("node {place}: {step}");
             }
+        }
+        // The nodes that are still down may return only after another one has gone on without them.
+        let running = Vec::from_iter(order.into_iter().filter(|it| self.nodes[*it].is_running()));
+        if self.rng.random_bool(0.5)
+            && let Some(last) = running.iter().max_by_key(|it| is_cut[**it])
+        {
+            println!("node {last}: goes on");
+            wait_until("a node to serve", LONG, || {
+                let answers = |place: &usize, command: &[&str]| {
+                    let reply = self.nodes[*place].client().try_call(command);
+                    reply.is_ok_and(|reply| reply.error().is_none())
+                };
+                answers(last, &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+                running
+                    .iter()
+                    .any(|place| answers(place, &["INCR", "probe"]))
+            });
         }
         for place in order {
             if !self.nodes[place].is_running() {
