@@ -322,7 +322,7 @@ impl Heap {
     /// Finds a slab with free blocks for a lane: one that is worth it, else a new one, else any. When pages get scarce, and
     /// for work that is to free some, a new one comes last.
     fn own_slab(&self, class: u8, draw: Draw) -> Result<u32, OutOfSpace> {
-        let room = self.space.gauge.headroom();
+        let room = self.space.gauge.soft_headroom();
         let is_scarce = draw != Draw::Nothing || room.free < 2 * room.margin();
         let ready = match self.medium.pager() {
             Some(pager) => self.own_read(pager, class),
@@ -593,8 +593,13 @@ impl Heap {
         self.space.trim_step(self.ground(), keep, count_max)
     }
 
+    /// Pages that can be accessed.
+    pub(super) fn mapped(&self) -> u32 {
+        self.space.mapped()
+    }
+
     #[inline]
-    fn entry(&self, page: u32) -> Option<PageEntry> {
+    pub(super) fn entry(&self, page: u32) -> Option<PageEntry> {
         entry(&self.medium, self.geometry, page)
     }
 

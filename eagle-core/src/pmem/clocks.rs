@@ -2,11 +2,17 @@
 //!
 //! A page of the heap in which a block has been used gets one *cell* of four bytes for each block that can begin in it. The cell is
 //! found from the block's offset alone, so it can be prefetched together with the block. It is empty from the allocation of the block
-//! until its first use; so long the clock inside the block counts. All cells end with the process.
+//! until its first use; so long the clock inside the block counts.
+//!
+//! Cells can be [`saved`] and restored, and a block may have been reused in between. So a cell has a *tag*, a hash of the clock
+//! inside its block, and counts as empty if that does not match.
+
+mod saved;
 
 use super::layout::{Geometry, PAGE_BYTES, PAGE_SHIFT};
 use super::{Offset, Pool};
 use crate::sync::prefetch;
+use parking_lot::{Mutex, MutexGuard};
 use std::ops::Range;
 use std::ptr;
 use std::sync::OnceLock;
@@ -18,7 +24,20 @@ const CHUNK_PAGES: usize = 4096;
 /// Set in a cell that is not empty.
 const FILLED: u32 = 1 << 31;
 
+const CLOCK_MASK: u32 = (1 << 24) - 1;
+
+/// The upper byte of the cell for a block that has the clock `stored` inside.
+#[inline]
+fn tag(stored: u32) -> u32 {
+    stored.wrapping_mul(0x9e37_79b1) & !CLOCK_MASK | FILLED
+}
+
 const CELL_BYTES: u64 = size_of::<AtomicU32>() as u64;
+
+/// The number of cells of a page. All its blocks give the same: a run may begin in each half, whatever its length.
+fn cell_count(block_bytes: u64) -> u32 {
+    PAGE_BYTES.div_ceil(block_bytes).max(2) as u32
+}
 
 type Chunk = OnceLock<Box<[PageCells]>>;
 
@@ -41,6 +60,16 @@ impl PageCells {
         (!first.is_null()).then(|| first.wrapping_add(index as usize).cast_const())
     }
 
+    /// The cells. The guard is that of [`Clocks::changing`].
+    fn all<'g>(&'g self, _changing: &'g MutexGuard<'_, ()>) -> &'g [AtomicU32] {
+        let first = self.first.load(Ordering::Acquire);
+        if first.is_null() {
+            return &[];
+        }
+        // SAFETY: it is from a box of so many cells, which is freed only under the lock.
+        unsafe { std::slice::from_raw_parts(first, self.count.load(Ordering::Relaxed) as usize) }
+    }
+
     /// Frees the cells. Returns their bytes.
     ///
     /// # Safety
@@ -51,7 +80,7 @@ impl PageCells {
             return 0;
         }
         let count = self.count.load(Ordering::Relaxed);
-        // SAFETY: `Clocks::add_cells` made it from a box of so many cells, and the caller says that nobody has one.
+        // SAFETY: `Clocks::cells_of` made it from a box of so many cells, and the caller says that nobody has one.
         drop(unsafe { Box::from_raw(ptr::slice_from_raw_parts_mut(first, count as usize)) });
         u64::from(count) * CELL_BYTES
     }
@@ -66,6 +95,8 @@ pub struct Clocks {
     /// Made with the first cell: without an eviction policy that needs clocks, every function here ends at this test.
     chunks: OnceLock<Box<[Chunk]>>,
     bytes: AtomicU64,
+    /// Held to add or free cells, and to use those of a page that may have no busy block.
+    changing: Mutex<()>,
 }
 
 impl Clocks {
@@ -75,6 +106,7 @@ impl Clocks {
             pages,
             chunks: OnceLock::new(),
             bytes: AtomicU64::new(0),
+            changing: Mutex::new(()),
         }
     }
 
@@ -113,9 +145,18 @@ impl Clocks {
     /// Gives cells to the page of a busy block of `block_bytes`, unless another thread is faster.
     #[cold]
     fn add_cells(&self, at: Offset, block_bytes: u64) {
-        let Some(page) = self.geometry.page_of(at) else {
-            return;
-        };
+        if let Some(page) = self.geometry.page_of(at) {
+            self.cells_of(page, cell_count(block_bytes), &self.changing.lock());
+        }
+    }
+
+    /// The cells of a page. It gets `count` of them if it has none.
+    fn cells_of<'g>(
+        &'g self,
+        page: u32,
+        count: u32,
+        changing: &'g MutexGuard<'_, ()>,
+    ) -> &'g [AtomicU32] {
         let chunks = self.chunks.get_or_init(|| {
             let count = (self.pages as usize).div_ceil(CHUNK_PAGES);
             (0..count).map(|_| Chunk::new()).collect()
@@ -123,19 +164,16 @@ impl Clocks {
         let chunk = chunks[page as usize / CHUNK_PAGES]
             .get_or_init(|| (0..CHUNK_PAGES).map(|_| PageCells::default()).collect());
         let cells = &chunk[page as usize % CHUNK_PAGES];
-        // All blocks of a page give the same count: a run may begin in each half, whatever its length.
-        let count = PAGE_BYTES.div_ceil(block_bytes).max(2);
-        let fresh: Box<[AtomicU32]> = (0..count).map(|_| AtomicU32::new(0)).collect();
-        let fresh = Box::into_raw(fresh);
-        cells.count.store(count as u32, Ordering::Relaxed);
-        let (success, failure) = (Ordering::AcqRel, Ordering::Acquire);
-        match (cells.first).compare_exchange(ptr::null_mut(), fresh.cast(), success, failure) {
-            Ok(_) => {
-                self.bytes.fetch_add(count * CELL_BYTES, Ordering::Relaxed);
-            }
-            // SAFETY: it was made from a box above, and nobody else has seen it.
-            Err(_) => drop(unsafe { Box::from_raw(fresh) }),
+        if cells.all(changing).is_empty() {
+            let fresh: Box<[AtomicU32]> = (0..count).map(|_| AtomicU32::new(0)).collect();
+            cells.count.store(count, Ordering::Relaxed);
+            cells
+                .first
+                .store(Box::into_raw(fresh).cast(), Ordering::Release);
+            self.bytes
+                .fetch_add(u64::from(count) * CELL_BYTES, Ordering::Relaxed);
         }
+        cells.all(changing)
     }
 
     /// Empties the cell of a block.
@@ -155,8 +193,9 @@ impl Clocks {
     /// # Safety
     /// No block that begins in these pages is busy.
     pub unsafe fn free(&self, pages: Range<u32>) {
+        let _changing = self.changing.lock();
         for cells in pages.filter_map(|page| self.page(page)) {
-            // SAFETY: cells are used and added only for busy blocks.
+            // SAFETY: without the lock, cells are used only for busy blocks.
             let bytes = unsafe { cells.free() };
             self.bytes.fetch_sub(bytes, Ordering::Relaxed);
         }
@@ -175,17 +214,17 @@ impl Drop for Clocks {
 
 /// As for [`Pool::bytes`], the caller must be pinned since before it read the offset of the block from the pool.
 impl Pool {
-    /// The clock that was noted beside a block, if any was since its allocation.
+    /// The clock that was noted beside a block, if any was since its allocation. `stored` is the clock inside the block.
     #[inline]
-    pub(crate) fn clock(&self, at: Offset) -> Option<u32> {
+    pub(crate) fn clock(&self, at: Offset, stored: u32) -> Option<u32> {
         // SAFETY: the pin keeps the block busy.
         let cell = unsafe { self.heap().clocks.cell(at) }?.load(Ordering::Relaxed);
-        (cell != 0).then_some(cell & !FILLED)
+        Some(cell ^ tag(stored)).filter(|clock| *clock <= CLOCK_MASK)
     }
 
-    /// Notes a clock of up to 31 bits beside a block.
+    /// Notes a clock of 24 bits beside a block.
     #[inline]
-    pub(crate) fn set_clock(&self, at: Offset, clock: u32) {
+    pub(crate) fn set_clock(&self, at: Offset, stored: u32, clock: u32) {
         let clocks = &self.heap().clocks;
         // SAFETY: the pin keeps the block busy.
         let find = || unsafe { clocks.cell(at) };
@@ -194,7 +233,7 @@ impl Pool {
             find()
         });
         if let Some(cell) = cell {
-            cell.store(clock | FILLED, Ordering::Relaxed);
+            cell.store(clock | tag(stored), Ordering::Relaxed);
         }
     }
 

@@ -402,6 +402,15 @@ impl Pool {
         self.heap().gauge().headroom()
     }
 
+    #[inline]
+    pub(crate) fn soft_headroom(&self) -> Headroom {
+        self.heap().gauge().soft_headroom()
+    }
+
+    pub(crate) fn set_soft_ceiling(&self, bytes: u64) {
+        self.heap().gauge().set_soft_ceiling(bytes);
+    }
+
     /// Why the last allocation that failed did.
     pub fn lack(&self) -> Lack {
         self.heap().gauge().lack()

@@ -43,6 +43,8 @@ pub struct Gauge {
     /// Frames: the ceiling in the upper half, the free ones in the lower.
     frames: AtomicU64,
     lacks_disk: AtomicBool,
+    /// Bytes that the pages in use should not exceed, or 0. No allocation fails for it.
+    soft_ceiling: AtomicU64,
 }
 
 impl Gauge {
@@ -60,6 +62,33 @@ impl Gauge {
             ceiling: (frames >> 32) * FRAME_BYTES,
             free: u64::from(frames as u32) * FRAME_BYTES,
         }
+    }
+
+    /// The room below the soft ceiling, if that is the lower one.
+    #[inline]
+    pub fn soft_headroom(&self) -> Headroom {
+        let (room, ceiling) = (self.headroom(), self.soft_ceiling.load(Relaxed));
+        if ceiling == 0 || ceiling >= room.ceiling {
+            return room;
+        }
+        let free = room.free.saturating_sub(room.ceiling - ceiling);
+        Headroom { ceiling, free }
+    }
+
+    /// Sets the soft ceiling, or removes it with 0. It comes down only as fast as the pages in use do.
+    pub fn set_soft_ceiling(&self, bytes: u64) {
+        let (room, before) = (self.headroom(), self.soft_headroom());
+        let used = room.ceiling - room.free;
+        let margin = Headroom {
+            ceiling: used + used / 8,
+            ..room
+        }
+        .margin();
+        let ceiling = match bytes {
+            0 => 0,
+            _ => bytes.max(before.ceiling.min(used + margin)),
+        };
+        self.soft_ceiling.store(ceiling, Relaxed);
     }
 
     pub fn set_lack(&self, lack: Lack) {

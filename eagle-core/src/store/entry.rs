@@ -407,7 +407,7 @@ pub(super) struct UnreadClock<'a> {
 impl UnreadClock<'_> {
     #[inline]
     pub(super) fn read(self) -> u32 {
-        self.pool.clock(self.at).unwrap_or(self.stored)
+        self.pool.clock(self.at, self.stored).unwrap_or(self.stored)
     }
 }
 
@@ -472,6 +472,13 @@ impl<'a> KeyInfo<'a> {
     /// [`View::touch`](super::View::touch) or [`View::note_uses`](super::View::note_uses) has set it.
     pub fn clock(&self) -> u32 {
         self.clock.read()
+    }
+
+    /// Whether the value has blocks besides the entry.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_apart(&self) -> bool {
+        self.is_apart
     }
 
     /// Whether the value may be large: it is not stored in the entry, or the entry itself is long.

@@ -74,6 +74,8 @@ pub use error::StoreError;
 pub use hashed_key::{HashedKey, HashedKeys};
 pub use key_slot::key_slot;
 pub use keys::cost::Overhead;
+#[doc(hidden)]
+pub use keys::density::Density;
 pub use keys::sample::Among;
 pub use keyspace::interest::Interest;
 pub use keyspace::journal::{JournalEntry, JournalNote};

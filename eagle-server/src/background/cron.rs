@@ -2,6 +2,7 @@
 //! never delays a heartbeat of the cluster bus.
 
 use crate::background::activity::Activity;
+use crate::background::clocks;
 use crate::background::damage;
 use crate::background::defrag::{self, Defragmenter};
 use crate::background::give_back;
@@ -42,8 +43,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// The periodic work for clients, ten times a second until shutdown.
+/// The periodic work for clients, ten times a second until shutdown, and a replica's copying of access clocks.
 pub async fn clients(node: Arc<Node>, workers: Arc<Pool>) {
+    tokio::join!(
+        clocks::follow_primary(node.clone()),
+        look_after_clients(node, workers)
+    );
+}
+
+async fn look_after_clients(node: Arc<Node>, workers: Arc<Pool>) {
     let (ticks, mut activity) = (
         Ticks::every(Duration::from_millis(100)),
         Activity::default(),
@@ -220,13 +228,18 @@ impl Background {
         Background::of(node, &jobs)
     }
 
-    /// Starts the threads of [`memory_bound`], [`pool_disk`] and [`damage`], and that of the search indexes,
+    /// Starts the threads of [`clocks`], [`memory_bound`], [`pool_disk`] and [`damage`], and that of the search indexes,
     /// which must already run while a file is being loaded.
     pub fn keep_memory(node: &Arc<Node>) -> std::io::Result<Background> {
         // A query may come before the thread of the indexes has run.
         let limit = node.search_limit();
         node.indexes().memory.set_limit(&node.keyspace, limit);
-        let jobs: [(&str, Job); 4] = [
+        let has_clocks = clocks::file(node).is_some_and(|file| file.exists());
+        node.pressure
+            .awaits_clocks
+            .store(has_clocks, Ordering::Relaxed);
+        let jobs: [(&str, Job); 5] = [
+            ("clocks", |node, stop| clocks::keep_file(node, stop)),
             ("memory", |node, stop| memory_bound::run(node, stop)),
             ("disk", |node, stop| pool_disk::run(node, stop)),
             ("checksums", |node, stop| damage::run(node, stop)),
@@ -319,6 +332,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
     let mut defragmenter = Defragmenter::default();
     let mut asked_at = Instant::now();
     let mut own_key = None;
+    let mut density = crate::memory::density::Upkeep::default();
     let mut census = crate::command::key_sizes::Census::default();
     let mut namespaces = NamespaceCounter::default();
     let mut spare = SpareTime::default();
@@ -336,6 +350,8 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
             node.pressure.sleep(period);
             continue;
         }
+        headroom::follow_soft_ceiling(node);
+        density.follow(&node.keyspace, node.config.load().memory.maxmemory);
         namespaces.begin_round(node);
         let started = Instant::now();
         let budget = period / DUTY;
@@ -460,7 +476,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
 fn make_headroom(node: &Node, worker: &mut Worker, candidates: &mut Candidates) -> bool {
     const TIME: Duration = Duration::from_millis(1);
     let target = headroom::target(node);
-    if node.keyspace.headroom().free >= target {
+    if node.keyspace.soft_headroom().free >= target {
         return false;
     }
     let mut evictor = Evictor {

@@ -186,7 +186,7 @@ impl Defragmenter {
         if self.cursor.take().is_some() {
             self.end(node);
         }
-        let (usage, room) = (node.keyspace.usage(), node.keyspace.headroom());
+        let (usage, room) = (node.keyspace.usage(), node.keyspace.soft_headroom());
         let gain = node.keyspace.begin_defrag_bytes();
         self.hits = 0;
         self.cursor = (gain > usage.used / WALK_SHARE / 2).then(DefragCursor::default);

@@ -3,6 +3,7 @@
 
 use super::placement::Placement;
 use super::residence::Residence;
+use crate::command::headroom;
 use crate::node::Node;
 use eagle_base::process::affinity::Work;
 use eagle_base::process::reconfigure::worker_count;
@@ -31,6 +32,9 @@ const DEFAULT_BYTES_MIN: u64 = 32 << 20;
 const MARGIN_SHARE: u64 = 10;
 const MARGIN_BYTES: (u64, u64) = (24 << 20, 2 << 30);
 
+/// A cache that fits with this smaller margin is not paged.
+const CACHE_MARGIN_SHARE: u64 = 32;
+
 /// Sweeps start when resident memory is within one part in this many of the limit.
 const LEAD_SHARE: u64 = 16;
 
@@ -44,7 +48,15 @@ pub fn bytes_max(node: &Node) -> Option<u64> {
         return None;
     }
     match node.config.load().pool.pool_memory {
-        0 => process::available_bytes().map(default_bytes_max),
+        0 => process::available_bytes().map(|available| {
+            let most = available.saturating_sub(MARGIN_BYTES.0.max(available / CACHE_MARGIN_SHARE));
+            match headroom::soft_ceiling(node) {
+                Some(ceiling) if ceiling <= most => {
+                    default_bytes_max(available).max(most.min(ceiling + ceiling / 8))
+                }
+                _ => default_bytes_max(available),
+            }
+        }),
         bytes => Some(bytes.max(BYTES_MIN)),
     }
 }

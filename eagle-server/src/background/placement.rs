@@ -8,6 +8,7 @@
 //! | while a third of the pool is replaced between two write-backs | even all of its pages are no more than three times the writes |
 //! | beyond half the data's size, or a quarter above `maxmemory` | memory must follow the data |
 //! | beyond three quarters of `pool-memory`, or with a pool that is paged | paging costs more, and places blocks by itself |
+//! | near the soft ceiling of a cache | the allocator fills all gaps there |
 //! | with `activedefrag yes` | that asks for a compact pool |
 
 use crate::node::Node;

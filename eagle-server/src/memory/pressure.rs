@@ -23,6 +23,8 @@ pub struct Pressure {
     recalled_at: Mutex<Option<Instant>>,
     /// While eviction is behind: the least bytes of data since it fell behind. Otherwise 0.
     least_behind: AtomicU64,
+    /// The saved access clocks are not restored yet, so eviction waits.
+    pub(crate) awaits_clocks: AtomicBool,
     /// Set to wake the keyspace thread before its period ends.
     is_called: Mutex<bool>,
     call: Condvar,

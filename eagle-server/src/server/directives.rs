@@ -123,6 +123,8 @@ fn switch_observers(node: &Node, settings: &Settings) {
     let policy = settings.added.memory.maxmemory_policy;
     let is_lrm = matches!(policy, Policy::AllkeysLrm | Policy::VolatileLrm);
     node.monitors.switch(Observer::Modifications, is_lrm);
+    let is_density = matches!(policy, Policy::AllkeysDensity | Policy::VolatileDensity);
+    crate::memory::density::switch(&node.keyspace, is_density);
 }
 
 /// Connects the parts of the server that must act when directives change.

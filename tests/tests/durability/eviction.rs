@@ -1,8 +1,13 @@
 //! `maxmemory`: which keys are evicted under each policy, and that no others are.
 
+mod clocks;
+mod density;
+mod gaps;
+
+use std::ops::Range;
 use std::time::Duration;
 
-use eagledb_tests::{Client, Launch, Server, wait_until};
+use eagledb_tests::{Client, Launch, Reply, Server, wait_until};
 
 const KEYS: usize = 2000;
 const VALUE_BYTES: usize = 1000;
@@ -22,6 +27,31 @@ fn filled(policy: &str) -> (Server, Client) {
         }
     }
     (server, client)
+}
+
+/// Runs a command for each key `prefix:number`, and returns the sum of the integer replies.
+fn each(
+    client: &mut Client,
+    command: &str,
+    prefix: &str,
+    numbers: Range<usize>,
+    rest: &[&str],
+) -> i64 {
+    let keys = Vec::from_iter(numbers.map(|number| format!("{prefix}:{number}")));
+    let requests = Vec::from_iter(keys.iter().map(|key| [&[command, key], rest].concat()));
+    let replies = requests
+        .chunks(200)
+        .flat_map(|batch| client.pipeline(batch));
+    replies
+        .inspect(|reply| assert_eq!(reply.error(), None))
+        .map(|reply| {
+            if let Reply::Int(number) = reply {
+                number
+            } else {
+                0
+            }
+        })
+        .sum()
 }
 
 fn name(i: usize) -> String {
@@ -71,6 +101,8 @@ fn every_policy_keeps_memory_within_its_bound() {
         "volatile-lfu",
         "volatile-random",
         "volatile-ttl",
+        "allkeys-density",
+        "volatile-density",
     ] {
         let (_server, mut client) = filled(policy);
         let bytes_max = shrink(&mut client, 80);

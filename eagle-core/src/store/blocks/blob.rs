@@ -324,15 +324,16 @@ impl Blob {
         let clock = next(before) & CLOCK_MASK as u32;
         // Threads that read the same key would else pass its cache line back and forth.
         if clock != before {
-            reader.pool.set_clock(Offset::from_raw(self.at), clock);
+            let stored = (self.header & CLOCK_MASK) as u32;
+            reader
+                .pool
+                .set_clock(Offset::from_raw(self.at), stored, clock);
         }
     }
 
-    /// Puts the present access clock into `copy`, which has the bytes of this blob. A member has no clock beside the pool.
+    /// Puts the present access clock into `copy`, which has the bytes of this blob. It must be an entry: a member has other data there.
     pub(in crate::store) fn pass_clock(&self, reader: &Reader<'_>, copy: &mut [u8]) {
-        if let Some(clock) = reader.pool.clock(Offset::from_raw(self.at)) {
-            copy[..3].copy_from_slice(&clock.to_le_bytes()[..3]);
-        }
+        copy[..3].copy_from_slice(&self.clock(reader).to_le_bytes()[..3]);
     }
 }
 

@@ -103,7 +103,12 @@ impl<'a> Change<'_, 'a> {
             self.keyspace.journal_key(&reader, db, key);
         }
         let settings = self.keyspace.settings();
+        let density = &self.keyspace.density;
         let clock = match (settings.fresh_clock(), &here) {
+            (FreshClock::Frequency, _) if density.is_on() => match &here {
+                Some(here) => density.after_write(here.blob.clock(&reader)),
+                None => density.of_new_key(hash),
+            },
             (FreshClock::Frequency, Some(here)) if !here.expired(self.now_ms) => {
                 here.blob.clock(&reader)
             }

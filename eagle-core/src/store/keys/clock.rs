@@ -1,14 +1,15 @@
 //! Noting that keys are used. Their clocks are kept beside the pool (`pmem/clocks.rs`), so a read changes no page of it.
 
 use std::cell::Cell;
+use std::io::{self, BufRead, Write};
 
 use crate::store::blocks::Blob;
 use crate::store::change::notes::MainKey;
 use crate::store::dash::layout::NodeRef;
 use crate::store::dash::{Words, table};
 use crate::store::hashed_key::next_of;
-use crate::store::keyspace::Keyspace;
 use crate::store::keyspace::prefetch::Intent;
+use crate::store::keyspace::{FreshClock, Keyspace};
 use crate::store::root;
 use crate::store::view::View;
 
@@ -17,18 +18,25 @@ impl View<'_> {
     #[doc(hidden)]
     #[inline]
     pub fn note_used_at(&self, db: u8, key: &[u8], clock: u32) {
+        self.note_use(db, key, |_| clock);
+    }
+
+    /// The same with the clock that `next` makes of the present one.
+    #[doc(hidden)]
+    #[inline]
+    pub fn note_use(&self, db: u8, key: &[u8], next: impl FnMut(u32) -> u32) {
         match self.notes.main_key.take() {
             MainKey::Missing if self.knows(key) => {}
             MainKey::At(at) if self.knows(key) => {
                 let reader = self.reader();
-                Blob::read(&reader, at).note_use(&reader, |_| clock);
+                Blob::read(&reader, at).note_use(&reader, next);
             }
-            _ => self.note_uses(db, [key], |_| clock),
+            _ => self.note_uses(db, [key], next),
         }
     }
 
     /// Gives each of `keys` that exists the 24-bit access clock that `next` makes of its present one. That is no change of the
-    /// pool: it needs no lock, is not undone, and is forgotten at a restart unless a write has stored the clock with the key.
+    /// pool: it needs no lock, is not undone, and is forgotten at a restart unless the clocks are saved or a write has stored this one.
     #[inline]
     pub fn note_uses<'k>(
         &self,
@@ -64,12 +72,51 @@ impl View<'_> {
 }
 
 impl Keyspace {
+    /// Writes the clocks that are beside the pool.
+    #[doc(hidden)]
+    pub fn save_clocks(&self, out: &mut dyn Write) -> io::Result<()> {
+        out.write_all(&self.clocks_head(self.density.tick()).to_le_bytes())?;
+        self.pool().save_clocks(out)
+    }
+
+    /// Reads saved clocks, and gives them to the keys that were not used since. Those of another pool or kind are ignored.
+    #[doc(hidden)]
+    pub fn restore_clocks(&self, from: &mut dyn BufRead) -> io::Result<()> {
+        let mut head = [0; 8];
+        from.read_exact(&mut head)?;
+        let head = u64::from_le_bytes(head);
+        let tick = head as u16;
+        if head != self.clocks_head(tick) {
+            return Ok(());
+        }
+        if tick.wrapping_sub(self.density.tick()) as i16 > 0 {
+            self.density.set_tick(tick);
+        }
+        self.pool().restore_clocks(from)
+    }
+
+    /// What the clocks hold: 0 for times, 1 for LFU and 2 for density.
+    #[doc(hidden)]
+    pub fn clock_kind(&self) -> u8 {
+        match self.settings().fresh_clock() {
+            FreshClock::Time => 0,
+            FreshClock::Frequency => 1 + u8::from(self.density.is_on()),
+        }
+    }
+
+    fn clocks_head(&self, tick: u16) -> u64 {
+        const VERSION: u8 = 1;
+        let [low, high] = tick.to_le_bytes();
+        let hash = self.hasher().hash(&[VERSION, self.clock_kind(), low, high]);
+        hash.position() << 16 | u64::from(tick)
+    }
+
     /// The memory of the access clocks beside the pool, as far as it counts with the data. The clocks of a page go only with its last
     /// key. So they count for no more than they would for the smallest keys, and deleting keys always makes room.
     #[inline]
     pub fn clock_bytes(&self) -> u64 {
         const DATA_SHARE_MAX: u64 = 4;
-        match self.pool().clock_bytes() {
+        match self.pool().clock_bytes() + self.density.ghost_bytes() {
             0 => 0,
             bytes => bytes.min(self.used_bytes() / DATA_SHARE_MAX),
         }

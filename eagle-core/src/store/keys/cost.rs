@@ -104,6 +104,22 @@ impl View<'_> {
         })
     }
 
+    /// Like [`View::value_bytes`], in bounded time: a long value is judged by its length alone.
+    #[doc(hidden)]
+    pub fn rough_value_bytes(&self, db: u8, key: &[u8]) -> Option<u64> {
+        const MEASURED_LEN_MAX: u64 = 1024;
+        const SAMPLES: usize = 3;
+        const ELEMENT_BYTES: u64 = 64;
+        self.measure(db, key, |of_type, reader, blob| {
+            match (of_type.len)(reader, blob) {
+                _ if !blob.is_apart() => 0,
+                ..=MEASURED_LEN_MAX => (of_type.bytes)(reader, blob, SAMPLES),
+                len if types::has_len_in_bytes(of_type.id) => len,
+                len => len.saturating_mul(ELEMENT_BYTES),
+            }
+        })
+    }
+
     fn measure(
         &self,
         db: u8,

@@ -4,6 +4,7 @@ mod clock;
 mod copy;
 pub(super) mod cost;
 mod databases;
+pub(super) mod density;
 mod prefixed;
 pub(super) mod sample;
 mod scan;

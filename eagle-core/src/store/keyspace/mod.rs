@@ -82,6 +82,7 @@ pub struct Keyspace {
     /// For staged databases; never read.
     staged_totals: Totals,
     settings: Settings,
+    pub(super) density: super::Density,
     packed_sets: settings::PackedSetLimits,
     watchers: AtomicU64,
     awaited: Interest,
@@ -138,6 +139,7 @@ impl Keyspace {
             uncounted: UncountedCommits::new(),
             staged_totals: Totals::new(),
             settings: Settings::default(),
+            density: Default::default(),
             packed_sets: settings::PackedSetLimits::default(),
             watchers: AtomicU64::new(0),
             awaited: Interest::new(),
@@ -369,7 +371,7 @@ impl Keyspace {
         const KEPT_BYTES_MIN: u64 = 16 << 20;
         /// Bytes given back in one step; threads that touch fresh memory wait meanwhile.
         const STEP_BYTES: u64 = 512 << 10;
-        let room = self.headroom();
+        let room = self.soft_headroom();
         let keep = KEPT_BYTES_MIN.max(self.used_bytes() / 10);
         let keep = keep.min((room.free / 2).max(2 * room.margin()));
         self.pool.trim_step(keep, STEP_BYTES)

@@ -37,6 +37,20 @@ impl Keyspace {
         self.pool.headroom()
     }
 
+    /// The same below the [soft ceiling](Keyspace::set_soft_ceiling).
+    #[doc(hidden)]
+    #[inline]
+    pub fn soft_headroom(&self) -> Headroom {
+        self.pool.soft_headroom()
+    }
+
+    /// Near `bytes` of pages, the pool fills all gaps and keeps few free pages, but no change fails; 0 turns that off. A pool that is
+    /// larger has its own size as the ceiling, so call it again as the pool shrinks.
+    #[doc(hidden)]
+    pub fn set_soft_ceiling(&self, bytes: u64) {
+        self.pool.set_soft_ceiling(bytes);
+    }
+
     /// Why the last change that found no room did not.
     pub fn lack(&self) -> Lack {
         self.pool.lack()

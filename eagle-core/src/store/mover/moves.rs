@@ -67,13 +67,25 @@ impl Change<'_, '_> {
         self.writer.free(segment.at())
     }
 
-    /// Moves the blob of a record in the table at `root_at`. `value` replaces its value if given; `relink` changes
+    /// Moves the blob of a member in the table at `root_at`. `value` replaces its value if given; `relink` changes
     /// other references to the blob.
     pub(in crate::store) fn move_blob(
         &mut self,
         root_at: u64,
         record: Record,
         value: Option<u64>,
+        relink: impl FnOnce(&mut Self, &Blob, u64) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        self.move_any_blob(root_at, record, value, false, relink)
+    }
+
+    /// The same for a member or an entry. Only an entry has a clock: a restored one beside a member is that of an earlier block.
+    fn move_any_blob(
+        &mut self,
+        root_at: u64,
+        record: Record,
+        value: Option<u64>,
+        is_entry: bool,
         relink: impl FnOnce(&mut Self, &Blob, u64) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         let reader = self.writer.reader();
@@ -83,7 +95,9 @@ impl Change<'_, '_> {
         let root = NodeRef::from_raw(reader.load(root_at));
         let found = table::find(&reader, root, hash, key).expect("found by the walk");
         let mut bytes = self.bytes_of(record.blob(), blob.len() as usize);
-        blob.pass_clock(&reader, &mut bytes);
+        if is_entry {
+            blob.pass_clock(&reader, &mut bytes);
+        }
         if let Some(value) = value {
             let from = bytes.len() - 8;
             bytes[from..].copy_from_slice(&value.to_le_bytes());
@@ -110,7 +124,7 @@ impl Change<'_, '_> {
         };
         let copy = header.map(|header| self.copied_block(header)).transpose()?;
         let dues = self.dues(entry.db, entry.slot);
-        self.move_blob(entry.slot_at, record, copy, |change, blob, at| {
+        self.move_any_blob(entry.slot_at, record, copy, true, |change, blob, at| {
             let reader = change.writer.reader();
             match (dues, field_index::due_of(&reader, blob)) {
                 (Some(dues), Some(due)) => {

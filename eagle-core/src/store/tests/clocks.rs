@@ -109,3 +109,22 @@ fn defragmentation_takes_the_clocks_along() {
         assert_eq!(clock(&mut f, &name(number)), number + 10);
     }
 }
+
+#[test]
+fn a_saved_clock_goes_only_to_the_key_that_had_it() {
+    let mut f = Fixture::new();
+    for key in [b"a", b"b", b"c"] {
+        set(&mut f, key, b"v");
+        note(&mut f, key, 100);
+    }
+    let mut saved = Vec::new();
+    f.keyspace.save_clocks(&mut saved).unwrap();
+    f.free().touch(0, b"a", WRITTEN);
+    f.free().touch(0, b"b", 200);
+    note(&mut f, b"c", 300);
+    f.keyspace.restore_clocks(&mut &saved[..]).unwrap();
+    assert_eq!(
+        [b"a", b"b", b"c"].map(|key| clock(&mut f, key)),
+        [100, 200, 300]
+    );
+}

@@ -100,6 +100,21 @@ pub(super) fn of(id: ValueType) -> &'static Type {
     find(id).unwrap_or_else(|| panic!("the pool is damaged: a value has the type {id:?}"))
 }
 
+/// Whether the length of a type's values counts bytes, and not elements.
+pub(super) fn has_len_in_bytes(id: ValueType) -> bool {
+    use sketch::{BLOOM, COUNT_MIN, CUCKOO, T_DIGEST, TOP_K, VALKEY_BLOOM};
+    [
+        string::entry::TYPE.id,
+        BLOOM.id,
+        VALKEY_BLOOM.id,
+        CUCKOO.id,
+        COUNT_MIN.id,
+        TOP_K.id,
+        T_DIGEST.id,
+    ]
+    .contains(&id)
+}
+
 impl ValueType {
     /// All types of this build: first those of [`Kind::ALL`](super::Kind::ALL), in that order.
     pub fn all() -> impl Iterator<Item = ValueType> {

@@ -471,7 +471,8 @@ impl<'a> View<'a> {
         let slot = self.slot_of(key);
         let reader = self.reader();
         if let Some(here) = self.lookup(&reader, db, slot, key) {
-            here.blob.set_clock(&reader, clock);
+            here.blob
+                .set_clock(&reader, self.keyspace().density.adopt(clock));
         }
     }
 

@@ -43,6 +43,8 @@ fn views(added: &Added) -> (EvictionPolicy, DisklessLoad) {
     let policy = match added.memory.maxmemory_policy {
         Policy::VolatileLrm => EvictionPolicy::VolatileLru,
         Policy::AllkeysLrm => EvictionPolicy::AllkeysLru,
+        Policy::VolatileDensity => EvictionPolicy::VolatileLfu,
+        Policy::AllkeysDensity => EvictionPolicy::AllkeysLfu,
         released => same_name(released),
     };
     let load = match added.replication.repl_diskless_load {
@@ -123,7 +125,7 @@ fn every_policy_has_a_view_and_follows_it() {
     for (name, _) in Policy::NAMES {
         let mut all = Settings::default();
         all.assign(directive, &[name.as_bytes()]).unwrap();
-        let nearest = name.replace("lrm", "lru");
+        let nearest = name.replace("lrm", "lru").replace("density", "lfu");
         assert_eq!(directive.show(&all.config), nearest.as_bytes());
         let shown = Settings::new(all.config, all.added).show(directive);
         assert_eq!(shown, name.as_bytes());

@@ -594,6 +594,10 @@ fn object_freq(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
              switching between policies at runtime LRU and LFU data will take some time to adjust.",
         ));
     }
+    let density = cx.node.keyspace.density();
+    if density.is_on() {
+        return cx.reply_integer(i64::from(density.uses(entry.clock())));
+    }
     let decayed = lfu_decayed(entry.clock(), cx.now_ms, cx.config.memory.lfu_decay_time);
     cx.reply_integer(i64::from(decayed))
 }

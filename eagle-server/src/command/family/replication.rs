@@ -10,6 +10,7 @@ use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Command, Docs, Family, Flags, Scope, Traits};
 use crate::command::service::ancestry;
 use crate::command::service::backup;
+use crate::command::service::evict::clocks;
 use crate::command::service::failover;
 use crate::command::service::follow;
 use crate::command::service::older_replicas;
@@ -371,6 +372,7 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
                 acknowledge(cx, value, &words[2 * at + 2..]);
                 return Ok(Flow::Done);
             }
+            b"clocks" => return clocks::reply(cx, value),
             b"lossless" => return lossless::offer(cx, value),
             // Only replicas reply to this.
             b"getack" => return Ok(Flow::Done),

@@ -23,7 +23,7 @@ const BATCH_TIME: Duration = Duration::from_millis(2);
 #[inline]
 pub(super) fn has_room(node: &Node, config: &Config) -> bool {
     let bytes_max = config.memory.maxmemory;
-    bytes_max == 0 || node.bounded_bytes() <= bytes_max && !node.keyspace.headroom().is_short()
+    bytes_max == 0 || node.bounded_bytes() <= bytes_max && !node.keyspace.soft_headroom().is_short()
 }
 
 /// Frees pages if few are free. Returns a pause if very few are free and more can be freed.
@@ -31,7 +31,7 @@ pub(super) fn has_room(node: &Node, config: &Config) -> bool {
 pub(super) fn before(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> Option<Flow> {
     let (thread, node) = (batch.thread, &batch.thread.node);
     let target = headroom::target(node);
-    if node.keyspace.headroom().free >= target || !may_allocate(session, request.entry) {
+    if node.keyspace.soft_headroom().free >= target || !may_allocate(session, request.entry) {
         return None;
     }
     // A section holds its slot's lock. A request that has already found the pool full makes room itself.
@@ -54,7 +54,7 @@ pub(super) fn before(batch: &Batch<'_>, session: &Session, request: &Request<'_>
         batch.made_room_for.set(spent + started.elapsed());
     }
     // Waiting now is cheaper than failing later, and some transactions cannot be run again.
-    let room = node.keyspace.headroom();
+    let room = node.keyspace.soft_headroom();
     let kept = (room.margin() / 4).max(node.pressure.walk.kept_bytes.load(Relaxed));
     let needed = kept + request_bytes(session, request.argv).min(room.margin() / 2);
     let lacking = needed.min(target).saturating_sub(room.free);

@@ -1,4 +1,4 @@
-//! The access clocks of keys, for LRU, LRM and LFU eviction, OBJECT IDLETIME and OBJECT FREQ.
+//! The access clocks of keys, for LRU, LRM, LFU and density eviction, OBJECT IDLETIME and OBJECT FREQ.
 //!
 //! A key's clock is 24 bits of its blob. A write that replaces the blob sets it. Other uses are noted beside the pool,
 //! and only if `maxmemory-policy` needs them, since that takes time and memory.
@@ -50,7 +50,7 @@ pub fn lfu_decayed(clock: u32, now_ms: u64, decay_minutes: u32) -> u8 {
 
 /// Whether an access to a key changes its clock under `policy`.
 #[inline]
-fn counts_uses(policy: EvictionPolicy) -> bool {
+pub(crate) fn counts_uses(policy: EvictionPolicy) -> bool {
     let is_lru = matches!(
         policy,
         EvictionPolicy::VolatileLru | EvictionPolicy::AllkeysLru
@@ -86,7 +86,7 @@ impl Context<'_> {
             return false;
         }
         // An LFU counter must grow only once for all attempts, and not for a new key.
-        let is_left = !policy.is_lfu()
+        let is_left = (!policy.is_lfu() || self.node.keyspace.density().is_on())
             && !self.node.monitors.is_on(Observer::Modifications)
             && request.only_key().is_some()
             && request.entry.is(Traits::OF_VALUES)
@@ -104,12 +104,12 @@ impl Context<'_> {
         }
     }
 
-    /// Updates the LRU clock of the only key of a command that has just run.
+    /// Updates the LRU or density clock of the only key of a command that has just run.
     #[inline(never)]
     pub(in crate::command) fn count_last_use(&self, request: &Request<'_>) {
         if let Some(key) = request.only_key() {
-            let clock = lru_clock(self.now_ms);
-            let _ = try_undamaged(|| self.view.note_used_at(self.db(), key.key(), clock));
+            let next = |clock| self.clock_after(clock);
+            let _ = try_undamaged(|| self.view.note_use(self.db(), key.key(), next));
         }
     }
 
@@ -143,11 +143,23 @@ impl Context<'_> {
 
     #[inline]
     fn clock_after(&self, clock: u32) -> u32 {
+        match self.config.memory.maxmemory_policy.is_lfu() {
+            true => self.counter_after(clock),
+            false => lru_clock(self.now_ms),
+        }
+    }
+
+    #[inline(never)]
+    fn counter_after(&self, clock: u32) -> u32 {
         /// New keys start with this, so that they are not evicted at once.
         const INITIAL: u8 = 5;
         let memory = &self.config.memory;
-        if !memory.maxmemory_policy.is_lfu() {
-            return lru_clock(self.now_ms);
+        let density = self.node.keyspace.density();
+        if density.is_on() {
+            return match self.entry.has(Flags::WRITE) {
+                true => density.after_write(clock),
+                false => density.after_read(clock, rand::random),
+            };
         }
         let counter = lfu_decayed(clock, self.now_ms, memory.lfu_decay_time);
         let odds =

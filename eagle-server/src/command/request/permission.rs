@@ -284,6 +284,19 @@ pub(in crate::command) fn told<'e>(
     if must_log_in { &NO_AUTH } else { error }
 }
 
+/// Whether the client may run another command, `argv`.
+pub(in crate::command) fn may_run(cx: &Context<'_>, argv: &[&[u8]]) -> bool {
+    let table::Lookup::Found(entry) = table::table().lookup(argv) else {
+        return false;
+    };
+    let request = request_of(cx.session, &cx.config, entry, argv);
+    cx.session.is_unrestricted()
+        || cx
+            .session
+            .with_rules(|user| user.check(catalogue(), &request).is_ok())
+            == Some(true)
+}
+
 /// Whether the client may run its command `argv` and also read any key. Patterns of key names among the arguments (BY
 /// and GET of SORT) need that.
 pub(in crate::command) fn may_follow_patterns(cx: &Context<'_>, argv: &[&[u8]]) -> bool {

@@ -364,7 +364,7 @@ fn has_room(cx: &Context<'_>) -> bool {
     bytes_max == 0
         || cx.origin().has_run_before()
         || node.bounded_bytes() + cx.view.uncommitted_bytes() <= bytes_max
-            && node.keyspace.headroom().free >= headroom::target(node)
+            && node.keyspace.soft_headroom().free >= headroom::target(node)
 }
 
 /// Whether nothing has happened since the first request that the gates or the connection must act on.

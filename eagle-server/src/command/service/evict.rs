@@ -7,6 +7,8 @@
 //! A thread that serves clients also stops at a victim whose slot stays locked. The keyspace thread claims such slots. If the data
 //! grow all the same, writes wait (`holds_writes`).
 
+pub(crate) mod clocks;
+
 use crate::command::notify::caches::tell_caches;
 use crate::command::notify::clock::{idle_s, lfu_decayed};
 use crate::command::notify::deliver::publish_event;
@@ -66,6 +68,12 @@ const FRUITLESS_MAX: usize = 1000;
 /// How long a thread that serves clients waits for the slot of a victim.
 const VICTIM_WAIT_MAX: Duration = Duration::from_millis(1);
 
+/// The density policies sample so many times more keys: the large ones, which they look for, are few.
+const DENSITY_SAMPLES_FACTOR: usize = 2;
+
+/// About what a key takes in its slot's table, and for its clock.
+const RECORD_BYTES: u64 = 20;
+
 /// While eviction is behind, the data may grow by one part in this many of `maxmemory`, or by the minimum.
 const GROWTH_SHARE: u64 = 16;
 const GROWTH_BYTES_MIN: u64 = 1 << 20;
@@ -112,6 +120,10 @@ impl Evictor<'_> {
         }
         if memory.maxmemory_policy == EvictionPolicy::NoEviction || memory.import_mode {
             return self.free_deleted(bytes_max);
+        }
+        // Until then, the most popular keys may look like the oldest.
+        if self.node.pressure.awaits_clocks.load(Relaxed) {
+            return self.fall_behind();
         }
         let started = Instant::now();
         let time_max = time_max(memory.maxmemory_eviction_tenacity);
@@ -303,7 +315,7 @@ impl Evictor<'_> {
         let keyspace = &self.node.keyspace;
         let guard = keyspace.pin();
         let view = keyspace.view(self.worker, &guard, Access::LockFree, now_ms);
-        let mut rng = rand::rng();
+        let (mut rng, density) = (rand::rng(), keyspace.density());
         let databases = config.databases() as u8;
         let keys_of = |db| match among {
             Among::All => keyspace.len(db),
@@ -317,18 +329,45 @@ impl Evictor<'_> {
                     .choose(&mut rng)?,
                 1,
             ),
+            false if density.is_on() => (
+                0,
+                DENSITY_SAMPLES_FACTOR * memory.maxmemory_samples as usize,
+            ),
             false => (0, memory.maxmemory_samples as usize),
         };
         let keys = (0..databases).map(keys_of).sum();
-        let samples = self.candidates.begin_round(keys, samples);
+        let (per_key, samples) = (samples, self.candidates.begin_round(keys, samples));
+        if density.is_on() {
+            density.advance((samples / per_key) as u64, keys);
+        }
+        // These are measured with their slots locked.
+        let mut large = Vec::new();
         for db in (first..databases).chain(0..first) {
             view.sample(db, among, samples, &mut || rng.next_u64(), |entry| {
-                let score = score(policy, entry, now_ms, memory.lfu_decay_time);
+                if density.is_on() && entry.is_apart() {
+                    return large.push((db, entry.key().to_vec()));
+                }
+                let score = score(self.node, config, &view, db, entry);
                 self.candidates.offer(score, db, entry.key());
             });
             if is_random(policy) && !self.candidates.coming().is_empty() {
                 break;
             }
+        }
+        drop(view);
+        for (db, key) in large {
+            let slots = [key_slot(&key)];
+            let view = keyspace.try_view(
+                self.worker,
+                &guard,
+                Access::Slots(&slots),
+                0,
+                Duration::ZERO,
+            );
+            let score = view
+                .and_then(|view| Some(score(self.node, config, &view, db, &view.find(db, &key)?)));
+            // A key in a locked slot is the last choice.
+            self.candidates.offer(score.unwrap_or(0), db, &key);
         }
         // To remove a key also takes the lock of its slot, and the bit of its block.
         for victims in self.candidates.coming().chunk_by(|a, b| a.db == b.db) {
@@ -349,12 +388,16 @@ fn remove(node: &Node, config: &Config, view: &mut View<'_>, victim: &Candidate)
         return None;
     }
     let (db, key, policy) = (victim.db, &*victim.key, memory.maxmemory_policy);
+    let (known, density) = (node.keyspace.know(key), node.keyspace.density());
     let remove = |view: &mut View<'_>| {
         // A key that was used since it was sampled has a lower score, and stays.
         let entry = view.find(db, key).filter(|entry| {
             (!policy.is_volatile() || entry.ttl_at().is_some())
-                && score(policy, entry, now_ms, memory.lfu_decay_time) >= victim.score
+                && score(node, config, view, db, entry) >= victim.score
         });
+        if let Some(entry) = entry.filter(|_| density.is_on()) {
+            density.note_evicted(&known, entry.clock());
+        }
         let bytes = entry.map(|entry| match entry.may_be_large() {
             true => u64::MAX,
             false => entry.bytes(),
@@ -362,7 +405,7 @@ fn remove(node: &Node, config: &Config, view: &mut View<'_>, victim: &Candidate)
         view.use_reserve(true);
         bytes.filter(|_| view.remove(db, key).unwrap_or(false))
     };
-    let bytes = View::knowing(view, |view| view, Some(node.keyspace.know(key)), remove);
+    let bytes = View::knowing(view, |view| view, Some(known), remove);
     bytes.inspect(|_| (node.indexes()).note_eviction(&node.keyspace, db, key, memory.maxmemory))
 }
 
@@ -407,10 +450,25 @@ fn is_random(policy: EvictionPolicy) -> bool {
 }
 
 /// How good a candidate a key is: the highest score is evicted first.
-fn score(policy: EvictionPolicy, entry: &KeyInfo<'_>, now_ms: u64, decay_minutes: u32) -> u64 {
+#[inline]
+fn score(node: &Node, config: &Config, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> u64 {
+    let (policy, decay_minutes) = (config.memory.maxmemory_policy, config.memory.lfu_decay_time);
+    let (density, now_ms) = (node.keyspace.density(), view.now_ms());
     match policy {
         EvictionPolicy::VolatileTtl => u64::MAX - entry.ttl_at().unwrap_or(u64::MAX),
         _ if is_random(policy) => 0,
+        _ if density.is_on() => {
+            let is_measured = entry.is_apart() && view.may_write();
+            let apart = is_measured
+                .then(|| view.rough_value_bytes(db, entry.key()))
+                .flatten();
+            density.score(
+                entry.clock(),
+                apart
+                    .unwrap_or(0)
+                    .saturating_add(entry.bytes() + RECORD_BYTES),
+            )
+        }
         _ if policy.is_lfu() => 255 - u64::from(lfu_decayed(entry.clock(), now_ms, decay_minutes)),
         _ => u64::from(idle_s(entry.clock(), now_ms)),
     }

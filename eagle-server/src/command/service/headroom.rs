@@ -14,11 +14,14 @@
 //!
 //! Those who write do this in short steps before their commands, as they evict, and so does the keyspace thread. A
 //! write that finds the pool full all the same [waits](Evictor::meet) and is run again.
+//!
+//! A cache also has a *soft ceiling* a little above `maxmemory`, so that its gaps take little memory. Steps 1 to 3 keep pages free
+//! below it. If they cannot, the pool grows beyond it.
 
 use super::evict::{Attempt, Evictor, can_evict};
 use crate::memory::pressure::Demand;
 use crate::node::{Node, unix_ms};
-use eagle_base::config::Config;
+use eagle_base::config::{Config, EvictionPolicy};
 use eagle_core::store::{Emptied, TrashLeft};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -64,8 +67,35 @@ pub enum Headway {
 /// The free bytes that all threads aim at.
 pub fn target(node: &Node) -> u64 {
     let pressure = &node.pressure;
-    let margin = node.keyspace.headroom().margin();
+    let margin = node.keyspace.soft_headroom().margin();
     margin.max(pressure.asked()).max(pressure.walk.lead())
+}
+
+/// The bytes of pages that a cache should stay within. `None` if the node is no cache, or has indexes, whose blocks do not move.
+pub(crate) fn soft_ceiling(node: &Node) -> Option<u64> {
+    /// Gaps may take one part in this many of `maxmemory`, or in that many of data that exceed it.
+    const GAPS_SHARE: u64 = 10;
+    const GAPS_SHARE_ABOVE: u64 = 16;
+    /// Each size has slabs that are only begun.
+    const BEGUN_BYTES_MIN: u64 = 16 << 20;
+    let (keyspace, memory) = (&node.keyspace, &node.config.load().memory);
+    let (limit, policy) = (memory.maxmemory, memory.maxmemory_policy);
+    if limit == 0 || policy == EvictionPolicy::NoEviction || keyspace.journal_is_on() {
+        return None;
+    }
+    let used = keyspace.counted_bytes();
+    let with_gaps = limit
+        .saturating_add(limit / GAPS_SHARE)
+        .max(used + used / GAPS_SHARE_ABOVE);
+    let begun = BEGUN_BYTES_MIN.max(keyspace.usage().held);
+    Some(with_gaps.saturating_add(begun + keyspace.uncounted_ring_bytes()))
+}
+
+/// Tells the pool its soft ceiling. It has none while it is paged, or while a request finds it full.
+pub(crate) fn follow_soft_ceiling(node: &Node) {
+    let applies = !node.keyspace.is_paging() && node.pressure.asked() == 0;
+    let ceiling = soft_ceiling(node).filter(|_| applies);
+    node.keyspace.set_soft_ceiling(ceiling.unwrap_or(0));
 }
 
 /// What a request of `bytes` asks for when it has failed for room, having asked for `before`.
@@ -95,10 +125,11 @@ impl Evictor<'_> {
     /// Works until `bytes` are free, for about `time` at most. Call it without any slot locked.
     pub fn make_headroom(&mut self, config: &Config, bytes: u64, time: Duration) -> Headway {
         let keyspace = &self.node.keyspace;
+        follow_soft_ceiling(self.node);
         let started = Instant::now();
         loop {
             keyspace.release_freed(self.worker);
-            let free = keyspace.headroom().free;
+            let free = keyspace.soft_headroom().free;
             if free >= bytes {
                 return Headway::Enough;
             }
@@ -106,7 +137,7 @@ impl Evictor<'_> {
             if free + keyspace.deferred_bytes() >= bytes {
                 return Headway::Coming;
             }
-            match self.step(config) {
+            match self.step(config, bytes) {
                 Headway::Working if started.elapsed() < time => {}
                 headway => return headway,
             }
@@ -152,11 +183,13 @@ impl Evictor<'_> {
         if !walk.is_urgent.load(Relaxed) {
             return;
         }
-        let (room, more) = (keyspace.headroom(), AHEAD_FACTOR * bytes);
+        let (room, more) = (keyspace.soft_headroom(), AHEAD_FACTOR * bytes);
         let lead_max = room.ceiling / AHEAD_SHARE;
         walk.raise_lead((walk.lead().max(room.margin()) + more).min(lead_max));
         let used = keyspace.used_bytes();
-        let enough = used.saturating_sub(more).max(room.ceiling - lead_max);
+        let enough = used
+            .saturating_sub(more)
+            .max(keyspace.headroom().ceiling.saturating_sub(lead_max));
         let started = Instant::now();
         while keyspace.used_bytes() > enough && started.elapsed() < TURN {
             // A deleted value counts until it is freed.
@@ -170,7 +203,7 @@ impl Evictor<'_> {
         }
     }
 
-    fn step(&mut self, config: &Config) -> Headway {
+    fn step(&mut self, config: &Config, bytes: u64) -> Headway {
         let node = self.node;
         if node.keyspace.has_trash() {
             match node.keyspace.reap(self.worker, REAP_BLOCKS) {
@@ -194,6 +227,9 @@ impl Evictor<'_> {
         }
         if node.pressure.walk.is_urgent.load(Relaxed) {
             return Headway::Coming;
+        }
+        if node.keyspace.headroom().free >= bytes {
+            return Headway::Exhausted;
         }
         if node.pressure.may_recall() {
             self.worker.give_back(&node.keyspace.pin());

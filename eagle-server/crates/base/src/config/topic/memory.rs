@@ -20,11 +20,14 @@ choices! {
         /// Like LRU, but only a change of a key counts as a use.
         VolatileLrm = "volatile-lrm",
         AllkeysLrm = "allkeys-lrm",
+        /// The fewest uses per byte and age.
+        VolatileDensity = "volatile-density",
+        AllkeysDensity = "allkeys-density",
     }
 }
 
 choices! {
-    /// The ranking of keys under `maxmemory-policy`: a view, in which LRM is LRU.
+    /// The ranking of keys under `maxmemory-policy`: a view, in which LRM is LRU and density is LFU.
     pub enum EvictionPolicy {
         VolatileLru = "volatile-lru",
         VolatileLfu = "volatile-lfu",

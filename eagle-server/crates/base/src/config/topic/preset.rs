@@ -47,7 +47,7 @@ impl Settings {
                 ("cluster-lossless", "yes")
             }
             Preset::Cache => {
-                self.take(&[("maxmemory-policy", "allkeys-lru")], is_unset);
+                self.take(&[("maxmemory-policy", "allkeys-density")], is_unset);
                 self.take(
                     &[("maxmemory", &cache_bytes(memory_bytes()).to_string())],
                     is_unset,
@@ -87,7 +87,7 @@ fn memory_bytes() -> u64 {
     cgroup::limit_bytes().map_or(machine, |limit| limit.min(machine))
 }
 
-/// The `maxmemory` that fits so much memory, by the rule of `docs/memory.md`.
+/// The `maxmemory` that fits so much memory, by the rule of `docs/memory.md` that allows for indexes.
 fn cache_bytes(memory_bytes: u64) -> u64 {
     const BESIDES_BYTES: u64 = 128 << 20;
     (2 * memory_bytes.saturating_sub(BESIDES_BYTES)).max(memory_bytes) / 3

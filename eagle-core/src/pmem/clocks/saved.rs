@@ -1,0 +1,77 @@
+//! The cells as bytes, so that they outlast the process. `FORMAT.md` has the layout.
+
+use super::{CHUNK_PAGES, cell_count};
+use crate::pmem::Pool;
+use crate::pmem::class::TABLE;
+use crate::pmem::layout::{PAGE_BYTES, PageEntry};
+use std::io::{self, BufRead, ErrorKind, Write};
+use std::sync::atomic::Ordering::Relaxed;
+
+impl Pool {
+    /// Writes a record for each page that has cells. Reads nothing of the pool.
+    pub(crate) fn save_clocks(&self, out: &mut dyn Write) -> io::Result<()> {
+        let clocks = &self.heap().clocks;
+        let chunks = clocks.chunks.get().into_iter().flatten();
+        let mut record = Vec::new();
+        for (first, chunk) in (0u32..).step_by(CHUNK_PAGES).zip(chunks) {
+            for (page, cells) in (first..).zip(chunk.get().into_iter().flatten()) {
+                let changing = clocks.changing.lock();
+                let cells = cells.all(&changing);
+                if cells.is_empty() {
+                    continue;
+                }
+                let words = [page, cells.len() as u32]
+                    .into_iter()
+                    .chain(cells.iter().map(|cell| cell.load(Relaxed)));
+                record.clear();
+                record.extend(words.flat_map(u32::to_le_bytes));
+                drop(changing);
+                out.write_all(&record)?;
+                out.write_all(&crc32c::crc32c(&record).to_le_bytes())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fills empty cells from such records, up to the first damaged one.
+    pub(crate) fn restore_clocks(&self, from: &mut dyn BufRead) -> io::Result<()> {
+        let (clocks, mut saved) = (&self.heap().clocks, Vec::new());
+        while !from.fill_buf()?.is_empty() {
+            let (mut head, mut sum) = ([[0u8; 4]; 2], [0; 4]);
+            from.read_exact(head.as_flattened_mut())?;
+            let [page, count] = head.map(u32::from_le_bytes);
+            saved.resize(count.min(cell_count(8)) as usize, [0u8; 4]);
+            from.read_exact(saved.as_flattened_mut())?;
+            from.read_exact(&mut sum)?;
+            let of_head = crc32c::crc32c(head.as_flattened());
+            if crc32c::crc32c_append(of_head, saved.as_flattened()).to_le_bytes() != sum {
+                return Err(ErrorKind::InvalidData.into());
+            }
+            // The page may be freed right after this check. Then its next slab frees the cells, and they are enough for runs.
+            let changing = clocks.changing.lock();
+            if self.block_bytes_in(page).map(cell_count) == Some(count) {
+                for (cell, saved) in clocks.cells_of(page, count, &changing).iter().zip(&saved) {
+                    let _ = cell.compare_exchange(0, u32::from_le_bytes(*saved), Relaxed, Relaxed);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The size of the blocks in a page, if it has any; that of a page for runs.
+    fn block_bytes_in(&self, page: u32) -> Option<u64> {
+        let heap = self.heap();
+        if page >= heap.mapped() {
+            return None;
+        }
+        let head = match heap.entry(page)? {
+            PageEntry::SlabTail { back } => heap.entry(page.checked_sub(back)?)?,
+            entry => entry,
+        };
+        match head {
+            PageEntry::Slab { class } => Some(u64::from(TABLE[usize::from(class)].block_bytes)),
+            PageEntry::Runs(_) => Some(PAGE_BYTES),
+            _ => None,
+        }
+    }
+}

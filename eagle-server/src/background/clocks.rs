@@ -1,0 +1,219 @@
+//! Keeps the access clocks across restarts and failovers: copies them to a file beside the pool, and from the primary.
+//!
+//! Both copies are only hints. The file is not synced, and no failure stops the server.
+
+use crate::command::evict::clocks;
+use crate::memory::density::key_count;
+use crate::node::Node;
+use crate::repl::follow::Link;
+use eagle_base::process::threads::offload;
+use eagle_base::progress;
+use eagle_base::propagation::request;
+use eagle_base::ticks::Ticks;
+use eagle_cluster::outbound::{Client, Login};
+use eagle_core::pmem::try_undamaged;
+use eagle_core::resp::ReplyLimits;
+use std::fs::{self, File};
+use std::io::{self, BufReader, BufWriter, ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+use tokio::time::{sleep, timeout};
+
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// The pauses between two copies. The least grows by a second for so many keys.
+const PAUSE_MIN: Duration = Duration::from_secs(2);
+const PAUSE_MAX: Duration = Duration::from_secs(3600);
+const KEYS_PER_S: u64 = 250_000;
+
+/// A copy is out of date when one part in this many of the data has been written since.
+const WRITTEN_SHARE: u64 = 4;
+
+/// The pause between two requests to the primary, and the time that it has for each.
+const REQUEST_PAUSE: Duration = Duration::from_millis(20);
+const REQUEST_TIME: Duration = Duration::from_secs(10);
+
+const BUFFER_BYTES: usize = 256 << 10;
+
+/// When to copy the clocks. Without writes each pause is twice the last, so that reads cause no steady work.
+struct Schedule {
+    copied_at: Instant,
+    pause: Duration,
+    /// The bytes that had been allocated by then.
+    written: u64,
+}
+
+impl Schedule {
+    fn new() -> Schedule {
+        Schedule {
+            copied_at: Instant::now(),
+            pause: PAUSE_MIN,
+            written: 0,
+        }
+    }
+
+    /// Whether to begin a copy now.
+    fn begins(&mut self, node: &Node) -> bool {
+        let (keyspace, waited) = (&node.keyspace, self.copied_at.elapsed());
+        let least = PAUSE_MIN + Duration::from_secs(key_count(keyspace) / KEYS_PER_S);
+        let written = keyspace.used_bytes() + keyspace.released_bytes();
+        let is_outdated = written > self.written + keyspace.counted_bytes() / WRITTEN_SHARE;
+        if waited < least || !is_outdated && waited < self.pause {
+            return false;
+        }
+        let pause = if is_outdated {
+            least
+        } else {
+            PAUSE_MAX.min(2 * self.pause)
+        };
+        *self = Schedule {
+            copied_at: Instant::now(),
+            pause,
+            written,
+        };
+        true
+    }
+}
+
+/// The path of the file, if the pool has one.
+pub(super) fn file(node: &Node) -> Option<PathBuf> {
+    let home = node.services().shm_pool.get().map(|shm| shm.home());
+    let pool = home.or(node.opened.0.path.as_deref())?;
+    std::path::absolute(pool.with_added_extension("clocks")).ok()
+}
+
+/// Restores the clocks. Then saves them from time to time, and when `stop` is set.
+pub(super) fn keep_file(node: &Node, stop: &AtomicBool) {
+    let Some(path) = file(node) else {
+        return;
+    };
+    let restored = clocks::are_needed(node).then(|| try_undamaged(|| restore(node, &path)));
+    node.pressure.awaits_clocks.store(false, Relaxed);
+    if let Some(Ok(Err(error))) = restored
+        && error.kind() != ErrorKind::NotFound
+    {
+        tracing::info!(
+            "Can't read all access times from {}: {error}",
+            path.display()
+        );
+    }
+    let (mut schedule, mut has_failed) = (Schedule::new(), false);
+    let mut try_save = || {
+        let saved = save(node, &path);
+        if !std::mem::replace(&mut has_failed, saved.is_err())
+            && let Err(error) = saved
+        {
+            tracing::info!(
+                "Can't write the access times to {}: {error}",
+                path.display()
+            );
+        }
+    };
+    let is_wanted = || clocks::are_needed(node) && node.keyspace.clock_bytes() > 0;
+    while progress::goes_on(stop) {
+        if is_wanted() && schedule.begins(node) {
+            try_save();
+        }
+        node.rest(PERIOD, false);
+    }
+    if is_wanted() {
+        try_save();
+    }
+}
+
+fn restore(node: &Node, path: &Path) -> io::Result<()> {
+    let file = File::open(path)?;
+    node.keyspace
+        .restore_clocks(&mut BufReader::with_capacity(BUFFER_BYTES, file))
+}
+
+fn save(node: &Node, path: &Path) -> io::Result<()> {
+    let draft = path.with_extension("clocks-new");
+    let _ = fs::remove_file(&draft);
+    // The pool needs the room more.
+    let needed = 2 * node.keyspace.clock_bytes();
+    if crate::opening::free_bytes(&node.config.load()).is_some_and(|free| free < needed) {
+        return Err(ErrorKind::StorageFull.into());
+    }
+    let file = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&draft)?;
+    let mut out = BufWriter::with_capacity(BUFFER_BYTES, file);
+    let saved = node.keyspace.save_clocks(&mut out).and_then(|()| {
+        out.flush()?;
+        // A rename over a file makes ext4 write the new one at once. This way, a file that is soon replaced never reaches the disk.
+        let _ = fs::remove_file(path);
+        fs::rename(&draft, path)
+    });
+    saved.inspect_err(|_| _ = fs::remove_file(&draft))
+}
+
+/// While the node is a replica, copies the clocks of its primary from time to time. Ends at shutdown.
+pub(super) async fn follow_primary(node: Arc<Node>) {
+    let follow = async {
+        let (ticks, mut schedule) = (Ticks::every(PERIOD), Schedule::new());
+        let (mut last, mut refused_at) = (Weak::<Link>::new(), None::<Instant>);
+        loop {
+            ticks.next().await;
+            let Some(link) = node
+                .following
+                .link()
+                .filter(|link| is_followed(&node, link))
+            else {
+                continue;
+            };
+            if last.as_ptr() != Arc::as_ptr(&link) {
+                (last, schedule, refused_at) = (Arc::downgrade(&link), Schedule::new(), None);
+            }
+            if refused_at.is_none_or(|at| at.elapsed() >= PAUSE_MAX) && schedule.begins(&node) {
+                refused_at = copy(&node, &link).await.map(|Refused| Instant::now());
+            }
+        }
+    };
+    tokio::select! {
+        () = node.shutdown.requested() => {}
+        () = follow => {}
+    }
+}
+
+fn is_followed(node: &Node, link: &Link) -> bool {
+    link.is_up() && !link.has_ended() && clocks::are_shared(node)
+}
+
+/// The primary does not know the request: it is Redis, Valkey or an older release.
+struct Refused;
+
+/// Copies the clocks of all keys, over a connection of its own. Any failure ends the copy.
+async fn copy(node: &Arc<Node>, link: &Link) -> Option<Refused> {
+    let config = node.config.snapshot();
+    let login = Login {
+        username: config.replication.masteruser.as_bytes().to_vec().into(),
+        password: config.replication.masterauth.as_bytes().to_vec().into(),
+        connector: node.tls.replication_connector(),
+    };
+    let connecting = Client::connect(&link.primary.host, link.primary.port, &login);
+    let mut client = timeout(REQUEST_TIME, connecting).await.ok()?.ok()?;
+    let mut cursor = 0u64;
+    loop {
+        let (mut bytes, text) = (Vec::new(), cursor.to_string());
+        request(&mut bytes, &[&b"REPLCONF"[..], b"clocks", text.as_bytes()]);
+        let call = async {
+            client.send(&bytes).await?;
+            client.receive(&ReplyLimits::default()).await
+        };
+        let reply = timeout(REQUEST_TIME, call).await.ok()?.ok()?;
+        if reply.starts_with(b"-ERR") || reply.starts_with(b"-NOPERM") {
+            return Some(Refused);
+        }
+        let node = is_followed(node, link).then(|| node.clone())?;
+        // Not on this thread, which serves the cluster bus.
+        let take = move || try_undamaged(|| clocks::take(&node, cursor, &reply)).ok()?;
+        cursor = offload(take).await.ok()??;
+        sleep(REQUEST_PAUSE).await;
+    }
+}

@@ -1,0 +1,110 @@
+//! `REPLCONF clocks CURSOR`: a replica reads the access clocks of its primary, since reads are not in the replication stream.
+//!
+//! The reply is an array: the next cursor, the kind of the clocks, the present tick, and then each key and its clock. A cursor is that
+//! of SCAN, with the database in the upper 32 bits. Zero begins and ends.
+
+use crate::command::notify::clock::{counts_uses, idle_s};
+use crate::command::request::args::parse_integer;
+use crate::command::request::context::{Context, Flow, Outcome};
+use crate::command::request::errors::{self, CommandError};
+use crate::command::request::permission::may_run;
+use crate::node::{Node, unix_ms};
+use crate::session::Observer;
+use eagle_core::resp::{Reply, ReplyLimits};
+use eagle_core::store::{Access, DATABASES_MAX};
+
+/// About so many keys are in a reply. Those with longer names are left out.
+const KEYS: usize = 512;
+const KEY_BYTES_MAX: usize = 1024;
+
+/// Whether eviction goes by clocks that reads change.
+pub(crate) fn are_needed(node: &Node) -> bool {
+    counts_uses(node.config.load().memory.maxmemory_policy)
+}
+
+/// Whether the node sends and takes clocks. That reads all keys, which a paged pool cannot afford.
+pub(crate) fn are_shared(node: &Node) -> bool {
+    are_needed(node)
+        && !node.monitors.is_on(Observer::Modifications)
+        && !node.keyspace.is_paging()
+        && !node.loading.is_shown()
+        && !node.is_damaged()
+}
+
+pub(in crate::command) fn reply(cx: &mut Context<'_>, cursor: &[u8]) -> Outcome {
+    let cursor = parse_integer(cursor)? as u64;
+    if cursor >> 32 >= DATABASES_MAX as u64 {
+        return Err(errors::SYNTAX);
+    }
+    if !may_run(cx, &[b"psync", b"?", b"-1"]) {
+        return Err(CommandError::new(
+            "NOPERM REPLCONF clocks needs the permission for PSYNC",
+        ));
+    }
+    // A transaction has only the slots of its keys.
+    if !cx.may_block {
+        return Err(CommandError::new(
+            "ERR REPLCONF clocks is not allowed inside a transaction",
+        ));
+    }
+    let (keyspace, db) = (&cx.node.keyspace, (cursor >> 32) as u8);
+    let (mut found, mut next) = (Vec::new(), 0);
+    if are_shared(cx.node) {
+        let inside = cx
+            .view
+            .scan(db, u64::from(cursor as u32), KEYS, &mut |entry, is_live| {
+                if is_live && entry.key().len() <= KEY_BYTES_MAX {
+                    found.push((entry.key(), entry.clock()));
+                }
+            });
+        let next_db = match inside {
+            0 => (db + 1..DATABASES_MAX as u8).find(|db| keyspace.len(*db) > 0),
+            _ => Some(db),
+        };
+        next = u64::from(next_db.unwrap_or(0)) << 32 | inside;
+    }
+    cx.out.array(3 + 2 * found.len());
+    cx.out.unsigned(next);
+    cx.out.integer(keyspace.clock_kind().into());
+    cx.out.integer(keyspace.density().tick().into());
+    for (key, clock) in found {
+        cx.out.bulk(key);
+        cx.out.integer(clock.into());
+    }
+    Ok(Flow::Done)
+}
+
+/// Takes the clocks of the reply to `cursor`. Returns the next cursor, if the replica should go on.
+pub(crate) fn take(node: &Node, cursor: u64, reply: &[u8]) -> Option<u64> {
+    use Reply::{Array, Bulk, Integer};
+    let (Array(items), _) = Reply::parse(reply, &ReplyLimits::default()).ok()?? else {
+        return None;
+    };
+    let [Integer(next), Integer(kind), Integer(tick), pairs @ ..] = &items[..] else {
+        return None;
+    };
+    let (keyspace, db, now_ms) = (&node.keyspace, cursor >> 32, unix_ms());
+    if *kind != i64::from(keyspace.clock_kind()) || db >= DATABASES_MAX as u64 {
+        return None;
+    }
+    if !pairs.is_empty() {
+        keyspace.density().set_tick(*tick as u16);
+    }
+    // The replica's own clients read too.
+    let is_better = |own: u32, other: u32| match kind {
+        0 => idle_s(own, now_ms) < idle_s(other, now_ms),
+        _ => own & 0xff > other & 0xff && (own >> 8).wrapping_sub(other >> 8) & 0xffff < 256,
+    };
+    let (mut worker, guard) = (keyspace.worker(), keyspace.pin());
+    let view = keyspace.view(&mut worker, &guard, Access::LockFree, 0);
+    for pair in pairs.chunks(2) {
+        let [Bulk(key), Integer(clock)] = pair else {
+            return None;
+        };
+        let clock = *clock as u32;
+        view.note_uses(db as u8, [&key[..]], |own| {
+            if is_better(own, clock) { own } else { clock }
+        });
+    }
+    Some(*next as u64).filter(|next| *next > cursor)
+}

@@ -1,0 +1,84 @@
+//! The upkeep of the [density policies](eagle_core::store::Density): their tick, and the memory of their ghosts.
+
+use eagle_core::pmem::try_undamaged;
+use eagle_core::store::{Access, Among, DATABASES_MAX, Keyspace};
+
+/// Keys from which the present tick is estimated.
+const TICK_SAMPLES: u64 = 64;
+
+/// The ghosts take so many bytes for each key, but about one part in this many of `maxmemory` at most.
+const GHOST_BYTES_PER_KEY: u64 = 4;
+const GHOST_SHARE: u64 = 64;
+
+/// Without `maxmemory`, a turnover is a growth by the size of the data, or by this.
+const TURNOVER_BYTES_MIN: u64 = 16 << 20;
+
+/// The keys of all databases.
+pub(crate) fn key_count(keyspace: &Keyspace) -> u64 {
+    (0..DATABASES_MAX as u8).map(|db| keyspace.len(db)).sum()
+}
+
+/// Turns the policy on or off. The ticks go on from the newest keys, also if those have the clocks of another policy.
+pub(crate) fn switch(keyspace: &Keyspace, is_on: bool) {
+    let density = keyspace.density();
+    if is_on
+        && !density.is_on()
+        && let Ok(Some(tick)) = try_undamaged(|| newest_tick(keyspace))
+    {
+        density.set_tick(tick);
+    }
+    density.switch(is_on);
+}
+
+fn newest_tick(keyspace: &Keyspace) -> Option<u16> {
+    let keys = Some(key_count(keyspace)).filter(|keys| *keys > 0)?;
+    let (mut worker, guard) = (keyspace.worker(), keyspace.pin());
+    let view = keyspace.view(&mut worker, &guard, Access::LockFree, 0);
+    let mut ticks = Vec::new();
+    for db in 0..DATABASES_MAX as u8 {
+        let count = (TICK_SAMPLES * keyspace.len(db)).div_ceil(keys) as usize;
+        view.sample(db, Among::All, count, &mut rand::random::<u64>, |entry| {
+            ticks.push((entry.clock() >> 8) as u16)
+        });
+    }
+    // Ticks wrap. The newest is the one that makes the keys youngest.
+    let ages = |now: &u16| -> u64 {
+        ticks
+            .iter()
+            .map(|tick| u64::from(now.wrapping_sub(*tick)))
+            .sum()
+    };
+    ticks.iter().copied().min_by_key(ages)
+}
+
+/// Lets ticks pass while the data grow, as evictions do in a full cache.
+#[derive(Default)]
+pub(crate) struct Upkeep {
+    used_bytes: Option<u64>,
+}
+
+impl Upkeep {
+    /// Call it periodically.
+    pub(crate) fn follow(&mut self, keyspace: &Keyspace, maxmemory: u64) {
+        let density = keyspace.density();
+        if !density.is_on() {
+            self.used_bytes = None;
+            return density.size_ghosts(0);
+        }
+        let used = keyspace.counted_bytes();
+        let grown = used.saturating_sub(self.used_bytes.replace(used).unwrap_or(used));
+        let whole = if maxmemory == 0 {
+            TURNOVER_BYTES_MIN
+        } else {
+            maxmemory
+        };
+        density.advance(grown, whole.max(used));
+        if maxmemory == 0 || used < maxmemory / 4 {
+            density.size_ghosts(0);
+        } else if used > maxmemory / 4 * 3 {
+            density.size_ghosts(
+                (GHOST_BYTES_PER_KEY * key_count(keyspace)).min(maxmemory / GHOST_SHARE),
+            );
+        }
+    }
+}

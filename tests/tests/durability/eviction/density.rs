@@ -1,0 +1,115 @@
+//! The density policies: uses per byte, which age with evictions.
+
+use eagledb_tests::replicas::LONG;
+use eagledb_tests::sketches::must;
+use eagledb_tests::{Client, Launch, Server, wait_until};
+
+use super::{each, figure, shrink};
+
+/// A full cache of about 1,500 keys, and the value that each has.
+fn full() -> (Server, Client, String) {
+    let launch = Launch::eagledb().option("maxmemory-policy", "allkeys-density");
+    let server = launch
+        .option("maxmemory", "2mb")
+        .option("maxmemory-eviction-tenacity", "100")
+        .start();
+    let (mut client, value) = (server.client(), "v".repeat(1000));
+    each(&mut client, "SET", "first", 0..2000, &[&value]);
+    (server, client, value)
+}
+
+#[test]
+fn popular_keys_outlast_a_scan_and_go_when_they_stay_unused() {
+    let (_server, mut client, value) = full();
+    each(&mut client, "SET", "hot", 0..200, &[&value]);
+    for round in 0..8 {
+        each(
+            &mut client,
+            "SET",
+            &format!("round{round}"),
+            0..50,
+            &[&value],
+        );
+        each(&mut client, "STRLEN", "hot", 0..200, &[]);
+    }
+    each(&mut client, "SET", "scan", 0..3000, &[&value]);
+    assert!(each(&mut client, "EXISTS", "hot", 0..200, &[]) > 180);
+    each(&mut client, "SET", "scan", 3000..15_000, &[&value]);
+    assert!(each(&mut client, "EXISTS", "hot", 0..200, &[]) < 10);
+}
+
+#[test]
+fn large_values_go_before_older_small_ones() {
+    let members = Vec::from_iter((0..40).map(|number| format!("{number:0250}")));
+    let (string, members) = (
+        members.concat(),
+        Vec::from_iter(members.iter().map(String::as_str)),
+    );
+    for (command, rest) in [
+        ("SET", &[&*string][..]),
+        ("SADD", &members),
+        ("HSET", &members),
+        ("RPUSH", &members),
+    ] {
+        let server = Launch::eagledb().start();
+        let client = &mut server.client();
+        must(client, "CONFIG SET maxmemory-policy allkeys-density");
+        each(client, "SET", "small", 0..300, &[members[0]]);
+        each(client, command, "large", 0..300, rest);
+        shrink(client, 70);
+        assert!(
+            each(client, "EXISTS", "small", 0..300, &[]) > 290,
+            "{command}"
+        );
+    }
+}
+
+#[test]
+fn an_evicted_key_comes_back_with_its_uses() {
+    let (_server, mut client, value) = full();
+    let client = &mut client;
+    let payload = client.call(&["DUMP", "first:1999"]);
+    let mut round = 0;
+    // A ghost may be replaced by another.
+    wait_until("a key to have its uses again", LONG, || {
+        round += 1;
+        let key = format!("key{round}");
+        client
+            .call(&[
+                b"RESTORE",
+                key.as_bytes(),
+                b"0",
+                payload.bytes().unwrap(),
+                b"FREQ",
+                b"9",
+            ])
+            .ok();
+        assert_eq!(client.call(&["OBJECT", "FREQ", &key]).int(), 9);
+        client.call(&["SET", &key, &value.repeat(200)]).ok();
+        each(client, "SET", &key, 0..700, &[&value]);
+        client.call(&["SETNX", &key, "v"]).int() == 1
+            && client.call(&["OBJECT", "FREQ", &key]).int() > 9
+    });
+    assert!(figure(client, "stats", "evicted_keys") > 0);
+}
+
+#[test]
+fn uses_survive_a_snapshot_and_a_crash_without_saved_clocks() {
+    let (mut server, mut client, value) = full();
+    each(&mut client, "SET", "later", 0..10_000, &[&value]);
+    must(&mut client, "SET k v");
+    client.pipeline(&vec![vec!["GET", "k"]; 2000]);
+    must(&mut client, "DEBUG RELOAD");
+    assert_eq!(must(&mut client, "OBJECT FREQ k").int(), 31);
+    server.kill9();
+    let _ = std::fs::remove_file(super::clocks::file(&server));
+    server.start();
+    let client = &mut server.client();
+    assert_eq!(must(client, "OBJECT FREQ k").int(), 31);
+    // The keys from before are older than new ones.
+    each(client, "SET", "new", 0..800, &[&value]);
+    assert!(each(client, "EXISTS", "new", 0..800, &[]) > 740);
+    must(client, "CONFIG SET maxmemory-policy allkeys-lfu");
+    must(client, "SET lfu v");
+    assert!(must(client, "OBJECT FREQ lfu").int() >= 4);
+}

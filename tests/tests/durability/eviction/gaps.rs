@@ -1,0 +1,31 @@
+//! A full cache closes the gaps that eviction leaves, before it takes more memory.
+
+use eagledb_tests::Launch;
+use eagledb_tests::resources::ControlGroup;
+
+use super::{each, figure};
+
+#[test]
+fn a_cache_whose_values_grow_fits_its_container() {
+    const MAXMEMORY: usize = 128 << 20;
+    const LIMIT: u64 = MAXMEMORY as u64 * 115 / 100 + (64 << 20);
+    // The kernel can take back the pages of a file, but not the others.
+    for (pool, policy) in [("", "allkeys-random"), ("eagle.pool", "allkeys-lfu")] {
+        let Some(group) = ControlGroup::with_memory(LIMIT) else {
+            return;
+        };
+        let launch = Launch::eagledb()
+            .option("pool-path", pool)
+            .option("maxmemory-policy", policy);
+        let server = group
+            .contain(launch.option("maxmemory", &MAXMEMORY.to_string()))
+            .start();
+        let client = &mut server.client();
+        for bytes in [1500, 5000, 17_000] {
+            let (value, count) = ("v".repeat(bytes), MAXMEMORY / bytes);
+            each(client, "SET", &bytes.to_string(), 0..count, &[&value]);
+            assert!(figure(client, "memory", "used_memory") > MAXMEMORY as u64 / 100 * 95);
+        }
+        assert_eq!(client.info("pool_paging"), "0", "{}", server.log());
+    }
+}
