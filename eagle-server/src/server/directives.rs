@@ -141,6 +141,14 @@ pub(super) fn follow_config(node: &Arc<Node>) {
         }
         Ok(())
     });
+    let replica = Arc::downgrade(node);
+    node.config.on_apply(&["repl-timeout"], move |change| {
+        if let Some(link) = replica.upgrade().and_then(|node| node.following.link()) {
+            *link.timeout.lock() =
+                std::time::Duration::from_secs(change.new.replication.repl_timeout.into());
+        }
+        Ok(())
+    });
     let clients = Arc::downgrade(node);
     node.config
         .on_apply(&["maxmemory", "maxmemory-clients"], move |change| {

@@ -304,3 +304,17 @@ fn a_replica_tells_clients_what_redis_tells_them() {
         assert_eq!(replies[0], replies[1], "{words:?}");
     }
 }
+
+#[test]
+fn a_new_timeout_applies_to_the_present_link() {
+    let primary = primary(Kind::EagleDb).start();
+    let replica = configured(&primary).option("repl-timeout", "3600").start();
+    wait_linked(&replica);
+    primary.signal(rustix::process::Signal::STOP);
+    let mut client = replica.client();
+    client.call(&["CONFIG", "SET", "repl-timeout", "1"]).ok();
+    wait_until("the link to time out", LONG, || {
+        client.info("master_link_status") == "down"
+    });
+    primary.signal(rustix::process::Signal::CONT);
+}

@@ -63,6 +63,8 @@ pub struct Link {
     pub(crate) leaves_cluster: AtomicBool,
     /// When data last arrived, in Unix seconds.
     heard_at_s: AtomicU64,
+    /// After this silence the connection counts as lost.
+    pub(crate) timeout: Mutex<std::time::Duration>,
     /// The unsupported command or data of the primary that keeps the link down, if any.
     obstacle: Mutex<Option<String>>,
     pub(super) arrivals: Arc<Arrivals>,
@@ -91,6 +93,7 @@ impl Link {
             keeps_copy,
             leaves_cluster: AtomicBool::new(false),
             heard_at_s: AtomicU64::new(0),
+            timeout: Mutex::default(),
             obstacle: Mutex::default(),
             arrivals,
             read_offset: AtomicU64::new(0),

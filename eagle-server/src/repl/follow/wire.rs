@@ -29,8 +29,6 @@ pub struct Wire {
     buffer: BytesMut,
     heard_at: Instant,
     said_at: Instant,
-    /// After this silence the connection counts as lost.
-    timeout: Duration,
     /// The primary does not understand REPLCONF ACK.
     is_mute: bool,
 }
@@ -50,6 +48,7 @@ impl Wire {
     pub fn dial(link: &Arc<Link>, dialing: Dialing) -> io::Result<Wire> {
         link.set_phase(LinkPhase::Connecting);
         let timeout = dialing.timeout;
+        *link.timeout.lock() = timeout;
         let socket = connect(link, dialing)?;
         socket.tcp.set_read_timeout(Some(LOOK))?;
         socket.tcp.set_write_timeout(Some(timeout))?;
@@ -61,7 +60,6 @@ impl Wire {
             buffer: BytesMut::new(),
             heard_at: Instant::now(),
             said_at: Instant::now(),
-            timeout,
             is_mute: false,
         })
     }
@@ -122,7 +120,11 @@ impl Wire {
                 self.link.note_heard();
                 Ok(self.buffer.len() - len)
             }
-            Err(error) if is_pause(&error) && self.heard_at.elapsed() < self.timeout => Ok(0),
+            Err(error)
+                if is_pause(&error) && self.heard_at.elapsed() < *self.link.timeout.lock() =>
+            {
+                Ok(0)
+            }
             Err(error) if is_pause(&error) => Err(io::Error::new(
                 ErrorKind::TimedOut,
                 "nothing has come for repl-timeout seconds",

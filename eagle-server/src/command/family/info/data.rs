@@ -249,6 +249,10 @@ pub(super) fn replication(report: &mut Report, cx: &Context<'_>) {
         );
         older_replica(report, cx, index, replica);
     }
+    if cx.config.manners().info_has_valkey_fields {
+        // Only replicas with a second connection wait so.
+        report.field("replicas_waiting_psync", 0);
+    }
     report.field("master_failover_state", cx.node.failover.phase().name());
     let identity = cx.node.history.identity();
     let (before, end) = identity.before.unzip();
