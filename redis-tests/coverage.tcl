@@ -8,7 +8,7 @@ set needs_internal {external:skip|(tags|\}) +[\{"][^\}]*\mslow\M|!\$::external}
 # No mode runs a test if this matches its tags or the head of a block around it: the suite
 # wants an option, another allocator or another user, or has switched the test off.
 set never_runs {large-memory|needs:other-server|jemalloc|\$::accurate|\$::force_failure|!\$isroot|get io-threads|\$user_id != 0|if \{?(0|false)\M}
-# The same for a test that only the mode tls runs.
+# The same for a test that runs only with TLS.
 set needs_tls {if \{\$::tls\}}
 
 proc lines_of {path} {
@@ -33,7 +33,7 @@ proc files_in {root directory} {
 proc listed_files {series} {
     set listed {}
     if {$series ne "redis-7.0"} {
-        foreach {ending is_internal} {"" 0 -internal 1 -cluster 1} {
+        foreach {ending is_internal} {"" 0 -internal 1 -cluster 1 -tls 1} {
             foreach line [lines_of $series$ending.txt] {
                 dict set listed [lindex $line 0] $is_internal
             }
@@ -86,8 +86,9 @@ proc faults_of_tests {series root file is_internal} {
     if {!$is_internal && [lsearch -regexp [lines_of $root/$file.tcl] $::needs_internal] >= 0 && ![is_excused $file]} {
         lappend faults "this file needs internal mode: $file"
     }
+    set has_tls [expr {$series eq "redis-7.0" || [lsearch -index 0 [lines_of $series-tls.txt] $file] >= 0}]
     foreach {name conditions} [tests_in $root/$file.tcl] {
-        set lacks_tls [expr {$series ne "redis-7.0" && [regexp $::needs_tls $conditions]}]
+        set lacks_tls [expr {!$has_tls && [regexp $::needs_tls $conditions]}]
         if {($lacks_tls || [regexp $::never_runs $conditions]) && ![is_excused "$file $name"]} {
             lappend faults "no mode runs this test: $file $name"
         }

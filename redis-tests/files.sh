@@ -71,15 +71,16 @@ skip_lines() {
   done <"skip/$1"
 }
 
-# skipped_tests MODE FILE: those of the file's lines that count in this mode. A later suite has one list for its external and its
-# internal mode.
+# skipped_tests MODE FILE: those of the file's lines that count in this mode. A later suite has one list for its external, internal
+# and TLS modes.
 skipped_tests() {
   local line like=$1 list=$2.txt
   [[ -z ${version_of[$1]-}${dialect_of[$1]-} ]] || list=${1%-internal}/$list
+  list=${list/-tls\//\/}
   case $1 in
     nodebug | service) like=standalone ;;
     replica) like=proxy ;;
-    tls | *-internal) like=internal ;;
+    tls | *-internal | *-tls) like=internal ;;
   esac
   skip_lines "$list" | while IFS= read -r line; do
     case $line in

@@ -3,6 +3,7 @@
 # The dialect of each mode. It also names the suite (later.sh).
 declare -A dialect_of=(
   [redis-8.0-internal]=redis-8.0 [redis-8.0-cluster]=redis-8.0 [valkey-9.1-internal]=valkey-9.1 [valkey-9.1-cluster]=valkey-9.1
+  [redis-8.0-tls]=redis-8.0 [valkey-9.1-tls]=valkey-9.1
 )
 # The files mostly wait, so several run at a time. Each lane has 100 of the run's ports.
 lane_count=${REDIS_TESTS_LANES:-4}
@@ -14,6 +15,7 @@ run_suite_in_lane() {
   [[ ! $server_options =~ --cluster-ping-interval\ ([0-9]+) ]] || PING_INTERVAL_MS=${BASH_REMATCH[1]}
   [[ ! $server_options =~ --cluster-node-timeout\ ([0-9]+) ]] || NODE_TIMEOUT_MS=${BASH_REMATCH[1]}
   is_reference || read -ra options <<<"--config dialect ${dialect_of[$1]} ${server_options//--/--config }"
+  [[ $1 != *-tls ]] || options+=(--tls)
   shift 3
   # The suite itself listens on one of the 32 ports before those of its servers.
   (cd "$tree" && TERM=dumb timeout "$seconds_max" ./runtest --clients 1 --single "$file" --durable --timeout $((seconds_max - 300)) \
@@ -27,10 +29,11 @@ run_suite_in_lane() {
 make_lane_tree() {
   local source=.work/fetched/suite/${dialect_of[$1]} name=${1%%-*}
   rm -rf "$tree" && mkdir -p "$tree/src"
-  cp -a "$source"/{runtest,tests} "$tree"
+  cp -a "$source"/{runtest,tests,utils} "$tree"
   ln -s "$PWD/.work/$1/server" "$tree/src/$name-server"
   ln -s "$PWD/.work/fetched/programs/${dialect_of[$1]}/bin/$name"-{cli,benchmark,check-aof,check-rdb} "$tree/src/"
   extend_suite "$tree"
+  [[ $1 != *-tls ]] || make_certificates "$tree"
   # These two defaults of start_cluster would override the options in the list.
   # shellcheck disable=SC2016 # variables of Tcl
   sed -i -e 's/cluster-ping-interval 100 /cluster-ping-interval $::env(PING_INTERVAL_MS) /' \

@@ -4,7 +4,7 @@
 #
 # usage: redis-tests/run.sh [--all | --quick] [--tls] [--mode MODE] [--no-skip] [FILE...]
 #   MODE         standalone, nodebug, service, cluster, namespace, proxy, replica, internal, tls, legacy-cluster, sentinel, redis-8.8,
-#                redis-8.0, valkey-9.1, or one of the last two with -internal or -cluster at its end (default: of each, what shows something new)
+#                redis-8.0, valkey-9.1, or one of the last two with -internal, -cluster or -tls at its end (default: of each, what shows something new)
 #   --all        each file and unit in all its modes, with every test. excused.txt names the rest of the suites
 #   --quick      only the default files of the modes standalone and cluster
 #   --tls        all that can be run with TLS: mode tls, and all units of the two suites of many servers
@@ -27,7 +27,7 @@ cd "$(dirname "$0")"
 file_seconds_max=900
 port_base=${REDIS_TESTS_PORT:-10500}
 modes=(standalone nodebug service cluster namespace proxy replica internal tls legacy-cluster sentinel)
-modes+=(redis-8.8 {redis-8.0,valkey-9.1}{,-internal,-cluster})
+modes+=(redis-8.8 {redis-8.0,valkey-9.1}{,-internal,-cluster,-tls})
 known=" ${modes[*]} " skipping=yes files=() whole=no all=no units_tls=no
 usage() { sed -n '3,/^set/{/^#/p}' run.sh && exit 2; }
 while (($#)); do
