@@ -370,10 +370,10 @@ impl Shard {
     }
 }
 
-/// `POWER_CUTS_SECONDS` makes it a long run, and `POWER_CUTS_SEED` is the first seed.
+/// `EAGLEDB_CUTS_SECONDS` makes it a long run, and `EAGLEDB_CUTS_SEED` is the first seed.
 #[test]
 fn random_failures_of_a_shard_lose_no_key_in_silence() {
-    for seed in Seeds::new("POWER_CUTS_SECONDS", "POWER_CUTS_SEED", 1, 2) {
+    for seed in Seeds::new("EAGLEDB_CUTS_SECONDS", "EAGLEDB_CUTS_SEED", 1, 2) {
         let has_log = seed.is_multiple_of(2);
         let mut shard = Shard {
             nodes: cluster(
