@@ -1,13 +1,15 @@
 //! After many cycles of anything that can be made and ended, a server's heap, threads and descriptors are as before.
 //!
-//! With `EAGLEDB_ALL=1` a round has 1,000 cycles. Otherwise it has 200, or 10 if they wait for a background job.
+//! With `EAGLEDB_ALL=1` a round has 1,000 cycles, or 20 if they wait for a background job. Otherwise it has 200, or 2.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use eagledb_tests::filling::{call, for_each};
 use eagledb_tests::{Launch, Reply, Server, wait_until, wants_all};
 
 const PATIENCE: Duration = Duration::from_secs(60);
+const ROUNDS: usize = 5;
+const ROUNDS_MAX: usize = 100;
 
 /// The requests of one connection. `#` is the number of the cycle, and `PEER` the address of another server. `&` marks a request
 /// whose reply is not read, and `REQUEST ~ TEXT` is repeated until the reply has the text.
@@ -77,9 +79,9 @@ fn resources(server: &Server) -> [usize; 3] {
     [heap, count("task"), count("fd")]
 }
 
-/// The last growth of the two servers, if each of some rounds has shown one. Caches fill up in the first ones.
+/// The resources after each round, unless the total growth of `ROUNDS` rounds in a row was small. The heap is measured as resident
+/// memory, which grows in steps until all threads have filled their caches.
 fn leak(cycle: &str) -> Option<String> {
-    const ROUNDS: usize = 10;
     const SLACK: [usize; 3] = [128 << 10, 2, 4];
     let servers = [(); 2].map(|()| {
         Launch::eagledb()
@@ -89,35 +91,32 @@ fn leak(cycle: &str) -> Option<String> {
     });
     for_each(&mut servers[0].client(), 0..600, "HSET large field# v");
     let count = match (wants_all(), cycle.contains(" ~ ")) {
-        (true, _) => 1000,
+        (true, false) => 1000,
+        (true, true) => 20,
         (false, false) => 200,
-        (false, true) => 10,
+        (false, true) => 2,
     };
     let run_all = |numbers: std::ops::Range<usize>| {
         numbers.for_each(|number| run(&servers[0], &servers[1], cycle, number))
     };
-    run_all(0..count / 10);
-    let mut found = None;
-    for round in 1..=ROUNDS {
-        let (before, started) = (servers.each_ref().map(resources), Instant::now());
+    let mut history = Vec::new();
+    for round in 0..ROUNDS_MAX {
         run_all(round * count..(round + 1) * count);
-        let after = servers.each_ref().map(resources);
-        let line = format!(
-            "{before:?} to {after:?} in {:?}: {cycle}",
-            started.elapsed()
-        );
-        println!("{line}");
+        history.push(servers.each_ref().map(resources));
+        let Some([before, .., after]) = history.last_chunk::<{ ROUNDS + 1 }>() else {
+            continue;
+        };
         let mut pairs = before
             .as_flattened()
             .iter()
             .zip(after.as_flattened())
             .zip(SLACK.iter().cycle());
         if pairs.all(|((before, after), slack)| *after <= before + slack) {
+            println!("{before:?} to {after:?} in round {round}: {cycle}");
             return None;
         }
-        found = Some(line);
     }
-    found
+    Some(format!("{history:?}: {cycle}"))
 }
 
 #[test]
