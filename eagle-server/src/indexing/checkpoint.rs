@@ -253,7 +253,7 @@ impl Checkpoint {
         }
     }
 
-    /// Lets the parts be freed that only this checkpoint needs. After a crash, an index that lacks one is built anew.
+    /// Lets the parts be freed that only this checkpoint needs. After a crash, an index that lacks one is built again.
     pub fn give_up(&mut self) {
         self.indexes = Arc::default();
     }

@@ -129,7 +129,7 @@ impl Jobs<'_> {
         self.indexes.checkpoint.lock().parts()
     }
 
-    /// Has each index built anew that has a damaged part.
+    /// Has each index built again that has a damaged part.
     pub(super) fn check(self, parts: Vec<(Life, IndexPart)>) {
         for (life, part) in parts
             .into_iter()

@@ -160,7 +160,7 @@ impl State {
         self.indexes.put(live);
     }
 
-    /// Has the index with this life built anew.
+    /// Has the index with this life built again.
     pub fn discard(&mut self, keyspace: &Keyspace, life: Life) {
         Arc::make_mut(&mut self.saved).retain(|_, saved| saved.life != life);
         if let Some(live) = self.indexes.living(life) {

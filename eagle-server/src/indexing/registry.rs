@@ -53,7 +53,7 @@ impl Registry {
         self.by_id.get(&id).map(|(live, _)| live)
     }
 
-    /// The index with this life, unless it was dropped or begun anew.
+    /// The index with this life, unless it was dropped or begun again.
     pub fn living(&self, life: Life) -> Option<&Arc<Live>> {
         self.get(life.id).filter(|live| live.life == life)
     }

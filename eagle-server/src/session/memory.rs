@@ -81,7 +81,7 @@ impl Registry {
         self.recount(&self.all(), bytes_max, limits);
     }
 
-    /// The same, but counts only `clients` anew.
+    /// The same, but counts only `clients` again.
     pub(crate) fn recount(
         &self,
         clients: &[Arc<ClientInfo>],

@@ -73,7 +73,7 @@ impl Node {
     }
 
     /// Waits until the append-only files, if there are any, have all that the server has. After a synchronisation they begin
-    /// anew.
+    /// again.
     pub fn wait_logged(&self) {
         if !self.contents.is_logged {
             return;

@@ -119,7 +119,7 @@ fn exempt(node: &Server) -> Client {
     client
 }
 
-/// Each order begins the election anew, so the votes need time before the next one.
+/// Each order begins the election again, so the votes need time before the next one.
 fn force_election(replica: &Server) {
     let (mut client, mut due_at) = (replica.client(), Instant::now());
     wait_until("the replica to be elected", LONG, || {
@@ -204,7 +204,7 @@ fn with_a_witness_one_shard_fails_over_without_the_node_timeout_and_back_by_comm
     let mut next_attempt = Instant::now();
     wait_until("the primary to be back", LONG, || {
         let mut client = nodes[PRIMARY].client();
-        // Each request starts the failover anew, so the last one must have timed out.
+        // Each request starts the failover again, so the last one must have timed out.
         if Instant::now() >= next_attempt && client.call(&["CLUSTER", "FAILOVER"]).error().is_none()
         {
             next_attempt = Instant::now() + Duration::from_secs(5);

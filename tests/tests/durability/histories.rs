@@ -6,7 +6,7 @@
 use eagledb_tests::Seeds;
 use eagledb_tests::histories::{self, World};
 
-/// How often each kind of step is taken before all servers begin anew: in the short run, and in a long one.
+/// How often each kind of step is taken before all servers begin again: in the short run, and in a long one.
 const ROUNDS: usize = 2;
 const ROUNDS_LONG: usize = 5;
 

@@ -81,7 +81,7 @@ fn named_port(sentinel: &Server) -> u16 {
     address.items()[1].text().parse().unwrap()
 }
 
-/// A sentinel connects anew at the end of a failover, and `move` finds it by its subscription.
+/// A sentinel connects again at the end of a failover, and `move` finds it by its subscription.
 fn wait_watches(sentinel: &Server, primary: &Server) {
     wait_until("the sentinel to subscribe", LONG, || {
         let state = call(sentinel, "INFO sentinel").text();

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A set that was written before format 6 lacks the 0 in front, and each of its scores is an f64 without a tag. It keeps that
-//! form until it is packed anew.
+//! form until it is packed again.
 //!
 //! As with hashes, a packed value is replaced whole, and damaged bytes cost members but never a panic.
 

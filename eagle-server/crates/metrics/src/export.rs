@@ -1,4 +1,4 @@
-//! The Prometheus text format, built anew for every scrape.
+//! The Prometheus text format, built again for every scrape.
 //!
 //! Each worker has its own counters, and they are added up here, so that counting stays cheap and the scrape bears the
 //! cost. Names begin with `eagledb_`, units are seconds and bytes, counters end in `_total`. Labels have only few,

@@ -21,7 +21,7 @@ impl Resident {
     }
 
     fn try_read() -> Option<Resident> {
-        /// The kernel makes the text anew for each read from its start.
+        /// The kernel makes the text again for each read from its start.
         static FILE: OnceLock<File> = OnceLock::new();
         if FILE.get().is_none() {
             // If another thread was faster, its file will do.

@@ -134,7 +134,7 @@ impl Survey {
         Some(())
     }
 
-    /// Ranks a key anew, or takes it out if it is gone. `None` if its slot is held for long.
+    /// Ranks a key again, or takes it out if it is gone. `None` if its slot is held for long.
     fn measure(&mut self, node: &Node, db: u8, key: &[u8]) -> Option<()> {
         let (name, now) = (KeyName::new(db, key), Instant::now());
         let found = look(node, Access::LockFree, |view| {

@@ -17,7 +17,7 @@
 //!
 //! Bytes that are used never change: an entry is appended behind them, and only the words in front say that it is
 //! there. Trimming moves the head, behind which all entries count as deleted. Deleting an entry in the middle writes
-//! the node anew.
+//! the node again.
 //!
 //! Where a node ends shows (`XTRIM ~` removes whole nodes, `XINFO` counts them), and `stream-node-max-bytes` bounds a
 //! listpack. So each node knows how large Redis's listpack of it would be.

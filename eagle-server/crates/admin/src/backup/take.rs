@@ -149,7 +149,7 @@ impl Backup {
     }
 
     /// Begins the snapshots of several shards at one instant; `None` if that is not needed, not wanted or not possible. `sources` are
-    /// found anew after each attempt that has failed.
+    /// found again after each attempt that has failed.
     fn cut(&self, seed: &mut Peer<'_>, sources: &mut Sources) -> Result<Option<Cut>, Failure> {
         let hold_max = Duration::from_millis(self.hold_max.into());
         let mut attempts = 0;

@@ -112,7 +112,7 @@ pub(super) enum Step {
     Advanced,
     /// The archive has no later settled instant within the limit.
     Idle,
-    /// The standby must be loaded anew, for this reason.
+    /// The standby must be loaded again, for this reason.
     Reload(String),
     /// Going on could lose data, for this reason.
     Stop(String),

@@ -2,7 +2,7 @@
 //!
 //! The standby has one copy of each slot, and applies a command only if its track owns the slot at that point of the stream. So the
 //! copying and the deleting of an atomic migration are left out. That is right only if the new owner has received exactly what the old
-//! one had written. Where the claims do not show that, the round is refused, and the standby is loaded anew.
+//! one had written. Where the claims do not show that, the round is refused, and the standby is loaded again.
 
 use eagle_archive::catalogue::{Place, Timeline, Track};
 use eagle_archive::cursor::Cursor;

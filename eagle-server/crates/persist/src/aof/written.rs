@@ -309,7 +309,7 @@ pub struct Resume {
 
 impl Resume {
     /// Where to continue files of which the pool [has everything](Standing::Held). `histories` are the replication
-    /// IDs that the ring's stream continues, each with its last position. `None` if the files must be written anew.
+    /// IDs that the ring's stream continues, each with its last position. `None` if the files must be written again.
     pub fn of(
         keyspace: &Keyspace,
         place: &AofPlace,

@@ -78,7 +78,7 @@ impl Index {
     }
 
     /// Plans to rewrite the segment whose deleted documents take the most bytes. Without its graphs that is far faster, and a
-    /// later merge builds them anew.
+    /// later merge builds them again.
     pub fn plan_purge(&self, keeps_graphs: bool) -> Option<Merge> {
         let (at, has_graph) = policy::most_deleted(&self.segments)?;
         self.reserve(at..at + 1, has_graph && keeps_graphs)

@@ -1,7 +1,7 @@
 //! Drops TEMPORARY indexes with their keys, when they have not been used for their time.
 //!
 //! In a cluster, the owner of an index's first slot decides: each query reaches it. A node that does not decide counts the index
-//! as used, so the time begins anew after a failover or a slot move. A standby never decides: its source does.
+//! as used, so the time begins again after a failover or a slot move. A standby never decides: its source does.
 
 use super::define::drop_with_keys_aside;
 use super::message::Search;

@@ -53,7 +53,7 @@ pub(super) fn run(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) {
 
 /// Asks the source to pause and then to grant the slots, and begins to claim them. Their writers wait from then on.
 fn claim(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) -> Result<(), Failure> {
-    // Empty slots arrive without a write. Unless the stream shows their migration, a standby is loaded anew.
+    // Empty slots arrive without a write. Unless the stream shows their migration, a standby is loaded again.
     if node.config.added().load().archive.archive_mode {
         node.mark_idle_stream(MARK_WAIT_MAX);
     }
