@@ -15,9 +15,9 @@ pub(crate) struct Ancestry {
     pub pool: u128,
     pub family: u128,
     pub origin: u128,
-    /// Data of this origin may replace those of this node. It is the origin at the last link.
+    /// Data of this origin may replace those of this node. It is the origin at the last link or write.
     pub accepted: u128,
-    /// A hash of the address of the last primary outside a cluster, or 0.
+    /// A hash of the last primary's node ID, or outside a cluster of its address.
     pub primary: u128,
     /// The extent of the files that the pool was loaded from. Its last ID is that of the pool's stream just after the load.
     pub loaded: Extent,
@@ -62,6 +62,10 @@ pub(crate) struct Announcement {
     pub family: u128,
     pub origin: u128,
     pub extent: Extent,
+    /// See [`Ancestry::primary`].
+    pub last_primary: u128,
+    /// The replication ID that its present one continues.
+    pub previous_id: Option<String>,
 }
 
 impl Announcement {
@@ -73,11 +77,17 @@ impl Announcement {
             family: hex(words.next())?,
             origin: hex(words.next())?,
             extent: Extent::parse(words.next()?)?,
+            last_primary: hex(words.next())?,
+            previous_id: words.next().filter(|id| *id != "-").map(str::to_owned),
         })
     }
 
     pub fn reply(&self) -> String {
-        format!("OK {:x} {:x} {}", self.family, self.origin, self.extent)
+        let previous_id = self.previous_id.as_deref().unwrap_or("-");
+        format!(
+            "OK {:x} {:x} {} {:x} {previous_id}",
+            self.family, self.origin, self.extent, self.last_primary
+        )
     }
 }
 

@@ -80,7 +80,7 @@ pub(super) async fn serve_until_shutdown(
                 cron::Background::start(node)
                     .map_err(|error| format!("Can't start the keyspace thread: {error}"))?,
             );
-            command::ancestry::save(node);
+            command::ancestry::start(node);
             command::moves::pause_restored(node);
             if let Some(bus) = bus {
                 tasks.spawn(super::lossless::start(

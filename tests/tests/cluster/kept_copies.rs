@@ -105,6 +105,75 @@ fn a_former_primary_keeps_its_copy_from_the_successor_of_a_node_that_lost_data()
 }
 
 #[test]
+fn a_replica_keeps_its_copy_from_an_older_copy_of_its_primary() {
+    let [mut primary, replica] = pair(launch(), launch());
+    let [pool, older] = ["eagle.pool", "older"].map(|name| primary.dir().join(name));
+    primary.kill9();
+    fs::copy(&pool, &older).unwrap();
+    primary.start();
+    write(&primary, "second");
+    primary.kill9();
+    fs::rename(older, pool).unwrap();
+    primary.start();
+    write(&primary, "third");
+    assert!(has_kept(&replica, "second"));
+}
+
+#[test]
+fn a_replica_keeps_its_copy_from_a_new_sibling_of_an_emptied_primary() {
+    let [mut primary, mut replica] = pair(launch(), launch());
+    replica.kill9();
+    cut_power(&mut primary);
+    fs::remove_file(primary.dir().join("dump.rdb.ancestry")).unwrap();
+    primary.start();
+    let sibling = launch().start();
+    follow(&sibling, &primary);
+    primary.kill9();
+    served(&sibling, &["REPLICAOF", "NO", "ONE"]);
+    replica.start();
+    follow(&replica, &sibling);
+    assert!(has_kept(&replica, "first"));
+}
+
+/// A shard whose primary has lost its pool and `files` while the replica is down, and serves again.
+fn serving_after_a_loss(files: &[&str]) -> Vec<Server> {
+    let mut nodes = cluster(launch(), 1, 1);
+    write(&nodes[PRIMARY], "first");
+    nodes[REPLICA].kill9();
+    let primary = &mut nodes[PRIMARY];
+    cut_power(primary);
+    for name in files {
+        fs::remove_file(primary.dir().join(name)).unwrap();
+    }
+    primary.set_option("cluster-node-timeout", "500");
+    primary.start();
+    served(primary, &["SET", "bar", "second"]);
+    served(primary, &["CONFIG", "SET", "cluster-node-timeout", "60000"]);
+    nodes
+}
+
+#[test]
+fn a_primary_with_only_its_nodes_conf_is_known_by_its_id() {
+    let mut nodes = serving_after_a_loss(&["dump.rdb.ancestry"]);
+    nodes[REPLICA].start();
+    wait_settled(&nodes);
+    assert!(has_kept(&nodes[REPLICA], "first"));
+}
+
+#[test]
+fn writes_after_a_loss_are_kept_from_a_replica_of_the_time_before() {
+    let mut nodes = serving_after_a_loss(&[]);
+    served(&nodes[PRIMARY], &["SAVE"]);
+    cut_power(&mut nodes[PRIMARY]);
+    nodes[REPLICA].start();
+    served(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    nodes[PRIMARY].set_option("cluster-node-timeout", "60000");
+    nodes[PRIMARY].start();
+    wait_settled(&nodes);
+    assert!(has_kept(&nodes[PRIMARY], "second"));
+}
+
+#[test]
 fn the_fifth_copy_waits_until_one_is_removed() {
     let [mut primary, replica] = pair(launch(), launch());
     for count in 0..5 {

@@ -270,3 +270,55 @@ fn an_intact_pool_is_served_although_an_increment_was_removed() {
         assert_eq!(server.client().call(&["GET", "key"]).text(), "kept");
     }
 }
+
+#[test]
+fn a_restart_does_not_continue_a_file_that_was_changed_in_place() {
+    let mut server = logged("always").start();
+    server.client().call(&["SET", "key", &"-".repeat(500)]).ok();
+    let path = server.dir().join("appendonlydir/appendonly.aof.1.incr.aof");
+    let file = fs::File::options().write(true).open(path).unwrap();
+    wait_until("the finding", PATIENCE, || {
+        std::os::unix::fs::FileExt::write_all_at(&file, b"x", 250).unwrap();
+        server
+            .client()
+            .call(&["INFO", "health"])
+            .text()
+            .contains("aof_failing")
+    });
+    server.kill9();
+    server.start();
+    wait_until("new files", PATIENCE, || {
+        !server
+            .dir()
+            .join("appendonlydir/appendonly.aof.1.incr.aof")
+            .exists()
+    });
+    server.kill9();
+    fs::remove_file(server.dir().join("eagle.pool")).unwrap();
+    server.start();
+    assert_eq!(
+        server.client().call(&["GET", "key"]).text(),
+        "-".repeat(500)
+    );
+}
+
+#[test]
+fn a_manifest_that_has_lost_its_last_line_is_reported() {
+    let mut server = logged("always").start();
+    server.client().call(&["BGREWRITEAOF"]);
+    let first = server.dir().join("appendonlydir/appendonly.aof.1.incr.aof");
+    wait_until("the rewrite", PATIENCE, || !first.exists());
+    server.client().call(&["SET", "key", "value"]).ok();
+    server.kill9();
+    let path = server.dir().join("appendonlydir/appendonly.aof.manifest");
+    let text = fs::read_to_string(&path).unwrap();
+    fs::write(path, &text[..text.rfind("file ").unwrap()]).unwrap();
+    server.start();
+    wait_until("the finding", PATIENCE, || {
+        server
+            .client()
+            .call(&["INFO", "health"])
+            .text()
+            .contains("writes_left_out")
+    });
+}

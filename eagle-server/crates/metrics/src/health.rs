@@ -72,7 +72,7 @@ reasons! {
     AofFailing "aof_failing" "the append-only file fails",
     TooFewReplicas "too_few_replicas" "too few replicas to write",
     PoolLost "pool_lost" "the pool's file is in danger",
-    WritesLeftOut "writes_left_out" "a start has left out writes",
+    WritesLeftOut "writes_left_out" "writes were set aside",
     ThreadsRefused "threads_refused" "no thread can be started",
     CpuStarved "cpu_starved" "the server lacks processor time",
     JobStuck "job_stuck" "a background job is stuck",

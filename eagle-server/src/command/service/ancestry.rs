@@ -50,6 +50,8 @@ pub(crate) fn restore(node: &Node) {
         (own.pool, own.loaded) = (pool, Extent::default());
         // A repair loses nothing, and an administrator who replaces the files wants the replicas to follow.
         if !node.is_replacing_pool() {
+            // The files may have writes from after an earlier loss, which no other node has seen.
+            own.accepted = own.origin;
             own.origin = pool;
         }
     }
@@ -65,9 +67,36 @@ pub(in crate::command) fn note_loaded(node: &Node, mut extent: Extent) {
 }
 
 /// Brings the file up to date, if there is one.
-pub(crate) fn save(node: &Node) {
+fn save(node: &Node) {
     if node.services().ancestry.lock().1.is_some() {
         change(node, |_| ());
+    }
+}
+
+/// Call it when the data are loaded, and before clients are served.
+pub(crate) fn start(node: &Node) {
+    node.services()
+        .changes_at_start
+        .get_or_init(|| changes(node));
+    save(node);
+}
+
+fn changes(node: &Node) -> u64 {
+    node.stats.sum(|worker| &worker.changes)
+}
+
+/// Once clients have written to a primary after its loss, the data from before may not simply replace its own.
+pub(super) fn note_writes(node: &Node) {
+    let services = node.services();
+    let is_unsettled = |own: &Ancestry| own.origin == own.pool && own.accepted != own.origin;
+    if is_unsettled(&services.ancestry.lock().0)
+        && !node.following.is_replica()
+        && services
+            .changes_at_start
+            .get()
+            .is_some_and(|first| changes(node) != *first)
+    {
+        change(node, |own| own.accepted = own.origin);
     }
 }
 
@@ -92,10 +121,7 @@ pub(in crate::command) fn inherit(node: &Node, link: &Link, primary: &Announceme
     change(node, |own| {
         (own.family, own.origin) = (primary.family, primary.origin);
         own.accepted = primary.origin;
-        own.primary = match node.cluster {
-            Some(_) => 0,
-            None => address_hash(link),
-        };
+        own.primary = primary_hash(node, link);
     });
 }
 
@@ -105,19 +131,32 @@ pub(in crate::command) fn note_replaced(node: &Node) {
     save(node);
 }
 
-fn address_hash(link: &Link) -> u128 {
-    xxh3_128(format!("{}:{}", link.primary.host, link.primary.port).as_bytes())
+fn primary_hash(node: &Node, link: &Link) -> u128 {
+    let topology = node.cluster.as_ref().map(|cluster| cluster.topology());
+    match topology.and_then(|it| Some(it.node(it.my_primary()?).id)) {
+        Some(id) => xxh3_128(id.as_bytes()),
+        None => xxh3_128(format!("{}:{}", link.primary.host, link.primary.port).as_bytes()),
+    }
 }
 
-/// Whether the primary's data stem from a loss that this node has not accepted yet.
+/// Whether the primary's data may stem from a loss that this node has not accepted yet.
 pub(super) fn is_new_loss(node: &Node, link: &Link, primary: &Announcement) -> bool {
-    let own = &node.services().ancestry.lock().0;
-    // A primary that has lost its whole directory has only its address left.
-    let is_related = own.family == primary.family || own.primary == address_hash(link);
-    is_related && own.accepted != primary.origin && !is_pure_cache(&node.config.load())
+    let own = node.services().ancestry.lock().0.clone();
+    // A primary that has lost its directory has only its address or its node ID left.
+    let is_same = own.primary == primary_hash(node, link);
+    let is_sibling = own.primary != 0 && own.primary == primary.last_primary;
+    let has_new_origin =
+        (is_same || is_sibling || own.family == primary.family) && own.accepted != primary.origin;
+    // An older copy of its directory has the same origin, and branches off from this node's stream.
+    let identity = node.history.identity();
+    let is_branch = identity
+        .names()
+        .any(|(id, _)| primary.previous_id.as_deref() == Some(id));
+    !is_pure_cache(&node.config.load()) && (has_new_origin || is_same && is_branch)
 }
 
 pub(in crate::command) fn announcement(node: &Node) -> Announcement {
+    let previous_id = node.history.identity().before.map(|(id, _)| id);
     let mut extent = extent_with(node, node.keyspace.ring_head());
     let own = &node.services().ancestry.lock().0;
     // Data that began with these files still have their writes when the stream has forgotten its first ID.
@@ -128,6 +167,8 @@ pub(in crate::command) fn announcement(node: &Node) -> Announcement {
         family: own.family,
         origin: own.origin,
         extent,
+        last_primary: own.primary,
+        previous_id,
     }
 }
 

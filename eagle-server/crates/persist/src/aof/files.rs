@@ -168,7 +168,12 @@ impl Files {
         if self.is_temporary {
             return None;
         }
-        self.missing().or_else(|| self.changed())
+        self.missing().or_else(|| {
+            let changed = self.changed()?;
+            // No stream has this ID, so the next start writes new files instead of continuing these.
+            self.ledger.rename(&self.keyspace, "");
+            Some(changed)
+        })
     }
 
     /// A file that was changed in place. The first call for a file notes its stamp.

@@ -15,6 +15,20 @@ pub enum LostEnd {
     Shortened,
 }
 
+/// Whether an incremental file follows the listed ones, as when the manifest has lost its last lines.
+fn has_later_file(place: &AofPlace, manifest: &Manifest) -> bool {
+    let last = manifest.increments.last().map(|part| part.seq);
+    let number = |name: &str| {
+        name.strip_prefix(&format!("{}.", place.name))?
+            .strip_suffix(".incr.aof")?
+            .parse()
+            .ok()
+    };
+    let entries = place.manifest().with_file_name(".").read_dir();
+    let mut entries = entries.into_iter().flatten().flatten();
+    entries.any(|entry| entry.file_name().to_str().and_then(number) > last)
+}
+
 /// Reads the last file. `None` if these are other files, or if they may have a request that the pool lacks.
 pub fn find(
     keyspace: &Keyspace,
@@ -23,7 +37,7 @@ pub fn find(
 ) -> io::Result<Option<LostEnd>> {
     let noted = noted_bytes(keyspace, place, manifest)?;
     let (Some(noted), Some(last)) = (noted, manifest.increments.last()) else {
-        return Ok(None);
+        return Ok(has_later_file(place, manifest).then_some(LostEnd::Shortened));
     };
     let file = File::open(place.path_of(&last.name))?;
     let bytes = file.metadata()?.len();

@@ -1,7 +1,7 @@
 //! Measures what a judgement cannot wait for: disks, files, memory, and the pings of the cluster bus.
 
 use super::{cpu, examine, is_nearly_gone};
-use crate::command::service::{kept_copy, pool_file};
+use crate::command::service::{ancestry, kept_copy, pool_file};
 use crate::node::Node;
 use eagle_base::clock::unix_ms;
 use eagle_base::progress;
@@ -36,6 +36,7 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
         let due_in = PERIOD.saturating_sub(measured_at.elapsed());
         std::thread::park_timeout(node.pause_for(STEP, false).min(due_in));
         crate::command::service::standby::drop_outdated_position(node);
+        ancestry::note_writes(node);
         if measured_at.elapsed() < PERIOD {
             continue;
         }

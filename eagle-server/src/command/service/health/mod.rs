@@ -150,8 +150,8 @@ fn append_log(case: &Case<'_>) -> Option<Finding> {
         return Some(Finding::critical(Reason::AofFailing, detail));
     }
     if log.is_file_missing() {
-        let detail = "A file was removed or changed, so a power cut would lose writes. Set appendonly no, move the other files \
-                      away, and set it to yes.";
+        let detail = "A file was removed or changed, so a power cut would lose writes. Send BGREWRITEAOF. If that fails, set \
+                      appendonly no, move the files away, and set it to yes.";
         return Some(Finding::critical(Reason::AofFailing, detail));
     }
     let detail = "The last rewrite failed. The log has the cause.";
@@ -166,6 +166,12 @@ fn append_log(case: &Case<'_>) -> Option<Finding> {
                 .exists()
     };
     let has_failed = persistence.appendonly && figures.past.has_failed && is_needed();
+    if has_failed && case.node.pause.awaits_base() {
+        return Some(Finding::critical(
+            Reason::AofFailing,
+            format!("{detail} Writes wait for one that succeeds."),
+        ));
+    }
     has_failed.then(|| Finding::warning(Reason::AofFailing, detail))
 }
 
