@@ -108,7 +108,7 @@ fn a_former_primary_keeps_its_copy_from_the_successor_of_a_node_that_lost_data()
 fn a_replica_keeps_its_copy_from_an_older_copy_of_its_primary() {
     let [mut primary, replica] = pair(launch(), launch());
     let [pool, older] = ["eagle.pool", "older"].map(|name| primary.dir().join(name));
-    primary.kill9();
+    assert!(primary.stop().success());
     fs::copy(&pool, &older).unwrap();
     primary.start();
     write(&primary, "second");

@@ -34,7 +34,7 @@ fn tls_and_buckets_are_refused_by_name() {
             "cluster",
             "start",
             "--tls",
-            "--port",
+            "--base-port",
             &first,
             "--dir",
             folder.to_str().unwrap(),

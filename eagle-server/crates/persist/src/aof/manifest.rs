@@ -30,7 +30,7 @@ pub struct AofPlace {
     dir: PathBuf,
     folder: PathBuf,
     /// `appendfilename`: the names of all files begin with it.
-    name: String,
+    pub(super) name: String,
 }
 
 impl AofPlace {
