@@ -30,6 +30,10 @@ const AHEAD_TICKS_MAX: u32 = 16 * TURNOVER_TICKS;
 /// It is also the mask of the uses in a ghost. The other bits are from the key's hash.
 const USES_MAX: u32 = 31;
 
+/// A key in constant use goes last, whatever its size: `USES_MAX` understates its uses.
+const HOT_USES_MIN: u32 = 8;
+const HOT_AGE_TICKS_MAX: u32 = 1;
+
 /// Of further reads in one tick, one in this many counts. A burst says little about later uses.
 const BURST_ONE_IN: u32 = 16;
 
@@ -154,6 +158,9 @@ impl Density {
     /// The key with the highest score is evicted first.
     #[inline]
     pub fn score(&self, clock: u32, bytes: u64) -> u64 {
+        if self.age(clock) <= HOT_AGE_TICKS_MAX && self.uses(clock) >= HOT_USES_MIN {
+            return 0;
+        }
         let per_byte = ((self.age(clock) + AGE_TICKS_MIN) << 8) / self.uses(clock).max(1);
         bytes.saturating_mul(u64::from(per_byte))
     }

@@ -39,6 +39,27 @@ fn popular_keys_outlast_a_scan_and_go_when_they_stay_unused() {
 }
 
 #[test]
+fn a_large_key_in_constant_use_stays() {
+    let (_server, mut client, _) = full();
+    client.call(&["SET", "hot", &"v".repeat(300_000)]).ok();
+    for round in 0..1500 {
+        // At first the key has no uses yet.
+        if round < 500 {
+            client.call(&["SETRANGE", "hot", "299999", "v"]);
+        }
+        let lengths = client.pipeline(&vec![vec!["STRLEN", "hot"]; 4]);
+        assert!(round < 500 || lengths[0].int() > 0, "round {round}");
+        each(
+            &mut client,
+            "SET",
+            &format!("cold{round}"),
+            0..20,
+            &[&"v".repeat(100)],
+        );
+    }
+}
+
+#[test]
 fn large_values_go_before_older_small_ones() {
     let members = Vec::from_iter((0..40).map(|number| format!("{number:0250}")));
     let (string, members) = (
