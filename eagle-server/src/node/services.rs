@@ -38,6 +38,8 @@ pub(crate) struct Services {
     pub compares_data: AtomicBool,
     /// The ancestry of the data, and the one in the file.
     pub ancestry: Mutex<(Ancestry, Option<Ancestry>)>,
+    /// The cluster has made this primary a replica, and no link has come up since.
+    pub is_deposed: AtomicBool,
     /// The count of changes when the data had been loaded.
     pub changes_at_start: OnceLock<u64>,
     /// The files with data that a primary has replaced after a loss, as last measured.

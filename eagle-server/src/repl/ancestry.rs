@@ -9,13 +9,17 @@ use std::fmt;
 /// A replica adds this to `REPLCONF capa`. A primary that knows it replies with an [`Announcement`].
 pub(crate) const CAPABILITY: &[u8] = b"eagledb-ancestry";
 
+/// The data had to be kept, and that failed. Until it succeeds, no other data may replace them.
+pub(crate) const NOT_KEPT: u128 = 0;
+
 /// The content of `<dbfilename>.ancestry`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Ancestry {
     pub pool: u128,
     pub family: u128,
     pub origin: u128,
-    /// Data of this origin may replace those of this node. It is the origin at the last link or write.
+    /// Data of this origin may replace those of this node. It is the origin at the last link or write, or
+    /// [`NOT_KEPT`].
     pub accepted: u128,
     /// A hash of the last primary's node ID, or outside a cluster of its address.
     pub primary: u128,

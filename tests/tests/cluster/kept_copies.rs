@@ -174,6 +174,63 @@ fn writes_after_a_loss_are_kept_from_a_replica_of_the_time_before() {
 }
 
 #[test]
+fn a_primary_keeps_its_copy_from_a_node_that_took_its_slots_without_the_keys() {
+    let mut nodes = cluster(launch(), 1, 0);
+    served(&nodes[PRIMARY], &["SET", "bar", "first"]);
+    nodes.push(launch().cluster_node(60_000).start());
+    served(&nodes[1], &["CLUSTER", "SET-CONFIG-EPOCH", "100"]);
+    served(&nodes[1], &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
+    served(
+        &nodes[1],
+        &[
+            "CLUSTER",
+            "MEET",
+            "127.0.0.1",
+            &nodes[PRIMARY].port().to_string(),
+        ],
+    );
+    wait_until("the change of role", LONG, || {
+        nodes[PRIMARY].client().info("role") == "slave"
+    });
+    wait_linked(&nodes[PRIMARY]);
+    assert!(has_kept(&nodes[PRIMARY], "first"));
+}
+
+#[test]
+fn a_copy_that_is_not_kept_outlasts_a_reset_and_another_primary() {
+    let mut nodes = serving_after_a_loss(&[]);
+    let replica = &mut nodes[REPLICA];
+    for number in 0..4 {
+        fs::write(replica.dir().join(format!("dump.rdb.kept-{number}")), "").unwrap();
+    }
+    replica.start();
+    refusal(replica);
+    assert!(
+        replica
+            .client()
+            .call(&["CLUSTER", "RESET"])
+            .error()
+            .is_some()
+    );
+    let other = launch().cluster_node(60_000).start();
+    let id = served(&other, &["CLUSTER", "MYID"]).text();
+    served(
+        replica,
+        &["CLUSTER", "MEET", "127.0.0.1", &other.port().to_string()],
+    );
+    wait_until("the other primary to be known", LONG, || {
+        replica
+            .client()
+            .call(&["CLUSTER", "REPLICATE", &id])
+            .error()
+            .is_none()
+    });
+    fs::remove_file(replica.dir().join("dump.rdb.kept-0")).unwrap();
+    wait_linked(replica);
+    assert!(has_kept(replica, "first"));
+}
+
+#[test]
 fn the_fifth_copy_waits_until_one_is_removed() {
     let [mut primary, replica] = pair(launch(), launch());
     for count in 0..5 {

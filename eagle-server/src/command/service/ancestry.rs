@@ -3,7 +3,7 @@
 use super::saving;
 use crate::node::Node;
 use crate::repl::Link;
-use crate::repl::ancestry::{Ancestry, Announcement};
+use crate::repl::ancestry::{Ancestry, Announcement, NOT_KEPT};
 use eagle_base::config::{Config, EvictionPolicy};
 use eagle_base::whole_file::{Draft, sync_folder};
 use eagle_core::pmem::try_undamaged;
@@ -11,6 +11,7 @@ use eagle_persist::aof::offset;
 use eagle_persist::extent::{Extent, end_of_writes};
 use std::io::{self, Write};
 use std::path::PathBuf;
+use std::sync::atomic::Ordering::Relaxed;
 use xxhash_rust::xxh3::xxh3_128;
 
 const EXTENSION: &str = "ancestry";
@@ -116,8 +117,37 @@ pub(super) fn accept(node: &Node, primary: &Announcement) {
     change(node, |own| own.accepted = primary.origin);
 }
 
+pub(super) fn note_not_kept(node: &Node) {
+    change(node, |own| own.accepted = NOT_KEPT);
+}
+
+pub(super) fn is_not_kept(node: &Node) -> bool {
+    node.following.is_replica() && node.services().ancestry.lock().0.accepted == NOT_KEPT
+}
+
+/// The cluster gives this node another primary.
+pub(super) fn note_new_primary(node: &Node, was_replica: bool) {
+    let is_deposed = !was_replica && node.is_serving.load(Relaxed);
+    node.services().is_deposed.store(is_deposed, Relaxed);
+}
+
+/// Whether this node's primary has taken its slots without a move of their keys.
+fn has_lost_slots(node: &Node) -> bool {
+    let cluster = node
+        .cluster
+        .as_ref()
+        .filter(|_| node.services().is_deposed.load(Relaxed));
+    cluster.is_some_and(|it| {
+        !it.jobs
+            .all()
+            .iter()
+            .any(|job| Some(job.peer) == primary_id(node))
+    })
+}
+
 /// This node has the data of its primary now.
 pub(in crate::command) fn inherit(node: &Node, link: &Link, primary: &Announcement) {
+    node.services().is_deposed.store(false, Relaxed);
     change(node, |own| {
         (own.family, own.origin) = (primary.family, primary.origin);
         own.accepted = primary.origin;
@@ -131,9 +161,13 @@ pub(in crate::command) fn note_replaced(node: &Node) {
     save(node);
 }
 
+fn primary_id(node: &Node) -> Option<eagle_cluster::NodeId> {
+    let topology = node.cluster.as_ref()?.topology();
+    Some(topology.node(topology.my_primary()?).id)
+}
+
 fn primary_hash(node: &Node, link: &Link) -> u128 {
-    let topology = node.cluster.as_ref().map(|cluster| cluster.topology());
-    match topology.and_then(|it| Some(it.node(it.my_primary()?).id)) {
+    match primary_id(node) {
         Some(id) => xxh3_128(id.as_bytes()),
         None => xxh3_128(format!("{}:{}", link.primary.host, link.primary.port).as_bytes()),
     }
@@ -145,14 +179,15 @@ pub(super) fn is_new_loss(node: &Node, link: &Link, primary: &Announcement) -> b
     // A primary that has lost its directory has only its address or its node ID left.
     let is_same = own.primary == primary_hash(node, link);
     let is_sibling = own.primary != 0 && own.primary == primary.last_primary;
-    let has_new_origin =
-        (is_same || is_sibling || own.family == primary.family) && own.accepted != primary.origin;
+    let is_related = is_same || is_sibling || own.family == primary.family || has_lost_slots(node);
+    let has_new_origin = is_related && own.accepted != primary.origin;
     // An older copy of its directory has the same origin, and branches off from this node's stream.
     let identity = node.history.identity();
     let is_branch = identity
         .names()
         .any(|(id, _)| primary.previous_id.as_deref() == Some(id));
-    !is_pure_cache(&node.config.load()) && (has_new_origin || is_same && is_branch)
+    !is_pure_cache(&node.config.load())
+        && (has_new_origin || is_same && is_branch || own.accepted == NOT_KEPT)
 }
 
 pub(in crate::command) fn announcement(node: &Node) -> Announcement {

@@ -9,6 +9,7 @@ use crate::node::Node;
 use crate::repl::Link;
 use crate::repl::ancestry::Announcement;
 use eagle_base::whole_file::{Draft, sync_folder};
+use eagle_persist::extent::Extent;
 use eagle_persist::snapshot::{self, Form, Parts};
 use std::io::{self, BufWriter};
 use std::path::{Path, PathBuf};
@@ -49,6 +50,19 @@ pub(super) fn forget_removed(node: &Node) {
     }
 }
 
+fn path_for(node: &Node, own: &Extent) -> PathBuf {
+    let id = own.complete_ids().next().unwrap_or_default();
+    beside_snapshot(node, &format!("{KEPT}{id:.12}-{}", own.written))
+}
+
+/// The file that this replica has failed to write, while it may have the only copy of some writes.
+pub(in crate::command) fn unwritten(node: &Node) -> Option<PathBuf> {
+    let is_due = ancestry::is_not_kept(node) && !node.keyspace.is_empty();
+    is_due
+        .then(|| path_for(node, &ancestry::extent(node)))
+        .filter(|path| !path.exists())
+}
+
 /// Call it before the data of `primary` replace those of this node. It calls `beat` while it writes.
 pub(in crate::command) fn secure(
     node: &Node,
@@ -62,8 +76,7 @@ pub(in crate::command) fn secure(
     }
     let own = ancestry::extent(node);
     if !primary.extent.contains(&own) {
-        let id = own.complete_ids().next().unwrap_or_default();
-        let path = beside_snapshot(node, &format!("{KEPT}{id:.12}-{}", own.written));
+        let path = path_for(node, &own);
         find(node);
         let count = node.services().kept_copies.lock().len();
         let kept = if path.exists() {
@@ -78,6 +91,7 @@ pub(in crate::command) fn secure(
             write(node, link, &path, beat)
         };
         if let Err(error) = kept {
+            ancestry::note_not_kept(node);
             let text = format!(
                 "the primary has lost data, and this replica cannot keep a copy of its own first: {error}. Remove the cause, or \
                  promote this replica. To give its data up, create the empty file {}",

@@ -291,6 +291,11 @@ fn reset(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if !hard && !args.accept("SOFT") {
         args.finish()?;
     }
+    if let Some(path) = crate::command::kept_copy::unwritten(cx.node) {
+        return Err(CommandError::owned(format!(
+            "ERR This replica may have the only copy of some writes. To give them up, create the empty file {path:?}"
+        )));
+    }
     let mark = cx.out.mark();
     // Keys of slots that other nodes have taken over do not count. They are deleted before the reset is confirmed.
     let done = take_slots(cx, |state, view, now_ms| {

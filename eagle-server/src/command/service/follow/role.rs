@@ -80,6 +80,7 @@ pub fn follow_cluster(node: &Arc<Node>) {
             }
             let link = node.following.link();
             if link.is_none_or(|link| link.primary != primary || link.leaves_cluster()) {
+                ancestry::note_new_primary(node, was_replica);
                 become_replica(node, primary, recast.keeps_copy);
             }
         }
