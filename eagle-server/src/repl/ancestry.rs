@@ -23,6 +23,8 @@ pub(crate) struct Ancestry {
     pub accepted: u128,
     /// A hash of the last primary's node ID, or outside a cluster of its address.
     pub primary: u128,
+    /// A hash of the ID of that primary's shard, or 0.
+    pub shard: u128,
     /// The extent of the files that the pool was loaded from. Its last ID is that of the pool's stream just after the load.
     pub loaded: Extent,
 }
@@ -46,6 +48,7 @@ impl Ancestry {
             origin: hex(words.next())?,
             accepted: hex(words.next())?,
             primary: hex(words.next())?,
+            shard: hex(words.next())?,
             loaded: Extent::parse(words.next()?)?,
         })
     }
@@ -55,8 +58,14 @@ impl fmt::Display for Ancestry {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             out,
-            "{:x} {:x} {:x} {:x} {:x} {}",
-            self.pool, self.family, self.origin, self.accepted, self.primary, self.loaded
+            "{:x} {:x} {:x} {:x} {:x} {:x} {}",
+            self.pool,
+            self.family,
+            self.origin,
+            self.accepted,
+            self.primary,
+            self.shard,
+            self.loaded
         )
     }
 }

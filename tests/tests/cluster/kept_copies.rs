@@ -231,6 +231,32 @@ fn a_copy_that_is_not_kept_outlasts_a_reset_and_another_primary() {
 }
 
 #[test]
+fn a_successor_with_only_its_nodes_conf_is_known_by_its_shard() {
+    let mut nodes = cluster(launch(), 1, 2);
+    write(&nodes[PRIMARY], "first");
+    wait_settled(&nodes);
+    let [primary, successor, late] = &mut nodes[..] else {
+        unreachable!()
+    };
+    late.kill9();
+    primary.kill9();
+    served(successor, &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    served(successor, &["GET", "bar"]);
+    cut_power(successor);
+    fs::remove_file(successor.dir().join("dump.rdb.ancestry")).unwrap();
+    successor.set_option("cluster-node-timeout", "500");
+    successor.start();
+    served(successor, &["SET", "bar", "second"]);
+    served(
+        successor,
+        &["CONFIG", "SET", "cluster-node-timeout", "60000"],
+    );
+    late.start();
+    wait_linked(late);
+    assert!(has_kept(late, "first"));
+}
+
+#[test]
 fn the_fifth_copy_waits_until_one_is_removed() {
     let [mut primary, replica] = pair(launch(), launch());
     for count in 0..5 {

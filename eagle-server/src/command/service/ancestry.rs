@@ -152,6 +152,7 @@ pub(in crate::command) fn inherit(node: &Node, link: &Link, primary: &Announceme
         (own.family, own.origin) = (primary.family, primary.origin);
         own.accepted = primary.origin;
         own.primary = primary_hash(node, link);
+        own.shard = shard_hash(node).unwrap_or(0);
     });
 }
 
@@ -166,6 +167,25 @@ fn primary_id(node: &Node) -> Option<eagle_cluster::NodeId> {
     Some(topology.node(topology.my_primary()?).id)
 }
 
+fn shard_hash(node: &Node) -> Option<u128> {
+    let topology = node.cluster.as_ref()?.topology();
+    Some(xxh3_128(
+        topology.node(topology.my_primary()?).shard.as_bytes(),
+    ))
+}
+
+/// A replica may learn the ID of its shard after the link has come up.
+pub(super) fn note_shard(node: &Node) {
+    let (Some(shard), Some(link)) = (shard_hash(node), node.following.link()) else {
+        return;
+    };
+    let is_outdated =
+        |own: &Ancestry| own.shard != shard && own.primary == primary_hash(node, &link);
+    if link.is_up() && is_outdated(&node.services().ancestry.lock().0) {
+        change(node, |own| own.shard = shard);
+    }
+}
+
 fn primary_hash(node: &Node, link: &Link) -> u128 {
     match primary_id(node) {
         Some(id) => xxh3_128(id.as_bytes()),
@@ -178,7 +198,8 @@ pub(super) fn is_new_loss(node: &Node, link: &Link, primary: &Announcement) -> b
     let own = node.services().ancestry.lock().0.clone();
     // A primary that has lost its directory has only its address or its node ID left.
     let is_same = own.primary == primary_hash(node, link);
-    let is_sibling = own.primary != 0 && own.primary == primary.last_primary;
+    let is_sibling = own.primary != 0 && own.primary == primary.last_primary
+        || shard_hash(node) == Some(own.shard);
     let is_related = is_same || is_sibling || own.family == primary.family || has_lost_slots(node);
     let has_new_origin = is_related && own.accepted != primary.origin;
     // An older copy of its directory has the same origin, and branches off from this node's stream.

@@ -37,6 +37,7 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
         std::thread::park_timeout(node.pause_for(STEP, false).min(due_in));
         crate::command::service::standby::drop_outdated_position(node);
         ancestry::note_writes(node);
+        ancestry::note_shard(node);
         if measured_at.elapsed() < PERIOD {
             continue;
         }
