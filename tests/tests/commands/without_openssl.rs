@@ -34,6 +34,8 @@ fn tls_and_buckets_are_refused_by_name() {
             "cluster",
             "start",
             "--tls",
+            "--nodes",
+            "1",
             "--base-port",
             &first,
             "--dir",
