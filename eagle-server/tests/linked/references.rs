@@ -69,11 +69,10 @@ fn the_reference_of_the_command_line_is_current() {
     for option in leaves(&all).into_iter().flat_map(Command::get_arguments) {
         *uses.entry(option_row(option)).or_default() += 1;
     }
-    // The default port differs between commands, so the address stays with each.
     let is_common = |option: &Arg| {
         uses[&option_row(option)] >= COMMON_USES_MIN
-            && !option.is_required_set()
-            && !matches!(option.get_long(), Some("host" | "port" | "help"))
+            && option.get_id() != "help"
+            && !is_address(option)
             && shared_heading(option).is_none()
     };
     let mut shared = BTreeMap::new();
@@ -101,8 +100,9 @@ fn the_reference_of_the_command_line_is_current() {
 fn the_reference_of_the_commands_is_current() {
     let mut groups: BTreeMap<&str, Vec<&Entry>> = BTreeMap::new();
     for entry in table().entries() {
-        // A container is listed only if it also runs without a subcommand.
-        if entry.subcommands.is_empty() || entry.command.accepts(1) {
+        // A container is listed only if it also runs without a subcommand. The introduction covers HELP.
+        let runs = entry.subcommands.is_empty() || entry.command.accepts(1);
+        if runs && !entry.full_name.ends_with("|help") {
             let group = groups.entry(entry.command.docs.group).or_default();
             group.push(entry);
         }
@@ -115,8 +115,8 @@ fn the_reference_of_the_commands_is_current() {
     for (group, mut entries) in groups {
         entries.sort_by_key(|entry| entry.full_name.replace('|', " "));
         text += &format!("\n## {group}\n");
-        let columns = ["command", "arguments", "arity", "flags", "since"];
-        text += &table_of(&columns, entries.into_iter().map(command_row));
+        let columns = ["command", "arguments", "flags", "since"];
+        text += &table_of(&columns, command_rows(&entries));
     }
     check("commands.md", &text);
 }
@@ -143,7 +143,7 @@ fn the_reference_of_the_directives_is_current() {
         ),
     ] {
         text += &format!("\n## {heading}\n{}", paragraph(introduction));
-        let columns = ["directive", "default", "CONFIG SET", "notes"];
+        let columns = ["directive", "default", "notes"];
         text += &table_of(&columns, directives.into_iter().map(directive_row));
     }
     let names = inert.iter().flat_map(|it| {
@@ -191,8 +191,18 @@ const SHARED_HEADINGS: [&str; 2] = ["Authentication", "TLS"];
 const COMMON_USES_MIN: usize = 4;
 
 /// The introduction of the page states these.
-const USUAL_EXIT_CODES: &str =
-    "Exit code: 0 done, 1 failed, 2 wrong command line, 130 interrupted.";
+const USUAL_EXIT_CODES: [&str; 2] = [
+    "Exit code: 0 done, 1 failed, 2 wrong command line, 130 interrupted.",
+    "Exit code: 0 done, 1 failed, 2 wrong command line, 3 plan declined, 130 interrupted.",
+];
+
+/// The introduction says this of all commands that show a plan.
+const RUN_AGAIN: &str = " If the command is interrupted, run it again.";
+
+/// Whether the option names the server. The introduction describes these, with their defaults.
+fn is_address(option: &Arg) -> bool {
+    matches!(option.get_long(), Some("host" | "port")) || option.to_string() == "[HOST:PORT]"
+}
 
 /// The commands below `command` that have no subcommands themselves.
 fn leaves(command: &Command) -> Vec<&Command> {
@@ -216,28 +226,45 @@ fn section(command: &Command, is_common: impl Fn(&Arg) -> bool) -> String {
     let mut text = format!("\n## {name}\n\n```text\n{usage}\n");
     if let Some(examples) = command.get_after_help() {
         let examples = examples.to_string();
-        let lines = examples.lines().filter(|line| *line != USUAL_EXIT_CODES);
+        let lines = examples
+            .lines()
+            .filter(|line| !USUAL_EXIT_CODES.contains(line));
         text.extend(lines.map(|line| format!("{line}\n")));
     }
     text += "```\n";
     let about = command.get_long_about().or(command.get_about());
     for part in about.expect("it has a help text").to_string().split("\n\n") {
-        text += &paragraph(&sentence(part));
+        text += &paragraph(&sentence(part).replace(RUN_AGAIN, ""));
     }
     let arguments = || command.get_arguments().filter(|it| it.get_id() != "help");
     let own = arguments().filter(|it| shared_heading(it).is_none() && !is_common(it));
-    text += &table_of(&OPTION_COLUMNS, own.map(option_row));
-    let common = arguments().filter(|it| is_common(it));
-    let common = Vec::from_iter(common.map(|it| code(&it.to_string())));
-    let mut also = Vec::new();
-    if !common.is_empty() {
-        also.push(format!("{} ([common](#common-options))", common.join(", ")));
+    let own = Vec::from_iter(own.filter(|it| !is_address(it)).map(option_row));
+    if !own.is_empty() {
+        text += &table_of(&OPTION_COLUMNS, own);
     }
-    if arguments().any(|it| shared_heading(it).is_some()) {
+    let common = arguments()
+        .filter(|it| is_common(it))
+        .filter_map(Arg::get_long);
+    let mut also = Vec::from_iter(common.map(|long| format!("[`--{long}`](#common-options)")));
+    let connects = arguments().any(|it| shared_heading(it).is_some());
+    if let Some(port) = arguments().find(|it| it.get_long() == Some("port")) {
+        let stated = if name.contains(" cluster ") {
+            "7000"
+        } else {
+            "6379"
+        };
+        let default = port.get_default_values()[0].to_string_lossy();
+        assert!(
+            connects && default == stated,
+            "{name} contradicts the introduction"
+        );
+        also.push("the [connection options](#connection-options)".to_owned());
+    } else if connects {
         also.push("the options for [authentication](#authentication) and [TLS](#tls)".to_owned());
     }
-    if !also.is_empty() {
-        text += &paragraph(&format!("It also takes {}.", also.join(", and ")));
+    if let Some((last, others)) = also.split_last() {
+        let and = if others.is_empty() { "" } else { " and " };
+        text += &paragraph(&format!("It takes {}{and}{last}.", others.join(", ")));
     }
     text
 }
@@ -254,7 +281,43 @@ fn option_row(option: &Arg) -> String {
     row(&[&code(&name), &default, &sentence(&help)])
 }
 
-fn command_row(entry: &Entry) -> String {
+/// Commands of one container or module share a row if they differ only in their names.
+fn command_rows(entries: &[&Entry]) -> Vec<String> {
+    let mut rows: Vec<(_, Vec<String>)> = Vec::new();
+    for entry in entries {
+        let family = entry.full_name.split_once(['|', '.']).map(|it| it.0);
+        let key = (family, command_cells(entry));
+        let name = entry.full_name.replace('|', " ").to_uppercase();
+        match rows.iter_mut().find(|it| it.0 == key) {
+            Some((_, names)) => names.push(name),
+            None => rows.push((key, vec![name])),
+        }
+    }
+    rows.iter()
+        .map(|((_, [syntax, flags, since]), names)| row(&[&names.join(", "), syntax, flags, since]))
+        .collect()
+}
+
+/// Writes `x [x ...]` as `x...`, the form that the syntax of other commands has already.
+fn without_repeats(syntax: &str) -> String {
+    for (at, _) in syntax.match_indices(" [") {
+        let Some((part, rest)) = syntax[at + 2..].split_once(" ...]") else {
+            break;
+        };
+        let before = syntax[..at].strip_suffix(part);
+        if let Some(before) = before.filter(|it| it.is_empty() || it.ends_with([' ', '[', '<'])) {
+            let is_group = part.starts_with('<') && part.find('>') == Some(part.len() - 1);
+            return without_repeats(&match is_group || !part.contains(' ') {
+                true => format!("{before}{part}...{rest}"),
+                false => format!("{before}<{part}>...{rest}"),
+            });
+        }
+    }
+    syntax.to_owned()
+}
+
+/// The arguments, the flags and the first version of a command.
+fn command_cells(entry: &Entry) -> [String; 3] {
     let (name, docs) = (entry.full_name.as_str(), &entry.command.docs);
     let container = name.split('|').next().unwrap_or(name);
     let version = docs.since.strip_suffix(".0").unwrap_or(docs.since);
@@ -271,13 +334,11 @@ fn command_row(entry: &Entry) -> String {
     if docs.is_internal {
         since += ", internal";
     }
-    row(&[
-        &name.replace('|', " ").to_uppercase(),
-        &code(&ANNOTATIONS.replace_all(docs.syntax, "")),
-        &entry.command.arity.to_string(),
-        &entry.command.flags.names().collect::<Vec<_>>().join(" "),
-        &since,
-    ])
+    [
+        code(&without_repeats(&ANNOTATIONS.replace_all(docs.syntax, ""))),
+        entry.command.flags.names().collect::<Vec<_>>().join(" "),
+        since,
+    ]
 }
 
 fn directive_row(directive: &Directive) -> String {
@@ -303,7 +364,12 @@ fn directive_row(directive: &Directive) -> String {
     let aliases = directive.aliases.iter().copied();
     let aliases = listed(aliases.chain(elsewhere::later_names(directive.name)));
     notes.extend((!aliases.is_empty()).then(|| format!("also named {aliases}")));
-    let marks = [(Flags::LATER, "later"), (Flags::HIDDEN, "hidden")];
+    let marks = [
+        (Flags::IMMUTABLE, "immutable"),
+        (Flags::PROTECTED, "protected"),
+        (Flags::LATER, "later"),
+        (Flags::HIDDEN, "hidden"),
+    ];
     let marks = marks.into_iter().filter(|(flag, _)| has(*flag));
     notes.extend(marks.map(|(_, mark)| mark.to_owned()));
     let mut notes = notes.join("; ");
@@ -315,12 +381,7 @@ fn directive_row(directive: &Directive) -> String {
             None => meaning.to_owned(),
         };
     }
-    let is_settable = match (has(Flags::IMMUTABLE), has(Flags::PROTECTED)) {
-        (true, _) => "no",
-        (false, true) => "protected",
-        (false, false) => "yes",
-    };
-    row(&[&code(directive.name), &default, is_settable, &notes])
+    row(&[&code(directive.name), &default, &notes])
 }
 
 /// The words that a directive takes, if its error for another word lists them.
@@ -332,6 +393,8 @@ fn choices(directive: &Directive) -> Option<String> {
     let later = [
         "volatile-lrm",
         "allkeys-lrm",
+        "volatile-density",
+        "allkeys-density",
         "flushdb",
         "flush-before-load",
         "nothing",
