@@ -43,6 +43,8 @@ pub struct Broker {
     patterns: RwLock<HashMap<Box<[u8]>, Listeners>>,
     pattern_count: AtomicUsize,
     publish_lock: Mutex<()>,
+    /// The clients with any subscription. This lock is taken last.
+    subscribers: Mutex<Listeners>,
 }
 
 /// The right to publish. One thread has it at a time.
@@ -59,6 +61,7 @@ impl Default for Broker {
             patterns: RwLock::default(),
             pattern_count: AtomicUsize::new(0),
             publish_lock: Mutex::new(()),
+            subscribers: Mutex::default(),
         }
     }
 }
@@ -118,6 +121,10 @@ impl Broker {
         // Do not add a killed client: it has left the lists, or will once this lock is free, and would never be removed
         // again.
         if !client.is_killed() && topics.add(topic, name) {
+            self.subscribers
+                .lock()
+                .entry(client.id)
+                .or_insert_with(|| client.clone());
             match topic {
                 Topic::Channel => self.channels.add(name, client),
                 Topic::ShardChannel => self.shard_channels.add(name, client),
@@ -141,6 +148,7 @@ impl Broker {
         let mut topics = client.subscriptions.lock();
         if topics.remove(topic, name) {
             self.forget(client, topic, name);
+            self.note_fewer(client, &topics);
         }
         client.subscriptions.count(&topics);
         topics.told(topic)
@@ -164,6 +172,16 @@ impl Broker {
             }
         }
         client.subscriptions.set_subscribed();
+    }
+
+    fn note_fewer(&self, client: &ClientInfo, topics: &Topics) {
+        if topics.told(Topic::Channel) + topics.told(Topic::ShardChannel) == 0 {
+            self.subscribers.lock().remove(&client.id);
+        }
+    }
+
+    pub(crate) fn subscribers(&self) -> Vec<Arc<ClientInfo>> {
+        self.subscribers.lock().values().cloned().collect()
     }
 
     fn forget(&self, client: &ClientInfo, topic: Topic, name: &[u8]) {
@@ -273,6 +291,7 @@ impl Broker {
                     continue;
                 }
                 client.subscriptions.count(&topics);
+                self.note_fewer(client, &topics);
                 let left = topics.told(Topic::ShardChannel);
                 drop(topics);
                 let scope = client.subscriptions.event_scope();

@@ -32,18 +32,6 @@ const OF_A_CENSUS: &[&str] = &[
 /// The most steps of that walk for each client.
 const CENSUS_STEPS: u64 = 40;
 
-/// A known gap: these commands walk over all clients, to find subscribers that have disconnected (`forget_gone`).
-const OF_A_WALK: &[&str] = &[
-    "PUBSUB CHANNELS",
-    "PUBSUB NUMPAT",
-    "PUBSUB NUMSUB",
-    "PUBSUB SHARDCHANNELS",
-    "PUBSUB SHARDNUMSUB",
-];
-
-/// The most steps of that walk for each client.
-const WALK_STEPS: u64 = 12;
-
 /// The most steps of all background jobs for each client, in a tenth of a second. They look at a client about once a second.
 const IDLE_STEPS: u64 = 6;
 
@@ -189,15 +177,6 @@ fn commands_ignore_the_crowd(namespace: &'static str, clients: usize, third: usi
     });
     if !wants_all() {
         cases = cases.into_iter().skip(third).step_by(3).collect();
-    }
-    let walks = |case: &mut Case| OF_A_WALK.iter().any(|line| case.text.contains(line));
-    for case in cases.extract_if(.., walks) {
-        let counts = growth(
-            &crowds,
-            |crowd| crowd.steps(|crowd| crowd.run(std::slice::from_ref(&case))),
-            |small| small + NOISE.max(WALK_STEPS * clients as u64),
-        );
-        found.extend(counts.map(|counts| format!("{counts:?} {}", case.text)));
     }
     cases
         .chunks(16)

@@ -65,8 +65,8 @@ fn shardchannels(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 /// Removes the subscriptions of clients that have disconnected, in case their own threads have not noticed yet.
 fn forget_gone(cx: &Context<'_>) {
-    let mut clients = cx.node.clients.all();
-    clients.retain(|client| client.subscriptions.any() && client.id != cx.session.info.id);
+    let mut clients = cx.node.broker.subscribers();
+    clients.retain(|client| client.id != cx.session.info.id);
     for client in hung_up(&clients) {
         cx.node.forget_listener(client);
     }
