@@ -8,6 +8,7 @@ use crate::indexing::Indexes;
 use crate::repl::ancestry::Ancestry;
 use bytes::Bytes;
 use eagle_base::config::Differences;
+use eagle_cluster::SlotSet;
 use eagle_cluster::sharing::{Spread, Subject, file::Log};
 use eagle_cluster::{Entrance, NodeIndex, Topology};
 use eagle_core::resp::Protocol;
@@ -44,6 +45,9 @@ pub(crate) struct Services {
     pub changes_at_start: OnceLock<u64>,
     /// The files with data that a primary has replaced after a loss, as last measured.
     pub kept_copies: Mutex<BTreeSet<PathBuf>>,
+    pub foreign_keys: Mutex<ForeignKeys>,
+    /// Held while their marker file changes.
+    pub foreign_keys_marker: Mutex<()>,
     pub repair: super::repair::Repair,
     pub sentinel_clients: Mutex<SentinelClients>,
     pub archiving: Archiving,
@@ -204,4 +208,19 @@ impl Node {
     pub(crate) fn services(&self) -> &Services {
         &self.paging.services
     }
+}
+
+/// The slots of other shards in which this node has keys that no move accounts for.
+#[derive(Default)]
+pub(crate) struct ForeignKeys {
+    /// Their keys are to be saved before they are deleted.
+    pub held: SlotSet,
+    /// The time, the file and the error of the last attempt, if it has failed.
+    pub failure: Option<(std::time::Instant, PathBuf, String)>,
+    /// The last measurement has found keys in them that are not being deleted.
+    pub suspected: SlotSet,
+    /// So has the one before.
+    pub stray: SlotSet,
+    /// The topology's version at the last measurement, and whether the node was a replica.
+    pub measured_in: Option<(u64, bool)>,
 }

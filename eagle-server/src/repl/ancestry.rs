@@ -12,6 +12,9 @@ pub(crate) const CAPABILITY: &[u8] = b"eagledb-ancestry";
 /// The data had to be kept, and that failed. Until it succeeds, no other data may replace them.
 pub(crate) const NOT_KEPT: u128 = 0;
 
+/// Earlier starts are forgotten.
+const STARTS_MAX: usize = 32;
+
 /// The content of `<dbfilename>.ancestry`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Ancestry {
@@ -27,6 +30,10 @@ pub(crate) struct Ancestry {
     pub shard: u128,
     /// The extent of the files that the pool was loaded from. Its last ID is that of the pool's stream just after the load.
     pub loaded: Extent,
+    /// A random number for each start in this directory, the oldest first.
+    pub starts: Vec<u32>,
+    /// The last primary's latest one.
+    pub primary_start: Option<u32>,
 }
 
 impl Ancestry {
@@ -40,6 +47,12 @@ impl Ancestry {
         }
     }
 
+    pub fn add_start(&mut self) {
+        self.starts
+            .drain(..self.starts.len().saturating_sub(STARTS_MAX - 1));
+        self.starts.push(rand::random());
+    }
+
     pub fn parse(text: &str) -> Option<Ancestry> {
         let mut words = text.split_ascii_whitespace();
         Some(Ancestry {
@@ -50,6 +63,8 @@ impl Ancestry {
             primary: hex(words.next())?,
             shard: hex(words.next())?,
             loaded: Extent::parse(words.next()?)?,
+            starts: parse_starts(words.next()),
+            primary_start: parse_starts(words.next()).pop(),
         })
     }
 }
@@ -58,14 +73,16 @@ impl fmt::Display for Ancestry {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             out,
-            "{:x} {:x} {:x} {:x} {:x} {:x} {}",
+            "{:x} {:x} {:x} {:x} {:x} {:x} {} {} {}",
             self.pool,
             self.family,
             self.origin,
             self.accepted,
             self.primary,
             self.shard,
-            self.loaded
+            self.loaded,
+            starts_text(&self.starts),
+            starts_text(self.primary_start.as_slice())
         )
     }
 }
@@ -77,8 +94,8 @@ pub(crate) struct Announcement {
     pub extent: Extent,
     /// See [`Ancestry::primary`].
     pub last_primary: u128,
-    /// The replication ID that its present one continues.
-    pub previous_id: Option<String>,
+    /// See [`Ancestry::starts`].
+    pub starts: Vec<u32>,
 }
 
 impl Announcement {
@@ -91,17 +108,27 @@ impl Announcement {
             origin: hex(words.next())?,
             extent: Extent::parse(words.next()?)?,
             last_primary: hex(words.next())?,
-            previous_id: words.next().filter(|id| *id != "-").map(str::to_owned),
+            starts: parse_starts(words.next()),
         })
     }
 
     pub fn reply(&self) -> String {
-        let previous_id = self.previous_id.as_deref().unwrap_or("-");
+        let starts = starts_text(&self.starts);
         format!(
-            "OK {:x} {:x} {} {:x} {previous_id}",
+            "OK {:x} {:x} {} {:x} {starts}",
             self.family, self.origin, self.extent, self.last_primary
         )
     }
+}
+
+/// A dash, and each number after a comma.
+fn starts_text(starts: &[u32]) -> String {
+    (starts.iter()).fold("-".to_owned(), |text, start| format!("{text},{start}"))
+}
+
+fn parse_starts(word: Option<&str>) -> Vec<u32> {
+    let numbers = word.unwrap_or_default().split(',');
+    numbers.filter_map(|number| number.parse().ok()).collect()
 }
 
 fn hex(word: Option<&str>) -> Option<u128> {

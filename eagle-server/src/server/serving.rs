@@ -76,6 +76,7 @@ pub(super) async fn serve_until_shutdown(
             Err(error)
         }
         _ => {
+            command::foreign_keys::start(node);
             background = Some(
                 cron::Background::start(node)
                     .map_err(|error| format!("Can't start the keyspace thread: {error}"))?,

@@ -28,28 +28,28 @@ fn pair(primary: Launch, replica: Launch) -> [Server; 2] {
     [primary, replica]
 }
 
-fn kept(node: &Server) -> Vec<PathBuf> {
+pub fn kept(node: &Server) -> Vec<PathBuf> {
     let paths = node.dir().read_dir().unwrap().map(|it| it.unwrap().path());
     paths
         .filter(|path| path.to_str().unwrap().contains(".kept-"))
         .collect()
 }
 
-fn health(node: &Server) -> String {
+pub fn health(node: &Server) -> String {
     node.client().call(&["INFO", "health"]).text()
 }
 
-fn is_reported(node: &Server) -> bool {
+pub fn is_reported(node: &Server) -> bool {
     health(node).contains("writes_left_out")
 }
 
-fn has_kept(node: &Server, text: &str) -> bool {
+pub fn has_kept(node: &Server, text: &str) -> bool {
     let has_text = |path| String::from_utf8_lossy(&fs::read(path).unwrap()).contains(text);
     kept(node).into_iter().any(has_text) && is_reported(node)
 }
 
 /// Waits until the replica refuses to synchronise. Returns the file that would make it go on.
-fn refusal(node: &Server) -> String {
+pub fn refusal(node: &Server) -> String {
     wait_for("the refusal", LONG, || {
         let report = health(node);
         let (_, rest) = report.split_once("create the empty file ")?;
@@ -117,6 +117,53 @@ fn a_replica_keeps_its_copy_from_an_older_copy_of_its_primary() {
     primary.start();
     write(&primary, "third");
     assert!(has_kept(&replica, "second"));
+}
+
+#[test]
+fn a_directory_from_many_starts_ago_is_recognised() {
+    let [mut primary, replica] = pair(launch(), launch());
+    let files = ["eagle.pool", "dump.rdb.ancestry"].map(|name| primary.dir().join(name));
+    assert!(primary.stop().success());
+    for file in &files {
+        fs::copy(file, file.with_extension("older")).unwrap();
+    }
+    for start in 0..4 {
+        primary.start();
+        write(&primary, &format!("start {start}"));
+        primary.kill9();
+    }
+    assert!(!is_reported(&replica));
+    for file in &files {
+        fs::rename(file.with_extension("older"), file).unwrap();
+    }
+    primary.start();
+    write(&primary, "last");
+    assert!(has_kept(&replica, "start 3"));
+}
+
+#[test]
+fn a_replica_of_redis_keeps_its_copy_from_a_sibling_that_lost_data() {
+    let redis = Launch::redis().option("repl-diskless-sync-delay", "0");
+    let [mut primary, replica] = pair(redis, launch());
+    let mut sibling = launch().start();
+    follow(&sibling, &primary);
+    primary.kill9();
+    cut_power(&mut sibling);
+    sibling.start();
+    follow(&replica, &sibling);
+    assert!(has_kept(&replica, "first"));
+}
+
+#[test]
+fn a_replica_with_an_unreadable_ancestry_keeps_its_copy() {
+    let [mut primary, mut replica] = pair(launch(), launch());
+    replica.kill9();
+    fs::write(replica.dir().join("dump.rdb.ancestry"), "").unwrap();
+    cut_power(&mut primary);
+    primary.start();
+    replica.start();
+    wait_linked(&replica);
+    assert!(has_kept(&replica, "first"));
 }
 
 #[test]

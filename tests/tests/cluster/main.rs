@@ -15,6 +15,7 @@ mod differential_cluster;
 mod empty_slots;
 mod failures;
 mod forecasts;
+mod foreign_keys;
 mod forming;
 mod forwarding;
 mod gates;

@@ -9,6 +9,7 @@ mod config_journal;
 mod config_spare;
 pub mod config_store;
 mod endpoint;
+pub mod keeper;
 pub mod lossless;
 pub mod marks;
 pub mod migrate;

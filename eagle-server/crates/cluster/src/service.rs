@@ -41,7 +41,7 @@ pub struct Cluster {
     /// See [`Cluster::changes`].
     changes: AtomicU64,
     links: Links,
-    cleaner: SlotCleaner,
+    pub(crate) cleaner: SlotCleaner,
     /// The jobs of atomic slot migrations.
     pub jobs: Jobs,
     /// Replies wait here for lossless failover.
@@ -208,6 +208,9 @@ impl Cluster {
         // The listener has just told the gate about its copy.
         state.set_progress(self.gate.progress(lossless::clock_ms()));
         let result = change(state, *latest_ms);
+        if let (Some(slots), Some(keeper)) = (state.take_unmoved(), self.leftovers().keeper.get()) {
+            keeper.hold(&slots);
+        }
         let mut effects = state.drain_effects().into_iter().peekable();
         if let Some(save) = effects.next_if(|effect| matches!(effect, Effect::SaveConfig { .. })) {
             self.carry_out(store, save);

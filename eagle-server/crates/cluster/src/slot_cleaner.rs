@@ -1,6 +1,7 @@
 //! Deletes the keys of slots that have moved to other nodes. This has its own thread, because the bus must not wait
 //! for slot locks: a thread that holds slot locks may be waiting for the bus.
 
+use super::keeper::Keeper;
 use super::marks::Marks;
 use super::{SlotSet, Topology};
 use arc_swap::ArcSwapOption;
@@ -43,6 +44,10 @@ impl SlotCleaner {
                 Work::Background.pin();
                 let (mut worker, mut cursor) = (keyspace.worker(), Cursor::default());
                 while wait(&received, &leftovers) {
+                    if let Some(keeper) = leftovers.keeper.get().filter(|it| !it.held().is_empty())
+                    {
+                        keeper.save();
+                    }
                     while let Some(slot) = leftovers.first() {
                         let guard = keyspace.pin();
                         let locked = [slot];
@@ -54,7 +59,7 @@ impl SlotCleaner {
                             return;
                         };
                         // A command that had the slot locked before may have deleted the keys already.
-                        if !leftovers.slots.lock().contains(slot) {
+                        if !leftovers.due().contains(slot) {
                             continue;
                         }
                         let mut stream = Stream::new(keyspace.ring_is_on());
@@ -97,9 +102,9 @@ impl SlotCleaner {
 fn wait(orders: &mpsc::Receiver<()>, leftovers: &Leftovers) -> bool {
     /// How long to wait if the pool is full.
     const REST: Duration = Duration::from_secs(1);
-    match leftovers.first() {
-        None => orders.recv().is_ok(),
-        Some(_) => orders.recv_timeout(REST) != Err(RecvTimeoutError::Disconnected),
+    match leftovers.first().is_none() && leftovers.held().is_empty() {
+        true => orders.recv().is_ok(),
+        false => orders.recv_timeout(REST) != Err(RecvTimeoutError::Disconnected),
     }
 }
 
@@ -109,6 +114,7 @@ pub struct Leftovers {
     slots: Mutex<SlotSet>,
     /// An archive must learn that a slot has left before it sees the deletions.
     marks: OnceLock<Arc<Marks>>,
+    pub(crate) keeper: OnceLock<Box<dyn Keeper>>,
 }
 
 impl Leftovers {
@@ -116,8 +122,19 @@ impl Leftovers {
         let _ = self.marks.set(marks);
     }
 
+    fn held(&self) -> SlotSet {
+        self.keeper.get().map(|it| it.held()).unwrap_or_default()
+    }
+
+    /// The marked slots whose keys are not held. A slot is held before it is marked.
+    fn due(&self) -> SlotSet {
+        let mut slots = self.slots.lock().clone();
+        slots.subtract(&self.held());
+        slots
+    }
+
     fn first(&self) -> Option<u16> {
-        self.slots.lock().iter().next()
+        self.due().iter().next()
     }
 
     /// Whether any of `slots` is marked for deletion.
@@ -125,7 +142,7 @@ impl Leftovers {
         self.slots.lock().intersects(slots)
     }
 
-    /// Deletes the keys of all marked slots. `view` has locked all slots. Call it before slots are assigned to this
+    /// Deletes the keys of all marked slots, unless they are held. `view` has locked all slots. Call it before slots are assigned to this
     /// node, so that their stale keys do not reappear. The slots stay marked, as the view may be rolled back.
     pub fn empty_all(
         &self,
@@ -133,15 +150,15 @@ impl Leftovers {
         view: &mut View<'_>,
         stream: &mut Stream,
     ) -> Result<(), StoreError> {
-        let slots = self.slots.lock().clone();
-        slots
+        self.due()
             .iter()
             .try_for_each(|slot| empty(slot, topology, view, stream))
     }
 
-    /// Unmarks all slots, once their deletion is committed.
+    /// Unmarks those slots, once their deletion is committed.
     pub fn forget_all(&self) {
-        self.slots.lock().clear();
+        let held = self.held();
+        self.slots.lock().intersect_with(&held);
     }
 }
 

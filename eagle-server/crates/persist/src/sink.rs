@@ -15,7 +15,7 @@ use super::encoder::{Encoder, PieceWriter, has_pieces};
 use super::snapshot::{Cut, Form, Progress};
 use super::spool::Spool;
 use eagle_budget::exempt;
-use eagle_core::store::{KeyInfo, Keyspace, SnapshotSink, StoreError, View};
+use eagle_core::store::{KeyInfo, Keyspace, SnapshotSink, StoreError, View, key_slot};
 use eagle_rdb::LeftOut;
 use eagle_rdb::module_type::Modules;
 use eagle_rdb::piece_writer::Wrote;
@@ -62,6 +62,8 @@ pub(super) struct Sink {
     unfinished: Mutex<HashMap<(u8, Vec<u8>), LargeValue>>,
     walk: ThreadId,
     is_paged: bool,
+    /// Only the keys of these slots are written. They are in ascending order.
+    slots: Option<Vec<u16>>,
 }
 
 /// The keys that are completely encoded.
@@ -87,7 +89,7 @@ impl Sink {
     /// For the calling thread, which walks the keyspace. The spool's file is created in `dir`.
     pub fn new(
         keyspace: &Keyspace,
-        (form, modules): (&Form, Modules),
+        (form, modules, slots): (&Form, Modules, Option<Vec<u16>>),
         progress: &Arc<Progress>,
         dir: &Path,
     ) -> Sink {
@@ -101,6 +103,7 @@ impl Sink {
             unfinished: Mutex::default(),
             walk: thread::current().id(),
             is_paged: keyspace.is_paging(),
+            slots,
         }
     }
 
@@ -137,7 +140,8 @@ impl Sink {
 
     /// Encodes a key, or only one piece of it. Returns whether the key is finished.
     fn take(&self, view: &View<'_>, db: u8, entry: &KeyInfo<'_>, is_one_piece: bool) -> bool {
-        if !self.form.parts.data {
+        let lacks_key = |slots: &Vec<u16>| slots.binary_search(&key_slot(entry.key())).is_err();
+        if !self.form.parts.data || self.slots.as_ref().is_some_and(lacks_key) {
             return true;
         }
         let taken = has_pieces(view, db, entry).and_then(|has_pieces| match has_pieces {
@@ -319,7 +323,10 @@ impl SnapshotSink for Sink {
     }
 
     fn keys(&self, view: &View<'_>, db: u8, entries: &[KeyInfo<'_>]) {
-        if !self.form.parts.data || entries.iter().any(KeyInfo::may_be_large) {
+        if !self.form.parts.data
+            || self.slots.is_some()
+            || entries.iter().any(KeyInfo::may_be_large)
+        {
             return entries.iter().for_each(|entry| self.key(view, db, entry));
         }
         if let Err(error) = exempt(|| self.take_small(view, db, entries)) {

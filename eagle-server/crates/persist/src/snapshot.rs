@@ -208,20 +208,46 @@ pub fn stream_in<W: Write>(
 pub fn stream_for<W: Write>(
     dir: &Path,
     keyspace: &Keyspace,
-    form: (&Form, Modules),
+    (form, modules): (&Form, Modules),
     progress: &Arc<Progress>,
     out: W,
     at_cut: impl FnOnce(&Snapshot<'_>) -> io::Result<Notes>,
     pause: impl FnMut(&mut W) -> io::Result<Option<Pause>>,
 ) -> io::Result<(W, LeftOut)> {
     keyspace.seals().damage().map_or(Ok(()), Err)?;
+    let form = (form, modules, None);
     try_undamaged(|| walk(dir, keyspace, form, progress, out, at_cut, pause))?
+}
+
+/// Like [`stream_in`], without notes. `slots`, in ascending order, limit the keys.
+pub fn stream_slots<W: Write>(
+    dir: &Path,
+    keyspace: &Keyspace,
+    form: &Form,
+    slots: Option<Vec<u16>>,
+    out: W,
+    pause: impl FnMut(&mut W) -> io::Result<Option<Pause>>,
+) -> io::Result<W> {
+    keyspace.seals().damage().map_or(Ok(()), Err)?;
+    let (form, progress) = ((form, Modules::default(), slots), Arc::default());
+    let run = || {
+        walk(
+            dir,
+            keyspace,
+            form,
+            &progress,
+            out,
+            |_| Ok(Vec::new()),
+            pause,
+        )
+    };
+    try_undamaged(run)?.map(|(out, _)| out)
 }
 
 fn walk<W: Write>(
     dir: &Path,
     keyspace: &Keyspace,
-    (form, modules): (&Form, Modules),
+    (form, modules, slots): (&Form, Modules, Option<Vec<u16>>),
     progress: &Arc<Progress>,
     out: W,
     at_cut: impl FnOnce(&Snapshot<'_>) -> io::Result<Notes>,
@@ -236,7 +262,7 @@ fn walk<W: Write>(
     )?;
     let seals = keyspace.seals();
     let is_checked_on_use = seals.recheck_on_use();
-    let sink = Arc::new(Sink::new(keyspace, (form, modules), progress, dir));
+    let sink = Arc::new(Sink::new(keyspace, (form, modules, slots), progress, dir));
     // Hold clients back, so that they do not write far beyond the cut before the readers that follow the log ring from
     // the cut are registered.
     let (mut snapshot, notes) = sink.holding_clients(|| {

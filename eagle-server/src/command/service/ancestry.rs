@@ -1,4 +1,4 @@
-//! Keeps the node's [ancestry](crate::repl::ancestry) up to date. Its file exists from the first link with another EagleDB server on.
+//! Keeps the node's [ancestry](crate::repl::ancestry) up to date. Its file exists once the node has had a primary or an EagleDB replica.
 
 use super::saving;
 use crate::node::Node;
@@ -28,7 +28,7 @@ fn pool_id(node: &Node) -> u128 {
 }
 
 /// Whether the configuration says that any key may be lost.
-fn is_pure_cache(config: &Config) -> bool {
+pub(super) fn is_pure_cache(config: &Config) -> bool {
     let policy = config.memory.maxmemory_policy;
     let evicts_any = policy != EvictionPolicy::NoEviction && !policy.is_volatile();
     let has_files = config.persistence.appendonly || !config.persistence.save.is_empty();
@@ -40,13 +40,18 @@ pub(crate) fn restore(node: &Node) {
     let path = beside_snapshot(node, EXTENSION);
     let text = std::fs::read_to_string(&path);
     let saved = text.ok().and_then(|text| Ancestry::parse(&text));
+    let pool = pool_id(node);
+    let mut own = saved.clone().unwrap_or_else(|| Ancestry::new(pool, pool));
+    own.add_start();
     if saved.is_some() {
         offset::keep_in(&node.append_log);
     } else if path.exists() {
-        tracing::warn!("{} cannot be read, and is ignored", path.display());
+        tracing::warn!(
+            "{} cannot be read, so any primary may have lost data",
+            path.display()
+        );
+        own.accepted = NOT_KEPT;
     }
-    let pool = pool_id(node);
-    let mut own = saved.clone().unwrap_or_else(|| Ancestry::new(pool, pool));
     if own.pool != pool {
         (own.pool, own.loaded) = (pool, Extent::default());
         // A repair loses nothing, and an administrator who replaces the files wants the replicas to follow.
@@ -113,8 +118,10 @@ pub(in crate::command) fn note_replica(node: &Node) {
 }
 
 /// The data of this primary may replace those of this node.
-pub(super) fn accept(node: &Node, primary: &Announcement) {
-    change(node, |own| own.accepted = primary.origin);
+pub(super) fn accept(node: &Node, primary: Option<&Announcement>) {
+    change(node, |own| {
+        own.accepted = primary.map_or(own.origin, |it| it.origin)
+    });
 }
 
 pub(super) fn note_not_kept(node: &Node) {
@@ -122,7 +129,9 @@ pub(super) fn note_not_kept(node: &Node) {
 }
 
 pub(super) fn is_not_kept(node: &Node) -> bool {
-    node.following.is_replica() && node.services().ancestry.lock().0.accepted == NOT_KEPT
+    node.following.is_replica()
+        && node.services().ancestry.lock().0.accepted == NOT_KEPT
+        && !is_pure_cache(&node.config.load())
 }
 
 /// The cluster gives this node another primary.
@@ -146,11 +155,14 @@ fn has_lost_slots(node: &Node) -> bool {
 }
 
 /// This node has the data of its primary now.
-pub(in crate::command) fn inherit(node: &Node, link: &Link, primary: &Announcement) {
+pub(in crate::command) fn inherit(node: &Node, link: &Link, primary: Option<&Announcement>) {
     node.services().is_deposed.store(false, Relaxed);
     change(node, |own| {
-        (own.family, own.origin) = (primary.family, primary.origin);
-        own.accepted = primary.origin;
+        if let Some(primary) = primary {
+            (own.family, own.origin) = (primary.family, primary.origin);
+        }
+        own.accepted = own.origin;
+        own.primary_start = primary.and_then(|it| it.starts.last().copied());
         own.primary = primary_hash(node, link);
         own.shard = shard_hash(node).unwrap_or(0);
     });
@@ -202,17 +214,17 @@ pub(super) fn is_new_loss(node: &Node, link: &Link, primary: &Announcement) -> b
         || shard_hash(node) == Some(own.shard);
     let is_related = is_same || is_sibling || own.family == primary.family || has_lost_slots(node);
     let has_new_origin = is_related && own.accepted != primary.origin;
-    // An older copy of its directory has the same origin, and branches off from this node's stream.
+    // An older copy of its directory has the same origin. It branches off from this node's stream, or lacks a later start.
     let identity = node.history.identity();
-    let is_branch = identity
-        .names()
-        .any(|(id, _)| primary.previous_id.as_deref() == Some(id));
-    !is_pure_cache(&node.config.load())
-        && (has_new_origin || is_same && is_branch || own.accepted == NOT_KEPT)
+    let is_shared = |id: &str| primary.extent.ids.iter().any(|(theirs, _)| theirs == id);
+    let is_branch = identity.names().any(|(id, _)| is_shared(id));
+    let lacks_start = own
+        .primary_start
+        .is_some_and(|start| !primary.starts.contains(&start));
+    !is_pure_cache(&node.config.load()) && (has_new_origin || is_same && (is_branch || lacks_start))
 }
 
 pub(in crate::command) fn announcement(node: &Node) -> Announcement {
-    let previous_id = node.history.identity().before.map(|(id, _)| id);
     let mut extent = extent_with(node, node.keyspace.ring_head());
     let own = &node.services().ancestry.lock().0;
     // Data that began with these files still have their writes when the stream has forgotten its first ID.
@@ -224,7 +236,7 @@ pub(in crate::command) fn announcement(node: &Node) -> Announcement {
         origin: own.origin,
         extent,
         last_primary: own.primary,
-        previous_id,
+        starts: own.starts.clone(),
     }
 }
 

@@ -9,14 +9,20 @@ use crate::node::Node;
 use crate::repl::Link;
 use crate::repl::ancestry::Announcement;
 use eagle_base::whole_file::{Draft, sync_folder};
+use eagle_cluster::SlotSet;
 use eagle_persist::extent::Extent;
 use eagle_persist::snapshot::{self, Form, Parts};
 use std::io::{self, BufWriter};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::time::Duration;
 
 const KEPT: &str = "kept-";
+/// A copy of [some slots](super::foreign_keys). Its keys leave the pool, so the number of such files needs no limit.
+pub(super) const OF_SLOTS: &str = "kept-slots-";
 const DRAFT: &str = "keeping";
+
+/// The time between two attempts. Each may fill the disk for a moment.
+pub(in crate::command) const RETRY_PAUSE: Duration = Duration::from_secs(60);
 
 /// With so many files, the node waits for an administrator.
 const COPIES_MAX: usize = 4;
@@ -67,18 +73,21 @@ pub(in crate::command) fn unwritten(node: &Node) -> Option<PathBuf> {
 pub(in crate::command) fn secure(
     node: &Node,
     link: &Link,
-    primary: &Announcement,
-    beat: impl FnMut(),
+    primary: Option<&Announcement>,
+    mut beat: impl FnMut(),
 ) -> Result<(), NotKept> {
     let is_damaged = node.is_damaged() || node.is_replacing_pool();
-    if !ancestry::is_new_loss(node, link, primary) || !is_damaged && node.keyspace.is_empty() {
+    let is_new_loss = primary.is_some_and(|it| ancestry::is_new_loss(node, link, it));
+    if !is_new_loss && !ancestry::is_not_kept(node) || !is_damaged && node.keyspace.is_empty() {
         return Ok(());
     }
     let own = ancestry::extent(node);
-    if !primary.extent.contains(&own) {
+    if primary.is_none_or(|it| !it.extent.contains(&own)) {
         let path = path_for(node, &own);
         find(node);
-        let count = node.services().kept_copies.lock().len();
+        let count = (node.services().kept_copies.lock().iter())
+            .filter(|path| !path.to_string_lossy().contains(OF_SLOTS))
+            .count();
         let kept = if path.exists() {
             sync_folder(&path)
         } else if is_damaged {
@@ -88,7 +97,10 @@ pub(in crate::command) fn secure(
                 "it has {count} kept copies already"
             )))
         } else {
-            write(node, link, &path, beat)
+            write(node, &path, None, || {
+                beat();
+                !link.has_ended()
+            })
         };
         if let Err(error) = kept {
             ancestry::note_not_kept(node);
@@ -103,33 +115,41 @@ pub(in crate::command) fn secure(
             "The primary has lost data, and may lack writes that this node has. The data of this node are kept as {}",
             path.display()
         );
-        node.services().kept_copies.lock().insert(path);
     }
     ancestry::accept(node, primary);
     Ok(())
 }
 
-fn write(node: &Node, link: &Link, path: &Path, mut beat: impl FnMut()) -> io::Result<()> {
-    let form = Form {
-        key_delay: 0,
-        ..saving::form(node, &node.config.snapshot(), Parts::ALL)
-    };
-    let draft = Draft::create(beside_snapshot(node, DRAFT), path, 0o666)?;
-    let (out, _) = snapshot::stream_in(
-        path.parent().unwrap_or(Path::new(".")),
-        &node.keyspace,
-        &form,
-        &Arc::default(),
-        BufWriter::new(draft),
-        |_| Ok(Vec::new()),
-        |_| {
-            beat();
-            match link.has_ended() || node.shutdown.is_requested() {
-                true => Err(io::ErrorKind::Interrupted.into()),
-                false => Ok(None),
-            }
-        },
-    )?;
-    out.into_inner()?.replace()?;
+/// Writes the keys of `slots`, or all data, unless the file exists. It stops when `goes_on` returns false.
+pub(super) fn write(
+    node: &Node,
+    path: &Path,
+    slots: Option<&SlotSet>,
+    mut goes_on: impl FnMut() -> bool,
+) -> io::Result<()> {
+    if !path.exists() {
+        let parts = Parts {
+            data: true,
+            functions: slots.is_none(),
+        };
+        let form = Form {
+            key_delay: 0,
+            ..saving::form(node, &node.config.snapshot(), parts)
+        };
+        let draft = Draft::create(beside_snapshot(node, DRAFT), path, 0o666)?;
+        let out = snapshot::stream_slots(
+            path.parent().unwrap_or(Path::new(".")),
+            &node.keyspace,
+            &form,
+            slots.map(|slots| slots.iter().collect()),
+            BufWriter::new(draft),
+            |_| match goes_on() && !node.shutdown.is_requested() {
+                true => Ok(None),
+                false => Err(io::ErrorKind::Interrupted.into()),
+            },
+        )?;
+        out.into_inner()?.replace()?;
+    }
+    node.services().kept_copies.lock().insert(path.to_owned());
     sync_folder(path)
 }

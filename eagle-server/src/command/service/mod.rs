@@ -9,6 +9,7 @@ pub mod evict;
 pub mod failover;
 pub(crate) mod feeds;
 pub mod follow;
+pub(crate) mod foreign_keys;
 pub(crate) mod fsync_claim;
 pub mod headroom;
 pub mod health;

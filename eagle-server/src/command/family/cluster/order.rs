@@ -5,13 +5,16 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::spec::{Command, Docs, Flags, Handler, Scope};
-use crate::command::service::{follow, moves};
+use crate::command::service::{follow, foreign_keys, moves};
 use eagle_cluster::state::{AdminError, ClusterState, Takeover};
 use eagle_core::store::{DATABASES_MAX, View};
 use std::time::Duration;
 
 const O_SLOTS: &str = "O(N) for N slots";
 const O_RANGE: &str = "O(N) for N slots in the ranges";
+
+/// The time between two looks whether the keys of lost slots are saved.
+const KEEPING_LOOK_MS: u64 = 20;
 
 /// The row of a subcommand that changes something.
 pub(super) const fn order(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> Command {
@@ -174,11 +177,14 @@ fn flushslots(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
 }
 
 /// Changes the owner of some slots, while all slots are locked. Before that, it deletes keys left over from slots that
-/// other nodes have taken over.
+/// other nodes have taken over. It waits for those that are being saved, and leaves those that cannot be.
 pub(super) fn take_slots(
     cx: &mut Context<'_>,
     change: impl FnOnce(&mut ClusterState, &View<'_>, u64) -> Result<(), AdminError>,
 ) -> Outcome {
+    if cx.may_block && foreign_keys::are_held(cx.node) && foreign_keys::failure(cx.node).is_none() {
+        return Ok(Flow::again_after(KEEPING_LOOK_MS));
+    }
     let mark = cx.stream.mark();
     let done = empty_and_take(cx, change);
     if done.is_err() {
@@ -296,12 +302,24 @@ fn reset(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             "ERR This replica may have the only copy of some writes. To give them up, create the empty file {path:?}"
         )));
     }
+    if foreign_keys::are_held(cx.node) {
+        return match foreign_keys::failure(cx.node) {
+            Some(failure) => Err(CommandError::owned(format!("ERR {failure}"))),
+            None if cx.may_block => Ok(Flow::again_after(KEEPING_LOOK_MS)),
+            None => Err(CommandError::new(
+                "ERR The keys of lost slots are being saved",
+            )),
+        };
+    }
     let mark = cx.out.mark();
     // Keys of slots that other nodes have taken over do not count. They are deleted before the reset is confirmed.
     let done = take_slots(cx, |state, view, now_ms| {
         let is_empty = (0..DATABASES_MAX as u8).all(|db| view.len(db) == 0);
         state.reset(hard, is_empty, now_ms)
     })?;
+    if matches!(done, Flow::Paused(_)) {
+        return Ok(done);
+    }
     if cluster.topology().nodes().count() == 1 && cluster.topology().serving().is_empty() {
         // The shared values of the old cluster must not reach the next one.
         eagle_cluster::sharing::lock(cluster).clear();

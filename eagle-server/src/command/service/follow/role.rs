@@ -4,7 +4,7 @@
 //! the replication stream is the same throughout.
 
 use crate::command::request::blocking;
-use crate::command::service::{ancestry, append_log, replacement, sentinel};
+use crate::command::service::{ancestry, append_log, foreign_keys, replacement, sentinel};
 use crate::node::{Node, unix_ms};
 use crate::repl::History;
 use crate::repl::Link;
@@ -81,6 +81,9 @@ pub fn follow_cluster(node: &Arc<Node>) {
             let link = node.following.link();
             if link.is_none_or(|link| link.primary != primary || link.leaves_cluster()) {
                 ancestry::note_new_primary(node, was_replica);
+                if !was_replica && !recast.keeps_copy {
+                    foreign_keys::hold_strays(node);
+                }
                 become_replica(node, primary, recast.keeps_copy);
             }
         }

@@ -1,7 +1,7 @@
 //! Measures what a judgement cannot wait for: disks, files, memory, and the pings of the cluster bus.
 
 use super::{cpu, examine, is_nearly_gone};
-use crate::command::service::{ancestry, kept_copy, pool_file};
+use crate::command::service::{ancestry, foreign_keys, kept_copy, pool_file};
 use crate::node::Node;
 use eagle_base::clock::unix_ms;
 use eagle_base::progress;
@@ -45,6 +45,7 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
         let written = process::written_bytes();
         node.paging.written_bytes.store(written, Ordering::Relaxed);
         measure_anew(node);
+        foreign_keys::measure(node);
         cpu.renew(node);
         if let Err(Errno::MFILE | Errno::NFILE) = eventfd(0, EventfdFlags::CLOEXEC) {
             node.services().descriptor_shortage.note(unix_ms());

@@ -192,7 +192,10 @@ fn damage(case: &Case<'_>) -> Option<Finding> {
 }
 
 fn left_out(case: &Case<'_>) -> Option<Finding> {
-    let mut details = Vec::new();
+    if let Some(failure) = super::foreign_keys::failure(case.node) {
+        return Some(Finding::critical(Reason::WritesLeftOut, failure));
+    }
+    let mut details = Vec::from_iter(super::foreign_keys::strays(case.node));
     if let Some(pool) = &*case.node.repair().ahead.lock() {
         details.push(format!(
             "The append-only files had been shortened, and were loaded. Only {} has the writes that they lacked.",
@@ -203,7 +206,7 @@ fn left_out(case: &Case<'_>) -> Option<Finding> {
     if !kept.is_empty() {
         let names = Vec::from_iter(kept.iter().map(|path| path.display().to_string()));
         details.push(format!(
-            "A primary that had lost data has replaced those of this node, which are kept in {}. Bring back the keys that you \
+            "Keys that their present primary may lack are kept in {}. Bring back the keys that you \
              need with `eagledb restore`, and remove each file.",
             listed(&names)
         ));

@@ -85,7 +85,7 @@ pub(in crate::command) fn keep(node: &Node, cluster: &Arc<Cluster>) {
 }
 
 /// Tells whether a slot has keys in any database.
-pub(super) fn has_keys(keyspace: &Keyspace) -> impl Fn(u16) -> bool {
+pub(in crate::command) fn has_keys(keyspace: &Keyspace) -> impl Fn(u16) -> bool {
     let filled = (0..DATABASES_MAX as u8).filter(|db| keyspace.len(*db) > 0);
     let filled: Vec<u8> = filled.collect();
     move |slot| filled.iter().any(|db| keyspace.slot_len(*db, slot) > 0)

@@ -32,7 +32,7 @@ mod replicas;
 mod safety;
 mod watch;
 
-pub(in crate::command) use begin::{begin, forget_ended, keep};
+pub(in crate::command) use begin::{begin, forget_ended, has_keys, keep};
 pub(in crate::command) use libraries::dump_libraries;
 pub(in crate::command) use pause::paused_slot;
 pub(in crate::command) use replicas::{announce, change_copies, hear_ping, hear_snapshot};

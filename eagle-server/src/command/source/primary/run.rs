@@ -1,6 +1,6 @@
 //! The thread that follows a primary.
 
-use crate::command::service::{ancestry, failover, kept_copy, replacement};
+use crate::command::service::{ancestry, failover, foreign_keys, kept_copy, replacement};
 use crate::command::source::primary::apply::Applier;
 use crate::command::source::primary::incomplete::{self, FailedWrite, Failures};
 use crate::command::source::primary::shortage::{Course, Shortage};
@@ -37,6 +37,10 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
     let mut shortage = Shortage::default();
     let (mut refused_snapshots, mut attempts) = (0, 0);
     let mut failures = Failures::default();
+    // The primary's stream or snapshot would delete them.
+    while foreign_keys::are_held(node) && !is_over() {
+        std::thread::sleep(LOOK);
+    }
     while !is_over() {
         let began = Instant::now();
         let (host, port) = (&link.primary.host, link.primary.port);
@@ -249,9 +253,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
             synchronize(node, &mut wire, random_hex_id(), 0, course)?
         }
     };
-    if let Some(primary) = &primary {
-        ancestry::inherit(node, link, primary);
-    }
+    ancestry::inherit(node, link, primary.as_ref());
     link.set_obstacle(None);
     link.set_phase(LinkPhase::Connected);
     if let Some(cluster) = &node.cluster {
@@ -280,12 +282,10 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
 
 /// Keeps a copy of the data if the primary has lost some. If that fails, it ends the connection, and waits before the next one.
 fn keep_copy(node: &Node, wire: &mut Wire, primary: Option<&Announcement>) -> io::Result<()> {
-    /// Each attempt costs the primary a snapshot, and may fill this node's disk for a moment.
-    const PAUSE: Duration = Duration::from_secs(60);
     let link = wire.link().clone();
     // The copy is completed even if the connection is lost meanwhile.
-    let secure = |primary| kept_copy::secure(node, &link, primary, || drop(wire.keep_alive()));
-    let Some(Err(refusal)) = primary.map(secure) else {
+    let secured = kept_copy::secure(node, &link, primary, || drop(wire.keep_alive()));
+    let Err(refusal) = secured else {
         wire.forgive_silence();
         return Ok(());
     };
@@ -300,7 +300,11 @@ fn keep_copy(node: &Node, wire: &mut Wire, primary: Option<&Announcement>) -> io
     let (began, before) = (Instant::now(), copies());
     let is_changed = || copies() < before || refusal.path.exists();
     // A damaged pool has asked for no snapshot.
-    while !node.is_damaged() && began.elapsed() < PAUSE && !is_over() && !is_changed() {
+    while !node.is_damaged()
+        && began.elapsed() < kept_copy::RETRY_PAUSE
+        && !is_over()
+        && !is_changed()
+    {
         std::thread::sleep(SHORT_REST);
     }
     Err(io::Error::other("this replica keeps its data"))

@@ -174,7 +174,7 @@ impl ClusterState {
     }
 
     /// This primary has lost slots to `claimant`. Keys of slots in a move are kept as copies; the other keys are
-    /// deleted.
+    /// saved, and deleted.
     pub(super) fn note_lost(&mut self, mut lost: SlotSet, claimant: NodeKey) {
         let mut moving = self.moves.slots_in(Stage::Granted);
         moving.union_with(&self.moves.slots_in(Stage::Import));
@@ -202,8 +202,17 @@ impl ClusterState {
                 self.moves.copies.deleting.union_with(&lost);
                 self.moves.copies.lost.union_with(&lost);
             }
+            self.note_unmoved(&lost);
             self.effect(Effect::SlotsLost(lost));
         }
+    }
+
+    pub(super) fn note_unmoved(&mut self, slots: &SlotSet) {
+        self.moves.unmoved.get_or_insert_default().union_with(slots);
+    }
+
+    pub(crate) fn take_unmoved(&mut self) -> Option<SlotSet> {
+        self.moves.unmoved.take()
     }
 
     /// Whether an administrator may change a slot by hand: not while slots move, or while it has keys that are only copies.

@@ -46,6 +46,8 @@ pub(super) struct Moves {
     taken: Vec<Taken>,
     copies: Copies,
     raise: Raise,
+    /// Slots whose keys are to be deleted although no move has copied them, for the [keeper](crate::keeper).
+    unmoved: Option<SlotSet>,
 }
 
 pub(super) enum MoveEvent<'a> {
@@ -205,6 +207,9 @@ impl ClusterState {
                 });
             }
         }
+        let mut unmoved = stale.clone();
+        unmoved.subtract(self.copies());
+        self.note_unmoved(&unmoved);
         for new in moves {
             if new.stage == Stage::Import {
                 self.mark_copies(&new.slots);

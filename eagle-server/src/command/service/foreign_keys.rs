@@ -1,0 +1,212 @@
+//! Keys in slots of other shards that no move accounts for. They may be the only copy.
+//!
+//! While such keys stay here, health reports their slots as *stray*. Before they are deleted, they are written to a
+//! [kept copy](super::kept_copy). Until that is complete, an empty marker file makes a restart hold them again.
+
+use super::ancestry::{beside_snapshot, is_pure_cache};
+use super::kept_copy::{self, OF_SLOTS, RETRY_PAUSE};
+use super::moves::has_keys;
+use crate::node::{Node, unix_ms};
+use eagle_base::whole_file::sync_folder;
+use eagle_cluster::keeper::{self, Keeper};
+use eagle_cluster::{SLOT_COUNT, SlotSet, Topology};
+use eagle_core::pmem::try_undamaged;
+use eagle_core::store::{Access, DATABASES_MAX};
+use std::fs::{self, File};
+use std::sync::atomic::Ordering::Acquire;
+use std::sync::{Arc, Weak};
+use std::time::Instant;
+
+const MARKER: &str = "holding";
+
+struct NodeKeeper(Weak<Node>);
+
+impl Keeper for NodeKeeper {
+    fn hold(&self, slots: &SlotSet) {
+        if let Some(node) = self.0.upgrade() {
+            hold(&node, slots);
+        }
+    }
+
+    fn held(&self) -> SlotSet {
+        let held = |node: Arc<Node>| node.services().foreign_keys.lock().held.clone();
+        self.0.upgrade().map_or_else(SlotSet::full, held)
+    }
+
+    fn save(&self) {
+        if let Some(node) = self.0.upgrade() {
+            save(&node);
+        }
+    }
+}
+
+/// Call it when the data are loaded, and before the bus starts.
+pub(crate) fn start(node: &Arc<Node>) {
+    let Some(cluster) = &node.cluster else {
+        return;
+    };
+    keeper::install(cluster, Box::new(NodeKeeper(Arc::downgrade(node))));
+    let topology = cluster.topology();
+    let foreign = (0..SLOT_COUNT).filter(|slot| !topology.is_mine(*slot));
+    let marker = beside_snapshot(node, MARKER);
+    if marker.exists() {
+        hold(node, &foreign.collect());
+        keeper::wake(cluster);
+        if !are_held(node) {
+            let _ = fs::remove_file(marker);
+        }
+    }
+    node.services().foreign_keys.lock().suspected = unhidden(node, &topology);
+}
+
+/// Those of the slots that have keys, or all if a damaged pool cannot tell.
+fn filled(node: &Node, slots: &SlotSet) -> SlotSet {
+    let found = try_undamaged(|| {
+        let has_keys = has_keys(&node.keyspace);
+        slots.iter().filter(|slot| has_keys(*slot)).collect()
+    });
+    found.unwrap_or_else(|_| slots.clone())
+}
+
+fn hold(node: &Node, slots: &SlotSet) {
+    let slots = filled(node, slots);
+    if slots.is_empty() || is_pure_cache(&node.config.load()) {
+        return;
+    }
+    let _marking = node.services().foreign_keys_marker.lock();
+    node.services().foreign_keys.lock().held.union_with(&slots);
+    let marker = beside_snapshot(node, MARKER);
+    if let Err(error) = File::create(&marker).and_then(|_| sync_folder(&marker)) {
+        tracing::warn!("Can't create {}: {error}", marker.display());
+    }
+}
+
+/// This primary joins another shard, whose data will replace its own.
+pub(super) fn hold_strays(node: &Node) {
+    if let Some(cluster) = &node.cluster {
+        let suspected = node.services().foreign_keys.lock().suspected.clone();
+        hold(node, &suspected);
+        keeper::wake(cluster);
+    }
+}
+
+pub(in crate::command) fn are_held(node: &Node) -> bool {
+    !node.services().foreign_keys.lock().held.is_empty()
+}
+
+/// Why the held keys are not saved, and the remedy.
+pub(in crate::command) fn failure(node: &Node) -> Option<String> {
+    let state = node.services().foreign_keys.lock();
+    let (_, path, cause) = state.failure.as_ref()?;
+    Some(format!(
+        "This node may have the only copy of the keys of {}, and cannot save them: {cause}. To give them up, create the empty \
+         file {}. Otherwise remove the cause.",
+        named(&state.held),
+        path.display()
+    ))
+}
+
+fn has_live_keys(node: &Node, slots: &SlotSet) -> bool {
+    let (keyspace, mut is_found) = (&node.keyspace, false);
+    let mut worker = keyspace.worker();
+    slots.iter().any(|slot| {
+        let (guard, locked) = (keyspace.pin(), [slot]);
+        let view = keyspace.view(&mut worker, &guard, Access::Slots(&locked), unix_ms());
+        for db in 0..DATABASES_MAX as u8 {
+            view.slot_keys(db, slot, 1, &mut |_| is_found = true);
+        }
+        is_found
+    })
+}
+
+fn save(node: &Node) {
+    let (Some(cluster), state) = (&node.cluster, &node.services().foreign_keys) else {
+        return;
+    };
+    // With the cluster's lock, the topology already shows the loss of each held slot.
+    let (held, topology) = cluster.look(|_| (state.lock().held.clone(), cluster.topology()));
+    let foreign: SlotSet = held.iter().filter(|it| !topology.is_mine(*it)).collect();
+    if try_undamaged(|| has_live_keys(node, &foreign)).unwrap_or(true) {
+        let failure = state.lock().failure.clone();
+        let path = match failure {
+            Some((at, path, _)) if at.elapsed() < RETRY_PAUSE && !path.exists() => return,
+            Some((_, path, _)) => path,
+            None => beside_snapshot(node, &format!("{OF_SLOTS}{:08x}", rand::random::<u32>())),
+        };
+        if let Err(error) = kept_copy::write(node, &path, Some(&foreign), || true) {
+            tracing::warn!("Can't keep the keys of {}: {error}", named(&foreign));
+            state.lock().failure = Some((Instant::now(), path, error.to_string()));
+            return;
+        }
+        tracing::warn!(
+            "The owner may lack this node's keys of {}. They are kept as {}",
+            named(&foreign),
+            path.display()
+        );
+    }
+    let _marking = node.services().foreign_keys_marker.lock();
+    {
+        let mut state = state.lock();
+        state.held.subtract(&held);
+        state.failure = None;
+    }
+    if !are_held(node) {
+        let _ = fs::remove_file(beside_snapshot(node, MARKER));
+    }
+}
+
+/// The slots of other nodes in which this primary has keys that are not copies of a move.
+fn unhidden(node: &Node, topology: &Topology) -> SlotSet {
+    if node.following.is_replica() || node.is_damaged() {
+        return SlotSet::new();
+    }
+    let is_foreign = |slot: &u16| topology.owner(*slot).is_some() && !topology.is_mine(*slot);
+    let mut foreign: SlotSet = (0..SLOT_COUNT).filter(is_foreign).collect();
+    foreign.subtract(topology.hidden());
+    filled(node, &foreign)
+}
+
+/// Finds the stray slots. Call it once a second. A slot counts from its second time, as its deletion may be under way.
+pub(super) fn measure(node: &Node) {
+    let Some(cluster) = (node.cluster.as_ref()).filter(|_| node.is_serving.load(Acquire)) else {
+        return;
+    };
+    let (topology, state) = (cluster.topology(), &node.services().foreign_keys);
+    let now = Some((topology.version(), node.following.is_replica()));
+    let (before, measured_in) = {
+        let state = state.lock();
+        (state.suspected.clone(), state.measured_in)
+    };
+    if before.is_empty() && measured_in == now {
+        return;
+    }
+    // An import accounts for keys unless they were here before it, or before this process.
+    let is_suspect = |slot: &u16| !topology.is_open(*slot) || before.contains(*slot);
+    let found: SlotSet = unhidden(node, &topology)
+        .iter()
+        .filter(is_suspect)
+        .collect();
+    let mut state = state.lock();
+    state.stray = found.iter().filter(|it| before.contains(*it)).collect();
+    (state.suspected, state.measured_in) = (found, now);
+}
+
+/// The report of the stray slots.
+pub(super) fn strays(node: &Node) -> Option<String> {
+    let stray = &node.services().foreign_keys.lock().stray;
+    (!stray.is_empty()).then(|| {
+        format!(
+            "This node has keys of {}, which other nodes serve. To move them there, send CLUSTER SETSLOT <slot> IMPORTING <owner's \
+             ID> here, and run `eagledb cluster rebalance`. To delete them, send SETSLOT STABLE and TRIMSLOTS.",
+            named(stray)
+        )
+    })
+}
+
+fn named(slots: &SlotSet) -> String {
+    let first = slots.iter().next().unwrap_or_default();
+    match slots.len() {
+        0 | 1 => format!("slot {first}"),
+        count => format!("slot {first} and {} more", count - 1),
+    }
+}
