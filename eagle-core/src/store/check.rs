@@ -10,6 +10,7 @@ use super::checker::{CheckReport, Checker, Found};
 use super::dash::layout::{NodeRef, Record};
 use super::dash::{Words, verify};
 use super::entry::{TypeCode, ValueType};
+use super::keyspace::dictionaries::{COPY_BYTES, sound_copy};
 use super::keyspace::journal::JOURNAL_BYTES;
 use super::keyspace::{Keyspace, counts};
 use super::locks::Access;
@@ -44,6 +45,7 @@ impl Keyspace {
         checker.trash(self);
         checker.named_block(root::catalogue_at(self.root()));
         checker.search(self);
+        checker.dictionaries(self);
         checker.allocator();
         (checker.report, checker.reached)
     }
@@ -79,6 +81,34 @@ impl Checker<'_> {
         }
     }
 
+    fn dictionaries(&mut self, keyspace: &Keyspace) {
+        let (reader, numbers) = (self.reader, keyspace.dictionaries(&self.reader));
+        let current = keyspace.current_dictionary(&reader);
+        if current != 0 && !numbers.contains(&current) {
+            self.fault(format!("the current dictionary {current} is missing"));
+        }
+        for number in numbers {
+            let [tag, copies @ ..] =
+                root::dictionary_at(keyspace.root(), number).map(|at| reader.load(at));
+            for at in copies {
+                self.needs_layout(root::VERSION_COMPRESSED, at);
+                if self.reach(at, COPY_BYTES as u64) && sound_copy(&reader, tag, at).is_none() {
+                    self.fault(format!("copy {at:#x} of dictionary {number} is damaged"));
+                }
+            }
+        }
+    }
+
+    /// Expands the entry at `at`, if it is compressed. Not for the trash, whose dictionaries may be gone.
+    fn compressed_string(&mut self, keyspace: &Keyspace, at: u64) {
+        if let Some(string) = Blob::read(&self.reader, at).compressed(&self.reader) {
+            self.needs_layout(root::VERSION_COMPRESSED, at);
+            if keyspace.try_expand(&self.reader, string).is_none() {
+                self.fault(format!("the string in blob {at:#x} cannot be expanded"));
+            }
+        }
+    }
+
     fn databases(&mut self, keyspace: &Keyspace) {
         let databases = 0..DATABASES_MAX as u8;
         for db in databases.clone().chain(databases.map(staged)) {
@@ -93,7 +123,7 @@ impl Checker<'_> {
                 let noted = counts(&self.reader, array, slot);
                 let found = match self.reader.load(root::slot_at(array, slot)) {
                     0 => Counts::default(),
-                    table => self.entries(NodeRef::from_raw(table), Some(slot)),
+                    table => self.entries(keyspace, NodeRef::from_raw(table), Some(slot)),
                 };
                 self.indexed(index, slot);
                 if noted != found {
@@ -205,7 +235,7 @@ impl Checker<'_> {
     }
 
     /// Checks a table of entries; returns its counts.
-    fn entries(&mut self, root: NodeRef, slot: Option<u16>) -> Counts {
+    fn entries(&mut self, keyspace: &Keyspace, root: NodeRef, slot: Option<u16>) -> Counts {
         let mut found = Found::default();
         verify::table(&self.reader, root, &mut found);
         self.found(&mut found);
@@ -214,6 +244,7 @@ impl Checker<'_> {
         for record in found.records {
             counts = counts.plus(1, i32::from(has_ttl(record)));
             let key = self.entry(record, slot);
+            self.compressed_string(keyspace, record.blob());
             if !keys.insert(key) {
                 self.fault(format!("slot {slot:?} holds a key twice"));
             }

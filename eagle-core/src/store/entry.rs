@@ -171,6 +171,18 @@ impl Encoding {
     /// [`Encoding::Quicklist`] for both.
     pub(super) const TAGGED_LIST: Encoding = Encoding::Intset;
 
+    /// How compressed strings are stored. Callers see [`Encoding::Raw`] and [`Encoding::Embstr`].
+    pub(super) const COMPRESSED_RAW: Encoding = Encoding::Listpack;
+    pub(super) const COMPRESSED_EMBSTR: Encoding = Encoding::Intset;
+
+    /// The representation of this `raw` or `embstr` string once it is compressed.
+    pub(super) fn compressed(self) -> Encoding {
+        match self {
+            Encoding::Embstr => Encoding::COMPRESSED_EMBSTR,
+            _ => Encoding::COMPRESSED_RAW,
+        }
+    }
+
     /// The number that stands for the representation on the medium.
     pub(super) fn code(self) -> u8 {
         match self {
@@ -343,7 +355,7 @@ impl<'a> Text<'a> {
 pub enum StringValue<'a> {
     /// One piece.
     Text(Text<'a>),
-    /// Was chunks.
+    /// Was chunks, or compressed.
     Joined(Vec<u8>),
 }
 

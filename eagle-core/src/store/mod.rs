@@ -14,7 +14,7 @@
 //!
 //! ```text
 //! open  check  salvage                                        the pool as a file
-//! snapshot  staging  expiry  reaper  defrag                   work on the whole keyspace
+//! snapshot  staging  expiry  reaper  defrag  compressor       work on the whole keyspace
 //! keys  catalogue  definitions                                keys of any type, whole databases; what is no key
 //! types                                                       one folder for each type, and the table of them
 //! mover                                                       tools for moving the blocks of a value
@@ -34,6 +34,7 @@ mod catalogue;
 mod change;
 mod check;
 mod checker;
+mod compressor;
 mod dash;
 mod definitions;
 mod defrag;
@@ -65,6 +66,8 @@ mod view;
 pub use change::notes::{Lapsed, Readied};
 pub use check::check;
 pub use checker::CheckReport;
+#[doc(hidden)]
+pub use compressor::{Aim, Compressor, Walked};
 pub use definitions::IndexDefinition;
 pub use defrag::{DefragCursor, Emptied};
 pub use entry::{
@@ -77,6 +80,8 @@ pub use keys::cost::Overhead;
 #[doc(hidden)]
 pub use keys::density::Density;
 pub use keys::sample::Among;
+#[doc(hidden)]
+pub use keyspace::compression::{AtOnce, CompressionCounts};
 pub use keyspace::interest::Interest;
 pub use keyspace::journal::{JournalEntry, JournalNote};
 pub use keyspace::paged::Need;

@@ -9,6 +9,8 @@
 //!     208   u64       byte offset of the newest part of a search index (see `keyspace/parts`), or 0
 //!     256   64 x u64  heads of the trash lists
 //!     768   112 x u64 root arrays of the databases from number 16 on
+//!     1664  u64       number of the current dictionary (see `keyspace/dictionaries`), or 0
+//!     1672  8 x 24 B  tag and two copies of each dictionary
 //!     2048  128 x u64 root arrays of the staged databases (see `staging`); 0 but while a dataset is being loaded
 //!     3072  64 x 16 B name of each extended type that the pool has had, by subtype; zeros for the others
 //!   root array
@@ -41,6 +43,12 @@ pub(super) const VERSION_SEARCH: u64 = 7;
 /// The version of a pool that has had a table of definitions or of aliases.
 pub(super) const VERSION_NAMED_INDEXES: u64 = 8;
 
+/// The version of a pool that may have compressed strings.
+pub(super) const VERSION_COMPRESSED: u64 = 9;
+
+/// Dictionaries have the numbers from 1 to this.
+pub(super) const DICTIONARIES: u8 = 8;
+
 /// Subtypes of extended types are below this number, and not zero.
 pub(super) const SUBTYPES: usize = 64;
 
@@ -60,6 +68,7 @@ const DATABASES_AT: u64 = 64;
 /// The first databases, which have their words there, and where those of the others stand.
 const FIRST_DATABASES: u64 = 16;
 const FURTHER_DATABASES_AT: u64 = 768;
+const DICTIONARIES_AT: u64 = 1664;
 const STAGED_AT: u64 = 2048;
 const SUBTYPES_AT: u64 = 3072;
 const CATALOGUE_AT: u64 = 192;
@@ -81,7 +90,8 @@ const _: () = assert!(PARTS_AT + 8 <= TRASH_AT);
 const _: () = assert!(TRASH_AT + 8 * TRASH_LISTS as u64 <= FURTHER_DATABASES_AT);
 const _: () = assert!(DATABASES_MAX <= STAGED as usize);
 const _: () =
-    assert!(FURTHER_DATABASES_AT + 8 * (DATABASES_MAX as u64 - FIRST_DATABASES) <= STAGED_AT);
+    assert!(FURTHER_DATABASES_AT + 8 * (DATABASES_MAX as u64 - FIRST_DATABASES) <= DICTIONARIES_AT);
+const _: () = assert!(DICTIONARIES_AT + 8 + 24 * DICTIONARIES as u64 <= STAGED_AT);
 const _: () = assert!(STAGED_AT + 8 * DATABASES_MAX as u64 <= SUBTYPES_AT);
 const _: () = assert!(SUBTYPES_AT as usize + SUBTYPES * SUBTYPE_NAME_BYTES <= 4096);
 
@@ -100,6 +110,17 @@ pub(super) fn database_at(root: u64, db: u8) -> u64 {
 /// Byte offset of the word that names the catalogue.
 pub(super) fn catalogue_at(root: u64) -> u64 {
     root + CATALOGUE_AT
+}
+
+/// Byte offset of the number of the current dictionary.
+pub(super) fn current_dictionary_at(root: u64) -> u64 {
+    root + DICTIONARIES_AT
+}
+
+/// Byte offsets of a dictionary's tag, and of the words that name its two copies.
+pub(super) fn dictionary_at(root: u64, number: u8) -> [u64; 3] {
+    assert!((1..=DICTIONARIES).contains(&number));
+    [8, 16, 24].map(|word| root + DICTIONARIES_AT + 24 * u64::from(number - 1) + word)
 }
 
 /// Byte offset of the word that names the journal.

@@ -61,6 +61,7 @@ impl View<'_> {
             "a dataset is replaced with all slots locked"
         );
         self.keyspace().raise_definitions_version();
+        self.keyspace().compression.note_swapped();
         self.change(|change| {
             change.keyspace.series_tags.clear();
             for db in 0..DATABASES_MAX as u8 {

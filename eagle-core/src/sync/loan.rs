@@ -35,6 +35,17 @@ pub(crate) fn digits(guard: &Guard, number: i64) -> &[u8] {
     lent.unwrap_or_else(|_| Lender::new().lend(guard, text))
 }
 
+/// Keeps `bytes` as long as the pin.
+pub(crate) fn bytes(guard: &Guard, bytes: Vec<u8>) -> &[u8] {
+    let bytes = Box::into_raw(bytes.into_boxed_slice());
+    // SAFETY: The pointer is from `Box::into_raw`, and nothing writes through it. The function runs after the end of the caller's
+    // pin, which the result does not outlive. Any thread may free plain bytes.
+    unsafe {
+        guard.defer_unchecked(move || drop(Box::from_raw(bytes)));
+        &*bytes
+    }
+}
+
 impl Lender {
     const fn new() -> Lender {
         Lender {

@@ -114,7 +114,15 @@ pub const FLOORS: &[Floors] = &[
             &["released"],
             // What works on the whole keyspace, mostly beside commands.
             &[
-                "check", "defrag", "expiry", "open", "reaper", "salvage", "snapshot", "staging",
+                "check",
+                "compressor",
+                "defrag",
+                "expiry",
+                "open",
+                "reaper",
+                "salvage",
+                "snapshot",
+                "staging",
             ],
             // What commands do with keys of any type, and with what is no key.
             &["definitions", "keys"],

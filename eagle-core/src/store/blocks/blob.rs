@@ -33,6 +33,7 @@
 use super::{PoolWriter, Reader};
 use crate::pmem::Offset;
 use crate::store::dash::layout::Record;
+use crate::store::encoding::compressed::Compressed;
 use crate::store::entry::{Encoding, KeyInfo, TypeCode, UnreadClock, ValueType};
 use crate::store::error::StoreError;
 use crate::text::same::is_same;
@@ -201,6 +202,17 @@ impl Blob {
         reader.bytes(self.key_at + self.key_len as u64, self.value_len)
     }
 
+    /// The value of an entry, if it is a compressed string.
+    #[inline]
+    pub(in crate::store) fn compressed<'a>(&self, reader: &Reader<'a>) -> Option<Compressed<'a>> {
+        let is_one = self.code() == TypeCode::String
+            && matches!(
+                self.encoding(),
+                Encoding::COMPRESSED_RAW | Encoding::COMPRESSED_EMBSTR
+            );
+        is_one.then(|| Compressed(self.value(reader)))
+    }
+
     /// The last eight bytes of the value as a word: the offset of a header.
     #[inline]
     pub(in crate::store) fn value_word(&self, reader: &Reader<'_>) -> u64 {
@@ -352,9 +364,13 @@ pub(in crate::store) fn entry_of<'a>(
             TypeCode::Extended => Encoding::Raw,
             // `OBJECT ENCODING` shows every list as a quicklist.
             TypeCode::List => Encoding::Quicklist,
+            TypeCode::String => match blob.encoding() {
+                Encoding::Chunked | Encoding::COMPRESSED_RAW => Encoding::Raw,
+                Encoding::COMPRESSED_EMBSTR => Encoding::Embstr,
+                encoding => encoding,
+            },
             _ => match blob.encoding() {
                 Encoding::HashtableEx => Encoding::Hashtable,
-                Encoding::Chunked => Encoding::Raw,
                 encoding => encoding,
             },
         },

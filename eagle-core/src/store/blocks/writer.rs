@@ -40,6 +40,8 @@ pub(in crate::store) struct WriterState<'a> {
     pub(in crate::store) pending: Pending,
     /// Whether this is not the transaction's first change.
     pub(in crate::store) later: bool,
+    /// Whether its log may name the words of dictionaries, which no other transaction may store then.
+    pub(in crate::store) has_dictionary_words: bool,
 }
 
 impl<'a> WriterState<'a> {
@@ -50,6 +52,7 @@ impl<'a> WriterState<'a> {
             odd: SmallVec::new(),
             pending: Pending::NONE,
             later: false,
+            has_dictionary_words: false,
         }
     }
 }

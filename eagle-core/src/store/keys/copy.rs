@@ -55,6 +55,7 @@ impl Change<'_, '_> {
         };
         let reader = self.writer.reader();
         let value = here.blob.value(&reader);
+        self.note_placed(&here.blob);
         self.remove(&from, Contents::Keep)?;
         self.writer.settle();
         let to = self.place(dst.0, dst.1);
@@ -79,6 +80,7 @@ impl Change<'_, '_> {
             self.remove(&from, Contents::Discard)?;
             return Ok(false);
         };
+        self.note_placed(&here.blob);
         let value = self.copied_value(&here.blob)?;
         let to = self.place(dst.0, dst.1);
         self.put(
@@ -89,6 +91,13 @@ impl Change<'_, '_> {
         // What was there counts as removed before.
         self.note_readied(dst.0, dst.1, here.blob.code());
         Ok(true)
+    }
+
+    /// Keeps the dictionary of a string that gets another key.
+    fn note_placed(&self, blob: &Blob) {
+        if let Some(string) = blob.compressed(&self.writer.reader()) {
+            self.keyspace.compression.note_placed(string);
+        }
     }
 
     /// Copies what a blob's value refers to, for another key: the value of the copy's blob.

@@ -44,16 +44,23 @@ impl View<'_> {
         })
     }
 
-    /// Removes all keys and search indexes of all databases, in constant time. Needs [`Access::All`](crate::store::Access::All).
+    /// Removes the keys and search indexes of all databases, and the dictionaries, in constant time. Needs [`Access::All`](crate::store::Access::All).
     pub fn flush_all(&mut self) -> Result<(), StoreError> {
         let savepoint = self.savepoint();
-        for db in 0..DATABASES_MAX as u8 {
-            if let Err(error) = self.flush_db(db) {
-                self.rollback_to(savepoint);
-                return Err(error);
-            }
+        let flushed = (0..DATABASES_MAX as u8).try_for_each(|db| self.flush_db(db));
+        flushed
+            .and_then(|()| self.flush_dictionaries())
+            .inspect_err(|_| self.rollback_to(savepoint))
+    }
+
+    fn flush_dictionaries(&mut self) -> Result<(), StoreError> {
+        let keyspace = self.keyspace();
+        keyspace.restart_training();
+        *keyspace.compression.counts.lock() = Default::default();
+        match &keyspace.dictionaries(&self.reader())[..] {
+            [] => Ok(()),
+            all => self.change(|change| keyspace.drop_dictionaries(&mut change.writer, all)),
         }
-        Ok(())
     }
 
     /// Removes all keys of one slot of `db`, in constant time; their number.
@@ -111,6 +118,7 @@ impl View<'_> {
         self.keyspace().raise_definitions_version();
         self.keyspace().prefix_counts.forget_database(a);
         self.keyspace().prefix_counts.forget_database(b);
+        self.keyspace().compression.note_swapped();
         self.change(|change| {
             // Make both arrays now: once this transaction has stored the words, no other may make one.
             change.keyspace.make_array(change.writer.guard, a)?;

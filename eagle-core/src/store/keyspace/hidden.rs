@@ -41,7 +41,8 @@ impl Keyspace {
 
     /// Whether any slot is hidden.
     #[inline]
-    pub(in crate::store) fn hides_slots(&self) -> bool {
+    #[doc(hidden)]
+    pub fn hides_slots(&self) -> bool {
         self.hidden.any.load(Relaxed)
     }
 

@@ -17,6 +17,20 @@ impl Keyspace {
         self.publish_alone(guard, self.root(), |old| old.max(version))
     }
 
+    /// Whether the pool has the layout version for compressed strings.
+    #[doc(hidden)]
+    pub fn may_have_compressed(&self) -> bool {
+        self.pool().load_u64(self.pool().root(), Ordering::Acquire) >= root::VERSION_COMPRESSED
+    }
+
+    /// Returns to the version before that. The caller has locked all slots, and knows that nothing needs it.
+    pub(in crate::store) fn lower_layout(&self, guard: &Guard) -> Result<(), OutOfSpace> {
+        self.publish_alone(guard, self.root(), |old| match old {
+            root::VERSION_COMPRESSED => root::VERSION_NAMED_INDEXES,
+            other => other,
+        })
+    }
+
     /// Notes in the root area that the pool has values of an extended type, in transactions of its own, unless that is
     /// noted already. Call it before the change that stores such a value.
     pub(in crate::store) fn note_subtype(

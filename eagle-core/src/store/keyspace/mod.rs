@@ -1,6 +1,8 @@
 //! What all threads share of the open pool: slot locks, counts, settings, and the handles of single threads.
 
 mod arrays;
+pub(super) mod compression;
+pub(super) mod dictionaries;
 mod hidden;
 pub(super) mod interest;
 pub(super) mod journal;
@@ -20,6 +22,7 @@ mod settings;
 pub(super) mod snapshots;
 pub(super) mod tags;
 pub(super) mod totals;
+mod training;
 mod trash;
 pub(super) mod uncounted;
 
@@ -83,6 +86,7 @@ pub struct Keyspace {
     staged_totals: Totals,
     settings: Settings,
     pub(super) density: super::Density,
+    pub(super) compression: compression::Compression,
     packed_sets: settings::PackedSetLimits,
     watchers: AtomicU64,
     awaited: Interest,
@@ -140,6 +144,7 @@ impl Keyspace {
             staged_totals: Totals::new(),
             settings: Settings::default(),
             density: Default::default(),
+            compression: Default::default(),
             packed_sets: settings::PackedSetLimits::default(),
             watchers: AtomicU64::new(0),
             awaited: Interest::new(),

@@ -2,6 +2,7 @@
 
 mod basics;
 mod clocks;
+mod compression;
 pub(super) mod crash;
 pub(super) mod crash_fields;
 mod crash_resting;

@@ -611,8 +611,11 @@ pub(in crate::store) fn open(sim: &Sim) -> (Keyspace, Worker) {
     (keyspace, worker)
 }
 
-/// Makes small values take the forms of large ones.
+/// Makes small values take the forms of large ones. With `EAGLEDB_COMPRESSED`, all strings are compressed.
 pub(in crate::store) fn lower_thresholds(keyspace: &Keyspace) {
+    if std::env::var_os("EAGLEDB_COMPRESSED").is_some() {
+        keyspace.compress_at_once(crate::store::AtOnce::All);
+    }
     let settings = keyspace.settings();
     settings.hash_packed_entries_max.store(6, Relaxed);
     settings.hash_packed_value_max.store(20, Relaxed);

@@ -58,6 +58,10 @@ pub fn write_value_for(
                 Some(text) => {
                     value::write_string(out, text.as_bytes(&mut Buffer::new()), compression);
                 }
+                // A compressed string is written like a plain one.
+                None if !entry.is_apart() => {
+                    value::write_string(out, &string.part(0..string.len()), compression)
+                }
                 None => value::write_string_apart(out, string, compression),
             })?;
             wrote.expect(LOCKED);

@@ -38,6 +38,7 @@ impl Change<'_, '_> {
             None => (StringShape::EMPTY, Ttl::Clear),
         };
         let mut digits = itoa::Buffer::new();
+        let plain;
         let old = match old {
             StringShape::Large(large) => {
                 let len = Patch::new(large, &self.writer, at, bytes).write(&mut self.writer)?;
@@ -46,6 +47,10 @@ impl Change<'_, '_> {
             }
             // Not copied, as it may be long. The old blob stays readable as long as the reader is pinned.
             StringShape::Text(text) => text.as_bytes(&mut digits),
+            StringShape::Compressed(string) => {
+                plain = self.keyspace.expand(&reader, string);
+                &plain
+            }
         };
         let len = (old.len() as u64).max(at + bytes.len() as u64);
         if len < LARGE_STRING_BYTES_MIN {

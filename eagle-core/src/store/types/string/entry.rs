@@ -21,6 +21,7 @@ pub(in crate::store) const TYPE: Type = Type {
     len: |reader, blob| match StringShape::read(reader, blob).expect("the blob holds a string") {
         StringShape::Text(text) => text.len() as u64,
         StringShape::Large(large) => large.len(reader),
+        StringShape::Compressed(string) => string.len(),
     },
     bytes: |reader, blob, _| Large::read(reader, blob).bytes(reader),
     copy: |change, blob| {

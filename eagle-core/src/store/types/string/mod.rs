@@ -6,6 +6,7 @@
 
 mod check;
 mod combine;
+mod compressed;
 pub(in crate::store) mod edit;
 pub(super) mod entry;
 pub(in crate::store) mod large;
@@ -17,8 +18,11 @@ pub(in crate::store) mod view;
 use crate::store::blocks::{Blob, Reader};
 use crate::store::change::{Change, Place};
 use crate::store::dash::WordsMut;
+use crate::store::encoding::compressed::Compressed;
 use crate::store::entry::{Encoding, StringForm, Text, Ttl, TypeCode};
 use crate::store::error::StoreError;
+use crate::store::keyspace::Keyspace;
+use crate::store::keyspace::compression::AtOnce;
 use crate::text::integer::parse_i64;
 use large::Large;
 
@@ -28,11 +32,12 @@ const INT_TEXT_MAX: usize = 20;
 /// The longest string that is called `embstr`.
 const EMBSTR_MAX: usize = 44;
 
-/// A string in either form.
+/// A string in any form.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::store) enum StringShape<'a> {
     Text(Text<'a>),
     Large(Large),
+    Compressed(Compressed<'a>),
 }
 
 impl<'a> StringShape<'a> {
@@ -41,10 +46,15 @@ impl<'a> StringShape<'a> {
 
     /// The text, to be read as a number. A string in chunks is too long for a number and reads as empty.
     #[inline]
-    pub(in crate::store) fn number_text(self) -> Text<'a> {
+    pub(in crate::store) fn number_text(
+        self,
+        keyspace: &Keyspace,
+        reader: &Reader<'a>,
+    ) -> Text<'a> {
         match self {
             StringShape::Text(text) => text,
             StringShape::Large(_) => Text::Bytes(b""),
+            StringShape::Compressed(string) => compressed::number_text(keyspace, reader, string),
         }
     }
 
@@ -58,6 +68,9 @@ impl<'a> StringShape<'a> {
             _ if blob.code() != TypeCode::String => Err(StoreError::WrongType),
             Encoding::Int => Ok(StringShape::Text(Text::Int(blob.int(reader)))),
             Encoding::Chunked => Ok(StringShape::Large(Large::read(reader, blob))),
+            Encoding::COMPRESSED_RAW | Encoding::COMPRESSED_EMBSTR => {
+                Ok(StringShape::Compressed(Compressed(blob.value(reader))))
+            }
             _ => Ok(StringShape::Text(Text::Bytes(blob.value(reader)))),
         }
     }
@@ -79,6 +92,15 @@ impl Change<'_, '_> {
             },
             StringForm::Auto | StringForm::Plain if value.len() <= EMBSTR_MAX => Encoding::Embstr,
             StringForm::Auto | StringForm::Plain | StringForm::Raw => Encoding::Raw,
+        };
+        let stored;
+        let (encoding, value) = if !self.keyspace.compression.is(AtOnce::Nothing)
+            && let Some(compressed) = self.compressed_at_once(value, form)
+        {
+            stored = compressed;
+            (encoding.compressed(), &stored[..])
+        } else {
+            (encoding, value)
         };
         self.put_value(place, (TypeCode::String, encoding), value, ttl)
     }

@@ -7,6 +7,7 @@ use super::StringShape;
 use super::large::Piece;
 use crate::store::blocks::Reader;
 use crate::store::entry::Text;
+use crate::store::keyspace::Keyspace;
 
 /// Bytes of a window.
 pub(in crate::store) const WINDOW_BYTES: usize = 16;
@@ -16,14 +17,36 @@ pub(in crate::store) const WINDOW_BYTES: usize = 16;
 pub struct StringRead<'r, 'a> {
     pub(in crate::store) reader: &'r Reader<'a>,
     pub(in crate::store) shape: StringShape<'a>,
+    pub(super) expansion: Expansion<'r>,
 }
 
-impl<'a> StringRead<'_, 'a> {
-    /// The whole string, if it lies in one piece.
+/// Where the bytes of a compressed string come from.
+#[derive(Clone, Copy)]
+pub(super) enum Expansion<'r> {
+    Done(&'r [u8]),
+    /// Each read expands the string. Its slot is locked.
+    Later(&'r Keyspace),
+}
+
+impl<'r, 'a> StringRead<'r, 'a> {
+    #[inline]
+    pub(super) fn new(
+        keyspace: &'r Keyspace,
+        reader: &'r Reader<'a>,
+        shape: StringShape<'a>,
+    ) -> Self {
+        StringRead {
+            reader,
+            shape,
+            expansion: Expansion::Later(keyspace),
+        }
+    }
+
+    /// The whole string, if it lies in one piece and is not compressed.
     pub fn text(&self) -> Option<Text<'a>> {
         match self.shape {
             StringShape::Text(text) => Some(text),
-            StringShape::Large(_) => None,
+            StringShape::Large(_) | StringShape::Compressed(_) => None,
         }
     }
 
@@ -32,6 +55,7 @@ impl<'a> StringRead<'_, 'a> {
         match &self.shape {
             StringShape::Text(text) => text.len() as u64,
             StringShape::Large(large) => large.len(self.reader),
+            StringShape::Compressed(string) => string.len(),
         }
     }
 
@@ -55,6 +79,7 @@ impl<'a> StringRead<'_, 'a> {
                 visit(Piece::Bytes(&bytes[start..end]));
             }
             StringShape::Large(large) => large.pieces(self.reader, range, visit),
+            StringShape::Compressed(_) => visit(Piece::Bytes(&self.part(range))),
         }
     }
 
@@ -69,6 +94,12 @@ impl<'a> StringRead<'_, 'a> {
             StringShape::Text(text) => text.as_bytes(&mut itoa::Buffer::new())[places]
                 .to_vec()
                 .into(),
+            StringShape::Compressed(string) => match self.expansion {
+                Expansion::Done(plain) => Cow::Borrowed(&plain[places]),
+                Expansion::Later(keyspace) => {
+                    keyspace.expand(self.reader, string)[places].to_vec().into()
+                }
+            },
             StringShape::Large(large) => match large.slice(self.reader, &range) {
                 Some(bytes) => Cow::Borrowed(bytes),
                 None => large.copy_out(self.reader, range).into(),

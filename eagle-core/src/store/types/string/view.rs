@@ -74,6 +74,9 @@ impl<'a> View<'a> {
             None => Ok(None),
             Some(StringShape::Text(text)) => Ok(Some(StringValue::Text(text))),
             Some(StringShape::Large(_)) => self.joined(db, key),
+            Some(StringShape::Compressed(_)) => self.with_expanded(db, key, |string| {
+                StringValue::Joined(string.part(0..string.len()).into_owned())
+            }),
         }
     }
 
@@ -94,6 +97,9 @@ impl<'a> View<'a> {
         let reader = self.reader();
         Ok(self.held_shape(db, key)?.map(|shape| match shape {
             StringShape::Text(text) => StringValue::Text(text),
+            StringShape::Compressed(string) => {
+                StringValue::Joined(self.keyspace().expand(&reader, string))
+            }
             StringShape::Large(large) => {
                 StringValue::Joined(large.copy_out(&reader, 0..large.len(&reader)))
             }
@@ -138,14 +144,15 @@ impl<'a> View<'a> {
             None => Ok(None),
             Some(shape @ StringShape::Text(_)) => {
                 let reader = &self.reader();
-                Ok(Some(read(&StringRead { reader, shape })))
+                Ok(Some(read(&StringRead::new(self.keyspace(), reader, shape))))
             }
             Some(StringShape::Large(_)) => self.with_held_string(db, key, read),
+            Some(StringShape::Compressed(_)) => self.with_expanded(db, key, read),
         }
     }
 
     #[cold]
-    fn with_held_string<T>(
+    pub(super) fn with_held_string<T>(
         &self,
         db: u8,
         key: &[u8],
@@ -154,11 +161,11 @@ impl<'a> View<'a> {
         let _lock = self.hold(self.slot_of(key));
         let reader = &self.reader();
         let shape = self.held_shape(db, key)?;
-        Ok(shape.map(|shape| read(&StringRead { reader, shape })))
+        Ok(shape.map(|shape| read(&StringRead::new(self.keyspace(), reader, shape))))
     }
 
     /// The string of an entry that this view has found with its slot locked, and has not changed since. Returns `None`
-    /// for another type, and for a string in chunks.
+    /// for another type, and for a string that is in chunks or compressed.
     pub fn text_of(&self, entry: &KeyInfo<'_>) -> Option<Text<'a>> {
         let reader = self.reader();
         match StringShape::read(&reader, &Blob::read(&reader, entry.blob_at)) {
@@ -177,6 +184,7 @@ impl<'a> View<'a> {
             Ok(Some(match StringShape::read(reader, &here.blob)? {
                 StringShape::Text(text) => text.len() as u64,
                 StringShape::Large(large) => large.len(reader),
+                StringShape::Compressed(string) => string.len(),
             }))
         })
         .0
@@ -185,7 +193,7 @@ impl<'a> View<'a> {
     /// The byte at a position of the string at `key`; zero beyond its end.
     pub fn string_byte(&self, db: u8, key: &[u8], at: u64) -> Result<Option<u8>, StoreError> {
         let slot = self.slot_of(key);
-        self.read(slot, |reader| {
+        let (found, _) = self.read(slot, |reader| {
             let Some(here) = self.lookup(reader, db, slot, key) else {
                 return Ok(None);
             };
@@ -194,12 +202,16 @@ impl<'a> View<'a> {
                     let mut digits = itoa::Buffer::new();
                     let bytes = text.as_bytes(&mut digits);
                     let at = usize::try_from(at).unwrap_or(usize::MAX);
-                    bytes.get(at).copied().unwrap_or(0)
+                    Some(bytes.get(at).copied().unwrap_or(0))
                 }
-                StringShape::Large(large) => large.byte(reader, at),
+                StringShape::Large(large) => Some(large.byte(reader, at)),
+                StringShape::Compressed(_) => None,
             }))
-        })
-        .0
+        });
+        match found {
+            Ok(Some(None)) => self.with_expanded(db, key, |string| string.window(at)[0]),
+            found => found.map(Option::flatten),
+        }
     }
 
     /// The bytes around a position of the string at `key`, whose slot is locked.
@@ -214,10 +226,11 @@ impl<'a> View<'a> {
         let Some(here) = self.lookup(&reader, db, slot, key) else {
             return Ok(window);
         };
-        let string = StringRead {
-            reader: &reader,
-            shape: StringShape::read(&reader, &here.blob)?,
-        };
+        let string = StringRead::new(
+            self.keyspace(),
+            &reader,
+            StringShape::read(&reader, &here.blob)?,
+        );
         window.len = string.len();
         window.is_raw =
             entry_of(&reader, here.found.record, &here.blob).encoding() == Encoding::Raw;
@@ -268,7 +281,7 @@ impl<'a> View<'a> {
         let reader = &self.reader();
         Ok(self.held_shape(db, key)?.map(|shape| StringSource {
             shape,
-            bytes: StringRead { reader, shape }.len(),
+            bytes: StringRead::new(self.keyspace(), reader, shape).len(),
         }))
     }
 
@@ -287,7 +300,7 @@ impl<'a> View<'a> {
             let reader = &change.writer.reader();
             let reads = sources
                 .iter()
-                .map(|&StringSource { shape, .. }| StringRead { reader, shape });
+                .map(|&StringSource { shape, .. }| StringRead::new(change.keyspace, reader, shape));
             let strings: Vec<StringRead<'_, 'a>> = reads.collect();
             let mut make = |range, bytes: &mut Vec<u8>| make(&strings, range, bytes);
             if len < LARGE_STRING_BYTES_MIN {
@@ -314,8 +327,13 @@ impl<'a> View<'a> {
     /// The text of the string at `key`, to be read as a number. A string in chunks is too long for a number and reads
     /// as empty.
     pub fn number_text(&self, db: u8, key: &[u8]) -> Result<Option<Text<'a>>, StoreError> {
-        let shape = self.string_shape(db, key)?;
-        Ok(shape.map(StringShape::number_text))
+        let text = |shape: StringShape<'a>| shape.number_text(self.keyspace(), &self.reader());
+        match self.string_shape(db, key)? {
+            Some(StringShape::Compressed(_)) => {
+                self.with_held_string(db, key, |string| text(string.shape))
+            }
+            shape => Ok(shape.map(text)),
+        }
     }
 
     /// Replaces the number at `key`, keeping its expiry, or creates one. `next` gets the present text as
@@ -331,7 +349,10 @@ impl<'a> View<'a> {
             let (old, ttl) = match place.live() {
                 Some(here) => {
                     let shape = StringShape::read(&change.writer.reader(), &here.blob)?;
-                    (Some(shape.number_text()), Ttl::Keep)
+                    (
+                        Some(shape.number_text(change.keyspace, &change.writer.reader())),
+                        Ttl::Keep,
+                    )
                 }
                 None => (None, Ttl::Clear),
             };

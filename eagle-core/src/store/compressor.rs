@@ -1,0 +1,436 @@
+//! The compressor walks all keys. It compresses the cold strings, counts what is saved, and removes unused dictionaries.
+//!
+//! It looks without locks, and locks a slot for one string at a time. Like a defragmentation, it changes no value, so nobody is told.
+//!
+//! A walk that has met no string with some dictionary only suspects that it is unused. The next walk is a *proof*: it begins and
+//! ends with all slots locked, and in between writers note the dictionary of each string that they put where the walk may have been.
+
+use std::collections::HashSet;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use super::blocks::{Blob, Draft, Reader, entry_of};
+use super::dash::layout::Record;
+use super::dash::{WordsMut, table, walk};
+use super::encoding::compressed::{Compressed, PLAIN_BYTES_MAX, may_shrink};
+use super::entry::{Encoding, TypeCode};
+use super::keyspace::compression::CompressionCounts;
+use super::keyspace::{Keyspace, Worker};
+use super::locks::Access;
+use super::root::DICTIONARIES;
+use super::view::View;
+use super::{DATABASES_MAX, SLOTS, key_slot};
+
+const LOCK_WAIT_MAX: Duration = Duration::from_millis(2);
+
+/// A step ends after so many buckets and keys, or when it has rewritten so many bytes.
+const STEP_LOOKS: usize = 512;
+const STEP_BYTES: u64 = 64 << 10;
+
+/// A string is hot with so many sampled reads.
+const HOT_READS_MIN: u32 = 4;
+
+/// While a snapshot runs, longer entries keep their form: their size says whether it takes them in pieces.
+const BESIDE_SNAPSHOT_BYTES_MAX: usize = 15 << 10;
+
+/// What a walk does with strings.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Aim {
+    /// It leaves them as they are.
+    #[default]
+    Count,
+    /// It compresses the cold ones.
+    Compress,
+    /// It expands all, and then gives the pool its earlier layout version.
+    Expand,
+}
+
+/// What a whole walk has done.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Walked {
+    /// The bytes of the blobs that it has freed.
+    pub freed_bytes: u64,
+    /// The bytes of those that it has made.
+    pub written_bytes: u64,
+    /// It has left strings plain because they are in use.
+    pub has_met_warm: bool,
+    /// Another walk has work, even if nothing changes.
+    pub has_left_work: bool,
+}
+
+/// The state of the walks. A keyspace has at most one.
+#[derive(Default)]
+pub struct Compressor {
+    walk: Option<Walk>,
+    /// The strings that the last walk has left, by the number of their dictionary.
+    users: Option<Users>,
+    refused: Refused,
+    /// The hashes of the keys that were expanded for their reads, and their bytes.
+    hot: HashSet<u64>,
+    hot_bytes: u64,
+}
+
+type Users = [u64; DICTIONARIES as usize + 1];
+
+#[derive(Default)]
+struct Walk {
+    aim: Aim,
+    db: u8,
+    slot: u16,
+    position: u64,
+    is_proof: bool,
+    /// The current dictionary at the start, and one whose strings are compressed again to free its number.
+    current: u8,
+    leaving: Option<u8>,
+    users: Users,
+    saved_bytes: u64,
+    done: Walked,
+}
+
+impl Compressor {
+    /// Whether a walk has begun and not ended.
+    pub fn is_walking(&self) -> bool {
+        self.walk.is_some()
+    }
+
+    /// Begins or continues a walk, and returns its result at its end. `is_warm` judges an access clock.
+    pub fn step(
+        &mut self,
+        keyspace: &Keyspace,
+        worker: &mut Worker,
+        aim: Aim,
+        is_warm: &dyn Fn(u32) -> bool,
+    ) -> Option<Walked> {
+        if aim == Aim::Compress {
+            Compressor::train(keyspace);
+        }
+        let begun = self.walk.take().filter(|walk| walk.aim == aim);
+        let mut walk = begun.unwrap_or_else(|| self.begin(keyspace, aim));
+        let guard = keyspace.pin();
+        let view = View::new(keyspace, None, &guard, keyspace.slots().none(), 0, None);
+        let bytes_max = walk.done.freed_bytes + walk.done.written_bytes + STEP_BYTES;
+        let (reader, mut looks) = (view.reader(), 0);
+        while looks < STEP_LOOKS && walk.done.freed_bytes + walk.done.written_bytes < bytes_max {
+            let db = walk.db;
+            if usize::from(db) == DATABASES_MAX {
+                return Some(self.end(keyspace, worker, walk));
+            }
+            let Some(records) = walk.next_bucket(&view) else {
+                break;
+            };
+            looks += 1 + records.len();
+            for record in records {
+                let mut blob = Blob::read(&reader, record.blob());
+                if self.wants(&view, &mut walk, &blob, is_warm) {
+                    match recode(keyspace, worker, (db, blob.key(&reader)), aim, walk.leaving) {
+                        Recoded::To(new) => {
+                            walk.done.freed_bytes += blob.len();
+                            walk.done.written_bytes += new.len();
+                            blob = new;
+                        }
+                        Recoded::Refused => self.refused.insert(&reader, &blob),
+                        Recoded::NotNow => walk.done.has_left_work = true,
+                    }
+                }
+                if let Some(string) = blob.compressed(&reader) {
+                    walk.count(string);
+                }
+            }
+        }
+        self.walk = Some(walk);
+        None
+    }
+
+    /// Tries a new dictionary, if that is due.
+    pub fn train(keyspace: &Keyspace) {
+        if let Some(trained) = keyspace.train() {
+            match (0..64).find_map(|slot| keyspace.try_lock(Access::Slots(&[slot]), LOCK_WAIT_MAX))
+            {
+                Some(_lock) => keyspace.adopt(&keyspace.reader(&keyspace.pin()), &trained),
+                None => keyspace.restart_training(),
+            }
+        }
+    }
+
+    /// Expands the strings that were read often since the last call, until all such have `bytes_max`. Walks leave them plain.
+    pub fn expand_hot(&mut self, keyspace: &Keyspace, worker: &mut Worker, bytes_max: u64) {
+        let reads = std::mem::take(&mut *keyspace.compression.reads.lock());
+        for ((db, key), count) in reads {
+            if count >= HOT_READS_MIN
+                && self.hot_bytes < bytes_max
+                && let Recoded::To(blob) = recode(keyspace, worker, (db, &key), Aim::Expand, None)
+            {
+                self.hot.insert(keyspace.hasher().hash(&key).position());
+                self.hot_bytes += blob.len();
+            }
+        }
+    }
+
+    /// Lets walks compress those strings again. Returns whether there were any.
+    pub fn forget_hot(&mut self) -> bool {
+        self.hot = HashSet::new();
+        std::mem::take(&mut self.hot_bytes) > 0
+    }
+
+    fn begin(&mut self, keyspace: &Keyspace, aim: Aim) -> Walk {
+        let guard = keyspace.pin();
+        let reader = keyspace.reader(&guard);
+        let (numbers, current) = (
+            keyspace.dictionaries(&reader),
+            keyspace.current_dictionary(&reader),
+        );
+        self.refused.renew(current);
+        let mut walk = Walk {
+            aim,
+            current,
+            ..Walk::default()
+        };
+        let Some(users) = self.users else {
+            return walk;
+        };
+        if numbers.len() == usize::from(DICTIONARIES) {
+            let older = numbers.into_iter().filter(|number| *number != current);
+            walk.leaving = older.min_by_key(|number| users[usize::from(*number)]);
+        }
+        if !unused(keyspace, &reader, aim, &users).is_empty()
+            && !keyspace.has_strings_aside(&reader)
+            && let Some(_locks) = keyspace.try_lock(Access::All, 10 * LOCK_WAIT_MAX)
+        {
+            keyspace.compression.missed.store(0, Relaxed);
+            walk.is_proof = true;
+        }
+        walk
+    }
+
+    /// Whether an entry should get another form.
+    fn wants(
+        &self,
+        view: &View<'_>,
+        walk: &mut Walk,
+        blob: &Blob,
+        is_warm: &dyn Fn(u32) -> bool,
+    ) -> bool {
+        let reader = &view.reader();
+        match (walk.aim, blob.compressed(reader).map(Compressed::number)) {
+            (Aim::Count, _) => false,
+            (Aim::Expand, number) => number.is_some(),
+            (Aim::Compress, Some(0)) => walk.current != 0 && !self.refused.has(reader, blob),
+            (Aim::Compress, Some(number)) => walk.leaving == Some(number),
+            (Aim::Compress, None) => {
+                if !plain_of(reader, blob).is_some_and(may_shrink) || self.refused.has(reader, blob)
+                {
+                    return false;
+                }
+                let is_warm = is_warm(blob.clock(reader));
+                walk.done.has_met_warm |= is_warm;
+                !is_warm
+                    && !self
+                        .hot
+                        .contains(&reader.hasher.hash(blob.key(reader)).position())
+            }
+        }
+    }
+
+    fn end(&mut self, keyspace: &Keyspace, worker: &mut Worker, mut walk: Walk) -> Walked {
+        *keyspace.compression.counts.lock() = CompressionCounts {
+            strings: walk.users.iter().sum(),
+            saved_bytes: walk.saved_bytes,
+            dictionaries: 0,
+        };
+        self.users = Some(walk.users);
+        if walk.is_proof {
+            walk.remove_unused(keyspace, worker);
+        }
+        let guard = keyspace.pin();
+        let reader = keyspace.reader(&guard);
+        walk.done.has_left_work |= keyspace.current_dictionary(&reader) != walk.current
+            || !unused(keyspace, &reader, walk.aim, &walk.users).is_empty();
+        walk.done
+    }
+}
+
+impl Walk {
+    /// The records of the next bucket. `None` while a writer keeps its slot closed.
+    fn next_bucket<'a>(&mut self, view: &View<'a>) -> Option<Vec<Record>> {
+        let keyspace = view.keyspace();
+        if keyspace.array(&view.reader(), self.db).is_none()
+            || !self.is_proof && keyspace.len(self.db) == 0
+        {
+            (self.db, self.slot, self.position) = (self.db + 1, 0, 0);
+            return Some(Vec::new());
+        }
+        let scan = |reader: &Reader<'a>| {
+            let (table, mut records) = (view.table(reader, self.db, self.slot), Vec::new());
+            let next = walk::scan(reader, table, self.position, &mut |record| {
+                records.push(record)
+            });
+            (records, next)
+        };
+        let found = view.read_if_open(self.slot, scan).or_else(|| {
+            let _lock = keyspace.slots().read_within(self.slot, LOCK_WAIT_MAX)?;
+            Some(scan(&view.reader()))
+        });
+        let (records, next) = found?;
+        self.position = next.unwrap_or(0);
+        if next.is_none() {
+            self.slot = (self.slot + 1) % SLOTS as u16;
+            self.db += u8::from(self.slot == 0);
+        }
+        Some(records)
+    }
+
+    fn count(&mut self, string: Compressed<'_>) {
+        self.users[usize::from(string.number().min(DICTIONARIES))] += 1;
+        self.saved_bytes += string.len().saturating_sub(string.0.len() as u64);
+    }
+
+    /// Ends a proof. If anything is in the way, a later one tries again.
+    fn remove_unused(&self, keyspace: &Keyspace, worker: &mut Worker) -> Option<()> {
+        let guard = keyspace.pin();
+        let mut view = keyspace.try_view(worker, &guard, Access::All, 0, 10 * LOCK_WAIT_MAX)?;
+        let (reader, missed) = (view.reader(), keyspace.compression.missed.load(Relaxed));
+        if keyspace.has_strings_aside(&reader) {
+            return None;
+        }
+        let users =
+            std::array::from_fn(|number| self.users[number] + u64::from(missed >> number & 1));
+        let mut numbers = unused(keyspace, &reader, self.aim, &users);
+        let is_all_plain = numbers.pop_if(|number| *number == 0).is_some();
+        if numbers.contains(&keyspace.current_dictionary(&reader)) {
+            keyspace.restart_training();
+        }
+        view.change(|change| keyspace.drop_dictionaries(&mut change.writer, &numbers))
+            .ok()?;
+        let _locks = view.commit_locked(None);
+        if is_all_plain && keyspace.dictionaries(&reader).is_empty() {
+            keyspace.lower_layout(&guard).ok()?;
+        }
+        Some(())
+    }
+}
+
+/// The dictionaries that can go if these are their users, and then 0 if the layout version can.
+fn unused(keyspace: &Keyspace, reader: &Reader<'_>, aim: Aim, users: &Users) -> Vec<u8> {
+    let kept =
+        (aim == Aim::Compress && !keyspace.is_empty()).then(|| keyspace.current_dictionary(reader));
+    let mut numbers = keyspace.dictionaries(reader);
+    numbers.retain(|number| users[usize::from(*number)] == 0 && Some(*number) != kept);
+    if aim == Aim::Expand && *users == Users::default() && keyspace.may_have_compressed() {
+        numbers.push(0);
+    }
+    numbers
+}
+
+/// The string of an entry, if it has a form that can be compressed.
+fn plain_of<'a>(reader: &Reader<'a>, blob: &Blob) -> Option<&'a [u8]> {
+    let is_raw = (blob.code(), blob.encoding()) == (TypeCode::String, Encoding::Raw);
+    (is_raw && blob.len() < 2 * PLAIN_BYTES_MAX as u64).then(|| blob.value(reader))
+}
+
+enum Recoded {
+    To(Blob),
+    /// The key has no string that would gain.
+    Refused,
+    NotNow,
+}
+
+/// Compresses or expands one string. One with the dictionary `leaving` loses that in any case.
+fn recode(
+    keyspace: &Keyspace,
+    worker: &mut Worker,
+    (db, key): (u8, &[u8]),
+    aim: Aim,
+    leaving: Option<u8>,
+) -> Recoded {
+    let (guard, slot) = (keyspace.pin(), key_slot(key));
+    let Some(mut view) =
+        keyspace.try_view(worker, &guard, Access::Slots(&[slot]), 0, LOCK_WAIT_MAX)
+    else {
+        return Recoded::NotNow;
+    };
+    let reader = view.reader();
+    let Some(here) = view.lookup(&reader, db, slot, key) else {
+        return Recoded::Refused;
+    };
+    let old = here.blob.compressed(&reader);
+    let expanded = old.and_then(|string| keyspace.try_expand(&reader, string));
+    let Some(plain) = expanded
+        .as_deref()
+        .or_else(|| plain_of(&reader, &here.blob))
+    else {
+        return Recoded::Refused;
+    };
+    if keyspace.snapshot_is_on() && key.len() + plain.len() > BESIDE_SNAPSHOT_BYTES_MAX {
+        return Recoded::NotNow;
+    }
+    let must_go = old.is_some_and(|old| aim == Aim::Expand || Some(old.number()) == leaving);
+    let stored_bytes = old
+        .filter(|_| !must_go)
+        .map_or(plain.len(), |old| old.0.len());
+    let new = (aim == Aim::Compress)
+        .then(|| keyspace.compress(&reader, plain, stored_bytes))
+        .flatten();
+    let entry = entry_of(&reader, here.found.record, &here.blob);
+    let (encoding, value) = match &new {
+        Some(value) => (entry.encoding().compressed(), &value[..]),
+        None if must_go => (entry.encoding(), plain),
+        None => return Recoded::Refused,
+    };
+    let draft = Draft {
+        code: TypeCode::String,
+        encoding,
+        clock: entry.clock(),
+        ttl_at: here.ttl_at,
+        key,
+        value,
+    };
+    let written = view.change(|change| {
+        let record = draft.write(&mut change.writer)?;
+        table::replace(&mut change.writer, &here.found, record)?;
+        change.writer.free(here.blob.at())?;
+        Ok(Blob::read(&reader, record.blob()))
+    });
+    view.commit();
+    written.map_or(Recoded::NotNow, Recoded::To)
+}
+
+/// The blobs that have not shrunk, as one bit for each hash, so that not every walk tries them.
+#[derive(Default)]
+struct Refused {
+    bits: Vec<u8>,
+    count: usize,
+    dictionary: u8,
+}
+
+impl Refused {
+    const BYTES: usize = 1 << 20;
+
+    /// Forgets all if there is another dictionary, or if an eighth of the other blobs would be taken for them.
+    fn renew(&mut self, dictionary: u8) {
+        if dictionary != self.dictionary || self.count > Refused::BYTES {
+            *self = Refused {
+                dictionary,
+                ..Refused::default()
+            };
+        }
+    }
+
+    fn place(reader: &Reader<'_>, blob: &Blob) -> (usize, u8) {
+        let hash = crc32c::crc32c_append((blob.at() + blob.len()) as u32, blob.key(reader));
+        ((hash >> 3) as usize % Refused::BYTES, 1 << (hash & 7))
+    }
+
+    fn insert(&mut self, reader: &Reader<'_>, blob: &Blob) {
+        let (index, bit) = Refused::place(reader, blob);
+        self.bits.resize(Refused::BYTES, 0);
+        self.bits[index] |= bit;
+        self.count += 1;
+    }
+
+    fn has(&self, reader: &Reader<'_>, blob: &Blob) -> bool {
+        let (index, bit) = Refused::place(reader, blob);
+        self.bits.get(index).is_some_and(|byte| byte & bit != 0)
+    }
+}

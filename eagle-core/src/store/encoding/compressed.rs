@@ -1,0 +1,136 @@
+//! A compressed string: the number of its dictionary, its length, and the blocks of a zstd frame.
+
+use parking_lot::Mutex;
+use std::cell::RefCell;
+use std::sync::OnceLock;
+use zstd::zstd_safe::{self, CCtx, CDict, DCtx, DDict};
+
+/// Longer strings stay plain: to read a part of a string, all of it is expanded.
+pub(in crate::store) const PLAIN_BYTES_MAX: usize = 128 << 10;
+
+const LEVEL: i32 = 3;
+
+/// The header of a frame with a window of 256 KiB, and without length, checksum or the name of a dictionary.
+const FRAME_HEADER: [u8; 6] = [0x28, 0xb5, 0x2f, 0xfd, 0, 8 << 3];
+
+/// A context for compressing takes up to a megabyte, so threads share a few.
+static CONTEXTS: Mutex<Vec<CCtx<'static>>> = Mutex::new(Vec::new());
+const CONTEXTS_MAX: usize = 4;
+
+thread_local! {
+    static EXPANDER: RefCell<DCtx<'static>> = RefCell::new(DCtx::create());
+}
+
+/// The value of a blob with a compressed string.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::store) struct Compressed<'a>(pub(in crate::store) &'a [u8]);
+
+impl<'a> Compressed<'a> {
+    /// The number of the dictionary; 0 for none.
+    pub(in crate::store) fn number(self) -> u8 {
+        self.0.first().copied().unwrap_or(0)
+    }
+
+    /// The length of the string.
+    pub(in crate::store) fn len(self) -> u64 {
+        self.parts().map_or(0, |(len, _)| len)
+    }
+
+    fn parts(self) -> Option<(u64, &'a [u8])> {
+        let mut rest = self.0.get(1..)?;
+        let len = eagle_varint::take(&mut rest)?;
+        (len <= PLAIN_BYTES_MAX as u64).then_some((len, rest))
+    }
+
+    /// The string; `None` if the value is damaged.
+    pub(in crate::store) fn expand(self, dictionary: Option<&Dictionary>) -> Option<Vec<u8>> {
+        let (len, blocks) = self.parts()?;
+        let frame = [&FRAME_HEADER, blocks].concat();
+        let mut plain = Vec::with_capacity(len as usize);
+        let written = EXPANDER.with_borrow_mut(|context| match dictionary {
+            Some(with) => context.decompress_using_ddict(&mut plain, &frame, &with.expanding),
+            None => context.decompress(&mut plain, &frame),
+        });
+        (written.ok()? as u64 == len).then_some(plain)
+    }
+}
+
+/// A dictionary, prepared for use.
+pub(in crate::store) struct Dictionary {
+    pub(in crate::store) bytes: Vec<u8>,
+    expanding: DDict<'static>,
+    compressing: OnceLock<CDict<'static>>,
+}
+
+impl Dictionary {
+    pub(in crate::store) const BYTES_MAX: usize = 32 << 10;
+
+    pub(in crate::store) fn new(bytes: Vec<u8>) -> Option<Dictionary> {
+        Some(Dictionary {
+            expanding: DDict::try_create(&bytes)?,
+            compressing: OnceLock::new(),
+            bytes,
+        })
+    }
+
+    /// A dictionary for strings like these; `None` if they are too few.
+    pub(in crate::store) fn train(samples: &[&[u8]]) -> Option<Dictionary> {
+        let lens = Vec::from_iter(samples.iter().map(|sample| sample.len()));
+        let joined = samples.concat();
+        let mut bytes = vec![0; Dictionary::BYTES_MAX.min(joined.len() / 8)];
+        let len = zstd_safe::train_from_buffer(&mut bytes[..], &joined, &lens).ok()?;
+        bytes.truncate(len);
+        Dictionary::new(bytes)
+    }
+}
+
+/// The value for the string `plain`, with the dictionary that has this number.
+pub(in crate::store) fn compress(
+    plain: &[u8],
+    number: u8,
+    dictionary: Option<&Dictionary>,
+) -> Option<Vec<u8>> {
+    let mut context = CONTEXTS.lock().pop().unwrap_or_default();
+    let mut frame = Vec::with_capacity(zstd_safe::compress_bound(plain.len()));
+    let written = match dictionary {
+        Some(with) => {
+            let prepared = with
+                .compressing
+                .get_or_init(|| CDict::create(&with.bytes, LEVEL));
+            context.compress_using_cdict(&mut frame, plain, prepared)
+        }
+        None => context.compress(&mut frame, plain, LEVEL),
+    };
+    written.ok()?;
+    let mut value = Vec::with_capacity(frame.len());
+    value.push(number);
+    eagle_varint::push(&mut value, plain.len() as u64);
+    value.extend_from_slice(&frame[header_bytes(frame[4])..]);
+    let mut contexts = CONTEXTS.lock();
+    if contexts.len() < CONTEXTS_MAX {
+        contexts.push(context);
+    }
+    Some(value)
+}
+
+/// The length of a frame's header: magic, this descriptor, window, the dictionary's name, and the content's length.
+fn header_bytes(descriptor: u8) -> usize {
+    let bits = usize::from(descriptor);
+    let window = 1 - (bits >> 5 & 1);
+    5 + window + [0, 1, 2, 4][bits & 3] + [1 - window, 2, 4, 8][bits >> 6]
+}
+
+/// Whether a string is long enough, and does not look random in its middle.
+pub(in crate::store) fn may_shrink(plain: &[u8]) -> bool {
+    const LOOKED_AT: usize = 64;
+    /// Random bytes have 57 different values among those, base64 has 41, and text about 25.
+    const DIFFERENT_MAX: u32 = 48;
+    if !(LOOKED_AT..=PLAIN_BYTES_MAX).contains(&plain.len()) {
+        return false;
+    }
+    let mut seen = [0u64; 4];
+    for byte in &plain[(plain.len() - LOOKED_AT) / 2..][..LOOKED_AT] {
+        seen[usize::from(byte >> 6)] |= 1 << (byte & 63);
+    }
+    seen.iter().map(|word| word.count_ones()).sum::<u32>() <= DIFFERENT_MAX
+}

@@ -1,0 +1,129 @@
+//! When a new dictionary is tried, and whether it is taken.
+//!
+//! The samples are strings that were compressed one after another. Each trial doubles the pause until the next, which counts bytes
+//! of such strings. The pause ends early if they shrink much less than at its start: then the data have changed their kind.
+
+use super::Keyspace;
+use crate::store::blocks::Reader;
+use crate::store::encoding::compressed::{Dictionary, compress};
+
+const SAMPLES_BYTES: usize = 1 << 20;
+/// For the first dictionary if all strings are compressed, so that short tests have one.
+const FEW_SAMPLES_BYTES: usize = 16 << 10;
+const SAMPLE_BYTES_MAX: usize = 4096;
+
+/// One sample in so many judges the dictionary instead of training it.
+const JUDGES_ONE_IN: usize = 8;
+
+/// A pause consists of windows of so many bytes.
+const WINDOW_BYTES: usize = 2 << 20;
+const FIRST_PAUSE_WINDOWS: u32 = 16;
+const PAUSE_WINDOWS_MAX: u32 = 512;
+
+#[derive(Default)]
+pub(super) struct Training {
+    samples: Vec<Vec<u8>>,
+    is_ready: bool,
+    /// The bytes of the samples or of this window, and what the window's were compressed to.
+    plain_bytes: usize,
+    stored_bytes: usize,
+    /// The percentage to which the first window of the pause has shrunk.
+    usual_percent: Option<usize>,
+    pause_windows: u32,
+    windows_left: u32,
+    /// Samples from before a flush must not become a dictionary after it.
+    flushes: u64,
+}
+
+impl Training {
+    /// Notes that `plain` has shrunk to `stored_bytes`.
+    pub(super) fn note(&mut self, plain: &[u8], stored_bytes: usize, needs_few: bool) {
+        let sample = &plain[..plain.len().min(SAMPLE_BYTES_MAX)];
+        if self.is_ready || sample.is_empty() {
+            return;
+        }
+        self.plain_bytes += sample.len();
+        if self.windows_left == 0 {
+            self.samples.push(sample.to_vec());
+            self.is_ready = self.plain_bytes
+                >= if needs_few {
+                    FEW_SAMPLES_BYTES
+                } else {
+                    SAMPLES_BYTES
+                };
+            return;
+        }
+        self.stored_bytes += stored_bytes * sample.len() / plain.len();
+        if self.plain_bytes >= WINDOW_BYTES {
+            let percent = 100 * self.stored_bytes / self.plain_bytes;
+            let usual = *self.usual_percent.get_or_insert(percent);
+            let has_changed = percent > usual + usual / 4 + 2;
+            self.windows_left = if has_changed {
+                0
+            } else {
+                self.windows_left - 1
+            };
+            (self.plain_bytes, self.stored_bytes) = (0, 0);
+        }
+    }
+
+    /// Takes the samples, if they are complete, and begins a pause.
+    fn take(&mut self) -> Option<Training> {
+        let pause_windows = (2 * self.pause_windows).clamp(FIRST_PAUSE_WINDOWS, PAUSE_WINDOWS_MAX);
+        let next = Training {
+            pause_windows,
+            windows_left: pause_windows,
+            flushes: self.flushes,
+            ..Training::default()
+        };
+        self.is_ready.then(|| std::mem::replace(self, next))
+    }
+}
+
+/// A dictionary that is not yet in the pool.
+pub(in crate::store) struct Trained {
+    bytes: Vec<u8>,
+    flushes: u64,
+}
+
+impl Keyspace {
+    /// Trains a dictionary if that is due, which takes about a tenth of a second. Returns it if it saves a tenth more than the current one.
+    pub(in crate::store) fn train(&self) -> Option<Trained> {
+        let Training {
+            samples, flushes, ..
+        } = self.compression.training.lock().take()?;
+        let groups = || samples.chunks(JUDGES_ONE_IN);
+        let taught = groups().flat_map(|group| &group[1..]).map(Vec::as_slice);
+        let new = Dictionary::train(&Vec::from_iter(taught))?;
+        let bytes_with = |dictionary: Option<&Dictionary>| -> Option<usize> {
+            groups()
+                .map(|group| Some(compress(&group[0], 0, dictionary)?.len()))
+                .sum()
+        };
+        let (after, guard) = (bytes_with(Some(&new))?, self.pin());
+        let reader = self.reader(&guard);
+        let before = self.with_dictionary(&reader, self.current_dictionary(&reader), bytes_with)?;
+        (after < before - before / 10).then_some(Trained {
+            bytes: new.bytes,
+            flushes,
+        })
+    }
+
+    /// Makes a dictionary the current one. The caller has locked any slot.
+    pub(in crate::store) fn adopt(&self, reader: &Reader<'_>, trained: &Trained) {
+        let is_valid = self.compression.training.lock().flushes == trained.flushes;
+        if is_valid && self.add_dictionary(reader, &trained.bytes).is_err() {
+            let mut training = self.compression.training.lock();
+            training.windows_left = training.windows_left.min(FIRST_PAUSE_WINDOWS);
+        }
+    }
+
+    /// Forgets the samples, and begins to collect new ones.
+    pub(in crate::store) fn restart_training(&self) {
+        let mut training = self.compression.training.lock();
+        *training = Training {
+            flushes: training.flushes + 1,
+            ..Training::default()
+        };
+    }
+}

@@ -1,0 +1,81 @@
+//! Reading compressed strings, and compressing a string as it is written.
+
+use super::StringShape;
+use super::read::{Expansion, StringRead};
+use crate::store::blocks::Reader;
+use crate::store::change::Change;
+use crate::store::encoding::compressed::Compressed;
+use crate::store::entry::{StringForm, Text};
+use crate::store::error::StoreError;
+use crate::store::keyspace::Keyspace;
+use crate::store::keyspace::compression::AtOnce;
+use crate::store::view::View;
+use crate::sync::loan;
+
+/// No command takes a longer text for a number.
+const NUMBER_BYTES_MAX: u64 = 8 << 10;
+
+impl<'a> View<'a> {
+    /// [`View::with_string`] for a string that was just found compressed. It is expanded within a new look-up, because only the
+    /// validation of that shows that its dictionary was not replaced.
+    #[inline(never)]
+    pub(super) fn with_expanded<T>(
+        &self,
+        db: u8,
+        key: &[u8],
+        read: impl FnOnce(&StringRead<'_, 'a>) -> T,
+    ) -> Result<Option<T>, StoreError> {
+        let Some((string, plain)) = self.expanded(db, key) else {
+            return self.with_held_string(db, key, read);
+        };
+        Ok(Some(read(&StringRead {
+            reader: &self.reader(),
+            shape: StringShape::Compressed(string),
+            expansion: Expansion::Done(&plain),
+        })))
+    }
+
+    /// `None` if the key has no sound compressed string.
+    fn expanded(&self, db: u8, key: &[u8]) -> Option<(Compressed<'a>, Vec<u8>)> {
+        let (slot, keyspace) = (self.slot_of(key), self.keyspace());
+        let (found, _) = self.read(slot, |reader| {
+            let string = self
+                .lookup(reader, db, slot, key)?
+                .blob
+                .compressed(reader)?;
+            Some((string, keyspace.try_expand(reader, string)?))
+        });
+        found.inspect(|(_, plain)| keyspace.compression.note_read(db, key, plain.len()))
+    }
+}
+
+impl Change<'_, '_> {
+    /// The value to store for `plain`, if writers compress such a string.
+    #[inline(never)]
+    pub(super) fn compressed_at_once(&self, plain: &[u8], form: StringForm) -> Option<Vec<u8>> {
+        let (keyspace, reader) = (self.keyspace, self.writer.reader());
+        if form != StringForm::Auto && !keyspace.compression.is(AtOnce::All) {
+            return None;
+        }
+        if !keyspace.compression.is(AtOnce::Shrinking)
+            && !self.writer.state.has_dictionary_words
+            && let Some(trained) = keyspace.train()
+        {
+            keyspace.adopt(&reader, &trained);
+        }
+        keyspace.compress(&reader, plain, plain.len())
+    }
+}
+
+/// The text of a string in a locked slot, to be read as a number.
+#[cold]
+pub(super) fn number_text<'a>(
+    keyspace: &Keyspace,
+    reader: &Reader<'a>,
+    string: Compressed<'_>,
+) -> Text<'a> {
+    Text::Bytes(match string.len() <= NUMBER_BYTES_MAX {
+        true => loan::bytes(reader.guard, keyspace.expand(reader, string)),
+        false => b"",
+    })
+}
