@@ -6,6 +6,7 @@
 #   models   unit tests, property tests and simulations
 #   cases    integration tests, with all cases and rounds
 #   threads  integration tests, on servers with 128 threads
+#   compressed  comparisons, crashes, damages, paging and the quick suites, with every string compressed
 #   suites   each file and unit of the suites of Redis and Valkey, in all its modes
 #   tls      the suite of Redis 7.0 with TLS
 #
@@ -50,9 +51,20 @@ suites() {
   tests/run.sh build && EAGLEDB_BIN=${EAGLEDB_BIN:-$target/debug/eagledb} redis-tests/run.sh "$1"
 }
 
-(($#)) || set -- quick models cases threads suites tls
+part_compressed() {
+  local name status=0
+  EAGLEDB_COMPRESSED=1 tests/run.sh --again unit || status=1
+  # The other test of paging counts the pages that strings of zeros take.
+  for name in differential:: linearizable:: generated_copies:: kill9_commands:: damages:: pool_tools:: \
+    paging::{a_request,all_types,cold_keys,no_request,random_writes}; do
+    EAGLEDB_ARGS='--string-compression all' tests/run.sh --again one "$name" || status=1
+  done
+  EAGLEDB_DEFAULTS='string-compression all' suites --quick && return $status
+}
+
+(($#)) || set -- quick models cases threads compressed suites tls
 for part; do
-  [[ $part =~ ^(quick|models|cases|threads|suites|tls)$ ]] || { sed -n '2,/^set /s/^# \?//p' tests/nightly.sh && exit 2; }
+  [[ $part =~ ^(quick|models|cases|threads|compressed|suites|tls)$ ]] || { sed -n '2,/^set /s/^# \?//p' tests/nightly.sh && exit 2; }
 done
 
 echo "NIGHTLY_SEED=$seed"

@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [quick, models, cases, threads, suites, tls]
+        part: [quick, models, cases, threads, compressed, suites, tls]
     runs-on: ubuntu-latest
     timeout-minutes: 350
     # As in ci.yml.

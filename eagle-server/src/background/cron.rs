@@ -211,7 +211,7 @@ pub struct Background {
 
 impl Background {
     pub fn start(node: &Arc<Node>) -> std::io::Result<Background> {
-        let jobs: [(&str, Job); 10] = [
+        let jobs: [(&str, Job); 11] = [
             ("keyspace", run),
             ("space", |node, stop| give_back::run(node, stop)),
             ("health", |node, stop| health::watch(node, stop)),
@@ -223,6 +223,9 @@ impl Background {
             ("definitions", crate::command::search::watch),
             ("idle-indexes", crate::command::family::drop_idle_indexes),
             ("rebalancing", super::rebalancing::run),
+            ("compression", |node, stop| {
+                super::compression::run(node, stop)
+            }),
             ("read-ahead", |node, stop| read_ahead::run(node, stop)),
         ];
         Background::of(node, &jobs)

@@ -2,6 +2,7 @@
 
 mod activity;
 mod clocks;
+mod compression;
 pub mod cron;
 mod damage;
 mod defrag;

@@ -3,6 +3,7 @@
 //! One thread serves all pages, so none may wait for a disk, or for a lock that is held during disk I/O.
 
 mod archive;
+mod cache;
 mod durability;
 mod health;
 mod page;
@@ -364,6 +365,7 @@ const SHARING: &[Total] = &[
 
 fn pool(page: &mut Exposition, node: &Node) {
     paging::paging(page, node);
+    cache::cache(page, node);
     let (report, took) = &node.opened;
     page.facts(
         "eagledb_pool_info",

@@ -1,6 +1,7 @@
 //! The state of one node: `Node` is shared by all threads, `Thread` belongs to one worker thread.
 
 pub(crate) mod archiving;
+mod compression;
 pub(crate) mod cursors;
 pub(crate) mod debug_sleep;
 mod later_counts;
@@ -212,6 +213,13 @@ impl Node {
     pub(crate) fn ignores_maxmemory(&self, config: &Config) -> bool {
         self.following.is_replica() && config.replication.replica_ignore_maxmemory
             || self.is_standby()
+    }
+
+    /// The share of look-ups that have found their key; `None` before the first.
+    pub(crate) fn hit_ratio(&self) -> Option<f64> {
+        let hits = self.stats.sum(|worker| &worker.keyspace_hits);
+        let all = hits + self.stats.sum(|worker| &worker.keyspace_misses);
+        (all > 0).then(|| hits as f64 / all as f64)
     }
 
     /// `maxmemory`, as it applies to search.

@@ -114,6 +114,24 @@ fn follow_term_rules(node: &Node) {
     });
 }
 
+fn follow_compression(node: &Arc<Node>) {
+    node.follow_compression();
+    let weak = Arc::downgrade(node);
+    node.config
+        .on_apply_added(&["string-compression"], move |change| {
+            if let Some(node) = weak.upgrade() {
+                node.apply_compression(|| change.new.added.memory.string_compression);
+                node.services()
+                    .quiet
+                    .threads
+                    .lock()
+                    .iter()
+                    .for_each(std::thread::Thread::unpark);
+            }
+            Ok(())
+        });
+}
+
 /// Switches the observers of commands that directives ask for.
 fn switch_observers(node: &Node, settings: &Settings) {
     let events = settings.config.monitoring.notify_keyspace_events;
@@ -173,6 +191,7 @@ pub(super) fn follow_config(node: &Arc<Node>) {
     command::follow_slot_stats(node);
     follow_modules_at_replicas(node);
     follow_term_rules(node);
+    follow_compression(node);
     let acl = node.acl.clone();
     node.config.on_apply(&["requirepass"], move |change| {
         acl.set_default_password(change.new.security.requirepass.as_bytes());

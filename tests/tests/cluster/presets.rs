@@ -48,7 +48,8 @@ fn a_preset_changes_only_defaults() {
         ),
         (
             "preset cache\ncluster-enabled yes",
-            "dialect=redis-8.8 appendonly=no maxmemory-policy=allkeys-density cluster-lossless=no cluster-replica-validity-factor=0 \
+            "dialect=redis-8.8 appendonly=no maxmemory-policy=allkeys-density string-compression=yes \
+             cluster-lossless=no cluster-replica-validity-factor=0 \
              cluster-sharing=no cluster-bus-secret=",
         ),
         (

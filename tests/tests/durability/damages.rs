@@ -110,11 +110,12 @@ fn original() -> Original {
     write(&mut client, 1);
     fill(&server);
     // More than the least memory of a paged pool.
-    for_each(
-        &mut client,
-        0..1200,
-        &format!("SET wide:# {}#", "x".repeat(3500)),
-    );
+    for number in 0..1500 {
+        let value = format!("{}{number}", super::compression::noise(number, 3500));
+        client
+            .call(&["SET", &format!("wide:{number}"), &value])
+            .ok();
+    }
     call(&mut client, "HEXPIRE big:hash 1000000 FIELDS 1 member:1");
     let digests = key_digests(&mut client);
     let words = |line: &str| Vec::from_iter(line.split(' ').map(|word| word.replace('~', " ")));

@@ -16,6 +16,7 @@ mod budget;
 mod busy_machine;
 mod chance;
 mod comparisons;
+mod compression;
 mod copied_pools;
 mod damaged_append_only;
 mod damaged_pools;

@@ -7,6 +7,8 @@ use eagledb_tests::replicas::{assert_same, digest, fill, follow, generate, numbe
 use eagledb_tests::server::check_pool;
 use eagledb_tests::{Client, Launch, Reply, Server, skip, wait_until};
 
+use super::compression::noise;
+
 const LONG: Duration = Duration::from_secs(120);
 const MEMORY_BYTES: u64 = 4 << 20;
 /// Five times the memory. Each value has pages of its own.
@@ -18,7 +20,7 @@ fn key(number: usize) -> String {
 }
 
 fn value(number: usize, version: usize) -> String {
-    format!("{number:04}.{version:02},").repeat(VALUE_BYTES / 8)
+    format!("{number:04}.{version:02},") + noise(number + 7 * version, VALUE_BYTES - 8)
 }
 
 fn launch() -> Launch {

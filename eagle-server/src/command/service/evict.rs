@@ -10,7 +10,7 @@
 pub(crate) mod clocks;
 
 use crate::command::notify::caches::tell_caches;
-use crate::command::notify::clock::{idle_s, lfu_decayed};
+pub(crate) use crate::command::notify::clock::{idle_s, lfu_decayed};
 use crate::command::notify::deliver::publish_event;
 use crate::command::notify::end;
 use crate::command::request::blocking::post_ready;

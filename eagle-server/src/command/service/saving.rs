@@ -259,6 +259,7 @@ pub fn load(
     let load_guard = node
         .loading
         .begin(bytes, quiet_bytes.into(), options.now_ms / 1000);
+    node.follow_compression();
     let loaded = load::load(&node.keyspace, path, &options, &load_guard)
         .map_err(|error| error.to_string())?;
     log_notes(&loaded);
@@ -289,6 +290,7 @@ pub(in crate::command) fn try_loading(node: &Node, path: &Path) -> Result<(), St
         ..load_options(&node.config.load())
     };
     let load_guard = node.loading.begin(0, u64::MAX, options.now_ms / 1000);
+    node.follow_compression();
     let loaded = load::load(&node.keyspace, path, &options, &load_guard);
     let dropped = node.keyspace.drop_staged();
     loaded.map_err(|error| error.to_string())?;

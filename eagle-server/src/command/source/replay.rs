@@ -66,6 +66,7 @@ pub(crate) fn load_to_end(
     let quiet_bytes = config.debug.loading_process_events_interval_bytes;
     // Held to the end of this function, as libraries belong to the dataset.
     let guard = node.loading.begin(total_bytes, quiet_bytes.into(), now_s);
+    node.follow_compression();
     let mut replay = Replay {
         thread: Rc::new(Thread::new(node.clone())),
         config,

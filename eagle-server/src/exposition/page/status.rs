@@ -80,6 +80,8 @@ fn describe(records: &Records, node: &Node, shows_keys: bool) -> Value {
         "figures": figures,
         "commands": latest.commands,
         "disk": latest.disk,
+        "hit_ratio": node.hit_ratio(),
+        "saved_bytes": node.keyspace.compression_counts().saved_bytes,
         "losses": losses.map(|(loss, (_, failure))| loss.by(failure) + ".").collect::<Value>(),
         "cluster": cluster,
         "replicas": replicas(node),

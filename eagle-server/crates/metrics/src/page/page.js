@@ -97,6 +97,8 @@ function showHead({ node, version, now_s }, nodes) {
   const facts = [
     node.primary ? `Replica of ${node.primary}` : "Primary",
     counted(node.keys, "key"),
+    ...(node.hit_ratio === null ? [] : [`${(100 * node.hit_ratio).toFixed(1)} % hits`]),
+    ...(node.saved_bytes ? [`${bytes(node.saved_bytes)} saved by compression`] : []),
     ...(node.disk ? [onDisk(node.disk)] : []),
     `up ${age(node.uptime_s)}`,
     node.snapshot_at_s === null ? "no snapshot" : `snapshot ${age(now_s - node.snapshot_at_s)} ago`,

@@ -357,6 +357,23 @@ fn ttl_mean_ms(cx: &Context<'_>, db: u8) -> u64 {
     sum_ms.checked_div(count).unwrap_or(0) as u64
 }
 
+fn cache(report: &mut Report, cx: &Context<'_>) {
+    let (keyspace, counts) = (&cx.node.keyspace, cx.node.keyspace.compression_counts());
+    report.integers(&[
+        (
+            "compression_in_format",
+            keyspace.may_have_compressed().into(),
+        ),
+        ("compression_strings", counts.strings),
+        ("compression_saved_bytes", counts.saved_bytes),
+        ("compression_dictionaries", counts.dictionaries),
+    ]);
+    report.field(
+        "keyspace_hit_ratio",
+        format!("{:.4}", cx.node.hit_ratio().unwrap_or(0.0)),
+    );
+}
+
 /// A section that only EagleDB has.
 pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
     let usage = cx.node.keyspace.usage();
@@ -390,6 +407,7 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
         ("lock_waits", stats.sum(|w| &w.lock_waits)),
         ("lock_wait_usec", stats.sum(|w| &w.lock_wait_ns) / 1000),
     ]);
+    cache(report, cx);
     let (seals, is_replaced) = (cx.node.keyspace.seals(), &cx.node.repair().is_done);
     report.integers(&[
         ("pool_checksums", seals.are_kept().into()),

@@ -1,12 +1,12 @@
 //! Looks up the values for BY and GET patterns: `weight_*`, `object_*->field`, or `#` for the element itself.
 //!
-//! A long string is stored in chunks. To reply with it or to compare it, the chunks are read one by one rather than
+//! A long string is in chunks or compressed. To reply with it or to compare it, the chunks are read one by one rather than
 //! joined, as many elements may have such values.
 
 use super::number;
 use crate::command::request::context::Context;
 use crate::command::request::lookup::write_string;
-use eagle_core::store::StringValue;
+use eagle_core::store::{LARGE_STRING_BYTES_MIN, StringValue};
 use eagle_core::text::c_string::c_string;
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -72,10 +72,14 @@ pub(super) fn look_up<'a>(
     let db = cx.db();
     match field {
         None => {
-            let found = cx.view.with_string(db, &key, |string| string.text());
+            let found = cx.view.with_string(db, &key, |string| match string.text() {
+                Some(text) => Some(text.to_cow()),
+                None if string.len() >= LARGE_STRING_BYTES_MIN => None,
+                None => Some(string.part(0..string.len()).into_owned().into()),
+            });
             cx.note_lookup(!matches!(found, Ok(None)));
             Some(match found.ok()?? {
-                Some(text) => PatternValue::Bytes(text.to_cow()),
+                Some(bytes) => PatternValue::Bytes(bytes),
                 None => PatternValue::Long(key),
             })
         }

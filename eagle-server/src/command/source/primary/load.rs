@@ -78,6 +78,7 @@ pub(super) fn take_over(
             }
             _ => node.loading.begin(shown_bytes, quiet_bytes, now_s),
         };
+        node.follow_compression();
         if starts_over {
             drop_data(node, link, payload, &load_guard)?;
         }
@@ -93,6 +94,7 @@ pub(super) fn take_over(
         file.flush()?;
         let file = file.into_inner()?;
         let load_guard = node.loading.begin(bytes, quiet_bytes, now_s);
+        node.follow_compression();
         let loaded = match is_empty || bytes < quiet_bytes {
             true => stage_file(node, &file, bytes, payload, &load_guard)?,
             false => stage_long_file(node, link, &file, bytes, payload, &load_guard, course)?,

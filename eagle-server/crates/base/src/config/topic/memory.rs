@@ -41,6 +41,21 @@ choices! {
     }
 }
 
+choices! {
+    /// Which strings are compressed.
+    #[non_exhaustive]
+    pub enum StringCompression {
+        /// No further ones.
+        No = "no",
+        /// Cold ones that shrink.
+        Yes = "yes",
+        /// Each as it is written: for tests.
+        All = "all",
+        /// None: all are expanded.
+        Undo = "undo",
+    }
+}
+
 impl EvictionPolicy {
     /// Whether only keys with a TTL can be evicted.
     pub fn is_volatile(self) -> bool {
@@ -101,4 +116,6 @@ topic! {
     active_defrag_max_scan_fields: u64 = 1000, "active-defrag-max-scan-fields", int(1, LONG_MAX), INERT;
     @end_of_config
     maxmemory_policy: Policy = Policy::NoEviction, "maxmemory-policy", OneOfFirst(8);
+    /// Compress cold string values. `undo` expands them all again; `all` is for tests.
+    string_compression: StringCompression = StringCompression::No, "string-compression", OneOf, OWN;
 }

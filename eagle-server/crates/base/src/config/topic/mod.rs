@@ -36,7 +36,7 @@ pub use cluster::{Cluster, EndpointType, ProxyScope, Routing, RoutingClient};
 pub use debug::{Debug, PropagationError};
 pub use encoding::Encoding;
 pub use inert::Inert;
-pub use memory::{EvictionPolicy, Memory, Policy};
+pub use memory::{EvictionPolicy, Memory, Policy, StringCompression};
 pub use monitoring::{Monitoring, ShowKeys};
 pub use network::Network;
 pub use persistence::{Fsync, Persistence, VersionCheck};

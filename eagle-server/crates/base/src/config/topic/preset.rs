@@ -48,6 +48,7 @@ impl Settings {
             }
             Preset::Cache => {
                 self.take(&[("maxmemory-policy", "allkeys-density")], is_unset);
+                self.take(&[("string-compression", "yes")], is_unset);
                 self.take(
                     &[("maxmemory", &cache_bytes(memory_bytes()).to_string())],
                     is_unset,

@@ -1,0 +1,256 @@
+//! The thread of the [`Compressor`]: when it walks the keys, and for how much of the time (`string-compression`).
+
+use crate::command::evict::{can_evict, idle_s, lfu_decayed};
+use crate::memory::density::key_count;
+use crate::node::{Node, unix_ms};
+use eagle_base::config::topic::StringCompression;
+use eagle_base::progress;
+use eagle_core::store::{Aim, Compressor, Passing, Walked, Worker};
+use eagle_persist::pace::processor_time;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread::park_timeout;
+use std::time::{Duration, Instant};
+
+/// The thread works for a turn, and then rests so many times as long as it has run: it takes a quarter of a core at most.
+const TURN: Duration = Duration::from_millis(10);
+const REST_FACTOR: u32 = 3;
+
+/// The time between two looks, and the same while compression is not used.
+const PERIOD: Duration = Duration::from_millis(100);
+const UNUSED_PERIOD: Duration = Duration::from_secs(10);
+
+/// A walk begins when one part in this many of the data has been written or freed. Each walk that gains little doubles that amount.
+const TRAFFIC_SHARE: u64 = 8;
+const TRAFFIC_BYTES_MIN: u64 = 256 << 10;
+const DOUBLINGS_MAX: u32 = 4;
+/// Little is one part in this many of that traffic.
+const GAIN_SHARE: u64 = 16;
+
+/// After less traffic, it begins after a pause that keeps such walks to about a hundredth of a core.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_PER_KEY_US: u64 = 20;
+
+/// Reads are counted for a period. The strings with many then stay plain for a while, up to one part in this many of the data.
+const READS_PERIOD: Duration = Duration::from_secs(1);
+const HOT_TIME: Duration = Duration::from_secs(60);
+const HOT_SHARE: u64 = 32;
+
+/// An LFU counter that takes some hundred uses.
+const WARM_COUNTER_MIN: u8 = 12;
+
+pub(super) fn run(node: &Node, stop: &AtomicBool) {
+    let _passing = Passing::begin();
+    let mut job = None;
+    while progress::goes_on(stop) {
+        node.halt.sit_out();
+        let mode = node.follow_compression();
+        let aim = match mode {
+            StringCompression::Yes | StringCompression::All => Aim::Compress,
+            _ if !node.keyspace.may_have_compressed() => {
+                job = None;
+                rest_unused(stop);
+                continue;
+            }
+            StringCompression::Undo => Aim::Expand,
+            _ => Aim::Count,
+        };
+        if must_wait(node, aim) {
+            node.rest(PERIOD, node.loading.current().is_some());
+            continue;
+        }
+        let (job, started) = (job.get_or_insert_with(|| Job::new(node)), processor_time());
+        if mode == StringCompression::Yes {
+            Compressor::train(&node.keyspace);
+            job.follow_reads(node);
+        }
+        let goes_on = job.walk(node, aim);
+        let rested_at = Instant::now() + REST_FACTOR * processor_time().saturating_sub(started);
+        if !goes_on {
+            // A small cache turns over within the pause of a quiet node.
+            node.rest(
+                PERIOD,
+                job.doublings == 0 && job.ended_at.elapsed() < PAUSE_MIN,
+            );
+        }
+        while let Some(left) = rested_at.checked_duration_since(Instant::now())
+            && progress::goes_on(stop)
+        {
+            park_timeout(left);
+        }
+    }
+}
+
+/// A change of the directive ends the rest, shortly before its value can be read.
+fn rest_unused(stop: &AtomicBool) {
+    let started = Instant::now();
+    park_timeout(UNUSED_PERIOD);
+    if started.elapsed() < UNUSED_PERIOD && progress::goes_on(stop) {
+        park_timeout(PERIOD);
+    }
+}
+
+fn must_wait(node: &Node, aim: Aim) -> bool {
+    let config = node.config.load();
+    let lacks_room = aim == Aim::Expand
+        && (1..node.data_bytes()).contains(&config.memory.maxmemory)
+        && !node.ignores_maxmemory(&config);
+    if lacks_room {
+        node.evicting.store(true, Relaxed);
+        node.pressure.call();
+    }
+    // Saved clocks belong to the places that the keys have now.
+    node.pressure.awaits_clocks.load(Relaxed)
+        || lacks_room
+        || node.loading.current().is_some()
+        || node.is_damaged()
+        || node.cron_paused.load(Relaxed)
+}
+
+/// The bytes that have been allocated, plus those that have been freed.
+fn traffic(node: &Node) -> u64 {
+    let keyspace = &node.keyspace;
+    keyspace.used_bytes() + 2 * (keyspace.released_bytes() + keyspace.usage().retired)
+}
+
+struct Job {
+    compressor: Compressor,
+    worker: Worker,
+    /// The aim of the last walk, the traffic at its start, and what it has added itself.
+    aim: Option<Aim>,
+    traffic: u64,
+    own_traffic: u64,
+    /// The size of the data at its start, and the traffic that had led to it.
+    data_bytes: u64,
+    cause: u64,
+    ended_at: Instant,
+    has_work: bool,
+    doublings: u32,
+    reads_at: Instant,
+    hot_at: Instant,
+}
+
+impl Job {
+    fn new(node: &Node) -> Job {
+        let now = Instant::now();
+        Job {
+            compressor: Compressor::default(),
+            worker: node.keyspace.worker(),
+            aim: None,
+            traffic: 0,
+            own_traffic: 0,
+            data_bytes: 0,
+            cause: 0,
+            ended_at: now,
+            has_work: false,
+            doublings: 0,
+            reads_at: now,
+            hot_at: now,
+        }
+    }
+
+    fn follow_reads(&mut self, node: &Node) {
+        if self.hot_at.elapsed() >= HOT_TIME {
+            self.hot_at = Instant::now();
+            self.has_work |= self.compressor.forget_hot() && !node.keyspace.is_paging();
+        }
+        if self.reads_at.elapsed() >= READS_PERIOD {
+            self.reads_at = Instant::now();
+            let (config, used) = (node.config.load(), node.data_bytes());
+            // Reads must not take the room of writes.
+            let room = match config.memory.maxmemory {
+                limit @ 1.. if !can_evict(node, &config) => limit.saturating_sub(used),
+                _ => u64::MAX,
+            };
+            let room = room.min(node.keyspace.headroom().free) / 2;
+            self.compressor.expand_hot(
+                &node.keyspace,
+                &mut self.worker,
+                room.min(used / HOT_SHARE),
+            );
+        }
+    }
+
+    fn is_due(&self, node: &Node, aim: Aim) -> bool {
+        let (keyspace, traffic) = (&node.keyspace, traffic(node));
+        // A walk of a paged pool reads it from the disk.
+        let is_paged = keyspace.is_paging();
+        let doublings = if is_paged {
+            DOUBLINGS_MAX
+        } else {
+            self.doublings
+        };
+        let data_bytes = self.data_bytes.min(keyspace.counted_bytes());
+        let much = TRAFFIC_BYTES_MIN.max(data_bytes / TRAFFIC_SHARE) << doublings;
+        let pause = match aim {
+            Aim::Expand => PAUSE_MIN,
+            _ => PAUSE_MIN + Duration::from_micros(PAUSE_PER_KEY_US * key_count(keyspace)),
+        };
+        self.aim != Some(aim)
+            || traffic >= self.traffic + self.own_traffic + much
+            || self.ended_at.elapsed() >= pause
+                && (self.has_work || traffic != self.traffic && !is_paged)
+    }
+
+    /// Walks for a turn, if that is due. Returns whether the next turn should follow soon.
+    fn walk(&mut self, node: &Node, aim: Aim) -> bool {
+        let keyspace = &node.keyspace;
+        if !self.compressor.is_walking() {
+            if !self.is_due(node, aim) {
+                return false;
+            }
+            self.cause = traffic(node).saturating_sub(self.traffic + self.own_traffic);
+            self.data_bytes = keyspace.counted_bytes();
+            self.traffic = traffic(node);
+        }
+        self.aim = Some(aim);
+        let (started, now_ms, density) = (Instant::now(), unix_ms(), keyspace.density());
+        let memory = &node.config.load().memory;
+        let is_lfu = memory.maxmemory_policy.is_lfu();
+        let is_warm = |clock| match is_lfu {
+            true if density.is_on() => density.score(clock, 1) == 0,
+            true => lfu_decayed(clock, now_ms, memory.lfu_decay_time) >= WARM_COUNTER_MIN,
+            false => idle_s(clock, now_ms) == 0,
+        };
+        let goes_on = loop {
+            if let Some(walked) = self
+                .compressor
+                .step(keyspace, &mut self.worker, aim, &is_warm)
+            {
+                self.end(node, &walked);
+                break false;
+            }
+            // The new blobs need pages before the gaps of the old ones have been closed.
+            let room = keyspace.soft_headroom();
+            if room.free < room.margin() / 2 {
+                node.pressure.call();
+                break false;
+            }
+            if started.elapsed() >= TURN {
+                break true;
+            }
+        };
+        keyspace.release_freed(&mut self.worker);
+        goes_on
+    }
+
+    fn end(&mut self, node: &Node, walked: &Walked) {
+        let keyspace = &node.keyspace;
+        let gain = walked.freed_bytes.saturating_sub(walked.written_bytes);
+        if gain > self.cause / GAIN_SHARE {
+            self.doublings = 0;
+        } else if self.cause >= TRAFFIC_BYTES_MIN.max(self.data_bytes / TRAFFIC_SHARE) {
+            self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
+        }
+        self.own_traffic = walked.freed_bytes + walked.written_bytes;
+        // Under a density policy, only writes let a key cool.
+        let will_cool = walked.has_met_warm && !keyspace.density().is_on() && !keyspace.is_paging();
+        self.has_work = walked.has_left_work || will_cool;
+        self.ended_at = Instant::now();
+        self.worker.give_back(&keyspace.pin());
+        if self.aim == Some(Aim::Expand) && !keyspace.may_have_compressed() {
+            tracing::info!(
+                "All strings are expanded: the pool no longer has the format for compression"
+            );
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! `string-compression`: what it saves, and that nothing else shows it.
+
+use std::fs;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::ops::Range;
+use std::sync::LazyLock;
+
+use eagledb_tests::damage::flip;
+use eagledb_tests::filling::call;
+use eagledb_tests::monitoring::{Watched, metric};
+use eagledb_tests::replicas::{LONG, assert_same, digest, follow, generate, number};
+use eagledb_tests::server::check_pool;
+use eagledb_tests::{Client, Launch, Server, admin, wait_until};
+
+/// Offsets in the pool: of the layout version, and of the word that names the first copy of the first dictionary.
+const LAYOUT_AT: usize = 12288;
+const COPY_AT: usize = LAYOUT_AT + 1680;
+
+fn launch(mode: &str) -> Launch {
+    Launch::eagledb().option("string-compression", mode)
+}
+
+/// About 500 bytes of JSON, whose names depend on `kind`.
+fn record(kind: u64, number: u64) -> String {
+    let mix = |seed: u64| seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let field = |at| format!("\"{:x}\":{}", mix(100 * kind + at), mix(number * at) >> 50);
+    format!("{{{}}}", Vec::from_iter((1..=20).map(field)).join(","))
+}
+
+/// Text that compression shortens by only a fifth, for tests whose data must exceed the memory.
+pub(super) fn noise(number: usize, len: usize) -> &'static str {
+    static NOISE: LazyLock<String> = LazyLock::new(|| {
+        let hash = |at: u32| BuildHasherDefault::<DefaultHasher>::default().hash_one(at);
+        let bytes = (0..1 << 17).flat_map(|at| hash(at).to_le_bytes());
+        bytes.map(|byte| char::from(b'(' + byte % 86)).collect()
+    });
+    &NOISE[number * len % (NOISE.len() - len)..][..len]
+}
+
+fn write(client: &mut Client, kind: u64, numbers: Range<u64>) {
+    let set = |number| vec!["SET".to_owned(), format!("k{number}"), record(kind, number)];
+    for batch in Vec::from_iter(numbers.map(set)).chunks(200) {
+        assert!(client.pipeline(batch).iter().all(|it| it.error().is_none()));
+    }
+}
+
+fn wait_figure(client: &mut Client, name: &str, holds: impl Fn(u64) -> bool) {
+    wait_until(name, LONG, || holds(number(client, name)));
+}
+
+fn word_at(server: &Server, at: usize) -> u64 {
+    use std::os::unix::fs::FileExt;
+    let (file, mut word) = (
+        fs::File::open(server.dir().join("eagle.pool")).unwrap(),
+        [0; 8],
+    );
+    file.read_exact_at(&mut word, at as u64).unwrap();
+    u64::from_le_bytes(word)
+}
+
+#[test]
+fn cold_strings_shrink_unnoticed_and_there_is_a_way_back() {
+    let mut watched = Watched::start(launch("no").option("maxmemory-policy", "allkeys-density"));
+    let (port, server) = (watched.port(), &mut watched.server);
+    let (mut client, mut watcher) = (server.client(), server.client());
+    write(&mut client, 0, 0..3000);
+    call(&mut client, "EXPIRE k1 9000");
+    assert_eq!(word_at(server, LAYOUT_AT), 4);
+    let (dump, data) = (call(&mut client, "DUMP k2"), digest(server));
+    call(&mut watcher, "WATCH k3").ok();
+    let facts = |client: &mut Client| {
+        let lines = ["OBJECT ENCODING k1", "OBJECT FREQ k1", "PEXPIRETIME k1"];
+        (
+            lines.map(|line| call(client, line)),
+            client.info("rdb_changes_since_last_save"),
+        )
+    };
+    let (before, used) = (facts(&mut client), number(&mut client, "pool_used_bytes"));
+
+    call(&mut client, "CONFIG SET string-compression yes").ok();
+    wait_figure(&mut client, "compression_saved_bytes", |saved| {
+        saved > 1_000_000
+    });
+    assert!(number(&mut client, "pool_used_bytes") < used - 900_000);
+    assert!(metric(port, "eagledb_compression_saved_bytes") > 1e6);
+    assert_eq!(facts(&mut client), before);
+    assert_eq!(call(&mut client, "DUMP k2"), dump);
+    call(&mut watcher, "MULTI").ok();
+    assert!(!call(&mut watcher, "EXEC").is_nil());
+    assert_eq!(word_at(server, LAYOUT_AT), 9);
+
+    assert!(call(&mut client, "MEMORY USAGE k7").int() < 300);
+    wait_until("a hot string to be expanded", LONG, || {
+        assert_eq!(
+            client.pipeline(&vec![vec!["GET", "k7"]; 50])[0].text(),
+            record(0, 7)
+        );
+        call(&mut client, "MEMORY USAGE k7").int() > 450
+    });
+
+    server.kill9();
+    check_pool(&server.dir().join("eagle.pool"));
+    server.start();
+    assert_eq!(digest(server), data);
+    let mut client = server.client();
+    call(&mut client, "CONFIG SET string-compression undo").ok();
+    wait_figure(&mut client, "compression_in_format", |is| is == 0);
+    assert_eq!((word_at(server, LAYOUT_AT), digest(server)), (8, data));
+    assert!(server.stop().success());
+    check_pool(&server.dir().join("eagle.pool"));
+}
+
+#[test]
+fn a_load_and_a_replica_take_twice_maxmemory_of_plain_strings() {
+    const LIMIT: u64 = 4_000_000;
+    let primary = launch("no").start();
+    write(&mut primary.client(), 0, 0..16_000);
+    let bounded = || {
+        launch("yes")
+            .option("maxmemory", &LIMIT.to_string())
+            .option("maxmemory-policy", "allkeys-lru")
+    };
+    let replica = bounded().start();
+    // Only writers compress then.
+    call(&mut replica.client(), "DEBUG PAUSE-CRON 1").ok();
+    follow(&replica, &primary);
+    write(&mut primary.client(), 0, 12_000..16_000);
+    assert_same(&primary, &replica);
+    assert!(number(&mut replica.client(), "used_memory") < LIMIT);
+
+    call(&mut primary.client(), "SAVE").ok();
+    let mut loader = bounded().settle();
+    fs::copy(
+        primary.dir().join("dump.rdb"),
+        loader.dir().join("dump.rdb"),
+    )
+    .unwrap();
+    loader.start();
+    assert!(number(&mut loader.client(), "used_memory") < LIMIT);
+    assert_eq!(digest(&loader), digest(&primary));
+}
+
+#[test]
+fn data_of_another_kind_get_another_dictionary() {
+    let server = launch("all").start();
+    let mut client = server.client();
+    write(&mut client, 0, 0..5000);
+    wait_until(
+        "the new kind to shrink, and the first dictionary to go",
+        LONG,
+        || {
+            write(&mut client, 1, 0..5000);
+            call(&mut client, "MEMORY USAGE k7").int() < 200 && word_at(&server, COPY_AT) == 0
+        },
+    );
+    call(&mut client, "FLUSHALL ASYNC").ok();
+    assert_eq!(number(&mut client, "compression_dictionaries"), 0);
+}
+
+#[test]
+fn a_damaged_copy_of_a_dictionary_costs_no_key() {
+    let mut server = launch("all").start();
+    write(&mut server.client(), 0, 0..200);
+    wait_figure(&mut server.client(), "compression_dictionaries", |count| {
+        count == 1
+    });
+    write(&mut server.client(), 0, 0..200);
+    let data = digest(&server);
+    assert!(server.stop().success());
+    let (pool, snapshot) = (
+        server.dir().join("eagle.pool"),
+        server.dir().join("dump.rdb"),
+    );
+    flip(&pool, word_at(&server, COPY_AT) + 300);
+    server.start();
+    assert_eq!(call(&mut server.client(), "GET k7").text(), record(0, 7));
+    server.stop();
+    let paths = [&pool, &snapshot].map(|path| path.to_str().unwrap());
+    admin::run(&["pool", "salvage", paths[0], paths[1]]).success();
+    server.start();
+    assert_eq!(digest(&server), data);
+}
+
+#[test]
+fn commands_treat_compressed_strings_like_plain_ones() {
+    let (compressed, plain) = (launch("all").start(), launch("no").start());
+    let lines = "GET k|STRLEN k|GETRANGE k 1 70|GETBIT k 10|BITCOUNT k|BITPOS k 1|BITFIELD_RO k GET u16 3|DUMP k|OBJECT ENCODING k|\
+        INCR k|INCRBYFLOAT k 1|APPEND k 5|SETRANGE k 2 ab|SETBIT k 7 1|BITFIELD k INCRBY u8 4 1|BITOP XOR k k k k|PFADD k a|\
+        EXPIRE k 9000|GETSET k v|SORT list BY * GET * ALPHA|SORT list BY *";
+    let long = |len| record(0, 1).repeat(300)[..len].to_owned();
+    let mut clients = [compressed.client(), plain.client()];
+    for client in &mut clients {
+        write(client, 0, 0..100);
+        call(client, "RPUSH list k missing");
+    }
+    for value in [
+        String::new(),
+        format!("{:090}", 1.5),
+        long(30),
+        long(9000),
+        long(128 << 10),
+    ] {
+        for line in lines.split('|') {
+            let [ours, expected] = clients.each_mut().map(|client| {
+                client.call(&["SET", "k", &value]).ok();
+                [line, "GET k", "OBJECT ENCODING k"].map(|line| call(client, line))
+            });
+            assert!(ours == expected, "{line} with {} bytes", value.len());
+        }
+    }
+    follow(&plain, &compressed);
+    generate(&compressed, 93, 1000);
+    assert_same(&compressed, &plain);
+}
