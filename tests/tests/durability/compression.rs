@@ -27,14 +27,17 @@ fn record(kind: u64, number: u64) -> String {
     format!("{{{}}}", Vec::from_iter((1..=20).map(field)).join(","))
 }
 
-/// Text that compression shortens by only a fifth, for tests whose data must exceed the memory.
-pub(super) fn noise(number: usize, len: usize) -> &'static str {
+/// `len` bytes for tests whose data must exceed the memory: `part` repeated, or if their servers compress, `part` and noise.
+pub(super) fn filler(part: &str, number: usize, len: usize) -> String {
     static NOISE: LazyLock<String> = LazyLock::new(|| {
         let hash = |at: u32| BuildHasherDefault::<DefaultHasher>::default().hash_one(at);
         let bytes = (0..1 << 17).flat_map(|at| hash(at).to_le_bytes());
         bytes.map(|byte| char::from(b'(' + byte % 86)).collect()
     });
-    &NOISE[number * len % (NOISE.len() - len)..][..len]
+    match std::env::var("EAGLEDB_ARGS").is_ok_and(|args| args.contains("string-compression")) {
+        true => part.to_owned() + &NOISE[number * len % (NOISE.len() - len)..][part.len()..len],
+        false => part.repeat(len / part.len()),
+    }
 }
 
 fn write(client: &mut Client, kind: u64, numbers: Range<u64>) {

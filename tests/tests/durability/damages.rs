@@ -111,7 +111,7 @@ fn original() -> Original {
     fill(&server);
     // More than the least memory of a paged pool.
     for number in 0..1500 {
-        let value = format!("{}{number}", super::compression::noise(number, 3500));
+        let value = format!("{}{number}", super::compression::filler("x", number, 3500));
         client
             .call(&["SET", &format!("wide:{number}"), &value])
             .ok();

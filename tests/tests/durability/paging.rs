@@ -7,7 +7,7 @@ use eagledb_tests::replicas::{assert_same, digest, fill, follow, generate, numbe
 use eagledb_tests::server::check_pool;
 use eagledb_tests::{Client, Launch, Reply, Server, skip, wait_until};
 
-use super::compression::noise;
+use super::compression::filler;
 
 const LONG: Duration = Duration::from_secs(120);
 const MEMORY_BYTES: u64 = 4 << 20;
@@ -20,7 +20,11 @@ fn key(number: usize) -> String {
 }
 
 fn value(number: usize, version: usize) -> String {
-    format!("{number:04}.{version:02},") + noise(number + 7 * version, VALUE_BYTES - 8)
+    filler(
+        &format!("{number:04}.{version:02},"),
+        number + version,
+        VALUE_BYTES,
+    )
 }
 
 fn launch() -> Launch {

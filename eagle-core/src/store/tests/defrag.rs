@@ -150,6 +150,8 @@ fn nothing_is_told_of_it_and_readers_go_on() {
 fn a_crash_in_the_middle() {
     let sim = Sim::new(32 << 20, 4);
     let (keyspace, mut worker) = open(&sim);
+    // The strings must fill several slabs.
+    keyspace.compress_at_once(crate::store::AtOnce::Nothing);
     let mut model = Model::default();
     let mut run = |op: Op, worker: &mut _| {
         exec(&keyspace, worker, std::slice::from_ref(&op), 1000).unwrap();

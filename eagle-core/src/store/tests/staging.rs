@@ -29,9 +29,9 @@ fn look(keyspace: &Keyspace, worker: &mut Worker) -> (Vec<(u8, String)>, u64, u8
     for db in 0..3 {
         for key in KEYS {
             let value = view.with_string(db, key.as_bytes(), |string| {
-                string.text().map(|text| text.to_vec())
+                string.part(0..string.len()).into_owned()
             });
-            if let Some(Some(value)) = value.unwrap() {
+            if let Some(value) = value.unwrap() {
                 found.push((db, format!("{key}={}", String::from_utf8(value).unwrap())));
             }
         }
