@@ -41,6 +41,8 @@ pub(crate) struct Services {
     pub ancestry: Mutex<(Ancestry, Option<Ancestry>)>,
     /// The cluster has made this primary a replica, and no link has come up since.
     pub is_deposed: AtomicBool,
+    /// This replica has received the data of another shard than that of its snapshot.
+    pub has_changed_shard: AtomicBool,
     /// The count of changes when the data had been loaded.
     pub changes_at_start: OnceLock<u64>,
     /// The files with data that a primary has replaced after a loss, as last measured.

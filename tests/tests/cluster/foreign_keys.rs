@@ -51,6 +51,14 @@ fn the_keys_of_a_claimed_slot_are_kept_and_can_be_restored() {
         "restore",
         "--port",
         &port,
+        "--replace",
+        file.to_str().unwrap(),
+    ]);
+    assert_eq!(served(loser, &["GET", "b"]).text(), "unaffected");
+    admin::run(&[
+        "restore",
+        "--port",
+        &port,
         "--merge",
         file.to_str().unwrap(),
     ])
@@ -74,9 +82,78 @@ fn keys_that_cannot_be_saved_outlast_commands_and_a_kill() {
     send(loser, "CLUSTER SETSLOT 0 STABLE");
     assert!(call(&mut loser.client(), "CLUSTER RESET").error().is_some());
     loser.kill9();
+    // A disk without free inodes has no marker.
+    fs::remove_file(loser.dir().join("dump.rdb.holding")).unwrap();
     fs::remove_dir(draft).unwrap();
     loser.start();
     wait_kept(loser);
+}
+
+/// Adds a replica of the first node.
+fn with_replica(launch: Launch) -> Cluster {
+    let mut cluster = filled();
+    for node in &cluster.nodes {
+        send(node, "CONFIG SET repl-diskless-sync-delay 0");
+    }
+    cluster.add_replica(launch, 0);
+    wait_linked(&cluster.nodes[3]);
+    send(&cluster.nodes[3], "CONFIG SET cluster-node-timeout 60000");
+    cluster
+}
+
+#[test]
+fn a_promoted_replica_keeps_the_keys_of_a_slot_claimed_from_its_dead_primary() {
+    let mut cluster = with_replica(Launch::eagledb());
+    let id = cluster.id(1);
+    send(
+        &cluster.nodes[1],
+        &format!("CLUSTER SETSLOT {SLOT} IMPORTING {}", cluster.id(0)),
+    );
+    cluster.nodes[0].kill9();
+    send(
+        &cluster.nodes[1],
+        &format!("CLUSTER SETSLOT {SLOT} NODE {id}"),
+    );
+    let replica = &mut cluster.nodes[3];
+    wait_until("the claim", LONG, || {
+        served(replica, &["CLUSTER", "NODES"])
+            .text()
+            .contains("0-5060")
+    });
+    replica.kill9();
+    replica.start();
+    send(replica, "CLUSTER FAILOVER TAKEOVER");
+    wait_kept(replica);
+}
+
+#[test]
+fn a_replica_that_changes_its_shard_replaces_its_snapshot() {
+    let cluster = with_replica(Launch::eagledb().option("save", "3600 1"));
+    let replica = &cluster.nodes[3];
+    send(replica, "SAVE");
+    send(replica, &format!("CLUSTER REPLICATE {}", cluster.id(1)));
+    wait_until("the new snapshot", LONG, || {
+        let snapshot = fs::read(replica.dir().join("dump.rdb")).unwrap();
+        !String::from_utf8_lossy(&snapshot).contains("precious")
+    });
+}
+
+#[test]
+fn the_status_names_slots_that_their_nodes_disagree_about() {
+    let cluster = filled();
+    let port = cluster.nodes[0].port().to_string();
+    let status = || admin::run(&["cluster", "status", "--port", &port]).success();
+    send(
+        &cluster.nodes[1],
+        &format!("CLUSTER SETSLOT 0 IMPORTING {}", cluster.id(0)),
+    );
+    assert!(status().contains("imports a slot that no node migrates"));
+    send(&cluster.nodes[1], "CLUSTER SETSLOT 0 STABLE");
+    send(
+        &cluster.nodes[0],
+        &format!("CLUSTER SETSLOT 0 NODE {}", cluster.id(1)),
+    );
+    assert!(status().contains("does not claim all slots"));
 }
 
 /// The slot has moved key by key, and a power cut has left its keys only in the source's snapshot.

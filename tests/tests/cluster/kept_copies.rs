@@ -155,6 +155,18 @@ fn a_replica_of_redis_keeps_its_copy_from_a_sibling_that_lost_data() {
 }
 
 #[test]
+fn no_copy_is_kept_after_a_failover_from_redis() {
+    let redis = Launch::redis().option("repl-diskless-sync-delay", "0");
+    let [primary, replica] = pair(redis, launch());
+    let sibling = launch().start();
+    follow(&sibling, &primary);
+    served(&sibling, &["REPLICAOF", "NO", "ONE"]);
+    write(&primary, "abandoned");
+    follow(&replica, &sibling);
+    assert!(!is_reported(&replica));
+}
+
+#[test]
 fn a_replica_with_an_unreadable_ancestry_keeps_its_copy() {
     let [mut primary, mut replica] = pair(launch(), launch());
     replica.kill9();

@@ -208,7 +208,9 @@ impl Cluster {
         // The listener has just told the gate about its copy.
         state.set_progress(self.gate.progress(lossless::clock_ms()));
         let result = change(state, *latest_ms);
-        if let (Some(slots), Some(keeper)) = (state.take_unmoved(), self.leftovers().keeper.get()) {
+        if let (Some(slots), Some(keeper)) =
+            (state.take_slots_to_hold(), self.leftovers().keeper.get())
+        {
             keeper.hold(&slots);
         }
         let mut effects = state.drain_effects().into_iter().peekable();

@@ -157,9 +157,13 @@ fn has_lost_slots(node: &Node) -> bool {
 /// This node has the data of its primary now.
 pub(in crate::command) fn inherit(node: &Node, link: &Link, primary: Option<&Announcement>) {
     node.services().is_deposed.store(false, Relaxed);
+    let stream = node.history.identity().id;
     change(node, |own| {
-        if let Some(primary) = primary {
-            (own.family, own.origin) = (primary.family, primary.origin);
+        // The replicas of another kind of server share an origin too.
+        own.origin = primary.map_or(xxh3_128(stream.as_bytes()), |it| it.origin);
+        let family = primary.map_or(own.family, |it| it.family);
+        if std::mem::replace(&mut own.family, family) != family && node.cluster.is_some() {
+            node.services().has_changed_shard.store(true, Relaxed);
         }
         own.accepted = own.origin;
         own.primary_start = primary.and_then(|it| it.starts.last().copied());

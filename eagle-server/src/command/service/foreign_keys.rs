@@ -177,7 +177,8 @@ pub(super) fn measure(node: &Node) {
         let state = state.lock();
         (state.suspected.clone(), state.measured_in)
     };
-    if before.is_empty() && measured_in == now {
+    let changes_role = topology.my_primary().is_some() && !node.following.is_replica();
+    if changes_role || before.is_empty() && measured_in == now {
         return;
     }
     // An import accounts for keys unless they were here before it, or before this process.
@@ -196,8 +197,8 @@ pub(super) fn strays(node: &Node) -> Option<String> {
     let stray = &node.services().foreign_keys.lock().stray;
     (!stray.is_empty()).then(|| {
         format!(
-            "This node has keys of {}, which other nodes serve. To move them there, send CLUSTER SETSLOT <slot> IMPORTING <owner's \
-             ID> here, and run `eagledb cluster rebalance`. To delete them, send SETSLOT STABLE and TRIMSLOTS.",
+            "This node has keys of {} without being the owner. They are the only copy, as amid a key-by-key migration, or else outdated. \
+             See \"Stray keys\" in the manual.",
             named(stray)
         )
     })

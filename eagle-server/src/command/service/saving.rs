@@ -205,7 +205,11 @@ pub fn follow_save_points(node: &Arc<Node>) {
     if node.loading.current().is_some() || node.is_damaged() || node.is_replacing_pool() {
         return;
     }
-    if let Some(point) = node.saving.due(points, changes, unix_ms() / 1000) {
+    // After a power cut, the old snapshot's offset would be compared with those of the new shard.
+    let has_changed_shard = &node.services().has_changed_shard;
+    if has_changed_shard.swap(false, Relaxed) && !points.is_empty() && file(&config).exists() {
+        has_changed_shard.fetch_or(in_background(node).is_err(), Relaxed);
+    } else if let Some(point) = node.saving.due(points, changes, unix_ms() / 1000) {
         tracing::info!(
             "{} changes in {} seconds. Saving...",
             point.changes,

@@ -123,6 +123,12 @@ impl Restore {
     }
 
     fn content(&self, classify: Classify) -> Result<Content, Failure> {
+        let name = self.backup.file_name().unwrap_or_default();
+        if self.replace && name.to_string_lossy().contains(".kept-slots-") {
+            return fail(
+                "this file has only some slots, and --replace would delete all others; use --merge",
+            );
+        }
         let pattern = self.pattern.as_ref().map(|pattern| pattern.as_bytes());
         let (stored, extras, folder) = match self.instant.replay(&self.backup, pattern, classify)? {
             Some((replayed, extras)) => (replayed.stored, extras, Some(replayed.folder)),

@@ -8,7 +8,8 @@ use crate::peer::Info;
 use crate::seed::ClusterSeed;
 use crate::waiting;
 use clap::Args;
-use eagle_cluster::{NodeFlags, SLOT_COUNT};
+use eagle_cluster::config_file::OpenSlot;
+use eagle_cluster::{NodeFlags, SLOT_COUNT, SlotSet};
 use eagle_core::text::human_bytes::human_bytes;
 use eagle_metrics::health::{Level, Reason, listed};
 use std::io;
@@ -270,6 +271,27 @@ fn changes(overview: &Overview) -> Vec<String> {
     lines
 }
 
+/// Whether the queried node assigns a slot to this one that no node claims. The answers are not of one instant, so moves excuse that.
+fn disowns_slots(overview: &Overview, node: &Entry) -> bool {
+    let mut unclaimed = node.line.slots.clone();
+    for claimed in overview
+        .answers()
+        .filter_map(|(_, it)| it.own_slots.as_ref())
+    {
+        unclaimed.subtract(claimed);
+    }
+    let is_primary = node.answer.as_ref().is_ok_and(|it| it.own_slots.is_some());
+    is_primary && !unclaimed.is_empty() && overview.moves().is_empty()
+}
+
+fn imports_alone(overview: &Overview, node: &Entry) -> bool {
+    let is_export = |mark: &OpenSlot| matches!(mark, OpenSlot::MigratingTo(_));
+    let marks = overview.answers().flat_map(|(_, it)| &it.open_slots);
+    let exported: SlotSet = marks.filter(|it| is_export(&it.1)).map(|it| it.0).collect();
+    let mut own = node.answer.iter().flat_map(|it| &it.open_slots);
+    own.any(|(slot, _)| !exported.contains(*slot))
+}
+
 /// The findings of the nodes, and those of this command, the worst first.
 fn findings(overview: &Overview, is_up: bool) -> Vec<(Finding, Vec<String>)> {
     let mut findings = overview.findings();
@@ -290,6 +312,14 @@ fn findings(overview: &Overview, is_up: bool) -> Vec<(Finding, Vec<String>)> {
         let detail = "Their owner does not answer.";
         add(Reason::SlotsUnserved, Level::Critical, detail, &|node| {
             is_down(node) && !node.line.slots.is_empty()
+        });
+        let detail = "This node does not claim all slots that others assign to it. Its directory may be an old copy.";
+        add(Reason::SlotsUnserved, Level::Critical, detail, &|node| {
+            disowns_slots(overview, node)
+        });
+        let detail = "This node imports a slot that no node migrates, so its keys there are unreachable. See \"Stray keys\" in the manual.";
+        add(Reason::WritesLeftOut, Level::Warning, detail, &|node| {
+            imports_alone(overview, node)
         });
     } else {
         let is_asked = |node: &Entry| node.line.flags.contains(NodeFlags::MYSELF);

@@ -5,8 +5,8 @@ use crate::lease::reserved_in;
 use crate::peer::{Info, field_of, items_of, number_of, part, text_of};
 use crate::release::Release;
 use crate::reshape::{Transfer, running_migrations};
-use eagle_cluster::config_file::{ClusterFile, OpenSlot};
-use eagle_cluster::{NodeFlags, NodeId};
+use eagle_cluster::config_file::{ClusterFile, NodeLine, OpenSlot};
+use eagle_cluster::{NodeFlags, NodeId, SlotSet};
 use eagle_core::resp::Reply;
 use eagle_metrics::advice::advice;
 use eagle_metrics::health::{Level, Reason};
@@ -41,6 +41,8 @@ pub struct Answer {
     /// The running atomic migrations from and to this node, each with the word for its phase.
     pub(crate) migrations: Vec<(Transfer, String)>,
     pub(crate) open_slots: Vec<(u16, OpenSlot)>,
+    /// The slots that a primary itself claims.
+    pub(crate) own_slots: Option<SlotSet>,
     pub(crate) lease_holder: Option<String>,
     pub(crate) reserved: Vec<NodeId>,
 }
@@ -85,6 +87,7 @@ impl Answer {
             hot_keys: None,
             migrations: Vec::new(),
             open_slots: Vec::new(),
+            own_slots: None,
             lease_holder: None,
             reserved: Vec::new(),
         };
@@ -102,7 +105,9 @@ impl Answer {
         }
         if info.is_primary() {
             answer.migrations = running_migrations(client, release)?;
-            answer.open_slots = open_slots(&text_of(&client.request(&["CLUSTER", "NODES"])?));
+            if let Some(own) = own_line(&text_of(&client.request(&["CLUSTER", "NODES"])?)) {
+                (answer.open_slots, answer.own_slots) = (own.open_slots, Some(own.slots));
+            }
         }
         Ok(answer)
     }
@@ -223,9 +228,8 @@ fn hot_keys(reply: &Reply) -> Option<Vec<HotKey>> {
 }
 
 /// Only a node's own line of CLUSTER NODES shows its open slots.
-fn open_slots(nodes: &str) -> Vec<(u16, OpenSlot)> {
+fn own_line(nodes: &str) -> Option<NodeLine> {
     let file = ClusterFile::parse(nodes).ok().flatten();
     let mut lines = file.into_iter().flat_map(|file| file.nodes);
-    let own = lines.find(|line| line.flags.contains(NodeFlags::MYSELF));
-    own.map_or_else(Vec::new, |line| line.open_slots)
+    lines.find(|line| line.flags.contains(NodeFlags::MYSELF))
 }

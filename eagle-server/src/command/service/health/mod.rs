@@ -206,8 +206,8 @@ fn left_out(case: &Case<'_>) -> Option<Finding> {
     if !kept.is_empty() {
         let names = Vec::from_iter(kept.iter().map(|path| path.display().to_string()));
         details.push(format!(
-            "Keys that their present primary may lack are kept in {}. Bring back the keys that you \
-             need with `eagledb restore`, and remove each file.",
+            "Keys that their present primary may lack are kept in {}, unless you have created it empty. `eagledb restore --merge \
+             --match` brings some back, over any newer values. Then remove each file.",
             listed(&names)
         ));
     }

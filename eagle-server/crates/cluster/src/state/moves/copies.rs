@@ -9,7 +9,7 @@
 //! needs them, the slot's owner claims the slot in a fresh answer, and the primary's own replicas do not claim it.
 
 use crate::SlotSet;
-use crate::moves::Stage;
+use crate::moves::{Stage, parse_ranges, ranges_text};
 use crate::state::admin::AdminError;
 use crate::state::effect::{Effect, LogLevel};
 use crate::state::node::NodeKey;
@@ -98,6 +98,7 @@ impl ClusterState {
     fn replace_marks(&mut self, marked: SlotSet) {
         if marked != *self.copies() {
             self.moves.copies.emptied.intersect_with(&marked);
+            self.moves.unmoved.intersect_with(&marked);
             self.moves.saved.copies = marked;
             self.pending.topology = true;
             self.save(false);
@@ -128,6 +129,10 @@ impl ClusterState {
         self.unmark_copies(&own);
         if self.me().is_replica() {
             return self.unmark_copies(&empty);
+        }
+        if self.moves.unmoved.intersects(&empty) {
+            self.moves.unmoved.subtract(&empty);
+            self.save(false);
         }
         let copies = &mut self.moves.copies;
         self.pending.topology |= copies.emptied != empty;
@@ -166,6 +171,7 @@ impl ClusterState {
                     self.log(LogLevel::Notice, text);
                 }
                 doomed.subtract(&slots);
+                self.hold_unmoved(&slots);
                 self.moves.copies.deleting.union_with(&slots);
                 self.effect(Effect::SlotsLost(slots));
             }
@@ -198,21 +204,46 @@ impl ClusterState {
             self.log(level, text);
             if !is_expected {
                 // A crash or a demotion may interrupt the deletion. The marks resume it.
+                self.note_unmoved(&lost);
                 self.mark_copies(&lost);
                 self.moves.copies.deleting.union_with(&lost);
                 self.moves.copies.lost.union_with(&lost);
             }
-            self.note_unmoved(&lost);
+            self.moves.to_hold.get_or_insert_default().union_with(&lost);
             self.effect(Effect::SlotsLost(lost));
         }
     }
 
+    /// Call it before the slots are marked. A move has marked its slots already.
     pub(super) fn note_unmoved(&mut self, slots: &SlotSet) {
-        self.moves.unmoved.get_or_insert_default().union_with(slots);
+        let mut unmoved = slots.clone();
+        unmoved.subtract(self.copies());
+        self.moves.unmoved.union_with(&unmoved);
     }
 
-    pub(crate) fn take_unmoved(&mut self) -> Option<SlotSet> {
-        self.moves.unmoved.take()
+    /// Call it before the deletion of these slots is requested.
+    pub(super) fn hold_unmoved(&mut self, slots: &SlotSet) {
+        let mut held = slots.clone();
+        held.intersect_with(&self.moves.unmoved);
+        held.subtract(&self.moves.copies.deleting);
+        self.moves.to_hold.get_or_insert_default().union_with(&held);
+    }
+
+    pub(crate) fn take_slots_to_hold(&mut self) -> Option<SlotSet> {
+        self.moves.to_hold.take()
+    }
+
+    /// The variable of `nodes.conf`, if it is needed.
+    pub(in crate::state) fn unmoved_text(&self) -> String {
+        match self.moves.unmoved.is_empty() {
+            true => String::new(),
+            false => format!(" unmoved {}", ranges_text(&self.moves.unmoved, "+")),
+        }
+    }
+
+    pub(in crate::state) fn load_unmoved(&mut self, text: &str) -> Result<(), &'static str> {
+        self.moves.unmoved = parse_ranges(text).ok_or("malformed unmoved")?;
+        Ok(())
     }
 
     /// Whether an administrator may change a slot by hand: not while slots move, or while it has keys that are only copies.

@@ -46,8 +46,10 @@ pub(super) struct Moves {
     taken: Vec<Taken>,
     copies: Copies,
     raise: Raise,
-    /// Slots whose keys are to be deleted although no move has copied them, for the [keeper](crate::keeper).
-    unmoved: Option<SlotSet>,
+    /// Saved: marked slots whose keys no move is known to have copied.
+    unmoved: SlotSet,
+    /// Slots for the [keeper](crate::keeper), as their deletion begins.
+    to_hold: Option<SlotSet>,
 }
 
 pub(super) enum MoveEvent<'a> {
@@ -152,7 +154,10 @@ impl ClusterState {
             MoveEvent::Claimed(claimant, slots) => self.note_claim(claimant, slots),
             MoveEvent::ShardLostSlots => self.distrust_answers(),
             MoveEvent::PrimaryLost(claimant, slots) => self.note_lost(slots.clone(), claimant),
-            MoveEvent::ReplicaLost(slots) => self.mark_copies(slots),
+            MoveEvent::ReplicaLost(slots) => {
+                self.note_unmoved(slots);
+                self.mark_copies(slots);
+            }
             MoveEvent::BecameReplica { keeps_data } => self.forget_copies(keeps_data),
             MoveEvent::SetSlot(slot) => self.note_set_slot(slot),
         }
@@ -207,10 +212,11 @@ impl ClusterState {
                 });
             }
         }
-        let mut unmoved = stale.clone();
-        unmoved.subtract(self.copies());
-        self.note_unmoved(&unmoved);
+        self.note_unmoved(stale);
+        self.hold_unmoved(stale);
         for new in moves {
+            // The keys that arrive are copies.
+            self.moves.unmoved.subtract(&new.slots);
             if new.stage == Stage::Import {
                 self.mark_copies(&new.slots);
             }
