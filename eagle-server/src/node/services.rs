@@ -47,6 +47,7 @@ pub(crate) struct Services {
     pub changes_at_start: OnceLock<u64>,
     /// The files with data that a primary has replaced after a loss, as last measured.
     pub kept_copies: Mutex<BTreeSet<PathBuf>>,
+    pub restored_at_ms: AtomicU64,
     pub foreign_keys: Mutex<ForeignKeys>,
     /// Held while their marker file changes.
     pub foreign_keys_marker: Mutex<()>,

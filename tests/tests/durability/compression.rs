@@ -10,7 +10,7 @@ use eagledb_tests::filling::call;
 use eagledb_tests::monitoring::{Watched, metric};
 use eagledb_tests::replicas::{LONG, assert_same, digest, follow, generate, number};
 use eagledb_tests::server::check_pool;
-use eagledb_tests::{Client, Launch, Server, admin, wait_until};
+use eagledb_tests::{Client, Cluster, Launch, Server, admin, wait_until};
 
 /// Offsets in the pool: of the layout version, and of the word that names the first copy of the first dictionary.
 const LAYOUT_AT: usize = 12288;
@@ -141,6 +141,45 @@ fn a_load_and_a_replica_take_twice_maxmemory_of_plain_strings() {
     loader.start();
     assert!(number(&mut loader.client(), "used_memory") < LIMIT);
     assert_eq!(digest(&loader), digest(&primary));
+
+    let (target, file) = (bounded().start(), primary.dir().join("dump.rdb"));
+    call(&mut target.client(), "DEBUG PAUSE-CRON 1").ok();
+    let port = target.port().to_string();
+    admin::run(&["restore", "--port", &port, file.to_str().unwrap()]).success();
+    assert_eq!(digest(&target), digest(&primary));
+}
+
+#[test]
+fn a_load_compresses_appended_strings_even_without_maxmemory() {
+    let mut server = launch("yes").option("appendonly", "yes").start();
+    let mut client = server.client();
+    for _ in 0..4 {
+        client.call(&["APPEND", "k", &record(0, 1)]).int();
+    }
+    assert!(server.stop().success());
+    fs::remove_file(server.dir().join("eagle.pool")).unwrap();
+    server.start();
+    assert!(call(&mut server.client(), "MEMORY USAGE k").int() < 1000);
+}
+
+#[test]
+fn the_target_of_a_move_compresses_from_the_first_key_on() {
+    let cluster = Cluster::create(vec![launch("yes"); 3]).without_failures();
+    let [mut source, mut target] = [0, 1].map(|place| cluster.nodes[place].client());
+    source.call(&["SET", "bar", &record(0, 1).repeat(4)]).ok();
+    call(&mut target, "DEBUG PAUSE-CRON 1").ok();
+    call(
+        &mut source,
+        &format!(
+            "CLUSTER MIGRATESLOTS SLOTSRANGE 5061 5061 NODE {}",
+            cluster.id(1)
+        ),
+    )
+    .ok();
+    wait_until("the move", LONG, || {
+        call(&mut target, "EXISTS bar").error().is_none()
+    });
+    assert!(call(&mut target, "MEMORY USAGE bar").int() < 1000);
 }
 
 #[test]

@@ -24,9 +24,9 @@ pub enum AtOnce {
     Nothing,
     /// Those that are set whole, and shrink.
     Shrinking,
-    /// The same, and the writer also trains dictionaries.
+    /// Also those that are changed in part, and the writer trains dictionaries.
     Loaded,
-    /// Also those that grow or are changed in part: for tests.
+    /// Also those that grow: for tests.
     All,
 }
 

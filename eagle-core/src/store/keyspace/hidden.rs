@@ -41,8 +41,7 @@ impl Keyspace {
 
     /// Whether any slot is hidden.
     #[inline]
-    #[doc(hidden)]
-    pub fn hides_slots(&self) -> bool {
+    pub(in crate::store) fn hides_slots(&self) -> bool {
         self.hidden.any.load(Relaxed)
     }
 

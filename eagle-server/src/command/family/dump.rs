@@ -256,6 +256,7 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let ttl = crate::command::request::args::parse_integer(ttl)?;
     let ttl =
         u64::try_from(ttl).map_err(|_| CommandError::new("ERR Invalid TTL value, must be >= 0"))?;
+    cx.node.note_restore(cx.now_ms);
     if cx.may_block && payload.len() >= bulk::PAYLOAD_BYTES_MIN {
         return Ok(restore_later(cx, args.argv(), options, ttl));
     }

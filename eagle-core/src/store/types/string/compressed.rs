@@ -54,7 +54,7 @@ impl Change<'_, '_> {
     #[inline(never)]
     pub(super) fn compressed_at_once(&self, plain: &[u8], form: StringForm) -> Option<Vec<u8>> {
         let (keyspace, reader) = (self.keyspace, self.writer.reader());
-        if form != StringForm::Auto && !keyspace.compression.is(AtOnce::All) {
+        if form != StringForm::Auto && keyspace.compression.is(AtOnce::Shrinking) {
             return None;
         }
         if !keyspace.compression.is(AtOnce::Shrinking)
@@ -74,8 +74,17 @@ pub(super) fn number_text<'a>(
     reader: &Reader<'a>,
     string: Compressed<'_>,
 ) -> Text<'a> {
-    Text::Bytes(match string.len() <= NUMBER_BYTES_MAX {
-        true => loan::bytes(reader.guard, keyspace.expand(reader, string)),
-        false => b"",
-    })
+    // The copy lasts as long as the pin, which a script holds for all its commands.
+    let may_be_number = |text: &Vec<u8>| {
+        let mut rest = text
+            .iter()
+            .take_while(|byte| **byte != 0)
+            .skip("-infinity".len());
+        rest.all(|byte| byte.is_ascii_hexdigit() || b".+-pP".contains(byte))
+    };
+    let text = (string.len() <= NUMBER_BYTES_MAX).then(|| keyspace.expand(reader, string));
+    Text::Bytes(
+        text.filter(may_be_number)
+            .map_or(b"", |text| loan::bytes(reader.guard, text)),
+    )
 }
