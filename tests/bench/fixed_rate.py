@@ -7,6 +7,7 @@ Latency counts from when a request was due. The page cache is written to the dis
 
   fixed_rate.py NEW
   fixed_rate.py before=OLD after=NEW --rates 1000 --seconds 3 --rounds 10
+  fixed_rate.py 'NEW --preset cache' --values text      with the preset's policy, and pieces of real text
 """
 
 import argparse
@@ -16,8 +17,10 @@ import signal
 import threading
 import time
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
+import records
 from servers import free_ports, peers
 from table import named
 from workloads import setups
@@ -29,10 +32,10 @@ RATES = (300, 3000, 15_000)
 SECONDS, WRITE_BACK_SECONDS = 4, 30
 CLIENTS, KEYS, SIZE, MAXMEMORY = 32, 2_000_000, 200, "128mb"
 # More than fit. The rare keys are loaded first, so that they are evicted first.
-LOADED_KEYS = 700_000
+LOADED_KEYS, LOAD_STEPS = 700_000, 5
 GET, SET = (b"GET", b"app:__key__"), (b"SET", b"app:__key__", b"__data__", b"EX", b"86400")
 TRAFFIC = Traffic((Command(GET, 9, "Z"), Command(SET, 1, "Z")), clients=CLIENTS, keys=KEYS, sizes=(SIZE, SIZE))
-LOAD = Traffic((Command(SET, 1, "S"),), clients=1, pipeline=200, keys=LOADED_KEYS, step=LOADED_KEYS - 1, sizes=(SIZE, SIZE))
+LOAD = Traffic((Command(SET, 1, "S"),), clients=1, pipeline=200, sizes=(SIZE, SIZE))
 PRIMARY, REPLICA = "CPU of the primary", "CPU of the replica"
 WITHOUT_IO_URING = "without io_uring"
 
@@ -53,22 +56,36 @@ def write_back(directories: Sequence[str]) -> None:
 class Cache:
     """A shard and its clients."""
 
-    def __init__(self, server: setups.Single) -> None:
-        self.server, self.unwritten_seconds = server, 0.0
+    def __init__(self, server: setups.Single, data: bytes) -> None:
+        self.server, self.data, self.unwritten_seconds = server, data, 0.0
         for node in server.processes():
             node.command += ["--appendonly", "no", "--maxmemory", MAXMEMORY]
+            node.command += ["--maxmemory-policy", "allkeys-density"] if "--preset" in node.command else []
         server.renew()
-        with contextlib.closing(self.connect(LOAD)) as loader:
-            loader.send(LOADED_KEYS, 1)
+        # Twice as many fit if they are compressed.
+        keys = LOADED_KEYS * (2 if data else 1)
+        with contextlib.closing(self.connect(replace(LOAD, keys=keys, step=keys - 1))) as loader:
+            for _ in range(LOAD_STEPS):
+                loader.send(keys // LOAD_STEPS, 1)
+                self.await_rest()
         assert int(server.info("stats")["evicted_keys"]) > 0
         self.sender = self.connect(TRAFFIC)
         self.sender.send(200_000, CLIENTS)
         self.directories = [node.dir for node in server.processes()]
         write_back(self.directories)
 
+    def await_rest(self) -> None:
+        """Lets compression catch up with the load."""
+        before = 0.0
+        while self.data and (now := self.server.cpu_seconds()) - before > 0.05:
+            before = now
+            time.sleep(0.5)
+
     def connect(self, traffic: Traffic) -> Sender:
         plan = Path(self.server.dir) / "plan"
-        write_plan(plan, [traffic])
+        if self.data:
+            plan.with_suffix(".data").write_bytes(self.data)
+        write_plan(plan, [replace(traffic, random_data=bool(self.data))])
         return Sender(self.server.endpoint(), plan)
 
     def measure(self, rates: Sequence[int], seconds: float) -> Figures:
@@ -91,14 +108,14 @@ class Cache:
 
 
 @contextlib.contextmanager
-def caches(commands: dict[str, list[str]]) -> Iterator[dict[str, Cache]]:
+def caches(commands: dict[str, list[str]], data: bytes = b"") -> Iterator[dict[str, Cache]]:
     """The server named WITHOUT_IO_URING is refused io_uring."""
     ports, found = free_ports(), {}
     with contextlib.ExitStack() as stack:
         for name, command in commands.items():
             server = setups.make(setups.NO_IO_URING if name == WITHOUT_IO_URING else setups.PRODUCTION, name, command, ports, None)
             stack.callback(server.remove)
-            found[name] = Cache(server)
+            found[name] = Cache(server, data)
             stack.callback(found[name].sender.close)
         yield found
 
@@ -109,6 +126,7 @@ def main() -> None:
     parser.add_argument("--rates", nargs="+", type=int, default=RATES)
     parser.add_argument("--seconds", type=float, default=SECONDS)
     parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--values", choices=records.KINDS, help="instead of one repeated letter")
     parser.add_argument("--no-peers", action="store_true")
     parser.add_argument("--no-io-uring", action="store_true", help="also runs the last binary without io_uring")
     options = parser.parse_args()
@@ -118,7 +136,8 @@ def main() -> None:
         commands[WITHOUT_IO_URING] = list(commands.values())[-1]
     commands |= {} if options.no_peers else named(peers())
     found: dict[str, list[Figures]] = {name: [] for name in commands}
-    with caches(commands) as running:
+    data = b"".join(records.load(options.values))[: 2 << 20] if options.values else b""
+    with caches(commands, data) as running:
         for number in range(options.rounds):
             for name in list(running)[::-1 if number % 2 else 1]:
                 found[name].append(running[name].measure(options.rates, options.seconds))

@@ -5,24 +5,23 @@ usage: misses.py [--only web07 ...] [--values json ...] TRACES EAGLEDB_BINARY [N
 
 TRACES is a folder of files NAME.trace.xz, each a sequence of big-endian 32-bit keys. The peers are Redis 8.8 and Valkey 9.1 unless
 others are named. A key is read, and written if it is missing. Each key of the trace stands for so many keys that maxmemory holds a
-tenth of all bytes. Their sizes are drawn log-uniformly, and their values are generated.
+tenth of all bytes. The values are those of records.py. EagleDB has `preset cache`, and each peer runs with LRU and with LFU.
 
-All servers first get the same maxmemory. Then each peer runs again with its better policy, and its maxmemory follows the resident
-memory that EagleDB had at the same request. Resident memory leaves out the program and its libraries.
+The peers' maxmemory follows EagleDB's resident memory, unless `--equal maxmemory` is given. Resident memory leaves out the program and
+its libraries.
 
 LRU has a clock of seconds, so a faster replay than the default makes it look worse than it is.
 """
 
 import argparse
 import contextlib
-import json
 import lzma
 import random
 import struct
 import time
-from collections.abc import Callable
 from pathlib import Path
 
+import records
 from ageing import Client
 from servers import Server, free_ports, peers
 
@@ -30,32 +29,15 @@ from servers import Server, free_ports, peers
 BATCH = 200
 LOOKS = 40
 
-# Keys share so many values.
-VALUES = 2000
-
-WORDS = __doc__.split()
 PORTS = free_ports()
-
-
-def text(chance: random.Random, size: int) -> bytes:
-    return " ".join(chance.choices(WORDS, k=size // 2 + 1)).encode()[:size]
-
-
-def document(chance: random.Random, size: int) -> bytes:
-    items = [{"id": chance.randrange(10**6), "name": text(chance, 20).decode(), "stock": chance.randrange(100)} for _ in range(size // 70)]
-    rest = size - len(json.dumps({"items": items, "note": ""}))
-    return json.dumps({"items": items, "note": text(chance, max(rest, 0)).decode()}).encode()
-
-
-KINDS: dict[str, Callable[[random.Random, int], bytes]] = {"json": document, "text": text, "random": random.Random.randbytes}
 
 
 class Cache:
     """A server, and what was seen of it."""
 
-    def __init__(self, name: str, program: str, policy: str, maxmemory: int) -> None:
-        self.name, self.program, self.policy, self.maxmemory = name, program, policy, maxmemory
-        self.server = Server(name, [program, "--maxmemory", str(maxmemory), "--maxmemory-policy", policy], next(PORTS))
+    def __init__(self, name: str, command: list[str], policy: str, maxmemory: int) -> None:
+        self.name, self.policy, self.maxmemory = name, policy, maxmemory
+        self.server = Server(name, [*command, "--maxmemory", str(maxmemory), "--maxmemory-policy", policy], next(PORTS))
         self.misses = self.missed_bytes = 0
         self.resident: list[int] = []
         self.keys: list[int] = []
@@ -79,11 +61,9 @@ class Replay:
     def __init__(self, path: Path, kind: str, options: argparse.Namespace) -> None:
         with lzma.open(path) as file:
             self.trace = [key for (key,) in struct.iter_unpack(">I", file.read(4 * options.requests))]
-        least, most = options.sizes
-        chance, keys = random.Random(1), sorted(set(self.trace))
-        values = [KINDS[kind](chance, int(least * (most / least) ** (number / VALUES))) for number in range(VALUES)]
-        self.copies = max(round(10 * options.maxmemory * VALUES / sum(map(len, values)) / len(keys)), 1)
-        chance.seed(2)
+        chance, keys = random.Random(2), sorted(set(self.trace))
+        values = records.load(kind)
+        self.copies = max(round(10 * options.maxmemory * len(values) / sum(map(len, values)) / len(keys)), 1)
         self.entries = {key: [(b"key:%d:%d" % (key, copy), chance.choice(values)) for copy in range(self.copies)] for key in keys}
         self.bytes = sum(len(value) for key in self.trace for _, value in self.entries[key])
         self.seconds = options.seconds
@@ -97,15 +77,20 @@ class Replay:
             began, step = time.monotonic(), max(BATCH // self.copies, 1)
             for first in range(0, len(self.trace), step):
                 entries = [entry for key in self.trace[first : first + step] for entry in self.entries[key]]
-                reads = b"".join(b"STRLEN %s\r\n" % key for key, _ in entries)
+                reads = b"".join(b"GET %s\r\n" % key for key, _ in entries)
                 for cache, client in zip(caches, clients, strict=True):
                     client.socket.sendall(reads)
-                    missed = {key: value for key, value in entries if client.replies.readline() == b":0\r\n"}
+                    missed = {}
+                    for key, value in entries:
+                        if client.replies.readline() == b"$-1\r\n":
+                            missed[key] = value
+                        else:
+                            assert client.replies.read(len(value) + 2).startswith(value), key
                     client.call(*((b"SET", key, value) for key, value in missed.items()))
                     cache.misses += len(missed)
                     cache.missed_bytes += sum(map(len, missed.values()))
                     if first * LOOKS >= len(cache.resident) * len(self.trace):
-                        cache.look(model)
+                        cache.look(None if cache is model else model)
                 time.sleep(max(began + self.seconds * first / len(self.trace) - time.monotonic(), 0))
 
     def report(self, title: str, caches: list[Cache], ours: Cache) -> None:
@@ -128,8 +113,8 @@ def main() -> None:
     parser.add_argument("binary")
     parser.add_argument("others", nargs="*", metavar="NAME=BINARY")
     parser.add_argument("--only", nargs="+", metavar="TRACE")
-    parser.add_argument("--values", nargs="+", choices=KINDS, default=list(KINDS))
-    parser.add_argument("--sizes", nargs=2, type=int, default=[250, 10_000], help="the least and the most bytes of a value")
+    parser.add_argument("--values", nargs="+", choices=records.KINDS, default=list(records.KINDS))
+    parser.add_argument("--equal", choices=["resident", "maxmemory"], default="resident")
     parser.add_argument("--maxmemory", type=lambda text: int(text) << 20, default="64", help="MiB")
     parser.add_argument("--requests", type=int, default=200_000, help="of each trace, at most")
     parser.add_argument("--seconds", type=float, default=180, help="of a replay, at least")
@@ -143,14 +128,10 @@ def main() -> None:
     for trace in names:
         for kind in options.values:
             replay, limit = Replay(options.traces / f"{trace}.trace.xz", kind, options), options.maxmemory
-            caches = [Cache("eagledb", options.binary, f"allkeys-{policy}", limit) for policy in ("density", "lru")]
-            caches += [Cache(name, others[name], f"allkeys-{policy}", limit) for name in others for policy in ("lru", "lfu")]
-            replay.run(caches, None)
-            replay.report(f"{trace} | {kind} | maxmemory", caches, caches[0])
-            best = [min((cache for cache in caches if cache.name == name), key=lambda cache: cache.misses) for name in others]
-            again = [Cache(cache.name, cache.program, cache.policy, limit) for cache in best]
-            replay.run(again, caches[0])
-            replay.report(f"{trace} | {kind} | resident", again, caches[0])
+            ours = Cache("eagledb", [options.binary, "--preset", "cache"], "allkeys-density", limit)
+            caches = [ours, *(Cache(name, [others[name]], f"allkeys-{policy}", limit) for name in others for policy in ("lru", "lfu"))]
+            replay.run(caches, ours if options.equal == "resident" else None)
+            replay.report(f"{trace} | {kind} | {options.equal}", caches, ours)
 
 
 if __name__ == "__main__":

@@ -99,7 +99,7 @@ class Results:
 
     def shapes(self) -> dict[str, dict[str, float]]:
         rows = self.read("memory", "table.json").get("memory", [])
-        return {row["name"]: {name: cost["used"] for name, cost in row["costs"].items()} for row in rows}
+        return {row["name"]: {name: cost["resident"] for name, cost in row["costs"].items()} for row in rows}
 
     def facts(self) -> str:
         """Names the parts beside a fact only if they differ in it, as after one was repeated with another build."""
@@ -149,7 +149,7 @@ class Results:
                  *(number(costs[name]) if name in costs else "-" for name in names), number(advantage(costs))]
                 for shape, costs in shapes.items() if shape in (*SHAPES, worst)]
         rows.append([f"**median of {len(shapes)} shapes**", "", "", "", number(median(map(advantage, shapes.values())))])
-        return table(["bytes per key or element", *names, "ratio"], rows)
+        return table(["resident bytes per key or element", *names, "ratio"], rows)
 
     def archive(self) -> str:
         path = self.directory / "archive" / "output.md"
@@ -180,11 +180,13 @@ class Results:
             yield "CPU time of that primary for a job, with the library's own workers", "; ".join(ratios)
         if cases := self.cases("cases"):
             yield f"CPU time with default settings, mean of {len(cases)} workloads", mean_of(cases)
+            groups = ("held out from tuning", "job queues, rate limiters, sessions", "a plain cache")
+            yield f"of these: {'; '.join(groups)}", "; ".join(mean_of(list(filter(GROUPS[group], cases))) for group in groups)
         if slower := [case for case in cases if case["figures"][OURS] < 1]:
             lowest = min(case["figures"][OURS] for case in slower)
             yield f"the {len(slower)} of these workloads in which **EagleDB loses**", f"{mean_of(slower)}, at worst {number(lowest)}"
         if shapes := self.shapes():
-            yield f"memory, median of {len(shapes)} shapes of data", number(median(map(advantage, shapes.values())))
+            yield f"resident memory, median of {len(shapes)} shapes of data", number(median(map(advantage, shapes.values())))
         for part, title, headline in (("tails", f"{JOBS['snapshot']}: worst, ms", "slowest write during a snapshot"),
                                       ("restart", RESTART, f"first reply after kill -9, {RESTART_KEYS:,} keys")):
             if columns := self.columns(part, title):

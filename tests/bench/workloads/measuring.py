@@ -117,6 +117,8 @@ class Bench:
             self.in_parallel(lambda server: senders.update({server: Sender(server.endpoint(), self.plan)}), result.failures)
             turns = Turns({server: senders[server] for server in self.servers if server in senders}, result)
             rounds, requests = (1, 1) if case.once_after is not None else turns.warm_up(seconds, self.rounds)
+            # The warm-up may have left work, such as freeing a large value.
+            self.await_rest()
             before = {server: lookups(server) for server in turns.senders}
             with self.profiling(case):
                 for number in range(rounds):
@@ -177,7 +179,7 @@ class Turns:
     def warm_up(self, seconds: float, rounds: int) -> tuple[int, int]:
         """Finds how many clients send, and returns the number of rounds and the requests of each.
 
-        Where one pipeline takes about as long as a measurement, the second one is the measurement, and no round follows."""
+        Where one pipeline takes about as long as a measurement, each round has one."""
         traffic = self.result.case.traffic
         depth, bound = traffic.pipeline, traffic.requests or 1 << 62
 
@@ -186,11 +188,9 @@ class Turns:
 
         # The first pipelines may compile a script or touch new memory, so the cheapest of several counts.
         cost = self.mean(depth, lambda sample: sample.cpu)
-        samples = self.send(depth)
-        cost = min(cost, statistics.fmean([sample.cpu for sample in samples.values()] or [0]))
+        cost = min(cost, self.mean(depth, lambda sample: sample.cpu))
         if cost > seconds / 2:
-            self.result.samples = samples
-            return 0, 0
+            return rounds, depth
         if HEAVY_PIPELINE < cost < seconds / 10:
             cost = min(cost, *(self.mean(depth, lambda sample: sample.cpu) for _ in range(2)))
         self.result.clients = min(traffic.clients, max(1, int(seconds / cost))) if cost > HEAVY_PIPELINE else traffic.clients

@@ -33,6 +33,8 @@
 #define QUIET_MS 3
 /* Random values start at one of so many places of the random bytes. */
 #define PLACES (1 << 20)
+/* If the file PLAN.data exists, its bytes stand for the random ones. */
+static char data_path[4096];
 #define WORD_PARTS 64
 #define LINE 200
 #define EVENTS 256
@@ -141,6 +143,8 @@ static void read_group(FILE *plan, struct group *group) {
     uint64_t *data = allocate(words, 8);
     memset(data, 'x', words * 8);
     for (long index = 0; group->random && index < words; index++) data[index] = draw();
+    FILE *given = group->random ? fopen(data_path, "rb") : NULL;
+    if (given && (fread(data, 8, words, given) != (size_t)words || fclose(given))) fail("too little data beside the plan");
     group->data = (char *)data;
 }
 
@@ -488,6 +492,7 @@ int main(int count, char **arguments) {
         check((tls = SSL_CTX_new(TLS_client_method())) != NULL);
         SSL_CTX_set_mode(tls, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
     }
+    snprintf(data_path, sizeof data_path, "%s.data", arguments[2]);
     FILE *plan = fopen(arguments[2], "r");
     check(plan != NULL);
     check((poller = epoll_create1(0)) >= 0);
