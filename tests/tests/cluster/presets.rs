@@ -120,14 +120,19 @@ fn a_cache_runs_full_in_its_container() {
         .start();
     assert_settings(&server, &format!("maxmemory={}", 256 << 20));
     let mut client = server.client();
-    for bytes in [1000, 17_000] {
-        let (value, batch) = ("v".repeat(bytes), (1 << 20) / bytes);
-        for megabyte in 0..300 {
+    // The values differ, and compression saves only about a sixth of them.
+    let noise = String::from_iter((0..2 << 20).map(|_| rand::random_range('('..'~')));
+    for (bytes, megabytes) in [(1000, 450), (17_000, 300)] {
+        let batch = (1 << 20) / bytes;
+        for megabyte in 0..megabytes {
             let keys: Vec<String> = (0..batch)
                 .map(|key| format!("{bytes}:{megabyte}:{key}"))
                 .collect();
-            let requests: Vec<Vec<&str>> =
-                keys.iter().map(|key| vec!["SET", key, &value]).collect();
+            let requests: Vec<Vec<&str>> = keys
+                .iter()
+                .zip(0..)
+                .map(|(key, at)| vec!["SET", key, &noise[at * bytes..][..bytes]])
+                .collect();
             client
                 .pipeline(&requests)
                 .iter()
