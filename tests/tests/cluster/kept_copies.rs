@@ -416,6 +416,10 @@ fn no_copy_is_kept_after_a_power_cut_with_equal_data() {
 fn no_copy_is_kept_after_a_failover_or_a_change_of_the_primary() {
     let [primary, replica] = pair(launch(), launch());
     served(&replica, &["REPLICAOF", "NO", "ONE"]);
+    served(&replica, &["SET", "bar", "tried"]);
+    follow(&replica, &primary);
+    assert!(!is_reported(&replica));
+    served(&replica, &["REPLICAOF", "NO", "ONE"]);
     served(&primary, &["SET", "bar", "abandoned"]);
     follow(&primary, &replica);
     let mut other = launch().start();

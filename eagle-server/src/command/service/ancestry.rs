@@ -221,7 +221,8 @@ pub(super) fn is_new_loss(node: &Node, link: &Link, primary: &Announcement) -> b
     // An older copy of its directory has the same origin. It branches off from this node's stream, or lacks a later start.
     let identity = node.history.identity();
     let is_shared = |id: &str| primary.extent.ids.iter().any(|(theirs, _)| theirs == id);
-    let is_branch = identity.names().any(|(id, _)| is_shared(id));
+    let has_restarted = own.primary_start != primary.starts.last().copied();
+    let is_branch = has_restarted && identity.names().any(|(id, _)| is_shared(id));
     let lacks_start = own
         .primary_start
         .is_some_and(|start| !primary.starts.contains(&start));
