@@ -289,7 +289,8 @@ fn the_data_port_presents_a_single_server_except_to_tools() {
     assert_eq!(ports, shape.sentinels[..2]);
 
     let (mut client, mut subscriber) = (primary.client(), shape.sentinel());
-    call(&mut subscriber, "PSUBSCRIBE *");
+    // The pattern leaves out the sentinel's own events, which may come at any time.
+    call(&mut subscriber, "PSUBSCRIBE n*");
     call(&mut client, "PUBLISH news private");
     for line in ["SELECT 31", "SET b 2", "SWAPDB 0 31"] {
         call(&mut client, line).ok();

@@ -85,6 +85,9 @@ fn a_cache_takes_values_of_changing_sizes_and_so_does_its_replica() {
         ])
         .ok();
     change_values(&primary);
+    // Otherwise the comparison's own requests may evict keys between the two digests.
+    let mut client = primary.client();
+    client.call(&["CONFIG", "SET", "maxmemory", "0"]).ok();
     assert_same(&primary, &replica);
     assert!(!replica.log().contains("no room"), "{}", replica.log());
     check(primary);
