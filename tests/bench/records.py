@@ -24,7 +24,18 @@ def random_bytes() -> list[bytes]:
     return [chance.randbytes(int(250 * 40 ** chance.random())) for _ in range(20_000)]
 
 
-KINDS: dict[str, Callable[[], list[bytes]]] = {"json": crate_versions, "text": debian_packages, "random": random_bytes}
+def short_random_bytes() -> list[bytes]:
+    """From 100 to 300 bytes."""
+    chance = random.Random(1)
+    return [chance.randbytes(chance.randint(100, 300)) for _ in range(20_000)]
+
+
+KINDS: dict[str, Callable[[], list[bytes]]] = {
+    "json": crate_versions,
+    "text": debian_packages,
+    "random": random_bytes,
+    "short-random": short_random_bytes,
+}
 
 
 def load(kind: str) -> list[bytes]:

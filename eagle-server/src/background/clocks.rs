@@ -38,7 +38,7 @@ const REQUEST_TIME: Duration = Duration::from_secs(10);
 
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// When to copy the clocks. Without writes each pause is twice the last, so that reads cause no steady work.
+/// When to copy the clocks. Unless writes end it, each pause is twice the last, so that reads cause no steady work.
 struct Schedule {
     copied_at: Instant,
     pause: Duration,
@@ -64,14 +64,9 @@ impl Schedule {
         if waited < least || !is_outdated && waited < self.pause {
             return false;
         }
-        let pause = if is_outdated {
-            least
-        } else {
-            PAUSE_MAX.min(2 * self.pause)
-        };
         *self = Schedule {
             copied_at: Instant::now(),
-            pause,
+            pause: PAUSE_MAX.min(2 * waited),
             written,
         };
         true

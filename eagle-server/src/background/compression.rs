@@ -29,6 +29,8 @@ const GAIN_SHARE: u64 = 16;
 /// After less traffic, it begins after a pause that keeps such walks to about a hundredth of a core.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_PER_KEY_US: u64 = 20;
+/// A replica compresses as it writes, so its walks mostly count.
+const REPLICA_PAUSE_PER_KEY_US: u64 = 200;
 
 /// Reads are counted for a period. The strings with many then stay plain for a while, up to one part in this many of the data.
 const READS_PERIOD: Duration = Duration::from_secs(1);
@@ -181,10 +183,12 @@ impl Job {
         };
         let data_bytes = self.data_bytes.min(keyspace.counted_bytes());
         let much = TRAFFIC_BYTES_MIN.max(data_bytes / TRAFFIC_SHARE) << doublings;
-        let pause = match aim {
-            Aim::Expand => PAUSE_MIN,
-            _ => PAUSE_MIN + Duration::from_micros(PAUSE_PER_KEY_US * key_count(keyspace)),
+        let per_key_us = match aim {
+            Aim::Expand => 0,
+            _ if node.following.is_replica() && !self.has_work => REPLICA_PAUSE_PER_KEY_US,
+            _ => PAUSE_PER_KEY_US,
         };
+        let pause = PAUSE_MIN + Duration::from_micros(per_key_us * key_count(keyspace));
         self.aim != Some(aim)
             || traffic >= self.traffic + self.own_traffic + much
             || self.ended_at.elapsed() >= pause

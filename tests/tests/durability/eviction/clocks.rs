@@ -149,11 +149,11 @@ fn clocks_are_told_only_to_a_possible_replica() {
     let server = start("allkeys-lru");
     let client = &mut server.client();
     each(client, "SET", "key", 0..2, &["v"]);
-    assert_eq!(must(client, "REPLCONF clocks 0").items().len(), 7);
-    for cursor in ["4294967295", "545460846592"] {
+    for (cursor, keys) in [("0", 2), ("4294967295", 0), ("545460846592", 0)] {
+        let reply = client.call(&["REPLCONF", "clocks", cursor]);
         assert_eq!(
-            client.call(&["REPLCONF", "clocks", cursor]).items().len(),
-            3
+            reply.items()[3].bytes().unwrap().len(),
+            keys * (6 + "key:0".len())
         );
     }
     client.call(&["REPLCONF", "clocks", "-1"]).expect_error();

@@ -1,7 +1,8 @@
 //! `REPLCONF clocks CURSOR`: a replica reads the access clocks of its primary, since reads are not in the replication stream.
 //!
-//! The reply is an array: the next cursor, the kind of the clocks, the present tick, and then each key and its clock. A cursor is that
-//! of SCAN, with the database in the upper 32 bits. Zero begins and ends.
+//! The reply is an array: the next cursor, the kind of the clocks, the present tick, and a string with the keys. Each key follows its
+//! clock in four bytes and its length in two, little-endian. A cursor is that of SCAN, with the database in the upper 32 bits. Zero begins
+//! and ends.
 
 use crate::command::notify::clock::{counts_uses, idle_s};
 use crate::command::request::args::parse_integer;
@@ -11,7 +12,7 @@ use crate::command::request::permission::may_run;
 use crate::node::{Node, unix_ms};
 use crate::session::Observer;
 use eagle_core::resp::{Reply, ReplyLimits};
-use eagle_core::store::{Access, DATABASES_MAX};
+use eagle_core::store::{Access, DATABASES_MAX, PREFETCH_MAX};
 
 /// About so many keys are in a reply. Those with longer names are left out.
 const KEYS: usize = 512;
@@ -54,7 +55,9 @@ pub(in crate::command) fn reply(cx: &mut Context<'_>, cursor: &[u8]) -> Outcome 
             .view
             .scan(db, u64::from(cursor as u32), KEYS, &mut |entry, is_live| {
                 if is_live && entry.key().len() <= KEY_BYTES_MAX {
-                    found.push((entry.key(), entry.clock()));
+                    found.extend(entry.clock().to_le_bytes());
+                    found.extend((entry.key().len() as u16).to_le_bytes());
+                    found.extend_from_slice(entry.key());
                 }
             });
         let next_db = match inside {
@@ -63,15 +66,24 @@ pub(in crate::command) fn reply(cx: &mut Context<'_>, cursor: &[u8]) -> Outcome 
         };
         next = u64::from(next_db.unwrap_or(0)) << 32 | inside;
     }
-    cx.out.array(3 + 2 * found.len());
+    cx.out.array(4);
     cx.out.unsigned(next);
     cx.out.integer(keyspace.clock_kind().into());
     cx.out.integer(keyspace.density().tick().into());
-    for (key, clock) in found {
-        cx.out.bulk(key);
-        cx.out.integer(clock.into());
-    }
+    cx.out.bulk(&found);
     Ok(Flow::Done)
+}
+
+fn unpack(mut packed: &[u8]) -> Option<(Vec<&[u8]>, Vec<u32>)> {
+    let (mut keys, mut clocks) = (Vec::new(), Vec::new());
+    while let Some((clock, rest)) = packed.split_first_chunk() {
+        let (len, rest) = rest.split_first_chunk()?;
+        let (key, rest) = rest.split_at_checked(u16::from_le_bytes(*len).into())?;
+        keys.push(key);
+        clocks.push(u32::from_le_bytes(*clock));
+        packed = rest;
+    }
+    Some((keys, clocks))
 }
 
 /// Takes the clocks of the reply to `cursor`. Returns the next cursor, if the replica should go on.
@@ -80,14 +92,15 @@ pub(crate) fn take(node: &Node, cursor: u64, reply: &[u8]) -> Option<u64> {
     let (Array(items), _) = Reply::parse(reply, &ReplyLimits::default()).ok()?? else {
         return None;
     };
-    let [Integer(next), Integer(kind), Integer(tick), pairs @ ..] = &items[..] else {
+    let [Integer(next), Integer(kind), Integer(tick), Bulk(packed)] = &items[..] else {
         return None;
     };
     let (keyspace, db, now_ms) = (&node.keyspace, cursor >> 32, unix_ms());
     if *kind != i64::from(keyspace.clock_kind()) || db >= DATABASES_MAX as u64 {
         return None;
     }
-    if !pairs.is_empty() {
+    let (keys, clocks) = unpack(packed)?;
+    if !keys.is_empty() {
         keyspace.density().set_tick(*tick as u16);
     }
     // The replica's own clients read too.
@@ -97,14 +110,13 @@ pub(crate) fn take(node: &Node, cursor: u64, reply: &[u8]) -> Option<u64> {
     };
     let (mut worker, guard) = (keyspace.worker(), keyspace.pin());
     let view = keyspace.view(&mut worker, &guard, Access::LockFree, 0);
-    for pair in pairs.chunks(2) {
-        let [Bulk(key), Integer(clock)] = pair else {
-            return None;
-        };
-        let clock = *clock as u32;
-        view.note_uses(db as u8, [&key[..]], |own| {
-            if is_better(own, clock) { own } else { clock }
-        });
+    for (keys, clocks) in keys.chunks(PREFETCH_MAX).zip(clocks.chunks(PREFETCH_MAX)) {
+        keyspace.prefetch(&guard, db as u8, keys);
+        for (&key, &clock) in keys.iter().zip(clocks) {
+            view.note_uses(db as u8, [key], |own| {
+                if is_better(own, clock) { own } else { clock }
+            });
+        }
     }
     Some(*next as u64).filter(|next| *next > cursor)
 }
