@@ -177,6 +177,21 @@ fn every_command_with_keys_is_answered_as_by_the_owner() {
 /// A command without keys runs on the node that gets it. In a transaction on another node it is refused at once,
 /// unless the document says that it can run anywhere.
 #[test]
+fn a_wrong_number_of_keys_does_not_abort_a_transaction_elsewhere() {
+    let cluster = cluster();
+    let mut client = cluster.nodes[0].client();
+    for line in ["MULTI", "ZDIFF 0 foo", "INCR foo", "BLMPOP 0 x foo LEFT"] {
+        assert_eq!(
+            eagledb_tests::filling::call(&mut client, line).error(),
+            None
+        );
+    }
+    let reply = client.call(&["EXEC"]);
+    let errors = reply.items().iter().map(|item| item.error().is_some());
+    assert_eq!(Vec::from_iter(errors), [true, false, true]);
+}
+
+#[test]
 fn commands_without_keys_are_no_part_of_a_transaction_elsewhere() {
     let cluster = cluster();
     let document = document();

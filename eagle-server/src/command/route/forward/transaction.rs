@@ -110,8 +110,10 @@ pub(in crate::command) fn queue(
 
 /// Whether a command without keys may be part of a transaction elsewhere.
 fn keyless(entry: &Entry, at: &str) -> Result<(), CommandError> {
+    use Forwarding::{Anywhere, Owner, Split, Transaction, Wait};
     // Of the commands about transactions only UNWATCH is queued. It does nothing there: EXEC forgets the watched keys.
-    if let Forwarding::Anywhere | Forwarding::Transaction = entry.command.forwarding() {
+    // The last three kinds lack keys if their arguments are wrong. That fails at any node, and must not abort the transaction.
+    if let Anywhere | Transaction | Owner | Split { .. } | Wait(_) = entry.command.forwarding() {
         return Ok(());
     }
     Err(CommandError::owned(format!(
