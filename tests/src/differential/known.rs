@@ -428,6 +428,15 @@ pub(super) const KNOWN: &[Known] = &[
         ..STATE
     },
     Known {
+        name: "the error for an unknown policy lists those of 7.0",
+        references: &[Redis88],
+        requests: &["config set *maxmemory-policy *"],
+        ours: &["-ERR CONFIG SET failed (*'maxmemory-policy') - *allkeys-random, noeviction"],
+        theirs: &["-ERR CONFIG SET failed (*'maxmemory-policy') - *allkeys-lrm, noeviction"],
+        example: "CONFIG SET maxmemory-policy none",
+        ..STATE
+    },
+    Known {
         name: "maxmemory-samples has the range of 7.0",
         references: LATER,
         requests: &["config set *maxmemory-samples *"],
