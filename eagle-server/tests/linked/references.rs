@@ -115,7 +115,7 @@ fn the_reference_of_the_commands_is_current() {
     for (group, mut entries) in groups {
         entries.sort_by_key(|entry| entry.full_name.replace('|', " "));
         text += &format!("\n## {group}\n");
-        let columns = ["command", "arguments", "flags", "since"];
+        let columns = ["command", "arguments", "since"];
         text += &table_of(&columns, command_rows(&entries));
     }
     check("commands.md", &text);
@@ -184,7 +184,7 @@ fn check(name: &'static str, wanted: &str) {
     );
 }
 
-const OPTION_COLUMNS: [&str; 3] = ["argument", "default", "meaning"];
+const OPTION_COLUMNS: [&str; 2] = ["argument", "meaning"];
 const SHARED_HEADINGS: [&str; 2] = ["Authentication", "TLS"];
 
 /// An option that so many commands have is described once.
@@ -274,11 +274,13 @@ fn option_row(option: &Arg) -> String {
     let end_of_options = if option.is_last_set() { "-- " } else { "" };
     let name = format!("{}{end_of_options}{option}", short.unwrap_or_default());
     let default = match option.get_default_values() {
-        [value] if option.get_action().takes_values() => code(&value.to_string_lossy()),
+        [value] if option.get_action().takes_values() => {
+            format!(" Default: {}.", code(&value.to_string_lossy()))
+        }
         _ => String::new(),
     };
     let help = option.get_help().expect("it has a help text").to_string();
-    row(&[&code(&name), &default, &sentence(&help)])
+    row(&[&code(&name), &(sentence(&help) + &default)])
 }
 
 /// Commands of one container or module share a row if they differ only in their names.
@@ -294,7 +296,7 @@ fn command_rows(entries: &[&Entry]) -> Vec<String> {
         }
     }
     rows.iter()
-        .map(|((_, [syntax, flags, since]), names)| row(&[&names.join(", "), syntax, flags, since]))
+        .map(|((_, [syntax, since]), names)| row(&[&names.join(", "), syntax, since]))
         .collect()
 }
 
@@ -316,8 +318,8 @@ fn without_repeats(syntax: &str) -> String {
     syntax.to_owned()
 }
 
-/// The arguments, the flags and the first version of a command.
-fn command_cells(entry: &Entry) -> [String; 3] {
+/// The arguments and the first version of a command.
+fn command_cells(entry: &Entry) -> [String; 2] {
     let (name, docs) = (entry.full_name.as_str(), &entry.command.docs);
     let container = name.split('|').next().unwrap_or(name);
     let version = docs.since.strip_suffix(".0").unwrap_or(docs.since);
@@ -336,7 +338,6 @@ fn command_cells(entry: &Entry) -> [String; 3] {
     }
     [
         code(&without_repeats(&ANNOTATIONS.replace_all(docs.syntax, ""))),
-        entry.command.flags.names().collect::<Vec<_>>().join(" "),
         since,
     ]
 }
