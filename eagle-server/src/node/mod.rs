@@ -4,6 +4,7 @@ pub(crate) mod archiving;
 mod compression;
 pub(crate) mod cursors;
 pub(crate) mod debug_sleep;
+pub(crate) mod lasting_slots;
 mod later_counts;
 pub(crate) mod paging;
 pub(crate) mod quiet;

@@ -3,6 +3,7 @@
 use super::Node;
 use super::archiving::Archiving;
 use super::cursors::Cursors;
+use super::lasting_slots::LastingSlots;
 use super::series_counts::SeriesCounts;
 use crate::indexing::Indexes;
 use crate::repl::ancestry::Ancestry;
@@ -49,6 +50,8 @@ pub(crate) struct Services {
     pub kept_copies: Mutex<BTreeSet<PathBuf>>,
     pub restored_at_ms: AtomicU64,
     pub foreign_keys: Mutex<ForeignKeys>,
+    /// The slots that their recorded owner does not claim.
+    pub unclaimed_slots: Mutex<LastingSlots>,
     /// Held while their marker file changes.
     pub foreign_keys_marker: Mutex<()>,
     pub repair: super::repair::Repair,
@@ -224,6 +227,8 @@ pub(crate) struct ForeignKeys {
     pub suspected: SlotSet,
     /// So has the one before.
     pub stray: SlotSet,
+    /// The slots that are imported key by key, and have keys.
+    pub imports: LastingSlots,
     /// The topology's version at the last measurement, and whether the node was a replica.
     pub measured_in: Option<(u64, bool)>,
 }

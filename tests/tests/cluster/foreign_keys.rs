@@ -5,6 +5,7 @@ use crate::lossless::served;
 use crate::lost_data::cut_power;
 use eagledb_tests::filling::call;
 use eagledb_tests::replicas::{LONG, wait_linked};
+use eagledb_tests::tool::Finished;
 use eagledb_tests::{Cluster, Launch, Server, admin, wait_until};
 use std::fs;
 
@@ -196,4 +197,95 @@ fn stray_keys_are_kept_when_their_node_joins_another_shard() {
     );
     wait_kept(source);
     wait_linked(source);
+}
+
+fn rebalance(cluster: &Cluster) -> Finished {
+    let port = cluster.nodes[2].port().to_string();
+    admin::run(&["cluster", "rebalance", "--port", &port, "--yes"])
+}
+
+/// Sends CLUSTER SETSLOT to one node, with the ID of another.
+fn set_slot(cluster: &Cluster, node: usize, action: &str, other: usize) {
+    send(
+        &cluster.nodes[node],
+        &format!("CLUSTER SETSLOT {SLOT} {action} {}", cluster.id(other)),
+    );
+}
+
+fn assert_served(cluster: &Cluster) {
+    let has_key = |node: &Server| {
+        let reply = call(&mut node.client(), "EXISTS bar");
+        reply.error().is_none() && reply.int() == 1
+    };
+    assert!(cluster.nodes.iter().any(has_key));
+    wait_until("the finding to end", LONG, || {
+        !cluster.nodes.iter().any(is_reported)
+    });
+}
+
+#[test]
+fn stray_keys_are_merged_only_when_their_owner_migrates_the_slot() {
+    let cluster = with_stray_keys();
+    set_slot(&cluster, 0, "IMPORTING", 1);
+    assert!(rebalance(&cluster).failure().contains("stray keys"));
+    set_slot(&cluster, 1, "MIGRATING", 0);
+    rebalance(&cluster).success();
+    assert_served(&cluster);
+}
+
+#[test]
+fn moved_keys_in_the_snapshot_of_a_present_or_future_replica_are_kept() {
+    for (older, newer) in [(3, 0), (0, 3)] {
+        let mut cluster = with_replica(Launch::eagledb());
+        // Offset 0 would count as none in the comparison.
+        send(&cluster.nodes[0], "SET b replicated");
+        send(&cluster.nodes[older], "SAVE");
+        cluster.move_slot(SLOT, 0, 1);
+        cluster.wait_agreed();
+        wait_until("the deletion", LONG, || {
+            served(&cluster.nodes[3], &["DBSIZE"]).int() == 1
+        });
+        wait_until("the end of the replica's mark", LONG, || {
+            !fs::read_to_string(cluster.nodes[3].dir().join("nodes.conf"))
+                .unwrap()
+                .contains("unmoved")
+        });
+        send(&cluster.nodes[newer], "SAVE");
+        cluster.nodes.iter_mut().for_each(cut_power);
+        cluster.nodes.iter_mut().for_each(Server::start);
+        wait_kept(&cluster.nodes[older]);
+    }
+}
+
+fn wait_finding(node: &Server, text: &str) {
+    send(node, "CONFIG SET cluster-node-timeout 10000");
+    wait_until(text, LONG, || health(node).contains(text));
+}
+
+#[test]
+fn health_reports_an_import_that_its_source_has_forgotten() {
+    let cluster = filled();
+    set_slot(&cluster, 1, "IMPORTING", 0);
+    set_slot(&cluster, 0, "MIGRATING", 1);
+    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    send(
+        source,
+        &format!("MIGRATE 127.0.0.1 {} bar 0 60000", target.port()),
+    );
+    send(source, &format!("CLUSTER SETSLOT {SLOT} STABLE"));
+    wait_finding(target, "slot 5061 to this node has stalled");
+    rebalance(&cluster).success();
+    assert_served(&cluster);
+}
+
+#[test]
+fn health_reports_a_slot_that_no_node_claims() {
+    let cluster = filled();
+    send(&cluster.nodes[0], "DEL bar");
+    set_slot(&cluster, 0, "NODE", 1);
+    wait_finding(&cluster.nodes[1], "for slot 5061");
+    (0..3).for_each(|node| set_slot(&cluster, node, "NODE", 1));
+    wait_until("the finding to end", LONG, || {
+        !health(&cluster.nodes[1]).contains("slot 5061")
+    });
 }

@@ -767,3 +767,25 @@ fn a_promoted_node_acknowledges_no_write_before_its_first_base_is_complete() {
     node.start();
     assert_eq!(value(&[node]), "new");
 }
+
+#[test]
+fn health_is_critical_while_writes_wait_for_a_base_that_has_failed() {
+    let launch = fsyncing(Launch::eagledb()).option("repl-diskless-sync-delay", "0");
+    let [primary, node] = [launch.clone().start(), launch.start()];
+    served(&primary, &["SET", "bar", "old"]);
+    let blocked = (2..50).map(|number| {
+        node.dir()
+            .join(format!("appendonlydir/appendonly.aof.{number}.base.rdb"))
+    });
+    blocked
+        .clone()
+        .for_each(|path| std::fs::create_dir(path).unwrap());
+    follow(&node, &primary);
+    served(&node, &["REPLICAOF", "NO", "ONE"]);
+    wait_until("the finding", LONG, || {
+        crate::kept_copies::health(&node).contains("Writes wait for one that succeeds")
+    });
+    blocked.for_each(|path| std::fs::remove_dir(path).unwrap());
+    node.client().call(&["BGREWRITEAOF"]);
+    node.client().call(&["SET", "bar", "new"]).ok();
+}

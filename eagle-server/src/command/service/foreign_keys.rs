@@ -6,18 +6,24 @@
 use super::ancestry::{beside_snapshot, is_pure_cache};
 use super::kept_copy::{self, OF_SLOTS, RETRY_PAUSE};
 use super::moves::has_keys;
+use crate::node::lasting_slots::LastingSlots;
 use crate::node::{Node, unix_ms};
 use eagle_base::whole_file::sync_folder;
+use eagle_cluster::config_file::OpenSlot;
 use eagle_cluster::keeper::{self, Keeper};
-use eagle_cluster::{SLOT_COUNT, SlotSet, Topology};
+use eagle_cluster::moves::ranges_text;
+use eagle_cluster::{Cluster, SLOT_COUNT, SlotSet, Topology};
 use eagle_core::pmem::try_undamaged;
 use eagle_core::store::{Access, DATABASES_MAX};
 use std::fs::{self, File};
-use std::sync::atomic::Ordering::Acquire;
+use std::sync::atomic::Ordering::{Acquire, Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 const MARKER: &str = "holding";
+
+/// Keys count as arriving for so long after a RESTORE.
+const ARRIVING_MS: u64 = 2000;
 
 struct NodeKeeper(Weak<Node>);
 
@@ -56,7 +62,14 @@ pub(crate) fn start(node: &Arc<Node>) {
             let _ = fs::remove_file(marker);
         }
     }
-    node.services().foreign_keys.lock().suspected = unhidden(node, &topology);
+    if topology.my_primary().is_some() && node.opened.0.created {
+        // The files may be older than a move whose target has lost the keys too.
+        hold(node, &of_other_shards(&topology));
+        keeper::wake(cluster);
+    }
+    let found = unhidden(node, &topology);
+    let mut state = node.services().foreign_keys.lock();
+    (state.stray, state.suspected) = (found.clone(), found);
 }
 
 /// Those of the slots that have keys, or all if a damaged pool cannot tell.
@@ -81,12 +94,27 @@ fn hold(node: &Node, slots: &SlotSet) {
     }
 }
 
-/// This primary joins another shard, whose data will replace its own.
-pub(super) fn hold_strays(node: &Node) {
-    if let Some(cluster) = &node.cluster {
-        let suspected = node.services().foreign_keys.lock().suspected.clone();
-        hold(node, &suspected);
-        keeper::wake(cluster);
+/// This primary becomes a replica. Its own shard has its stray keys too, unless they were loaded from files.
+pub(super) fn hold_strays(node: &Node, stays_in_shard: bool) {
+    let Some(cluster) = &node.cluster else {
+        return;
+    };
+    let mut slots = node.services().foreign_keys.lock().suspected.clone();
+    if !stays_in_shard {
+        slots.union_with(&node.services().foreign_keys.lock().imports.all());
+    } else if !node.opened.0.created {
+        return;
+    }
+    hold(node, &slots);
+    keeper::wake(cluster);
+}
+
+/// The line of CLUSTER INFO, if there are stray slots.
+pub(in crate::command) fn info_text(node: &Node) -> String {
+    let stray = &node.services().foreign_keys.lock().stray;
+    match stray.is_empty() {
+        true => String::new(),
+        false => format!("cluster_stray_slots:{}\r\n", ranges_text(stray, "+")),
     }
 }
 
@@ -160,10 +188,15 @@ fn unhidden(node: &Node, topology: &Topology) -> SlotSet {
     if node.following.is_replica() || node.is_damaged() {
         return SlotSet::new();
     }
-    let is_foreign = |slot: &u16| topology.owner(*slot).is_some() && !topology.is_mine(*slot);
+    filled(node, &of_other_shards(topology))
+}
+
+/// Leaves out the slots with copies of a move.
+fn of_other_shards(topology: &Topology) -> SlotSet {
+    let is_foreign = |slot: &u16| topology.owner(*slot).is_some() && !topology.is_my_shards(*slot);
     let mut foreign: SlotSet = (0..SLOT_COUNT).filter(is_foreign).collect();
     foreign.subtract(topology.hidden());
-    filled(node, &foreign)
+    foreign
 }
 
 /// Finds the stray slots. Call it once a second. A slot counts from its second time, as its deletion may be under way.
@@ -178,7 +211,11 @@ pub(super) fn measure(node: &Node) {
         (state.suspected.clone(), state.measured_in)
     };
     let changes_role = topology.my_primary().is_some() && !node.following.is_replica();
-    if changes_role || before.is_empty() && measured_in == now {
+    if changes_role {
+        return;
+    }
+    measure_imports(node, cluster);
+    if before.is_empty() && measured_in == now {
         return;
     }
     // An import accounts for keys unless they were here before it, or before this process.
@@ -190,6 +227,28 @@ pub(super) fn measure(node: &Node) {
     let mut state = state.lock();
     state.stray = found.iter().filter(|it| before.contains(*it)).collect();
     (state.suspected, state.measured_in) = (found, now);
+}
+
+/// The bus does not tell whether a source still migrates a slot. So an import counts as stalled when no more keys arrive.
+fn measure_imports(node: &Node, cluster: &Cluster) {
+    let (services, mut open) = (node.services(), cluster.look(|state| state.open_slots()));
+    open.retain(|_, end| matches!(end, OpenSlot::ImportingFrom(_)) && !node.following.is_replica());
+    let slots = filled(node, &open.into_keys().collect());
+    let imports = &mut services.foreign_keys.lock().imports;
+    if services.restored_at_ms.load(Relaxed).abs_diff(unix_ms()) < ARRIVING_MS {
+        *imports = LastingSlots::default();
+    }
+    imports.observe(&slots);
+}
+
+/// The report of the stalled imports.
+pub(super) fn stalled_imports(node: &Node) -> Option<String> {
+    let state = node.services().foreign_keys.lock();
+    let mut slots = state.imports.lasting(&node.config.load());
+    slots.subtract(&state.stray);
+    (!slots.is_empty()).then(|| format!(
+            "The key-by-key migration of {} to this node has stalled. If its source has failed over, the moved keys are unreachable. \
+             `eagledb cluster rebalance` finishes it.", named(&slots)))
 }
 
 /// The report of the stray slots.
@@ -204,7 +263,7 @@ pub(super) fn strays(node: &Node) -> Option<String> {
     })
 }
 
-fn named(slots: &SlotSet) -> String {
+pub(super) fn named(slots: &SlotSet) -> String {
     let first = slots.iter().next().unwrap_or_default();
     match slots.len() {
         0 | 1 => format!("slot {first}"),

@@ -6,8 +6,9 @@ use crate::layout::Layout;
 use crate::outcome::{Failure, counted, fail};
 use crate::peer::Peer;
 use crate::release::Release;
-use eagle_cluster::NodeId;
 use eagle_cluster::config_file::OpenSlot;
+use eagle_cluster::moves::parse_ranges;
+use eagle_cluster::{NodeId, SlotSet};
 use std::collections::BTreeSet;
 
 pub(super) struct Report {
@@ -19,6 +20,8 @@ pub(super) struct Report {
     pub is_up: bool,
     /// Only those of a primary.
     pub open_slots: Vec<(u16, OpenSlot)>,
+    /// The slots of other nodes in which it has keys that may be outdated.
+    pub stray_slots: SlotSet,
     /// Only the running migrations of a primary.
     pub migrations: Vec<Migration>,
 }
@@ -72,6 +75,7 @@ impl Report {
             known: layout.members.iter().map(|member| member.line.id).collect(),
             is_up: cluster_info.text("cluster_state") == "ok",
             open_slots: (line.open_slots.iter().copied().filter(|_| is_primary)).collect(),
+            stray_slots: parse_ranges(cluster_info.text("cluster_stray_slots")).unwrap_or_default(),
             migrations,
         };
         Ok((report, layout))

@@ -95,6 +95,12 @@ impl ClusterState {
         Some(owner)
     }
 
+    /// The slots that their recorded owner no longer claims.
+    #[doc(hidden)]
+    pub fn unclaimed_slots(&self) -> &SlotSet {
+        &self.slots.owner_not_claiming
+    }
+
     /// Removes all slots from a node.
     pub(super) fn unassign_all(&mut self, key: NodeKey) {
         let slots: Vec<u16> = self.node(key).slots.iter().collect();

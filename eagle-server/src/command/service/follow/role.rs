@@ -81,8 +81,8 @@ pub fn follow_cluster(node: &Arc<Node>) {
             let link = node.following.link();
             if link.is_none_or(|link| link.primary != primary || link.leaves_cluster()) {
                 ancestry::note_new_primary(node, was_replica);
-                if !was_replica && !recast.keeps_copy {
-                    foreign_keys::hold_strays(node);
+                if !was_replica {
+                    foreign_keys::hold_strays(node, recast.keeps_copy);
                 }
                 become_replica(node, primary, recast.keeps_copy);
             }

@@ -2,6 +2,7 @@
 
 use super::Case;
 use super::measure::SILENT_MS;
+use crate::command::service::foreign_keys;
 use eagle_cluster::lossless::{self, Admission};
 use eagle_cluster::{NodeFlags, NodeIndex, SLOT_COUNT, Topology, TopologyNode};
 use eagle_core::store::DATABASES_MAX;
@@ -83,7 +84,7 @@ pub(super) fn state(case: &Case<'_>) -> Option<Finding> {
         && lost.is_empty()
         && (0..DATABASES_MAX as u8).all(|db| case.node.keyspace.len(db) == 0);
     if is_whole {
-        return lossless_refusal(case);
+        return lossless_refusal(case).or_else(|| unclaimed(case, &topology));
     }
     if case
         .node
@@ -130,6 +131,23 @@ pub(super) fn state(case: &Case<'_>) -> Option<Finding> {
     };
     let detail = format!("Commands are refused with CLUSTERDOWN: {cause}.");
     Some(Finding::new(Reason::ClusterDown, level, detail).sending_away(is_own))
+}
+
+fn unclaimed(case: &Case<'_>, topology: &Topology) -> Option<Finding> {
+    let slots = case
+        .node
+        .services()
+        .unclaimed_slots
+        .lock()
+        .lasting(case.config);
+    let owner = topology.node(topology.owner(slots.iter().next()?)?);
+    let detail = format!(
+        "This node sends clients to {} for {}, but that node is no longer the owner, and no other is known. A node's directory may be an \
+         old copy. Send CLUSTER SETSLOT <slot> NODE <ID> to all primaries, with the ID of the node that has the keys.",
+        address_of(owner),
+        foreign_keys::named(&slots)
+    );
+    Some(Finding::critical(Reason::SlotsUnserved, detail))
 }
 
 fn lossless_refusal(case: &Case<'_>) -> Option<Finding> {
