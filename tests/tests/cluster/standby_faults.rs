@@ -326,6 +326,11 @@ fn a_load_with_a_second_fault_loses_no_key_unless_the_operator_accepts_that() {
 }
 
 #[test]
+fn a_failover_before_a_load_does_not_stop_the_standby() {
+    run(Fault::StandbyFailsOver, Step::Waiting);
+}
+
+#[test]
 fn a_standby_keeps_the_keys_of_slots_that_a_living_shard_has_lost() {
     let mut sites = Sites::start(alone(standby()));
     let [mut first, mut second] = [0, 1].map(|index| sites.source.nodes[index].client());

@@ -235,6 +235,10 @@ impl Follow {
         };
         if let Err(failure) = follower.check_fit(&replayed) {
             waiting::go_on()?;
+            // A primary that is away is no reason to stop.
+            if failure.is_down() {
+                return Err(failure);
+            }
             return Ok(Some(End::Unfit(failure, began_at.elapsed())));
         }
         // The site may have taken writes meanwhile.
