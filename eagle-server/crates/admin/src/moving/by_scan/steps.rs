@@ -3,12 +3,12 @@
 use super::copier::Copier;
 use super::libraries::Libraries;
 use super::side::Side;
+use super::witness::same_primary;
 use crate::comparison::{self, Owner};
 use crate::moving::checks::{self, Findings};
 use crate::moving::command::Move;
 use crate::outcome::{Failure, counted, fail, say};
-use crate::peer::Peer;
-use std::collections::BTreeSet;
+use crate::peer::{Info, Peer};
 use std::time::{Duration, Instant};
 
 /// Without a write for so long, the writers count as stopped.
@@ -30,9 +30,13 @@ pub fn run<'a>(options: &Move, mut old: Peer<'a>, mut new: Peer<'a>) -> Result<(
     .map_err(unchanged)?;
     let old = Side::find("old", &mut old).map_err(unchanged)?;
     let new = Side::find("new", &mut new).map_err(unchanged)?;
-    let has_keys = check(options, &old, &new).map_err(unchanged)?;
+    let (checked, has_keys) = check(options, &old, &new).map_err(unchanged)?;
     let explained = |failure| new.explain(old.explain(failure));
     let mut copier = Copier::begin(&old, &new).map_err(unchanged)?;
+    // The copier notices only later restarts.
+    for (mut peer, info) in old.connect().map_err(unchanged)?.into_iter().zip(&checked) {
+        same_primary(&mut peer, info).map_err(unchanged)?;
+    }
     // The new server's keys are given up only for data that can be read.
     if options.check || has_keys {
         let keys = copier.rehearse().map_err(explained).map_err(unchanged)?;
@@ -67,21 +71,24 @@ pub fn run<'a>(options: &Move, mut old: Peer<'a>, mut new: Peer<'a>) -> Result<(
     Ok(())
 }
 
-/// Returns whether the new side has keys, which needs --replace.
-fn check(options: &Move, old: &Side<'_>, new: &Side<'_>) -> Result<bool, Failure> {
+/// Returns the INFO of each old primary, and whether the new side has keys, which needs --replace.
+fn check(options: &Move, old: &Side<'_>, new: &Side<'_>) -> Result<(Vec<Info>, bool), Failure> {
     let (mut old_peers, mut new_peers) = (old.connect()?, new.connect()?);
-    let (mut findings, mut run_ids, mut has_keys) = (Findings::default(), BTreeSet::new(), false);
+    let (mut findings, mut checked, mut has_keys) = (Findings::default(), Vec::new(), false);
     for peer in &mut old_peers {
         let info = peer.info()?;
-        run_ids.insert(info.text("run_id").to_owned());
         checks::introduce("From", peer, &info);
         if !info.is_primary() {
             findings.obstacle(format!("{} is a replica; move its primary", peer.address));
         }
+        checked.push(info);
     }
     for peer in &mut new_peers {
         let (info, address) = (peer.info()?, &peer.address);
-        if run_ids.contains(info.text("run_id")) {
+        if checked
+            .iter()
+            .any(|old| old.text("run_id") == info.text("run_id"))
+        {
             let what = if info.is_cluster() {
                 "cluster"
             } else {
@@ -122,7 +129,7 @@ fn check(options: &Move, old: &Side<'_>, new: &Side<'_>) -> Result<bool, Failure
             "the new cluster has several shards, so a command or a script cannot combine keys of any slots.".to_owned(),
         );
     }
-    findings.tell().map(|()| has_keys)
+    findings.tell().map(|()| (checked, has_keys))
 }
 
 fn transfer<'a>(

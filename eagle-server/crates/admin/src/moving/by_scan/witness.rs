@@ -120,7 +120,7 @@ pub(super) fn check_new(new: &mut Peer<'_>, first: &Info) -> Result<Info, Failur
 }
 
 /// The server's INFO. Fails unless it is the process that gave `first`, and has been a primary since.
-fn same_primary(peer: &mut Peer<'_>, first: &Info) -> Result<Info, Failure> {
+pub(super) fn same_primary(peer: &mut Peer<'_>, first: &Info) -> Result<Info, Failure> {
     let (info, address) = (peer.info()?, &peer.address);
     // A promotion keeps the former replication ID here. A new backlog only clears it.
     let former = info.text("master_replid2");
