@@ -9,9 +9,19 @@ use super::{each, figure};
 fn a_cache_whose_values_grow_fits_its_container() {
     const MAXMEMORY: usize = 128 << 20;
     const LIMIT: u64 = MAXMEMORY as u64 * 115 / 100 + (64 << 20);
+    // The manual's rule adds some for each worker beyond 64.
+    let setting = Launch::eagledb()
+        .start()
+        .client()
+        .call(&["CONFIG", "GET", "worker-threads"]);
+    let workers = match setting.items()[1].text().parse().unwrap() {
+        0 => std::thread::available_parallelism().unwrap().get() as u64,
+        count => count,
+    };
+    let limit = LIMIT + workers.saturating_sub(64) * 600_000;
     // The kernel can take back the pages of a file, but not the others.
     for (pool, policy) in [("", "allkeys-random"), ("eagle.pool", "allkeys-lfu")] {
-        let Some(group) = ControlGroup::with_memory(LIMIT) else {
+        let Some(group) = ControlGroup::with_memory(limit) else {
             return;
         };
         let launch = Launch::eagledb()
