@@ -20,10 +20,6 @@ impl LastingSlots {
         }
     }
 
-    pub fn all(&self) -> SlotSet {
-        self.0.keys().copied().collect()
-    }
-
     /// The slots that have been in the state for a node timeout, in which each node hears from each other.
     pub fn lasting(&self, config: &Config) -> SlotSet {
         let timeout = Duration::from_millis(config.cluster.cluster_node_timeout);

@@ -49,6 +49,7 @@ pub(crate) struct Services {
     /// The files with data that a primary has replaced after a loss, as last measured.
     pub kept_copies: Mutex<BTreeSet<PathBuf>>,
     pub restored_at_ms: AtomicU64,
+    pub migrated_at_ms: AtomicU64,
     pub foreign_keys: Mutex<ForeignKeys>,
     /// The slots that their recorded owner does not claim.
     pub unclaimed_slots: Mutex<LastingSlots>,
@@ -228,7 +229,9 @@ pub(crate) struct ForeignKeys {
     /// So has the one before.
     pub stray: SlotSet,
     /// The slots that are imported key by key, and have keys.
-    pub imports: LastingSlots,
+    pub imported: SlotSet,
+    /// The slots that are imported or migrated key by key, since the last key has moved.
+    pub open: LastingSlots,
     /// The topology's version at the last measurement, and whether the node was a replica.
     pub measured_in: Option<(u64, bool)>,
 }

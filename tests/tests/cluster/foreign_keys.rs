@@ -226,6 +226,7 @@ fn assert_served(cluster: &Cluster) {
 #[test]
 fn stray_keys_are_merged_only_when_their_owner_migrates_the_slot() {
     let cluster = with_stray_keys();
+    assert!(rebalance(&cluster).failure().contains("stray keys"));
     set_slot(&cluster, 0, "IMPORTING", 1);
     assert!(rebalance(&cluster).failure().contains("stray keys"));
     set_slot(&cluster, 1, "MIGRATING", 0);
@@ -262,18 +263,61 @@ fn wait_finding(node: &Server, text: &str) {
     wait_until(text, LONG, || health(node).contains(text));
 }
 
-#[test]
-fn health_reports_an_import_that_its_source_has_forgotten() {
+/// The first node has migrated `bar` to the second, after a snapshot. The slot is still open.
+fn amid_migration() -> Cluster {
     let cluster = filled();
+    send(&cluster.nodes[0], "SAVE");
     set_slot(&cluster, 1, "IMPORTING", 0);
     set_slot(&cluster, 0, "MIGRATING", 1);
-    let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let port = cluster.nodes[1].port();
     send(
-        source,
-        &format!("MIGRATE 127.0.0.1 {} bar 0 60000", target.port()),
+        &cluster.nodes[0],
+        &format!("MIGRATE 127.0.0.1 {port} bar 0 60000"),
     );
-    send(source, &format!("CLUSTER SETSLOT {SLOT} STABLE"));
-    wait_finding(target, "slot 5061 to this node has stalled");
+    cluster
+}
+
+#[test]
+fn a_source_that_has_lost_writes_does_not_overwrite_moved_keys() {
+    let mut cluster = amid_migration();
+    let mut target = cluster.nodes[1].client();
+    let mut set = |value| {
+        call(&mut target, "ASKING").ok();
+        target.call(&["SET", "bar", value, "GET"]).text()
+    };
+    set("newer");
+    cut_power(&mut cluster.nodes[0]);
+    cluster.nodes[0].start();
+    send(&cluster.nodes[0], "GET bar");
+    assert!(
+        rebalance(&cluster)
+            .failure()
+            .contains("\"bar\" of database 0 differs")
+    );
+    assert_eq!(set("precious"), "newer");
+    rebalance(&cluster).success();
+    assert_served(&cluster);
+}
+
+#[test]
+fn the_keys_of_an_import_that_was_just_abandoned_outlast_a_drain() {
+    let cluster = amid_migration();
+    let (target, id) = (&cluster.nodes[1], cluster.id(2));
+    send(target, &format!("CLUSTER SETSLOT {SLOT} STABLE"));
+    send(
+        target,
+        &format!("CLUSTER MIGRATESLOTS SLOTSRANGE 5461 10922 NODE {id}"),
+    );
+    wait_kept(target);
+}
+
+#[test]
+fn health_reports_a_stalled_migration_at_both_ends() {
+    let cluster = amid_migration();
+    for node in &cluster.nodes[..2] {
+        wait_finding(node, "slot 5061 has stalled");
+    }
+    send(&cluster.nodes[0], &format!("CLUSTER SETSLOT {SLOT} STABLE"));
     rebalance(&cluster).success();
     assert_served(&cluster);
 }

@@ -43,7 +43,7 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
             "Keep the server running. Take a backup with `eagledb backup`, and then check the disk."
         }
         Reason::WritesLeftOut => {
-            "Remove any named file if you do not need its writes. `eagledb restore` reads a kept copy. To go back to a pool, stop the \
+            "If the finding names a file, remove that unless you need its writes. If it names a pool, you can go back: stop the \
              server, move the append-only files and the snapshot away, and give that pool its former name."
         }
         Reason::DiskNearlyFull => "Free space on the disk, or enlarge it.",

@@ -24,6 +24,7 @@ use eagle_core::store::{Access, KeyInfo, View, Worker, key_slot};
 use eagle_rdb::Compression;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -199,6 +200,7 @@ fn migrate(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         cx.out.simple("NOKEY");
         return Ok(Flow::Done);
     }
+    cx.node.services().migrated_at_ms.store(cx.now_ms, Relaxed);
     let transfer = Transfer {
         target: target(cx, argv, options.credentials.is_some()),
         connector: cx.node.tls.cluster_connector(),

@@ -22,8 +22,8 @@ use std::time::Instant;
 
 const MARKER: &str = "holding";
 
-/// Keys count as arriving for so long after a RESTORE.
-const ARRIVING_MS: u64 = 2000;
+/// Keys count as moving for so long after a RESTORE or a MIGRATE.
+const MOVING_MS: u64 = 2000;
 
 struct NodeKeeper(Weak<Node>);
 
@@ -101,7 +101,7 @@ pub(super) fn hold_strays(node: &Node, stays_in_shard: bool) {
     };
     let mut slots = node.services().foreign_keys.lock().suspected.clone();
     if !stays_in_shard {
-        slots.union_with(&node.services().foreign_keys.lock().imports.all());
+        slots.union_with(&node.services().foreign_keys.lock().imported);
     } else if !node.opened.0.created {
         return;
     }
@@ -110,11 +110,19 @@ pub(super) fn hold_strays(node: &Node, stays_in_shard: bool) {
 }
 
 /// The line of CLUSTER INFO, if there are stray slots.
-pub(in crate::command) fn info_text(node: &Node) -> String {
-    let stray = &node.services().foreign_keys.lock().stray;
+pub(in crate::command) fn info_text(node: &Node, topology: &Topology) -> String {
+    let measured = node.services().foreign_keys.lock().stray.clone();
+    // An administrator may just have deleted the keys, or moved the slot.
+    let stray = filled(
+        node,
+        &measured
+            .iter()
+            .filter(|slot| !topology.is_mine(*slot))
+            .collect(),
+    );
     match stray.is_empty() {
         true => String::new(),
-        false => format!("cluster_stray_slots:{}\r\n", ranges_text(stray, "+")),
+        false => format!("cluster_stray_slots:{}\r\n", ranges_text(&stray, "+")),
     }
 }
 
@@ -199,8 +207,10 @@ fn of_other_shards(topology: &Topology) -> SlotSet {
     foreign
 }
 
-/// Finds the stray slots. Call it once a second. A slot counts from its second time, as its deletion may be under way.
-pub(super) fn measure(node: &Node) {
+/// Finds the stray slots. Call it once a second, and before an export, which may end this node's time as a primary.
+///
+/// A slot counts from its second time, as its deletion may be under way.
+pub(in crate::command) fn measure(node: &Node) {
     let Some(cluster) = (node.cluster.as_ref()).filter(|_| node.is_serving.load(Acquire)) else {
         return;
     };
@@ -214,7 +224,7 @@ pub(super) fn measure(node: &Node) {
     if changes_role {
         return;
     }
-    measure_imports(node, cluster);
+    measure_open_slots(node, cluster);
     if before.is_empty() && measured_in == now {
         return;
     }
@@ -229,26 +239,36 @@ pub(super) fn measure(node: &Node) {
     (state.suspected, state.measured_in) = (found, now);
 }
 
-/// The bus does not tell whether a source still migrates a slot. So an import counts as stalled when no more keys arrive.
-fn measure_imports(node: &Node, cluster: &Cluster) {
+/// The bus does not tell whether the other end still migrates a slot. So a migration counts as stalled when no more keys move.
+fn measure_open_slots(node: &Node, cluster: &Cluster) {
     let (services, mut open) = (node.services(), cluster.look(|state| state.open_slots()));
-    open.retain(|_, end| matches!(end, OpenSlot::ImportingFrom(_)) && !node.following.is_replica());
-    let slots = filled(node, &open.into_keys().collect());
-    let imports = &mut services.foreign_keys.lock().imports;
-    if services.restored_at_ms.load(Relaxed).abs_diff(unix_ms()) < ARRIVING_MS {
-        *imports = LastingSlots::default();
+    if node.following.is_replica() {
+        open.clear();
     }
-    imports.observe(&slots);
+    let imports = open
+        .iter()
+        .filter(|(_, end)| matches!(end, OpenSlot::ImportingFrom(_)));
+    let imported = filled(node, &imports.map(|(slot, _)| *slot).collect());
+    let mut state = services.foreign_keys.lock();
+    let moved_at = [&services.restored_at_ms, &services.migrated_at_ms];
+    if moved_at
+        .iter()
+        .any(|at_ms| at_ms.load(Relaxed).abs_diff(unix_ms()) < MOVING_MS)
+    {
+        state.open = LastingSlots::default();
+    }
+    state.open.observe(&open.into_keys().collect());
+    state.imported = imported;
 }
 
-/// The report of the stalled imports.
-pub(super) fn stalled_imports(node: &Node) -> Option<String> {
+/// The report of the stalled migrations. Stray slots need another remedy.
+pub(super) fn stalled(node: &Node) -> Option<String> {
     let state = node.services().foreign_keys.lock();
-    let mut slots = state.imports.lasting(&node.config.load());
+    let mut slots = state.open.lasting(&node.config.load());
     slots.subtract(&state.stray);
     (!slots.is_empty()).then(|| format!(
-            "The key-by-key migration of {} to this node has stalled. If its source has failed over, the moved keys are unreachable. \
-             `eagledb cluster rebalance` finishes it.", named(&slots)))
+            "The key-by-key migration of {} has stalled. If either end has failed over or lost data, moved keys may be unreachable, or \
+             only in the source's snapshot. `eagledb cluster rebalance` finishes it, once each slot has an owner.", named(&slots)))
 }
 
 /// The report of the stray slots.

@@ -9,7 +9,7 @@ use super::report::Report;
 use crate::access::Access;
 use crate::address::Address;
 use crate::layout::{Layout, Member, slots_named};
-use crate::outcome::{Failure, Obstacle, counted, fail, lasting, passing};
+use crate::outcome::{Obstacle, counted, lasting, passing};
 use crate::peer::Peer;
 use crate::waiting;
 use eagle_cluster::config_file::OpenSlot;
@@ -260,21 +260,18 @@ impl Census {
         Ok(steps)
     }
 
-    /// A start marks stray slots as importing. To finish such an import would bring deleted keys back.
-    fn check_stray_slots(&self) -> Result<(), Failure> {
+    /// To merge stray keys may bring deleted keys back, and to remove their node may lose the only copy.
+    pub fn check_stray_slots(&self) -> Result<(), Obstacle> {
         let marks = self.reports.iter().flat_map(|report| &report.open_slots);
         let migrating: SlotSet = marks
             .filter(|(_, mark)| matches!(mark, OpenSlot::MigratingTo(_)))
             .map(|(slot, _)| *slot)
             .collect();
         for report in &self.reports {
-            let open = report.open_slots.iter().map(|(slot, _)| *slot);
-            let mut slots: SlotSet = open
-                .filter(|slot| report.stray_slots.contains(*slot))
-                .collect();
+            let mut slots = report.stray_slots.clone();
             slots.subtract(&migrating);
             if !slots.is_empty() {
-                return fail(format!(
+                return lasting(format!(
                     "{} has stray keys in {}, which may be outdated or the only copy. Keep or delete them first, as \"Stray keys\" in \
                      the manual describes",
                     report.node.address,
@@ -286,7 +283,6 @@ impl Census {
     }
 
     pub fn into_cluster(self, going: &BTreeSet<NodeId>) -> Result<Cluster, Obstacle> {
-        self.check_stray_slots().map_err(Obstacle::Lasting)?;
         let matters =
             |report: &&Report| !going.contains(&report.node.id) || !report.node.slots.is_empty();
         let present = || self.reports.iter().filter(matters);

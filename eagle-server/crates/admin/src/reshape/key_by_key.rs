@@ -87,11 +87,22 @@ pub(super) fn close(nodes: &Nodes<'_>, id: NodeId, slots: &SlotSet) -> Result<()
     End::of(nodes, id).set_slots(&slots.iter().collect::<Vec<_>>(), &["STABLE"])
 }
 
+/// The reply of DUMP without its version and checksum.
+fn dumped_value(reply: &Reply) -> Option<&[u8]> {
+    match reply {
+        Reply::Bulk(payload) => payload.split_last_chunk::<10>().map(|(value, _)| value),
+        _ => None,
+    }
+}
+
+fn count(slot: &u16) -> Request {
+    request(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()])
+}
+
 impl Mover<'_> {
     /// How many of the first slots move together, and how many keys they have.
     fn next_batch(&mut self, slots: &[u16]) -> Result<(usize, u64), Failure> {
         let slots = &slots[..slots.len().min(BATCH_SLOTS_MAX)];
-        let count = |slot: &u16| request(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()]);
         let mut counts = vec![0; slots.len()];
         for db in self.source.peer.filled_databases()? {
             let replies = self.source.peer.call_all(db, slots.iter().map(count))?;
@@ -113,7 +124,9 @@ impl Mover<'_> {
         self.source.set_slots(slots, &["MIGRATING", &target])?;
         // From here on, the source creates no keys in these slots.
         for db in self.source.peer.filled_databases()? {
-            while self.migrate_some(db, slots)? {}
+            let counts = self.target.peer.call_all(db, slots.iter().map(count))?;
+            let is_resumed = counts.iter().any(|reply| number_of(reply) != Some(0));
+            while self.migrate_some(db, slots, is_resumed)? {}
         }
         self.check_still_open(slots)?;
         self.target.set_slots(slots, &["NODE", &target])?;
@@ -126,7 +139,7 @@ impl Mover<'_> {
     }
 
     /// Moves some keys of each slot. Returns whether there were any.
-    fn migrate_some(&mut self, db: u64, slots: &[u16]) -> Result<bool, Failure> {
+    fn migrate_some(&mut self, db: u64, slots: &[u16], is_resumed: bool) -> Result<bool, Failure> {
         let list = |slot: &u16| {
             request(&[
                 "CLUSTER",
@@ -137,6 +150,11 @@ impl Mover<'_> {
         };
         let mut lists = self.source.peer.call_all(db, slots.iter().map(list))?;
         lists.retain(|keys| !items_of(keys).is_empty());
+        if is_resumed {
+            for keys in &lists {
+                self.check_duplicates(db, keys)?;
+            }
+        }
         let requests: Vec<Request> = lists.iter().map(|keys| self.migrate(db, keys)).collect();
         self.source.peer.call_all(db, requests)?;
         self.keys_moved += lists.iter().flat_map(items_of).count() as u64;
@@ -150,7 +168,30 @@ impl Mover<'_> {
         Ok(!lists.is_empty())
     }
 
-    /// With REPLACE: while the source has a key, clients use that one, so a copy at the target is older.
+    /// Fails if the target has one of these keys with another value. That is the newer one if the source has lost writes.
+    fn check_duplicates(&mut self, db: u64, keys: &Reply) -> Result<(), Failure> {
+        let dump = |key: &[u8]| vec![b"DUMP".to_vec(), key.to_vec()];
+        let requests = strings_of(keys).flat_map(|key| [request(&["ASKING"]), dump(key)]);
+        let replies = self.target.peer.call_all(db, requests)?;
+        for (key, pair) in strings_of(keys).zip(replies.chunks(2)) {
+            let Some(at_target) = dumped_value(&pair[1]) else {
+                continue;
+            };
+            let at_source = self.source.peer.call_all(db, [dump(key)])?;
+            if dumped_value(&at_source[0]) != Some(at_target) {
+                let (source, target) = (&self.source.peer.address, &self.target.peer.address);
+                return fail(format!(
+                    "the key \"{}\" of database {db} differs at {source} and {target}. Clients get the first value. The second is \
+                     newer only if {source} has lost writes, as in a power cut. Delete the outdated one; at {target}, send ASKING \
+                     first. Or let all values of {source} win: `redis-cli --cluster fix {source} --cluster-replace`",
+                    key.escape_ascii()
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// With REPLACE: an interrupted MIGRATE leaves keys at both ends.
     fn migrate(&self, db: u64, keys: &Reply) -> Request {
         let Address { host, port } = &self.destination;
         let (port, db) = (port.to_string(), db.to_string());

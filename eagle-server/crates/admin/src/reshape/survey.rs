@@ -133,6 +133,7 @@ fn look(seed: &mut Peer<'_>, joining: &[Address], leaving: &[Name]) -> Result<Su
     }
     census.check_dead(&going)?;
     census.check_slots()?;
+    census.check_stray_slots()?;
     census.check_views(&named)?;
     let cluster = census.into_cluster(&going)?;
     if !joining.is_empty() {

@@ -95,10 +95,13 @@ impl ClusterState {
         Some(owner)
     }
 
-    /// The slots that their recorded owner no longer claims.
+    /// The slots that their recorded owner no longer claims. Imported ones are left out, as other claims of them are ignored.
     #[doc(hidden)]
-    pub fn unclaimed_slots(&self) -> &SlotSet {
-        &self.slots.owner_not_claiming
+    pub fn unclaimed_slots(&self) -> SlotSet {
+        let unclaimed = self.slots.owner_not_claiming.iter();
+        unclaimed
+            .filter(|slot| !self.slots.importing_from.contains_key(slot))
+            .collect()
     }
 
     /// Removes all slots from a node.

@@ -9,6 +9,7 @@ use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Hold, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Flags, Scope};
+use crate::command::service::foreign_keys;
 use crate::command::service::moves;
 use eagle_base::config::Differences;
 use eagle_base::config::special::EventClasses;
@@ -114,6 +115,7 @@ pub(super) fn export(
 ) -> Outcome {
     let cluster = cluster(cx)?;
     cluster.look(|state| state.may_move()).map_err(error)?;
+    foreign_keys::measure(cx.node);
     let (topology, active) = (cluster.topology(), cluster.jobs.active());
     let (mut jobs, mut taken) = (Vec::<Arc<Job>>::new(), SlotSet::new());
     while !args.is_empty() {

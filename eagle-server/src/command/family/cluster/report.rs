@@ -55,7 +55,7 @@ fn info(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         text
     });
     let text = text + &eagle_cluster::bus::secret::info_text(cluster(cx)?);
-    let text = text + &foreign_keys::info_text(cx.node);
+    let text = text + &foreign_keys::info_text(cx.node, &cluster(cx)?.topology());
     cx.out.verbatim(b"txt", text);
     Ok(Flow::Done)
 }

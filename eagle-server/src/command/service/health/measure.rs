@@ -52,7 +52,7 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
         }
         if let Some(cluster) = &node.cluster {
             super::failover::measure(node, cluster, &mut users);
-            let unclaimed = cluster.look(|state| state.unclaimed_slots().clone());
+            let unclaimed = cluster.look(|state| state.unclaimed_slots());
             node.services().unclaimed_slots.lock().observe(&unclaimed);
             let compares =
                 node.is_serving.load(Ordering::Acquire) && cluster.look(Rules::withholds_data);

@@ -196,7 +196,7 @@ fn left_out(case: &Case<'_>) -> Option<Finding> {
         return Some(Finding::critical(Reason::WritesLeftOut, failure));
     }
     let mut details = Vec::from_iter(super::foreign_keys::strays(case.node));
-    details.extend(super::foreign_keys::stalled_imports(case.node));
+    details.extend(super::foreign_keys::stalled(case.node));
     if let Some(pool) = &*case.node.repair().ahead.lock() {
         details.push(format!(
             "The append-only files had been shortened, and were loaded. Only {} has the writes that they lacked.",
