@@ -109,16 +109,25 @@ pub fn the_disk_loses_a_part_of_the_pool() {
     node.write(500);
     assert!(disk.sync(), "there is room");
     node.write(3000);
+    let mut client = node.server.client();
     disk.lose();
     // Whether this succeeds is up to the server: the last snapshot must.
-    node.server.client().call(&["SAVE"]);
+    let _ = client.try_call(&["SAVE"]);
     // It may end with an error, as it cannot close the pool.
     node.server.stop();
     assert!(disk.restart(), "it was mounted before");
     reboot(&pool(&disk));
     let path = pool(&disk).display().to_string();
     node.server.set_option("pool-path", &path);
-    node.start(Some(1));
+    // If the kernel reclaims a page before the server has locked it, the server exits at once.
+    if node.server.log().contains("may have lost pages")
+        && !node.server.dir().join("dump.rdb").exists()
+    {
+        node.start(None);
+        assert_eq!(node.server.client().call(&["DBSIZE"]).int(), 0);
+    } else {
+        node.start(Some(1));
+    }
     node.server.client().call(&["SAVE"]).ok();
     node.server.kill9();
 }
