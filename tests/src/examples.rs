@@ -408,15 +408,20 @@ pub fn document() -> BTreeMap<String, String> {
     let (_, commands) = text
         .split_once("\n## Commands\n")
         .expect("its second table");
-    let rows = commands
+    let lines = commands
         .lines()
         .filter_map(|line| line.strip_prefix("| ")?.split_once(" | "));
     let mut kinds = BTreeMap::new();
-    for (kind, names) in rows {
+    for (kind, names) in lines {
         let names = names.split('`').skip(1).step_by(2);
         kinds.extend(names.map(|name| (name.to_owned(), kind.to_owned())));
     }
-    assert!(kinds.len() > 300, "the table has {} commands", kinds.len());
+    assert!(kinds.len() > 50, "the table has {} commands", kinds.len());
+    let server = crate::Launch::eagledb().start();
+    for row in rows(&mut server.client()) {
+        let kind = if row.has_keys { "owner" } else { "here" };
+        kinds.entry(row.name).or_insert_with(|| kind.to_owned());
+    }
     kinds
 }
 

@@ -249,7 +249,12 @@ mod tests {
         for (kind, _) in KINDS {
             let names = rows.iter().filter(|row| row.1 == *kind);
             let names = Vec::from_iter(names.map(|row| format!("`{}`", row.0.replace('|', " "))));
-            writeln!(text, "| {kind} | {} |", names.join(", ")).unwrap();
+            let names = match *kind {
+                "owner" => "all commands with keys that are not listed below",
+                "here" => "all others",
+                _ => &names.join(", "),
+            };
+            writeln!(text, "| {kind} | {names} |").unwrap();
         }
         text
     }
