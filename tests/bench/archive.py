@@ -192,7 +192,7 @@ def standby_lag(binary: str, requests: int) -> Iterator[Row]:
 def spread(values: list[float]) -> str:
     digits = 2 if max(values) < 20 else 0
     median, least, most = (f"{value:.{digits}f}" for value in (statistics.median(values), min(values), max(values)))
-    return median if least == most else f"{median} ({least} to {most})"
+    return median if least == most else f"{median} ({least}–{most})"
 
 
 def main() -> None:

@@ -70,9 +70,8 @@ def cache(setup: str, seconds: float, run: Run) -> None:
 
 
 def at_fixed_rates(run: Run) -> None:
-    programs = {OURS: run.programs[OURS], fixed_rate.WITHOUT_IO_URING: run.programs[OURS]} | run.programs
     seconds = 0.2 if run.is_trial else fixed_rate.SECONDS
-    with fixed_rate.caches({name: [program] for name, program in programs.items()}) as caches:
+    with fixed_rate.caches({name: [program] for name, program in run.programs.items()}) as caches:
         run.in_rounds(5, list(caches), lambda name: caches[name].measure(fixed_rate.RATES, seconds))
 
 
@@ -169,7 +168,7 @@ def synchronisation(run: Run) -> None:
 
 # In the order of their importance, each with its usual seconds on two cores. An option gives those of `cases`.
 PARTS: dict[str, tuple[Callable[[Run], None], int | None]] = {
-    "fixed-rate": (at_fixed_rates, 290),
+    "fixed-rate": (at_fixed_rates, 230),
     "production": (functools.partial(cache, "production", 1.2), 85),
     "jobs": (job_queues, 180),
     "tls": (functools.partial(cache, "tls", 0.6), 70),

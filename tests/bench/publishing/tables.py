@@ -93,9 +93,7 @@ class Results:
         return [[found[name][title] for found in rounds] for name in rounds[0]] if rounds else []
 
     def ratio(self, part: str, title: str) -> str:
-        """EagleDB without io_uring is shown beside the others, but is no rival."""
-        named = zip(self.read(part, "rounds.json")[0], self.columns(part, title))
-        return ratio_of(title, [column for name, column in named if name != fixed_rate.WITHOUT_IO_URING])
+        return ratio_of(title, self.columns(part, title))
 
     def shapes(self) -> dict[str, dict[str, float]]:
         rows = self.read("memory", "table.json").get("memory", [])
@@ -118,7 +116,7 @@ class Results:
         names = sorted({case["name"] for cases in setups for case in cases})
         for clock, node in ((PRIMARY, "primary"), (REPLICA, "replica")):
             rows.append([f"**{node}, geometric mean**", *(mean_of(cases, clock) for cases in setups)])
-            for name in names:
+            for name in names if clock == PRIMARY else ():
                 request, _, depth = name.removeprefix("cache-").partition("-pipeline-")
                 cells = [mean_of([case for case in cases if case["name"] == name], clock) for cases in setups]
                 if set(cells) != {"-"}:
