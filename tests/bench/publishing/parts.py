@@ -85,7 +85,7 @@ def all_cases(run: Run) -> None:
 
 
 def memory(run: Run) -> None:
-    run.table("--parts=memory", *(["--cases=per member"] if run.is_trial else []))
+    run.table("--parts=memory", *(["--cases=per member"] if run.is_trial else ["--full"]))
 
 
 def large_jobs(run: Run) -> None:
@@ -174,7 +174,7 @@ PARTS: dict[str, tuple[Callable[[Run], None], int | None]] = {
     "tls": (functools.partial(cache, "tls", 0.6), 70),
     "no-io-uring": (functools.partial(cache, "no-io-uring", 0.6), 70),
     "cases": (all_cases, None),
-    "memory": (memory, 30),
+    "memory": (memory, 100),
     "tails": (large_jobs, 80),
     "restart": (restart, 25),
     "disk": (disk_writes, 30),
