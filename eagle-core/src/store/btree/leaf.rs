@@ -128,17 +128,20 @@ impl Leaf {
         self.store_line(words, &old)
     }
 
-    /// Takes entry number `index` out.
+    /// Takes `count` entries out, from number `index` on.
     pub(super) fn remove<M: WordsMut>(
         &mut self,
         words: &mut M,
         index: usize,
+        count: usize,
     ) -> Result<(), StoreError> {
         let len = self.len();
-        debug_assert!(index < len);
+        debug_assert!(index + count <= len);
         let old = self.line;
-        self.shift(index, len - 1);
-        self.line[2] -= 1;
+        for _ in 0..count {
+            self.shift(index, len - 1);
+        }
+        self.line[2] -= count as u8;
         self.store_line(words, &old)
     }
 

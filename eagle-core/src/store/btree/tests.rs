@@ -147,6 +147,24 @@ impl<O: Order> Pair<O> {
         assert_eq!(removed, Some(self.model.remove(index)));
     }
 
+    fn remove_range(&mut self, index: usize, count: usize) {
+        let position = self.weight_before(index);
+        let end = self.model.len().min(index + count);
+        let expected: Vec<_> = self.model.drain(index..end).collect();
+        let mut removed = Vec::new();
+        while removed.len() < expected.len() {
+            let (cursor, _) = self.tree.seek_weight(&self.memory, position);
+            let done = removed.len();
+            let visit = |entry| removed.push(entry);
+            self.tree
+                .remove_in_leaf(&mut self.memory, &cursor, count - done, visit)
+                .unwrap();
+            self.memory.settle();
+            assert!(removed.len() > done);
+        }
+        assert_eq!(removed, expected);
+    }
+
     /// Gives an entry another key.
     fn relocate(&mut self, index: usize, entry: LeafEntry) {
         let key = |e: LeafEntry| (e.a, e.b);
@@ -212,6 +230,7 @@ enum Step {
     RemoveFront(u8),
     RemoveBack(u8),
     Remove(Vec<u16>),
+    RemoveRange(u16, u8),
     Replace(u16),
     /// To keys near by, and anywhere.
     Relocate(Vec<(u16, i8)>),
@@ -225,6 +244,7 @@ fn step() -> impl Strategy<Value = Step> {
         (1..60u8).prop_map(Step::RemoveFront),
         (1..60u8).prop_map(Step::RemoveBack),
         prop::collection::vec(any::<u16>(), 1..120).prop_map(Step::Remove),
+        (any::<u16>(), 1..120u8).prop_map(|(at, count)| Step::RemoveRange(at, count)),
         any::<u16>().prop_map(Step::Replace),
         prop::collection::vec((any::<u16>(), any::<i8>()), 1..120).prop_map(Step::Relocate),
     ]
@@ -249,6 +269,9 @@ impl<O: Order> Pair<O> {
                         self.remove_at(usize::from(*i) % self.model.len());
                     }
                 }
+            }
+            Step::RemoveRange(at, count) if !self.model.is_empty() => {
+                self.remove_range(usize::from(*at) % self.model.len(), usize::from(*count));
             }
             _ => {}
         }

@@ -344,7 +344,7 @@ impl<O: Order> Tree<O> {
                 add_weight(words, &[*source], is.wrapping_sub(was))?;
             }
         }
-        leaf.remove(words, source.index)?;
+        leaf.remove(words, source.index, 1)?;
         if source.index == 0 {
             let first = leaf.entry(words, 0);
             set_first::<O, M>(words, above_source, first)?;
@@ -362,22 +362,39 @@ impl<O: Order> Tree<O> {
         words: &mut M,
         cursor: &Cursor<O>,
     ) -> Result<Option<LeafEntry>, StoreError> {
+        let mut removed = None;
+        self.remove_in_leaf(words, cursor, 1, |entry| removed = Some(entry))?;
+        Ok(removed)
+    }
+
+    /// Takes out up to `most` entries behind the cursor, but only from one leaf, and passes them to `visit` in order.
+    pub(crate) fn remove_in_leaf<M: WordsMut>(
+        self,
+        words: &mut M,
+        cursor: &Cursor<O>,
+        most: usize,
+        mut visit: impl FnMut(LeafEntry),
+    ) -> Result<(), StoreError> {
         let mut cursor = cursor.clone();
         if !cursor.settle(words) {
-            return Ok(None);
+            return Ok(());
         }
         let Some((&Step { node, index }, above)) = cursor.path.split_last() else {
-            return Ok(None);
+            return Ok(());
         };
         let mut leaf = Leaf::load(words, node);
-        let entry = leaf.entry(words, index);
-        add_weight(words, above, O::weight(entry.a).wrapping_neg())?;
-        if leaf.len() == 1 {
-            words.free(node)?;
-            self.remove_child(words, above)?;
-            return Ok(Some(entry));
+        let count = most.min(leaf.len() - index);
+        let mut change = 0u64;
+        for entry in (index..index + count).map(|index| leaf.entry(words, index)) {
+            change = change.wrapping_sub(O::weight(entry.a));
+            visit(entry);
         }
-        leaf.remove(words, index)?;
+        add_weight(words, above, change)?;
+        if leaf.len() == count {
+            words.free(node)?;
+            return self.remove_child(words, above);
+        }
+        leaf.remove(words, index, count)?;
         if index == 0 {
             let first = leaf.entry(words, 0);
             set_first::<O, M>(words, above, first)?;
@@ -385,7 +402,7 @@ impl<O: Order> Tree<O> {
         if leaf.len() < O::LEAF_MAX / 4 {
             self.merge_leaf(words, above)?;
         }
-        Ok(Some(entry))
+        Ok(())
     }
 
     /// Takes out the child that `path` leads to, which has been freed.

@@ -244,19 +244,7 @@ impl Change<'_, '_> {
                 key_gone: true,
             });
         }
-        for _ in 0..count {
-            self.writer.settle();
-            let reader = self.writer.reader();
-            let (at, _) = sorted.tree().seek_weight(&reader, ranks.start);
-            let Some(entry) = at.entry(&reader) else {
-                break;
-            };
-            let name = Member::read(&reader, entry.b).name(&reader);
-            let Some(found) = sorted.find(&reader, name) else {
-                break;
-            };
-            sorted.remove(&mut self.writer, found, &at)?;
-        }
+        sorted.remove_ranks(&mut self.writer, ranks.start, count)?;
         self.note_change(place.db, place.key);
         Ok(RemovedMembers {
             count,

@@ -1,5 +1,7 @@
 //! The large form of a sorted set: a table of its members, and a tree of their order. [`edit`](super::edit) has the layout.
 
+use smallvec::SmallVec;
+
 use super::read::{MemberHash, SOUGHT_MAX};
 use crate::store::blocks::{Blob, Draft, PoolWriter, Reader};
 use crate::store::btree::{Build, Cursor, LeafEntry, Order, Tree};
@@ -14,6 +16,9 @@ use crate::store::error::StoreError;
 
 /// Bytes of the header of a large sorted set.
 pub(in crate::store) const ZSET_HEADER_BYTES: usize = 40;
+
+/// A smaller set is mostly in the cache, and prefetching would only cost time.
+const PREFETCHED_LEN_MIN: u64 = if cfg!(test) { 16 } else { 32_768 };
 
 /// The tree of a sorted set: by score, then by member.
 pub(in crate::store) struct Ranks;
@@ -120,8 +125,6 @@ impl Sorted {
         reader: &Reader<'_>,
         members: &[(&[u8], MemberHash)],
     ) -> [Option<f64>; SOUGHT_MAX] {
-        /// A smaller set is mostly in the cache, and prefetching would only cost time.
-        const PREFETCHED_LEN_MIN: u64 = if cfg!(test) { 16 } else { 32_768 };
         let root = self.root(reader);
         if members.len() > 1 && self.len(reader) >= PREFETCHED_LEN_MIN {
             table::prefetch(reader, root, members.iter().map(|(_, hash)| hash.0));
@@ -227,5 +230,43 @@ impl Sorted {
         writer.store(self.len_at(), left)?;
         table::remove(writer, self.header, &found, hash, left)?;
         writer.free(found.record.blob())
+    }
+
+    /// Removes `count` members from rank `first` on, a leaf of the tree at a time. At least one member must remain.
+    pub(super) fn remove_ranks(
+        self,
+        writer: &mut PoolWriter<'_, '_>,
+        first: u64,
+        mut count: usize,
+    ) -> Result<(), StoreError> {
+        let mut members = SmallVec::<[(&[u8], Hash); Ranks::LEAF_MAX]>::new();
+        while count > 0 {
+            writer.settle();
+            let reader = writer.reader();
+            let mut left = self.len(&reader);
+            let (at, _) = self.tree().seek_weight(&reader, first);
+            self.tree().remove_in_leaf(writer, &at, count, |entry| {
+                let name = Member::read(&reader, entry.b).name(&reader);
+                members.push((name, reader.hasher.hash(name)));
+            })?;
+            if members.is_empty() {
+                break;
+            }
+            count -= members.len();
+            writer.store(self.len_at(), left - members.len() as u64)?;
+            if members.len() > 1 && left >= PREFETCHED_LEN_MIN {
+                let hashes = members.iter().map(|(_, hash)| *hash);
+                table::prefetch(&reader, self.root(&reader), hashes);
+            }
+            for (name, hash) in members.drain(..) {
+                writer.settle();
+                left -= 1;
+                if let Some((found, _)) = self.find_hashed(&writer.reader(), hash, name) {
+                    table::remove(writer, self.header, &found, hash, left)?;
+                    writer.free(found.record.blob())?;
+                }
+            }
+        }
+        Ok(())
     }
 }
