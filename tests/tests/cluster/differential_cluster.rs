@@ -122,6 +122,20 @@ fn a_node_that_redirects_replies_as_redis_does() {
     if let Some(mismatch) = pair.run(&[Step::new(0, &["FAILOVER"], Compare::Exact)]) {
         panic!("FAILOVER in a cluster\n{mismatch}");
     }
+    let lines: [&[&str]; 5] = [
+        &["CONFIG", "SET", "min-replicas-to-write", "1"],
+        &["GET", "{bar}k"],
+        &["SET", "{bar}k", "v"],
+        &["SET", &coming, "v"],
+        &["CONFIG", "SET", "min-replicas-to-write", "0"],
+    ];
+    let steps = lines.map(|line| Step {
+        is_joined: true,
+        ..Step::new(0, line, Compare::Exact)
+    });
+    if let Some(mismatch) = pair.run(&steps) {
+        panic!("another slot after a run that ends with a refusal\n{mismatch}");
+    }
     compare(&pair, 280, STEPS, redirected);
 }
 

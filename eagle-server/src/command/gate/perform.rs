@@ -194,8 +194,13 @@ fn perform(
     if node.tap.is_open() {
         batch.counted = slot_usage::counted(batch, session, request, out.len());
     }
-    if batch.section.is_some() && !has_room(node, &batch.config) {
-        // Eviction may need to lock any slot.
+    // Eviction may need to lock any slot. A section of another slot is left over if the last request of its run was refused.
+    if let Some(section) = &batch.section
+        && (!has_room(node, &batch.config)
+            || request
+                .first_slot()
+                .is_some_and(|slot| !section.covers(&[slot])))
+    {
         batch.end_section();
     }
     if let Err(stop) = admit(batch, session, request) {
