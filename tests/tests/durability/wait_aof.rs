@@ -72,6 +72,16 @@ fn a_write_counts_once_it_is_synced() {
 }
 
 #[test]
+fn with_appendfsync_always_a_write_counts_from_its_reply_on() {
+    let server = logging(Kind::EagleDb, "always");
+    let mut client = server.client();
+    assert_eq!(write_and_wait(&mut client, ["1", "0", FOREVER]), (1, 0));
+    for _ in 0..500 {
+        assert_eq!(write_and_wait(&mut client, ["0", "0", "0"]), (1, 0));
+    }
+}
+
+#[test]
 fn files_count_only_with_their_base() {
     const OFF: &str = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
     let server = Launch::eagledb().option("appendfsync", "always").start();

@@ -140,13 +140,17 @@ impl AofWriter<'_> {
             if ends_at.is_some_and(|end| self.reader.position() >= end) {
                 return self.end();
             }
-            self.sync(mode, terms);
             self.check_files();
-            let is_whole = mode == Mode::On
-                && !self.log.is_file_missing()
-                && self.log.trouble.load(Relaxed) & SYNC_FAILED == 0;
-            let on_disk = self.synced.max(base_at).filter(|_| is_whole);
-            self.log.on_disk.note(round, on_disk);
+            let log = self.log;
+            let note_on_disk = |synced: Option<u64>| {
+                let is_whole = mode == Mode::On
+                    && !log.is_file_missing()
+                    && log.trouble.load(Relaxed) & SYNC_FAILED == 0;
+                log.on_disk
+                    .note(round, synced.max(base_at).filter(|_| is_whole));
+            };
+            self.sync(mode, terms, note_on_disk);
+            note_on_disk(self.synced);
             self.rest(read);
         }
     }
@@ -350,7 +354,7 @@ impl AofWriter<'_> {
     }
 
     /// Syncs the file, if that is due.
-    fn sync(&mut self, mode: Mode, terms: Terms) {
+    fn sync(&mut self, mode: Mode, terms: Terms, note_on_disk: impl Fn(Option<u64>)) {
         self.look_at_sync();
         let held = self.log.files.lock();
         let Some(files) = &*held else {
@@ -380,6 +384,8 @@ impl AofWriter<'_> {
                     );
                     std::process::exit(1);
                 }
+                // Before the replies are released: a WAITAOF may follow at once.
+                note_on_disk(Some(position));
                 let before = self.synced.unwrap_or(0);
                 self.note_synced(&file, bytes, position);
                 if position / CACHED_BYTES != before / CACHED_BYTES {
