@@ -10,7 +10,7 @@ use std::{env, io};
 use eagledb_tests::examples::{self, Row};
 use eagledb_tests::extremes::{self, LARGE_VALUES, run, scatter, split_last, words};
 use eagledb_tests::server::check_pool;
-use eagledb_tests::{Client, Launch, Server, memory};
+use eagledb_tests::{Client, Launch, Server, memory, wait_until};
 
 const MAXMEMORY: usize = 64 << 20;
 const RESIDENT_BYTES_MAX: usize = MAXMEMORY * 3 / 2 + (128 << 20);
@@ -172,6 +172,22 @@ fn send(client: &mut Client, line: &str) -> io::Result<bool> {
         has_succeeded = client.receive_within(REPLY_WAIT_MAX)?.error().is_none();
     }
     Ok(has_succeeded)
+}
+
+#[test]
+fn a_thread_does_not_keep_the_memory_of_a_large_command() {
+    let server = Launch::eagledb().option("worker-threads", "1").start();
+    let mut client = server.client();
+    run(&mut client, r#"JSON.SET a $ {"a":"<500000|x>"}"#).ok();
+    let heap = |client: &mut Client| client.info_number("memory", "used_memory_heap").unwrap();
+    let before = heap(&mut client);
+    for _ in 0..3 {
+        let reply = run(&mut client, "JSON.GET a $[<40|'a',>'a']");
+        assert!(reply.bytes().unwrap().len() > 20_000_000);
+    }
+    wait_until("the heap to shrink", REPLY_WAIT_MAX, || {
+        heap(&mut client) < before + (12 << 20)
+    });
 }
 
 #[test]

@@ -12,11 +12,12 @@ mod ledger;
 
 pub use ledger::{Claim, limit_queries, query_bytes_max};
 
-use eagle_core::process::{CountingAllocator, give_back_heap};
+use eagle_core::process::{CountingAllocator, give_back_heap, keep_heap_small};
 use ledger::LEDGER;
 use rustix::time::{ClockId, clock_gettime};
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Once;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
@@ -30,6 +31,9 @@ const SHUTDOWN_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// After a command that has taken this much, free memory goes back to the system. Otherwise each thread would keep its own peak.
 const GIVEN_BACK_BYTES_MIN: i64 = 32 << 20;
+
+/// From the first command that takes this much, large blocks go back when they are freed. Otherwise each thread may keep twice their size.
+const SMALL_HEAP_BYTES_MIN: i64 = 16 << 20;
 
 static SHUTDOWNS: AtomicUsize = AtomicUsize::new(0);
 
@@ -177,6 +181,10 @@ impl Account {
                 .add_to_commands(change, self.limits.bytes, self.limits.room)
             {
                 return Err(Exceeded::Memory);
+            }
+            if bytes >= SMALL_HEAP_BYTES_MIN {
+                static SMALL_HEAP: Once = Once::new();
+                SMALL_HEAP.call_once(keep_heap_small);
             }
             self.reported = bytes;
             self.peak = self.peak.max(bytes);
