@@ -323,6 +323,19 @@ fn health_reports_a_stalled_migration_at_both_ends() {
 }
 
 #[test]
+fn restores_in_other_slots_do_not_hide_a_stalled_migration() {
+    let cluster = amid_migration();
+    let (source, mut client) = (&cluster.nodes[0], cluster.nodes[0].client());
+    let dump = call(&mut client, "DUMP b");
+    let restore: [&[u8]; 5] = [b"RESTORE", b"b", b"0", dump.bytes().unwrap(), b"REPLACE"];
+    send(source, "CONFIG SET cluster-node-timeout 10000");
+    wait_until("the finding", LONG, || {
+        client.call(&restore).ok();
+        health(source).contains("slot 5061 has stalled")
+    });
+}
+
+#[test]
 fn health_reports_a_slot_that_no_node_claims() {
     let cluster = filled();
     send(&cluster.nodes[0], "DEL bar");

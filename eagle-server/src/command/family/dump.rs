@@ -12,7 +12,7 @@ use crate::command::request::spec::{
     Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope,
 };
 use crate::command::run::bulk::{self, Author, Changed};
-use crate::command::service::saving;
+use crate::command::service::{foreign_keys, saving};
 use crate::node::{Node, unix_ms};
 use bytes::Bytes;
 use eagle_base::config::Config;
@@ -257,6 +257,7 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let ttl =
         u64::try_from(ttl).map_err(|_| CommandError::new("ERR Invalid TTL value, must be >= 0"))?;
     cx.node.note_restore(cx.now_ms);
+    foreign_keys::note_transfer(cx.node, key, cx.now_ms);
     if cx.may_block && payload.len() >= bulk::PAYLOAD_BYTES_MIN {
         return Ok(restore_later(cx, args.argv(), options, ttl));
     }

@@ -15,6 +15,7 @@ use crate::command::request::spec::{
 use crate::command::run::apply;
 use crate::command::run::bulk;
 use crate::command::run::redirect::entrance;
+use crate::command::service::foreign_keys;
 use crate::node::{Node, Thread, unix_ms};
 use eagle_base::config::special::EventClasses;
 use eagle_base::propagation::Stream;
@@ -24,7 +25,6 @@ use eagle_core::store::{Access, KeyInfo, View, Worker, key_slot};
 use eagle_rdb::Compression;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -200,7 +200,7 @@ fn migrate(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         cx.out.simple("NOKEY");
         return Ok(Flow::Done);
     }
-    cx.node.services().migrated_at_ms.store(cx.now_ms, Relaxed);
+    foreign_keys::note_transfer(cx.node, &chosen[0].key, cx.now_ms);
     let transfer = Transfer {
         target: target(cx, argv, options.credentials.is_some()),
         connector: cx.node.tls.cluster_connector(),

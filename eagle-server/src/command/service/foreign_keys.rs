@@ -14,7 +14,7 @@ use eagle_cluster::keeper::{self, Keeper};
 use eagle_cluster::moves::ranges_text;
 use eagle_cluster::{Cluster, SLOT_COUNT, SlotSet, Topology};
 use eagle_core::pmem::try_undamaged;
-use eagle_core::store::{Access, DATABASES_MAX};
+use eagle_core::store::{Access, DATABASES_MAX, key_slot};
 use std::fs::{self, File};
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 use std::sync::{Arc, Weak};
@@ -22,7 +22,7 @@ use std::time::Instant;
 
 const MARKER: &str = "holding";
 
-/// Keys count as moving for so long after a RESTORE or a MIGRATE.
+/// Keys count as moving for so long after a RESTORE or a MIGRATE in an open slot.
 const MOVING_MS: u64 = 2000;
 
 struct NodeKeeper(Weak<Node>);
@@ -239,6 +239,15 @@ pub(in crate::command) fn measure(node: &Node) {
     (state.suspected, state.measured_in) = (found, now);
 }
 
+/// Call it for each RESTORE and MIGRATE. Only those in an open slot count as progress of a migration.
+pub(in crate::command) fn note_transfer(node: &Node, key: &[u8], now_ms: u64) {
+    if let Some(cluster) = &node.cluster
+        && cluster.topology().is_open(key_slot(key))
+    {
+        node.services().migrated_at_ms.store(now_ms, Relaxed);
+    }
+}
+
 /// The bus does not tell whether the other end still migrates a slot. So a migration counts as stalled when no more keys move.
 fn measure_open_slots(node: &Node, cluster: &Cluster) {
     let (services, mut open) = (node.services(), cluster.look(|state| state.open_slots()));
@@ -250,11 +259,7 @@ fn measure_open_slots(node: &Node, cluster: &Cluster) {
         .filter(|(_, end)| matches!(end, OpenSlot::ImportingFrom(_)));
     let imported = filled(node, &imports.map(|(slot, _)| *slot).collect());
     let mut state = services.foreign_keys.lock();
-    let moved_at = [&services.restored_at_ms, &services.migrated_at_ms];
-    if moved_at
-        .iter()
-        .any(|at_ms| at_ms.load(Relaxed).abs_diff(unix_ms()) < MOVING_MS)
-    {
+    if services.migrated_at_ms.load(Relaxed).abs_diff(unix_ms()) < MOVING_MS {
         state.open = LastingSlots::default();
     }
     state.open.observe(&open.into_keys().collect());
