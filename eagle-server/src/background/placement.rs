@@ -8,9 +8,10 @@
 //! | while a third of the pool is replaced between two write-backs | even all of its pages are no more than three times the writes |
 //! | beyond half the data's size, or a quarter above `maxmemory` | memory must follow the data |
 //! | beyond three quarters of `pool-memory`, or with a pool that is paged | paging costs more, and places blocks by itself |
-//! | near the soft ceiling of a cache | the allocator fills all gaps there |
+//! | beyond a tenth above `maxmemory` in a cache | a cache is always full, so it would always take that room |
 //! | with `activedefrag yes` | that asks for a compact pool |
 
+use crate::command::headroom;
 use crate::node::Node;
 use eagle_core::pmem::MediumKind;
 use std::time::Instant;
@@ -59,17 +60,16 @@ impl Placement {
         }
         let memory = &node.config.load().memory;
         let helps = applies && self.turnover * COST_MAX < usage.pages as f64;
-        let bytes_max = bytes_max(usage.used, memory.maxmemory, memory_max);
+        let excess = match headroom::soft_ceiling(node) {
+            Some(_) => memory.maxmemory / headroom::GAPS_SHARE + keyspace.uncounted_ring_bytes(),
+            None => memory.maxmemory / 4,
+        };
+        let limits = [memory.maxmemory.saturating_add(excess), memory_max / 4 * 3];
+        let limits = limits.into_iter().filter(|bytes| *bytes != 0);
+        let bytes_max = limits.fold(usage.used + usage.used / 2, u64::min);
         // The pool ends a little above the limit. Far above it, data have gone or a limit was lowered, and the gaps are waste.
         let is_within = usage.pages < bytes_max + bytes_max / 8;
         let is_on = helps && is_within && !memory.activedefrag;
         keyspace.place_together(if is_on { bytes_max } else { 0 });
     }
-}
-
-/// The size up to which a pool with `used` bytes of data may grow. The other two are limits, or 0.
-fn bytes_max(used: u64, maxmemory: u64, memory_max: u64) -> u64 {
-    let limits = [maxmemory.saturating_add(maxmemory / 4), memory_max / 4 * 3];
-    let limits = limits.into_iter().filter(|bytes| *bytes != 0);
-    limits.fold(used + used / 2, u64::min)
 }

@@ -52,6 +52,10 @@ fn a_preset_changes_only_defaults() {
              cluster-lossless=no cluster-replica-validity-factor=0 \
              cluster-sharing=no cluster-bus-secret=",
         ),
+        ("preset cache\nmaxmemory 64mb", "pool-log-size=4194304"),
+        ("preset cache\nmaxmemory 512mb", "pool-log-size=8388608"),
+        ("preset cache\nmaxmemory 8gb", "pool-log-size=16777216"),
+        ("preset cache\nmaxmemory 0", "pool-log-size=16777216"),
         (
             "dialect redis-7.0\nappendonly no\ncluster-bus-secret ''\npreset durable\nrequirepass word\nprimaryauth other\ncluster-enabled yes",
             "dialect=redis-7.0 appendonly=no masterauth=other cluster-bus-secret= cluster-sharing=no",
@@ -118,7 +122,7 @@ fn a_cache_runs_full_in_its_container() {
     let server = group
         .contain(Launch::eagledb().option("preset", "cache"))
         .start();
-    assert_settings(&server, &format!("maxmemory={}", 256 << 20));
+    assert_settings(&server, "maxmemory=268435456 pool-log-size=4194304");
     let mut client = server.client();
     // The values differ, and compression saves only about a sixth of them.
     let noise = String::from_iter((0..2 << 20).map(|_| rand::random_range('('..'~')));

@@ -76,3 +76,24 @@ fn a_read_changes_no_byte_of_the_pool() {
     }
     assert_ne!(client.info("pool_clock_bytes"), "0");
 }
+
+#[test]
+fn a_cache_spends_at_most_a_tenth_on_spare_space() {
+    const KEYS: usize = 55_000;
+    let server = Launch::eagledb()
+        .option("maxmemory", "64mb")
+        .option("maxmemory-policy", "allkeys-lru")
+        .start();
+    let mut client = server.client();
+    let value = "v".repeat(1100);
+    // The overwrites leave gaps in all slabs, and replace less than a third of the pool.
+    let overwritten = (0..KEYS * 3 / 10).map(|number| number * 7919 % KEYS);
+    let keys = Vec::from_iter((0..KEYS).chain(overwritten).map(|key| key.to_string()));
+    for keys in keys.chunks(10) {
+        let requests = Vec::from_iter(keys.iter().map(|key| vec!["SET", key, &value]));
+        let replies = client.pipeline(&requests);
+        assert!(replies.iter().all(|reply| reply.error().is_none()));
+    }
+    let pages: u64 = client.info("allocator_active").parse().unwrap();
+    assert!(pages < 73 << 20, "{pages}");
+}

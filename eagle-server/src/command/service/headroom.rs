@@ -71,10 +71,12 @@ pub fn target(node: &Node) -> u64 {
     margin.max(pressure.asked()).max(pressure.walk.lead())
 }
 
+/// The gaps of a cache may take one part in this many of `maxmemory`.
+pub(crate) const GAPS_SHARE: u64 = 10;
+
 /// The bytes of pages that a cache should stay within. `None` if the node is no cache, or has indexes, whose blocks do not move.
 pub(crate) fn soft_ceiling(node: &Node) -> Option<u64> {
-    /// Gaps may take one part in this many of `maxmemory`, or in that many of data that exceed it.
-    const GAPS_SHARE: u64 = 10;
+    /// Gaps may also take one part in this many of data that exceed `maxmemory`.
     const GAPS_SHARE_ABOVE: u64 = 16;
     /// Each size has slabs that are only begun.
     const BEGUN_BYTES_MIN: u64 = 16 << 20;

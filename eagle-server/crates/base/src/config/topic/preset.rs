@@ -53,6 +53,8 @@ impl Settings {
                     &[("maxmemory", &cache_bytes(memory_bytes()).to_string())],
                     is_unset,
                 );
+                let log_bytes = cache_log_bytes(given.config.memory.maxmemory);
+                self.take(&[("pool-log-size", &log_bytes.to_string())], is_unset);
                 if is_unset("save") {
                     self.config.persistence.save.clear();
                 }
@@ -92,6 +94,16 @@ fn memory_bytes() -> u64 {
 fn cache_bytes(memory_bytes: u64) -> u64 {
     const BESIDES_BYTES: u64 = 128 << 20;
     (2 * memory_bytes.saturating_sub(BESIDES_BYTES)).max(memory_bytes) / 3
+}
+
+/// The backlog of a cache. The usual size would be a large share of a small cache, whose full synchronisation costs little.
+fn cache_log_bytes(maxmemory: u64) -> u64 {
+    const BYTES_MIN: u64 = 4 << 20;
+    const BYTES_MAX: u64 = 16 << 20;
+    match maxmemory {
+        0 => BYTES_MAX,
+        _ => (maxmemory / 64).clamp(BYTES_MIN, BYTES_MAX),
+    }
 }
 
 fn bus_secret(password: &Secret) -> Secret {
