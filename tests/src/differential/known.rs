@@ -87,8 +87,20 @@ pub(super) const KNOWN: &[Known] = &[
         references: &[Valkey91],
         requests: &["lolwut *"],
         ours: &["\"* ver. *\"", "=\"txt:* ver. *\""],
-        theirs: &["-ERR Syntax error. Use: LOLWUT [columns rows] [real imaginary]"],
+        theirs: &[
+            "-ERR Syntax error. Use: LOLWUT [columns rows] [real imaginary]",
+            "-ERR value is not *",
+        ],
         example: "LOLWUT a b c",
+        ..REPLY
+    },
+    Known {
+        name: "patterns of CONFIG GET also match the directives of Redis 8.8",
+        references: &[Redis80, Valkey91],
+        requests: &["config get stream-*"],
+        ours: &["*\"stream-idmp-duration\"*"],
+        theirs: &["*\"stream-node-max-bytes\"*"],
+        example: "CONFIG GET stream-*",
         ..REPLY
     },
     Known {
@@ -301,6 +313,33 @@ pub(super) const KNOWN: &[Known] = &[
         ..REPLY
     },
     Known {
+        name: "SET and DELEX with a condition have the flags of a command that reads",
+        references: &[Redis88],
+        requests: &[
+            "command getkeysandflags set * if* *",
+            "command getkeysandflags delex * *",
+        ],
+        ours: &["[+RW, +access, *]", "~{+RW, +access, *}"],
+        theirs: &[
+            "[+R*, +delete]",
+            "~{+R*, +delete}",
+            "[+RW, +update]",
+            "~{+RW, +update}",
+        ],
+        example: "COMMAND GETKEYSANDFLAGS DELEX k IFEQ w",
+        ..REPLY
+    },
+    Known {
+        name: "SET and DELEX with a condition need the right to read",
+        references: &[Redis88],
+        requests: &["set * if* *", "delex * if* *", "acl dryrun * if* *"],
+        ours: NO_KEY_ACCESS,
+        theirs: &["+OK", "+QUEUED", "nil", ":0", ":1", WRONG_TYPE, "-ERR *"],
+        effect: Effect::State,
+        example: "ACL SETUSER u1 on nopass +@all %W~k ; AUTH u1 any ; DELEX k IFEQ w",
+        ..REPLY
+    },
+    Known {
         name: "rights are checked for the key of a PFMERGE without sources",
         references: &[Redis80, Valkey91],
         requests: &["pfmerge *", "acl dryrun * pfmerge *"],
@@ -435,6 +474,15 @@ pub(super) const KNOWN: &[Known] = &[
         theirs: &["-ERR CONFIG SET failed (*'maxmemory-policy') - *allkeys-lrm, noeviction"],
         example: "CONFIG SET maxmemory-policy none",
         ..STATE
+    },
+    Known {
+        name: "the error for an unknown class of events lists those of 7.0",
+        references: &[Redis88],
+        requests: &["config set *notify-keyspace-events *"],
+        ours: &["-ERR CONFIG SET failed (*) - * Use 'Ag$lshzxeKEtmdn'."],
+        theirs: &["-ERR CONFIG SET failed (*) - * Use 'Ag$lshzxeKEtmdnocaSTIV'."],
+        example: "CONFIG SET notify-keyspace-events 1",
+        ..REPLY
     },
     Known {
         name: "maxmemory-samples has the range of 7.0",

@@ -170,17 +170,20 @@ fn compare_with(reference: Reference, sequences: u64) {
     end(pair);
 }
 
-/// Some generated commands crash Redis 8.0. That says nothing about EagleDB, and must not end a long run.
+/// Some generated commands crash Redis 8.0, or hang Redis 8.8. That says nothing about EagleDB, and must not end a long run.
 fn unless_reference_crashes<T>(pair: &Pair, seed: u64, run: impl FnOnce() -> T) -> Option<T> {
     let panic = match catch_unwind(AssertUnwindSafe(run)) {
         Ok(outcome) => return Some(outcome),
         Err(panic) => panic,
     };
     let log = pair.reference().log();
-    let Some((_, report)) = log.split_once("BUG REPORT START") else {
+    if let Some((_, report)) = log.split_once("BUG REPORT START") {
+        println!("seed {seed}: the reference has crashed{report:.2000}");
+    } else if pair.reference().client().try_call(&["PING"]).is_err() {
+        println!("seed {seed}: the reference hangs");
+    } else {
         resume_unwind(panic);
-    };
-    println!("seed {seed}: the reference has crashed{report:.2000}");
+    }
     None
 }
 
