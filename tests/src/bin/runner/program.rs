@@ -13,6 +13,8 @@ use xxhash_rust::xxh3::xxh3_128;
 
 /// A test that hangs is ended after this time, and fails.
 const TEST_SECONDS_MAX: &str = "1800";
+/// The same with all cases, of which `extremes` has about 70 times as many.
+const ALL_CASES_SECONDS_MAX: &str = "10800";
 
 pub struct Program {
     /// The name of the test target, or of the library whose unit tests these are.
@@ -90,7 +92,10 @@ impl Program {
                 "--foreground",
                 "--verbose",
                 "--signal=KILL",
-                TEST_SECONDS_MAX,
+                match eagledb_tests::wants_all() {
+                    true => ALL_CASES_SECONDS_MAX,
+                    false => TEST_SECONDS_MAX,
+                },
             ])
             .arg(&self.path)
             .args(["--exact", "--nocapture", test])
