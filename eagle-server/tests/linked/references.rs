@@ -59,10 +59,11 @@ static ANNOTATIONS: LazyLock<Regex> = LazyLock::new(|| {
 
 #[test]
 fn the_reference_of_the_command_line_is_current() {
-    let mut text = format!(
-        "\n## The server\n\n```text\n{}\n```\n",
-        help_text("eagledb")
-    );
+    // Each command has its own section below.
+    let help = help_text("eagledb");
+    let parts = help.split("\n\n").filter(|it| !it.starts_with("Commands"));
+    let help = Vec::from_iter(parts).join("\n\n");
+    let mut text = format!("\n## The server\n\n```text\n{help}\n```\n");
     let mut all = eagle_admin::commands().disable_help_subcommand(true);
     all.build();
     let mut uses: BTreeMap<String, usize> = BTreeMap::new();
