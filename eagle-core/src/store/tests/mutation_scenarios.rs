@@ -238,11 +238,14 @@ pub(super) fn scenarios() -> Vec<Scenario> {
             &[zadd(1, member..member + 1, salt)],
         );
     }
-    one(
-        "ranks go",
-        &[zadd(1, 0..130, 0)],
-        &[zset(ZsetOp::RemoveRanks { ranks: 20..110 })],
-    );
+    // With few, the length is the only word of the header that changes.
+    for ranks in [20..110, 20..23] {
+        one(
+            "ranks go",
+            &[zadd(1, 0..130, 0)],
+            &[zset(ZsetOp::RemoveRanks { ranks })],
+        );
+    }
     // A fifth, sixth and seventh leaf: their parent's weights reach into a line without its head or a child.
     for count in [233, 234, 240] {
         one(
