@@ -98,8 +98,14 @@ pub(super) const KNOWN: &[Known] = &[
         name: "patterns of CONFIG GET also match the directives of Redis 8.8",
         references: &[Redis80, Valkey91],
         requests: &["config get stream-*"],
-        ours: &["*\"stream-idmp-duration\"*"],
-        theirs: &["*\"stream-node-max-bytes\"*"],
+        ours: &[
+            "[*\"stream-idmp-duration\"*]",
+            "{*\"stream-idmp-duration\"*}",
+        ],
+        theirs: &[
+            "[*\"stream-node-max-bytes\"*]",
+            "{*\"stream-node-max-bytes\"*}",
+        ],
         example: "CONFIG GET stream-*",
         ..REPLY
     },
@@ -334,7 +340,7 @@ pub(super) const KNOWN: &[Known] = &[
         references: &[Redis88],
         requests: &["set * if* *", "delex * if* *", "acl dryrun * if* *"],
         ours: NO_KEY_ACCESS,
-        theirs: &["+OK", "+QUEUED", "nil", ":0", ":1", WRONG_TYPE, "-ERR *"],
+        theirs: &["+OK", "+QUEUED", "nil", ":0", ":1", WRONG_TYPE, SYNTAX],
         effect: Effect::State,
         example: "ACL SETUSER u1 on nopass +@all %W~k ; AUTH u1 any ; DELEX k IFEQ w",
         ..REPLY
