@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
+use std::time::Instant;
 
 use eagledb_tests::replicas::{LONG, follow, number, wait_linked, wait_online};
 use eagledb_tests::{Client, Launch, Reply, Server, wait_until};
@@ -209,6 +210,18 @@ fn join(primary: &Server, options: &str) -> (Vec<u8>, BufReader<TcpStream>) {
     (snapshot, link)
 }
 
+/// Skips other requests, and padding, which reads as empty arrays.
+fn next_request(stream: &mut BufReader<TcpStream>, name: &str) -> Reply {
+    let deadline = Instant::now() + LONG;
+    loop {
+        let request = Reply::read(stream).unwrap();
+        if matches!(request.items(), [first, ..] if first.text() == name) {
+            return request;
+        }
+        assert!(Instant::now() < deadline, "the stream has no {name}");
+    }
+}
+
 #[test]
 fn a_replica_gets_the_version_that_its_handshake_shows() {
     let primary = at_once().start();
@@ -238,11 +251,12 @@ fn a_replica_gets_the_version_that_its_handshake_shows() {
         assert!(snapshot.starts_with(signature), "{options}");
         let key = snapshot.windows(6).find(|key| key.ends_with(b"\x04hash"));
         assert_eq!(key.unwrap()[0], kind, "{options}");
+        // A replica that lacks the expiry is barred from promotion.
+        if kind == 16 {
+            next_request(&mut stream, "CONFIG");
+        }
         restore(&mut client, "hash", &payload).ok();
-        let mut requests = std::iter::repeat_with(|| Reply::read(&mut stream).unwrap());
-        // A replica that lacks the expiry gets a CONFIG SET too, before or after the write.
-        let is_restore = |request: &Reply| request.items()[0].text() == "RESTORE";
-        let request = requests.find(is_restore).unwrap();
+        let request = next_request(&mut stream, "RESTORE");
         let sent = request.items()[3].bytes().unwrap();
         assert_eq!((sent[0], sent[sent.len() - 10]), restored, "{options}");
     }
