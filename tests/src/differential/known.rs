@@ -139,6 +139,8 @@ pub(super) const KNOWN: &[Known] = &[
             NO_KEYS,
             "-ERR Invalid number of arguments specified for command",
             "-ERR Invalid command specified",
+            "-NOPERM * to run the 'command|getkeys*' command",
+            "-ERR ACL failure in script: * to run the 'command|getkeys*' command",
             "+QUEUED",
         ],
         example: "COMMAND GETKEYS PING",
@@ -590,11 +592,11 @@ pub(super) const KNOWN: &[Known] = &[
         ..REPLY
     },
     Known {
-        name: "a script returns the map of LCS in the order of Redis",
+        name: "a script returns a map in the order of Redis",
         references: &[Valkey91],
-        requests: &["lcs * idx*"],
-        ours: &["[\"len\", *]", "{\"len\": *}"],
-        theirs: &["[\"matches\", *]", "{\"matches\": *}"],
+        requests: &["lcs * idx*", "xinfo *"],
+        ours: &["[\"*]", "{\"*}"],
+        theirs: &["[\"*]", "{\"*}"],
         condition: |case| case.request.is_script() && same(Compare::Pairs, case.ours, case.theirs),
         example: "EVAL 'redis.setresp(3) return redis.call(unpack(ARGV))' 0 LCS a b IDX",
         ..REPLY
