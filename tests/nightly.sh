@@ -19,6 +19,8 @@ cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-target}
 seed=${NIGHTLY_SEED:-$((SRANDOM % 900000 + 10000))}
 export EAGLEDB_OPENSSL=yes
+# The tests demand a share of each outcome, which a few damages from a new seed can miss.
+export EAGLEDB_DAMAGES=48
 
 # set_all ENDING VALUE: sets each variable of the tests whose name has this ending.
 set_all() {
