@@ -8,6 +8,7 @@ keeping the small values. EagleDB has `preset cache` otherwise. With --replica, 
 import argparse
 import contextlib
 import itertools
+import shlex
 import time
 
 import records
@@ -50,8 +51,9 @@ def main() -> None:
     parser.add_argument("--maxmemory", type=int, default=256, help="MiB")
     parser.add_argument("--rate", type=float, default=8, help="MiB a second")
     parser.add_argument("--replica", action="store_true")
+    parser.add_argument("--directives", type=shlex.split, default=[], help="more arguments for EagleDB, in one word")
     options = parser.parse_args()
-    commands = {"eagledb": [options.binary, "--preset", "cache"]}
+    commands = {"eagledb": [options.binary, "--preset", "cache", *options.directives]}
     commands |= {name: [program] for name, program in (peer.split("=", 1) for peer in peers())}
     print(f"| values | mean bytes | {' | '.join(commands)} | ratio |\n" + "|---" * (3 + len(commands)) + "|")
     for kind in options.values:

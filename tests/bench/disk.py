@@ -11,6 +11,7 @@ places blocks by how fast they are replaced, so these periods follow each other 
 
 import argparse
 import os
+import shlex
 import subprocess
 import time
 from collections.abc import Iterator
@@ -71,7 +72,8 @@ def measure(server: Server, options: argparse.Namespace) -> str:
 def servers(options: argparse.Namespace) -> Iterator[Server]:
     cache = ["--maxmemory", "100gb", "--maxmemory-policy", options.policy]
     for pool in options.pools.split(","):
-        yield Server(pool, [options.eagledb, "--pool-path", POOLS[pool], *cache], options.port, options.dir)
+        command = [options.eagledb, "--pool-path", POOLS[pool], *cache, *options.directives]
+        yield Server(pool, command, options.port, options.dir)
     for peer in options.peers:
         name, _, program = peer.rpartition("=")
         yield Server(name or os.path.basename(program), [program, *cache], options.port, options.dir)
@@ -92,6 +94,7 @@ def main() -> None:
     parser.add_argument("--ageing", type=float, default=1.5, help="writes for each key before SET is measured")
     parser.add_argument("--port", type=int, default=7461)
     parser.add_argument("--dir", help="a folder on the disk; by default that of temporary files")
+    parser.add_argument("--directives", type=shlex.split, default=[], help="more arguments for EagleDB, in one word")
     options = parser.parse_args()
     print("| pool or server | bytes for a GET | for a SET | for a SET that evicts | used_memory, MB | resident, MB |")
     print("|---|---|---|---|---|---|")
