@@ -432,7 +432,7 @@ impl<'n> Keeper<'n> {
         if self.failures == Self::FAILURES_MAX {
             tracing::warn!(
                 "The pool has no room for {bytes} bytes of search indexes. Searches stay right, but the indexes are kept in \
-                 the heap until there is room, and a restart may have to build them anew"
+                 the heap until there is room, and a restart may have to rebuild them"
             );
         }
     }
