@@ -38,8 +38,6 @@ make_lane_tree() {
   # shellcheck disable=SC2016 # variables of Tcl
   sed -i -e 's/cluster-ping-interval 100 /cluster-ping-interval $::env(PING_INTERVAL_MS) /' \
     -e 's/cluster-node-timeout 3000/cluster-node-timeout $::env(NODE_TIMEOUT_MS)/' "$tree/tests/support/cluster_util.tcl"
-  # After a skipped test, this call would wait in vain for the replica to have stopped.
-  sed -i 's/resume_process \(.slave_pid\)/exec kill -SIGCONT \1/' "$tree/tests/unit/maxmemory.tcl"
   # The first key of a database allocates its root array, which exceeds this test's room of 100 KB. The test begins with FLUSHALL.
   sed -i '/test "maxmemory - is the memory limit honoured/a r config set maxmemory 0; r set first 1' "$tree/tests/unit/maxmemory.tcl"
 }

@@ -59,11 +59,12 @@ pub fn run(node: &Node, stop: &AtomicBool) {
             give_back_heap();
         }
         let now = Instant::now();
-        let is_bounded = node.keyspace.journal_is_on() && node.config.load().memory.maxmemory != 0;
+        let is_bounded = node.config.load().memory.maxmemory != 0;
         if is_bounded {
             small_heap.call_once(keep_heap_small);
         }
         if is_bounded
+            && node.keyspace.journal_is_on()
             && now >= search_due_at
             && node.heap_bytes(&Resident::read()) > SEARCH_HEAP_BYTES_MIN
         {

@@ -1,10 +1,12 @@
 //! The figures that administrators plan with: what MEMORY USAGE and MEMORY STATS say adds up to `used_memory`.
 
 use eagledb_tests::filling::{Words, Write, large_hash, string, words, write_all};
-use eagledb_tests::{Client, Launch, Reply};
+use eagledb_tests::replicas::{LONG, follow, number, wait_online};
+use eagledb_tests::{Client, Launch, Reply, wait_until};
+use rustix::process::Signal;
 
 /// A figure of MEMORY STATS, or of one of its databases.
-fn figure<'r>(stats: &'r Reply, name: &str) -> &'r Reply {
+pub(super) fn figure<'r>(stats: &'r Reply, name: &str) -> &'r Reply {
     let mut pairs = stats.items().chunks(2);
     &pairs.find(|pair| pair[0].text() == name).expect(name)[1]
 }
@@ -87,6 +89,42 @@ fn the_overheads_are_all_that_is_not_keys_and_values() {
     let db = figure(&stats, "db.0");
     assert_eq!(figure(db, "overhead.hashtable.expires").int(), 1000 * 8);
     assert!(figure(db, "overhead.hashtable.main").int() >= 2000 * 9);
+}
+
+fn cache() -> Launch {
+    Launch::eagledb()
+        .option("preset", "cache")
+        .option("maxmemory", "32mb")
+}
+
+#[test]
+fn the_bytes_for_a_slow_replica_are_not_counted_for_eviction() {
+    let primary = cache().option("repl-diskless-sync-delay", "0").start();
+    let (replica, client) = (cache().start(), &mut primary.client());
+    follow(&replica, &primary);
+    wait_online(&primary);
+    replica.signal(Signal::STOP);
+    write_all(client, "key", string::<2000>, 30 << 20);
+    wait_until("the replica's bytes to be counted", LONG, || {
+        number(client, "mem_not_counted_for_evict") > 10 << 20
+    });
+    assert!(number(client, "mem_clients_normal") < 5 << 20);
+    replica.signal(Signal::CONT);
+}
+
+#[test]
+fn a_cache_keeps_no_copies_of_large_values_on_the_heap() {
+    let server = cache().option("appendonly", "yes").start();
+    let before = number(&mut server.client(), "used_memory_heap");
+    write_all(
+        &mut server.client(),
+        "key",
+        string::<{ 8 << 20 }>,
+        160 << 20,
+    );
+    wait_until("the heap to shrink", LONG, || {
+        number(&mut server.client(), "used_memory_heap") < before + (20 << 20)
+    });
 }
 
 #[test]

@@ -134,9 +134,7 @@ struct Overheads {
 impl Overheads {
     fn of(cx: &Context<'_>) -> Overheads {
         let keyspace = &cx.node.keyspace;
-        let (node, census) = (cx.node, &cx.node.services().census);
-        let (all, replicas) = census.memory_bytes(&node.clients, &node.blocked, cx.session.info.id);
-        let (replicas, clients) = (replicas as u64, all.saturating_sub(replicas) as u64);
+        let (replicas, clients) = client_bytes(cx);
         let of_db = |(db, keys)| {
             let mut overhead = keyspace.overhead(db);
             if db == 0 {
@@ -282,7 +280,8 @@ const DOCTOR: Command = Command::new(
 fn doctor(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let usage = cx.node.keyspace.usage();
     let peak = cx.node.used_peak.note(cx.node.keyspace.counted_bytes());
-    let text = diagnose(usage.used, peak, usage.capacity, client_bytes(cx));
+    let (replicas, clients) = client_bytes(cx);
+    let text = diagnose(usage.used, peak, usage.capacity, replicas + clients);
     cx.out.verbatim(b"txt", text);
     Ok(Flow::Done)
 }

@@ -125,12 +125,11 @@ pub(super) fn clients(report: &mut Report, cx: &Context<'_>) {
     super::later::clients(report, cx, &census);
 }
 
-/// Bytes in the buffers of all clients.
-pub(in crate::command::family) fn client_bytes(cx: &Context<'_>) -> u64 {
+/// Bytes in the buffers of replicas, and in those of all other clients.
+pub(in crate::command::family) fn client_bytes(cx: &Context<'_>) -> (u64, u64) {
     let (node, census) = (cx.node, &cx.node.services().census);
-    census
-        .memory_bytes(&node.clients, &node.blocked, cx.session.info.id)
-        .0 as u64
+    let (all, replicas) = census.memory_bytes(&node.clients, &node.blocked, cx.session.info.id);
+    (replicas as u64, all.saturating_sub(replicas) as u64)
 }
 
 /// `part` in percent of `whole`; 0 if `whole` is 0.
@@ -172,9 +171,9 @@ fn scripting(report: &mut Report, scripts: &Shared) {
 /// other memory of the process is in `used_memory_rss`, and so in the fragmentation fields.
 pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     let usage = cx.node.keyspace.usage();
-    let clients = client_bytes(cx);
+    let (for_replicas, clients) = client_bytes(cx);
     let clocks = cx.node.keyspace.clock_bytes();
-    let used = cx.node.keyspace.counted_bytes() + clocks + clients;
+    let used = cx.node.keyspace.counted_bytes() + clocks + for_replicas + clients;
     let dataset = usage.used.saturating_sub(cx.node.keyspace.ring_bytes());
     let peak = cx.node.used_peak.note(used);
     let memory = Resident::read();
@@ -240,7 +239,7 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     report.integers(&[
         (
             "mem_not_counted_for_evict",
-            cx.node.indexes().memory.uncounted_bytes(),
+            cx.node.indexes().memory.uncounted_bytes() + for_replicas,
         ),
         ("mem_replication_backlog", kept),
         ("mem_total_replication_buffers", kept + held),
