@@ -5,7 +5,15 @@ use std::net::TcpStream;
 
 use crate::port::Port;
 use crate::replicas::LONG;
-use crate::{Launch, Server, wait_for, wait_until};
+use crate::{Client, Launch, Server, wait_for, wait_until};
+
+/// How many rounds the keyspace thread has begun.
+pub fn keyspace_rounds(client: &mut Client) -> u64 {
+    let jobs = client.call(&["INFO", "jobs"]).text();
+    let (_, rest) = jobs.split_once("job_keyspace:steps=").expect("the job");
+    let steps = rest.split(',').next().and_then(|steps| steps.parse().ok());
+    steps.expect("a number")
+}
 
 /// The complete response to a GET request.
 #[track_caller]

@@ -212,7 +212,10 @@ impl Space {
         if count > frames.limit.saturating_sub(used) {
             return Err(Lack::Size);
         }
-        let mut spare = Some(frames.map.stored() - used).filter(|spare| *spare >= count);
+        // With less spare storage than is needed, the disk must have room for the rest.
+        let has_room = frames.disk_limit != u32::MAX && used + count <= frames.disk_limit;
+        let mut spare =
+            Some(frames.map.stored() - used).filter(|spare| *spare >= count || has_room);
         let mut step = count;
         let first = loop {
             match (self.place_once(frames, on, count), spare) {

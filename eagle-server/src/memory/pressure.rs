@@ -70,6 +70,11 @@ impl Pressure {
         self.asked[0].fetch_max(bytes, Relaxed);
     }
 
+    /// Forgets the requests for free bytes, so that room which has been used is not made again. Waiting writes repeat theirs.
+    pub(crate) fn withdraw(&self) {
+        self.asked.iter().for_each(|bytes| bytes.store(0, Relaxed));
+    }
+
     /// The largest request for free bytes in this round or the previous one.
     pub fn asked(&self) -> u64 {
         self.asked[0].load(Relaxed).max(self.asked[1].load(Relaxed))

@@ -9,6 +9,7 @@ mod later_counts;
 pub(crate) mod paging;
 pub(crate) mod quiet;
 pub(crate) mod repair;
+mod ring;
 pub(crate) mod series_counts;
 pub(crate) mod services;
 pub(crate) mod shutdown;
@@ -30,14 +31,12 @@ use bytes::Bytes;
 use eagle_acl::Acl;
 pub use eagle_base::clock::{ExpiryClock, unix_ms};
 use eagle_base::config::kind::Secret;
-use eagle_base::config::topic::PoolLog;
 use eagle_base::config::{Added, Config, Live, Snapshot};
 use eagle_base::propagation::Stream;
 use eagle_base::shared::{Copied, Local};
 use eagle_cluster::migrate::{SlotsInTransfer, SocketCache};
 use eagle_cluster::proxy::{Login, Pool, ProxyShared, Relay};
 use eagle_cluster::{Cluster, Topology, lossless};
-use eagle_core::pmem::ring::KEPT_BYTES_MAX;
 use eagle_core::store::{Keyspace, Lack, OpenReport, ReadSet, Worker};
 use eagle_metrics::DefragStats;
 use eagle_metrics::health::Signs;
@@ -308,64 +307,6 @@ impl Node {
             || self.config.load().memory.import_mode
             || self.is_standby()
             || self.keyspace.disk().lacks_room()
-    }
-
-    /// Turns the log ring on or off, as the configuration and its readers need it. Call it without any slot locked.
-    pub fn follow_ring(&self) {
-        self.history.keep(&self.keyspace, || {
-            let config = self.config.load();
-            self.replicas.set_maxmemory(config.memory.maxmemory);
-            let pool = &config.pool;
-            let is_logged = config.persistence.appendonly || self.append_log.is_on();
-            let is_wanted = match pool.pool_log {
-                // A replica's offset is stored in the stream.
-                _ if self.following.is_replica() => true,
-                // The append-only files are written from the ring.
-                _ if is_logged => true,
-                // So is an archive.
-                _ if self.config.added().load().archive.archive_mode => true,
-                // And so are the changes of slots that move to another node.
-                _ if self
-                    .cluster
-                    .as_ref()
-                    .is_some_and(|cluster| cluster.jobs.is_exporting()) =>
-                {
-                    true
-                }
-                PoolLog::Yes => true,
-                PoolLog::No => false,
-                PoolLog::Auto => {
-                    // A replica that disconnected, even before the last start, may come back and go on from the
-                    // backlog.
-                    let ttl_s = config.replication.repl_backlog_ttl;
-                    let is_kept = self.keyspace.ring_is_on()
-                        && self.replicas.want_backlog(ttl_s, unix_ms() / 1000);
-                    self.replicas.follow() || is_kept
-                }
-            };
-            let kept_bytes = is_wanted.then_some(self.ring_bytes(&config));
-            let room = self.keyspace.headroom();
-            // Room is made for the ring as for a write, but a cache is not emptied for it.
-            let may_ask = |bytes: &u64| self.history.lacks_room() && *bytes <= room.ceiling / 2;
-            if let Some(bytes) = kept_bytes.filter(may_ask) {
-                self.pressure.ask(bytes + bytes / 8 + room.margin());
-            }
-            kept_bytes
-        });
-    }
-
-    /// The size that the log ring can have of the configured one. Logs once if that is less.
-    fn ring_bytes(&self, config: &Config) -> u64 {
-        let (wanted, told) = (
-            config.kept_log_bytes(),
-            &self.services().oversized_ring_bytes,
-        );
-        if wanted > KEPT_BYTES_MAX && told.swap(wanted, Ordering::Relaxed) != wanted {
-            tracing::warn!(
-                "The backlog holds at most {KEPT_BYTES_MAX} bytes, not the {wanted} of 'repl-backlog-size' or 'pool-log-size'"
-            );
-        }
-        wanted.min(KEPT_BYTES_MAX)
     }
 
     /// Notes that a write has failed because the pool cannot grow. Logs it at most every 30 s, as clients keep trying.

@@ -332,6 +332,16 @@ impl History {
     /// called under the lock: a stale result, from before a replica connected, might remove the ring that the replica
     /// reads.
     pub fn keep(&self, keyspace: &Keyspace, wanted: impl FnOnce() -> Option<u64>) {
+        self.keep_or_wait(keyspace, wanted, |_| false);
+    }
+
+    /// The same. While `is_room_coming` for a ring of the wanted size, a smaller ring does not grow: it would use up that room.
+    pub(crate) fn keep_or_wait(
+        &self,
+        keyspace: &Keyspace,
+        wanted: impl FnOnce() -> Option<u64>,
+        is_room_coming: impl FnOnce(u64) -> bool,
+    ) {
         let _turn = self.keeping.lock();
         let kept_bytes = wanted();
         let guard = keyspace.pin();
@@ -346,7 +356,9 @@ impl History {
         let Some(wanted) = kept_bytes.filter(|_| is_out_of_room) else {
             return;
         };
-        keep_smaller_ring(keyspace, &guard, wanted);
+        if !(was_out_of_room && keyspace.ring_is_on() && is_room_coming(wanted)) {
+            keep_smaller_ring(keyspace, &guard, wanted);
+        }
         if !was_out_of_room {
             let kept = keyspace.ring_state().kept_bytes;
             tracing::warn!(

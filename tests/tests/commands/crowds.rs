@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use eagledb_tests::filling::{call, for_each};
 use eagledb_tests::growing::{Case, cases};
+use eagledb_tests::monitoring::keyspace_rounds;
 use eagledb_tests::steps::Counted;
 use eagledb_tests::{Client, wait_until, wants_all};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -122,12 +123,6 @@ impl Crowd {
         let steps = self.steps(|_| wait_until("some rounds", PATIENCE, || rounds() >= first + 40));
         steps / (rounds() - first)
     }
-}
-
-fn keyspace_rounds(client: &mut Client) -> u64 {
-    let jobs = call(client, "INFO jobs").text();
-    let (_, rest) = jobs.split_once("job_keyspace:steps=").unwrap();
-    rest.split(',').next().unwrap().parse().unwrap()
 }
 
 /// The counts of the small and the large server, if the latter is too high in each of three tries. A count includes other threads.

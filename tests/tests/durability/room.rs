@@ -5,9 +5,12 @@ use eagledb_tests::disk::Disk;
 use eagledb_tests::filling::{
     Words, Write, fill_up, large_hash, string, value_of, words, write_all,
 };
-use eagledb_tests::replicas::{assert_same, follow, number};
+use eagledb_tests::monitoring::keyspace_rounds;
+use eagledb_tests::replicas::{LONG, assert_same, follow, number};
 use eagledb_tests::server::check_pool;
-use eagledb_tests::{Client, Launch, Reply, Server};
+use eagledb_tests::{Client, Launch, Reply, Server, wait_until};
+
+use super::memory_figures::figure;
 
 const MIB: usize = 1 << 20;
 const POOL_BYTES: usize = 16 * MIB;
@@ -114,6 +117,56 @@ fn a_cache_on_a_disk_smaller_than_maxmemory_takes_values_of_changing_sizes() {
     );
 }
 
+fn wait_some_rounds(client: &mut Client) {
+    let first = keyspace_rounds(client);
+    wait_until("some rounds", LONG, || keyspace_rounds(client) > first + 3);
+}
+
+/// Fills a cache, and gives it a larger backlog. Returns the bytes of data that this has cost.
+fn evicted_for_backlog(launch: Launch, pool_bytes: usize, backlog_bytes: usize) -> usize {
+    let launch = launch.option("pool-log-size", "1mb");
+    let server = launch.option("pool-log", "yes").start();
+    let client = &mut server.client();
+    write_all(client, "old", string::<1000>, pool_bytes);
+    let before = number(client, "used_memory");
+    let size = backlog_bytes.to_string();
+    client.call(&["CONFIG", "SET", "pool-log-size", &size]).ok();
+    wait_until("the backlog to grow", LONG, || {
+        let stats = client.call(&["MEMORY", "STATS"]);
+        figure(&stats, "replication.backlog").int() as usize >= backlog_bytes
+    });
+    wait_some_rounds(client);
+    before.saturating_sub(number(client, "used_memory")) as usize
+}
+
+#[test]
+fn a_full_cache_makes_room_for_a_larger_backlog_only_once() {
+    let evicted = evicted_for_backlog(cache(small_pool(), 95), POOL_BYTES, 5 * MIB);
+    assert!(evicted < 8 * MIB, "{evicted}");
+    let Some(disk) = Disk::mount(&(4 * POOL_BYTES).to_string()) else {
+        return;
+    };
+    let pool = disk.path("pool").display().to_string();
+    let launch = cache(Launch::eagledb(), 800).option("pool-path", &pool);
+    let evicted = evicted_for_backlog(launch, 4 * POOL_BYTES, 16 * MIB);
+    assert!(evicted < 26 * MIB, "{evicted}");
+}
+
+#[test]
+fn a_full_cache_evicts_nothing_for_a_small_change_of_its_backlog() {
+    let launch = cache(small_pool(), 95).option("pool-log-size", "4mb");
+    let server = launch.option("pool-log", "yes").start();
+    let client = &mut server.client();
+    write_all(client, "old", string::<1000>, POOL_BYTES);
+    let before = number(client, "used_memory");
+    for size in ["5mb", "3mb"] {
+        client.call(&["CONFIG", "SET", "pool-log-size", size]).ok();
+        wait_some_rounds(client);
+        let after = number(client, "used_memory");
+        assert!(after + 2 * MIB as u64 > before, "{after} of {before}");
+    }
+}
+
 /// Fills the pool, and deletes two keys in three, so that no page is free. Returns how many keys there were.
 fn perforate(client: &mut Client, how: Write) -> usize {
     let (keys, _) = fill_up(client, "old", how);
@@ -196,13 +249,17 @@ fn a_script_may_write_while_eviction_catches_up() {
 #[test]
 fn a_value_larger_than_the_pool_is_refused_and_evicts_nothing() {
     // The request itself counts for `maxmemory`.
-    let server = cache(small_pool(), 1000).start();
+    let launch = cache(small_pool(), 1000).option("pool-log-size", "6mb");
+    let server = launch.option("pool-log", "yes").start();
     let mut client = server.client();
     let keys = write_all(&mut client, "key", string::<1000>, MIB);
-    let refusal = client
-        .call(&["SET", "huge", &"x".repeat(POOL_BYTES)])
-        .expect_error();
-    assert_eq!(refusal, "OOM the pool cannot grow: 'pool-size' is reached");
-    assert_eq!(client.call(&["DBSIZE"]).int(), keys as i64);
+    // The second would fit without the backlog.
+    for bytes in [POOL_BYTES, POOL_BYTES - 6 * MIB] {
+        let refusal = client
+            .call(&["SET", "huge", &"x".repeat(bytes)])
+            .expect_error();
+        assert_eq!(refusal, "OOM the pool cannot grow: 'pool-size' is reached");
+        assert_eq!(client.call(&["DBSIZE"]).int(), keys as i64);
+    }
     client.call(&["SET", "small", "value"]).ok();
 }

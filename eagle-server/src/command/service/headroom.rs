@@ -104,14 +104,18 @@ pub(crate) fn follow_soft_ceiling(node: &Node) {
 pub fn demand(node: &Node, bytes: u64, before: Option<Demand>) -> Demand {
     /// Beyond its own size, a request may claim one part in this many of the pool.
     const SHARE_MAX: u64 = 4;
+    /// Of the room beside the log ring, about one part in this many stays in use without any key.
+    const FIXED_SHARE: u64 = 32;
     let room = node.keyspace.headroom();
+    let beside_ring = room.ceiling.saturating_sub(node.keyspace.ring_bytes());
     // Blocks are rounded up, and tables grow.
     let own = bytes + bytes / 8 + room.margin() / 2;
     let Some(before) = before else {
         return Demand {
             bytes: own.min(room.ceiling),
             since: Instant::now(),
-            is_last: bytes >= room.ceiling,
+            // A cache is not emptied for a request that cannot fit.
+            is_last: bytes >= beside_ring - beside_ring / FIXED_SHARE,
         };
     };
     // Only the command knows what it needs: it may copy a value, or be a script.

@@ -1,0 +1,86 @@
+//! Whether the node has a log ring, its size, and the room for it in a full pool.
+
+use super::{Node, unix_ms};
+use eagle_base::config::topic::PoolLog;
+use eagle_base::config::{Config, EvictionPolicy};
+use eagle_core::pmem::ring::KEPT_BYTES_MAX;
+use std::sync::atomic::Ordering;
+
+impl Node {
+    /// Turns the log ring on or off, as the configuration and its readers need it. Call it without any slot locked.
+    pub fn follow_ring(&self) {
+        let (lacked_room, mut kept_bytes) = (self.history.lacks_room(), None);
+        let wanted = || {
+            let config = self.config.load();
+            self.replicas.set_maxmemory(config.memory.maxmemory);
+            kept_bytes = self.needs_ring(&config).then_some(self.ring_bytes(&config));
+            kept_bytes
+        };
+        // Room is made for the ring as for a write, but a cache is not emptied for it. The new ring needs room beside the old one,
+        // which is too much for a small gain.
+        let keyspace = &self.keyspace;
+        let may_ask = |bytes: &u64| {
+            (2 * keyspace.ring_state().kept_bytes..=keyspace.headroom().ceiling / 2).contains(bytes)
+        };
+        let is_room_coming = |bytes| may_ask(&bytes) && self.is_cache(&self.config.load());
+        self.history.keep_or_wait(keyspace, wanted, is_room_coming);
+        if !self.history.lacks_room() {
+            if lacked_room {
+                self.pressure.withdraw();
+            }
+        } else if let Some(bytes) = kept_bytes.filter(may_ask) {
+            let margin = keyspace.headroom().margin();
+            self.pressure.ask(bytes + bytes / 8 + margin);
+        }
+    }
+
+    fn is_cache(&self, config: &Config) -> bool {
+        config.memory.maxmemory != 0
+            && config.memory.maxmemory_policy != EvictionPolicy::NoEviction
+            && !self.ignores_maxmemory(config)
+    }
+
+    fn needs_ring(&self, config: &Config) -> bool {
+        let is_logged = config.persistence.appendonly || self.append_log.is_on();
+        match config.pool.pool_log {
+            // A replica's offset is stored in the stream.
+            _ if self.following.is_replica() => true,
+            // The append-only files are written from the ring.
+            _ if is_logged => true,
+            // So is an archive.
+            _ if self.config.added().load().archive.archive_mode => true,
+            // And so are the changes of slots that move to another node.
+            _ if self
+                .cluster
+                .as_ref()
+                .is_some_and(|cluster| cluster.jobs.is_exporting()) =>
+            {
+                true
+            }
+            PoolLog::Yes => true,
+            PoolLog::No => false,
+            PoolLog::Auto => {
+                // A replica that disconnected, even before the last start, may come back and go on from the
+                // backlog.
+                let ttl_s = config.replication.repl_backlog_ttl;
+                let is_kept = self.keyspace.ring_is_on()
+                    && self.replicas.want_backlog(ttl_s, unix_ms() / 1000);
+                self.replicas.follow() || is_kept
+            }
+        }
+    }
+
+    /// The size that the log ring can have of the configured one. Logs once if that is less.
+    fn ring_bytes(&self, config: &Config) -> u64 {
+        let (wanted, told) = (
+            config.kept_log_bytes(),
+            &self.services().oversized_ring_bytes,
+        );
+        if wanted > KEPT_BYTES_MAX && told.swap(wanted, Ordering::Relaxed) != wanted {
+            tracing::warn!(
+                "The backlog holds at most {KEPT_BYTES_MAX} bytes, not the {wanted} of 'repl-backlog-size' or 'pool-log-size'"
+            );
+        }
+        wanted.min(KEPT_BYTES_MAX)
+    }
+}
