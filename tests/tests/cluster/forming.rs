@@ -41,6 +41,9 @@ fn wait_reason(node: &Server, text: &str) {
             .cluster_info("cluster_form_reason")
             .contains(text)
     });
+    let info = node.client().call(&["CLUSTER", "INFO"]).text();
+    let has_one_colon = |line: &str| line.matches(':').count() == 1;
+    assert!(info.lines().all(has_one_colon), "{info}");
 }
 
 fn restart_empty(node: &mut Server) {
@@ -105,7 +108,7 @@ fn nodes_wait_for_each_other_survive_kills_and_admit_a_later_one_over_tls() {
     let mut later = nodes.pop().unwrap();
     nodes[2].start();
     nodes[0].start();
-    wait_reason(&nodes[0], &format!("seed localhost:{}", nodes[1].port()));
+    wait_reason(&nodes[0], &format!("seed localhost_{}", nodes[1].port()));
     nodes[1].start();
     // The first promise is saved shortly before the founder commits.
     wait_until("a promise", LONG, || {
