@@ -183,6 +183,32 @@ fn the_target_of_a_move_compresses_from_the_first_key_on() {
 }
 
 #[test]
+fn a_move_to_a_server_without_compression_counts_the_plain_size() {
+    let source = launch("yes")
+        .option("repl-diskless-sync-delay", "0")
+        .start();
+    let client = &mut source.client();
+    write(client, 0, 0..16_000);
+    wait_until("the strings to shrink", LONG, || {
+        number(client, "compression_saved_bytes") > 5 << 20
+            && number(client, "used_memory") < 6 << 20
+    });
+    for (target, is_short) in [(Launch::redis(), true), (launch("yes"), false)] {
+        let (from, target) = (source.address(), target.option("maxmemory", "7mb").start());
+        let said = admin::run(&[
+            "move",
+            "--from",
+            &from,
+            "--to",
+            &target.address(),
+            "--check",
+        ])
+        .success();
+        assert_eq!(said.contains("may evict keys"), is_short, "{said}");
+    }
+}
+
+#[test]
 fn data_of_another_kind_get_another_dictionary() {
     let server = launch("all").start();
     let mut client = server.client();

@@ -102,10 +102,17 @@ impl Findings {
                 old.address, new.address
             ));
         }
-        let (used, limit) = (old_info.number("used_memory"), new_info.number("maxmemory"));
+        let expansion = expansion_bytes(old, new)?;
+        let used = old_info.number("used_memory") + expansion;
+        let limit = new_info.number("maxmemory");
         if limit != 0 && limit < used {
+            let form = if expansion > 0 {
+                " without compression"
+            } else {
+                ""
+            };
             self.warning(format!(
-                "{} uses {}, and maxmemory of {} is {}: after the handover it may evict keys or refuse writes.",
+                "{} uses {}{form}, and maxmemory of {} is {}: after the handover it may evict keys or refuse writes.",
                 old.address,
                 human_bytes(used),
                 new.address,
@@ -329,6 +336,14 @@ impl Findings {
         }
         Ok(())
     }
+}
+
+/// By how many bytes the strings of `old` grow at `new`, if only `old` compresses them.
+fn expansion_bytes(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<u64, Failure> {
+    Ok(match new.is_on("string-compression")? {
+        true => 0,
+        false => old.section("pool")?.number("compression_saved_bytes"),
+    })
 }
 
 /// The dialect of EagleDB, or the one that is closest to another server. `None` if the server does not report it.
