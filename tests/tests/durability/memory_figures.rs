@@ -128,6 +128,18 @@ fn a_cache_keeps_no_copies_of_large_values_on_the_heap() {
 }
 
 #[test]
+fn the_read_buffers_of_idle_clients_take_little_of_a_cache() {
+    let server = cache().start();
+    let mut clients = Vec::from_iter((0..10).map(|_| server.client()));
+    let value = "v".repeat(3 << 20);
+    for client in &mut clients {
+        client.call(&["SET", "large", &value]).ok();
+    }
+    let bytes = number(&mut server.client(), "mem_clients_normal");
+    assert!(bytes < 16 << 20, "{bytes}");
+}
+
+#[test]
 fn a_limit_below_what_is_used_is_warned_of() {
     const WARNING: &str = "the new maxmemory value set via CONFIG SET (1000) is smaller than the current memory usage";
     let server = Launch::eagledb().start();

@@ -68,7 +68,7 @@ impl Connection {
             .store(self.replies.len(), Ordering::Relaxed);
     }
 
-    /// Releases a large read buffer that has not been needed for a while.
+    /// Releases a large read buffer that has not been needed for a while, or that would make a cache evict keys.
     pub(in crate::net) fn shrink_input(&mut self) {
         /// Smaller buffers are kept.
         const KEPT_BYTES_MAX: usize = 32 * 1024;
@@ -83,6 +83,17 @@ impl Connection {
             self.give_back_input();
             self.used_at_ms = 0;
         }
+        if self.clients_take_much() && self.give_back_input() {
+            self.used_at_ms = 0;
+            self.count_memory();
+        }
+    }
+
+    fn clients_take_much(&self) -> bool {
+        /// Much is one part in this many of `maxmemory`.
+        const SHARE: u64 = 32;
+        let maxmemory = self.thread.with_config(|config| config.memory.maxmemory);
+        maxmemory != 0 && self.thread.node.clients.counted_memory() > maxmemory / SHARE
     }
 
     /// Releases the read buffer if it is empty. Returns whether it was.
