@@ -17,10 +17,11 @@ impl Node {
             kept_bytes
         };
         // Room is made for the ring as for a write, but a cache is not emptied for it. The new ring needs room beside the old one,
-        // which is too much for a small gain.
+        // which is too much for a small gain. A volatile policy may be unable to free enough, and would evict for ever.
         let keyspace = &self.keyspace;
         let may_ask = |bytes: &u64| {
             (2 * keyspace.ring_state().kept_bytes..=keyspace.headroom().ceiling / 2).contains(bytes)
+                && !self.config.load().memory.maxmemory_policy.is_volatile()
         };
         let is_room_coming = |bytes| may_ask(&bytes) && self.is_cache(&self.config.load());
         self.history.keep_or_wait(keyspace, wanted, is_room_coming);

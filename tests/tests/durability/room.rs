@@ -117,9 +117,13 @@ fn a_cache_on_a_disk_smaller_than_maxmemory_takes_values_of_changing_sizes() {
     );
 }
 
-fn wait_some_rounds(client: &mut Client) {
-    let first = keyspace_rounds(client);
-    wait_until("some rounds", LONG, || keyspace_rounds(client) > first + 3);
+/// Waits until some rounds of the keyspace thread have evicted nothing.
+fn wait_settled(client: &mut Client) {
+    wait_until("eviction to end", LONG, || {
+        let (evicted, first) = (number(client, "evicted_keys"), keyspace_rounds(client));
+        wait_until("some rounds", LONG, || keyspace_rounds(client) > first + 8);
+        number(client, "evicted_keys") == evicted
+    });
 }
 
 /// Fills a cache, and gives it a larger backlog. Returns the bytes of data that this has cost.
@@ -135,7 +139,7 @@ fn evicted_for_backlog(launch: Launch, pool_bytes: usize, backlog_bytes: usize) 
         let stats = client.call(&["MEMORY", "STATS"]);
         figure(&stats, "replication.backlog").int() as usize >= backlog_bytes
     });
-    wait_some_rounds(client);
+    wait_settled(client);
     before.saturating_sub(number(client, "used_memory")) as usize
 }
 
@@ -161,10 +165,24 @@ fn a_full_cache_evicts_nothing_for_a_small_change_of_its_backlog() {
     let before = number(client, "used_memory");
     for size in ["5mb", "3mb"] {
         client.call(&["CONFIG", "SET", "pool-log-size", size]).ok();
-        wait_some_rounds(client);
+        wait_settled(client);
         let after = number(client, "used_memory");
         assert!(after + 2 * MIB as u64 > before, "{after} of {before}");
     }
+}
+
+#[test]
+fn no_volatile_key_is_evicted_for_a_backlog_that_may_never_fit() {
+    let launch = cache(small_pool(), 200).option("maxmemory-policy", "volatile-lru");
+    let server = launch.option("pool-log", "yes").start();
+    let client = &mut server.client();
+    write_all(client, "lasting", string::<1000>, 9 * MIB);
+    client
+        .call(&["SET", "volatile", "value", "EX", "9000"])
+        .ok();
+    client.call(&["CONFIG", "SET", "pool-log-size", "6mb"]).ok();
+    wait_settled(client);
+    assert_eq!(number(client, "evicted_keys"), 0);
 }
 
 /// Fills the pool, and deletes two keys in three, so that no page is free. Returns how many keys there were.
