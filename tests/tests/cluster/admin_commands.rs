@@ -168,6 +168,19 @@ fn an_upgrade_keeps_settings_and_users_that_were_made_at_run_time() {
 }
 
 #[test]
+fn an_upgrade_warns_of_a_bus_secret_that_the_next_restart_changes() {
+    let mut node = Launch::eagledb().start_alone();
+    let port = node.port().to_string();
+    let mut upgrade = Running::start(&["cluster", "upgrade", "-p", &port, "--allow-gaps"]);
+    upgrade.wait_said(&format!("restart {} now", node.address()));
+    node.kill9();
+    node.set_option("cluster-bus-secret", "a-secret-of-16-bytes-or-more");
+    node.spawn();
+    let said = upgrade.finish().success();
+    assert!(said.contains("would shut it out"), "{said}");
+}
+
+#[test]
 fn an_upgrade_from_files_takes_what_the_node_starts_with() {
     let mut node = Launch::eagledb().start_alone();
     call(

@@ -52,6 +52,13 @@ impl Carried {
                 ));
             }
         }
+        if settings.iter().any(|name| name == "cluster-bus-secret") {
+            warn(&format!(
+                "{} starts with another `cluster-bus-secret`, which a preset may derive from the password. After its next restart, \
+                 the other nodes would shut it out. Save the present secret, or restart all nodes at once.",
+                node.address
+            ));
+        }
         Ok(!settings.is_empty() || !users.is_empty())
     }
 
