@@ -289,10 +289,11 @@ fn the_warning_of_unknown_commands_leaves_out_what_nodes_send_each_other() {
     let mut client = old.client();
     client.call(&["CLIENT", "ROUTING", "REDIRECT"]);
     client.call(&["FT._LIST"]);
+    client.call(&["BF.EXISTS", "filter", "item"]);
     assert!(client.info("cmdstat_client|routing").starts_with("calls=1"));
     let said = run(&old, &Launch::redis().start(), &["--check"]).success();
     assert!(
-        said.contains("FT._LIST") && !said.contains("ROUTING"),
+        said.contains("BF.EXISTS") && !said.contains("ROUTING") && !said.contains("FT._LIST"),
         "{said}"
     );
 }

@@ -281,6 +281,7 @@ impl Findings {
                 "client|routing",
                 "client|namespace",
                 "client|no-touch",
+                "ft._list",
                 "json.debug|memory",
             ]
             .contains(&name)

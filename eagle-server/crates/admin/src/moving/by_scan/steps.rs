@@ -114,7 +114,7 @@ fn check(options: &Move, old: &Side<'_>, new: &Side<'_>) -> Result<(Vec<Info>, b
             }
         }
     }
-    // After the check of the commands in use, which would take FUNCTION DUMP and FT._LIST for those of a client.
+    // After the check of the commands in use, which would take FUNCTION DUMP for that of a client.
     let mut libraries = Libraries::default();
     for peer in &mut old_peers {
         libraries.add(peer)?;
