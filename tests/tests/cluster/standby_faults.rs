@@ -331,6 +331,18 @@ fn a_failover_before_a_load_does_not_stop_the_standby() {
 }
 
 #[test]
+fn a_standby_reaches_the_end_of_an_archive_that_stops_just_after_a_move() {
+    let mut sites = Sites::start(alone(standby()));
+    sites.hold_at(Step::Waiting);
+    stop(sites.archiver.take().unwrap());
+    sites.follower.signal(Signal::CONT);
+    wait_until("the standby to have the move", LONG, || {
+        sites.figure("standby_latest_instant_ms") >= sites.moved_ms
+    });
+    assert_eq!(count_keys(sites.standby()), (KEYS, 0));
+}
+
+#[test]
 fn a_standby_keeps_the_keys_of_slots_that_a_living_shard_has_lost() {
     let mut sites = Sites::start(alone(standby()));
     let [mut first, mut second] = [0, 1].map(|index| sites.source.nodes[index].client());

@@ -1,6 +1,7 @@
 //! `eagledb standby follow`.
 
 use super::Options;
+use super::calm::Calm;
 use super::follower::{Follower, Step};
 use super::position::Stage;
 use crate::address::Address;
@@ -23,10 +24,6 @@ const POLL: Duration = Duration::from_millis(200);
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// After a failure, the pause doubles from `POLL` up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// A load waits until no slot has moved key by key for so long, since the next move would need another,
-const CALM_MS: u64 = 3000;
-/// but not until the standby is further behind than this.
-const CALM_WAIT_MS_MAX: u64 = 600_000;
 
 /// Keep a second server or cluster, of any shape, up to date from an archive, until it is promoted.
 ///
@@ -95,10 +92,17 @@ impl Follow {
         classify: Classify,
     ) -> Result<(), Failure> {
         let (mut trouble, mut pause) = (Trouble::default(), POLL);
-        let mut remembered = None;
+        let (mut remembered, mut calm) = (None, Calm::default());
         loop {
             let applied_ms = report.lock().applied_ms;
-            match self.follow(archive, report, classify, &mut trouble, &mut remembered) {
+            match self.follow(
+                archive,
+                report,
+                classify,
+                &mut trouble,
+                &mut remembered,
+                &mut calm,
+            ) {
                 Ok(End::Promoted) => return Ok(()),
                 Ok(End::Idle) => continue,
                 Ok(End::Occupied(address)) => {
@@ -139,6 +143,7 @@ impl Follow {
         classify: Classify,
         trouble: &mut Trouble,
         remembered: &mut Option<(String, u32)>,
+        calm: &mut Calm,
     ) -> Result<End, Failure> {
         let options = &self.options;
         let known = [&[options.seed.address()][..], &report.lock().nodes].concat();
@@ -181,7 +186,7 @@ impl Follow {
                 Step::Idle => true,
                 Step::Stop(why) => return Ok(End::Stopped(why)),
                 Step::Reload(why) => match follower.next_load(limit_ms) {
-                    Some(next) if awaits_calm(&follower, next) => true,
+                    Some(next) if calm.is_awaited(&follower, next) => true,
                     Some(next) => match self.reload(&mut follower, next, &why)? {
                         Some(end) => return Ok(end),
                         None => false,
@@ -286,20 +291,4 @@ fn after_timeline(follower: &Follower<'_>, limit_ms: u64) -> Step {
     } else {
         follower.fork_ahead().map_or(Step::Idle, Step::Stop)
     }
-}
-
-/// Whether slots have moved key by key shortly before or after an instant, and the standby can wait for the end of that.
-fn awaits_calm(follower: &Follower<'_>, next: Point) -> bool {
-    let current = &follower.log.state.catalogue.current;
-    let can_wait = |own: Point| {
-        own.timeline == current.number && next.instant_ms < own.instant_ms + CALM_WAIT_MS_MAX
-    };
-    let mut changes = current
-        .tracks
-        .iter()
-        .flat_map(|track| track.claims.windows(2));
-    follower.point().is_some_and(can_wait)
-        && changes.any(|pair| {
-            pair[1].after_ms.abs_diff(next.instant_ms) < CALM_MS && pair[0].claim().has_open_slots()
-        })
 }

@@ -14,6 +14,7 @@
 //! ```
 
 mod accept;
+mod calm;
 mod follow;
 mod follower;
 mod old_site;

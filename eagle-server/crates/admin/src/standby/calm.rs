@@ -1,0 +1,41 @@
+//! The wait before a load while slots move key by key: each further move would need another load.
+
+use super::follower::Follower;
+use crate::archive::choice::Point;
+use std::time::{Duration, Instant};
+
+/// A load waits until no slot has moved key by key for so long,
+const CALM_MS: u64 = 3000;
+/// but not until the standby is further behind than this,
+const BEHIND_MS_MAX: u64 = 600_000;
+/// and not if the archive's next instant is overdue by so much. The source or the archiver may be gone.
+const OVERDUE_MS_MAX: u64 = 10_000;
+
+/// The archive's latest instant, and the time at which the follower first saw it.
+#[derive(Default)]
+pub(super) struct Calm(Option<(Option<u64>, Instant)>);
+
+impl Calm {
+    /// Whether slots have moved key by key shortly before or after an instant, and the standby can wait for the end of that.
+    pub(super) fn is_awaited(&mut self, follower: &Follower<'_>, next: Point) -> bool {
+        let state = &follower.log.state;
+        let current = &state.catalogue.current;
+        let latest_ms = current.latest_ms();
+        self.0.take_if(|(seen_ms, _)| *seen_ms != latest_ms);
+        let (_, seen_at) = self.0.get_or_insert((latest_ms, Instant::now()));
+        let patience = Duration::from_millis(state.next_ms.saturating_add(OVERDUE_MS_MAX));
+        let can_wait = |own: Point| {
+            own.timeline == current.number && next.instant_ms < own.instant_ms + BEHIND_MS_MAX
+        };
+        let mut changes = current
+            .tracks
+            .iter()
+            .flat_map(|track| track.claims.windows(2));
+        seen_at.elapsed() < patience
+            && follower.point().is_some_and(can_wait)
+            && changes.any(|pair| {
+                pair[1].after_ms.abs_diff(next.instant_ms) < CALM_MS
+                    && pair[0].claim().has_open_slots()
+            })
+    }
+}
