@@ -6,7 +6,8 @@
 //!     ^                          |                                                         |
 //!     +------- answer -----------+   answer; a voter also waits until 2T after the FAIL  --+
 //! ```
-//! A failed voter waits because one of its replicas may be in the middle of an election.
+//! A failed voter waits because one of its replicas may be in the middle of an election. The wait is 2 s if that replica is
+//! synchronous, or if the mark is from `nodes.conf`: primaries that all shut down with a failover leave such marks.
 
 use super::effect::LogLevel;
 use super::node::{FailureReport, NodeKey};
@@ -100,7 +101,7 @@ impl ClusterState {
         let now_ms = self.now_ms;
         let node = self.node_mut(key);
         node.flags = node.flags.with(NodeFlags::FAIL).without(NodeFlags::PFAIL);
-        (node.failed_ms, node.failed_replaceable) = (now_ms, node.is_replaceable());
+        (node.failed_ms, node.fails_briefly) = (now_ms, node.is_replaceable());
         self.slots_changed();
         self.save(false);
     }

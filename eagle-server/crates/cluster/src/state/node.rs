@@ -86,8 +86,8 @@ pub(super) struct Node {
     pub wants_seat: bool,
     /// How many connections to it have ended or failed since it was last heard.
     pub refusals: u32,
-    /// When it was marked FAIL, it had a synchronous replica.
-    pub failed_replaceable: bool,
+    /// No election needs its FAIL for long: it had a synchronous replica then, or the mark is from this node's last run.
+    pub fails_briefly: bool,
     pub outbound: Option<LinkId>,
     pub inbound: Option<LinkId>,
 }
@@ -132,7 +132,7 @@ impl Node {
             has_seat: false,
             wants_seat: false,
             refusals: 0,
-            failed_replaceable: false,
+            fails_briefly: false,
             outbound: None,
             inbound: None,
         }

@@ -74,7 +74,7 @@ impl Node {
 
     /// How long it stays failed if it answers again, where that is less than usual.
     pub(in crate::state) fn failed_ms_max(&self) -> u64 {
-        if self.failed_replaceable {
+        if self.fails_briefly {
             FAILED_MS
         } else {
             u64::MAX
