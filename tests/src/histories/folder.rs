@@ -153,6 +153,16 @@ pub(super) fn clear(dir: &Path) {
     }
 }
 
+/// Deletes the copies that a replica has kept of its data, as an administrator would. With four of them, it follows no further loss.
+pub(super) fn remove_kept_copies(dir: &Path) {
+    for entry in fs::read_dir(dir).expect("a folder") {
+        let entry = entry.expect("a name");
+        if entry.file_name().to_string_lossy().contains(".kept-") {
+            fs::remove_file(entry.path()).expect("a file");
+        }
+    }
+}
+
 fn copied(from: &Path) -> TempDir {
     let dir = TempDir::new().expect("the temporary directory is writable");
     copy_all(from, dir.path());

@@ -6,7 +6,7 @@ use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rustix::process::Signal;
 
-use super::folder::{Contents, Copy, POOL, Trust, clear, snapshot_stamp};
+use super::folder::{Contents, Copy, POOL, Trust, clear, remove_kept_copies, snapshot_stamp};
 use super::world::{PATIENCE, World};
 use crate::damage::reboot;
 use crate::{Server, wait_until};
@@ -73,6 +73,9 @@ impl World {
             println!("step {}: {step:?}; {self:?}", self.steps);
             self.take(step);
             self.check_rules();
+            for node in &self.nodes {
+                remove_kept_copies(node.server.dir());
+            }
         }
     }
 

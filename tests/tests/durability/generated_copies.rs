@@ -225,9 +225,14 @@ impl Run<'_> {
                 let ours = contents::read(copy);
                 let has_digests = dialect == self.peer.dialect();
                 let wrong = differences(&ours, &expected.0, has_digests);
-                let (excused, wrong): (Vec<String>, Vec<String>) = wrong
+                let (excused, mut wrong): (Vec<String>, Vec<String>) = wrong
                     .into_iter()
                     .partition(|name| ours.get(name) == expected.1.get(name));
+                if !wrong.is_empty() {
+                    // In a long run, some keys expire between any two readings.
+                    expected = (contents::read(primary), contents::read(&copies[0]));
+                    wrong.retain(|name| ours.get(name) != expected.0.get(name));
+                }
                 let Some(name) = wrong.first() else {
                     self.tally.facts_compared += ours.len();
                     self.tally.facts_as_own_copy += excused.len();
@@ -243,7 +248,6 @@ impl Run<'_> {
                     format!("{:?}", expected.1.get(name)),
                     format!("{:?}", ours.get(name)),
                 );
-                expected = (contents::read(primary), contents::read(&copies[0]));
             }
         }
     }

@@ -258,7 +258,10 @@ impl Trial {
                 try_call(&self.server, "REPLICAOF NO ONE");
             }
             Fault::Failover => {
-                call(&mut self.other.client(), "REPLICAOF NO ONE").ok();
+                // The replica may be loading a snapshot of the repaired server.
+                wait_until("the promotion", LONG, || {
+                    try_call(&self.other, "REPLICAOF NO ONE").is_some()
+                });
                 let address = format!("127.0.0.1 {}", self.other.port());
                 try_call(&self.server, &format!("REPLICAOF {address}"));
                 self.server.set_option("replicaof", &address);
