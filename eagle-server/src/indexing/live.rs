@@ -94,7 +94,7 @@ impl Live {
     }
 
     /// An empty index of the same definition.
-    pub fn anew(&self) -> Live {
+    pub fn emptied(&self) -> Live {
         Live {
             db: self.db,
             scope: self.scope,

@@ -164,7 +164,7 @@ impl State {
     pub fn discard(&mut self, keyspace: &Keyspace, life: Life) {
         Arc::make_mut(&mut self.saved).retain(|_, saved| saved.life != life);
         if let Some(live) = self.indexes.living(life) {
-            self.begin(keyspace, live.anew());
+            self.begin(keyspace, live.emptied());
         }
     }
 }

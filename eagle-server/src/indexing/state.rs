@@ -237,7 +237,7 @@ impl State {
                 "The search indexes are built again: more keys have changed since they were stored than the journal holds"
             );
         }
-        for live in Vec::from_iter(self.indexes.all().map(|live| live.anew())) {
+        for live in Vec::from_iter(self.indexes.all().map(|live| live.emptied())) {
             self.begin(source.keyspace, live);
         }
         Ok(())

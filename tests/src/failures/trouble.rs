@@ -439,7 +439,7 @@ impl fmt::Display for Plan {
                 Fault::PowerCut(node, true) => {
                     write!(f, "node {node} loses its pool and fails to start")
                 }
-                Fault::Rejoin(node) => write!(f, "node {node} joins anew"),
+                Fault::Rejoin(node) => write!(f, "node {node} joins again"),
                 Fault::ResetWitness => write!(f, "witness reset"),
                 Fault::NewVoters => write!(f, "replicas and witness replaced"),
                 Fault::Move(from, to) => write!(f, "lists of shard {from} in shard {to}"),

@@ -111,7 +111,7 @@ impl World {
     /// Starts a server if it is down. One that refuses its folder gets an empty one.
     fn awake(&mut self, node: usize) {
         if !self.nodes[node].server.is_running() && !self.start(node) {
-            println!("  node {node} refuses its folder, and begins anew");
+            println!("  node {node} refuses its folder, and begins again");
             let branch = self.new_branch();
             let one = &mut self.nodes[node];
             clear(one.server.dir());

@@ -349,7 +349,7 @@ fn a_dead_owner_is_refused_in_bounded_time() {
     assert_eq!(
         client.call(&["GET", "foo"]).text(),
         "1",
-        "the pooled connection is made anew"
+        "the pooled connection is made again"
     );
 }
 

@@ -1,4 +1,4 @@
-//! ACL as Redis 8.0 and Valkey 9.1 have it, and its faults in 7.0 that they mended. The expected texts are theirs.
+//! ACL as Redis 8.0 and Valkey 9.1 have it, and its faults in 7.0 that they fixed. The expected texts are theirs.
 
 use eagledb_tests::{Client, Launch, Reply, Server, wait_until};
 use std::time::Duration;

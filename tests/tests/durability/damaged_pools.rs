@@ -1,4 +1,4 @@
-//! A server whose pool is damaged: what it still serves, what it keeps from spreading, and how it mends itself.
+//! A server whose pool is damaged: what it still serves, what it keeps from spreading, and how it repairs itself.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -47,7 +47,7 @@ fn wait_checked(client: &mut Client) {
 
 /// Waits until the server serves the balance from a new pool. It closes all connections meanwhile.
 fn wait_mended(server: &Server, password: Option<&str>) {
-    wait_until("the server to mend itself", LONG, || {
+    wait_until("the server to repair itself", LONG, || {
         let Ok(mut client) = Client::connect(server.port()) else {
             return false;
         };

@@ -320,7 +320,7 @@ fn a_pool_is_not_trusted_after_its_file_system_has_shut_down() {
     assert!(log.contains(&cause), "{log}");
     let image = below.image().display().to_string();
     // The mount namespace of another test may have a copy of the mount. Until it ends, `mount` finds the failed file system again.
-    wait_until("the file system to be mounted anew", LONG, || {
+    wait_until("the file system to be mounted again", LONG, || {
         run(&["umount", &place]);
         run(&["mount", "-o", "loop", &image, &place]);
         std::fs::File::open(disk.dir().join("pool")).is_ok()

@@ -304,7 +304,7 @@ fn mark_as_final(targets: &mut [Target]) -> Result<Result<Position, Failure>, Fa
     }
     if positions().any(|it| it.archive.is_empty()) {
         return Ok(fail(
-            "the site has no whole copy of an archive. `standby-mode no` at all nodes lets it take writes",
+            "the site has no complete copy of an archive. `standby-mode no` at all nodes lets it take writes",
         ));
     }
     if let Some(reach_ms) = positions()

@@ -173,7 +173,7 @@ impl Checks {
     /// What it was told last need not be the owner's last word. A pair of nodes shares two connections, and a heartbeat
     /// on one may overtake an older one on the other; a bystander that reads the old one last takes a slot that has just
     /// been moved for given up, and may hand it back to the former owner if that claims it still. Redis does the same.
-    /// The next heartbeat on either connection mends it, and nothing is lost meanwhile: the bystander serves nothing of
+    /// The next heartbeat on either connection repairs it, and nothing is lost meanwhile: the bystander serves nothing of
     /// the slot, a client it sends astray is sent on, and the owners themselves cannot be deceived, since no node takes
     /// its own slots for given up. (Its vote for a replica of the former owner would be wrong, but it votes only after
     /// a node timeout without that owner's claims, in which the new owner's come.)

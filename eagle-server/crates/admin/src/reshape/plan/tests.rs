@@ -210,10 +210,10 @@ fn a_new_shard_on_one_machine_exchanges_its_replica_unless_replicas_are_kept() {
     let kept = outcome(&cluster, |cluster| add(cluster, &growth, &Weights::equal()));
     assert_eq!(kept.node(id(7)).primary, Some(id(6)));
 
-    let mended = outcome(&kept, |cluster| {
+    let repaired = outcome(&kept, |cluster| {
         rebalance(cluster, false, &Weights::equal())
     });
-    assert_eq!(replicas_in_the_primarys_zone(&mended), 0);
+    assert_eq!(replicas_in_the_primarys_zone(&repaired), 0);
 }
 
 #[test]
