@@ -4,6 +4,7 @@
 # Such a machine has no libssl for ARM, so OpenSSL is built from source into the binary, with make and perl.
 #
 #   prepare_arm                  or says what cannot be had, and fails
+#   prepare_arm_rust             the same for Rust's standard library, which only builds need
 #   build_arm PACKAGE OPTION...  cargo build; sets built to the folder with the result
 #
 # Afterwards cargo finds the linker, and runs tests for the target; runner is what a program for ARM is run with (empty on an ARM
@@ -33,6 +34,9 @@ prepare_arm() {
     export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=${tools}gcc
     export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUNNER="${runner[*]}"
   fi
+}
+
+prepare_arm_rust() {
   [[ -d $(rustc --print target-libdir --target $target) ]] || rustup target add $target ||
     { echo "Rust's standard library for $target cannot be had" >&2; return 1; }
 }
@@ -40,6 +44,7 @@ prepare_arm() {
 build_arm() {
   local package=$1 profile=debug features=()
   shift
+  prepare_arm_rust
   [[ -z $tools ]] || features=(--features vendored-openssl)
   [[ " $* " != *" --release "* ]] || profile=release
   cargo build --locked --package "$package" --target $target "${features[@]}" "$@"

@@ -11,6 +11,8 @@ set -euo pipefail
 (($#)) || { sed -n '2,/^set/s/^# \?//p' "$0" && exit 2; }
 out=${2:+$(realpath --canonicalize-missing "$2")}
 cd "$(dirname "$0")/../.."
+# shellcheck source=eagle-server/package/arm.sh
+source eagle-server/package/arm.sh
 out=${out:-$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/$1")}
 version=${1#v}
 image=${IMAGE:-eagledb}:$version
@@ -26,17 +28,31 @@ trap '[[ -z $container ]] || docker rm --force --volumes "$container" >/dev/null
 
 fail() { echo "FAILED: $*" >&2 && exit 1; }
 
+is_arm_wanted() { [[ " ${architectures[*]} " == *" arm64 "* ]]; }
+
+# check_commit COMMAND...
+check_commit() {
+  [[ $("$@" --version) == *"$(git rev-parse HEAD | cut -c -8)"* ]] || fail "${*: -1} is of another commit"
+}
+
 check_inputs() {
-  local tool
+  local tool architecture
   grep -qxF "version = \"$version\"" Cargo.toml || fail "Cargo.toml has another version than $version"
   [[ -z $(git status --porcelain) ]] || fail "the checkout has changes that are not committed"
   [[ ! -e $out ]] || fail "$out exists already"
   [[ " ${architectures[*]} " == *" $own "* ]] || fail "ARCHITECTURES lacks this machine's, $own"
+  for architecture in "${architectures[@]}"; do
+    [[ $architecture == "$own" || $architecture == arm64 ]] || fail "this machine cannot build for $architecture: set ARCHITECTURES"
+  done
   ((EUID == 0)) || fail "this needs root"
   for tool in debootstrap docker helm make perl python3 redis-cli; do
     command -v $tool >/dev/null || fail "$tool is not installed"
   done
   docker info >/dev/null || fail "no Docker engine runs"
+  if is_arm_wanted; then
+    prepare_arm
+    [[ -n ${EAGLEDB_BIN_arm64:-} ]] || prepare_arm_rust
+  fi
 }
 
 make_packages() {
@@ -48,7 +64,7 @@ make_packages() {
       fail "the binary for $architecture needs libssl"
   done
   tar --extract --directory "$work" --file "$files/eagledb-$version-linux-$(uname -m).tar.gz"
-  [[ $("$binary" --version) == *"$(git rev-parse HEAD | cut -c -8)"* ]] || fail "the binary is of another commit"
+  check_commit "$binary"
 }
 
 make_image() {
@@ -94,6 +110,17 @@ try_package() {
   eagle-server/package/test.sh "$files/eagledb_${version}_$own.deb"
 }
 
+# The tutorial's nodes start each other, which qemu-user cannot do. So ARM has its own trial.
+try_arm() {
+  local name=eagledb-$version-linux-aarch64
+  is_arm_wanted || return 0
+  tar --extract --directory "$work" --file "$files/$name.tar.gz"
+  dpkg-deb --extract "$files/eagledb_${version}_arm64.deb" "$work/arm64"
+  cmp "$work/$name/eagledb" "$work/arm64/usr/bin/eagledb"
+  check_commit "${runner[@]}" "$work/$name/eagledb"
+  EAGLEDB_BIN=$work/$name/eagledb tests/lab/arm/run.sh --server
+}
+
 try_image() {
   docker image rm "$image" >/dev/null
   docker load --input "$image_file"
@@ -110,7 +137,7 @@ try_chart() {
   [[ $(helm template "$files/eagledb-$version.tgz") == *"$image"* ]] || fail "the chart does not use $image"
 }
 
-for step in check_inputs make_{packages,image,chart,notes,checksums} try_{tarball,package,image,chart}; do
+for step in check_inputs make_{packages,image,chart,notes,checksums} try_{tarball,package,arm,image,chart}; do
   echo "== ${step/_/ }"
   $step
 done

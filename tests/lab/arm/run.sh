@@ -3,6 +3,7 @@
 # one node; then the core's unit tests. On a machine that is no ARM all that runs under qemu-user.
 #
 # usage: tests/lab/arm/run.sh [FILTER...]   (of the unit tests; default: pmem:: store:: sync::)
+#        tests/lab/arm/run.sh --server      no unit tests; a missing tool is a failure
 #   EAGLEDB_BIN  a server for ARM that is built already
 #
 # Needs redis-tools, and root to install a cross compiler and qemu through apt. Where these cannot be had, says so and ends well.
@@ -17,8 +18,10 @@ source eagle-server/package/arm.sh
 filters=("$@")
 ((${#filters[@]})) || filters=(pmem:: store:: sync::)
 
-command -v redis-cli >/dev/null || { echo "skipped: redis-cli is not installed" && exit 0; }
-why=$(prepare_arm 2>&1) || { echo "skipped: ${why##*$'\n'}" && exit 0; }
+if [[ $* != --server ]]; then
+  command -v redis-cli >/dev/null || { echo "skipped: redis-cli is not installed" && exit 0; }
+  why=$({ prepare_arm && prepare_arm_rust; } 2>&1) || { echo "skipped: ${why##*$'\n'}" && exit 0; }
+fi
 prepare_arm
 if [[ -z ${EAGLEDB_BIN:-} ]]; then
   build_arm eagledb
@@ -171,6 +174,8 @@ done
 expect value get key
 expect 12539 cluster keyslot key
 stop
+
+[[ $* != --server ]] || { say "all well" && exit 0; }
 
 say "unit tests of the core"
 skipped=()
