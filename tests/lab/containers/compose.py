@@ -12,8 +12,8 @@ OUTSIDE = "10.77.0.1"
 UP = "up --no-build --pull never --wait"
 
 
-def compose(line: str) -> str:
-    return run(f"docker-compose --file docker/compose.yml {line}")
+def compose(line: str, *words: str) -> str:
+    return run(f"docker-compose --file docker/compose.yml {line}", *words)
 
 
 def is_open(host: str, port: int) -> bool:
@@ -45,6 +45,12 @@ def check() -> None:
         compose(UP)
     with writers.step("all nodes are killed", 300):
         compose("kill")
+        compose(UP)
+    with writers.step("down, and a primary's volume is lost", 300):
+        primary = shard()[0]
+        compose(f"exec -T {primary} timeout 60 sh -c", "until redis-cli cluster info | grep -q lossless_copies:2; do sleep 1; done")
+        compose("down")
+        run(f"docker volume rm docker_{primary.replace('node', 'data')}")
         compose(UP)
     with writers.step("down, and up with a password at another address", 300):
         compose("down")

@@ -177,6 +177,49 @@ fn replies_that_show_a_write_wait_for_the_replica_and_others_do_not() {
     assert_eq!(blocked.receive().unwrap().items()[1].text(), "element");
 }
 
+/// The replica has ended, and the primary is still writing its last snapshot.
+fn shard_amid_its_shutdown() -> Vec<Server> {
+    let mut nodes = shard_with_witness("yes");
+    served(&nodes[PRIMARY], &["SET", "key", "kept"]);
+    let mut primary = exempt(&nodes[PRIMARY]);
+    let mut set = |name, value| primary.call(&["CONFIG", "SET", name, value]).ok();
+    set("rdb-key-save-delay", "1000000000");
+    let _ender = sent(&nodes[PRIMARY], &["SHUTDOWN", "SAVE"]);
+    wait_until("the last snapshot", LONG, || {
+        nodes[PRIMARY].log().contains("Saving the final")
+    });
+    nodes[REPLICA].stop();
+    set("cluster-lossless-timeout", "500");
+    wait_until("the primary to miss its replica", LONG, || {
+        state(&nodes[PRIMARY]) == "refusing" || !has_full_record(&nodes[WITNESS])
+    });
+    assert!(has_full_record(&nodes[WITNESS]), "the replica is dropped");
+    nodes
+}
+
+#[test]
+fn a_replica_that_shuts_down_with_its_primary_can_replace_it() {
+    let mut nodes = shard_amid_its_shutdown();
+    nodes[PRIMARY].kill9();
+    nodes[REPLICA].start();
+    force_election(&nodes[REPLICA]);
+    assert_eq!(served(&nodes[REPLICA], &["GET", "key"]).text(), "kept");
+}
+
+#[test]
+fn after_an_aborted_shutdown_a_primary_serves_without_its_replica() {
+    let mut nodes = shard_amid_its_shutdown();
+    nodes[PRIMARY].client().call(&["SHUTDOWN", "ABORT"]).ok();
+    served(&nodes[PRIMARY], &["SET", "key", "later"]).ok();
+
+    nodes[PRIMARY].kill9();
+    nodes[REPLICA].start();
+    let port = nodes[REPLICA].port().to_string();
+    let said = admin::run(&["cluster", "status", "-p", &port]).text;
+    assert!(said.contains("bring the primary back"), "{said}");
+    assert!(!said.contains("replicas are synchronous"), "{said}");
+}
+
 #[test]
 fn cluster_status_knows_a_dead_witness() {
     let mut nodes = shard_with_witness("yes");

@@ -93,6 +93,7 @@ fn try_to_end(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bo
     // Anything written now would be neither in the snapshot nor at the replicas.
     node.pause
         .start(PausedBy::Server, u64::MAX, PauseMode::Write, unix_ms());
+    step_down::set_ending(node, true);
     if waits {
         replication::catch_up(node, scheduled);
     }
@@ -121,6 +122,7 @@ fn try_to_end(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bo
     }
     let ends = shutdown.finish(scheduled);
     if !ends {
+        step_down::set_ending(node, false);
         node.pause.end(PausedBy::Server);
     }
     ends

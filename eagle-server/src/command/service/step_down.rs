@@ -5,6 +5,7 @@ use super::replication;
 use crate::node::shutdown::{Scheduled, ShutdownRequest};
 use crate::node::{Node, unix_ms};
 use crate::session::{PauseMode, PausedBy};
+use eagle_cluster::lossless;
 use eagle_core::store::SLOTS;
 use std::time::{Duration, Instant};
 
@@ -33,6 +34,13 @@ pub fn keeps_from_ending(node: &Node, request: ShutdownRequest) -> bool {
         false => tracing::warn!("This node is a primary with slots, can't exit safely."),
     }
     !request.force
+}
+
+/// Tells lossless failover whether writes are paused for a shutdown.
+pub(super) fn set_ending(node: &Node, is_ending: bool) {
+    if let Some(cluster) = &node.cluster {
+        lossless::gate(cluster).set_ending(is_ending);
+    }
 }
 
 /// Has a replica take the slots now, and not only after `cluster-node-timeout`. Writes must be paused.

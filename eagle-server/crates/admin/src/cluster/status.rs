@@ -206,7 +206,15 @@ fn lossless(overview: &Overview) -> Vec<String> {
         (!names.is_empty())
             .then(|| format!("Lossless failover {text} {}. {effect}", listed(&names)))
     };
-    let lines: Vec<String> = exceptions.into_iter().filter_map(line).collect();
+    let mut lines: Vec<String> = exceptions.into_iter().filter_map(line).collect();
+    // A replica that was down does not know that its primary has dropped it.
+    if (overview.nodes.iter()).any(|node| node.answer.is_err() && !node.line.slots.is_empty()) {
+        lines.push(
+            "Lossless failover replaces a silent primary only by a replica that was synchronous until then. If none is elected, \
+             bring the primary back. CLUSTER FAILOVER TAKEOVER at a replica can lose acknowledged writes."
+                .to_owned(),
+        );
+    }
     match lines.is_empty() {
         true => vec![
             "Lossless failover is on at all nodes that answer, and their replicas are synchronous."

@@ -70,6 +70,7 @@ struct Inner {
     links: BTreeMap<u64, Link>,
     linked_in: Option<Term>,
     is_fsynced: bool,
+    is_ending: bool,
     keys: u64,
     copy: OwnCopy,
 }
@@ -262,6 +263,11 @@ impl Gate {
         self.inner.lock().is_fsynced = is_fsynced;
     }
 
+    /// See [`Progress::is_ending`].
+    pub fn set_ending(&self, is_ending: bool) {
+        self.inner.lock().is_ending = is_ending;
+    }
+
     /// The input of the state machine.
     pub fn progress(&self, clock_ms: u64) -> Progress {
         fence(SeqCst);
@@ -277,6 +283,7 @@ impl Gate {
             acknowledged: inner.acknowledged().collect(),
             linked_in: inner.linked_in,
             is_fsynced: inner.is_fsynced,
+            is_ending: inner.is_ending,
         }
     }
 

@@ -338,9 +338,10 @@ impl ClusterState {
             .filter(is_late)
             .copied()
             .collect();
-        let spare = members
-            .len()
-            .saturating_sub(1 + self.lossless.settings.replicas_min);
+        // When all nodes shut down together, the replicas end first. One must stay electable, in case this node does not return.
+        let kept =
+            (self.lossless.settings.replicas_min).max(self.lossless.progress.is_ending.into());
+        let spare = members.len().saturating_sub(1 + kept);
         for id in late.iter().take(spare) {
             members.remove(id);
         }
