@@ -141,6 +141,22 @@ fn a_replica_takes_over_from_a_node_that_is_killed() {
     assert_all_ended(&ports);
 }
 
+#[test]
+fn a_cluster_that_has_lost_a_directory_keeps_running_for_its_repair() {
+    let ports = Port::claim_row(3);
+    let base = ports[0].number();
+    let dir = TempDir::new().unwrap();
+    let port = base.to_string();
+    LocalCluster::start(dir.path(), base, &["--base-port", &port]).stop_by(Signal::INT);
+    fs::remove_dir_all(dir.path().join(ports[1].number().to_string())).unwrap();
+    let local = LocalCluster::start(dir.path(), base, &[]);
+    let mut client = Client::connect(base).unwrap();
+    assert_eq!(client.cluster_info("cluster_known_nodes"), "3");
+    let said = local.stop_by(Signal::INT);
+    assert!(said.contains("NOT READY"), "{said}");
+    assert_all_ended(&ports);
+}
+
 fn refusal(dir: &Path, options: &[&str]) -> String {
     let finished = admin::run(
         &[

@@ -132,25 +132,16 @@ impl Start {
             ));
         }
         let state = match deaths.len() {
-            0 => {
-                for port in &ports {
-                    let mut node = settings.peer(*port);
-                    wait_for("the cluster to come up", READY_TIMEOUT, || {
-                        supervisor.look_after_nodes()?;
-                        form::check_ok(&mut node, manifest)
-                    })?;
-                }
-                let linked = wait_for("the replicas", READY_TIMEOUT, || {
+            0 => match wait_until_serving(supervisor, settings, manifest, &ports) {
+                Ok(()) => "The cluster is ready: cluster_state:ok".to_owned(),
+                // A repair needs running nodes.
+                Err(failure) if is_formed && !failure.is_interrupted() => {
                     supervisor.look_after_nodes()?;
-                    (ports.iter()).try_for_each(|port| form::check_link(&mut settings.peer(*port)))
-                });
-                match linked {
-                    // The primaries serve, so a slow replica must not stop them.
-                    Err(failure) if !failure.is_interrupted() => warn(&failure.to_string()),
-                    linked => linked?,
+                    warn(&failure.to_string());
+                    "The cluster is NOT READY. Its nodes keep running, and `cluster status` names the cause.".to_owned()
                 }
-                "The cluster is ready: cluster_state:ok".to_owned()
-            }
+                Err(failure) => return Err(failure),
+            },
             count => format!(
                 "The cluster runs WITHOUT {count} of its {} nodes",
                 manifest.node_count()
@@ -328,6 +319,31 @@ impl Start {
             self.dir.display()
         )
     }
+}
+
+fn wait_until_serving(
+    supervisor: &mut Supervisor<'_>,
+    settings: &Settings,
+    manifest: &Manifest,
+    ports: &[u16],
+) -> Result<(), Failure> {
+    for port in ports {
+        let mut node = settings.peer(*port);
+        wait_for("the cluster to come up", READY_TIMEOUT, || {
+            supervisor.look_after_nodes()?;
+            form::check_ok(&mut node, manifest)
+        })?;
+    }
+    let linked = wait_for("the replicas", READY_TIMEOUT, || {
+        supervisor.look_after_nodes()?;
+        (ports.iter()).try_for_each(|port| form::check_link(&mut settings.peer(*port)))
+    });
+    match linked {
+        // The primaries serve, so a slow replica must not stop them.
+        Err(failure) if !failure.is_interrupted() => warn(&failure.to_string()),
+        linked => linked?,
+    }
+    Ok(())
 }
 
 fn members(manifest: &Manifest) -> String {
