@@ -641,7 +641,8 @@ pub(super) const KNOWN: &[Known] = &[
         references: ALL,
         part: Part::Served,
         requests: BLOCKING,
-        ours: &["[*]", "\"*\""],
+        // The error is about the destination of BLMOVE.
+        ours: &["[*]", "\"*\"", WRONG_TYPE],
         theirs: &["+waits"],
         condition: |case| {
             let stores = [
