@@ -6,10 +6,13 @@
 #   EAGLEDB_BIN   a binary for it that is built already; otherwise optimise.sh builds one, or where it cannot, the release profile
 #   FEATURES      vendored-openssl builds OpenSSL into the binary, which then needs no libssl
 set -euo pipefail
+umask 022
+out=${1:+$(realpath --canonicalize-missing "$1")}
+[[ -z ${EAGLEDB_BIN:-} ]] || EAGLEDB_BIN=$(realpath "$EAGLEDB_BIN")
 files=$(realpath "$(dirname "$0")")/files
 cd "$files/../../.."
 source eagle-server/package/arm.sh
-out=$(realpath --canonicalize-missing "${1:-${CARGO_TARGET_DIR:-target}/package}")
+out=$(realpath --canonicalize-missing "${out:-${CARGO_TARGET_DIR:-target}/package}")
 own=$(dpkg --print-architecture)
 architecture=${ARCHITECTURE:-$own}
 case $architecture in
@@ -81,7 +84,7 @@ mkdir "$work/tar/$name"
 cp "$work/eagledb" "$files/eagledb.conf" "$files"/*.service "$files/eagledb.1" LICENSE "$work/NOTICES" "$work/tar/$name"
 cp -r eagle-server/package/monitoring "$work/tar/$name"
 install_pages "$work/tar/$name"
-tar --create --gzip --owner 0 --group 0 --directory "$work/tar" --file "$out/$name.tar.gz" "$name"
+tar --create --gzip --owner 0 --group 0 --mode go=u-w --directory "$work/tar" --file "$out/$name.tar.gz" "$name"
 
 mkdir "$root/DEBIAN"
 for script in postinst prerm postrm; do

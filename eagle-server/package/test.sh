@@ -74,6 +74,18 @@ serve
 [[ $(use get key) == value ]] || fail "the data are not there again"
 stop
 
+say "installing again after a removal"
+# No systemd runs here. Its stand-in records the orders, and says that only the server is enabled.
+mkdir -p "$root/run/systemd/system"
+install /dev/stdin "$root/usr/bin/systemctl" <<'END'
+#!/bin/sh
+echo "$*" >>/orders
+[ "$2" != is-enabled ] || [ "$3" = eagledb.service ]
+END
+chroot "$root" dpkg --remove eagledb
+chroot "$root" dpkg --install /eagledb.deb
+[[ $(grep ^enable "$root/orders") == "enable --now eagledb.service" ]] || fail "the services are not as before"
+
 say "removing"
 chroot "$root" dpkg --remove eagledb
 [[ -f $root/var/lib/eagledb/eagle.pool ]] || fail "removing the package took the data"
