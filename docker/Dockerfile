@@ -50,6 +50,8 @@ RUN ln -s eagledb /usr/local/bin/redis-server && ln -s eagledb /usr/local/bin/va
  && ln -s /usr/bin/redis-benchmark /usr/local/bin/valkey-benchmark
 COPY docker/valkey-cli.sh /usr/local/bin/valkey-cli
 COPY docker/entrypoint.sh /usr/local/bin/docker-entrypoint.sh
+# The modes of copied files depend on the umask of the clone.
+RUN chmod -R a+rX /usr/local/bin/valkey-cli /usr/local/bin/docker-entrypoint.sh /usr/share/doc/eagledb
 # As in the official images, however the server is started: who may reach a container is its network's business.
 ENV EAGLEDB_DEFAULTS="protected-mode no"
 VOLUME /data

@@ -12,7 +12,7 @@
 #   on this machine       127.0.0.1:7001 to 7006, the published ports
 #   in other containers   node-1:6379 to node-6:6379, on the network below
 #
-# The ports are published only on loopback. For clients on other machines, set these variables:
+# The ports are published only on loopback. For clients on other machines, set these variables in docker/.env:
 #
 #   REDISCLI_AUTH   the password, which redis-cli reads from there too
 #   ANNOUNCE_IP     the address or name at which they reach this machine
@@ -43,7 +43,8 @@ x-node: &node
     test: [CMD-SHELL, "redis-cli cluster info | grep -q cluster_state:ok && redis-cli info health | grep -q health_ready:1"]
     interval: 2s
     timeout: 2s
-    retries: 30
+    start_period: 2m
+    retries: 5
 
 services:
   node-1:
@@ -56,6 +57,7 @@ services:
         DEBIAN_IMAGE: ${DEBIAN_IMAGE:-debian:bookworm-slim}
         RUST_IMAGE: ${RUST_IMAGE:-rust:1.95-bookworm}
         BUILD: ${EAGLEDB_BUILD:-release}
+        EAGLEDB_COMMIT: ${EAGLEDB_COMMIT:-}
         BINARY_IMAGE: ${BINARY_IMAGE:-build}
     environment: {PORT: 7001, REDISCLI_AUTH: null}
     ports:
