@@ -191,6 +191,25 @@ fn a_thread_does_not_keep_the_memory_of_a_large_command() {
 }
 
 #[test]
+fn free_memory_of_an_earlier_command_does_not_add_to_a_large_one() {
+    let launch = Launch::eagledb().option("worker-threads", "1");
+    let server = launch.option("command-max-memory", "136mb").start();
+    let mut client = server.client();
+    run(&mut client, r#"JSON.SET a $ [<1000|1,>"<2000000|x>"]"#).ok();
+    let mut peak_after = |strings: &str| {
+        let script = "local t = {} for i = 1, ARGV[1] do t[i] = string.rep('x', 8000 + i) end \
+                      local last = string.rep('y', 50000) t = nil collectgarbage() return 1";
+        client.call(&["EVAL", script, "0", strings]).int();
+        memory::peak(&server, || {
+            let reply = run(&mut client, "JSON.GET a NEWLINE <4000000|x> $..*");
+            assert!(reply.error().is_some());
+        })
+    };
+    let (alone, later) = (peak_after("0"), peak_after("4000"));
+    assert!(later < alone + (16 << 20), "{later} bytes, after {alone}");
+}
+
+#[test]
 fn each_command_answers_or_refuses_within_its_time_and_memory() {
     let is_whole = env::var_os("EAGLEDB_ALL").is_some();
     let count = env::var("EAGLEDB_EXTREMES_CASES").map_or(1, |count| count.parse().unwrap());

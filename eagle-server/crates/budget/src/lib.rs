@@ -186,6 +186,10 @@ impl Account {
                 static SMALL_HEAP: Once = Once::new();
                 SMALL_HEAP.call_once(keep_heap_small);
             }
+            // Free blocks are resident but not counted: those of earlier commands, and those that a growing buffer has left.
+            if bytes >= GIVEN_BACK_BYTES_MIN && bytes.checked_ilog2() > self.peak.checked_ilog2() {
+                give_back_heap();
+            }
             self.reported = bytes;
             self.peak = self.peak.max(bytes);
         }
