@@ -185,6 +185,13 @@ impl Replica {
         self.unsent.lock().held_bytes()
     }
 
+    /// The part of its client's memory that is in the log ring, which all replicas share.
+    pub(crate) fn shared_bytes(&self) -> u64 {
+        let counted = self.client.counted_bytes() as u64;
+        let unsent = self.unsent.lock();
+        counted.min(unsent.bytes() - unsent.held_bytes())
+    }
+
     /// Whether it has sent nothing, or has read nothing of its snapshot, for too long.
     pub fn is_timed_out(&self, timeout_s: u64, now_s: u64) -> bool {
         match self.phase() {

@@ -125,11 +125,16 @@ pub(super) fn clients(report: &mut Report, cx: &Context<'_>) {
     super::later::clients(report, cx, &census);
 }
 
-/// Bytes in the buffers of replicas, and in those of all other clients.
+/// Bytes in the buffers of replicas, and in those of all other clients. Bytes that replicas share count once.
 pub(in crate::command::family) fn client_bytes(cx: &Context<'_>) -> (u64, u64) {
     let (node, census) = (cx.node, &cx.node.services().census);
     let (all, replicas) = census.memory_bytes(&node.clients, &node.blocked, cx.session.info.id);
-    (replicas as u64, all.saturating_sub(replicas) as u64)
+    let shared = Vec::from_iter(node.replicas.all().iter().map(|one| one.shared_bytes()));
+    let repeated = shared.iter().sum::<u64>() - shared.iter().max().unwrap_or(&0);
+    (
+        (replicas as u64).saturating_sub(repeated),
+        all.saturating_sub(replicas) as u64,
+    )
 }
 
 /// `part` in percent of `whole`; 0 if `whole` is 0.
