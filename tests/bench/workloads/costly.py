@@ -22,6 +22,8 @@ def cases() -> list[Case]:
     fields = " ".join(f"field{number} value" for number in range(20))
     idle = (Traffic(commands("PING"), 500, role=Role.LISTENING),)
     cache = Data((strings(KEYS, 100),), (("maxmemory", "16mb"), ("maxmemory-policy", "allkeys-lru")))
+    # The package's case of range removal empties its set during the warm-up.
+    trimming = Traffic(commands("ZREMRANGEBYRANK a 0 999"), clients=1, requests=KEYS // 1000)
     return [
         case("get-pipeline-64", "GET key:__key__", small, pipeline=64),
         case("set-pipeline-16", "SET key:__key__ __data__", small, pipeline=16, size=16),
@@ -46,6 +48,7 @@ def cases() -> list[Case]:
         case("bitcount-1MB", "BITCOUNT key:1", bitmaps),
         case("bitop-1MB", "BITOP XOR result key:1 key:2 key:3", bitmaps, clients=4),
         case("zintercard-10K", "ZINTERCARD 2 a b", sorted_sets, clients=4),
+        Case("costly-zremrangebyrank-1000", COSTLY, trimming, Data((each_key(KEYS, "ZADD a __key__ member:__same__"),))),
         case("zscan-count-100", "ZSCAN a __cursor__ COUNT 100", sorted_sets),
         case("xadd-many-streams", "XADD stream:__key__ * field __data__", pipeline=10, keys=100_000, size=100),
         case("hexpire-packed-hash", "HEXPIRE key:__key__ 3600 FIELDS 1 field7", each_key(50_000, f"HSET key:__key__ {fields}"), pipeline=10,

@@ -13,6 +13,7 @@ from pathlib import Path
 from .model import CannotRun, Case, Data, Traffic, once
 from .sender import Endpoint, Sender, write_plan
 from .setups import Single
+from .sharing import Effect, effect, needs_new_servers
 
 # The warm-up's length, as a share of the measurement's.
 WARM_UP = 0.2
@@ -20,6 +21,8 @@ WARM_UP = 0.2
 HEAVY_PIPELINE = 0.0005
 PRELOAD_BYTES, PRELOAD_REQUESTS = 256 << 10, 1000
 REST_LOOKS, REST_SECONDS = 30, 0.01
+# A case with fewer pipelines is repeated, unless each server has worked on it for so many seconds.
+ENOUGH_PIPELINES, ENOUGH_SECONDS = 10, 0.3
 
 
 @dataclass
@@ -51,6 +54,17 @@ class Result:
     hit_rate: float | None = None
     # Seconds of the run that went into the case, with the loading of its data.
     took: float = 0
+
+    def has_enough_work(self) -> bool:
+        return all(sample.requests >= ENOUGH_PIPELINES * self.case.traffic.pipeline or sample.seconds >= ENOUGH_SECONDS
+                   for sample in self.samples.values())
+
+    def add_round(self, number: int, samples: dict[str, Sample]) -> None:
+        if number == len(self.rounds):
+            self.rounds.append({})
+        for name, sample in samples.items():
+            self.rounds[number].setdefault(name, Sample()).add(sample)
+            self.samples.setdefault(name, Sample()).add(sample)
 
 
 def lookups(server: Single) -> tuple[int, int]:
@@ -107,8 +121,18 @@ class Bench:
                 return
 
     def measure(self, case: Case, seconds: float) -> Result:
-        """Measures each server for about so many seconds on average."""
-        result = Result(case, failures=dict(self.unloaded))
+        """Measures each server for about so many seconds on average, and again until the case has had enough work."""
+        result = Result(case)
+        while True:
+            self.measure_once(result, seconds)
+            if result.has_enough_work():
+                return result
+            if effect(case) == Effect.CHANGES or needs_new_servers(case):
+                self.load(case.data)
+
+    def measure_once(self, result: Result, seconds: float) -> None:
+        case = result.case
+        result.failures |= self.unloaded
         if case.once_after:
             self.preload(once(*case.once_after), result.failures)
         write_plan(self.plan, [case.traffic, *case.others])
@@ -122,9 +146,7 @@ class Bench:
             before = {server: lookups(server) for server in turns.senders}
             with self.profiling(case):
                 for number in range(rounds):
-                    result.rounds.append(turns.send(requests, backwards=number % 2 == 1))
-                    for name, sample in result.rounds[-1].items():
-                        result.samples.setdefault(name, Sample()).add(sample)
+                    result.add_round(number, turns.send(requests, backwards=number % 2 == 1))
             result.samples = {name: sample for name, sample in result.samples.items() if name not in result.failures}
             if server := next(iter(turns.senders), None):
                 hits, misses = (now - then for now, then in zip(lookups(server), before[server]))
@@ -132,7 +154,6 @@ class Bench:
         finally:
             for sender in senders.values():
                 sender.close()
-        return result
 
     @contextlib.contextmanager
     def profiling(self, case: Case) -> Iterator[None]:
