@@ -220,7 +220,7 @@ fn the_status_of_a_cluster_that_is_down_is_a_failure() {
 }
 
 #[test]
-fn a_local_cluster_says_that_it_has_lost_its_password() {
+fn a_local_cluster_says_that_it_has_lost_its_password_and_preset() {
     let (ports, dir) = (Port::claim_row(1), TempDir::new().unwrap());
     let port = ports[0].number().to_string();
     let start = |options: &[&str]| {
@@ -239,8 +239,12 @@ fn a_local_cluster_says_that_it_has_lost_its_password() {
         local.signal(Signal::INT);
         local.finish().success()
     };
-    assert!(!start(&["--", "--requirepass", "sesame"]).contains("NO PASSWORD"));
-    assert!(start(&[]).contains("now has NO PASSWORD"));
+    let said = start(&["--", "--requirepass", "sesame", "--preset", "durable"]);
+    assert!(!said.contains("now has NO"), "{said}");
+    let said = start(&[]);
+    for lost in ["PASSWORD", "PRESET"] {
+        assert!(said.contains(&format!("now has NO {lost}")), "{said}");
+    }
 }
 
 #[test]

@@ -7,9 +7,10 @@ use crate::access::Access;
 use crate::address::Address;
 use crate::outcome::{Failure, fail, warn};
 use crate::peer::Peer;
-use eagle_base::config::Secret;
 use eagle_base::config::command_line::Sources;
 use eagle_base::config::file::{self, Startup, Surroundings};
+use eagle_base::config::topic::preset::Preset;
+use eagle_base::config::{Added, Secret};
 use eagle_core::text::split_args::quote_into;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
@@ -34,6 +35,7 @@ pub struct Settings {
     pub node_timeout: Duration,
     /// The nodes have a password, or users.
     pub has_login: bool,
+    pub has_preset: bool,
     /// The offset from a node's client port to its metrics port.
     pub metrics_offset: Option<i32>,
     /// The same for the port of its sentinel.
@@ -71,7 +73,7 @@ impl Settings {
         }
         lines.extend_from_slice(&Zeroizing::new(given.options));
         lines.push(b'\n');
-        let startup = load(&folder(&dir, first_port), &lines)?;
+        let (startup, added) = load(&folder(&dir, first_port), &lines)?;
         let access = sign_in_by(&startup, &access, &mut lines);
         Ok(Settings {
             dir,
@@ -82,6 +84,7 @@ impl Settings {
             is_volatile: startup.config.pool.pool_path.is_empty(),
             node_timeout: Duration::from_millis(startup.config.cluster.cluster_node_timeout),
             has_login: has_login(&startup),
+            has_preset: added.preset.preset != Preset::None,
             metrics_offset: None,
             sentinel_offset: None,
             witness_port: None,
@@ -159,7 +162,7 @@ fn add_tls(lines: &mut Vec<u8>, certificates: &Certificates) -> io::Result<()> {
     Ok(())
 }
 
-fn load(folder: &Path, lines: &[u8]) -> Result<Startup, String> {
+fn load(folder: &Path, lines: &[u8]) -> Result<(Startup, Added), String> {
     let sources = Sources {
         reads_stdin: true,
         ..Sources::default()
@@ -171,7 +174,7 @@ fn load(folder: &Path, lines: &[u8]) -> Result<Startup, String> {
         is_command: &|_| true,
         check_user: &|_| Ok(()),
     };
-    file::load(&sources, &mut around).map_err(|error| match error {
+    file::load_all(&sources, &mut around).map_err(|error| match error {
         // Only the name: the rest of the line may be a password.
         file::ConfigError::Line { line, reason, .. } => {
             let line = String::from_utf8_lossy(&line);

@@ -82,7 +82,7 @@ impl Start {
         settings.metrics_offset = self
             .metrics_port
             .map(|first| i32::from(first) - i32::from(manifest.base_port));
-        self.compare_login(&settings)?;
+        self.warn_of_lost_options(&settings)?;
         if let Some(advice) = eagle_base::build::advice() {
             say(&advice);
         }
@@ -157,18 +157,24 @@ impl Start {
         Ok(())
     }
 
-    /// Warns if the nodes had a password or users at an earlier start, and have none now. An empty marker file records
-    /// the earlier state.
-    fn compare_login(&self, settings: &Settings) -> Result<(), Failure> {
-        let mark = self.dir.join("had-password");
-        if settings.has_login {
-            std::fs::write(&mark, "").map_err(|error| format!("{}: {error}", mark.display()))?;
-        } else if mark.exists() {
-            warn(&format!(
-                "this cluster had a password or users, and now has NO PASSWORD: options after `--` are not \
-                 remembered. Give them again, or delete {} if you want no password.",
-                mark.display()
-            ));
+    /// Warns if the nodes lack the password or the preset of an earlier start. An empty marker file records each.
+    fn warn_of_lost_options(&self, settings: &Settings) -> Result<(), Failure> {
+        for (is_set, name, earlier) in [
+            (settings.has_login, "password", "a password or users"),
+            (settings.has_preset, "preset", "a preset"),
+        ] {
+            let mark = self.dir.join(format!("had-{name}"));
+            if is_set {
+                std::fs::write(&mark, "")
+                    .map_err(|error| format!("{}: {error}", mark.display()))?;
+            } else if mark.exists() {
+                warn(&format!(
+                    "this cluster had {earlier}, and now has NO {}: options after `--` are not \
+                     remembered. Give them again, or delete {} if you want no {name}.",
+                    name.to_uppercase(),
+                    mark.display()
+                ));
+            }
         }
         Ok(())
     }
