@@ -8,9 +8,9 @@ declare -A suite_of=([legacy-cluster]=cluster [sentinel]=sentinel)
 # - no pool: the unit waits for a server that loads its data for long after a restart. It stops that server right after
 #   BGSAVE, so the server saves as it ends.
 declare -A directive_of=([0]='pool-log-size 64kb' [2]='pool-log-size 64kb' [4]='pool-path ""|shutdown-on-sigterm save')
-# For all units of one run; those of the standard run take less than five minutes.
+# For all units of one run. Those of the standard run take less than five minutes, and all take 22 on two busy cores.
 units_seconds_max=1200
-[[ $whole == no ]] || units_seconds_max=1500
+[[ $whole == no ]] || units_seconds_max=2700
 
 # runs_of MODE: the runs of a mode that have units to be run.
 runs_of() {
