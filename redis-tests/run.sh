@@ -144,6 +144,8 @@ for mode in "${modes[@]}"; do
   for run in $(runs_of "$mode"); do
     timed "$mode $run" run_units "$mode" "$run" &
     jobs+=($!)
+    # The 20 nodes of a run make 380 handshakes at once. Those of several runs take two cores longer than the node timeout.
+    [[ $units_tls == no ]] || await
   done
 done
 await
