@@ -148,13 +148,37 @@ fn a_cluster_that_has_lost_a_directory_keeps_running_for_its_repair() {
     let dir = TempDir::new().unwrap();
     let port = base.to_string();
     LocalCluster::start(dir.path(), base, &["--base-port", &port]).stop_by(Signal::INT);
-    fs::remove_dir_all(dir.path().join(ports[1].number().to_string())).unwrap();
-    let local = LocalCluster::start(dir.path(), base, &[]);
-    let mut client = Client::connect(base).unwrap();
+    fs::remove_dir_all(dir.path().join(&port)).unwrap();
+    // The advice must name a node that knows the cluster.
+    let local = LocalCluster::start(dir.path(), base + 1, &[]);
+    let mut client = Client::connect(base + 1).unwrap();
     assert_eq!(client.cluster_info("cluster_known_nodes"), "3");
     let said = local.stop_by(Signal::INT);
     assert!(said.contains("NOT READY"), "{said}");
     assert_all_ended(&ports);
+}
+
+#[test]
+fn a_stop_of_all_nodes_begins_no_failover() {
+    let ports = Port::claim_row(6);
+    let base = ports[0].number();
+    let dir = TempDir::new().unwrap();
+    let port = base.to_string();
+    let options = [
+        "--base-port",
+        &port,
+        "--replicas",
+        "1",
+        "--",
+        "--preset",
+        "durable",
+    ];
+    LocalCluster::start(dir.path(), base, &options).stop_by(Signal::INT);
+    let log = fs::read_to_string(dir.path().join(port).join("eagledb.log")).unwrap();
+    assert!(log.contains("ready to exit"), "{log}");
+    for attempt in ["failover before exiting", "failover on shutdown"] {
+        assert!(!log.contains(attempt), "{log}");
+    }
 }
 
 fn refusal(dir: &Path, options: &[&str]) -> String {

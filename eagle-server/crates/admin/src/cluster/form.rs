@@ -10,15 +10,15 @@ use crate::waiting::wait_for;
 
 pub const SLOTS: u16 = 16384;
 
-/// Whether one of these nodes shows that an earlier run has completed `form`.
-pub fn is_formed(settings: &Settings, ports: &[u16]) -> Result<bool, Failure> {
+/// The first of these nodes that shows that an earlier run has completed `form`.
+pub fn formed_node(settings: &Settings, ports: &[u16]) -> Result<Option<u16>, Failure> {
     for port in ports {
         let info = settings.peer(*port).cluster_info()?;
         if info.number("cluster_slots_assigned") == u64::from(SLOTS) {
-            return Ok(true);
+            return Ok(Some(*port));
         }
     }
-    Ok(false)
+    Ok(None)
 }
 
 /// Connects the nodes, assigns a primary to each replica, and distributes the slots evenly. Slots come last: if all

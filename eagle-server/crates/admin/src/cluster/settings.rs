@@ -12,6 +12,7 @@ use eagle_base::config::file::{self, Startup, Surroundings};
 use eagle_base::config::topic::preset::Preset;
 use eagle_base::config::{Added, Secret};
 use eagle_core::text::split_args::quote_into;
+use rustix::process::Signal;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -36,6 +37,8 @@ pub struct Settings {
     /// The nodes have a password, or users.
     pub has_login: bool,
     pub has_preset: bool,
+    /// The signal with which all nodes are stopped together.
+    pub signal_for_all: Signal,
     /// The offset from a node's client port to its metrics port.
     pub metrics_offset: Option<i32>,
     /// The same for the port of its sentinel.
@@ -65,6 +68,7 @@ impl Settings {
             std::path::absolute(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
         let mut lines = Zeroizing::new(Vec::new());
         add(&mut lines, "logfile", LOG_FILE.as_bytes());
+        add(&mut lines, "cluster-enabled", b"yes");
         let mut access = access.clone();
         if let Some(certificates) = certificates {
             add_tls(&mut lines, &certificates)
@@ -85,6 +89,7 @@ impl Settings {
             node_timeout: Duration::from_millis(startup.config.cluster.cluster_node_timeout),
             has_login: has_login(&startup),
             has_preset: added.preset.preset != Preset::None,
+            signal_for_all: signal_for_all(&startup),
             metrics_offset: None,
             sentinel_offset: None,
             witness_port: None,
@@ -111,7 +116,6 @@ impl Settings {
         add(&mut text, open, port.to_string().as_bytes());
         add(&mut text, closed, b"0");
         add(&mut text, "bind", b"127.0.0.1");
-        add(&mut text, "cluster-enabled", b"yes");
         add(&mut text, "pidfile", PID_FILE.as_bytes());
         // The replicas connect one after another; waiting for more of them would only delay the first.
         add(&mut text, "repl-diskless-sync-delay", b"0");
@@ -186,6 +190,17 @@ fn load(folder: &Path, lines: &[u8]) -> Result<(Startup, Added), String> {
         }
         unreadable => unreadable.to_string(),
     })
+}
+
+/// SIGINT if that only leaves out the failover. When all nodes stop, no replica can take over, and each primary would be marked as failed
+/// at the next start.
+fn signal_for_all(startup: &Startup) -> Signal {
+    let process = &startup.config.process;
+    let mut request = process.shutdown_on_sigterm;
+    match std::mem::take(&mut request.failover) && request == process.shutdown_on_sigint {
+        true => Signal::INT,
+        false => Signal::TERM,
+    }
 }
 
 fn has_login(startup: &Startup) -> bool {

@@ -113,7 +113,8 @@ impl Start {
         is_new: bool,
     ) -> Result<(), Failure> {
         let (ports, deaths) = supervisor.wait_until_ready()?;
-        let is_formed = form::is_formed(settings, &ports)?;
+        let formed_node = form::formed_node(settings, &ports)?;
+        let is_formed = formed_node.is_some();
         if let Some(death) = deaths.first().filter(|_| !is_formed) {
             return fail(death.reason.clone());
         }
@@ -131,6 +132,8 @@ impl Start {
                 members(manifest)
             ));
         }
+        // A node that has lost its directory knows nothing of the cluster.
+        let port = formed_node.unwrap_or(ports[0]);
         let state = match deaths.len() {
             0 => match wait_until_serving(supervisor, settings, manifest, &ports) {
                 Ok(()) => "The cluster is ready: cluster_state:ok".to_owned(),
@@ -138,7 +141,9 @@ impl Start {
                 Err(failure) if is_formed && !failure.is_interrupted() => {
                     supervisor.look_after_nodes()?;
                     warn(&failure.to_string());
-                    "The cluster is NOT READY. Its nodes keep running, and `cluster status` names the cause.".to_owned()
+                    format!(
+                        "The cluster is NOT READY. Its nodes keep running, and `cluster status -p {port}` names the cause."
+                    )
                 }
                 Err(failure) => return Err(failure),
             },
@@ -152,7 +157,7 @@ impl Start {
             .for_each(|death| supervisor.tell_left_down(death));
         say(&format!(
             "\n{state}\n{}",
-            self.how_to_use(settings, manifest, ports[0])
+            self.how_to_use(settings, manifest, port)
         ));
         Ok(())
     }

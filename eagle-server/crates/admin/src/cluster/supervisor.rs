@@ -228,7 +228,7 @@ impl Drop for Supervisor<'_> {
     fn drop(&mut self) {
         for state in self.nodes.values_mut() {
             if let ProcessState::Running(node) = state {
-                node.ask_to_end(Signal::TERM);
+                node.ask_to_end(self.settings.signal_for_all);
             }
         }
     }
