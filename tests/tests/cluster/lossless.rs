@@ -218,6 +218,28 @@ fn after_an_aborted_shutdown_a_primary_serves_without_its_replica() {
     let said = admin::run(&["cluster", "status", "-p", &port]).text;
     assert!(said.contains("bring the primary back"), "{said}");
     assert!(!said.contains("replicas are synchronous"), "{said}");
+
+    assert_ne!(state(&nodes[REPLICA]), "synchronous");
+    let mut replica = nodes[REPLICA].client();
+    wait_until("the replica to learn that it was dropped", LONG, || {
+        replica.call(&["CLUSTER", "FAILOVER", "FORCE"]);
+        state(&nodes[REPLICA]) == "asynchronous"
+    });
+    assert_eq!(replica.cluster_info("cluster_lossless_copies"), "1");
+    assert_eq!(replica.info("role"), "slave");
+}
+
+#[test]
+fn a_primary_that_refuses_amid_its_shutdown_says_so_and_counts_as_not_serving() {
+    let mut nodes = shard_amid_its_shutdown();
+    let port = nodes[WITNESS].port().to_string();
+    let said = admin::run(&["cluster", "status", "-p", &port]).text;
+    assert!(said.contains(", 0 of 16384 slots served"), "{said}");
+    wait_until("the refusal to name the shutdown", LONG, || {
+        let reply = nodes[PRIMARY].client().call(&["GET", "key"]);
+        reply.expect_error().contains("is shutting down")
+    });
+    nodes[PRIMARY].kill9();
 }
 
 #[test]

@@ -103,7 +103,13 @@ fn is_down(node: &Entry) -> bool {
 }
 
 fn served_slots(overview: &Overview) -> usize {
-    let working = overview.nodes.iter().filter(|node| !is_down(node));
+    let refuses = |node: &Entry| {
+        (node.answer.as_ref()).is_ok_and(|answer| answer.lossless_state == "refusing")
+    };
+    let working = overview
+        .nodes
+        .iter()
+        .filter(|node| !is_down(node) && !refuses(node));
     working.map(|node| node.line.slots.len()).sum()
 }
 
@@ -192,6 +198,11 @@ fn lossless(overview: &Overview) -> Vec<String> {
             "asynchronous",
             "has no synchronous copy at",
             "Such a replica cannot be elected until it has caught up.",
+        ),
+        (
+            "unconfirmed",
+            "cannot confirm the copy at",
+            "Such a replica has no contact to its primary, and may lack acknowledged writes.",
         ),
         ("waiting", "waits for the voters at", "Replies wait too."),
         (

@@ -387,7 +387,10 @@ impl ClusterState {
                 )
             }
             Phase::Holding(holder) if holder.is_settled() && !holder.wants_to_drop() => {
-                "fewer replicas than min-replicas-to-write keep up".to_owned()
+                match self.lossless.progress.is_ending {
+                    true => "this primary is shutting down".to_owned(),
+                    false => "fewer replicas than min-replicas-to-write keep up".to_owned(),
+                }
             }
             _ => {
                 let mut text = "this primary cannot reach a majority of the voters".to_owned();

@@ -3,6 +3,7 @@
 use crate::NodeId;
 use crate::bus::Header;
 use crate::lossless::message::Message;
+use crate::lossless::record::Record;
 use crate::lossless::{Rules, Term};
 use crate::state::effect::LogLevel;
 use crate::state::manual::Takeover;
@@ -94,6 +95,41 @@ impl ClusterState {
     /// Whether this node has followed a term, so that its shard has a record, but has not received that record.
     pub(super) fn lacks_record(&self) -> bool {
         self.lossless.is_on_in_shard && self.standing().is_some() && self.own_record().is_none()
+    }
+
+    /// The latest record of this node's shard that it has stored or heard of.
+    pub(super) fn latest_record(&self) -> Option<&Record> {
+        let heard = self.lossless.heard_record.iter();
+        let heard = heard.filter(|record| record.shard == self.my_shard());
+        heard
+            .chain(self.own_record())
+            .max_by_key(|record| record.version())
+    }
+
+    /// A replica that was dropped while it was down learns that from the keepers, when it stands for election.
+    pub(super) fn note_record(&mut self, record: Option<&Record>) {
+        let known = self.latest_record().map(Record::version);
+        let is_news = |record: &&Record| self.me().is_replica() && Some(record.version()) > known;
+        let Some(record) = record.filter(is_news) else {
+            return;
+        };
+        if !record.members.is_empty() && !record.members.contains(&self.my_id()) {
+            let text = "Lossless failover: a voter reports that this replica is no longer synchronous, so it may lack acknowledged writes.";
+            self.log(LogLevel::Warning, text);
+        }
+        self.lossless.heard_record = Some(record.clone());
+    }
+
+    /// For CLUSTER INFO. A replica without contact to its primary may have been dropped without knowing it.
+    pub(super) fn replica_state(&self) -> &'static str {
+        let is_member = |record: &Record| record.members.contains(&self.my_id());
+        let has_contact = self.lossless.progress.linked_in.is_some()
+            && (self.me().primary).is_some_and(|primary| !self.node(primary).is_unreachable());
+        match self.is_complete_member() && self.latest_record().is_some_and(is_member) {
+            true if has_contact => "synchronous",
+            true => "unconfirmed",
+            false => "asynchronous",
+        }
     }
 
     /// Before an election: the primary may have failed before all keepers had the record that names this replica.
