@@ -163,12 +163,14 @@ impl ClusterState {
         let suspected = entry.flags.intersects(NodeFlags::PFAIL | NodeFlags::FAIL);
         let may_report = |key: &NodeKey| self.node(*key).is_primary() || self.node(*key).is_voter();
         if let Some(reporter) = sender.filter(may_report) {
-            if suspected {
+            if !suspected {
+                self.withdraw_failure_report(key, reporter);
+            } else if self.profile.dialect.takes_reports_after_failure
+                || !self.node(key).is_failed()
+            {
                 self.log_new_report(key, reporter);
                 self.add_failure_report(key, reporter);
                 self.consider_failed(key);
-            } else {
-                self.withdraw_failure_report(key, reporter);
             }
         }
         if suspected {

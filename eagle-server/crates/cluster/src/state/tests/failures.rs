@@ -1,6 +1,7 @@
 //! PFAIL, FAIL, and `cluster_state`.
 
 use super::*;
+use eagle_base::config::{Dialect, Differences};
 
 #[test]
 fn a_failure_takes_a_quorum_of_voters() {
@@ -41,6 +42,21 @@ fn a_failure_takes_a_quorum_of_voters() {
         sent(&effects).contains(&Body::Fail(id(b'a'))),
         "and all are told"
     );
+}
+
+#[test]
+fn the_dialect_decides_whether_a_failed_node_gets_more_reports() {
+    for (dialect, reports) in [(Dialect::Redis80, 1), (Dialect::Valkey91, 0)] {
+        let mut bench = three_voters();
+        bench.state.set_profile(Profile {
+            dialect: Differences::column(dialect),
+            ..Profile::default()
+        });
+        bench.say(1, &Body::Fail(id(b'a')));
+        bench.gossip(1, about(b'a', NodeFlags::PRIMARY | NodeFlags::FAIL));
+        let counted = (bench.state).count_failure_reports(id(b'a').as_bytes(), bench.now_ms);
+        assert_eq!(counted, Ok(reports));
+    }
 }
 
 #[test]
