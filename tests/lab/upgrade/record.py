@@ -29,8 +29,11 @@ from samples import (
     SEARCH_CHANGES,
     SEARCHES,
     SIZES,
+    TEXT_CHANGES,
+    TEXT_READS,
     documents,
     samples,
+    texts,
 )
 
 HERE = Path(__file__).resolve().parent
@@ -41,6 +44,7 @@ PATIENCE_S = 120
 PORTS = range(12_500, 20_000)
 BUS_OFFSET = 10_000
 ROOT_AREA = 12_288
+TOTALS = ["DEBUG DIGEST", "DBSIZE", "SELECT 3", "DBSIZE", "SELECT 0", "FCALL twice 0 21"]
 
 
 class ErrorReply(Exception):
@@ -87,6 +91,7 @@ class Server:
         folder.mkdir(parents=True)
 
     def start(self, *options: str) -> None:
+        self.options = options
         log = self.folder / "server.log"
         usual = f"--port {self.port} --bind 127.0.0.1 --save '' --enable-debug-command yes --repl-diskless-sync-delay 0"
         with log.open("w") as output:
@@ -132,6 +137,14 @@ class Server:
 
     def wait_says(self, request: str, *texts: str) -> None:
         wait_until(f"{texts} in {request}", lambda: all(text in str(self.call(request)) for text in texts))
+
+    def figure(self, name: str) -> int:
+        """A number in INFO pool."""
+        return int(self.call("INFO pool").split(f"\n{name}:")[1].split()[0])
+
+    def stop(self) -> None:
+        self.process.terminate()
+        self.wait_end()
 
     def facts(self, title: str, lines: list[str]) -> str:
         """A section of a file of facts."""
@@ -189,6 +202,19 @@ def archiving(server: Server) -> Iterator[None]:
             archiver.terminate()
 
 
+def compress_without_dictionary(server: Server) -> None:
+    """Writes too few strings for a dictionary. Only the mode `all` compresses one that is short enough for `embstr`."""
+    server.call("CONFIG SET string-compression all")
+    for line in [*texts(4), f"SET text:short {'ab' * 20}"]:
+        server.call(line)
+    server.call("CONFIG SET string-compression yes")
+    for line in texts(6)[4:]:
+        server.call(line)
+    wait_until("compressed strings", lambda: server.call("MEMORY USAGE text:5") < 1000)
+    if server.figure("compression_dictionaries"):
+        sys.exit("the server has trained a dictionary")
+
+
 def formats(folder: Path) -> str:
     """The versions in the files, at the places that eagle-core/FORMAT.md gives."""
     with (folder / "eagle.pool").open("rb") as pool:
@@ -221,14 +247,19 @@ def record_server(server: Server, with_indexes: bool) -> None:
     server.call("CONFIG SET appendonly yes")
     server.wait_says("INFO persistence", "aof_rewrite_scheduled:0", "aof_rewrite_in_progress:0")
     with_later = with_indexes and server.knows(LATER_INDEXES)
+    with_texts = with_indexes and server.has("string-compression")
     with archiving(server):
         reads, changes = write_samples(server, "late")
         for line in documents(range(100, 200)) if with_indexes else []:
             server.call(line)
         for line in LATER_INDEXES if with_later else []:
             server.call(line)
+        if with_texts:
+            compress_without_dictionary(server)
+            reads += [*TEXT_READS, "GET text:short"]
+            changes += TEXT_CHANGES
 
-    totals = ["DEBUG DIGEST", "DBSIZE", "SELECT 3", "DBSIZE", "SELECT 0", "FCALL twice 0 21"]
+    totals = TOTALS.copy()
     if with_indexes:
         totals += SEARCHES
         changes += SEARCH_CHANGES
@@ -239,23 +270,42 @@ def record_server(server: Server, with_indexes: bool) -> None:
     if "backup" in usage.stdout + usage.stderr:
         subprocess.run([server.binary, "backup", "--port", str(server.port), server.folder / "backup"], check=True)
     server.call("SAVE")
-    server.process.terminate()
-    server.wait_end()
+    finish(server, facts, changes, totals)
+
+
+def finish(server: Server, facts: str, changes: list[str], totals: list[str]) -> None:
+    """Packs the server's files. Then makes the changes, and writes the facts."""
+    server.stop()
     pack(server.folder)
     facts = formats(server.folder) + facts
 
-    server.start()
+    server.start(*server.options)
     facts += server.facts("changes", changes) + server.facts("changed", totals)
     (CASES / f"{server.folder.name}.facts").write_text(facts)
 
 
-def record_cluster(stack: ExitStack, binary: Path, folder: Path) -> None:
+def record_cache(server: Server) -> None:
+    """A cache leaves only its pool, its access clocks and, with a monitoring port, its timeline."""
+    metrics_port = server.stack.enter_context(claimed_port())
+    server.start("--preset", "cache", "--maxmemory", "64mb", "--metrics-port", str(metrics_port))
+    server.call("FUNCTION LOAD", FUNCTION)
+    for line in texts(300):
+        server.call(line)
+    wait_until("a dictionary", lambda: server.figure("compression_dictionaries"))
+    # A text takes 136 bytes with the dictionary, and 208 without.
+    wait_until("its use", lambda: all(server.call(f"MEMORY USAGE text:{n}") < 170 for n in range(300)))
+    reads, changes = write_samples(server, "late")
+    server.call("SET popular 1")
+    wait_until("a popular key", lambda: server.call("GET popular") and server.call("OBJECT FREQ popular") > 3)
+    finish(server, server.facts("stored", TOTALS + reads + TEXT_READS), changes + TEXT_CHANGES, TOTALS)
+
+
+def record_cluster(stack: ExitStack, binary: Path, folder: Path, directives: str) -> None:
     nodes = [Server(stack, binary, folder / f"node-{n}") for n in range(6)]
     seeds = " ".join(f"127.0.0.1:{node.port}" for node in nodes[:3])
     for node in nodes:
         (node.folder / "redis.conf").write_text(
-            f"port {node.port}\nappendonly yes\ncluster-enabled yes\ncluster-form 3 1 {seeds}\n"
-            "cluster-lossless yes\ncluster-sharing yes\ncluster-bus-secret the-secret-of-the-bus\n"
+            f"port {node.port}\n{directives}cluster-form 3 1 {seeds}\ncluster-bus-secret the-secret-of-the-bus\n"
         )
         node.start("redis.conf")
     for node in nodes:
@@ -317,7 +367,11 @@ def main() -> None:
             indexed.start()
             record_server(indexed, with_indexes=True)
         if plain.has("cluster-form"):
-            record_cluster(stack, binary, work / f"cluster-{commit}")
+            directives = "appendonly yes\ncluster-enabled yes\ncluster-lossless yes\ncluster-sharing yes\n"
+            record_cluster(stack, binary, work / f"cluster-{commit}", directives)
+        if plain.has("preset"):
+            record_cache(Server(stack, binary, work / f"cache-{commit}"))
+            record_cluster(stack, binary, work / f"cluster-{commit}-durable", "preset durable\n")
 
 
 if __name__ == "__main__":

@@ -132,3 +132,15 @@ def documents(numbers: range) -> list[str]:
     verbs = ["running", "walking", "runs"]
     books = [f"HSET book:{n} title 'a fox {verbs[n % 3]}' tag t{n % 5} n {n} place {n % 20},50" for n in numbers]
     return books + [f"""JSON.SET doc:{n} $ '{{"n":{n},"v":[{n},{n}]}}'""" for n in numbers]
+
+
+# For the releases that compress strings.
+TEXT_READS = ["GETRANGE text:1 0 99", "STRLEN text:1", "PEXPIRETIME text:1", "OBJECT ENCODING text:1"]
+TEXT_CHANGES = ["APPEND text:1 x", "SETRANGE text:2 9 x", "RENAME text:3 renamed", "COPY text:4 copied", "DEL text:5"]
+
+
+def texts(count: int) -> list[str]:
+    """Similar strings of about 4 KB, so that a dictionary pays. Training needs 1 MiB of them."""
+    states = ["ordered", "paid", "packed", "shipped", "delivered"]
+    steps = ",".join(f'{{"state":"{state}","is_confirmed":true,"warehouse":"north"}}' for state in states * 14)
+    return [f"""SET text:{n} '{{"order":{n},"steps":[{steps}]}}' PXAT {EXPIRY}""" for n in range(count)]

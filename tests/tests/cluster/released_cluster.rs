@@ -137,6 +137,7 @@ fn a_released_cluster_starts_with_its_keys_users_and_settings_and_fails_over() {
                 recording.replay(&format!("node-{index}"), &mut node.client());
                 recording.replay("shared", &mut node.client());
                 call(node, "AUTH shop sesame").ok();
+                assert!(!node.log().contains(".ancestry cannot be read"));
             }
             // A search is refused while an index is being built.
             for index in ["books", "docs"] {

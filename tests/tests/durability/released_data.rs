@@ -55,7 +55,7 @@ fn a_released_pool_is_served() {
 
 #[test]
 fn the_indexes_of_a_released_pool_can_be_changed_without_a_rebuild() {
-    for name in ["2eb158e", "7791d8e", "5fc0e84"] {
+    for name in ["2eb158e", "7791d8e", "5fc0e84", "5efc78a"] {
         let recording = &Recording::all(&format!("server-{name}-indexes"))[0];
         let mut server = start(recording, "no", &["eagle.pool"]);
         for line in [
@@ -129,6 +129,29 @@ fn in_a_released_directory_the_append_only_files_get_the_new_writes() {
         fs::remove_file(server.dir().join("eagle.pool")).unwrap();
         server.start();
         recording.replay("changed", &mut server.client());
+    }
+}
+
+#[test]
+fn a_released_cache_keeps_its_dictionary_clocks_and_timeline() {
+    use eagledb_tests::{monitoring::wait_mark, port::Port, replicas::LONG, wait_until};
+    for recording in Recording::all("cache-") {
+        let port = Port::claim();
+        let mut server = (Launch::eagledb().option("preset", "cache"))
+            .option("metrics-port", &port.number().to_string())
+            .settle();
+        recording.unpack(server.dir(), &[]);
+        server.start();
+        let mut client = server.client();
+        assert_eq!(client.info("compression_dictionaries"), "1");
+        wait_until("the access clocks to be read", LONG, || {
+            client.call(&["OBJECT", "FREQ", "popular"]).int() > 3
+        });
+        // The page shows only the last day, so look for the release's last mark in the file.
+        wait_mark(port.number(), "Started");
+        let timeline = fs::read(server.dir().join("eagle.pool.timeline")).unwrap();
+        assert!(String::from_utf8_lossy(&timeline).contains("Shut down"));
+        read_change_and_kill(&recording, &mut server);
     }
 }
 
