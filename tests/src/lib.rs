@@ -40,6 +40,7 @@ pub mod one_order;
 pub mod pages;
 pub mod peers;
 pub mod port;
+pub mod preset;
 pub mod prose;
 mod reference;
 pub mod released;

@@ -143,6 +143,14 @@ impl Launch {
         self
     }
 
+    /// Takes back the `--save ""` with which a launch begins.
+    pub(crate) fn with_default_snapshots(mut self) -> Launch {
+        if let Some(at) = self.options.iter().position(|word| word == "--save") {
+            self.options.drain(at..at + 2);
+        }
+        self
+    }
+
     /// Makes EagleDB give its connections to its threads in turn, for good. Tests that look for races need that: otherwise
     /// one thread would serve all their clients.
     pub fn on_all_threads(self) -> Launch {
