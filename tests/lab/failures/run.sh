@@ -7,6 +7,7 @@
 #   EAGLEDB_ARGS              more of its command line
 #   EAGLEDB_FAILURE_SEED      the settings and faults; chosen at random and printed otherwise
 #   EAGLEDB_FAILURE_SETTINGS  the settings of all clusters, as a run prints them
+#   EAGLEDB_PRESET            none, durable or cache for all clusters; otherwise those with drawn settings take them in turn
 #   EAGLEDB_FAILURE_KINDS     only these kinds of rounds, such as 'PowerCut Move' (tests/src/failures/trouble.rs)
 #   EAGLEDB_FAILURE_FIXED     if set, one cluster runs only the commands and faults that any Redis Cluster takes
 #   EAGLEDB_LOSSLESS          the same with `cluster-lossless yes`
@@ -20,6 +21,7 @@ export EAGLEDB_FAILURE_SECONDS=${1:-3600}
 
 settings=drawn
 [[ -z ${EAGLEDB_FAILURE_FIXED:-}${EAGLEDB_LOSSLESS:-} ]] || settings=fixed
+[[ $settings == drawn ]] || export EAGLEDB_PRESET=${EAGLEDB_PRESET:-none}
 [[ -z ${EAGLEDB_LOSSLESS:-} ]] || export EAGLEDB_FAILURE_SETTINGS=Lossless=yes
 
 tests/setup.sh

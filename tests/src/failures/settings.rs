@@ -7,6 +7,7 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use crate::KEYS_OF_ALL;
+use crate::preset::Preset;
 
 /// The password of all users.
 pub const PASSWORD: &str = "the-password";
@@ -94,6 +95,22 @@ impl Settings {
             settings.0[*setting as usize] = values.iter().position(|known| *known == value)?;
         }
         Some(settings)
+    }
+
+    /// These settings, with the preset's values in place of the defaults that matter to the clients and the rules.
+    pub(super) fn under(mut self, preset: Preset) -> Settings {
+        let defaults = match preset {
+            Preset::None => "",
+            Preset::Durable => "Dialect=redis-8.8 Lossless=yes",
+            Preset::Cache => "Dialect=redis-8.8",
+        };
+        let defaults = Settings::parse(defaults).expect("these settings exist");
+        for (own, default) in self.0.iter_mut().zip(defaults.0) {
+            if *own == 0 {
+                *own = default;
+            }
+        }
+        self
     }
 
     /// Whether a setting differs from its default.

@@ -9,6 +9,7 @@ use super::archive::Archive;
 use super::history::Node;
 use super::network::{Host, Hosts, Network};
 use super::settings::{PASSWORD, Setting, Settings};
+use crate::preset::Preset;
 use crate::routed::key_slot;
 use crate::{
     Certificates, Client, KEYS_OF_ALL, Launch, Reply, Server, moves, wait_for, wait_until,
@@ -37,6 +38,8 @@ pub struct Site {
     pub nodes: Vec<Server>,
     pub addresses: Addresses,
     pub network: Network,
+    pub preset: Preset,
+    /// Those in effect: the given ones, and those of the preset.
     pub settings: Settings,
     pub work: Work,
 }
@@ -110,14 +113,14 @@ impl Addresses {
 
 impl Site {
     /// Starts the cluster. `name` tells it from the other sites of this process.
-    pub fn start(name: &str, settings: Settings, work: Work) -> Site {
+    pub fn start(name: &str, preset: Preset, settings: Settings, work: Work) -> Site {
         let network = Network::named(&format!("{name}-"), HOSTS);
         let hosts = network.hosts.clone();
         let certificates = settings.has(Setting::Tls).then(Certificates::make);
         let prepare = |node: Node| {
             let under = hosts.on(node);
             let under: Vec<&str> = under.iter().map(String::as_str).collect();
-            (certificates.iter().fold(Launch::eagledb(), Launch::tls))
+            (certificates.iter().fold(preset.launch(), Launch::tls))
                 .config_file("")
                 .cluster_node(NODE_TIMEOUT_MS)
                 .option("bind", &hosts.address(node).to_string())
@@ -144,16 +147,17 @@ impl Site {
             nodes,
             addresses,
             network,
-            settings,
+            preset,
+            settings: settings.under(preset),
             work,
         };
-        site.form();
+        site.form(settings);
         site.archive = settings.has(Setting::Archive).then(|| site.start_archive());
         site
     }
 
-    fn form(&mut self) {
-        let settings = self.settings;
+    /// Only the given `settings` are written to the files, so that the preset itself sets the others.
+    fn form(&mut self, settings: Settings) {
         let seeds = self.addresses.nodes[..NODES]
             .iter()
             .map(SocketAddr::to_string);

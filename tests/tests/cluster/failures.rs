@@ -7,6 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 use eagledb_tests::failures::{Coverage, Kind, Plan, Settings, Site, Tally, Work, run};
+use eagledb_tests::preset::{Preset, Rotation};
 use eagledb_tests::{number_from_env, wants_all};
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
@@ -17,14 +18,25 @@ const WRITES_MIN: usize = 50;
 const SEED: u64 = 1;
 /// The rounds of each cluster with drawn settings.
 const ROUNDS: usize = 5;
+/// The rounds with fixed settings, after which the preset changes.
+const ROUNDS_PER_PRESET: usize = 3;
 
-/// Redis and Valkey can run this test too.
+/// Redis and Valkey can run this test too, with `EAGLEDB_PRESET=none`.
 #[test]
 fn with_fixed_settings() {
     let mut campaign = Campaign::new();
-    let mut site = Site::start("fixed", given_settings().unwrap_or_default(), Work::Lists);
-    loop {
-        campaign.run_rounds(&mut site, &Kind::FAULTS, Kind::FAULTS.len());
+    let presets = Rotation::of_test().first(Preset::Durable);
+    let settings = given_settings().unwrap_or_default();
+    let mut running: Option<Site> = None;
+    for pass in 0.. {
+        // In each pass, a kind meets another preset.
+        for (turn, kinds) in (pass..).zip(Kind::FAULTS.chunks(ROUNDS_PER_PRESET)) {
+            let preset = presets.choose_for(turn);
+            running.take_if(|site| site.preset != preset);
+            let site =
+                running.get_or_insert_with(|| Site::start("fixed", preset, settings, Work::Lists));
+            campaign.run_rounds(site, kinds, kinds.len());
+        }
         if campaign.is_over() {
             return println!("{}", campaign.tally);
         }
@@ -41,7 +53,8 @@ fn with_all_features_on() {
         Kind::Deaf,
         Kind::NewVoters,
     ];
-    let mut site = Site::start("all", Settings::all_on(), Work::Everything);
+    let preset = Rotation::of_test().first(Preset::Durable).choose();
+    let mut site = Site::start("all", preset, Settings::all_on(), Work::Everything);
     let rounds = if is_whole() { kinds.len() } else { 2 };
     Campaign::new().run_rounds(&mut site, &kinds, rounds);
 }
@@ -55,15 +68,21 @@ fn with_drawn_settings() {
         kinds.retain(|kind| names.contains(&format!("{kind:?}")));
     }
     let mut failed = Vec::new();
+    let presets = Rotation::of_test().first(Preset::Cache);
     for clusters in 1.. {
+        let preset = presets.choose_for(clusters - 1);
         let settings = given_settings().unwrap_or_else(|| coverage.draw(&mut campaign.rng));
         println!("EAGLEDB_FAILURE_SETTINGS='{settings}'");
         kinds.shuffle(&mut campaign.rng);
         let outcome = catch_unwind(AssertUnwindSafe(|| {
-            let mut site = Site::start("drawn", settings, Work::Everything);
+            let mut site = Site::start("drawn", preset, settings, Work::Everything);
             campaign.run_rounds(&mut site, &kinds, if is_whole() { ROUNDS } else { 1 });
         }));
-        failed.extend(outcome.err().map(|_| settings.to_string()));
+        failed.extend(
+            outcome
+                .err()
+                .map(|_| format!("preset {}, {settings}", preset.name())),
+        );
         if campaign.is_over() {
             let (tally, times) = (&campaign.tally, coverage.times);
             println!("{tally}{clusters} clusters have covered each pair of settings {times} times");
