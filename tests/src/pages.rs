@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::port::Port;
 use crate::replicas::LONG;
-use crate::{Client, binary, tool};
+use crate::{Client, binary, preset, tool};
 
 /// An indented block that calls none of these is taken for a part of a file.
 const PROGRAMS: [&str; 6] = ["eagledb ", "redis-", "docker ", "cargo ", "sudo ", "curl "];
@@ -101,7 +101,8 @@ impl Mark {
     }
 }
 
-/// A user who follows a page with other ports and folders, and answers every question with yes.
+/// A user who follows a page with other ports and folders, and answers every question with yes. The servers that the page starts
+/// get the test's [preset].
 pub struct Reader {
     dir: TempDir,
     /// Ports and folders in the page, each with its replacement.
@@ -115,9 +116,10 @@ impl Reader {
     pub fn new(ports: &[&'static str], folders: &[&'static str]) -> Reader {
         let dir = TempDir::new().expect("the temporary directory is writable");
         let (program, server) = (dir.path().join("bin/eagledb"), binary::eagledb().display());
+        let preset = preset::chosen().name();
         let text = format!(
             "#!/bin/sh\ncase $1 in cluster | backup | restore | archive | standby | move) exec {server} \"$@\" ;; esac\n\
-             exec {server} \"$@\" --enable-debug-command yes --bind 127.0.0.1\n"
+             exec {server} \"$@\" --enable-debug-command yes --bind 127.0.0.1 --preset {preset}\n"
         );
         fs::create_dir(dir.path().join("bin")).expect("own folder");
         fs::write(&program, text).expect("own folder");

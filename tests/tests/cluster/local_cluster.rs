@@ -10,6 +10,7 @@ use std::time::Duration;
 use eagledb_tests::admin::{self, Running};
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::port::Port;
+use eagledb_tests::preset::{self, Preset, Rotation};
 use eagledb_tests::tls::Certificates;
 use eagledb_tests::{Client, KEYS_OF_ALL, RoutedClient, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
@@ -53,6 +54,11 @@ fn order(dir: &Path, order: &[&str]) -> eagledb_tests::tool::Finished {
 fn options_in(block: &[String]) -> Vec<&str> {
     let words = block[0].split_whitespace().skip(3);
     words.take_while(|word| *word != "#").collect()
+}
+
+/// The options, followed by the test's preset for the nodes.
+fn with_preset<'a>(options: &[&'a str]) -> Vec<&'a str> {
+    [options, &["--", "--preset", preset::chosen().name()]].concat()
 }
 
 fn process_of(client: &mut Client) -> Pid {
@@ -362,7 +368,7 @@ fn nodes_that_a_killed_start_has_left_are_found() {
     let local = LocalCluster::start(
         dir,
         base,
-        &["--nodes", "1", "--base-port", &base.to_string()],
+        &with_preset(&["--nodes", "1", "--base-port", &base.to_string()]),
     );
     let node = process_of(&mut Client::connect(base).unwrap());
     local.0.signal(Signal::KILL);
@@ -400,6 +406,7 @@ fn write_keys(ports: &[Port], stop: &AtomicBool) -> Vec<String> {
 
 #[test]
 fn the_page_on_clusters_is_followed_and_an_upgrade_loses_nothing() {
+    Rotation::of_test().first(Preset::Durable).choose();
     let ports = Port::claim_row(6);
     let base = ports[0].number();
     let mut reader = Reader::new(&[], &[]);
@@ -407,7 +414,11 @@ fn the_page_on_clusters_is_followed_and_an_upgrade_loses_nothing() {
     reader.replace("7003", base + 3);
     let (start, port) = (PAGE.block("start a local cluster"), base.to_string());
     let options = [options_in(&start), vec!["--base-port", &port]].concat();
-    let local = LocalCluster::start(&reader.path().join("eagledb-cluster"), base, &options);
+    let local = LocalCluster::start(
+        &reader.path().join("eagledb-cluster"),
+        base,
+        &with_preset(&options),
+    );
     reader.follow(&PAGE.block("look at a cluster"));
     let of_each = |field: &str| -> Vec<String> {
         let info = |port: &Port| Client::connect(port.number()).unwrap().info(field);
@@ -457,7 +468,8 @@ fn a_primary_without_a_replica_is_upgraded_only_if_gaps_are_allowed() {
     let ports = Port::claim_row(1);
     let (base, dir) = (ports[0].number(), TempDir::new().unwrap());
     let port = base.to_string();
-    let local = LocalCluster::start(dir.path(), base, &["--nodes", "1", "--base-port", &port]);
+    let options = with_preset(&["--nodes", "1", "--base-port", &port]);
+    let local = LocalCluster::start(dir.path(), base, &options);
     RoutedClient::new(base)
         .call(&["SET", "key", "kept"])
         .unwrap()
@@ -495,7 +507,7 @@ fn a_cluster_with_tls_makes_its_certificates_and_all_commands_reach_it() {
         vec!["--nodes", "1", "--base-port", &port],
     ]
     .concat();
-    let local = LocalCluster::start(&dir, base, &options);
+    let local = LocalCluster::start(&dir, base, &with_preset(&options));
     let said = reader.follow(&[PAGE.block("connect with TLS").join("\n")]);
     assert!(said.starts_with("OK\ncluster_state:ok"), "{said}");
     for key in ["node.key", "client.key"] {
@@ -516,7 +528,7 @@ fn a_cluster_with_tls_makes_its_certificates_and_all_commands_reach_it() {
     let said = local.stop_by(Signal::INT);
 
     // It stays with TLS, and the line that it has printed connects.
-    let local = LocalCluster::start(&dir, base, &[]);
+    let local = LocalCluster::start(&dir, base, &with_preset(&[]));
     let connect = said
         .lines()
         .find(|line| line.contains("redis-cli -c"))

@@ -4,12 +4,15 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
+use eagledb_tests::code::sources::files_with_ending;
 use eagledb_tests::damage::reboot;
 use eagledb_tests::failures::{Conditions, Network};
+use eagledb_tests::pages::Reader;
+use eagledb_tests::preset::{self, Fault, Preset, Rotation};
 use eagledb_tests::replicas::{LONG, number};
 use eagledb_tests::resources::ControlGroup;
 use eagledb_tests::sketches::must;
-use eagledb_tests::{Client, Launch, Server, admin, wait_for, wait_until};
+use eagledb_tests::{Client, Launch, Server, admin, binary, wait_for, wait_until};
 
 fn logged_in(server: &Server) -> Client {
     let mut client = server.client();
@@ -62,6 +65,54 @@ fn a_preset_changes_only_defaults() {
         ),
     ] {
         assert_settings(&Launch::eagledb().config_file(file).start(), expected);
+    }
+}
+
+#[test]
+fn the_harness_overrides_no_default_of_a_preset() {
+    let presets = Rotation::of_test();
+    for round in 0..3 {
+        let preset = presets.choose_for(round);
+        let reader = Reader::new(&["6379"], &[]);
+        reader.follow(&[
+            "eagledb --port 6379 --cluster-enabled yes --daemonize yes".to_owned(),
+            "redis-cli -p 6379 ping # until it says PONG".to_owned(),
+        ]);
+        let launched = preset::eagledb().cluster_node(5000).start();
+        let expected = match preset {
+            Preset::None => ["redis-7.0", "no", "no", "no"],
+            Preset::Durable => ["redis-8.8", "yes", "yes", "no"],
+            Preset::Cache => ["redis-8.8", "no", "no", "yes"],
+        };
+        let saves = [launched.port(), reader.ports[0].number()].map(|port| {
+            let mut client = Client::connect(port).unwrap();
+            let mut get = |name| client.call(&["CONFIG", "GET", name]).items()[1].text();
+            let names = [
+                "dialect",
+                "appendonly",
+                "cluster-lossless",
+                "string-compression",
+            ];
+            assert_eq!(names.map(&mut get), expected);
+            get("save")
+        });
+        assert!(preset == Preset::None || saves[0] == saves[1], "{saves:?}");
+    }
+}
+
+#[test]
+fn each_known_fault_names_a_test() {
+    let files = files_with_ending(&binary::workspace().join("tests/tests"), "rs");
+    for fault in Fault::all() {
+        let (module, name) = fault.test.split_once("::").unwrap();
+        let mut own = files
+            .iter()
+            .filter(|file| file.ends_with(format!("{module}.rs")));
+        let head = format!("fn {name}()");
+        assert!(
+            own.any(|file| std::fs::read_to_string(file).unwrap().contains(&head)),
+            "{fault:?}"
+        );
     }
 }
 

@@ -4,7 +4,7 @@ use super::move_pair::{PATIENCE, Pair, SLOT, run};
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::replicas::follow;
 use eagledb_tests::routed::key_slot;
-use eagledb_tests::{Client, Cluster, Launch, Reply, Server, moves, wait_for, wait_until};
+use eagledb_tests::{Client, Cluster, Launch, Reply, Server, moves, preset, wait_for, wait_until};
 use std::time::{Duration, Instant};
 
 const CREATE: &str = "FT.CREATE docs SCHEMA n NUMERIC SORTABLE tag TAG text TEXT";
@@ -86,10 +86,11 @@ fn fill(client: &mut Client) {
 
 #[test]
 fn any_node_answers_as_a_single_server_does() {
-    let mut cluster = patient(Cluster::forwarding());
-    cluster.add_replica(Launch::eagledb(), 0);
+    let forwarding = preset::eagledb().option("cluster-routing", "proxy");
+    let mut cluster = patient(Cluster::create(vec![forwarding; 3]));
+    cluster.add_replica(preset::eagledb(), 0);
     let cluster = patient(cluster);
-    let (nodes, single) = (&cluster.nodes, Launch::eagledb().start());
+    let (nodes, single) = (&cluster.nodes, preset::eagledb().start());
     for server in [&nodes[0], &single] {
         spread(nodes, &mut server.client(), CREATE);
         spread(nodes, &mut server.client(), "FT.ALIASADD other docs");

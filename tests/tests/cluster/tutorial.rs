@@ -1,6 +1,7 @@
 //! Runs the commands of `eagle-server/docs/tutorial.md` as written there, except that the ports are replaced.
 
 use eagledb_tests::pages::{Page, Reader};
+use eagledb_tests::preset::{Preset, Rotation};
 
 const PAGE: Page = Page("tutorial.md");
 
@@ -10,6 +11,8 @@ const PORTS: [&str; 10] = [
 
 #[test]
 fn one_server_becomes_a_grown_cluster() {
+    // The page names this preset. Any other is given on the command line, which wins.
+    Rotation::of_test().first(Preset::Durable).choose();
     let reader = Reader::new(&PORTS, &[]);
     reader.run(&PAGE.block("tutorial configuration").join("\n"));
     reader.follow(&PAGE.block("tutorial server"));

@@ -3,7 +3,7 @@
 use eagledb_tests::binary::workspace;
 use eagledb_tests::json::{RECORD, records};
 use eagledb_tests::pages::{Page, Reader};
-use eagledb_tests::{Client, Launch, Reply};
+use eagledb_tests::{Client, Launch, Reply, preset};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
@@ -62,7 +62,7 @@ fn replies_are_those_of_valkey_json() {
 
 #[test]
 fn the_examples_of_the_manual_say_what_it_says() {
-    let server = Launch::eagledb().start();
+    let server = preset::eagledb().start();
     let mut reader = Reader::new(&[], &[]);
     reader.replace("redis-cli", format!("redis-cli -p {}", server.port()));
     reader.follow(&Page("json.md").block("use documents"));

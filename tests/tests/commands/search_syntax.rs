@@ -2,7 +2,7 @@
 
 use eagledb_tests::binary::workspace;
 use eagledb_tests::pages::{Page, Reader};
-use eagledb_tests::{Launch, Reply};
+use eagledb_tests::{Launch, Reply, preset};
 
 /// `tests/lab/modules/compare_queries.py` has recorded the cases beside RediSearch 2.10. A line is a request, or a dialect, a
 /// query and the keys that it finds.
@@ -37,7 +37,7 @@ fn queries_find_the_keys_that_redis_finds() {
 
 #[test]
 fn the_examples_of_the_reference_say_what_it_says() {
-    let server = Launch::eagledb().start();
+    let server = preset::eagledb().start();
     let mut reader = Reader::new(&[], &[]);
     reader.replace("redis-cli", format!("redis-cli -p {}", server.port()));
     reader.follow(&Page("search-syntax.md").block("write queries"));

@@ -3,7 +3,7 @@
 use eagledb_tests::binary::workspace;
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::sketches::{fill, must, numbers};
-use eagledb_tests::{Client, Launch, Reply};
+use eagledb_tests::{Client, Launch, Reply, preset};
 
 #[track_caller]
 fn assert_replies(client: &mut Client, cases: &[(&str, &str)]) {
@@ -40,7 +40,7 @@ fn replies_are_those_of_redisbloom() {
 
 #[test]
 fn the_examples_of_the_manual_say_what_it_says() {
-    let server = Launch::eagledb().start();
+    let server = preset::eagledb().start();
     let mut reader = Reader::new(&[], &[]);
     reader.replace("redis-cli", format!("redis-cli -p {}", server.port()));
     reader.follow(&Page("filters.md").block("use filters"));

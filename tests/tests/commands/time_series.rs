@@ -3,7 +3,7 @@
 use eagledb_tests::binary::workspace;
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::sketches::must;
-use eagledb_tests::{Client, Launch, Reply};
+use eagledb_tests::{Client, Launch, Reply, preset};
 
 /// Runs requests that are separated by semicolons, and returns the last reply.
 fn run(client: &mut Client, lines: &str) -> String {
@@ -38,7 +38,7 @@ fn replies_are_those_of_redistimeseries() {
 
 #[test]
 fn the_examples_of_the_manual_say_what_it_says() {
-    let server = Launch::eagledb().start();
+    let server = preset::eagledb().start();
     let mut reader = Reader::new(&[], &[]);
     reader.replace("redis-cli", format!("redis-cli -p {}", server.port()));
     reader.follow(&Page("time-series.md").block("use time series"));

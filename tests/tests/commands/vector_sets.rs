@@ -8,11 +8,11 @@ use eagledb_tests::sketches::must;
 use eagledb_tests::vector_sets::{
     addition, assert_searchable, changes, fill, graph, run, texts, vector,
 };
-use eagledb_tests::{Client, Launch, Peer, Reply};
+use eagledb_tests::{Client, Launch, Peer, Reply, preset};
 
 #[test]
 fn the_examples_of_the_manual_say_what_it_says() {
-    let server = Launch::eagledb().start();
+    let server = preset::eagledb().start();
     let mut reader = Reader::new(&[], &[]);
     reader.replace("redis-cli", format!("redis-cli -p {}", server.port()));
     reader.follow(&Page("vector-sets.md").block("use vector sets"));

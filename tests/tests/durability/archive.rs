@@ -13,7 +13,7 @@ use eagledb_tests::monitoring::{Watched, metric};
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::replicas::{LONG, fill, follow, generate};
 use eagledb_tests::sketches::must;
-use eagledb_tests::{Client, Launch, Line, Server, wait_until};
+use eagledb_tests::{Client, Launch, Line, Server, preset, wait_until};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -41,7 +41,7 @@ fn prolong_lives(client: &mut Client) {
 
 #[test]
 fn the_page_leads_from_a_flushall_back_to_the_data() {
-    let server = Launch::eagledb().start();
+    let server = preset::eagledb().start();
     fill(&server);
     let mut reader = Reader::new(&[], &["/var/backups/shop"]);
     reader.replace("6379", server.port());

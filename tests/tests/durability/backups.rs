@@ -9,7 +9,7 @@ use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::replicas::{LONG, digest, fill, follow};
 use eagledb_tests::sketches::must;
 use eagledb_tests::tool::{self, Finished};
-use eagledb_tests::{Cluster, Launch, Server, binary, wait_until};
+use eagledb_tests::{Cluster, Launch, Server, binary, preset, wait_until};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -76,7 +76,7 @@ fn filled(launch: Launch) -> Server {
 fn all_data_go_from_redis_into_a_cluster_and_from_there_into_fewer_nodes() {
     // Without `repl-diskless-sync`, the length of a snapshot comes before it.
     let source = filled(Launch::redis().option("repl-diskless-sync", "no"));
-    let node = at_once(Launch::eagledb()).option("cluster-databases", "2");
+    let node = at_once(preset::eagledb()).option("cluster-databases", "2");
     let cluster = Cluster::create(vec![node.clone().option("cluster-routing", "proxy"); 3])
         .without_failures();
     let smaller = node.start_alone();
@@ -371,7 +371,7 @@ fn an_application_moves_into_its_namespace() {
     for key in keys {
         old.client().call(&["SET", key, key]).ok();
     }
-    let cluster = Cluster::create(vec![Launch::eagledb(); 3]).without_failures();
+    let cluster = Cluster::create(vec![preset::eagledb(); 3]).without_failures();
     cluster
         .client()
         .call(&["SET", "{shop}of another", "stays"])

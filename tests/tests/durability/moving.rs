@@ -4,6 +4,7 @@ use std::fs;
 
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::port::Port;
+use eagledb_tests::preset::{self, Preset, Rotation};
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::{Client, Cluster, Kind, Launch, admin, tool, wait_for, wait_until};
 
@@ -53,6 +54,11 @@ fn by_file() {
         );
         fs::write(&config, text).unwrap();
         reader.replace("/etc/redis/redis.conf", config.display());
+        // The page asks for a dialect whose files the old server reads, which that of a preset is not.
+        if preset::chosen() != Preset::None {
+            let line = format!("eagledb {} --dialect redis-7.0", config.display());
+            reader.replace("eagledb /etc/redis/redis.conf", line);
+        }
         let (there, back) = (&PAGE.block("by file"), &PAGE.block("by file back"));
         reader.follow(&back[1..]);
         fill(&mut ready(port));
@@ -108,6 +114,10 @@ fn by_slot() {
         &["7003", "7004"],
         &["/var/lib/eagledb", "/var/lib/eagledb-2"],
     );
+    // The manual asks for this in a cluster with nodes of Redis.
+    if preset::chosen() == Preset::Durable {
+        reader.replace("--daemonize", "--cluster-lossless no --daemonize");
+    }
     for (there, node) in ["7000", "7001"].into_iter().zip(&cluster.nodes) {
         reader.replace(there, node.port());
     }
@@ -159,9 +169,12 @@ fn with_one_command() {
 
 #[test]
 fn a_cluster_with_one_command_while_clients_write() {
+    Rotation::of_test().first(Preset::Durable).choose();
     let at_once = |launch: Launch| launch.option("repl-diskless-sync-delay", "0");
     let cluster = Cluster::create(vec![at_once(Launch::redis()); 3]).without_failures();
-    let new = [(); 3].map(|()| at_once(Launch::eagledb()).cluster_node(15_000).start());
+    // The page asks for this beside a preset.
+    let launch = preset::eagledb().option("cluster-lossless", "no");
+    let new = [(); 3].map(|()| at_once(launch.clone()).cluster_node(15_000).start());
     let mut reader = Reader::new(&[], &[]);
     let names = ["7000", "7001", "7002", "7003", "7004", "7005"];
     for (there, node) in names.into_iter().zip(cluster.nodes.iter().chain(&new)) {

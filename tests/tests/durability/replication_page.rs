@@ -2,13 +2,13 @@
 
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::{Client, Launch, wait_until};
+use eagledb_tests::{Client, preset, wait_until};
 
 const PAGE: Page = Page("replication.md");
 
 #[test]
 fn a_replica_swaps_roles_and_takes_over() {
-    let primary = Launch::eagledb()
+    let primary = preset::eagledb()
         .option("repl-diskless-sync-delay", "0")
         .start();
     let mut reader = Reader::new(&["6380"], &["/var/lib/eagledb"]);

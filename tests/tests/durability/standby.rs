@@ -7,7 +7,7 @@ use eagledb_tests::archives::{
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::replicas::{LONG, fill};
 use eagledb_tests::sketches::must;
-use eagledb_tests::{Launch, wait_until};
+use eagledb_tests::{Launch, preset, wait_until};
 use rustix::process::Signal;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tempfile::TempDir;
@@ -165,8 +165,11 @@ fn a_delayed_standby_keeps_expired_keys_for_their_later_writes_and_stops_before_
 fn nothing_is_applied_twice_amid_kills_and_the_sites_swap_without_loss() {
     let mut reader = Reader::new(&[], &["/archives/east", "/archives/west"]);
     let (east, mut west) = (
-        Launch::eagledb().config_file("").start(),
-        standby().config_file("").start(),
+        preset::eagledb().config_file("").start(),
+        preset::eagledb()
+            .option("standby-mode", "yes")
+            .config_file("")
+            .start(),
     );
     reader.replace("east:6379", east.address());
     reader.replace("-h west", format!("-p {}", west.port()));
