@@ -5,6 +5,7 @@
 # usage: tests/lab/upgrade/run.sh [COMMIT]      (2eb158e or later; by default the last release in eagle-core/FORMAT.md)
 #   EAGLEDB_OLD_BIN  a binary of the release; by default build.sh builds one from git
 #   EAGLEDB_BIN      the new binary; by default the workspace's own is built
+#   EAGLEDB_PRESET   durable or cache, for a release that has presets; by default none
 set -euo pipefail
 [[ -z ${EAGLEDB_OLD_BIN:-} ]] || EAGLEDB_OLD_BIN=$(realpath -e "$EAGLEDB_OLD_BIN")
 [[ -z ${EAGLEDB_BIN:-} ]] || EAGLEDB_BIN=$(realpath -e "$EAGLEDB_BIN")
@@ -12,5 +13,5 @@ cd "$(dirname "$0")/../../.."
 
 last=$(awk '/^#/ { inside = $0 == "## Releases" } inside && /^\| / { commit = $2 } END { print commit }' eagle-core/FORMAT.md)
 EAGLEDB_OLD_BIN=${EAGLEDB_OLD_BIN:-$(tests/lab/upgrade/build.sh "${1:-$last}")}
-export EAGLEDB_OLD_BIN
+export EAGLEDB_OLD_BIN EAGLEDB_PRESET=${EAGLEDB_PRESET:-none}
 exec tests/run.sh one released_cluster:: --ignored --nocapture

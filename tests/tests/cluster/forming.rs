@@ -6,7 +6,7 @@ use eagledb_tests::ledger::Ledger;
 use eagledb_tests::port::Port;
 use eagledb_tests::replicas::{LONG, wait_linked};
 use eagledb_tests::{
-    Certificates, Client, Cluster, KEYS_OF_ALL, Launch, Server, admin, wait_until,
+    Certificates, Client, Cluster, KEYS_OF_ALL, Launch, Server, admin, preset, wait_until,
 };
 
 /// Nodes with the same line, not yet started. The first three are the seeds.
@@ -255,7 +255,7 @@ fn scaling_makes_shards_of_replicas_and_drains_them_again() {
 
 #[test]
 fn an_upgrade_holds_the_lease_and_follows_nodes_to_new_addresses() {
-    let mut nodes = start_together(nodes(Launch::eagledb(), "1 1", 2)).nodes;
+    let mut nodes = start_together(nodes(preset::eagledb(), "1 1", 2)).nodes;
     nodes.sort_by_cached_key(|node| !is_replica(node));
     wait_linked(&nodes[0]);
     let port = nodes[1].port().to_string();

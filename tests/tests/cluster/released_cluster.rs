@@ -7,7 +7,9 @@ use eagledb_tests::ledger::Ledger;
 use eagledb_tests::port::BUS_OFFSET;
 use eagledb_tests::released::Recording;
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::{Client, Cluster, KEYS_OF_ALL, Launch, Reply, Server, binary, wait_until};
+use eagledb_tests::{
+    Client, Cluster, KEYS_OF_ALL, Launch, Reply, Server, binary, preset, wait_until,
+};
 use std::fs;
 use std::os::unix::fs::symlink;
 use tempfile::TempDir;
@@ -16,7 +18,7 @@ const SHARDS: usize = 3;
 const NODES: usize = 2 * SHARDS;
 
 fn launch() -> Launch {
-    let launch = Launch::eagledb().cluster_node(NODE_TIMEOUT_MS);
+    let launch = preset::eagledb().cluster_node(NODE_TIMEOUT_MS);
     // On a busy machine a replica must stay synchronous, or it could not take over.
     (launch.option("cluster-lossless-timeout", "60000")).option("repl-diskless-sync-delay", "0")
 }

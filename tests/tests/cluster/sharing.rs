@@ -1,15 +1,19 @@
 //! `cluster-sharing`: users, function libraries and settings that reach all nodes.
 
 use eagledb_tests::admin::Running;
-use eagledb_tests::{Cluster, Launch, Reply, Server, wait_until};
+use eagledb_tests::{Cluster, Launch, Reply, Server, preset, wait_until};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn launch() -> Launch {
-    let launch = Launch::eagledb().option("cluster-bus-secret", "the-secret-of-the-bus");
+    sharing(Launch::eagledb())
+}
+
+fn sharing(launch: Launch) -> Launch {
     launch
+        .option("cluster-bus-secret", "the-secret-of-the-bus")
         .option("cluster-sharing", "yes")
         .option("repl-diskless-sync-delay", "0")
 }
@@ -235,7 +239,7 @@ fn what_is_not_shared_is_named() {
 
 #[test]
 fn an_upgrade_does_not_undo_what_is_shared_meanwhile() {
-    let mut node = launch().start_alone();
+    let mut node = sharing(preset::eagledb()).start_alone();
     call(&node, "ACL SETUSER leaver on nopass").ok();
     call(&node, "CONFIG SET maxclients 77").ok();
     let port = node.port().to_string();

@@ -3,7 +3,7 @@
 use eagledb_tests::damage::{PoolImage, flip};
 use eagledb_tests::released::Recording;
 use eagledb_tests::server::check_pool;
-use eagledb_tests::{Launch, Server, admin, archives};
+use eagledb_tests::{Server, admin, archives, preset};
 use std::fs;
 
 /// The recordings of single servers, except those of these commits.
@@ -16,7 +16,11 @@ fn all_but(commits: &[&str]) -> Vec<Recording> {
 /// Starts a server on these files of the archive, or on all if none is named.
 fn start(recording: &Recording, appendonly: &str, files: &[&str]) -> Server {
     println!("opening {}", recording.name);
-    let mut server = Launch::eagledb().option("appendonly", appendonly).settle();
+    let mut server = preset::eagledb().settle();
+    // "no" is the default, which a preset may change.
+    if appendonly != "no" {
+        server.set_option("appendonly", appendonly);
+    }
     recording.unpack(server.dir(), files);
     server.start();
     server
@@ -137,7 +141,8 @@ fn a_released_cache_keeps_its_dictionary_clocks_and_timeline() {
     use eagledb_tests::{monitoring::wait_mark, port::Port, replicas::LONG, wait_until};
     for recording in Recording::all("cache-") {
         let port = Port::claim();
-        let mut server = (Launch::eagledb().option("preset", "cache"))
+        let mut server = preset::Preset::Cache
+            .launch()
             .option("metrics-port", &port.number().to_string())
             .settle();
         recording.unpack(server.dir(), &[]);
