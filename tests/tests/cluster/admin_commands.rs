@@ -4,7 +4,9 @@ use eagledb_tests::admin::{self, Running};
 use eagledb_tests::port::Port;
 use eagledb_tests::replicas::{LONG, wait_linked};
 use eagledb_tests::tls::Certificates;
-use eagledb_tests::{Client, Cluster, KEYS_OF_ALL, Launch, Peer, Reply, Server, wait_until};
+use eagledb_tests::{
+    Client, Cluster, KEYS_OF_ALL, Launch, Peer, Reply, Server, preset, wait_until,
+};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -46,7 +48,7 @@ fn a_cluster_goes_back_to_redis_8_8_with_its_arrays_and_is_never_down() {
     let Some(redis) = Peer::Redis88.launch() else {
         return;
     };
-    let cluster = Cluster::create(vec![at_once(Launch::eagledb()); 3]).without_failures();
+    let cluster = Cluster::create(vec![at_once(preset::eagledb()); 3]).without_failures();
     let mut client = cluster.client();
     for key in KEYS_OF_ALL {
         assert_eq!(
@@ -73,7 +75,7 @@ fn a_cluster_goes_back_to_redis_8_8_with_its_arrays_and_is_never_down() {
 
 #[test]
 fn neither_a_move_nor_an_upgrade_hands_slots_to_a_replica_that_lacks_data() {
-    let node = at_once(Launch::eagledb()).start_alone();
+    let node = at_once(preset::eagledb()).start_alone();
     call(&mut node.client(), "ARSET array 0 x");
     call(&mut node.client(), "CONFIG RESETSTAT");
     let old = [at_once(Launch::redis()).cluster_node(15_000).start()];
@@ -94,7 +96,7 @@ fn neither_a_move_nor_an_upgrade_hands_slots_to_a_replica_that_lacks_data() {
 
 #[test]
 fn an_upgrade_keeps_settings_and_users_that_were_made_at_run_time() {
-    let launch = at_once(Launch::eagledb()).config_file("user retired on nopass\n");
+    let launch = at_once(preset::eagledb()).config_file("user retired on nopass\n");
     let mut nodes = [
         launch.clone().start_alone(),
         launch.cluster_node(15_000).start(),
@@ -169,7 +171,7 @@ fn an_upgrade_keeps_settings_and_users_that_were_made_at_run_time() {
 
 #[test]
 fn an_upgrade_warns_of_a_bus_secret_that_the_next_restart_changes() {
-    let mut node = Launch::eagledb().start_alone();
+    let mut node = preset::eagledb().start_alone();
     let port = node.port().to_string();
     let mut upgrade = Running::start(&["cluster", "upgrade", "-p", &port, "--allow-gaps"]);
     upgrade.wait_said(&format!("restart {} now", node.address()));
@@ -182,7 +184,7 @@ fn an_upgrade_warns_of_a_bus_secret_that_the_next_restart_changes() {
 
 #[test]
 fn an_upgrade_from_files_takes_what_the_node_starts_with() {
-    let mut node = Launch::eagledb().start_alone();
+    let mut node = preset::eagledb().start_alone();
     call(
         &mut node.client(),
         "ACL SETUSER blind on nopass +@all -config",

@@ -5,7 +5,7 @@ use eagledb_tests::replicas::{LONG, fill, follow, generate, number};
 use eagledb_tests::routed::key_slot;
 use eagledb_tests::sketches::{self, must, numbers};
 use eagledb_tests::tool::Finished;
-use eagledb_tests::{Client, Launch, Peer, Server, wait_until};
+use eagledb_tests::{Client, Launch, Peer, Server, preset, wait_until};
 
 /// The writes that make a value, and a change that keeps its type and, where it can, its size. `#` is the key. A line with `%` is sent
 /// 600 times, with a number there, which is more than two pages.
@@ -182,7 +182,7 @@ fn a_move_by_scan_proves_each_type_of_redis() {
     let Some(launch) = Peer::Redis88.launch() else {
         return;
     };
-    let (old, new) = (launch.start(), Launch::eagledb().start());
+    let (old, new) = (launch.start(), preset::eagledb().start());
     let mut client = old.client();
     for (at, (lines, _)) in [OF_REDIS_7, OF_REDIS_8_8].concat().iter().enumerate() {
         write(&mut client, &format!("key{at}"), lines);

@@ -10,7 +10,7 @@ use eagledb_tests::filling::call;
 use eagledb_tests::monitoring::{Watched, metric};
 use eagledb_tests::replicas::{LONG, assert_same, digest, follow, generate, number};
 use eagledb_tests::server::check_pool;
-use eagledb_tests::{Client, Cluster, Launch, Server, admin, wait_until};
+use eagledb_tests::{Client, Cluster, Launch, Server, admin, preset, wait_until};
 
 /// Offsets in the pool: of the layout version, and of the word that names the first copy of the first dictionary.
 const LAYOUT_AT: usize = 12288;
@@ -184,16 +184,15 @@ fn the_target_of_a_move_compresses_from_the_first_key_on() {
 
 #[test]
 fn a_move_to_a_server_without_compression_counts_the_plain_size() {
-    let source = launch("yes")
-        .option("repl-diskless-sync-delay", "0")
-        .start();
+    let ours = preset::eagledb().option("string-compression", "yes");
+    let source = ours.clone().option("repl-diskless-sync-delay", "0").start();
     let client = &mut source.client();
     write(client, 0, 0..16_000);
     wait_until("the strings to shrink", LONG, || {
         number(client, "compression_saved_bytes") > 5 << 20
             && number(client, "used_memory") < 6 << 20
     });
-    for (target, is_short) in [(Launch::redis(), true), (launch("yes"), false)] {
+    for (target, is_short) in [(Launch::redis(), true), (ours, false)] {
         let (from, target) = (source.address(), target.option("maxmemory", "7mb").start());
         let said = admin::run(&[
             "move",

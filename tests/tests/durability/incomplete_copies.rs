@@ -3,7 +3,7 @@
 use eagledb_tests::admin::{self, Running};
 use eagledb_tests::replicas::{LONG, follow, number, wait_linked, wait_online};
 use eagledb_tests::tool::Finished;
-use eagledb_tests::{Client, Launch, Peer, Reply, Server, wait_until};
+use eagledb_tests::{Client, Launch, Peer, Reply, Server, preset, wait_until};
 
 fn call(client: &mut Client, line: &str) -> Reply {
     let reply = client.call(&line.split(' ').collect::<Vec<_>>());
@@ -139,7 +139,7 @@ fn arrays_go_back_to_redis_8_8() {
     let Some(redis) = Peer::Redis88.launch() else {
         return;
     };
-    let (old, new) = (at_once(redis.clone()), at_once(Launch::eagledb()));
+    let (old, new) = (at_once(redis.clone()), at_once(preset::eagledb()));
     call(&mut old.client(), "ARSET before 0 x");
     run_move(&old, &new, &["--yes"]).success();
     let mut client = new.client();
@@ -161,7 +161,7 @@ fn arrays_go_back_to_redis_8_8() {
     assert_has_arrays(&old);
 
     // This replica was set up by hand, and has been without arrays so far.
-    let (source, target) = (at_once(Launch::eagledb()), at_once(redis));
+    let (source, target) = (at_once(preset::eagledb()), at_once(redis));
     call(&mut source.client(), "ARSET before 0 x y");
     follow(&target, &source);
     call(&mut source.client(), "ARSET after 0 z");
@@ -171,7 +171,7 @@ fn arrays_go_back_to_redis_8_8() {
 
 #[test]
 fn there_is_no_handover_to_a_server_that_cannot_hold_everything() {
-    let (source, target) = (at_once(Launch::eagledb()), at_once(Launch::redis()));
+    let (source, target) = (at_once(preset::eagledb()), at_once(Launch::redis()));
     let mut client = source.client();
     call(&mut client, "HSETEX hash EX 1000 FIELDS 1 f v");
     call(&mut client, "CONFIG RESETSTAT");
@@ -217,7 +217,10 @@ fn a_move_names_what_differs_and_what_a_restart_loses() {
             .option("requirepass", "secret")
             .option("maxmemory", "1gb"),
     );
-    let new = Launch::eagledb()
+    // A preset would give it a `maxmemory` and a `masterauth`.
+    let new = preset::eagledb()
+        .option("maxmemory", "0")
+        .option("masterauth", "")
         .option("requirepass", "secret")
         .option("dialect", "valkey-9.1");
     let new = at_once(new);

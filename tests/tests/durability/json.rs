@@ -3,7 +3,7 @@
 use eagledb_tests::json::{RECORD, records};
 use eagledb_tests::replicas::{LONG, assert_same, digest, follow, number, wait_online};
 use eagledb_tests::server::check_pool;
-use eagledb_tests::{Client, Launch, Reply, Server, admin, skip, wait_until};
+use eagledb_tests::{Client, Launch, Reply, Server, admin, preset, skip, wait_until};
 
 fn call(client: &mut Client, line: &str) -> Reply {
     let reply = client.call(&line.split(' ').collect::<Vec<_>>());
@@ -150,7 +150,7 @@ fn a_replica_of_either_dialect_has_the_documents_and_their_expiry() {
 
 #[test]
 fn a_server_without_the_module_is_no_full_copy_and_gets_no_handover() {
-    let (primary, redis) = (start(Launch::eagledb()), Launch::redis().start());
+    let (primary, redis) = (start(preset::eagledb()), Launch::redis().start());
     let mut client = primary.client();
     fill(&mut client);
     let ends = ["--from", &primary.address(), "--to", &redis.address()];
@@ -202,7 +202,7 @@ fn a_restart_with_more_repl_modules_sends_a_snapshot_if_there_are_documents() {
 
 #[test]
 fn eagledb_move_carries_the_documents() {
-    let [old, new] = [(); 2].map(|()| start(Launch::eagledb()));
+    let [old, new] = [(); 2].map(|()| start(preset::eagledb()));
     fill(&mut old.client());
     admin::run(&[
         "move",

@@ -1,7 +1,7 @@
 //! Time series and vector sets through backups, `eagledb move` and eviction.
 
 use eagledb_tests::replicas::{LONG, digest};
-use eagledb_tests::{Client, Launch, Reply, admin, wait_until};
+use eagledb_tests::{Client, Reply, admin, preset, wait_until};
 
 fn call(client: &mut Client, line: &str) -> Reply {
     let reply = client.call(&line.split(' ').collect::<Vec<_>>());
@@ -11,7 +11,7 @@ fn call(client: &mut Client, line: &str) -> Reply {
 
 #[test]
 fn series_with_rules_and_vector_sets_are_restored_moved_and_evicted() {
-    let launch = || Launch::eagledb().option("repl-diskless-sync-delay", "0");
+    let launch = || preset::eagledb().option("repl-diskless-sync-delay", "0");
     let servers = [(); 3].map(|()| launch().start());
     let [old, restored, moved] = servers.each_ref().map(|server| server.port().to_string());
     let client = &mut servers[0].client();

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use eagledb_tests::admin::{self, Running};
 use eagledb_tests::replicas::{LONG, digest, fill};
-use eagledb_tests::{Certificates, Client, Launch, Peer, Server, wait_until};
+use eagledb_tests::{Certificates, Client, Launch, Peer, Server, preset, wait_until};
 
 const QUESTION: &str = "Have all writers stopped?";
 
@@ -25,7 +25,7 @@ fn servers(denied: &str) -> (Server, Server) {
         &mut old.client(),
         &format!("ACL SETUSER shop on >secret ~* &* +@all -psync -sync -replconf -config {denied}"),
     );
-    (old, Launch::eagledb().start())
+    (old, preset::eagledb().start())
 }
 
 fn line(old: &Server, new: &Server, more: &str) -> Vec<String> {
@@ -235,8 +235,8 @@ fn a_large_key_that_keeps_changing_is_copied_only_a_few_times() {
 
 #[test]
 fn a_value_that_is_too_large_for_restore_moves_in_pieces_or_is_named() {
-    let old = Launch::eagledb().option("rdbcompression", "no").start();
-    let new = Launch::eagledb()
+    let old = preset::eagledb().option("rdbcompression", "no").start();
+    let new = preset::eagledb()
         .option("proto-max-bulk-len", "1mb")
         .start();
     let (mut client, filler) = (old.client(), "x".repeat(4000));
@@ -280,8 +280,8 @@ fn a_value_that_is_too_large_for_restore_moves_in_pieces_or_is_named() {
 #[test]
 fn each_side_has_its_own_tls_options() {
     let (one, other) = (Certificates::make(), Certificates::make());
-    let [old, same, foreign] = [&one, &one, &other].map(|it| Launch::eagledb().tls(it).start());
-    let plain = Launch::eagledb().start();
+    let [old, same, foreign] = [&one, &one, &other].map(|it| preset::eagledb().tls(it).start());
+    let plain = preset::eagledb().start();
     let of_old = one.cli_args().join(" ");
     let of_new = format!(" {}", other.cli_args().join(" ")).replace(" --", " --to-");
     let check = |from: &Server, to: &Server, options: &str| {
@@ -309,15 +309,16 @@ fn each_side_has_its_own_tls_options() {
 
 #[test]
 fn expiry_and_snapshots_are_no_writes() {
+    let ours = preset::eagledb();
     let launches = [
         Peer::Redis88.launch(),
         Peer::Valkey91.launch(),
-        Some(Launch::eagledb()),
+        Some(ours.clone()),
     ];
     std::thread::scope(|scope| {
         for launch in launches.into_iter().flatten() {
             scope.spawn(|| {
-                let (old, new) = (launch.start(), Launch::eagledb().start());
+                let (old, new) = (launch.start(), ours.clone().start());
                 let mut client = old.client();
                 // Something expires every 100 ms, for longer than the command waits for quiet.
                 for ms in (100..60_000).step_by(100) {

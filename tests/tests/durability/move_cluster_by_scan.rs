@@ -6,7 +6,7 @@ use eagledb_tests::admin::Running;
 use eagledb_tests::replicas::{LONG, wait_online};
 use eagledb_tests::routed::key_slot;
 use eagledb_tests::sketches::must;
-use eagledb_tests::{Cluster, KEYS_OF_ALL, Launch, Server, wait_until};
+use eagledb_tests::{Cluster, KEYS_OF_ALL, Launch, Server, preset, wait_until};
 
 const QUESTION: &str = "Have all writers stopped?";
 const LOGIN: &str = "--user shop --pass secret --to-user default";
@@ -23,7 +23,7 @@ fn clusters() -> (Cluster, Cluster) {
     for key in (0..600).map(|number| format!("key:{number}")) {
         client.call(&["SET", &key, &key]).unwrap().ok();
     }
-    let launch = Launch::eagledb().option("cluster-routing", "proxy");
+    let launch = preset::eagledb().option("cluster-routing", "proxy");
     (old, Cluster::create(vec![launch; 4]).without_failures())
 }
 
@@ -55,7 +55,7 @@ fn digests(primaries: &[Server]) -> BTreeMap<String, String> {
 
 #[test]
 fn a_cluster_moves_amid_writers_to_other_shards_and_to_a_single_server() {
-    let ((old, new), single) = (clusters(), [Launch::eagledb().start()]);
+    let ((old, new), single) = (clusters(), [preset::eagledb().start()]);
     let library = "#!lua name=lib\nredis.register_function('f', function() return 7 end)";
     old.nodes[2].client().call(&["FUNCTION", "LOAD", library]);
     let mut moves = Vec::new();
@@ -134,7 +134,7 @@ fn a_write_that_no_shard_reports_is_found() {
 #[test]
 fn a_user_with_a_namespace_deletes_no_key_of_others() {
     let old = Launch::redis().start();
-    let new = (Launch::eagledb().config_file("user shop on >secret ~* &* +@all\n"))
+    let new = (preset::eagledb().config_file("user shop on >secret ~* &* +@all\n"))
         .option("user-namespaces", "shop")
         .start_alone();
     must(&mut new.client(), "SET precious 1");
@@ -147,7 +147,7 @@ fn a_user_with_a_namespace_deletes_no_key_of_others() {
 
 #[test]
 fn the_checks_do_not_warn_of_their_own_commands() {
-    let (old, new) = (Launch::eagledb().start_alone(), Launch::redis().start());
+    let (old, new) = (preset::eagledb().start_alone(), Launch::redis().start());
     let said = begin(&old, &new, "--check").finish().success();
     assert!(!said.contains("clients have used"), "{said}");
 }
@@ -155,7 +155,7 @@ fn the_checks_do_not_warn_of_their_own_commands() {
 #[test]
 fn libraries_that_differ_between_shards_stop_the_move() {
     let old = Cluster::create(vec![redis(); 3]).without_failures();
-    let new = Launch::eagledb().start();
+    let new = preset::eagledb().start();
     let load = |shard: usize, name: &str, value: u8| {
         let code = format!(
             "#!lua name={name}\nredis.register_function('f', function() return {value} end)"
@@ -178,7 +178,7 @@ fn libraries_that_differ_between_shards_stop_the_move() {
 
 #[test]
 fn the_libraries_of_the_target_are_checked_before_any_change() {
-    let [old, new] = [(); 2].map(|()| Launch::eagledb().start());
+    let [old, new] = [(); 2].map(|()| preset::eagledb().start());
     let load = |server: &Server, library: &str, function: &str| {
         let code =
             format!("#!lua name={library}\nredis.register_function('{function}', function() end)");

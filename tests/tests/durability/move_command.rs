@@ -5,7 +5,7 @@ use eagledb_tests::replicas::{LONG, assert_same, fill, follow};
 use eagledb_tests::sketches::must;
 use eagledb_tests::tls::Certificates;
 use eagledb_tests::tool::Finished;
-use eagledb_tests::{Client, Launch, Line, Reply, Server, wait_until};
+use eagledb_tests::{Client, Launch, Line, Reply, Server, preset, wait_until};
 use rustix::process::Signal;
 use std::io::{self, BufReader, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -66,7 +66,7 @@ fn no_acknowledged_write_is_lost_there_or_back() {
             "old-secret",
         );
         let new = (
-            Launch::eagledb()
+            preset::eagledb()
                 .option("requirepass", "new-secret")
                 .start(),
             "new-secret",
@@ -114,7 +114,7 @@ fn no_acknowledged_write_is_lost_there_or_back() {
 
 #[test]
 fn a_move_that_is_cut_short_goes_on_where_it_was() {
-    let (old, new) = (old_server().start(), Launch::eagledb().start());
+    let (old, new) = (old_server().start(), preset::eagledb().start());
     fill(&old);
     run(&old, &new, &["--check"]).success();
     assert_eq!(new.client().info("role"), "master");
@@ -157,7 +157,7 @@ fn all_obstacles_are_named_and_nothing_is_changed() {
             "-replconf",
         ])
         .ok();
-    let new = Launch::eagledb()
+    let new = preset::eagledb()
         .option("databases", "1")
         .config_file("rename-command RPUSH \"\"\n")
         .start();
@@ -182,7 +182,7 @@ fn all_obstacles_are_named_and_nothing_is_changed() {
     assert_eq!(new.client().call(&["GET", "own"]).text(), "1");
     assert_eq!(client.info("sync_full"), "0");
     assert!(run(&old, &old, &[]).failure().contains("the same server"));
-    let replica = Launch::eagledb().start();
+    let replica = preset::eagledb().start();
     follow(&replica, &old);
     assert!(
         run(&replica, &new, &["--replace"])
@@ -194,7 +194,7 @@ fn all_obstacles_are_named_and_nothing_is_changed() {
 #[test]
 fn there_is_no_handover_to_a_server_that_has_left_out_a_write() {
     let old = old_server().start();
-    let new = Launch::eagledb()
+    let new = preset::eagledb()
         .config_file("rename-command RPUSH \"\"\n")
         .start();
     let mut running = until_asked(&old, &new, &[]);
@@ -214,7 +214,7 @@ fn the_old_server_stays_the_primary_if_it_cannot_reach_the_new_one() {
     let old = old_server().start();
     let line = Line::to(old.port());
     let nowhere = eagledb_tests::port::Port::claim();
-    let new = Launch::eagledb()
+    let new = preset::eagledb()
         .option("replica-announce-port", &nowhere.number().to_string())
         .option("requirepass", "secret")
         .start();
@@ -239,7 +239,7 @@ fn the_old_server_stays_the_primary_if_it_cannot_reach_the_new_one() {
 
 #[test]
 fn a_server_that_ends_before_the_handover_changes_no_role() {
-    let (old, mut new) = (old_server().start(), Launch::eagledb().start());
+    let (old, mut new) = (old_server().start(), preset::eagledb().start());
     let mut running = until_asked(&old, &new, &[]);
     new.kill9();
     running.answer("yes");
@@ -255,7 +255,7 @@ fn a_server_that_ends_before_the_handover_changes_no_role() {
 #[test]
 fn servers_that_speak_only_tls_are_moved() {
     let certificates = Certificates::make();
-    let [old, new] = [old_server(), Launch::eagledb()].map(|launch| {
+    let [old, new] = [old_server(), preset::eagledb()].map(|launch| {
         launch
             .tls(&certificates)
             .option("tls-replication", "no")
@@ -283,7 +283,7 @@ fn servers_that_speak_only_tls_are_moved() {
 
 #[test]
 fn the_warning_of_unknown_commands_leaves_out_what_nodes_send_each_other() {
-    let old = Launch::eagledb()
+    let old = preset::eagledb()
         .option("repl-diskless-sync-delay", "0")
         .start();
     let mut client = old.client();
@@ -300,7 +300,7 @@ fn the_warning_of_unknown_commands_leaves_out_what_nodes_send_each_other() {
 
 #[test]
 fn a_replica_with_other_data_does_not_take_over() {
-    let launch = Launch::eagledb()
+    let launch = preset::eagledb()
         .option("replica-read-only", "no")
         .option("repl-diskless-sync-delay", "0");
     let [old, new] = [launch.clone(), launch].map(Launch::start);
@@ -372,7 +372,7 @@ fn with_old_module(redis: &Server) -> String {
 fn the_arguments_and_the_version_of_a_module_are_checked_first() {
     let redis = old_server().start();
     let stack = with_old_module(&redis);
-    let ours = Launch::eagledb()
+    let ours = preset::eagledb()
         .option("repl-diskless-sync-delay", "0")
         .start();
     let run =

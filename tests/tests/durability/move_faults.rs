@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use eagledb_tests::admin::Running;
+use eagledb_tests::preset::{Preset, Rotation};
 use eagledb_tests::replicas::{LONG, follow};
 use eagledb_tests::sketches::must;
 use eagledb_tests::{Client, Launch, Seeds, Server, wait_until};
@@ -84,11 +85,11 @@ fn restart(server: &mut Server) {
     server.start();
 }
 
-fn run(fault: Fault, is_by_scan: bool, step: usize) {
+fn run(preset: Preset, fault: Fault, is_by_scan: bool, step: usize) {
     let at_once = |launch: Launch| launch.option("repl-diskless-sync-delay", "0");
     let target = match fault {
-        Fault::TargetRebooted => Launch::eagledb().option("pool-path", ""),
-        _ => Launch::eagledb(),
+        Fault::TargetRebooted => preset.launch().option("pool-path", ""),
+        _ => preset.launch(),
     };
     let (mut old, mut new) = (at_once(Launch::redis()).start(), at_once(target).start());
     let heir = (fault == Fault::SourceFailsOver).then(|| Launch::redis().start());
@@ -191,6 +192,7 @@ fn write_on(fault: Fault, client: &mut Client, written: &mut Written) {
 fn a_move_with_a_fault_has_each_write_or_fails() {
     const CASES: u64 = 2 * FAULTS.len() as u64;
     let mut seeds = Seeds::new("EAGLEDB_FAULT_SECONDS", "EAGLEDB_FAULT_SEED", 0, CASES);
+    let presets = Rotation::of_test();
     // The cases spend most of their time waiting.
     while let batch @ [_, ..] = &Vec::from_iter(seeds.by_ref().take(6))[..] {
         std::thread::scope(|scope| {
@@ -200,9 +202,11 @@ fn a_move_with_a_fault_has_each_write_or_fails() {
                 // The first seeds of a scan strike at the question, where the command surely is at that step.
                 let step = (2 + seed / CASES + if is_by_scan { 0 } else { seed }) as usize % 3;
                 if is_by_scan || fault != Fault::EventsOff {
-                    let thread = std::thread::Builder::new().name(format!("seed {seed}"));
+                    let preset = presets.choose_for(seed);
+                    let name = format!("seed {seed}, preset {}", preset.name());
+                    let thread = std::thread::Builder::new().name(name);
                     thread
-                        .spawn_scoped(scope, move || run(fault, is_by_scan, step))
+                        .spawn_scoped(scope, move || run(preset, fault, is_by_scan, step))
                         .unwrap();
                 }
             }

@@ -2,7 +2,7 @@
 
 use eagledb_tests::replicas::number as number_in_info;
 use eagledb_tests::tool::Finished;
-use eagledb_tests::{Client, Cluster, Launch, Reply, Server, admin};
+use eagledb_tests::{Client, Cluster, Launch, Reply, Server, admin, preset};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::path::Path;
@@ -124,9 +124,11 @@ fn a_file_with_an_unsupported_index_is_refused_by_name() {
 
 /// A server with an index, an alias and synonyms in database `db`, and its backup.
 fn backed_up(db: u8) -> (Server, TempDir) {
-    let server = Launch::eagledb()
-        .option("repl-diskless-sync-delay", "0")
-        .start();
+    backed_up_from(Launch::eagledb(), db)
+}
+
+fn backed_up_from(launch: Launch, db: u8) -> (Server, TempDir) {
+    let server = launch.option("repl-diskless-sync-delay", "0").start();
     let (mut client, backup) = (server.client(), TempDir::new().unwrap());
     call(&mut client, &format!("SELECT {db}"));
     for line in [
@@ -170,7 +172,10 @@ fn a_backup_restores_indexes_into_a_cluster() {
 
 #[test]
 fn indexes_that_redis_will_not_get_are_named() {
-    let ((source, backup), redis) = (backed_up(3), Launch::redis().start());
+    let ((source, backup), redis) = (
+        backed_up_from(preset::eagledb(), 3),
+        Launch::redis().start(),
+    );
     let said = run("restore", &redis, backup.path(), &[]).failure();
     assert!(
         said.contains("search index shop") && said.contains("Nothing was changed"),
@@ -193,7 +198,7 @@ fn indexes_that_redis_will_not_get_are_named() {
 fn a_move_waits_for_the_graph_which_has_no_copy_of_the_vectors() {
     const COUNT: usize = 2100;
     let launch = || {
-        Launch::eagledb()
+        preset::eagledb()
             .option("repl-diskless-sync-delay", "0")
             .option("search-timeout", "0")
     };

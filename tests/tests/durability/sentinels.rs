@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use eagledb_tests::admin;
 use eagledb_tests::port::Port;
 use eagledb_tests::replicas::{LONG, follow, wait_linked, wait_online};
-use eagledb_tests::{Client, Launch, Peer, Reply, Server, wait_until};
+use eagledb_tests::{Client, Launch, Peer, Reply, Server, preset, wait_until};
 
 /// Each write with a read of its key. `#` makes the keys of two rounds differ.
 const TYPES: [(&str, &str); 12] = [
@@ -258,7 +258,7 @@ fn move_goes_in_and_back_under_a_sentinel_without_losing_a_write() {
     let (redis, other, ours) = (
         start(launch.clone()),
         start(launch),
-        start(Launch::eagledb()),
+        start(preset::eagledb()),
     );
     let mut reads = write_all_types(&redis, "0");
     follow(&other, &redis);
@@ -307,7 +307,7 @@ fn move_goes_into_a_shard_without_sentinels_and_back_without_losing_a_write() {
     let ports = [(); 3].map(|()| Port::claim());
     let roles = ["cluster-lossless", "cluster-lossless", "cluster-witness"];
     let node = |(port, role): (&Port, &str)| {
-        let launch = (Launch::eagledb().option("cluster-sentinel-name", "data"))
+        let launch = (preset::eagledb().option("cluster-sentinel-name", "data"))
             .option("cluster-sentinel-port", &port.number().to_string())
             .option("appendonly", "yes");
         start(launch.option("dialect", "redis-8.8").option(role, "yes"))
@@ -393,7 +393,7 @@ fn move_goes_into_a_shard_without_sentinels_and_back_without_losing_a_write() {
 
 #[test]
 fn move_changes_no_role_unless_it_may_ask_for_a_failover() {
-    let (old, new) = (start(Launch::redis()), start(Launch::eagledb()));
+    let (old, new) = (start(Launch::redis()), start(preset::eagledb()));
     let sentinel = watch(
         &old,
         "user default on nopass ~* &* +@all -sentinel|failover\n",

@@ -3,7 +3,7 @@
 use eagledb_tests::replicas::{LONG, assert_same, follow, number, wait_online};
 use eagledb_tests::server::check_pool;
 use eagledb_tests::sketches::{change, digests, fill, must, numbers};
-use eagledb_tests::{Launch, Reply, Server, admin, skip, wait_until};
+use eagledb_tests::{Launch, Reply, Server, admin, preset, skip, wait_until};
 
 fn start(launch: Launch) -> Server {
     launch.option("repl-diskless-sync-delay", "0").start()
@@ -177,7 +177,7 @@ fn a_replica_with_other_directives_creates_the_same_filters() {
 
 #[test]
 fn a_server_without_the_module_is_no_full_copy_and_gets_no_handover() {
-    let (primary, redis) = (start(Launch::eagledb()), Launch::redis().start());
+    let (primary, redis) = (start(preset::eagledb()), Launch::redis().start());
     let mut client = primary.client();
     must(&mut client, "BF.ADD k a");
     let ends = ["--from", &primary.address(), "--to", &redis.address()];
