@@ -91,3 +91,8 @@ pub fn number_from_env(name: &str) -> Option<u64> {
 pub fn wants_all() -> bool {
     number_from_env("EAGLEDB_ALL").is_some_and(|value| value != 0)
 }
+
+/// The extent of a generated test: `short` by default, and `full` with `EAGLEDB_ALL=1`, as in `tests/nightly.sh`.
+pub fn short_or_full<T>(short: T, full: T) -> T {
+    if wants_all() { full } else { short }
+}

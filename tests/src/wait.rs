@@ -3,10 +3,16 @@
 use crate::{Client, timed_out};
 use std::time::{Duration, Instant};
 
+/// The pause between two probes is a tenth of the time waited so far, within these bounds. Many tests wait at the same time, and
+/// their probes would otherwise keep the machine busy.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(50);
+
 /// Calls `probe` until it returns a value. Panics with `what` after `timeout`.
 #[track_caller]
 pub fn wait_for<T>(what: &str, timeout: Duration, mut probe: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + timeout;
+    let begun = Instant::now();
+    let deadline = begun + timeout;
     loop {
         // Checked before the probe, so that there is one more attempt if this thread was delayed past the deadline.
         let is_last = Instant::now() >= deadline;
@@ -16,7 +22,7 @@ pub fn wait_for<T>(what: &str, timeout: Duration, mut probe: impl FnMut() -> Opt
         if is_last {
             timed_out(format_args!("waited {timeout:?} in vain for {what}"));
         }
-        std::thread::sleep(Duration::from_millis(10));
+        std::thread::sleep((begun.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX));
     }
 }
 

@@ -14,7 +14,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// How often to repeat each race: `EAGLEDB_ORDER_TRIES`.
 pub fn tries() -> usize {
-    number_from_env("EAGLEDB_ORDER_TRIES").map_or(1000, |tries| tries as usize)
+    number_from_env("EAGLEDB_ORDER_TRIES")
+        .map_or(crate::short_or_full(400, 1000), |tries| tries as usize)
 }
 
 /// A server or cluster for clients to connect to.

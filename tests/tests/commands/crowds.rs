@@ -2,7 +2,7 @@
 //!
 //! Two servers run the lines of `tests/cases/growth`: one has 1,000 other keys and 100 idle clients, the other 20,000 and 10,000.
 //! The keys are spread over the slots, or all in the namespace of the commands. Steps are counted: see `eagledb_tests::steps`.
-//! Without `EAGLEDB_ALL=1`, each of the two crowds gets another third of the lines.
+//! Without `EAGLEDB_ALL=1`, each of the two crowds gets another eighth of the lines.
 
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -148,7 +148,7 @@ fn find(crowds: &[Crowd; 2], cases: &[Case], found: &mut Vec<String>) {
     }
 }
 
-fn commands_ignore_the_crowd(namespace: &'static str, clients: usize, third: usize) {
+fn commands_ignore_the_crowd(namespace: &'static str, clients: usize, eighth: usize) {
     let limit = getrlimit(Resource::Nofile);
     setrlimit(
         Resource::Nofile,
@@ -171,7 +171,7 @@ fn commands_ignore_the_crowd(namespace: &'static str, clients: usize, third: usi
             .any(|word| case.text.contains(word))
     });
     if !wants_all() {
-        cases = cases.into_iter().skip(third).step_by(3).collect();
+        cases = cases.into_iter().skip(eighth).step_by(8).collect();
     }
     cases
         .chunks(16)

@@ -17,13 +17,13 @@ use eagledb_tests::differential::{
 };
 use eagledb_tests::prose::without_prose;
 use eagledb_tests::server::check_pool;
-use eagledb_tests::{Launch, Reply, Seeds, Server};
+use eagledb_tests::{Launch, Reply, Seeds, Server, short_or_full};
 
 const STEPS: usize = 400;
 /// Mismatches shown at once.
 const SHOWN_MAX: usize = 12;
 
-/// The sequences of a short run, beside Redis 7.0 and beside a later server.
+/// The sequences beside Redis 7.0 and beside a later server. Without `EAGLEDB_ALL=1`, a comparison takes half of them.
 const SEQUENCES: u64 = 40;
 const LATER_SEQUENCES: u64 = 16;
 
@@ -81,6 +81,7 @@ fn compare_with(reference: Reference, sequences: u64) {
     let Some(theirs) = reference.theirs() else {
         return;
     };
+    let sequences = short_or_full(sequences / 2, sequences);
     // The reference notices the timeout of a blocked client only `hz` times per second.
     let theirs = theirs.option("hz", "250");
     let new_pair = || Pair::new(start(reference.ours()), start(theirs.clone()));

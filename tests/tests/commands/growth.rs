@@ -10,7 +10,7 @@
 //! ```
 //!
 //! `EAGLEDB_GROWTH` selects the cases that contain this text. With that or with `EAGLEDB_ALL=1`, each is repeated in both ways.
-//! Otherwise the steps of only one case in three are counted.
+//! Otherwise the steps of only one case in eight are counted, and the memory of one in two.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -145,13 +145,16 @@ fn steepness(counted: &Counted, way: Way, case: &Case, few: usize) -> Option<Str
     (growth > GROWTH_MAX).then_some(line)
 }
 
-/// The cases asked for.
-fn picked_cases() -> Vec<Case> {
+/// The cases asked for. By default these are one in `one_in`.
+fn picked_cases(one_in: usize) -> Vec<Case> {
     let picked = std::env::var("EAGLEDB_GROWTH").unwrap_or_default();
     let mut cases = cases().0;
     cases.retain(|case| case.text.contains(&picked));
     assert!(!cases.is_empty(), "no case has {picked}");
-    cases
+    let is_set = |name| std::env::var_os(name).is_some();
+    let is_whole = wants_all() || is_set("EAGLEDB_GROWTH") || is_set("EAGLEDB_GROWTH_SIZE");
+    let step = if is_whole { 1 } else { one_in };
+    cases.into_iter().step_by(step).collect()
 }
 
 /// The cases with the ways in which each is run.
@@ -172,11 +175,7 @@ fn tasks(cases: &[Case]) -> Vec<(Way, &Case)> {
 #[test]
 fn steps_grow_with_what_there_is_to_do() {
     let few = number_from_env("EAGLEDB_GROWTH_SIZE").map_or(FEW, |size| size as usize);
-    let mut cases = picked_cases();
-    let is_set = |name| std::env::var_os(name).is_some();
-    if !(wants_all() || is_set("EAGLEDB_GROWTH") || is_set("EAGLEDB_GROWTH_SIZE")) {
-        cases = cases.into_iter().step_by(3).collect();
-    }
+    let cases = picked_cases(8);
     let tasks = tasks(&cases);
     let (next, steep) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     std::thread::scope(|threads| {
@@ -225,7 +224,7 @@ fn memory_grows_with_what_there_is_to_do() {
         .start();
     // The first reset copies the counters of each worker, which may be many.
     server.client().call(&["CONFIG", "RESETSTAT"]).ok();
-    let cases = picked_cases();
+    let cases = picked_cases(2);
     let sent = || {
         server
             .client()

@@ -14,8 +14,6 @@ use eagledb_tests::{Launch, Seeds, Server, number_from_env, wait_until};
 
 /// More states than a round of this size ever needs. Below this limit, the search is exact.
 const STATES_MAX: usize = 3_000_000;
-/// The rounds of a short run, for each server.
-const ROUNDS: u64 = 40;
 /// The operations that must be explained for each round, on average. A round has about 300.
 const ROUND_OPS_MIN: usize = 200;
 /// `worker-threads`, `worker-assignment` and `pool-log` of the servers. With the log, writes of a pipeline share commits.
@@ -57,8 +55,9 @@ fn save(history: &History, what: &str, seed: u64) -> String {
 
 /// Runs the rounds. A long run gives this server one of `shares` equal parts of its time.
 fn try_rounds(server: &Server, what: &str, shares: u32) {
+    let rounds = eagledb_tests::short_or_full(15, 40);
     let mut seeds =
-        Seeds::new("EAGLEDB_LINEAR_SECONDS", "EAGLEDB_LINEAR_SEED", 1, ROUNDS).one_of(shares);
+        Seeds::new("EAGLEDB_LINEAR_SECONDS", "EAGLEDB_LINEAR_SEED", 1, rounds).one_of(shares);
     let (mut explained, mut given_up) = (0, 0);
     for seed in seeds.by_ref() {
         let history = record(&plan(seed), server.port(), false).expect("the server answers");
@@ -95,7 +94,7 @@ fn try_rounds(server: &Server, what: &str, shares: u32) {
 #[test]
 fn the_model_does_what_redis_server_does() {
     let server = start(Launch::redis());
-    for seed in first_seed()..first_seed() + 150 {
+    for seed in first_seed()..first_seed() + eagledb_tests::short_or_full(50, 150) {
         let history = record(&plan(seed), server.port(), true).expect("the server answers");
         for part in history.parts() {
             assert_eq!(

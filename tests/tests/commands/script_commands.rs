@@ -12,8 +12,8 @@ const SCRIPT: &str = "redis.call('SET', KEYS[1], 'v') return redis.call(unpack(A
 
 /// Keys of every type in many slots, with and without an expiry.
 fn fill(client: &mut Client) {
-    for number in 0..20 {
-        for line in [
+    let lines = (0..20).flat_map(|number| {
+        [
             format!("SET string:{number} v EX 1000"),
             format!("HSET hash:{number} f v"),
             format!("PEXPIRE hash:{number} 1000000"),
@@ -21,10 +21,12 @@ fn fill(client: &mut Client) {
             format!("SADD set:{number} v"),
             format!("ZADD zset:{number} 1 v"),
             format!("XADD stream:{number} * f v"),
-        ] {
-            let words: Vec<&str> = line.split(' ').collect();
-            assert!(client.call(&words).error().is_none(), "{line}");
-        }
+        ]
+    });
+    let lines = Vec::from_iter(lines);
+    let requests = Vec::from_iter(lines.iter().map(|line| Vec::from_iter(line.split(' '))));
+    for (line, reply) in lines.iter().zip(client.pipeline(&requests)) {
+        assert!(reply.error().is_none(), "{line}");
     }
 }
 

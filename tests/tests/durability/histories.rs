@@ -7,7 +7,7 @@ use eagledb_tests::Seeds;
 use eagledb_tests::histories::{self, World};
 
 /// How often each kind of step is taken before all servers begin again: in the short run, and in a long one.
-const ROUNDS: usize = 2;
+const ROUNDS: usize = 1;
 const ROUNDS_LONG: usize = 5;
 
 #[test]

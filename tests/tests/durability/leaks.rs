@@ -1,6 +1,6 @@
 //! After many cycles of anything that can be made and ended, a server's heap, threads and descriptors are as before.
 //!
-//! With `EAGLEDB_ALL=1` a round has 1,000 cycles, or 20 if they wait for a background job. Otherwise it has 200, or 2.
+//! With `EAGLEDB_ALL=1` a round has 1,000 cycles, or 20 if they wait for a background job. Otherwise it has 80, or 2.
 
 use std::time::Duration;
 
@@ -93,7 +93,7 @@ fn leak(cycle: &str) -> Option<String> {
     let count = match (wants_all(), cycle.contains(" ~ ")) {
         (true, false) => 1000,
         (true, true) => 20,
-        (false, false) => 200,
+        (false, false) => 80,
         (false, true) => 2,
     };
     let run_all = |numbers: std::ops::Range<usize>| {

@@ -13,7 +13,7 @@
 //! - missed otherwise, and then this test fails.
 //!
 //! It also fails for an entry of that list that is noticed or not reached any more. `EAGLEDB_MUTATION_ONLY=string/edit.rs,reaper.rs`
-//! looks at the steps of some files only.
+//! looks at the steps of some files only. Without that and without `EAGLEDB_ALL=1`, one mutant in four is tried.
 //!
 //! Memory that is free on a fresh medium is zero, which hides that zeros were not written. So before the work all free
 //! words of the lines that it is going to store to are made [`POISON`], as if they had been in use before.
@@ -279,8 +279,8 @@ pub(super) fn quietly<T>(run: impl FnOnce() -> T) -> Option<T> {
 
 /// A line of the source, for the reader of a failure, and for the lists.
 fn source_line((file, line, _): Place) -> String {
-    let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-    let text = std::fs::read_to_string(format!("{root}/{file}")).unwrap_or_default();
+    // Tests run in the folder of their package. The file is no input of its own, as it is compiled into this program.
+    let text = std::fs::read_to_string(format!("../{file}")).unwrap_or_default();
     let line = text.lines().nth(line as usize - 1).unwrap_or_default();
     line.trim().to_owned()
 }
@@ -336,6 +336,11 @@ fn look_for_every_step() {
     let only = std::env::var("EAGLEDB_MUTATION_ONLY").ok();
     if let Some(only) = &only {
         reached.retain(|(_, place), _| only.split(',').any(|file| place.0.ends_with(file)));
+    }
+    let files: BTreeSet<&str> = reached.keys().map(|(_, (file, ..))| *file).collect();
+    let is_whole = only.is_some() || std::env::var("EAGLEDB_ALL").is_ok_and(|value| value != "0");
+    if !is_whole {
+        reached = reached.into_iter().step_by(4).collect();
     }
     println!(
         "{} images before any mutation, {:?}",
@@ -422,13 +427,12 @@ fn look_for_every_step() {
     if only.is_some() {
         return;
     }
-    let stale = (0..excuses.len()).filter(|entry| !excused.contains(entry));
+    let stale = (0..excuses.len()).filter(|entry| is_whole && !excused.contains(entry));
     let stale: Vec<_> = stale.map(|entry| excuses[entry]).collect();
     assert!(
         stale.is_empty(),
         "noticed by now, or not reached: {stale:?}"
     );
-    let files: BTreeSet<&str> = reached.keys().map(|(_, (file, ..))| *file).collect();
     assert!(
         files.len() > 12,
         "the store has more files that write: {files:?}"

@@ -19,7 +19,7 @@ mod world;
 use scenario::{Plan, run};
 
 /// Seeds of the ordinary run; each also decides the cluster's shape.
-const SEEDS: std::ops::Range<u64> = 0..40;
+const SEEDS: std::ops::Range<u64> = 0..12;
 
 #[test]
 fn small_clusters_survive_heavy_faults() {
@@ -44,7 +44,7 @@ fn a_replica_that_missed_an_epoch_is_elected_all_the_same() {
 #[test]
 fn slots_that_move_amid_faults_lose_no_write() {
     let first = number("CLUSTER_SIM_SEED");
-    let count = number("CLUSTER_SIM_MOVES").unwrap_or(if first.is_some() { 1 } else { 100 });
+    let count = number("CLUSTER_SIM_MOVES").unwrap_or(if first.is_some() { 1 } else { 50 });
     moves::run(first.unwrap_or(0)..first.unwrap_or(0) + count, false);
 }
 

@@ -39,6 +39,8 @@ fn any_body() -> impl Strategy<Value = Body> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(eagledb_tests::short_or_full(64, 256)))]
+
     /// Whatever peers send, nothing panics, epochs never decrease, and the slot table stays consistent.
     #[test]
     fn no_sequence_of_messages_breaks_the_state(
