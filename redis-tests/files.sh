@@ -3,23 +3,11 @@
 # run_suite MODE FILE LOG OPTION...: one run of one file, its output in LOG.
 run_suite() {
   local mode=$1 file=$2 log=$3 options=() tags=-slow
-  if [[ -n ${dialect_of[$mode]-} ]]; then
-    run_suite_in_lane "$@"
+  if starts_own_servers "$mode"; then
+    run_suite_with_own_servers "$@"
     return
   fi
   shift 3
-  if [[ $mode == internal || $mode == tls ]]; then
-    # The suite itself listens on one of the 32 ports before those of its servers.
-    local port=$((port_base + 600 + 75 * ${part:-0})) ports=43
-    # --name value for a server is --config name value for the suite, which writes it to a file as it is.
-    read -ra options <<<"${server_options//--/--config }"
-    [[ $mode != tls ]] || port=$((port_base + 1130)) ports=69 options+=(--tls)
-    (cd "$tree" && TERM=dumb timeout $file_seconds_max ./runtest --clients 1 --single "$file" \
-      --durable --timeout 600 --baseport "$port" --portcount $ports \
-      "${options[@]}" "$@") >"$log" 2>&1 ||
-      echo "runtest ended with $?" >>"$log"
-    return
-  fi
   [[ $mode == cluster ]] && options=(--cluster-mode)
   [[ $mode == nodebug ]] && tags+=' -needs:debug'
   if [[ $mode == proxy || $mode == replica ]]; then
@@ -36,10 +24,30 @@ run_suite() {
   stop_server
 }
 
+starts_own_servers() { [[ $1 == internal || $1 == tls || -n ${dialect_of[$1]-} ]]; }
+
+# run_suite_with_own_servers MODE FILE LOG OPTION...
+run_suite_with_own_servers() {
+  local file=$2 log=$3 options=()
+  local -x PING_INTERVAL_MS=100 NODE_TIMEOUT_MS=3000
+  [[ ! $server_options =~ --cluster-ping-interval\ ([0-9]+) ]] || PING_INTERVAL_MS=${BASH_REMATCH[1]}
+  [[ ! $server_options =~ --cluster-node-timeout\ ([0-9]+) ]] || NODE_TIMEOUT_MS=${BASH_REMATCH[1]}
+  # --name value for a server is --config name value for the suite, which writes it to a file as it is.
+  read -ra options <<<"${server_options//--/--config }"
+  [[ $1 != *tls ]] || options+=(--tls)
+  [[ -z ${dialect_of[$1]-} ]] || options+=(--dont-clean)
+  shift 3
+  # The suite itself listens on one of the 32 ports before those of its servers.
+  (cd "$tree" && TERM=dumb timeout "$seconds_max" ./runtest --clients 1 --single "$file" --durable --timeout $((seconds_max - 300)) \
+    --baseport $((first_port + 32)) --portcount 68 "${options[@]}" "$@") >"$log" 2>&1 || echo "runtest ended with $?" >>"$log"
+  tail -v -n 2000 "$tree"/tests/tmp/server*/std{out,err} >"$log.server" 2>/dev/null || true
+  rm -rf "$tree"/tests/tmp/*
+}
+
 # report_line MODE FILE PASSED FAILED SKIPPED REFERENCE VERDICT
 report_line() {
   printf '%-18s %-43s %5d %7d %8d %7s  %s\n' "$@"
-  echo "$1 $3 $4 $5 ${6#'~'} $2" >>.work/log/totals
+  echo "$1 $3 $4 $5 ${6#'~'} $2" >>"$results/totals"
 }
 
 # count KIND LOG. Valkey's suite reports the start of each cluster like a test that has passed. Some tests print their progress as
@@ -51,11 +59,11 @@ long_tests() {
   [[ $whole == yes ]] || sed -n "s|^$1 $2 ||p" long.txt
 }
 
-# timed NAME COMMAND...: notes in .work/log/times how many seconds it takes, of the processor and by the clock.
+# timed NAME COMMAND...: notes in the file `times` how many seconds it takes, of the processor and by the clock.
 timed() {
   local TIMEFORMAT="%1U %1S %1R $1"
   shift
-  { time "$@" 2>&4; } 4>&2 2>>.work/log/times
+  { time "$@" 2>&4; } 4>&2 2>>"$results/times"
 }
 
 # skip_lines LIST: the lines of a list in skip/, if it exists, and of the lists that it includes.
@@ -85,7 +93,7 @@ skipped_tests() {
   skip_lines "$list" | while IFS= read -r line; do
     case $line in
       "$1: "* | "$like: "*) printf '%s\n' "${line#*: }" ;;
-      'forwarded: '*) [[ -z ${port_of_forwarding[$1]-} ]] || printf '%s\n' "${line#*: }" ;;
+      'forwarded: '*) ! is_forwarding "$1" || printf '%s\n' "${line#*: }" ;;
       'standalone: '* | 'nodebug: '* | 'service: '* | 'cluster: '* | 'namespace: '* | 'proxy: '* | 'replica: '* | 'internal: '* | 'tls: '*) ;;
       *) printf '%s\n' "$line" ;;
     esac
@@ -110,11 +118,15 @@ count_listed() {
   echo "$total"
 }
 
-# run_file MODE FILE COUNT: prints one line; fails when a test fails, a skip is stale, or too few tests have run.
+# run_file MODE FILE COUNT SECONDS: prints one line; fails when a test fails, a skip is stale, or too few tests have run.
 run_file() {
-  local mode=$1 file=$2 reference=$3
+  local mode=$1 file=$2 reference=$3 seconds_max=$((5 * ${4/-/0}))
+  ((seconds_max > file_seconds_max)) || seconds_max=$file_seconds_max
   local log=.work/log/$mode/${file//\//.} skips=() only=() skip long stale=0
-  ! grep -qxF "$mode $file" .work/passed || return 0
+  mkdir -p ".work/log/$mode"
+  [[ -z ${version_of[$mode]-}${dialect_of[$mode]-} ]] || server_options="--dialect $(series_of "$mode") $server_options"
+  # They are EagleDB's own.
+  ! is_reference || server_options=
   long=$(long_tests "$mode" "$file")
   while IFS= read -r skip; do
     [[ -z $skip ]] || skips+=(--skiptest "$skip")
@@ -138,27 +150,27 @@ run_file() {
   elif ((err || stale)); then
     # Another patch release may have new tests. Their failures are named, as long as the listed number of tests passes.
     if is_other_patch "$mode" && is_enough "$counted" "$reference"; then
-      failures_in "$log" | cut -f 1 | sed "s|^|[new in this patch release] $mode |" >>.work/log/notes
+      failures_in "$log" | cut -f 1 | sed "s|^|[new in this patch release] $mode |" >>"$results/notes"
     else
       verdict=FAILED
     fi
   elif ! is_enough "$counted" "$reference"; then
     # An earlier patch release may have fewer tests, and some tests run only on x86-64.
     if ((counted)) && { is_other_patch "$mode" || [[ $HOSTTYPE != x86_64 ]]; }; then
-      echo "[fewer tests than listed] $mode $file: $counted of $reference" >>.work/log/notes
+      echo "[fewer tests than listed] $mode $file: $counted of $reference" >>"$results/notes"
     else
       echo "FAILED: the file has $counted tests, and its list says $reference" >>"$log"
       verdict=FAILED
     fi
   fi
   report_line "$mode" "$file" "$ok" "$err" "$skipped" "$reference" $verdict
-  [[ $verdict == ok ]] && echo "$mode $file" >>.work/passed && return
+  [[ $verdict == ok ]] && return
   grep -A12 '^\[\(err\|exception\|TIMEOUT\)\]' "$log" || tail -5 "$log"
   if ((stale)); then
-    sed -n "/Setup start_cluster/d; s|^\[ok\]|FAILED: $mode $file: stale skip, it passes|p" "$log.skipped" | tee -a .work/log/failures
+    sed -n "/Setup start_cluster/d; s|^\[ok\]|FAILED: $mode $file: stale skip, it passes|p" "$log.skipped" | tee -a "$results/failures"
   elif [[ $tries_again == yes ]] && has_only_timed_out "$log" "$log.server"; then
     cp "$log" "$log.first"
-    echo "$mode $file" >>.work/log/again
+    echo "$mode $file" >>"$results/again"
     return 0
   else
     note_failure "$mode $file" "$log" "$log.server"
@@ -183,32 +195,15 @@ is_named() {
   fi
 }
 
-# part_of FILE: internal mode takes longest, so it runs as four parts at the same time.
-part_of() {
-  case $1 in
-    unit/type/* | unit/sort | unit/dump) echo 0 ;;
-    unit/*) echo 1 ;;
-    integration/replication* | integration/psync*) echo 2 ;;
-    *) echo 3 ;;
-  esac
-}
-
-# run_mode MODE [PART]: the files of a mode of the suite of 7.0, or those of one part.
-run_mode() {
-  local mode=$1 part=${2:-} failed=0 file standalone nodebug service cluster namespace internal tls proxy replica reference
-  local tree=$PWD/.work/$mode$part
-  mkdir -p ".work/log/$mode"
-  # Each run has its own tree, as it clears that tree's temporary folder.
-  [[ -d $tree ]] || cp -a .work/fetched/suite/redis-7.0 "$tree"
-  extend_suite "$tree"
-  [[ $mode != internal && $mode != tls ]] || install_server "$tree"
-  [[ $mode != tls ]] || make_certificates "$tree"
+# files_of MODE: the jobs of a mode of the suite of 7.0, in the form of jobs_of.
+files_of() {
+  local mode=$1 file standalone nodebug service cluster namespace internal tls proxy replica reference server_options
   # shellcheck disable=SC2034 # one of them is read by its name
   while read -r file standalone nodebug cluster namespace internal server_options; do
     is_named "$file" || continue
     file=${file#'*'}
     [[ $mode != tls ]] || tls=$(tls_reference "$file" "$internal")
-    proxy=$(listed_in forwarding.txt "$file") && replica=$proxy
+    [[ $mode != proxy && $mode != replica ]] || { proxy=$(listed_in forwarding.txt "$file") && replica=$proxy; }
     # These two have SWAPDB, and commands on several slots.
     case $file:$standalone in
       *:-) service=- ;;
@@ -216,13 +211,8 @@ run_mode() {
       *) service="*${standalone#'*'}" ;;
     esac
     reference=${!mode}
-    [[ -z $part || $part == "$(part_of "$file")" ]] || continue
-    # They are EagleDB's own.
-    ! is_reference || server_options=
     [[ $reference != - ]] || continue
     [[ $reference != '*'* || $whole == yes ]] || continue
-    reference=${reference#'*'}
-    timed "$mode $file" run_file "$mode" "$file" "$reference" || failed=1
+    echo "$mode $file ${reference#'*'} 0 $server_options"
   done < <(grep -v '^#' files.txt)
-  return $failed
 }

@@ -2,7 +2,8 @@
 # shellcheck source-path=SCRIPTDIR
 # Runs the test suites of Redis 7.0, Redis 8.0 and Valkey 9.1 against a server binary. README.md describes the modes.
 #
-# usage: redis-tests/run.sh [--all | --quick] [--tls] [--mode MODE] [--no-skip] [FILE...]
+# usage: redis-tests/run.sh [--all | --quick] [--tls] [--mode MODE] [--no-skip] [--list] [FILE...]
+#        redis-tests/run.sh --job MODE NAME
 #   MODE         standalone, nodebug, service, cluster, namespace, proxy, replica, internal, tls, legacy-cluster, sentinel, redis-8.8,
 #                redis-8.0, valkey-9.1, or one of the last two with -internal, -cluster or -tls at its end (default: of each, what shows something new)
 #   --all        each file and unit in all its modes, with every test. excused.txt names the rest of the suites
@@ -10,16 +11,18 @@
 #   --tls        all that can be run with TLS: mode tls, and all units of the two suites of many servers
 #   FILE         only these files, such as unit/type/string or valkey-9.1/unit/other, or units, such as 02-failover
 #   --no-skip    ignore the skip lists; with EAGLEDB_BIN=redis-server this measures the suite itself
+#   --list       print the jobs instead of running them: each file, each run of units, and the check of the lists
+#   --job        run one job of the default selection, for the queue of tests/run.sh. TEST_LANE, from 0 to 19, chooses its ports
 #   EAGLEDB_BIN  the server binary (default: target/release/eagledb)
-#   REDIS_TESTS_PORT  first of the 1500 ports the run may use (default: 10500)
-#   REDIS_TESTS_LANES how many files of the modes *-internal and *-cluster run at a time (default: 4, at most 15)
-#   REDIS_TESTS_INPUTS a digest of the sources: files and units that have passed with the same one do not run again
+#   REDIS_TESTS_PORT  first of the 2000 ports the run may use (default: 10500)
+#   REDIS_TESTS_LANES how many files of the modes *-internal and *-cluster run at a time (default: 4, at most 10). Of other files,
+#                twice as many do
 #
 # Every test that no list in skip/ names must pass, and every listed one must still fail. A file also fails if fewer tests have run
-# than its list says. Logs are in redis-tests/.work/log. If nothing ran, the exit code is 77 for suites that could not be fetched,
-# and 76 for files that had passed with the same inputs.
+# than its list says. Logs are in redis-tests/.work/log. If the suite of Redis 7.0 cannot be fetched, the exit code is 77.
 #
-# A file or a run of units whose tests have only timed out while waiting runs once more, alone. Any other failure is final.
+# A file or a run of units whose tests have only timed out while waiting runs once more, alone. Any other failure is final. With
+# --job the caller repeats it: the exit code is then 75.
 set -euo pipefail
 binary=${EAGLEDB_BIN:-$(dirname "$0")/../target/release/eagledb}
 [[ $binary != */* ]] || binary=$(realpath -s "$binary")
@@ -28,7 +31,7 @@ file_seconds_max=900
 port_base=${REDIS_TESTS_PORT:-10500}
 modes=(standalone nodebug service cluster namespace proxy replica internal tls legacy-cluster sentinel)
 modes+=(redis-8.8 {redis-8.0,valkey-9.1}{,-internal,-cluster,-tls})
-known=" ${modes[*]} " skipping=yes files=() whole=no all=no units_tls=no
+known=" ${modes[*]} " skipping=yes files=() whole=no all=no units_tls=no action=run_all
 usage() { sed -n '3,/^set/{/^#/p}' run.sh && exit 2; }
 while (($#)); do
   case $1 in
@@ -37,6 +40,8 @@ while (($#)); do
     --all) whole=yes all=yes ;;
     --tls) units_tls=yes whole=yes && { ((${#modes[@]} == 1)) || modes=(tls legacy-cluster sentinel); } ;;
     --no-skip) skipping=no ;;
+    --list) action=list_jobs ;;
+    --job) (($# == 3)) || usage && action=run_for_queue queued=("$2" "$3") && shift 2 ;;
     -*) usage ;;
     redis-8.[08]*/* | valkey-9.1*/*) modes=("${1%%/*}") files+=("${1#*/}") whole=yes ;;
     *) files+=("$1") whole=yes ;;
@@ -47,58 +52,119 @@ source ./servers.sh
 source ./verdict.sh
 source ./files.sh
 source ./later.sh
-source ./lanes.sh
+source ./trees.sh
 source ./units.sh
-mkdir -p .work/log && truncate -s 0 .work/log/{totals,times,again,notes,failures}
-[[ $(head -n 1 .work/passed 2>/dev/null) == "${REDIS_TESTS_INPUTS:-none}" ]] || echo "${REDIS_TESTS_INPUTS:-}" >.work/passed
-if tcl=$(./peers.sh --tcl) && tools=$(./peers.sh --redis-7.0) && ./peers.sh --suite redis-7.0 >/dev/null; then
-  PATH=$tcl:$tools:$PATH
-else
-  lacks_suite redis-7.0 1 || exit $(($? == 1 ? 1 : 77))
-fi
+lane_count=${REDIS_TESTS_LANES:-4}
+# The directory of the files `totals`, `times`, `again`, `notes` and `failures`.
+results=$PWD/.work/log
 
-# check_lists: fails if the lists leave out a file or a test of a suite that this run uses.
-check_lists() {
-  local series faults status=0
-  for series in redis-7.0 redis-8.0 valkey-9.1; do
-    [[ $series == redis-7.0 || ${modes[*]} == *"$series"* ]] || continue
-    # Its modes report a suite that is missing.
-    ./peers.sh --suite "$series" &>/dev/null || continue
-    faults=$(tclsh8.6 coverage.tcl "$series" 2>&1) && continue
-    if is_other_patch "$series"; then
-      sed 's/^/[differs in this patch release] /' <<<"$faults" >>.work/log/notes
-    else
-      sed 's/^/FAILED: /' <<<"$faults" >>.work/log/failures
-      status=1
-    fi
+# prepare: empties the results, and puts Tcl and the tools of Redis 7.0 on the PATH.
+prepare() {
+  local tcl tools
+  mkdir -p "$results" && truncate -s 0 "$results"/{totals,times,again,notes,failures}
+  if tcl=$(./peers.sh --tcl) && tools=$(./peers.sh --redis-7.0) && ./peers.sh --suite redis-7.0 >/dev/null; then
+    PATH=$tcl:$tools:$PATH
+  else
+    lacks_suite redis-7.0 1 || return $(($? == 1 ? 1 : 77))
+  fi
+}
+
+# check_list SERIES: fails if the lists leave out a file or a test of that suite.
+check_list() {
+  local faults
+  # Its modes report a suite that is missing.
+  ./peers.sh --suite "$1" &>/dev/null || return 0
+  faults=$(tclsh8.6 coverage.tcl "$1" 2>&1) && return 0
+  if is_other_patch "$1"; then
+    sed 's/^/[differs in this patch release] /' <<<"$faults" >>"$results/notes"
+  else
+    sed 's/^/FAILED: /' <<<"$faults" >>"$results/failures"
+    return 1
+  fi
+}
+
+# jobs_of MODE: a line for each job, with the mode, the name, the listed number of tests, the usual seconds, and options of the server.
+jobs_of() {
+  local series
+  if [[ $1 == lists ]]; then
+    for series in redis-7.0 redis-8.0 valkey-9.1; do
+      [[ ${#files[@]} != 0 || $series != redis-7.0 && ${modes[*]} != *"$series"* ]] || echo "lists $series - 0"
+    done
+  elif [[ -n ${suite_of[$1]-} ]]; then
+    runs_of "$1" | sed "s/.*/$1 & - 0/"
+  elif [[ -n ${version_of[$1]-}${dialect_of[$1]-} ]]; then
+    named_later_files "$1" | sed "s/^/$1 /"
+  else
+    files_of "$1"
+  fi
+}
+
+list_jobs() {
+  local mode
+  # This job reports the cause. All others would try to fetch the suite again.
+  prepare >&2 || { echo lists redis-7.0 && return; }
+  for mode in lists "${modes[@]}"; do
+    jobs_of "$mode" | cut -d ' ' -f 1,2
   done
+}
+
+# run_job LANE MODE NAME: a lane has 100 of the run's ports, and a directory for a copy of the suite.
+run_job() {
+  local first_port=$((port_base + 100 * $1)) tree=$PWD/.work/lanes/$1 mode=$2 name=$3 line listed seconds server_options
+  line=$(jobs_of "$mode" | awk -v name="$name" '$2 == name')
+  [[ -n $line ]] || { echo "FAILED: no list has $name in mode $mode" >>"$results/failures" && return 1; }
+  read -r _ _ listed seconds server_options <<<"$line"
+  if [[ $mode == lists ]]; then
+    check_list "$name"
+    return
+  fi
+  ./peers.sh --suite "$(series_of "$mode")" >/dev/null || lacks_suite "$mode" $? || return $(($? == 1))
+  make_tree "$mode"
+  if [[ -n ${suite_of[$mode]-} ]]; then
+    timed "$mode $name" run_units "$mode" "$name"
+  else
+    timed "$mode $name" run_file "$mode" "$name" "$listed" "$seconds"
+  fi
+}
+
+# run_for_queue: prints the job's inputs and results as tests/src/bin/runner reads them.
+run_for_queue() {
+  local lane=${TEST_LANE:-0} status=0 tries_again=yes
+  printf '[input] %s\n' redis-tests '<server>'
+  results=$PWD/.work/lanes/$lane.results
+  prepare >/dev/null && run_job "$lane" "${queued[@]}" || status=$?
+  sed 's/^/[note] /' "$results/notes"
+  cat "$results/failures"
+  [[ ! -s $results/again ]] || return 75
+  ! grep -q '^\[skipped\]' "$results/notes" || return 77
   return $status
 }
 
-# What runs at the same time, as MODE or MODE:PART. The short modes share lanes: more at once would only slow the long ones down.
-lanes=(internal:{0..3} 'standalone proxy replica redis-8.8' 'cluster namespace service' 'nodebug tls redis-8.0 valkey-9.1')
-[[ $whole == no ]] || lanes=(internal:{0..3} standalone 'nodebug service' cluster namespace 'proxy replica' 'tls redis-8.8' 'redis-8.0 valkey-9.1')
-
-run_lane() {
-  local step mode failed=0
-  for step in $1; do
-    mode=${step%:*}
-    [[ " ${modes[*]} " == *" $mode "* ]] || continue
-    if [[ -n ${version_of[$mode]-} ]]; then
-      run_later "$mode" || failed=1
-    else
-      run_mode "$mode" "${step:${#mode}+1}" || failed=1
-    fi
+# run_in_lanes COUNT MODE...: runs the jobs of those of the modes that this run has, the longest first.
+run_in_lanes() {
+  local mode lines lane lanes=() taken
+  lines=$(for mode in "${@:2}"; do [[ " lists ${modes[*]} " != *" $mode "* ]] || jobs_of "$mode"; done | sort -s -k 4,4nr)
+  [[ -n $lines ]] || return 0
+  taken=$(mktemp -d)
+  for ((lane = 0; lane < $1; lane++)); do
+    run_free_jobs "$lane" "$lines" "$taken" &
+    lanes+=($!)
   done
-  return $failed
+  for lane in "${lanes[@]}"; do
+    wait "$lane" || failed=1
+  done
+  rm -r "$taken"
+  repeat_timeouts
 }
 
-await() {
-  local job
-  for job in "${jobs[@]}"; do
-    wait "$job" || failed=1
-  done
-  jobs=()
+# run_free_jobs LANE LINES DIRECTORY: runs each job that no other lane has marked as taken in that directory.
+run_free_jobs() {
+  local mode name status=0
+  while read -r mode name _ <&3; do
+    mkdir "$3/$mode.${name//\//.}" 2>/dev/null || continue
+    run_job "$1" "$mode" "$name" || status=1
+  done 3<<<"$2"
+  return $status
 }
 
 # repeat_timeouts: runs what has only timed out once more, alone, unless the run has failed anyway.
@@ -106,63 +172,37 @@ repeat_timeouts() {
   local mode name tries_again=no
   while read -r mode name <&4; do
     if ((failed)); then
-      echo "[timed out, and not repeated] $mode $name" >>.work/log/notes
-    elif (repeat "$mode" "$name") 4<&-; then
-      echo "[passed only by itself] $mode $name" >>.work/log/notes
+      echo "[timed out, and not repeated] $mode $name" >>"$results/notes"
+    elif (run_job 0 "$mode" "$name") 4<&-; then
+      echo "[passed only by itself] $mode $name" >>"$results/notes"
     else
       failed=1
     fi
-  done 4<.work/log/again
-  : >.work/log/again
+  done 4<"$results/again"
+  : >"$results/again"
 }
 
-# repeat MODE FILE|RUN
-repeat() {
-  if [[ -n ${suite_of[$1]-} ]]; then
-    run_units "$1" "$2"
-  elif [[ -n ${dialect_of[$1]-} ]]; then
-    files=("$2")
-    run_in_lanes "$1"
-  else
-    files=("$2")
-    run_lane "$1"
-  fi
-}
-
-printf '%-18s %-43s %5s %7s %8s %7s\n' mode file ok failed skipped listed
-jobs=() failed=0 tries_again=yes
-((${#files[@]})) || check_lists || failed=1
-for lane in "${lanes[@]}"; do
-  run_lane "$lane" &
-  jobs+=($!)
-done
-await
-repeat_timeouts
-# By themselves: their nodes take each other for failed when the machine is busy.
-for mode in "${modes[@]}"; do
-  [[ -n ${suite_of[$mode]-} ]] || continue
-  for run in $(runs_of "$mode"); do
-    timed "$mode $run" run_units "$mode" "$run" &
-    jobs+=($!)
-    # The 20 nodes of a run make 380 handshakes at once. Those of several runs take two cores longer than the node timeout.
-    [[ $units_tls == no ]] || await
+run_all() {
+  local mode failed=0 tries_again=yes
+  prepare
+  printf '%-18s %-43s %5s %7s %8s %7s\n' mode file ok failed skipped listed
+  run_in_lanes $((2 * lane_count)) lists internal tls standalone nodebug service cluster namespace proxy replica "${!version_of[@]}"
+  # By themselves: their nodes take each other for failed when the machine is busy. With TLS, the 20 nodes of a run make 380 handshakes
+  # at once, and those of several runs take two cores longer than the node timeout.
+  run_in_lanes "$([[ $units_tls == yes ]] && echo 1 || echo 5)" "${!suite_of[@]}"
+  run_in_lanes "$lane_count" "${!dialect_of[@]}"
+  for mode in "${modes[@]}"; do
+    awk -v mode="$mode" '$1 == mode { last[$6] = $0 } END {
+      for (file in last) { $0 = last[file]; ok += $2; err += $3; skip += $4; ref += $5; files++ }
+      printf "%-18s %-43s %5d %7d %8d %7d\n", mode, files + 0 " files", ok, err, skip, ref }' "$results/totals"
   done
-done
-await
-repeat_timeouts
-for mode in "${modes[@]}"; do
-  [[ -z ${dialect_of[$mode]-} ]] || run_in_lanes "$mode" || failed=1
-done
-repeat_timeouts
-for mode in "${modes[@]}"; do
-  awk -v mode="$mode" '$1 == mode { last[$6] = $0 } END {
-    for (file in last) { $0 = last[file]; ok += $2; err += $3; skip += $4; ref += $5; files++ }
-    printf "%-18s %-43s %5d %7d %8d %7d\n", mode, files + 0 " files", ok, err, skip, ref }' .work/log/totals
-done
-cat .work/log/{notes,failures}
-if ((!failed)) && [[ ! -s .work/log/totals ]]; then
-  [[ -z ${REDIS_TESTS_INPUTS:-} ]] || exit 76
-  echo "FAILED: no list has these files in these modes"
-  exit 1
-fi
-exit $failed
+  sort -u "$results/notes"
+  cat "$results/failures"
+  if ((!failed)) && [[ ! -s $results/totals ]]; then
+    echo "FAILED: no list has these files in these modes"
+    return 1
+  fi
+  return $failed
+}
+
+"$action"

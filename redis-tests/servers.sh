@@ -1,25 +1,23 @@
 # Sourced by run.sh: the servers under test.
 
-# The modes in which the suite talks to a node that forwards, and their ports behind the run's first one.
-declare -A port_of_forwarding=([namespace]=1200 [proxy]=100 [replica]=400)
+# is_forwarding MODE: whether the suite talks to a node that forwards.
+is_forwarding() { [[ $1 == namespace || $1 == proxy || $1 == replica ]]; }
 
 # is_reference: whether the server under test is a Redis or a Valkey, which has none of EagleDB's own options.
 is_reference() { [[ ${binary##*/} == redis-server* || ${binary##*/} == valkey-server* ]]; }
 
 # start_server MODE: one fresh server per file, so that a crash costs one file only.
 start_server() {
-  dir=$(mktemp -d) port=$port_base
+  dir=$(mktemp -d) port=$first_port
   local cluster=no allowed=yes
-  [[ $1 == cluster ]] && cluster=yes port=$((port_base + 300))
-  [[ $1 == nodebug ]] && allowed=no port=$((port_base + 900))
-  [[ $1 == service ]] && cluster=yes port=$((port_base + 1000))
-  port=$((port + ${port_of_later[$1]-0}))
+  [[ $1 != cluster && $1 != service ]] || cluster=yes
+  [[ $1 != nodebug ]] || allowed=no
   : >"$log.server"
   # As a shell reads them: '""' is an empty value.
   local server_args=()
   eval "server_args=($server_options)"
   [[ $1 != service ]] || server_args+=(--cluster-sentinel-name main --cluster-sentinel-port $((port + 1)))
-  if [[ -n ${port_of_forwarding[$1]-} ]]; then
+  if is_forwarding "$1"; then
     start_nodes "$1" "${server_args[@]}"
     return
   fi
@@ -54,7 +52,6 @@ start_nodes() {
   shift
   [[ $mode != namespace ]] || routing=(--user-namespaces default=suite)
   server=
-  port=$((port_base + ${port_of_forwarding[$mode]}))
   for node in 0 1; do
     mkdir "$dir/$node"
     "$binary" --port $((port + node)) --bind 127.0.0.1 --dir "$dir/$node" --save "" --cluster-enabled yes "${routing[@]}" \
@@ -88,27 +85,4 @@ stop_server() {
     wait "$process" 2>/dev/null || true
   done
   rm -rf "$dir"
-}
-
-# The server under test takes the place of redis-server in the source tree; it must be a real file, as
-# the suite looks at the name and the number of the process. The tools are the distribution's.
-install_server() {
-  local tool
-  cp --remove-destination "$(command -v "$binary")" "$1/src/redis-server"
-  for tool in redis-cli redis-benchmark redis-check-aof redis-check-rdb; do
-    ln -sf "$(command -v $tool)" "$1/src/"
-  done
-  # A sentinel is a redis-server of that name.
-  ln -sf "$(command -v redis-server)" "$1/src/redis-sentinel"
-}
-
-# make_certificates TREE: by Redis's own script. It keeps the files that it finds; left to itself it takes a minute for two.
-make_certificates() {
-  mkdir -p "$1/tests/tls"
-  (
-    cd "$1"
-    [[ -f tests/tls/ca.key ]] || openssl genrsa -out tests/tls/ca.key 2048
-    openssl genpkey -genparam -algorithm DH -pkeyopt group:ffdhe2048 -out tests/tls/redis.dh
-    bash utils/gen-test-certs.sh
-  ) >"$1/tests/tls/log" 2>&1
 }

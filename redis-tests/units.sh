@@ -34,11 +34,8 @@ selected_units() {
 # run_units MODE RUN: one run of the suite, then a line for each unit.
 run_units() {
   local mode=$1 run=$2 single=() units failed=0 unit reference
-  local suite=${suite_of[$mode]} tree=$PWD/.work/$mode-$run log=$PWD/.work/log/$mode-$run
-  ! grep -qxF "$mode $run" .work/passed || return 0
-  [[ -d $tree ]] || cp -a .work/fetched/suite/redis-7.0 "$tree"
-  install_server "$tree"
-  extend_suite "$tree"
+  local suite=${suite_of[$mode]} log=$PWD/.work/log/$mode-$run
+  mkdir -p .work/log
   prepare_instances "$tree" "$run"
   units=$(selected_units "$mode" | awk -v run="$run" '$2 == run { print $4, $5 }')
   while read -r unit _; do
@@ -55,11 +52,11 @@ run_units() {
   done <<<"$units"
   # Reports of crashes come after the last unit.
   grep -q '^GOOD! No errors' "$log" || failed=1
-  ((failed)) || { echo "$mode $run" >>.work/passed && return 0; }
+  ((failed)) || return 0
   # A suite that has not come to its count of failures has met something worse.
   if [[ $tries_again == yes ]] && grep -q '^WARNING .* test(s) failed' "$log" && has_only_timed_out "$log"; then
     cp "$log" "$log.first"
-    echo "$mode $run" >>.work/log/again
+    echo "$mode $run" >>"$results/again"
     return 0
   fi
   note_failure "$mode, run $run" "$log"
@@ -68,7 +65,7 @@ run_units() {
 
 # prepare_instances TREE RUN: the suite has no options for ports, nor for what servers take and sentinels do not.
 prepare_instances() {
-  local first=$((port_base + 1200 + 60 * $2)) directive=${directive_of[$2]-}
+  local first=$first_port directive=${directive_of[$2]-}
   # They are EagleDB's own.
   ! is_reference || directive=
   sed -e "s/^set ::redis_base_port .*/set ::redis_base_port $first/" \

@@ -6,18 +6,6 @@ crash_lines=' panicked at |the server died|BUG REPORT|Crash report found|Forcing
 # had answered.
 timeout_messages='^\[timed out\]|^log message of .* not found|^Expected .* wait 1 [0-9]+\] == 1 '
 
-# extend_suite TREE: appends waits.tcl and panics.tcl to the suite's own helpers, in place of what an earlier run has appended.
-extend_suite() {
-  local pair file
-  for pair in test:waits util:panics; do
-    file=$1/tests/support/${pair%:*}.tcl
-    awk '/^# Appended to support/ { exit } { print }' "$file" | cat - "${pair#*:}.tcl" >"$file.new"
-    mv "$file.new" "$file"
-  done
-  # This call of the Lua debugger is outside of any test, so no list can skip it. Its error would end the file.
-  sed -i '/^    r script debug sync$/d' "$1/tests/unit/scripting.tcl"
-}
-
 # is_enough COUNT LISTED: whether as many tests have run as a list says. A number after '~' varies with chance or with the speed of
 # the machine, and a tenth of it is enough.
 is_enough() {
@@ -47,5 +35,5 @@ note_failure() {
   shift
   messages=$({ grep -Ehs -m 1 -A 1 "$crash_lines" "$@" || true; } && failures_in "$1" | tr '\t' '\n')
   [[ -n $messages ]] || messages=$(tail -n 8 "$1")
-  printf 'FAILED: %s\n%s\n' "$name" "$(sed -n '1,8s/^/    /p' <<<"$messages" | cut -c -240)" >>.work/log/failures
+  printf 'FAILED: %s\n%s\n' "$name" "$(sed -n '1,8s/^/    /p' <<<"$messages" | cut -c -240)" >>"$results/failures"
 }

@@ -2,9 +2,10 @@
 # Runs all that `.ci/run` shortens or leaves out, with a new seed. It takes many hours, and needs the same tools and rights.
 #
 # usage: tests/nightly.sh [PART...]     (default: all parts)
-#   quick    the quick set, on the build without OpenSSL
+#   quick    the quick set, on the build without OpenSSL; the lints of that build, and the documentation as HTML
 #   models   unit tests, property tests and simulations
 #   cases    integration tests, with all cases and rounds
+#   presets  the tests that take a preset in turn, each without one, with `durable` and with `cache`
 #   threads  integration tests, on servers with 128 threads
 #   compressed  comparisons, crashes, damages, paging and the quick suites, with every string compressed
 #   suites   each file and unit of the suites of Redis and Valkey, in all its modes
@@ -31,7 +32,10 @@ set_all() {
 }
 
 part_quick() {
-  EAGLEDB_OPENSSL=no tests/run.sh --again
+  local status=0
+  cargo clippy --workspace --no-default-features --bin eagledb --test commands --locked -- -D warnings || status=1
+  RUSTDOCFLAGS='-D warnings' cargo doc --workspace --lib --example figures --no-deps --locked --keep-going || status=1
+  EAGLEDB_OPENSSL=no tests/run.sh --again && return $status
 }
 
 part_models() {
@@ -42,6 +46,15 @@ part_models() {
 part_cases() {
   set_all SECONDS "${NIGHTLY_SECONDS:-120}"
   EAGLEDB_ALL=1 EAGLEDB_TEST_THREADS=$((2 * $(nproc))) tests/run.sh --again integration
+}
+
+part_presets() {
+  local modules preset status=0
+  modules=$(grep -rlE '\bpreset::|\bReader::new' tests/tests | sed -E 's|.*/(.*)\.rs|\1|' | sort -u | paste -sd '|')
+  for preset in none durable cache; do
+    EAGLEDB_PRESET=$preset tests/run.sh repeat 1 "^($modules)::" || status=1
+  done
+  return $status
 }
 
 part_threads() {
@@ -64,9 +77,9 @@ part_compressed() {
   EAGLEDB_DEFAULTS='string-compression all' suites --quick && return $status
 }
 
-(($#)) || set -- quick models cases threads compressed suites tls
+(($#)) || set -- quick models cases presets threads compressed suites tls
 for part; do
-  [[ $part =~ ^(quick|models|cases|threads|compressed|suites|tls)$ ]] || { sed -n '2,/^set /s/^# \?//p' tests/nightly.sh && exit 2; }
+  [[ $part =~ ^(quick|models|cases|presets|threads|compressed|suites|tls)$ ]] || { sed -n '2,/^set /s/^# \?//p' tests/nightly.sh && exit 2; }
 done
 
 echo "NIGHTLY_SEED=$seed"

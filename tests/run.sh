@@ -7,6 +7,7 @@
 #   tests/run.sh repeat TIMES PATTERN [PHASE...]
 #                           looks for tests that fail by chance: runs each test whose name matches the regular expression that many
 #                           times. A timeout is final. The phases are code, unit, simulation or integration, which is the default
+#   tests/run.sh record     saves the latest time of each job in tests/cases/times, by which later runs are scheduled
 #   tests/run.sh PHASE...   whole phases:
 #     format         rustfmt
 #     scripts        shellcheck, ruff and mypy
@@ -19,16 +20,15 @@
 #     simulation     clusters of a hundred nodes and more, on a simulated network
 #     loom           the lock-free protocols, every interleaving up to LOOM_MAX_PREEMPTIONS
 #     lints          clippy, with warnings denied
-#     documentation  rustdoc, with warnings denied
-#     api            the public Rust interface against its committed list (eagle-server/api)
+#     api            rustdoc, with warnings denied, and the public Rust interface against its committed list (eagle-server/api)
 #
-# A run goes on after a failure, and ends with all failures. A test that has passed on the same inputs does not run again, unless
-# the first argument is --again. Logs and the time of each test are in target/tests.
+# After one build, the jobs of all phases run from one queue. A run goes on after a failure, and ends with all failures. A job that
+# has passed on the same inputs does not run again, unless the first argument is --again. Logs and times are in target/tests.
 #
 #   EAGLEDB_BIN           the binary under test; by default the workspace's own is built
-#   EAGLEDB_TEST_THREADS  the number of integration tests that run at the same time
-#   EAGLEDB_OPENSSL       yes builds TLS and buckets, and runs their tests. no shares the build of `cargo quick`, and is the default,
-#                         except for `all` and with EAGLEDB_BIN
+#   EAGLEDB_TEST_THREADS  the largest number of jobs that run at the same time (default and limit: 20; for `one`, 10)
+#   EAGLEDB_OPENSSL       yes builds TLS and buckets, and runs their tests. no shares the build of `cargo quick`. The default is yes
+#                         for `all`, in a build directory that `all` has used, and with EAGLEDB_BIN
 set -euo pipefail
 # Before anything that needs Linux or its version of bash.
 "$(dirname "$0")/setup.sh" --check build
@@ -37,10 +37,12 @@ cd "$(dirname "$0")/.."
 given_binary=${EAGLEDB_BIN:-}
 target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
 report=$target/tests
-lanes=${EAGLEDB_TEST_THREADS:-10}
+# redis-tests/run.sh has ports for this many jobs.
+lanes_max=20
+lanes=$((${EAGLEDB_TEST_THREADS:-lanes_max} < lanes_max ? ${EAGLEDB_TEST_THREADS:-lanes_max} : lanes_max))
 export EAGLEDB_BIN=${given_binary:-$target/debug/eagledb}
 # Property tests try the same cases in each run. Plain `cargo test` looks for new ones.
-export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1} LOOM_MAX_PREEMPTIONS=${LOOM_MAX_PREEMPTIONS:-3}
+export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
 
 declare -A targets_of=(
   [code]='--test code'
@@ -48,112 +50,12 @@ declare -A targets_of=(
   [integration]='--test commands --test cluster --test durability --test linked'
   [simulation]='--test cluster_sim'
 )
+# The phases of tests/checks.sh.
+checks=(format scripts dependencies loom lints api)
 
 # compiling CARGO_ARGUMENT...: cargo, with less optimisation for the test programs.
 compiling() {
   env "EAGLEDB_RUSTC_WRAPPER=${RUSTC_WRAPPER:-}" "RUSTC_WRAPPER=$PWD/tests/rustc.sh" cargo "$1" "${features[@]}" "${@:2}"
-}
-
-phase_format() {
-  cargo fmt --all --check
-}
-
-phase_scripts() {
-  .ci/lint-scripts.sh
-}
-
-phase_dependencies() {
-  .ci/check-dependencies.sh licenses sources
-}
-
-# Cargo chooses the features of all dependencies by the packages that are named, and by whether any test is built. Each choice
-# compiles everything again. So all calls here name the whole workspace and a test.
-# shellcheck disable=SC2086 # lists of options
-phase_build() {
-  local phase targets=${targets_of[code]}
-  [[ -n $given_binary ]] || ! is_wanted build unit integration redis || targets+=' --bin eagledb'
-  for phase in integration simulation; do
-    ! is_wanted $phase || targets+=" ${targets_of[$phase]}"
-  done
-  ! is_wanted unit || targets+=' --tests'
-  # One call keeps all cores busy. The later ones name the programs, and build `linked`, which `--tests` leaves out.
-  compiling build --workspace --locked --keep-going $targets
-  for phase in "${!targets_of[@]}"; do
-    ! is_wanted "$phase" ||
-      compiling test --workspace --locked --quiet --no-run --message-format json-render-diagnostics ${targets_of[$phase]} \
-        >"$report/$phase.json"
-  done
-}
-
-phase_code() {
-  # These tests read all sources.
-  set=${set/quick/all} inputs=$(all_inputs) run_tests "$(nproc)" <"$report/code.json"
-}
-
-phase_unit() {
-  run_tests $((2 * $(nproc))) <"$report/unit.json"
-}
-
-phase_integration() {
-  run_tests "$lanes" <"$report/integration.json"
-}
-
-phase_redis() {
-  local logs=redis-tests/.work/log status=0 options=() file
-  [[ $set != quick ]] || options=(--quick)
-  rm -f $logs/{notes,failures}
-  REDIS_TESTS_INPUTS=$inputs redis-tests/run.sh "${options[@]}" || status=$?
-  for file in notes failures; do
-    cat $logs/$file >>"$report/$file"
-  done
-  return $status
-}
-
-phase_simulation() {
-  run_tests "$(nproc)" <"$report/simulation.json"
-}
-
-phase_loom() {
-  # Optimising the models would take longer than it saves.
-  RUSTFLAGS="--cfg loom" CARGO_PROFILE_DEV_OPT_LEVEL=0 CARGO_INCREMENTAL=0 \
-    cargo test --locked --package eagle-core --lib --target-dir "$target/loom" -- models::
-}
-
-phase_lints() {
-  local targets
-  # The first leaves out a test that plain `cargo test` does not run.
-  for targets in --all-targets --test=linked; do
-    CARGO_INCREMENTAL=0 cargo clippy --workspace $targets --locked --keep-going -- -D warnings -D deprecated_in_future
-  done
-  # The build without OpenSSL.
-  CARGO_INCREMENTAL=0 cargo clippy --workspace --no-default-features --bin eagledb --test commands --locked -- -D warnings
-}
-
-phase_documentation() {
-  # With an example, cargo chooses the dependencies' features as for the lints, and need not check them again.
-  CARGO_INCREMENTAL=0 RUSTDOCFLAGS="-D warnings" cargo doc --workspace --lib --example figures --no-deps --locked --keep-going
-}
-
-phase_api() {
-  eagle-server/api/test_api.py
-  CARGO_INCREMENTAL=0 eagle-server/api/api.py check
-}
-
-# run_tests LANES <PROGRAMS
-run_tests() {
-  "$target/debug/runner" "$set" "$1" "$report" "$inputs" "$manual" "${repetition[@]}"
-}
-
-# all_inputs [PATHSPEC...]: a digest of the checkout's files and of the settings. Without git it is new each time.
-all_inputs() {
-  {
-    git ls-files -z --cached --others --exclude-standard -- "$@" | sort -zu | xargs -0 sha256sum 2>&1 || true
-    git ls-files --error-unmatch Cargo.toml || date +%s%N
-    env | grep -E '^(CI=|CARGO_|RUST|EAGLEDB_|PROPTEST_|CLUSTER_SIM_|LOOM_)' | sort
-    [[ -z $given_binary ]] || sha256sum "$(command -v "$given_binary")"
-    rustc --version
-    echo "$EUID $again"
-  } 2>/dev/null | sha256sum | cut -c -32
 }
 
 # is_wanted PHASE...: whether any of them is.
@@ -165,57 +67,59 @@ is_wanted() {
   return 1
 }
 
-# run_phase PHASE: notes the result in the report, and always succeeds. A phase that has run nothing exits with 77, or with 76 if its
-# tests had passed on the same inputs.
-run_phase() {
-  local phase=$1 started=$SECONDS result=passed stamp=$report/$1.passed
-  if [[ $(cat "$stamp" 2>/dev/null) == "$inputs" ]]; then
-    result=unchanged
-  else
-    echo "== $phase"
-    # As a condition, the phase would run without `set -e`.
-    set +e
-    (set -e && "phase_$phase") 2>&1 </dev/null | tee "$report/$phase.log"
-    case ${PIPESTATUS[0]} in
-      0) ;;
-      76) result=unchanged ;;
-      77) result=skipped ;;
-      *) result=FAILED ;;
-    esac
-    set -e
-  fi
-  # In the other phases, cargo or the runner leaves out the unchanged parts.
-  case $result:$phase in passed:loom | passed:api) echo "$inputs" >"$stamp" ;; esac
-  if [[ $result == FAILED ]] && ! grep -q '^FAILED' "$report/$phase.log"; then
-    { echo "FAILED: $phase" && tail -n 20 "$report/$phase.log" | sed 's/^/    /'; } >>"$report/failures"
-  fi
-  printf '%6d s  %-14s %s\n' $((SECONDS - started)) "$phase" $result >>"$report/phases"
-}
-
-# run_wanted PHASE...
-run_wanted() {
-  local phase
-  for phase; do
-    if is_wanted "$phase"; then run_phase "$phase"; fi
+# Builds all programs, and lists them in the file `jobs`.
+#
+# Cargo chooses the features of all dependencies by the packages that are named, and by whether any test is built. Each choice
+# compiles everything again. So all calls here name the whole workspace and a test.
+# shellcheck disable=SC2086 # lists of options
+build() {
+  local phase targets=${targets_of[code]} options=(--workspace --locked --message-format json-render-diagnostics)
+  [[ -n $given_binary ]] || ! is_wanted build unit integration redis || targets+=' --bin eagledb'
+  for phase in integration simulation; do
+    ! is_wanted $phase || targets+=" ${targets_of[$phase]}"
   done
+  ! is_wanted unit || targets+=' --tests'
+  # One call keeps all cores busy. The later ones name the programs, and build `linked`, which `--tests` leaves out.
+  compiling build "${options[@]}" --keep-going $targets >"$report/build.json" || return
+  for phase in "${!targets_of[@]}"; do
+    ! is_wanted "$phase" || compiling test "${options[@]}" --quiet --no-run ${targets_of[$phase]} | sed "s/^/$phase\t/" || return
+  done >>"$report/jobs"
 }
 
-# run_beside WAITING_PHASES COMPUTING_PHASES: the latter get the processor time that the former leave.
-# shellcheck disable=SC2086 # lists of phases
-run_beside() {
-  if ! is_wanted $1; then
-    run_wanted $2
-    return
+# The files that the server is made of. Its own file is not among them, as that changes with each commit.
+server_files() {
+  if [[ -n $given_binary ]]; then
+    command -v "$given_binary"
+  else
+    printf '%s\n' src/*.rs Cargo.{toml,lock}
+    grep -o '/[^"]*/libeagle_server-[0-9a-f]*\.rlib' "$report/build.json" || true
   fi
-  # A process group, so that it can be ended as a whole.
-  set -m
-  (
-    renice -n 19 -p $BASHPID
-    run_wanted $2
-  ) >/dev/null &
-  set +m
-  run_wanted $1
+}
+
+# Fetches the reference servers and tools that the phases need. A job that lacks one says so itself.
+fetch() {
+  local options=() option
+  ! is_wanted unit integration redis || options+=(--redis-7.0)
+  ! is_wanted redis || options+=(--tcl '--suite redis-7.0')
+  ! is_wanted integration || options+=(--redis-8.0 --redis-8.8 --valkey-9.1)
+  if [[ $set == all ]]; then
+    ! is_wanted redis || options+=('--suite '{redis-8.0,redis-8.8,valkey-9.1})
+    ! is_wanted integration || options+=(--seaweedfs)
+    ! is_wanted dependencies || options+=(--cargo-deny)
+  fi
+  for option in "${options[@]}"; do
+    # shellcheck disable=SC2086 # an option with its value
+    redis-tests/peers.sh $option || true
+  done
+  ! is_wanted integration || tests/cases/clients/venv.sh || true
+}
+
+build_and_fetch() {
+  local status=0
+  fetch &>"$report/fetch.log" &
+  build || status=$?
   wait $!
+  return "$status"
 }
 
 # Puts Redis 7.0 on the PATH. Without it, the tests that need it are skipped.
@@ -228,37 +132,95 @@ use_reference() {
   fi
 }
 
-count() {
-  grep -cx "$1" "$report/counts" || true
+# A digest of all that a pass depends on, apart from files. It is different in each checkout, and without git in each run.
+settings() {
+  {
+    stat --format '%d %i %w' .git || true
+    git ls-files --error-unmatch Cargo.toml || date +%s%N
+    env | grep -E '^(CI=|CARGO_|RUST|EAGLEDB_|PROPTEST_|CLUSTER_SIM_|LOOM_)' | grep -v ^EAGLEDB_TEST_THREADS= | sort
+    rustc --version
+    echo "$EUID $PWD"
+  } 2>/dev/null | sha256sum | cut -c -32
+}
+
+run_queue() {
+  local phase options=()
+  ! is_wanted unit integration || use_reference
+  [[ $set != quick ]] || options=(--quick)
+  {
+    for phase in "${checks[@]}"; do
+      ! is_wanted "$phase" || printf '%s\ttests/checks.sh %s\n' "$phase" "$phase"
+    done
+    ! is_wanted redis || redis-tests/run.sh --list "${options[@]}" | sed 's|^|redis\tredis-tests/run.sh --job |' || return
+    server_files | sed 's/^/server\t/'
+  } >>"$report/jobs"
+  "$target/debug/runner" "$set" "$lanes" "$report" "$(settings)" "${repetition[@]}" <"$report/jobs"
+}
+
+# The clock ticks in which cores were idle since the machine has started: the fields idle and iowait of proc_stat(5).
+idle_ticks() {
+  local fields
+  read -ra fields </proc/stat
+  echo $((fields[4] + fields[5]))
+}
+
+# measure NAME COMMAND...: runs the command with a log, and adds a row to the table of phases.
+measure() {
+  local TIMEFORMAT='%0R %0U %0S' idle status=0 result=passed wall user system
+  idle=$(idle_ticks)
+  echo "== $1"
+  { time "${@:2}" 2>&1 </dev/null | tee "$report/$1.log" || status=$?; } 2>"$report/time"
+  read -r wall user system <"$report/time"
+  case $status in
+    0) ;;
+    77) result=skipped status=0 ;;
+    *) result=FAILED ;;
+  esac
+  printf '%-16s %6d %10d %6d  %s\n' "$1" "$wall" $((user + system)) $((($(idle_ticks) - idle) / $(getconf CLK_TCK))) $result >>"$report/rows"
+  if ((status)) && [[ ! -s $report/failures ]]; then
+    { echo "FAILED: $1" && tail -n 20 "$report/$1.log" | sed 's/^/    /'; } >>"$report/failures"
+  fi
+  return $status
 }
 
 summarise() {
+  local passed failed skipped unchanged left_out
   if [[ -s $report/times ]]; then
-    echo "== the slowest tests: seconds by the clock and of the processor"
+    echo "== the slowest jobs: seconds by the clock and of the processor"
     sort -rn "$report/times" | sed -n 1,10p
   fi
-  echo "== after $SECONDS s"
-  cat "$report/phases"
+  echo "== after $SECONDS s. The phases of the queue overlap; idle is the time that any core was idle during a phase"
+  printf '%-16s %6s %10s %6s\n' seconds clock processor idle
+  cat "$report"/{rows,phases}
   sed '/^\[skipped\] [^ ]*::/d' "$report/notes" | sort -u
   # Most skipped tests share a few reasons. The file names each test.
   sort -u "$report/notes" | sed -n 's/^\[skipped\] [^ ]*::[^ ]* \([^:]*\).*/\1/p' | sort | uniq -c |
     sed -E 's|^ *([0-9]+) (.*)|[skipped] \2: \1 (target/tests/notes)|'
   cat "$report/failures"
   [[ $set != repeat ]] || sed -n 's/^FAILED: //p' "$report/failures" | sort | uniq -c | sed -E 's/^ *([0-9]+) (.*)/\2: failed runs: \1/'
-  (($(count unchanged) == 0)) || echo "$(count unchanged) tests had passed on the same inputs, and did not run again."
-  [[ ! -s $report/times ]] || echo "$(count passed) passed, $(count failed) failed, $(count skipped) skipped"
+  read -r passed failed skipped unchanged left_out <"$report/counts" || return 0
+  ((unchanged == 0)) || echo "$unchanged jobs had passed on the same inputs, and did not run again."
+  [[ ! -s $report/times ]] || echo "$passed passed, $failed failed, $skipped skipped"
   if [[ $set == quick ]]; then
-    echo "Left out: $(count long) integration tests, the unit tests and simulations, most of the suites of Redis and Valkey,"
+    echo "Left out: $left_out integration tests, the unit tests and simulations, most of the suites of Redis and Valkey,"
     echo "loom, format, lints, documentation, and the checks of interface and dependencies. To run everything: tests/run.sh all"
   fi
 }
 
-clean_up() {
-  local job
-  for job in $(jobs -rp); do
-    kill -- "-$job" || true
-  done
-  rm -rf --one-file-system "$TMPDIR"
+# merge_times OLD NEW: updates the first file by the second. Both have a line for each job, with its times and its title.
+merge_times() {
+  touch "$1"
+  awk '!/^#/ { title = $0; sub(/^ *[0-9.]+ +[0-9.]+ +/, "", title); line[title] = $0 } END { for (title in line) print line[title] }' "$@" |
+    LC_ALL=C sort -b -k 3 >"$report/merged"
+  cp "$report/merged" "$1"
+}
+
+# Jobs of less than two seconds are not listed.
+record() {
+  local list=tests/cases/times head
+  head=$(grep '^#' $list)
+  merge_times $list "$report/latest-times"
+  { echo "$head" && awk '$1 >= 2' "$report/merged"; } >$list
 }
 
 usage() {
@@ -266,18 +228,17 @@ usage() {
   exit 2
 }
 
-again=
-[[ ${1:-} != --again ]] || { again=$(date +%s%N) && shift; }
+[[ ${1:-} != --again ]] || { rm -f "$report/passed" && shift; }
 set=all
 repetition=()
-phases=(format scripts dependencies build code unit integration redis simulation loom lints documentation api)
+phases=("${checks[@]}" build code unit integration redis simulation)
 case ${1:-quick} in
   quick | changed) set=quick phases=(code integration redis) ;;
   all | one) ;;
+  record) record && exit ;;
   repeat)
     [[ $# -ge 3 && $2 =~ ^[1-9][0-9]*$ ]] || usage
-    # A later run must not count the passes of a test that has also failed.
-    set=repeat repetition=("$2" "$3") again=$(date +%s%N)
+    set=repeat repetition=("$2" "$3")
     shift 3
     phases=("${@:-integration}")
     for phase in "${phases[@]}"; do
@@ -292,47 +253,45 @@ case ${1:-quick} in
     ;;
 esac
 
-[[ ${1:-} != all && -z $given_binary ]] || : "${EAGLEDB_OPENSSL:=yes}"
+# Each choice has a build of its own. So a directory keeps the choice of `all`, which covers the other one.
+[[ ${1:-} != all && -z $given_binary && ! -e $report/has-openssl ]] || : "${EAGLEDB_OPENSSL:=yes}"
 export EAGLEDB_OPENSSL=${EAGLEDB_OPENSSL:-no}
 case $EAGLEDB_OPENSSL in
   yes) features=() && tests/setup.sh --check openssl ;;
   no) features=(--no-default-features --features testing) ;;
   *) usage ;;
 esac
+mkdir -p "$report"
+[[ ${1:-}-$EAGLEDB_OPENSSL != all-yes ]] || touch "$report/has-openssl"
 
 # /tmp may be in memory, and some tests need their pools on a disk. Some start servers as another user.
 TMPDIR=$(mktemp -d "${TMPDIR:-/var/tmp}/eagledb.XXXX")
 export TMPDIR
 chmod 1777 "$TMPDIR"
-trap clean_up EXIT
+trap 'rm -rf --one-file-system "$TMPDIR"' EXIT
 
 if [[ ${1:-} == one ]]; then
   use_reference
   [[ -n $given_binary ]] || compiling build --workspace --bin eagledb --test code
-  compiling test --workspace --no-fail-fast --test commands --test cluster --test durability -- --test-threads "$lanes" "${@:2}"
+  compiling test --workspace --no-fail-fast --test commands --test cluster --test durability -- \
+    --test-threads "${EAGLEDB_TEST_THREADS:-10}" "${@:2}"
   exit
 fi
 
-mkdir -p "$report"
-truncate -s 0 "$report"/{phases,counts,times,notes,failures}
-# A change in the sources of a test shows in its program, so it makes only that program run again.
-inputs=$(all_inputs ':!tests/*.rs' ':!tests/cases/*-tests' ':!*.md')
-manual=$(all_inputs '*.md')
-run_wanted format scripts dependencies
-if is_wanted build redis "${!targets_of[@]}"; then run_phase build; fi
-if ! grep -q 'build *FAILED' "$report/phases"; then
-  ! is_wanted unit integration || use_reference
-  run_wanted code
-  if [[ $set == quick ]]; then
-    run_wanted integration redis
-  else
-    run_wanted unit
-    run_beside 'integration redis' 'lints documentation api simulation loom'
-  fi
+truncate -s 0 "$report"/{jobs,rows,phases,counts,times,notes,failures}
+status=0
+if is_wanted build redis "${!targets_of[@]}"; then
+  measure build build_and_fetch && { [[ ${phases[*]} == build ]] || measure queue run_queue; } || status=1
+else
+  # Checks alone need no queue, and so no build of the runner.
+  for phase in "${phases[@]}"; do
+    measure "$phase" tests/checks.sh "$phase" | grep -v '^\[input\]' || status=1
+  done
 fi
+merge_times "$report"/{latest-times,times}
 summarise
-if [[ $set == repeat && ! -s $report/times ]]; then
+if [[ $set == repeat && $status == 0 && ! -s $report/times ]]; then
   echo "No test has run that matches '${repetition[1]}'."
   exit 1
 fi
-! grep -q FAILED "$report/phases"
+((status == 0))

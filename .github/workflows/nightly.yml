@@ -3,6 +3,11 @@ name: Nightly
 on:
   schedule:
     - cron: "43 1 * * *"
+  # A release needs the tests that CI shortens.
+  workflow_call:
+    inputs:
+      seed:
+        type: string
   workflow_dispatch:
     inputs:
       seed:
@@ -16,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [quick, models, cases, threads, compressed, suites, tls]
+        part: [quick, models, cases, presets, threads, compressed, suites, tls]
     runs-on: ubuntu-latest
     timeout-minutes: 350
     # As in ci.yml.

@@ -9,7 +9,7 @@ use eagle_core::text::split_args::{quoted, split_args};
 #[test]
 fn every_recorded_answer_is_ours() {
     for (name, inputs, ours) in ours::TABLES {
-        let path = format!("{}/golden/{name}.txt", env!("CARGO_MANIFEST_DIR"));
+        let path = eagledb_tests::inputs::input(format!("eagle-core/golden/{name}.txt"));
         let table = std::fs::read(&path).unwrap();
         let rows = table
             .split(|&byte| byte == b'\n')

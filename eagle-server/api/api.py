@@ -24,7 +24,7 @@ from interface import Workspace, list_interface, main_path_of
 
 HERE = Path(__file__).resolve().parent
 ROOTS = ("eagle_core", "eagle_server")
-# As for the lints and the documentation in .ci/run: with an example, cargo chooses the same features, and checks no dependency again.
+# As for the lints in tests/checks.sh: with an example, cargo chooses the same features, and checks no dependency again.
 TARGETS = ("--example", "figures", "--locked")
 
 GROWN = """A released enum gains a variant, a struct a field, or a trait a required item. That breaks a `match`, a literal or an

@@ -60,7 +60,8 @@ class Workspace:
     """The crates that rustdoc has described. Each file has its own ids, so a reference to another crate is found by its path."""
 
     def __init__(self, directory: Path) -> None:
-        self.crates: dict[str, Json] = {file.stem: json.loads(file.read_text()) for file in directory.glob("*.json")}
+        # The harness of the tests and the examples are no part of the interface.
+        self.crates: dict[str, Json] = {file.stem: json.loads(file.read_text()) for file in directory.glob("eagle_*.json")}
         self.definitions = {
             (summary["kind"], *summary["path"]): self.item(name, int(id))
             for name, crate in self.crates.items()

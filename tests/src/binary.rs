@@ -5,15 +5,16 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
+use crate::inputs;
 use crate::skip::skip_rest;
 
 /// The path of the `eagledb` binary: `EAGLEDB_BIN`, or the workspace's own, which is built first so that it is never
 /// out of date.
 pub fn eagledb() -> &'static Path {
     static PATH: OnceLock<PathBuf> = OnceLock::new();
-    PATH.get_or_init(|| match std::env::var_os("EAGLEDB_BIN") {
-        Some(path) => path.into(),
-        None => build(),
+    PATH.get_or_init(|| {
+        inputs::declare(inputs::SERVER);
+        std::env::var_os("EAGLEDB_BIN").map_or_else(build, PathBuf::from)
     })
 }
 
@@ -52,15 +53,6 @@ pub fn require_openssl() {
     }
 }
 
-/// The root of the workspace.
-pub fn workspace() -> PathBuf {
-    let manifest_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
-    manifest_dir
-        .parent()
-        .expect("the tests crate lies in the workspace")
-        .to_owned()
-}
-
 /// Builds `eagledb` with the profile this test binary was built with.
 ///
 /// The test binary is in `target/<profile>/deps`, the result in `target/<profile>`.
@@ -79,7 +71,7 @@ fn build() -> PathBuf {
         // As `tests/run.sh` does it: with a test, the dependencies get the features that they have for all others.
         .args(["--workspace", "--bin", "eagledb", "--test", "code"])
         .args(cfg!(not(feature = "openssl")).then_some("--no-default-features"))
-        .current_dir(workspace())
+        .current_dir(inputs::root())
         .status()
         .expect("cargo runs");
     assert!(status.success(), "cargo could not build eagledb");

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use crate::{Client, Reply, binary};
+use crate::{Client, Reply};
 
 /// The most commands to send before reading their replies.
 const PIPELINE_MAX: usize = 500;
@@ -22,7 +22,7 @@ pub struct Case {
 
 /// All cases, and the commands that are not run.
 pub fn cases() -> (Vec<Case>, Vec<String>) {
-    let path = binary::workspace().join("tests/cases/growth");
+    let path = crate::inputs::input("tests/cases/growth");
     let text = std::fs::read_to_string(path).expect("the cases are there");
     let (mut cases, mut left_out) = (Vec::new(), Vec::new());
     for line in text.lines().filter(|line| !line.is_empty()) {

@@ -28,6 +28,7 @@ pub mod filling;
 pub mod folder;
 pub mod growing;
 pub mod histories;
+pub mod inputs;
 pub mod json;
 pub mod ledger;
 pub mod libraries;

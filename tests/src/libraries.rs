@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::binary::workspace;
+use crate::inputs::{input, root};
 use crate::tool;
 
 const TIME_MAX: Duration = Duration::from_secs(300);
@@ -19,7 +19,6 @@ pub struct Library {
 impl Library {
     /// redis-py; also ioredis and redis-rs if `tests/lab/libraries/run.sh` runs the test.
     pub fn all() -> Vec<Library> {
-        let tests = workspace().join("tests");
         let library = |name, command: &[PathBuf]| Library {
             name,
             command: command
@@ -27,7 +26,7 @@ impl Library {
                 .map(|word| word.display().to_string())
                 .collect(),
         };
-        let python = [python(), tests.join("cases/clients/rounds.py")];
+        let python = [python(), script("rounds.py")];
         let mut all = vec![library("redis-py", &python)];
         if let Some(folder) = std::env::var_os("EAGLEDB_LIBRARIES").map(PathBuf::from) {
             all.push(library(
@@ -57,11 +56,16 @@ impl Library {
 
 /// A Python that has redis-py. If none can be set up, the rest of the test is skipped.
 pub fn python() -> PathBuf {
-    let tests = workspace().join("tests");
-    let made = tool::run(tests.join("cases/clients/venv.sh"), &[""; 0], "", TIME_MAX);
+    let made = tool::run(script("venv.sh"), &[""; 0], "", TIME_MAX);
     if made.code != 0 {
         eprintln!("{}", made.text);
         crate::skip::skip_rest("redis-py cannot be installed: that needs python3-venv and PyPI");
     }
-    tests.join(".venv/bin/python")
+    root().join("tests/.venv/bin/python")
+}
+
+/// The path of a script in `tests/cases/clients`.
+pub fn script(name: &str) -> PathBuf {
+    // The scripts import each other.
+    input("tests/cases/clients").join(name)
 }

@@ -6,20 +6,18 @@
 use std::fmt::Display;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
+use crate::inputs::input;
 use crate::port::Port;
 use crate::replicas::LONG;
 use crate::{Client, binary, preset, tool};
 
 /// An indented block that calls none of these is taken for a part of a file.
 const PROGRAMS: [&str; 6] = ["eagledb ", "redis-", "docker ", "cargo ", "sudo ", "curl "];
-
-/// Tells the runner that a test depends on the manual.
-pub const READ_MARK: &str = "[reads the manual]";
 
 /// A page of the manual, by its path from `eagle-server/docs`.
 pub struct Page(pub &'static str);
@@ -39,11 +37,14 @@ pub enum Mark {
 }
 
 impl Page {
-    /// The text. Tests read pages only through this call, so that an edit of the manual repeats only those tests.
+    /// The full path. The test now depends on the page.
+    pub fn path(&self) -> PathBuf {
+        input(Path::new("eagle-server/docs").join(self.0))
+    }
+
+    /// The text.
     pub fn text(&self) -> String {
-        println!("{READ_MARK} {}", self.0);
-        let path = binary::workspace().join("eagle-server/docs").join(self.0);
-        fs::read_to_string(path).expect("the page is there")
+        fs::read_to_string(self.path()).expect("the page is there")
     }
 
     /// All its blocks of commands.

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::OnceLock;
 
-use crate::{Launch, binary, skip};
+use crate::inputs::input;
+use crate::{Launch, skip};
 
 /// Begins a line in the output of a test whose reference is not the patch release that the dialect imitates.
 pub const OTHER_PATCH: &str = "[other patch release]";
@@ -62,7 +63,7 @@ impl Peer {
 
 /// Runs `peers.sh`, which prints the folder of the programs.
 pub(crate) fn fetch(option: &str) -> Option<PathBuf> {
-    let script = binary::workspace().join("redis-tests/peers.sh");
+    let script = input("redis-tests/peers.sh");
     let output = Command::new(script).arg(option).output().ok()?;
     eprint!("{}", String::from_utf8_lossy(&output.stderr));
     let folder = String::from_utf8(output.stdout).ok()?;

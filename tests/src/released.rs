@@ -90,7 +90,7 @@ impl Recording {
 }
 
 fn folder() -> PathBuf {
-    binary::workspace().join("tests/cases/released")
+    crate::inputs::input("tests/cases/released")
 }
 
 fn as_json(reply: &Reply) -> Value {

@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use eagle_core::text::split_args::split_args;
-use eagledb_tests::binary::workspace;
 use eagledb_tests::differential::payloads;
+use eagledb_tests::inputs::input;
 use eagledb_tests::{Client, Launch, Reply, wait_for};
 
 /// Longer input only slows a fuzzer down.
@@ -104,8 +104,8 @@ fn every_fuzz_target_has_seeds() {
 
 /// Each pair of the filters in the cases of vector sets, with the last attributes there.
 fn add_vector_filters(seeds: &mut Seeds) {
-    let cases = std::fs::read_to_string(workspace().join("tests/cases/vector_sets"))
-        .expect("the cases are there");
+    let cases =
+        std::fs::read_to_string(input("tests/cases/vector_sets")).expect("the cases are there");
     let after = |word: &'static str| {
         cases
             .split(word)
@@ -126,9 +126,9 @@ fn add_vector_filters(seeds: &mut Seeds) {
 /// The cases of the unit tests of search commands and of their expressions.
 fn add_search_commands(seeds: &mut Seeds) {
     let cases = |module: &str| {
-        std::fs::read_to_string(
-            workspace().join(format!("eagle-server/crates/search/src/{module}/cases.txt")),
-        )
+        std::fs::read_to_string(input(format!(
+            "eagle-server/crates/search/src/{module}/cases.txt"
+        )))
         .expect("the cases are there")
     };
     for line in cases("expression").lines() {
@@ -147,7 +147,7 @@ fn add_search_commands(seeds: &mut Seeds) {
 
 /// The documents and arguments of the recorded JSON cases. The first byte of a request chooses its command.
 fn add_json(seeds: &mut Seeds) {
-    let path = workspace().join("tests/cases/json/redis-8.0");
+    let path = input("tests/cases/json/redis-8.0");
     let cases = std::fs::read_to_string(path).expect("the cases are there");
     for (number, line) in cases.lines().enumerate() {
         let (_, document, request, ..): (u8, String, Vec<String>, String, String) =
@@ -163,8 +163,8 @@ fn add_json(seeds: &mut Seeds) {
 
 /// The recorded queries, and a schema for each type of field with a hash and a JSON document.
 fn add_search(seeds: &mut Seeds) {
-    let cases = std::fs::read_to_string(workspace().join("tests/cases/search-queries"))
-        .expect("the cases are there");
+    let cases =
+        std::fs::read_to_string(input("tests/cases/search-queries")).expect("the cases are there");
     for line in cases.lines() {
         let words: Vec<String> = serde_json::from_str(line).expect("a case");
         seeds.add("search_query", words[1].clone().into_bytes());
@@ -224,8 +224,8 @@ fn add_search(seeds: &mut Seeds) {
 
 /// The recorded sessions with filters and sketches: a line for each request, without its key.
 fn add_sketches(seeds: &mut Seeds) {
-    let cases = std::fs::read_to_string(workspace().join("tests/cases/sketches"))
-        .expect("the cases are there");
+    let cases =
+        std::fs::read_to_string(input("tests/cases/sketches")).expect("the cases are there");
     let mut session = String::new();
     for line in cases.lines() {
         let (_, mut request, _): (u8, Vec<String>, String) =
@@ -241,8 +241,8 @@ fn add_sketches(seeds: &mut Seeds) {
 
 /// The recorded sessions of time series, in lower case and without the prefix of the commands.
 fn add_series_requests(seeds: &mut Seeds) {
-    let cases = std::fs::read_to_string(workspace().join("tests/cases/time_series"))
-        .expect("the cases are there");
+    let cases =
+        std::fs::read_to_string(input("tests/cases/time_series")).expect("the cases are there");
     let mut session = String::new();
     for line in cases.lines() {
         let (_, request, _): (u8, Vec<String>, String) =
@@ -436,7 +436,7 @@ fn add_archive_events(seeds: &mut Seeds) {
 /// The names of all targets.
 fn targets() -> Vec<String> {
     let folders =
-        ["eagle-core", "eagle-server"].map(|name| workspace().join(name).join("fuzz/fuzz_targets"));
+        ["eagle-core", "eagle-server"].map(|name| input(format!("{name}/fuzz/fuzz_targets")));
     let mut names: Vec<String> = folders
         .iter()
         .flat_map(|folder| entries(folder))
@@ -453,7 +453,7 @@ fn targets() -> Vec<String> {
 
 /// All scripts, in order.
 fn scripts() -> Vec<PathBuf> {
-    let groups = entries(&workspace().join("tests/cases/replies"));
+    let groups = entries(&input("tests/cases/replies"));
     let mut scripts: Vec<PathBuf> = groups.iter().flat_map(|group| entries(group)).collect();
     scripts.sort();
     scripts

@@ -10,7 +10,6 @@ use eagle_base::config::command_line::help_text;
 use eagle_base::config::directive::{self, Directive, Flags};
 use eagle_base::config::{Config, Dialect, elsewhere};
 use eagle_server::command::{Entry, table};
-use eagledb_tests::binary::workspace;
 use regex::Regex;
 
 const MARK: &str = "<!-- The rest is generated: EAGLEDB_WRITE_REFERENCES=1 cargo test -p eagle-server --test linked references:: -->\n";
@@ -167,7 +166,7 @@ fn the_reference_of_the_directives_is_current() {
 
 /// Compares the generated part of a page with `wanted`, or replaces it if the environment asks for that.
 fn check(name: &'static str, wanted: &str) {
-    let path = workspace().join("eagle-server/docs").join(name);
+    let path = eagledb_tests::pages::Page(name).path();
     let page = eagledb_tests::pages::Page(name).text();
     let (introduction, found) = page.split_once(MARK).expect("the page has the mark");
     if std::env::var_os("EAGLEDB_WRITE_REFERENCES").is_some() {

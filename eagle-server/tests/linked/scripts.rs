@@ -23,8 +23,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use eagle_core::text::split_args::split_args;
-use eagledb_tests::binary::workspace;
 use eagledb_tests::differential::{BLOCKER, Compare, Pair, SUBSCRIBER, Step, same};
+use eagledb_tests::inputs::input;
 use eagledb_tests::{Launch, Reply};
 
 /// Groups of `COMMAND DOCS` in which each of our commands must have a script.
@@ -170,7 +170,7 @@ fn lines_become_steps() {
 }
 
 fn folder() -> PathBuf {
-    workspace().join("tests/cases/replies")
+    input("tests/cases/replies")
 }
 
 /// All scripts, in order.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use crate::binary::workspace;
+use crate::inputs::checkout;
 
 /// The other modules that each top-level module of a crate imports, with the first file that does so.
 pub fn imports_of(src: &Path) -> BTreeMap<String, BTreeMap<String, String>> {
@@ -157,7 +157,7 @@ pub fn cycle(imports: &BTreeMap<String, BTreeMap<String, String>>) -> Option<Str
 pub fn sources() -> Vec<PathBuf> {
     ["src", "eagle-core", "eagle-server", "tests"]
         .iter()
-        .flat_map(|dir| rust_files(&workspace().join(dir)))
+        .flat_map(|dir| rust_files(&checkout().join(dir)))
         .collect()
 }
 

@@ -7,12 +7,13 @@ use std::time::Duration;
 use eagledb_tests::code::sources::files_with_ending;
 use eagledb_tests::damage::reboot;
 use eagledb_tests::failures::{Conditions, Network};
+use eagledb_tests::inputs::input;
 use eagledb_tests::pages::Reader;
 use eagledb_tests::preset::{self, Fault, Preset, Rotation};
 use eagledb_tests::replicas::{LONG, number};
 use eagledb_tests::resources::ControlGroup;
 use eagledb_tests::sketches::must;
-use eagledb_tests::{Client, Launch, Server, admin, binary, wait_for, wait_until};
+use eagledb_tests::{Client, Launch, Server, admin, wait_for, wait_until};
 
 fn logged_in(server: &Server) -> Client {
     let mut client = server.client();
@@ -102,7 +103,7 @@ fn the_harness_overrides_no_default_of_a_preset() {
 
 #[test]
 fn each_known_fault_names_a_test() {
-    let files = files_with_ending(&binary::workspace().join("tests/tests"), "rs");
+    let files = files_with_ending(&input("tests/tests"), "rs");
     for fault in Fault::all() {
         let (module, name) = fault.test.split_once("::").unwrap();
         let mut own = files

@@ -5,7 +5,6 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use eagledb_tests::binary::workspace;
 use eagledb_tests::routed::key_slot;
 use eagledb_tests::{Client, Cluster, KEYS_OF_ALL, Launch, Reply, tool, wait_until};
 use rustix::process::Signal;
@@ -375,11 +374,9 @@ fn count_in_transactions(mut client: Client, stop: &std::sync::atomic::AtomicBoo
 fn a_reshard_is_invisible_to_redis_py_and_redis_cli() {
     let cluster = Cluster::forwarding();
     let port = cluster.nodes[0].port().to_string();
-    let tests = workspace().join("tests");
     let time = Duration::from_secs(120);
     let python = eagledb_tests::libraries::python();
-    let script = tests
-        .join("cases/clients/plain_in_motion.py")
+    let script = eagledb_tests::libraries::script("plain_in_motion.py")
         .display()
         .to_string();
     std::thread::scope(|scope| {

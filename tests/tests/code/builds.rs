@@ -1,16 +1,17 @@
-//! The README's two commands share one build, which needs no OpenSSL.
+//! Builds can be shared: by the README's two commands, and by checkouts.
 
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use eagledb_tests::binary::workspace;
+use eagledb_tests::code::sources::sources;
+use eagledb_tests::inputs::checkout;
 
 /// The crates of a build, each with its features.
 fn crates(options: &str) -> BTreeSet<String> {
     let output = Command::new(env!("CARGO"))
         .args("tree --locked --prefix none --no-default-features --format {p}:{f}".split(' '))
         .args(options.split(' '))
-        .current_dir(workspace())
+        .current_dir(checkout())
         .output()
         .expect("cargo runs");
     assert!(output.status.success(), "{output:?}");
@@ -28,4 +29,16 @@ fn the_quick_server_and_the_tests_have_the_same_features() {
         "the feature `testing` in Cargo.toml lacks features of {built_twice:#?}"
     );
     assert!(!of_tests.iter().any(|line| line.starts_with("openssl-sys ")));
+}
+
+/// Such a path would hide an input from the runner. It would also be wrong in a build that `.ci/build_cache.py` has restored.
+#[test]
+fn no_program_has_the_path_of_its_checkout() {
+    let variable = ["CARGO_MANIFEST", "DIR"].join("_");
+    let mut files = sources();
+    files.retain(|file| std::fs::read_to_string(file).unwrap().contains(&variable));
+    assert!(
+        files.is_empty(),
+        "use `eagledb_tests::inputs` in place of {variable}: {files:?}"
+    );
 }

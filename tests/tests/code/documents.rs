@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use eagledb_tests::binary::workspace;
 use eagledb_tests::code::sources::{files_with_ending, sources};
+use eagledb_tests::inputs::checkout;
 use eagledb_tests::pages::{Mark, Page};
 
 /// Folders in which a path of a document may begin: crates and their sources are left out where the context names them.
@@ -30,7 +30,7 @@ const SUMMARY: &str = "eagle-server/docs/SUMMARY.md";
 #[test]
 fn links_between_documents_lead_somewhere() {
     let mut faults = Vec::new();
-    for document in files_with_ending(&workspace(), "md") {
+    for document in files_with_ending(&checkout(), "md") {
         for (file, anchor) in links(&document) {
             let fault = if !file.exists() {
                 "no such file"
@@ -49,7 +49,7 @@ fn links_between_documents_lead_somewhere() {
 /// The site has only the pages that its summary lists, so a link to any other document would break there.
 #[test]
 fn the_summary_lists_every_page_and_what_they_link_to() {
-    let summary = real(workspace().join(SUMMARY));
+    let summary = real(checkout().join(SUMMARY));
     let listed: BTreeSet<PathBuf> = links(&summary).into_iter().map(|link| link.0).collect();
     let pages = files_with_ending(summary.parent().expect("it is in a folder"), "md");
     let missing: BTreeSet<PathBuf> = listed
@@ -110,7 +110,7 @@ fn anchors(text: &str) -> BTreeSet<String> {
 
 #[test]
 fn documents_and_comments_name_files_that_exist() {
-    let documents = files_with_ending(&workspace(), "md");
+    let documents = files_with_ending(&checkout(), "md");
     let mut faults = BTreeSet::new();
     for file in documents.into_iter().chain(sources()) {
         let text = read(&file);
@@ -167,7 +167,7 @@ fn is_lost_module(name: &str) -> bool {
         .replace("::", "/");
     let first = path.split('/').next().unwrap_or_default();
     let bases = BASES.iter().filter(|base| base.contains("/src"));
-    let bases = bases.map(|base| workspace().join(base));
+    let bases = bases.map(|base| checkout().join(base));
     let bases: Vec<PathBuf> = bases.filter(|base| base.join(first).is_dir()).collect();
     let is_module = |path: PathBuf| path.is_dir() || path.with_extension("rs").is_file();
     // Several folders are called `tests`, in the sources and outside.
@@ -181,13 +181,13 @@ fn exists(file: &Path, name: &str) -> bool {
         .take(4)
         .map(Path::to_owned)
         .collect();
-    let bases = BASES.iter().map(|base| workspace().join(base));
+    let bases = BASES.iter().map(|base| checkout().join(base));
     bases.chain(beside).any(|base| base.join(name).exists())
 }
 
 #[test]
 fn each_command_of_the_manual_is_run_or_marked() {
-    let tests: String = files_with_ending(&workspace().join("tests/tests"), "rs")
+    let tests: String = files_with_ending(&checkout().join("tests/tests"), "rs")
         .iter()
         .map(|file| read(file))
         .collect();

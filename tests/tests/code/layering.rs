@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use eagledb_tests::binary::workspace;
 use eagledb_tests::code::layers::{CRATES, FLOORS, Floors, Layers};
 use eagledb_tests::code::sources::{
     code_of_line, crate_paths, cycle, imports_of, inner_imports_of, paths_behind, places_of,
     sources, words,
 };
+use eagledb_tests::inputs::checkout;
 use regex::bytes::Regex;
 
 const UNSAFE_FOLDERS: [&str; 5] = [
@@ -40,7 +40,7 @@ const FILE_LINES_MAX: usize = 800;
 /// The fuzzers are built seldom. As examples of their crates, they are compiled with every change.
 #[test]
 fn every_fuzz_target_is_an_example() {
-    for crate_dir in ["eagle-core", "eagle-server"].map(|name| workspace().join(name)) {
+    for crate_dir in ["eagle-core", "eagle-server"].map(|name| checkout().join(name)) {
         let manifest = std::fs::read_to_string(crate_dir.join("Cargo.toml")).unwrap();
         for target in std::fs::read_dir(crate_dir.join("fuzz/fuzz_targets")).unwrap() {
             let name = target.unwrap().file_name();
@@ -64,7 +64,7 @@ fn imports_point_down() {
             .enumerate()
             .flat_map(|(rank, modules)| modules.iter().map(move |module| (*module, rank)))
             .collect();
-        let imports = imports_of(&workspace().join(crate_dir).join("src"));
+        let imports = imports_of(&checkout().join(crate_dir).join("src"));
         for (module, targets) in &imports {
             let Some(from) = rank.get(module.as_str()) else {
                 faults.push(format!("{crate_dir}: module {module} has no layer"));
@@ -95,7 +95,7 @@ fn floors_import_those_below() {
     } in FLOORS
     {
         let rank = |name: &str| floors.iter().position(|floor| floor.contains(&name));
-        let dir = workspace().join(crate_dir).join("src").join(module);
+        let dir = checkout().join(crate_dir).join("src").join(module);
         let imports = inner_imports_of(&dir, module, upward);
         for (name, targets) in &imports {
             let Some(from) = rank(name) else {
@@ -117,7 +117,7 @@ fn floors_import_those_below() {
 
 #[test]
 fn unsafe_code_stays_in_its_folders() {
-    let allowed = UNSAFE_FOLDERS.map(|folder| workspace().join(folder));
+    let allowed = UNSAFE_FOLDERS.map(|folder| checkout().join(folder));
     let faults: Vec<String> = sources()
         .iter()
         .filter(|file| !allowed.iter().any(|folder| file.starts_with(folder)))
@@ -135,7 +135,7 @@ fn places_in_product(pattern: &str, exempt: &str) -> Vec<String> {
     let [pattern, exempt] = [pattern, exempt].map(|text| Regex::new(text).unwrap());
     let mut files = sources();
     files.retain(|file| {
-        let path = file.strip_prefix(workspace()).unwrap().to_string_lossy();
+        let path = file.strip_prefix(checkout()).unwrap().to_string_lossy();
         !path.contains("tests") && !exempt.is_match(path.as_bytes())
     });
     let places = |file: &PathBuf| places_of(file, |code| pattern.is_match(code.as_bytes()));
@@ -162,7 +162,7 @@ fn the_core_reads_no_clock_randomness_or_environment() {
         ("RandomState|getrandom|rand::", "keyspace/tags"),
         ("std::env|env::|getenv", "process/title"),
     ];
-    let core = workspace().join("eagle-core/src");
+    let core = checkout().join("eagle-core/src");
     for (pattern, exempt) in rules {
         let mut faults = places_in_product(pattern, exempt);
         faults.retain(|place| Path::new(place).starts_with(&core));
@@ -201,7 +201,7 @@ fn released_items_are_only_exported() {
 fn the_top_level_holds_only_what_the_map_names() {
     let listed = Command::new("git")
         .args(["ls-files", "-z"])
-        .current_dir(workspace())
+        .current_dir(checkout())
         .output();
     let tracked = listed.map(|output| output.stdout).unwrap_or_default();
     if tracked.is_empty() {
@@ -249,7 +249,7 @@ fn one_file_opens_connections() {
         "connect_timeout(",
         "Domain::",
     ];
-    let server = workspace().join("eagle-server");
+    let server = checkout().join("eagle-server");
     let opens = |code: &str| CALLS.iter().any(|call| code.contains(call));
     let files = sources();
     let found: Vec<&str> = files

@@ -3,3 +3,4 @@
 mod builds;
 mod documents;
 mod layering;
+mod runner;

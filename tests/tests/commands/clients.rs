@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use eagledb_tests::binary::workspace;
 use eagledb_tests::{Cluster, Kind, Launch, tool, wait_until};
 
 /// How long a program may run, or connections may take to come and go, on a busy machine.
@@ -10,11 +9,8 @@ const PATIENCE: Duration = Duration::from_secs(300);
 
 /// Runs one of the scripts in `tests/cases/clients` against a node.
 fn python(script: &str, port: u16) {
-    let tests = workspace().join("tests");
     let line = [
-        tests
-            .join("cases/clients")
-            .join(script)
+        eagledb_tests::libraries::script(script)
             .display()
             .to_string(),
         port.to_string(),

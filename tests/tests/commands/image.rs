@@ -5,7 +5,8 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::time::Duration;
 
-use eagledb_tests::binary::{self, workspace};
+use eagledb_tests::binary;
+use eagledb_tests::inputs::input;
 use eagledb_tests::{Launch, tool};
 use tempfile::TempDir;
 
@@ -30,7 +31,7 @@ impl Image {
 
     /// The value of a directive in a server that the entry point starts by `words`, and then the test's own options.
     fn value(&self, variables: &[&str], words: &[&str], file: &str, directive: &str) -> String {
-        let docker = workspace().join("docker");
+        let docker = input("docker");
         let dockerfile = fs::read_to_string(docker.join("Dockerfile")).unwrap();
         let set = dockerfile
             .lines()
@@ -74,7 +75,7 @@ fn extra_flags_of_valkey_come_last() {
 #[test]
 fn the_client_of_valkey_takes_its_password() {
     let server = Launch::eagledb().option("requirepass", "word").start();
-    let client = workspace().join("docker/valkey-cli.sh");
+    let client = input("docker/valkey-cli.sh");
     let port = server.port().to_string();
     let line = [
         "VALKEYCLI_AUTH=word",

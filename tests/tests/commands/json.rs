@@ -1,6 +1,6 @@
 //! The commands for JSON documents: replies, sizes, and the features that every type has.
 
-use eagledb_tests::binary::workspace;
+use eagledb_tests::inputs::input;
 use eagledb_tests::json::{RECORD, records};
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::{Client, Launch, Reply, preset};
@@ -25,7 +25,7 @@ fn replay(dialect: &str) {
     let server = Launch::eagledb().option("dialect", dialect).start();
     let mut client = server.client();
     call(&mut client, "SET text plain").ok();
-    let path = workspace().join("tests/cases/json").join(dialect);
+    let path = input("tests/cases/json").join(dialect);
     let cases = std::fs::read_to_string(path).expect("the cases are there");
     assert!(cases.lines().count() > 300);
     for line in cases.lines() {

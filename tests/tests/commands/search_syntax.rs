@@ -1,6 +1,6 @@
 //! The query language, through a server.
 
-use eagledb_tests::binary::workspace;
+use eagledb_tests::inputs::input;
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::{Launch, Reply, preset};
 
@@ -10,7 +10,7 @@ use eagledb_tests::{Launch, Reply, preset};
 fn queries_find_the_keys_that_redis_finds() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
-    let cases = std::fs::read_to_string(workspace().join("tests/cases/search-queries")).unwrap();
+    let cases = std::fs::read_to_string(input("tests/cases/search-queries")).unwrap();
     assert!(cases.lines().count() > 300);
     for line in cases.lines() {
         let words: Vec<String> = serde_json::from_str(line).unwrap();

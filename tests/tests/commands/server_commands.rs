@@ -504,7 +504,7 @@ fn info_and_the_command_line_name_the_version_and_the_commit() {
         server.client().info("eagledb_version"),
         env!("CARGO_PKG_VERSION")
     );
-    let is_checkout = eagledb_tests::binary::workspace().join(".git").exists();
+    let is_checkout = eagledb_tests::inputs::input(".git").exists();
     assert!(
         commit.len() == 8 && (commit != "00000000" || !is_checkout),
         "{commit}"

@@ -1,6 +1,6 @@
 //! The commands for filters and sketches: replies, sizes, and the features that every type has.
 
-use eagledb_tests::binary::workspace;
+use eagledb_tests::inputs::input;
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::sketches::{fill, must, numbers};
 use eagledb_tests::{Client, Launch, Reply, preset};
@@ -19,8 +19,8 @@ fn assert_replies(client: &mut Client, cases: &[(&str, &str)]) {
 fn replies_are_those_of_redisbloom() {
     let server = Launch::eagledb().option("dialect", "redis-8.0").start();
     let mut client = server.client();
-    let cases = std::fs::read_to_string(workspace().join("tests/cases/sketches"))
-        .expect("the cases are there");
+    let cases =
+        std::fs::read_to_string(input("tests/cases/sketches")).expect("the cases are there");
     assert!(cases.lines().count() > 1000);
     let bytes = |text: &String| text.chars().map(|byte| byte as u8).collect::<Vec<_>>();
     for line in cases.lines() {

@@ -1,6 +1,6 @@
 //! The commands for time series: replies, the index of labels, and rules across slots.
 
-use eagledb_tests::binary::workspace;
+use eagledb_tests::inputs::input;
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::sketches::must;
 use eagledb_tests::{Client, Launch, Reply, preset};
@@ -19,8 +19,8 @@ fn run(client: &mut Client, lines: &str) -> String {
 fn replies_are_those_of_redistimeseries() {
     let server = Launch::eagledb().option("dialect", "redis-8.0").start();
     let mut client = server.client();
-    let cases = std::fs::read_to_string(workspace().join("tests/cases/time_series"))
-        .expect("the cases are there");
+    let cases =
+        std::fs::read_to_string(input("tests/cases/time_series")).expect("the cases are there");
     assert!(cases.lines().count() > 1000);
     for line in cases.lines() {
         let (protocol, request, reply): (u8, Vec<String>, String) =

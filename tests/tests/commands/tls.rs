@@ -4,7 +4,6 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use eagledb_tests::binary::workspace;
 use eagledb_tests::port::Port;
 use eagledb_tests::replicas::{assert_same, fill, follow, generate, number};
 use eagledb_tests::{Certificates, Client, Launch, Server, memory, monitoring, tool, wait_until};
@@ -410,10 +409,8 @@ fn idle_clients_cost_little_more_than_plain_ones() {
 fn redis_cli_and_redis_py_verify_the_server() {
     let (certificates, others) = (Certificates::make(), Certificates::make());
     let mut server = Launch::eagledb().tls(&certificates).start();
-    let tests = workspace().join("tests");
     let line = [
-        tests
-            .join("cases/clients/encrypted.py")
+        eagledb_tests::libraries::script("encrypted.py")
             .display()
             .to_string(),
         server.port().to_string(),

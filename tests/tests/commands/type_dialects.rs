@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use eagledb_tests::binary::workspace;
+use eagledb_tests::inputs::input;
 use eagledb_tests::{Client, Launch, Reply, wait_until};
 
 const DIALECTS: [&str; 3] = ["redis-7.0", "redis-8.0", "valkey-9.1"];
@@ -20,7 +20,7 @@ fn shown(reply: &Reply) -> String {
 
 #[test]
 fn each_dialect_replies_as_its_server() {
-    let path = workspace().join("tests/tests/commands/type_dialects.txt");
+    let path = input("tests/tests/commands/type_dialects.txt");
     let text = std::fs::read_to_string(path).expect("the cases are readable");
     let mut differences = Vec::new();
     for (column, dialect) in DIALECTS.into_iter().enumerate() {

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use eagledb_tests::binary::workspace;
+use eagledb_tests::inputs::input;
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::sketches::must;
 use eagledb_tests::vector_sets::{
@@ -25,8 +25,8 @@ fn replies_are_those_of_redis() {
     };
     let servers = [Launch::eagledb().start(), redis.start()];
     let mut clients = servers.each_ref().map(|server| server.client());
-    let cases = std::fs::read_to_string(workspace().join("tests/cases/vector_sets"))
-        .expect("the cases are there");
+    let cases =
+        std::fs::read_to_string(input("tests/cases/vector_sets")).expect("the cases are there");
     for protocol in [2, 3] {
         for client in &mut clients {
             run(client, [format!("HELLO {protocol}"), "FLUSHALL".into()]);

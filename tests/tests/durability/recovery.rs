@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use eagledb_tests::admin::{self, Running};
 use eagledb_tests::archives::text;
-use eagledb_tests::binary::workspace;
 use eagledb_tests::disk::Disk;
 use eagledb_tests::filling::{call, for_each};
+use eagledb_tests::inputs::input;
 use eagledb_tests::replicas::{digest, follow, wait_online};
 use eagledb_tests::resources::{ControlGroup, allow_descriptors, allow_threads, limitable};
 use eagledb_tests::{Client, Cluster, Launch, Reply, Server, wait_for, wants_all};
@@ -434,7 +434,7 @@ fn recovers_from(shortage: Shortage) {
     {
         return;
     }
-    let duties = std::fs::read_to_string(workspace().join("tests/cases/duties")).unwrap();
+    let duties = std::fs::read_to_string(input("tests/cases/duties")).unwrap();
     let (cases, failed) = (Mutex::new(cases(&duties, shortage)), Mutex::new(Vec::new()));
     let next = || cases.lock().unwrap().pop();
     let work = || {

@@ -117,7 +117,6 @@ mod tests {
     use crate::command::request::spec::Traits;
     use crate::command::request::table::{Entry, table};
     use std::fmt::Write;
-    use std::path::Path;
 
     /// The text of the document for each kind, in its order.
     const KINDS: &[(&str, &str)] = &[
@@ -261,14 +260,14 @@ mod tests {
 
     #[test]
     fn the_document_says_what_the_table_says() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/forwarding.md");
-        let found = eagledb_tests::pages::Page("forwarding.md").text();
+        let page = eagledb_tests::pages::Page("forwarding.md");
+        let found = page.text();
         let (prose, _) = found
             .split_once(BEGIN)
             .expect("the mark of the written part");
         let due = format!("{prose}{}", tables());
         if std::env::var_os("EAGLEDB_WRITE").is_some() {
-            std::fs::write(&path, &due).unwrap();
+            std::fs::write(page.path(), &due).unwrap();
         } else {
             assert!(
                 found == due,

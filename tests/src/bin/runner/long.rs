@@ -1,21 +1,15 @@
-//! The list of long tests, which decides the quick set and the order of a run. The list's head describes its lines.
+//! The list of long tests, which decides the quick set. The list's head describes its lines.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const PATH: &str = "tests/cases/long-tests";
 
-/// By program, and then by the name of a test, or of a module with `::` at its end.
-pub struct LongTests(BTreeMap<String, BTreeMap<String, Listed>>);
-
-struct Listed {
-    seconds: u32,
-    is_quick: bool,
-}
+/// Whether a listed test is in the quick set: by program, and then by the name of a test, or of a module with `::` at its end.
+pub struct LongTests(BTreeMap<String, BTreeMap<String, bool>>);
 
 impl LongTests {
     pub fn read() -> LongTests {
-        let path = eagledb_tests::binary::workspace().join(PATH);
-        LongTests::parse(&std::fs::read_to_string(path).expect("the list is readable"))
+        LongTests::parse(&std::fs::read_to_string(PATH).expect("the list is readable"))
     }
 
     fn parse(text: &str) -> LongTests {
@@ -25,22 +19,21 @@ impl LongTests {
             .filter(|line| !line.is_empty() && !line.starts_with('#'))
         {
             let words: Vec<&str> = line.split_whitespace().collect();
-            let [mark @ ("+" | "-"), seconds, program, name] = words[..] else {
+            let [mark @ ("+" | "-"), program, name] = words[..] else {
                 panic!("{PATH} has a wrong line: {line}");
             };
-            let listed = Listed {
-                seconds: seconds.parse().expect("whole seconds"),
-                is_quick: mark == "+",
-            };
             let of_program = list.0.entry(program.to_owned()).or_default();
-            of_program.insert(name.to_owned(), listed);
+            of_program.insert(name.to_owned(), mark == "+");
         }
         list
     }
 
-    fn find(&self, program: &str, test: &str) -> Option<&Listed> {
+    fn find(&self, program: &str, test: &str) -> Option<bool> {
         let listed = self.0.get(program)?;
-        listed.get(test).or_else(|| listed.get(module_of(test)))
+        listed
+            .get(test)
+            .or_else(|| listed.get(module_of(test)))
+            .copied()
     }
 
     /// The quick set: the tests with a `+`, and in each other module the first test that is not listed.
@@ -60,12 +53,7 @@ impl LongTests {
 
     /// Whether the test may be in the quick set.
     fn is_quick(&self, program: &str, test: &str) -> bool {
-        self.find(program, test)
-            .is_none_or(|listed| listed.is_quick)
-    }
-
-    pub fn seconds(&self, program: &str, test: &str) -> u32 {
-        self.find(program, test).map_or(0, |listed| listed.seconds)
+        self.find(program, test).unwrap_or(true)
     }
 
     /// The lines that name no test, and the modules that have lost their last quick test without a line of their own.
@@ -102,26 +90,25 @@ mod tests {
 
     #[test]
     fn the_quick_set_has_one_test_of_each_module() {
-        let list = LongTests::parse("- 9 p a::1\n+ 7 p b::2\n- 9 p c::\n");
+        let list = LongTests::parse("- p a::1\n+ p b::2\n- p c::\n");
         let tests = ["a::1", "a::2", "a::3", "b::1", "b::2", "c::1"].map(str::to_owned);
         assert_eq!(list.quick_set("p", &tests), ["a::2", "b::2"].into());
     }
 
     #[test]
     fn a_test_is_quick_unless_it_or_its_module_is_left_out() {
-        let list = LongTests::parse("# head\n- 9 p a::slow\n\n- 5 p b::\n+ 7 p b::kept\n");
+        let list = LongTests::parse("# head\n- p a::slow\n\n- p b::\n+ p b::kept\n");
         let tests = ["a::slow", "a::slower", "b::any", "b::kept"];
         assert_eq!(
             tests.map(|test| list.is_quick("p", test)),
             [false, true, false, true]
         );
-        assert_eq!(tests.map(|test| list.seconds("p", test)), [9, 0, 5, 7]);
         assert!(list.is_quick("other", "a::slow"));
     }
 
     #[test]
     fn stale_lines_and_modules_without_a_quick_test_are_faults() {
-        let list = LongTests::parse("- 9 p a::only\n- 9 p b::\n- 9 p c::gone\n");
+        let list = LongTests::parse("- p a::only\n- p b::\n- p c::gone\n");
         let tests = ["a::only", "b::only", "c::new"].map(str::to_owned);
         assert_eq!(
             list.faults("p", &tests),

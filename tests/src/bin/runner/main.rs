@@ -1,241 +1,122 @@
-//! Runs the Rust tests for `tests/run.sh`, each in a process of its own.
+//! Runs the jobs of `tests/run.sh` from one queue: Rust tests, files of Redis's suites, and checks such as the lints.
 //!
-//! Unlike `cargo test`, it measures each test together with its servers, starts the long ones first, repeats only timeouts, and
-//! leaves out the tests that have passed on the same inputs.
+//! Unlike `cargo test`, it gives each test a process of its own, measures the test together with its servers, keeps the machine
+//! busy without overloading it, repeats only timeouts, and leaves out the jobs that have passed on the same inputs.
 //!
 //! ```text
-//! runner quick|all LANES REPORT INPUTS MANUAL <MESSAGES
-//! runner repeat LANES REPORT INPUTS MANUAL TIMES PATTERN <MESSAGES
-//!   LANES     the number of tests that run at the same time
-//!   REPORT    the directory whose files `counts`, `times`, `notes` and `failures` get the results
-//!   INPUTS    a digest of all that the tests depend on, apart from their own programs and the manual
-//!   MANUAL    a digest of the manual
-//!   MESSAGES  the output of `cargo test --no-run --message-format json`
+//! runner quick|all LANES REPORT SETTINGS <JOBS
+//! runner repeat LANES REPORT SETTINGS TIMES PATTERN <JOBS
+//!   LANES     the largest number of jobs that run at the same time
+//!   REPORT    the directory for the results
+//!   SETTINGS  a digest of the environment. A pass counts only under the same settings
 //!   TIMES     how often each test runs. Earlier passes do not count, and a timeout is final
 //!   PATTERN   a regular expression for a part of the tests' names
+//!   JOBS      lines of two fields with a tab between them:
+//!               PHASE   a message of `cargo test --no-run --message-format json`, or the words of a command
+//!               server  a file that the server under test is made of
 //! ```
+//!
+//! It must start in the root of the checkout.
 #![forbid(unsafe_code)]
 
+mod costs;
+mod digests;
+mod job;
 mod long;
+mod modules;
 mod outcome;
+mod passed;
+mod plan;
 mod program;
-mod repeatable;
+mod queue;
+mod report;
+mod supervisor;
 
-use std::cmp::Reverse;
-use std::fs::OpenOptions;
-use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Mutex;
 
-use long::LongTests;
+use digests::Digests;
+use job::Job;
 use outcome::Verdict;
-use program::Program;
-use regex::Regex;
-use repeatable::Repeatable;
-
-/// The exit code if no test has passed or failed, but some had passed on the same inputs.
-const UNCHANGED: u8 = 76;
-/// The exit code if no test has passed or failed, now or earlier.
-const SKIPPED: u8 = 77;
-
-/// The tests that a run takes.
-enum Set {
-    Quick,
-    All,
-    Repeat { times: usize, pattern: Regex },
-}
-
-#[derive(Clone, Copy)]
-struct Test<'a> {
-    program: &'a Program,
-    name: &'a str,
-    /// Whether it runs once more after a timeout.
-    is_repeatable: bool,
-}
-
-/// The results of a run, which several runners add to.
-struct Report(PathBuf);
+use passed::Passed;
+use plan::{Plan, Set};
+use report::{Moment, Report};
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [set, lanes, report, inputs, manual, rest @ ..] = &arguments[..] else {
-        panic!(
-            "usage: runner quick|all|repeat LANES REPORT INPUTS MANUAL [TIMES PATTERN] <MESSAGES"
-        );
+    if let Some(code) = supervisor::run_if_asked(&arguments) {
+        return code;
+    }
+    let [set, lanes, folder, settings, rest @ ..] = &arguments[..] else {
+        panic!("usage: runner quick|all|repeat LANES REPORT SETTINGS [TIMES PATTERN] <JOBS");
     };
     let set = Set::parse(set, rest);
     let lanes = lanes.parse().expect("a number of lanes above 0");
-    let report = Report(report.into());
-    let messages = std::io::read_to_string(std::io::stdin()).expect("cargo prints UTF-8");
-    let programs = Program::all_in(&messages, inputs, manual);
-    assert!(!programs.is_empty(), "cargo has built no test program");
+    let folder = PathBuf::from(folder);
+    let lines = std::io::read_to_string(std::io::stdin()).expect("the jobs are UTF-8");
 
-    let (long, repeatable) = (LongTests::read(), Repeatable::read());
-    let (mut has_failed, mut has_unchanged) = (false, false);
-    let mut tests = Vec::new();
-    for program in &programs {
-        for (list, faults) in [
-            (long::PATH, long.faults(&program.name, &program.tests)),
-            (
-                repeatable::PATH,
-                repeatable.faults(&program.name, &program.tests),
-            ),
-        ] {
-            // Only a build with OpenSSL has all listed tests.
-            for fault in faults.iter().filter(|_| cfg!(feature = "openssl")) {
-                report.add("failures", &format!("FAILED: {list}: {fault}"));
-                has_failed = true;
-            }
-        }
-        let quick = long.quick_set(&program.name, &program.tests);
-        for name in &program.tests {
-            let test = |is_repeatable| Test {
-                program,
-                name,
-                is_repeatable,
-            };
-            match &set {
-                Set::Repeat { pattern, .. } if pattern.is_match(name) => tests.push(test(false)),
-                Set::Repeat { .. } => {}
-                _ if program.has_passed(name) => {
-                    report.add("counts", "unchanged");
-                    has_unchanged = true;
-                }
-                Set::Quick if !quick.contains(name.as_str()) => report.add("counts", "long"),
-                _ => tests.push(test(repeatable.contains(&program.name, name))),
-            }
-        }
-    }
-    tests.sort_by_key(|test| Reverse(long.seconds(&test.program.name, test.name)));
-    if let Set::Repeat { times, .. } = set {
-        tests = tests.repeat(times);
-    }
-
-    let mut verdicts = in_lanes(lanes, &tests, |test| test.run(&report, test.is_repeatable));
-    has_failed |= has_any(&verdicts, Verdict::Failed);
-    for (test, verdict) in &mut verdicts {
-        if *verdict == Verdict::TimedOut {
-            *verdict = test.run_after_timeout(&report, has_failed);
-            has_failed |= *verdict == Verdict::Failed;
-        }
-    }
-    if has_failed {
-        ExitCode::FAILURE
-    } else if has_any(&verdicts, Verdict::Passed) {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::from(if has_unchanged { UNCHANGED } else { SKIPPED })
-    }
-}
-
-fn has_any(verdicts: &[(&Test<'_>, Verdict)], wanted: Verdict) -> bool {
-    verdicts.iter().any(|(_, verdict)| *verdict == wanted)
-}
-
-impl Set {
-    fn parse(name: &str, arguments: &[String]) -> Set {
-        match (name, arguments) {
-            ("quick", []) => Set::Quick,
-            ("all", []) => Set::All,
-            ("repeat", [times, pattern]) => Set::Repeat {
-                times: times.parse().expect("a number of runs"),
-                pattern: Regex::new(pattern).expect("a regular expression"),
-            },
-            _ => panic!("no set of tests: {name} {arguments:?}"),
-        }
-    }
-}
-
-/// Starts the tests in their order, `lanes` at a time.
-fn in_lanes<'a>(
-    lanes: std::num::NonZeroUsize,
-    tests: &'a [Test<'a>],
-    run: impl Fn(&Test<'_>) -> Verdict + Sync,
-) -> Vec<(&'a Test<'a>, Verdict)> {
-    let waiting = Mutex::new(tests.iter());
-    let lane = || -> Vec<_> {
-        let taken = std::iter::from_fn(|| waiting.lock().expect("no lane panics").next());
-        taken.map(|test| (test, run(test))).collect()
+    let report = Report::new(folder.clone());
+    let plan = Plan::read(&lines, &set, &report);
+    let digests = Digests::of_checkout(settings, &plan.server_files);
+    let run = Run {
+        passed: Passed::open(folder.join("passed"), digests),
+        is_repetition: matches!(set, Set::Repeat { .. }),
+        report,
     };
-    std::thread::scope(|scope| {
-        let lanes: Vec<_> = (0..lanes.get()).map(|_| scope.spawn(lane)).collect();
-        let ended = lanes
-            .into_iter()
-            .map(|lane| lane.join().expect("no lane panics"));
-        ended.flatten().collect()
-    })
+    let jobs: Vec<&Job> = (plan.jobs.iter()).filter(|job| run.needs(job)).collect();
+    let timed_out = queue::run(&jobs, lanes, |job, lane| {
+        run.once(job, lane, job.is_repeatable) == Verdict::TimedOut
+    });
+    for job in timed_out {
+        run.after_timeout(job);
+    }
+    run.report.finish();
+    ExitCode::from(u8::from(run.report.has_failed()))
 }
 
-impl Test<'_> {
-    /// Runs the test once more, unless the run has failed anyway.
-    fn run_after_timeout(&self, report: &Report, has_run_failed: bool) -> Verdict {
-        if has_run_failed {
-            report.add(
-                "notes",
-                &format!("[timed out, and not repeated] {}", self.name),
-            );
-            report.add("counts", "failed");
-            return Verdict::Failed;
-        }
-        let verdict = self.run(report, false);
-        if verdict != Verdict::Failed {
-            report.add("notes", &format!("[passed only by itself] {}", self.name));
-        }
-        verdict
-    }
-
-    /// Runs the test once, and reports the result.
-    fn run(&self, report: &Report, may_repeat: bool) -> Verdict {
-        let run = self.program.run(self.name);
-        let outcome = outcome::Outcome::read(self.name, &run.output, run.status);
-        let title = format!("{} {}", self.program.name, self.name);
-        report.add(
-            "times",
-            &format!("{:7.1} {:7.1}  {title}", run.wall_s, run.cpu_s),
-        );
-        for line in outcome.skips() {
-            report.add("notes", line);
-        }
-        let verdict = match outcome.verdict() {
-            Verdict::TimedOut if !may_repeat => Verdict::Failed,
-            verdict => verdict,
-        };
-        match verdict {
-            Verdict::Passed => {
-                println!("ok {:5.1} s  {title}", run.wall_s);
-                self.program.note_passed(self.name, &run.output);
-                report.add("counts", "passed");
-            }
-            Verdict::Skipped => report.add("counts", "skipped"),
-            Verdict::OtherPatch => {
-                println!("DIFFERS    {title}\n{}", run.output);
-                report.add(
-                    "notes",
-                    &format!("[differs from another patch release] {title}"),
-                );
-                report.add("counts", "skipped");
-            }
-            Verdict::TimedOut => println!("TIMED OUT  {title}\n{}", run.output),
-            Verdict::Failed => {
-                println!("FAILED     {title}\n{}", run.output);
-                report.add("failures", &format!("FAILED: {title}{}", outcome.summary()));
-                report.add("counts", "failed");
-            }
-        }
-        verdict
-    }
+/// Runs single jobs, and records their results.
+struct Run {
+    passed: Passed,
+    report: Report,
+    is_repetition: bool,
 }
 
-impl Report {
-    fn add(&self, file: &str, line: &str) {
-        append(&self.0.join(file), line);
+impl Run {
+    fn needs(&self, job: &Job) -> bool {
+        let is_unchanged = !self.is_repetition && self.passed.has(&job.title, job.digest);
+        if is_unchanged {
+            self.report.count_unchanged(job);
+        }
+        !is_unchanged
     }
-}
 
-/// Appends a line by one write, so that the lines of other threads and processes stay apart.
-fn append(path: &Path, line: &str) {
-    let file = OpenOptions::new().create(true).append(true).open(path);
-    file.and_then(|mut file| file.write_all(format!("{line}\n").as_bytes()))
-        .unwrap_or_else(|error| panic!("cannot write {}: {error}", path.display()));
+    /// Runs the job once more, unless the run has failed anyway.
+    fn after_timeout(&self, job: &Job) {
+        let title = &job.title;
+        if self.report.has_failed() {
+            self.report
+                .note(&format!("[timed out, and not repeated] {title}"));
+            self.report.count_failed(job);
+        } else if self.once(job, 0, false) != Verdict::Failed {
+            self.report
+                .note(&format!("[passed only by itself] {title}"));
+        }
+    }
+
+    fn once(&self, job: &Job, lane: usize, may_repeat: bool) -> Verdict {
+        let start = Moment::now();
+        let ended = job.run(lane);
+        let mut judged = job.judge(&ended);
+        if judged.verdict == Verdict::TimedOut && !may_repeat {
+            judged.verdict = Verdict::Failed;
+        }
+        self.report.add(job, start, &ended, &judged);
+        match judged.verdict {
+            // A later run must not count the passes of a job that has also failed.
+            Verdict::Passed if self.is_repetition => {}
+            Verdict::Passed => self.passed.add(&job.title, job.digest, &ended.output),
+            _ => self.passed.remove(&job.title),
+        }
+        judged.verdict
+    }
 }

@@ -4,7 +4,7 @@
 
 use std::process::ExitStatus;
 
-use eagledb_tests::{crash, peers, skip, timeout};
+use eagledb_tests::{crash, peers, preset, skip, timeout};
 
 /// The exit code of a test program in which a test has panicked.
 const PANICKED: i32 = 101;
@@ -111,10 +111,17 @@ impl<'a> Outcome<'a> {
     }
 
     /// The lines that name skipped checks.
-    pub fn skips(&self) -> impl Iterator<Item = &str> {
+    fn skips(&self) -> impl Iterator<Item = &str> {
         self.output
             .iter()
             .filter_map(|line| Some(&line[line.find(skip::MARK)?..]))
+    }
+
+    /// The lines that the end of the run repeats: skipped checks, and known faults under a preset.
+    pub fn notes(&self) -> impl Iterator<Item = &str> {
+        let lines = self.output.iter();
+        let faults = lines.filter_map(|line| Some(&line[line.find(preset::FAULT_MARK)?..]));
+        self.skips().chain(faults)
     }
 
     /// The cause of a failure, without backtraces and the logs of servers. Each line begins with a line break.
@@ -181,7 +188,7 @@ fn without_logs(mut output: Vec<&str>) -> Vec<&str> {
 }
 
 /// The first and the last of the lines that are not empty, indented. A comparison names its difference at the end.
-fn excerpt(lines: &[&str], lines_max: usize) -> String {
+pub fn excerpt(lines: &[&str], lines_max: usize) -> String {
     let mut lines = lines.to_vec();
     lines.retain(|line| !line.trim().is_empty());
     if lines.len() > lines_max {

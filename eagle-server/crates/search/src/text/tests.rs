@@ -67,8 +67,7 @@ fn the_forms_of_a_tagalog_word_have_its_root() {
 
 #[test]
 fn the_tables_have_the_versions_that_indexes_record() {
-    let lock = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../Cargo.lock");
-    let lock = std::fs::read_to_string(lock).unwrap();
+    let lock = include_str!("../../../../../Cargo.lock");
     for table in [FIRST_STEMMERS, MORE_STEMMERS, CHINESE_WORDS] {
         let (name, version) = table.split_once(' ').unwrap();
         assert!(

@@ -1,13 +1,15 @@
-//! The list of tests that may run once more after a timeout. The list's head describes its lines.
+//! The lists that give whole modules of tests a property. The head of each list describes its lines.
 
-pub const PATH: &str = "tests/cases/repeatable-tests";
+/// The tests that may run once more after a timeout.
+pub const REPEATABLE: &str = "tests/cases/repeatable-tests";
+/// The integration tests that run with low priority.
+pub const COMPUTING: &str = "tests/cases/computing-tests";
 
-pub struct Repeatable(String);
+pub struct Modules(String);
 
-impl Repeatable {
-    pub fn read() -> Repeatable {
-        let path = eagledb_tests::binary::workspace().join(PATH);
-        Repeatable(std::fs::read_to_string(path).expect("the list is readable"))
+impl Modules {
+    pub fn read(path: &str) -> Modules {
+        Modules(std::fs::read_to_string(path).expect("the list is readable"))
     }
 
     pub fn contains(&self, program: &str, test: &str) -> bool {
@@ -39,8 +41,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_listed_modules_of_a_program_are_repeatable() {
-        let list = Repeatable("# p c\np a b\nq c\np d\n".to_owned());
+    fn a_list_contains_only_the_named_modules_of_a_program() {
+        let list = Modules("# p c\np a b\nq c\np d\n".to_owned());
         let tests = ["a::x", "b::y::x", "d::x", "c::x", "ab::x"];
         assert_eq!(
             tests.map(|test| list.contains("p", test)),
@@ -50,7 +52,7 @@ mod tests {
 
     #[test]
     fn a_module_without_tests_is_a_fault() {
-        let list = Repeatable("p a gone\n".to_owned());
+        let list = Modules("p a gone\n".to_owned());
         assert_eq!(list.faults("p", &["a::x".to_owned()]), ["p has no gone"]);
     }
 }

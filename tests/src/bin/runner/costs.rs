@@ -1,0 +1,76 @@
+//! The recorded times of the jobs. The queue starts the longest first, and admits each by its share of a core.
+
+use std::collections::HashMap;
+use std::fmt;
+
+/// `tests/run.sh record` writes it.
+const PATH: &str = "tests/cases/times";
+
+/// A job that is not listed is short or new. Most short ones start a server, and then wait for little.
+const UNLISTED: Cost = Cost {
+    wall_s: 1.0,
+    cpu_s: 0.5,
+};
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Cost {
+    pub wall_s: f64,
+    pub cpu_s: f64,
+}
+
+impl Cost {
+    /// The part of a core that the job uses on average.
+    pub fn share(self) -> f64 {
+        self.cpu_s / self.wall_s
+    }
+}
+
+/// The beginning of a line in the list, and in the report of a run.
+impl fmt::Display for Cost {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{:7.1} {:7.1}", self.wall_s, self.cpu_s)
+    }
+}
+
+/// By the title of the job.
+pub struct Costs(HashMap<String, Cost>);
+
+impl Costs {
+    pub fn read() -> Costs {
+        Costs::parse(&std::fs::read_to_string(PATH).expect("the list is readable"))
+    }
+
+    fn parse(text: &str) -> Costs {
+        let parse_line = |line: &str| {
+            let (wall_s, rest) = line.trim_start().split_once(' ')?;
+            let (cpu_s, title) = rest.trim_start().split_once(' ')?;
+            let (wall_s, cpu_s) = (wall_s.parse().ok()?, cpu_s.parse().ok()?);
+            (wall_s > 0.0).then(|| (title.trim().to_owned(), Cost { wall_s, cpu_s }))
+        };
+        let lines = text.lines().filter(|line| !line.starts_with('#'));
+        let costs = lines.map(|line| {
+            parse_line(line).unwrap_or_else(|| panic!("{PATH} has a wrong line: {line}"))
+        });
+        Costs(costs.collect())
+    }
+
+    pub fn of(&self, title: &str) -> Cost {
+        self.0.get(title).copied().unwrap_or(UNLISTED)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_of_a_report_is_a_line_of_the_list() {
+        let cost = Cost {
+            wall_s: 20.0,
+            cpu_s: 5.0,
+        };
+        let costs = Costs::parse(&format!("# head\n{cost}  p a::b\n"));
+        assert_eq!(costs.of("p a::b").share(), 0.25);
+        assert_eq!(costs.of("p a::new"), UNLISTED);
+    }
+}

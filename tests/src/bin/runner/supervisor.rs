@@ -1,0 +1,110 @@
+//! The parent process of one job. It sets the job's priority and time limit, and ends the processes that the job leaves behind.
+//!
+//! It adopts every orphan of the job, so its own processor time includes the servers that nobody has waited for.
+
+use std::ffi::OsString;
+use std::fs;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Child, Command, ExitCode, ExitStatus};
+use std::time::Duration;
+
+use rustix::process::{self, Pid, Signal, WaitId, WaitIdOptions, WaitOptions};
+
+use crate::job::Priority;
+
+/// The first argument of the runner as a supervisor.
+const ARGUMENT: &str = "supervise";
+/// At this niceness a job gets a tenth of the processor time of a normal one. So it is never stopped for long enough to miss a deadline.
+const LOW_NICENESS: i32 = 10;
+/// An exit code is this number plus the signal that has ended the job, as in a shell.
+const SIGNAL_BASE: i32 = 128;
+
+/// A command that runs `words` under a supervisor.
+pub fn command(priority: Priority, seconds_max: u64, words: &[OsString]) -> Command {
+    let niceness = match priority {
+        Priority::Normal => 0,
+        Priority::Low => LOW_NICENESS,
+    };
+    // A build may replace the runner's file during the run.
+    let mut command = Command::new("/proc/self/exe");
+    command.args([ARGUMENT, &niceness.to_string(), &seconds_max.to_string()]);
+    command.args(words);
+    command
+}
+
+/// Waits for a supervisor. Returns the status of its job, and the processor seconds of all the job's processes.
+pub fn wait(mut supervisor: Child) -> (ExitStatus, f64) {
+    let pid = Pid::from_child(&supervisor);
+    // Until it is reaped, an ended process keeps its file in /proc.
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+    process::waitid(WaitId::Pid(pid), options).expect("own child");
+    // The fields utime, stime, cutime and cstime of proc_pid_stat(5).
+    let ticks: i64 = stat(pid).into_iter().skip(11).take(4).sum();
+    let status = supervisor.wait().expect("own child");
+    let status = match status.code() {
+        Some(code) if code > SIGNAL_BASE => ExitStatus::from_raw(code - SIGNAL_BASE),
+        _ => status,
+    };
+    let cpu_s = ticks as f64 / rustix::param::clock_ticks_per_second() as f64;
+    (status, cpu_s)
+}
+
+/// Acts as the supervisor if these are the arguments of [`command`].
+pub fn run_if_asked(arguments: &[String]) -> Option<ExitCode> {
+    let [first, niceness, seconds_max, program, rest @ ..] = arguments else {
+        return None;
+    };
+    if first != ARGUMENT {
+        return None;
+    }
+    process::nice(niceness.parse().expect("a number")).expect("anybody may lower a priority");
+    process::set_child_subreaper(Some(process::getpid())).expect("Linux has subreapers");
+    let job = Command::new(program).args(rest).spawn();
+    let job = Pid::from_child(&job.unwrap_or_else(|error| panic!("{program}: {error}")));
+    let limit = Duration::from_secs(seconds_max.parse().expect("a number"));
+    std::thread::spawn(move || {
+        std::thread::sleep(limit);
+        eprintln!("The job is killed, as it has not ended in {limit:?}.");
+        let _ = process::kill_process(job, Signal::KILL);
+    });
+    let status = loop {
+        match process::wait(WaitOptions::empty()).expect("the job is a child") {
+            Some((pid, status)) if pid == job => break status,
+            _ => {}
+        }
+    };
+    end_orphans();
+    let by_signal = status.terminating_signal().map(|n| SIGNAL_BASE + n);
+    let code = status.exit_status().or(by_signal).expect("it has ended");
+    Some(ExitCode::from(code as u8))
+}
+
+/// Kills and reaps all children. The children of a killed one become children too.
+fn end_orphans() {
+    // The call fails when no child is left.
+    while let Ok(reaped) = process::wait(WaitOptions::NOHANG) {
+        if reaped.is_none() {
+            for child in children() {
+                let _ = process::kill_process(child, Signal::KILL);
+            }
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+}
+
+fn children() -> impl Iterator<Item = Pid> {
+    let own = i64::from(process::getpid().as_raw_pid());
+    let entries = fs::read_dir("/proc").expect("/proc is mounted").flatten();
+    let pids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
+    // The field ppid.
+    pids.filter(move |&pid| stat(pid).get(1) == Some(&own))
+}
+
+/// The fields of proc_pid_stat(5) from `state` on, with 0 for each that is no number. Empty if the process is gone.
+fn stat(pid: Pid) -> Vec<i64> {
+    let text = fs::read(format!("/proc/{pid}/stat")).unwrap_or_default();
+    let text = String::from_utf8_lossy(&text);
+    let fields = text.rsplit_once(") ").map_or("", |(_, fields)| fields);
+    let number = |field: &str| field.parse().unwrap_or(0);
+    fields.split_whitespace().map(number).collect()
+}

@@ -1,0 +1,87 @@
+//! The runner of `tests/run.sh` as a whole, on made-up scripts.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use eagledb_tests::inputs::checkout;
+use eagledb_tests::tool::{self, Finished};
+use tempfile::TempDir;
+
+/// A folder with scripts, and with the report of the runner.
+struct Folder(TempDir);
+
+impl Folder {
+    fn new() -> Folder {
+        Folder(TempDir::new().unwrap())
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap_or_default()
+    }
+
+    /// Runs each text as a job. It finds this folder in `$here`.
+    fn run(&self, scripts: &[&str]) -> Finished {
+        let here = self.0.path().to_str().unwrap();
+        let mut jobs = String::new();
+        for (number, text) in scripts.iter().enumerate() {
+            fs::write(
+                self.path(&number.to_string()),
+                format!("here={here}; {text}"),
+            )
+            .unwrap();
+            jobs += &format!("redis\tsh {here}/{number}\n");
+        }
+        // This program is in `deps`, below the folder of the runner.
+        let program = std::env::current_exe().unwrap();
+        let runner = program.ancestors().nth(2).unwrap().join("runner");
+        let chdir = format!("--chdir={}", checkout().display());
+        let line = [
+            &chdir,
+            runner.to_str().unwrap(),
+            "all",
+            "4",
+            here,
+            "settings",
+        ];
+        tool::run("env", &line, &jobs, Duration::from_secs(120))
+    }
+}
+
+#[test]
+fn no_process_outlasts_its_job() {
+    let folder = Folder::new();
+    folder.run(&["sleep 1000 & echo $! >$here/pid"]).success();
+    assert!(!Path::new("/proc").join(folder.read("pid").trim()).exists());
+}
+
+#[test]
+fn only_a_timeout_is_repeated_and_only_once() {
+    for (first, second, runs, has_passed) in
+        [(75, 0, 2, true), (75, 75, 2, false), (1, 0, 1, false)]
+    {
+        let folder = Folder::new();
+        let script = format!("echo >>$here/runs; mkdir $here/ran && exit {first}; exit {second}");
+        let finished = folder.run(&[&script]);
+        assert_eq!(finished.code == 0, has_passed, "{}", finished.text);
+        assert_eq!(folder.read("runs").len(), runs);
+        let notes = folder.read("notes");
+        assert_eq!(notes.contains("[passed only by itself]"), has_passed);
+    }
+}
+
+#[test]
+fn a_second_run_repeats_the_failed_and_the_skipped_jobs() {
+    let folder = Folder::new();
+    let scripts = ["true", "echo the cause; exit 1", "exit 77", "kill -9 $$"];
+    for _ in 0..2 {
+        folder.run(&scripts).failure();
+    }
+    // Passed, failed, skipped, unchanged and left out.
+    assert_eq!(folder.read("counts"), "1 2 1 0 0\n0 2 1 1 0\n");
+    assert!(folder.read("failures").contains("\n    the cause"));
+}
