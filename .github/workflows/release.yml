@@ -11,6 +11,9 @@ jobs:
   checks:
     uses: ./.github/workflows/ci.yml
 
+  nightly:
+    uses: ./.github/workflows/nightly.yml
+
   build:
     runs-on: ubuntu-latest
     timeout-minutes: 300
@@ -37,7 +40,7 @@ jobs:
 
   # A maintainer publishes the draft.
   draft:
-    needs: [checks, build]
+    needs: [checks, nightly, build]
     runs-on: ubuntu-latest
     timeout-minutes: 15
     permissions:
