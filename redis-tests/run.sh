@@ -100,7 +100,7 @@ jobs_of() {
 }
 
 list_jobs() {
-  local mode
+  local mode results=$PWD/.work/lanes/list.results
   # This job reports the cause. All others would try to fetch the suite again.
   prepare >&2 || { echo lists redis-7.0 && return; }
   for mode in lists "${modes[@]}"; do

@@ -218,6 +218,7 @@ merge_times() {
 # Jobs of less than two seconds are not listed.
 record() {
   local list=tests/cases/times head
+  [[ -s $report/latest-times ]] || { echo "No job has run in this checkout, so there are no times to record." >&2 && exit 1; }
   head=$(grep '^#' $list)
   merge_times $list "$report/latest-times"
   { echo "$head" && awk '$1 >= 2' "$report/merged"; } >$list
@@ -233,9 +234,16 @@ set=all
 repetition=()
 phases=("${checks[@]}" build code unit integration redis simulation)
 case ${1:-quick} in
-  quick | changed) set=quick phases=(code integration redis) ;;
-  all | one) ;;
-  record) record && exit ;;
+  quick | changed)
+    (($# <= 1)) || usage
+    set=quick phases=(code integration redis)
+    ;;
+  all) (($# == 1)) || usage ;;
+  one) ;;
+  record)
+    record
+    exit
+    ;;
   repeat)
     [[ $# -ge 3 && $2 =~ ^[1-9][0-9]*$ ]] || usage
     set=repeat repetition=("$2" "$3")
@@ -254,15 +262,15 @@ case ${1:-quick} in
 esac
 
 # Each choice has a build of its own. So a directory keeps the choice of `all`, which covers the other one.
-[[ ${1:-} != all && -z $given_binary && ! -e $report/has-openssl ]] || : "${EAGLEDB_OPENSSL:=yes}"
+[[ ${1:-} != all && -z $given_binary && ! -e $target/debug/has-openssl ]] || : "${EAGLEDB_OPENSSL:=yes}"
 export EAGLEDB_OPENSSL=${EAGLEDB_OPENSSL:-no}
 case $EAGLEDB_OPENSSL in
   yes) features=() && tests/setup.sh --check openssl ;;
   no) features=(--no-default-features --features testing) ;;
   *) usage ;;
 esac
-mkdir -p "$report"
-[[ ${1:-}-$EAGLEDB_OPENSSL != all-yes ]] || touch "$report/has-openssl"
+mkdir -p "$report" "$target/debug"
+[[ ${1:-}-$EAGLEDB_OPENSSL != all-yes ]] || touch "$target/debug/has-openssl"
 
 # /tmp may be in memory, and some tests need their pools on a disk. Some start servers as another user.
 TMPDIR=$(mktemp -d "${TMPDIR:-/var/tmp}/eagledb.XXXX")
@@ -274,7 +282,8 @@ if [[ ${1:-} == one ]]; then
   use_reference
   [[ -n $given_binary ]] || compiling build --workspace --bin eagledb --test code
   compiling test --workspace --no-fail-fast --test commands --test cluster --test durability -- \
-    --test-threads "${EAGLEDB_TEST_THREADS:-10}" "${@:2}"
+    --test-threads "${EAGLEDB_TEST_THREADS:-10}" "${@:2}" | tee "$TMPDIR/output"
+  grep -aqE '^running [1-9]|: test$' "$TMPDIR/output" || { echo "No test has '${2:-}' in its path." && exit 1; }
   exit
 fi
 
