@@ -25,7 +25,7 @@ make_tree() {
   sed -i '/test "maxmemory - is the memory limit honoured/a r config set maxmemory 0; r set first 1' "$tree/tests/unit/maxmemory.tcl"
 }
 
-# extend_suite TREE: appends waits.tcl and panics.tcl to the suite's own helpers, in place of what an earlier run has appended.
+# extend_suite TREE: appends waits.tcl, panics.tcl and checksums.tcl to the suite's own helpers, in place of what an earlier run has appended.
 extend_suite() {
   local pair file
   for pair in test:waits util:panics; do
@@ -33,6 +33,7 @@ extend_suite() {
     awk '/^# Appended to support/ { exit } { print }' "$file" | cat - "${pair#*:}.tcl" >"$file.new"
     mv "$file.new" "$file"
   done
+  cat checksums.tcl >>"$1/tests/support/util.tcl"
   # This call of the Lua debugger is outside of any test, so no list can skip it. Its error would end the file.
   sed -i '/^    r script debug sync$/d' "$1/tests/unit/scripting.tcl"
 }

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use eagledb_tests::damage::flip;
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::{Kind, Launch, Server, binary, tool, wait_until};
 
@@ -306,7 +307,7 @@ fn a_file_that_has_lost_its_end_takes_no_key_without_a_finding() {
 fn a_file_that_breaks_off_stays_until_a_new_base_is_complete() {
     let mut server = Launch::eagledb().option("appendonly", "yes").start();
     let mut client = server.client();
-    for line in ["SET a 1", "SET b 1", "WAITAOF 1 0 0"] {
+    for line in ["SET a 1", "WAITAOF 1 0 0", "SET b 1", "WAITAOF 1 0 0"] {
         client.call(&Vec::from_iter(line.split(' ')));
     }
     server.kill9();
@@ -348,4 +349,57 @@ fn an_empty_snapshot_is_refused_as_a_base_and_an_unlisted_file_is_kept() {
         fs::read(folder.join("appendonly.aof.1.incr.aof.behind-0")).unwrap(),
         writes
     );
+}
+
+#[test]
+fn a_changed_byte_is_refused_in_any_write() {
+    const LAST: &str = "appendonly.aof.2.incr.aof";
+    let launch = Launch::eagledb().option("appendonly", "yes");
+    let launch = launch.option("auto-aof-rewrite-percentage", "0");
+    let mut server = (launch
+        .option("aof-use-rdb-preamble", "no")
+        .option("pool-path", ""))
+    .start();
+    let (mut client, folder) = (server.client(), server.dir().join(FOLDER));
+    client.call(&["SET", "old", "in the base"]).ok();
+    client.call(&["BGREWRITEAOF"]);
+    wait_until("the rewrite", LONG, || {
+        folder.join(LAST).exists() && client.info("aof_rewrite_in_progress") == "0"
+    });
+    // The writer reads less than this from the log ring at once.
+    let long = "-".repeat(17 << 20) + "far behind";
+    client.call(&["SET", "long", &long]).ok();
+    client.call(&["SET", "balance", "100 euros"]).ok();
+    server.kill9();
+    for (name, text) in [
+        (LAST, "100 euros"),
+        (LAST, "far behind"),
+        ("appendonly.aof.2.base.aof", "in the base"),
+    ] {
+        let path = folder.join(name);
+        let at = memchr::memmem::find(&fs::read(&path).unwrap(), text.as_bytes());
+        flip(&path, at.unwrap() as u64);
+        server.spawn();
+        assert!(server.wait_ready_or_end().is_err(), "{text}");
+        let log = server.log_since_start();
+        assert!(log.contains("do not match their checksum"), "{log}");
+        flip(&path, at.unwrap() as u64);
+    }
+    assert_eq!(keys(&mut server), "balancelongold");
+}
+
+#[test]
+fn a_flushall_that_is_removed_from_the_end_is_undone() {
+    let mut server = Launch::eagledb().option("appendonly", "yes").start();
+    let requests = [vec!["SET", "a", "1"], vec!["FLUSHALL"]];
+    server.client().pipeline(&requests);
+    server.stop();
+    let path = server.dir().join(FOLDER).join("appendonly.aof.1.incr.aof");
+    let text = fs::read_to_string(&path).unwrap();
+    fs::write(&path, &text[..text.rfind('*').unwrap()]).unwrap();
+    server.start();
+    server.client().call(&["SET", "b", "1"]).ok();
+    server.stop();
+    fs::remove_file(server.dir().join("eagle.pool")).unwrap();
+    assert_eq!(keys(&mut server), "ab");
 }

@@ -36,7 +36,13 @@ fn ring(pool: &Path) -> Vec<Command> {
 fn commands(bytes: &[u8]) -> Vec<Command> {
     let mut input = bytes;
     let mut commands = Vec::new();
-    while let Ok(reply) = Reply::read(&mut input) {
+    loop {
+        while input.starts_with(b"#") {
+            input = &input[memchr::memchr(b'\n', input).expect("a line") + 1..];
+        }
+        let Ok(reply) = Reply::read(&mut input) else {
+            return commands;
+        };
         let words = reply.items().iter();
         commands.push(
             words
@@ -44,7 +50,6 @@ fn commands(bytes: &[u8]) -> Vec<Command> {
                 .collect(),
         );
     }
-    commands
 }
 
 fn shown(command: &Command) -> String {

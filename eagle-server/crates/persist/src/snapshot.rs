@@ -14,6 +14,7 @@ use super::lineage;
 use super::pace::Pace;
 use super::sink::Sink;
 use super::staged::Staged;
+use crate::aof::sum::Summing;
 use crate::extent::{self, Extent};
 use crate::indexes;
 use eagle_base::propagation::label;
@@ -165,6 +166,11 @@ pub(super) fn fill(
 ) -> io::Result<Draft> {
     let out = Staged::new(draft, incremental_fsync || keyspace.is_paging());
     let dir = path.parent().unwrap_or(Path::new("."));
+    if let Spelling::Requests { .. } = form.spelling {
+        let out = Summing::new(out);
+        let (out, _) = stream_in(dir, keyspace, form, progress, out, at_cut, |_| Ok(None))?;
+        return out.finish()?.finish();
+    }
     stream_in(dir, keyspace, form, progress, out, at_cut, |_| Ok(None))?
         .0
         .finish()

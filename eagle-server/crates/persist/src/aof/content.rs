@@ -1,7 +1,7 @@
 //! The checksum of all incremental files, which the pool keeps in [its note](super::written).
 //!
-//! The files themselves have [checksums](super::sum) only for long writes. This one covers every byte, so it can show that the files
-//! are fit to replace a damaged pool.
+//! The [checksums in the files](super::sum) show damage. This one also shows that no write is missing, so that the files are fit to
+//! replace a damaged pool.
 //!
 //! ```text
 //! bit 0       0, which tells the word from the hash of a manifest

@@ -7,9 +7,10 @@
 use super::content::Checksum;
 use super::growing::GrowingFile;
 use super::manifest::{AofPlace, BaseForm, Manifest, ManifestError};
+use super::read::HEAD_BYTES_MAX;
 use super::requests;
 use super::stamps::Stamps;
-use super::sum::Sum;
+use super::sum::{MARK, SECTOR_BYTES, Sum};
 use super::written::{ASIDE_BYTES_MAX, Ledger, Resume, StreamEnd, written_from};
 use crate::snapshot::Cut;
 use eagle_base::propagation::label;
@@ -17,10 +18,13 @@ use eagle_base::whole_file::{Draft, disk, sync_folder};
 use eagle_core::store::Keyspace;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+/// Up to this many bytes are written together with their checksum line.
+const COPIED_BYTES_MAX: usize = 1 << 20;
 
 /// Why bytes were not appended.
 #[derive(Debug)]
@@ -274,6 +278,11 @@ impl Files {
     pub fn append(&mut self, bytes: &[u8], ends_between: bool) -> Result<(), AppendError> {
         match Sum::of(bytes, self.synced).filter(|_| self.is_between) {
             None => self.write(&[], bytes, ends_between),
+            // Copying costs more than a second system call.
+            Some(sum) if bytes.len() > COPIED_BYTES_MAX => {
+                self.annotate(sum.to_line().as_bytes())?;
+                self.write(&[], bytes, ends_between)
+            }
             Some(sum) => {
                 let line = sum.to_line();
                 let bytes = [line.as_bytes(), bytes].concat();
@@ -493,6 +502,9 @@ fn create(place: &AofPlace, name: &OsStr, cut: &Cut) -> io::Result<(Arc<GrowingF
     if let Some(db) = label::selected(&cut.label) {
         requests::select(&mut head, db);
     }
+    if let Some(sum) = Sum::of(&head, 0) {
+        head.splice(..0, sum.to_line().into_bytes());
+    }
     // The first write is only a few bytes, so it succeeds or fails as a whole.
     if let Err(error) = disk::append(&file, &head) {
         let _ = disk::remove(&path);
@@ -550,6 +562,16 @@ pub(super) fn leave_base(
     Ok(())
 }
 
+/// Whether an incremental file has more than [`create`] writes.
+fn has_writes(path: &Path) -> io::Result<bool> {
+    let mut start = Vec::new();
+    File::open(path)?
+        .take(SECTOR_BYTES)
+        .read_to_end(&mut start)?;
+    let line_end = memchr::memchr(b'\n', &start).filter(|_| start.starts_with(MARK));
+    Ok((start.len() - line_end.map_or(0, |end| end + 1)) as u64 > HEAD_BYTES_MAX)
+}
+
 /// Removes the unfinished files of a killed process: temporary files, and files that had not entered the manifest yet.
 pub(super) fn remove_leftovers(place: &AofPlace) -> io::Result<()> {
     let manifest = read(place)?;
@@ -568,9 +590,7 @@ pub(super) fn remove_leftovers(place: &AofPlace) -> io::Result<()> {
         let entry = entry?;
         if is_left(&entry.file_name()) {
             // Writes follow the manifest, so this manifest has lost a line.
-            if entry.file_name() == coming[0][1]
-                && entry.metadata()?.len() > super::read::HEAD_BYTES_MAX
-            {
+            if entry.file_name() == coming[0][1] && has_writes(&entry.path())? {
                 let copy = super::tail::keep(&entry.path(), 0)?;
                 tracing::warn!(
                     "An append-only file is not in the manifest, and was not loaded. It is kept as {}",

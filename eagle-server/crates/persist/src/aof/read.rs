@@ -10,7 +10,7 @@
 
 use super::form::{Flaw, Scan, Scanner};
 use super::offset;
-use super::sum::{MARK, SECTOR_BYTES, SUMMED_BYTES_MAX, Sum};
+use super::sum::{MARK, SECTOR_BYTES, Sum, complete_len};
 use memchr::memmem;
 use std::io::{self, Read};
 
@@ -25,6 +25,9 @@ const REMARK_BYTES_MAX: usize = 1024;
 
 /// How far to search for further requests after an argument that seems to extend beyond the end of the file.
 const FOLLOWERS_BYTES_MAX: usize = 1 << 20;
+
+/// How far to search for a checksum line that says that damaged bytes were on disk.
+const SEARCH_BYTES_MAX: u64 = 64 << 20;
 
 /// Why there is no next request.
 #[derive(Debug)]
@@ -56,6 +59,8 @@ pub struct Requests<R> {
     /// Where the window begins in the file.
     window_at: u64,
     scanner: Scanner,
+    /// The bytes of the file up to the end of the present request, without `#` lines.
+    data_bytes: u64,
     /// If an argument of the previous request was not followed by CR LF: the position, and the flaw.
     odd_end: Option<(u64, Flaw)>,
     /// See [`offset::reached`].
@@ -82,6 +87,7 @@ impl<R: Read> Requests<R> {
             len: 0,
             window_at: position,
             scanner: Scanner::default(),
+            data_bytes: position,
             odd_end: None,
             offset: None,
             first_offset: None,
@@ -105,6 +111,7 @@ impl<R: Read> Requests<R> {
                         }
                         self.odd_end = self.broken();
                         self.len = len;
+                        self.data_bytes += len as u64;
                         self.offset = self.offset.map(|offset| offset + len as u64);
                         return Ok(true);
                     }
@@ -136,9 +143,12 @@ impl<R: Read> Requests<R> {
         // A `#` line has no zeros, so a line end after them belongs to something else.
         if rest[end] == 0 {
             let position = self.window_at + (self.at + end) as u64;
-            return Err(match self.was_synced(position + 1)? {
-                true => self.format()?,
-                false => Fault::Hole,
+            // A hole reaches the end of its sector.
+            let left = (SECTOR_BYTES - position % SECTOR_BYTES) as usize;
+            let is_empty = rest[end..].iter().take(left).all(|byte| *byte == 0);
+            return Err(match is_empty && !self.was_synced(position + 1)? {
+                true => Fault::Hole,
+                false => self.format()?,
             });
         }
         let sum = Sum::parse(&rest[..=end]);
@@ -148,7 +158,7 @@ impl<R: Read> Requests<R> {
         } else if let Some(id) = offset::parse_history(&rest[..=end]) {
             self.history = Some(id.to_owned());
         }
-        if self.window_at + self.at as u64 <= HEAD_BYTES_MAX {
+        if self.data_bytes <= HEAD_BYTES_MAX {
             self.first_offset = self.first_offset.or(self.offset);
         }
         self.at += end + 1;
@@ -219,25 +229,24 @@ impl<R: Read> Requests<R> {
     /// Checks the next bytes against their checksum.
     fn look_at(&mut self, sum: Sum) -> Result<(), Fault> {
         let len = sum.bytes as usize;
-        while self.window.len() - self.at < len {
-            if !self.fill()? {
-                // The write is truncated. If the file ends here or another `#` line follows, none of its data was
-                // written.
-                let is_begun = self.window.len() > self.at && self.window[self.at] != b'#';
-                return if is_begun {
-                    Err(self.cut_write()?)
-                } else {
-                    Ok(())
-                };
-            }
-        }
-        let summed = &self.window[self.at..self.at + len];
-        // A failed write may have left its checksum line without the data.
-        if summed[0] == b'#' || sum.is_of(summed) {
+        while self.window.len() - self.at < len && self.fill()? {}
+        let summed = &self.window[self.at..];
+        let summed = &summed[..len.min(summed.len())];
+        if sum.is_of(summed) {
             return Ok(());
         }
+        let complete = complete_len(summed);
+        let ends_early = complete < len && matches!(summed.get(complete), None | Some(b'#'));
+        // A failed write may have left its checksum line without the data, and an operator may have removed a FLUSHALL. A hole in
+        // less than a sector would have broken a request.
+        if ends_early && (complete == 0 || sum.bytes < SECTOR_BYTES) {
+            return Ok(());
+        }
+        if summed.len() < len && summed.get(complete) != Some(&b'#') {
+            return Err(self.cut_write(complete)?);
+        }
         let start = self.window_at + self.at as u64;
-        let end = start + len as u64;
+        let end = start + summed.len() as u64;
         if has_empty_sector(start, summed) && !self.was_synced(end)? {
             return Err(Fault::Hole);
         }
@@ -249,15 +258,12 @@ impl<R: Read> Requests<R> {
     }
 
     /// Diagnoses a file that ends before its last checksummed write does. No request of that write is returned. The
-    /// file may be truncated only if nothing but the end of the write is missing.
-    fn cut_write(&mut self) -> io::Result<Fault> {
-        while let Scan::Whole(len) = self.scanner.scan(&self.window[self.at..])
-            && self.scanner.broken().is_none()
-        {
-            self.at += len;
-        }
+    /// file may be truncated only if nothing but the end of the write is missing. Its first `complete` bytes are requests.
+    fn cut_write(&mut self, complete: usize) -> io::Result<Fault> {
+        self.at += complete;
+        self.scanner.scan(&self.window[self.at..]);
         match self.window.get(self.at) {
-            None | Some(b'#') => Ok(Fault::Cut),
+            None => Ok(Fault::Cut),
             Some(b'*') => self.end_amid(),
             Some(_) => self.format(),
         }
@@ -280,7 +286,8 @@ impl<R: Read> Requests<R> {
                 from += found + 1;
             }
             from = from.max(rest.len().saturating_sub(REMARK_BYTES_MAX));
-            if rest.len() as u64 > SUMMED_BYTES_MAX || !self.fill()? {
+            let searched = self.window_at + self.window.len() as u64;
+            if searched > end + SEARCH_BYTES_MAX || !self.fill()? {
                 return Ok(false);
             }
         }
@@ -487,6 +494,35 @@ mod tests {
             read(&twice),
             (vec!["SET".to_owned()], twice.len() as u64, "end")
         );
+    }
+
+    #[test]
+    fn no_changed_bit_gives_other_requests() {
+        let words = |text: &[u8]| {
+            let mut requests = Requests::new(text, 0, text.len() as u64);
+            let mut words = Vec::new();
+            loop {
+                match requests.advance() {
+                    Ok(true) => words.push(requests.words().join(&b' ')),
+                    Ok(false) | Err(Fault::Cut | Fault::Hole) => return Some(words),
+                    Err(_) => return None,
+                }
+            }
+        };
+        let mut text = Vec::new();
+        for value in [&b"100"[..], &[b'v'; 600], b"200", &[b'v'; 600]] {
+            let mut write = Vec::new();
+            request(&mut write, &[b"SET", b"balance", value]);
+            text.extend(Sum::of(&write, 0).unwrap().to_line().bytes().chain(write));
+            let all = words(&text);
+            assert!(all.is_some());
+            for bit in 0..text.len() * 8 {
+                let mut changed = text.clone();
+                changed[bit / 8] ^= 1 << (bit % 8);
+                let found = words(&changed);
+                assert!(found.is_none() || found == all, "bit {bit}");
+            }
+        }
     }
 
     /// Whichever sector is missing, everything before it is read and nothing after it.

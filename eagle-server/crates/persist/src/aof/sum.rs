@@ -1,22 +1,23 @@
-//! Checksums in the incremental files, as `#` lines before the data that one write appends:
+//! Checksums in files of requests, as a `#` line before the requests that one write appends:
 //!
 //! ```text
 //! #SUM:<bytes that follow>:<their hash>:<bytes of the file that were on disk by then>
 //! ```
 //!
-//! After a power cut, sectors inside the last part of a file may be missing and read as zeros. Inside a long value,
-//! only a checksum can show that. A write shorter than a sector needs none: there the zeros stand where a request
-//! should begin.
+//! They show changed bytes, and sectors that a power cut has left as zeros. Releases up to 0.4.0 wrote none for less than a
+//! sector or more than 64 MiB.
 //!
 //! The last number distinguishes a power cut from other damage: a power cut cannot lose bytes that were already synced.
 
+use super::form::{Scan, Scanner};
+use std::io::{self, Write};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The smallest unit a disk writes.
 pub const SECTOR_BYTES: u64 = 512;
 
-/// Longer writes get no checksum, and a checksum line for more bytes is ignored.
-pub const SUMMED_BYTES_MAX: u64 = 64 << 20;
+/// A base has a checksum for about this many bytes.
+const PIECE_BYTES: usize = 256 << 10;
 
 pub const MARK: &[u8] = b"#SUM:";
 
@@ -28,10 +29,9 @@ pub struct Sum {
 }
 
 impl Sum {
-    /// The checksum of `bytes`, if they need one. `synced` bytes of the file are on disk.
+    /// The checksum of `bytes`, unless there are none. `synced` bytes of the file are on disk.
     pub fn of(bytes: &[u8], synced: u64) -> Option<Sum> {
-        let is_needed = (SECTOR_BYTES..=SUMMED_BYTES_MAX).contains(&(bytes.len() as u64));
-        is_needed.then(|| Sum {
+        (!bytes.is_empty()).then(|| Sum {
             bytes: bytes.len() as u64,
             hash: xxh3_64(bytes),
             synced,
@@ -51,7 +51,7 @@ impl Sum {
             hash: u64::from_str_radix(words.next()?, 16).ok()?,
             synced: words.next()?.parse().ok()?,
         };
-        (words.next().is_none() && sum.bytes <= SUMMED_BYTES_MAX).then_some(sum)
+        (words.next().is_none() && sum.bytes > 0).then_some(sum)
     }
 
     pub fn to_line(self) -> String {
@@ -61,5 +61,71 @@ impl Sum {
             synced,
         } = self;
         format!("#SUM:{bytes}:{hash:016x}:{synced}\r\n")
+    }
+}
+
+/// The length of the complete, well-formed requests at the start of `text`.
+pub(super) fn complete_len(text: &[u8]) -> usize {
+    let (mut scanner, mut end) = (Scanner::default(), 0);
+    while let Scan::Whole(len) = scanner.scan(&text[end..])
+        && scanner.broken().is_none()
+    {
+        end += len;
+    }
+    end
+}
+
+/// Adds checksum lines to the requests of a base.
+pub(crate) struct Summing<W> {
+    out: W,
+    waiting: Vec<u8>,
+    /// The length of `waiting` at which its complete requests are written.
+    due_bytes: usize,
+}
+
+impl<W: Write> Summing<W> {
+    pub fn new(out: W) -> Summing<W> {
+        Summing {
+            out,
+            waiting: Vec::new(),
+            due_bytes: PIECE_BYTES,
+        }
+    }
+
+    fn write_complete(&mut self) -> io::Result<()> {
+        let stamp_len = match self.waiting.first() {
+            Some(b'#') => memchr::memchr(b'\n', &self.waiting).map_or(0, |end| end + 1),
+            _ => 0,
+        };
+        let (stamp, rest) = self.waiting.split_at(stamp_len);
+        let requests = &rest[..complete_len(rest)];
+        let line = Sum::of(requests, 0).map(Sum::to_line).unwrap_or_default();
+        for part in [stamp, line.as_bytes(), requests] {
+            self.out.write_all(part)?;
+        }
+        self.waiting.drain(..stamp_len + requests.len());
+        self.due_bytes = self.waiting.len() + PIECE_BYTES;
+        Ok(())
+    }
+
+    pub fn finish(mut self) -> io::Result<W> {
+        self.write_complete()?;
+        self.out.write_all(&self.waiting)?;
+        Ok(self.out)
+    }
+}
+
+impl<W: Write> Write for Summing<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.waiting.extend_from_slice(bytes);
+        if self.waiting.len() >= self.due_bytes {
+            self.write_complete()?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.write_complete()?;
+        self.out.flush()
     }
 }

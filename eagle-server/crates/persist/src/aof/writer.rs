@@ -15,7 +15,7 @@
 use super::files::{AppendError, Files};
 use super::growing::GrowingFile;
 use super::log::{AppendLog, Mode, Terms};
-use super::{offset, requests};
+use super::{offset, requests, sum};
 use eagle_base::config::special::os_error_text;
 use eagle_base::config::topic::Fsync;
 use eagle_base::process::threads;
@@ -31,7 +31,7 @@ use std::task::Waker;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// The most to read from the ring at once. Usually that is everything, so the file ends between two records.
+/// The most to read from the ring at once. Usually that is everything.
 const CHUNK_BYTES: u64 = 16 << 20;
 /// With `appendfsync always`, the file is dropped from the page cache after this many bytes.
 const CACHED_BYTES: u64 = 4 << 20;
@@ -225,12 +225,16 @@ impl AofWriter<'_> {
                 self.log.note_switched(has_switched);
             }
         }
-        let len = self.pending.len();
-        if len == 0 && ends_between {
+        if self.pending.is_empty() && ends_between {
             files.note_between();
         }
         self.note_offset(files, dies);
-        self.append(files, (len, ends_between), terms, dies);
+        // A checksum line can only stand between two requests, so an incomplete one waits for its end.
+        let part = match ends_between || !files.is_between() {
+            true => (self.pending.len(), ends_between),
+            false => (sum::complete_len(&self.pending), true),
+        };
+        self.append(files, part, terms, dies);
         drop(held);
         self.reader.release();
         let buffered = self.pending.len() as u64;
@@ -264,6 +268,10 @@ impl AofWriter<'_> {
     ) -> bool {
         if len == 0 {
             return self.pending.is_empty() || self.failed_at.is_none();
+        }
+        if !files.is_between() && self.failed_at.is_none() {
+            // A crash has left half a request, so these bytes get no checksum. A new base replaces them.
+            self.log.schedule_rewrite(false);
         }
         let stamped = self.stamp(files, terms);
         let written = stamped.and_then(|()| files.append(&self.pending[..len], ends_between));
