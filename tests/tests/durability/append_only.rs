@@ -2,6 +2,7 @@
 //! can read them.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -191,72 +192,105 @@ fn what_the_ring_cannot_hold_is_in_the_files() {
     assert_eq!(redis.client().call(&["DEBUG", "DIGEST"]).text(), digest);
 }
 
+fn is_reported(server: &Server) -> bool {
+    let health = server.client().call(&["INFO", "health"]).text();
+    health.contains("aof_failing")
+}
+
+fn set_key_delay(client: &mut Client, microseconds: &str) {
+    let line = ["CONFIG", "SET", "rdb-key-save-delay", microseconds];
+    client.call(&line).ok();
+}
+
 #[test]
-fn files_that_are_removed_or_replaced_are_reported_until_there_are_new_ones() {
+fn files_that_are_removed_or_changed_are_written_again() {
+    const BASE: &str = "appendonly.aof.1.base.rdb";
     const LAST: &str = "appendonly.aof.1.incr.aof";
-    let faults: [fn(&Path) -> std::io::Result<()>; 4] = [
-        |folder| fs::remove_dir_all(folder),
-        |folder| fs::remove_file(folder.join("appendonly.aof.manifest")),
-        |folder| fs::remove_file(folder.join("appendonly.aof.1.base.rdb")),
-        |folder| {
-            fs::copy(folder.join(LAST), folder.join("copy"))?;
-            fs::rename(folder.join("copy"), folder.join(LAST))
-        },
+    const MANIFEST: &str = "appendonly.aof.manifest";
+    fn overwrite(path: &Path, at: u64) -> std::io::Result<()> {
+        let file = fs::File::options().write(true).open(path)?;
+        file.write_all_at(b"a backup", at)
+    }
+    type Fault = fn(&Path) -> std::io::Result<()>;
+    // Each with the file that must be kept.
+    let faults: [(Fault, Option<&str>); 8] = [
+        (|folder| fs::remove_dir_all(folder), None),
+        (|folder| fs::remove_file(folder.join(MANIFEST)), None),
+        (|folder| fs::remove_file(folder.join(BASE)), None),
+        (|folder| fs::remove_file(folder.join(LAST)), None),
+        (
+            |folder| {
+                fs::write(folder.join("copy"), "a backup")?;
+                fs::rename(folder.join("copy"), folder.join(LAST))
+            },
+            Some(LAST),
+        ),
+        (
+            |folder| fs::write(folder.join(LAST), "a backup"),
+            Some(LAST),
+        ),
+        (|folder| overwrite(&folder.join(BASE), 9), Some(BASE)),
+        (
+            |folder| overwrite(&folder.join(MANIFEST), 0),
+            Some(MANIFEST),
+        ),
     ];
-    let mut server = logged("always").start();
-    let (mut client, folder) = (server.client(), server.dir().join("appendonlydir"));
-    let is_reported = || {
-        let health = server.client().call(&["INFO", "health"]).text();
-        health.contains("aof_failing")
-    };
-    for fault in faults {
-        fault(&folder).unwrap();
-        wait_until("the finding", PATIENCE, is_reported);
+    for (fault, kept) in faults {
+        let mut server = logged("always").start();
+        let mut client = server.client();
+        client.call(&["INCR", "count"]).int();
+        // A running snapshot holds the rewrite back.
+        set_key_delay(&mut client, "600000000");
+        client.call(&["BGSAVE"]);
+        fault(&server.dir().join("appendonlydir")).unwrap();
+        wait_until("the finding", PATIENCE, || is_reported(&server));
         let health = client.call(&["INFO", "health"]).text();
         assert!(health.contains("loss_by_power_cut:everything"), "{health}");
         client.call(&["INCR", "count"]).int();
         assert_eq!(client.call(&["WAITAOF", "1", "0", "1"]).items()[0].int(), 0);
-        client.call(&["CONFIG", "SET", "appendonly", "no"]).ok();
-        let _ = fs::remove_dir_all(&folder);
-        client.call(&["CONFIG", "SET", "appendonly", "yes"]).ok();
+        set_key_delay(&mut client, "0");
+        client.call(&["BGSAVE", "CANCEL"]);
+        wait_until("the finding to end", PATIENCE, || !is_reported(&server));
         assert_eq!(client.call(&["WAITAOF", "1", "0", "0"]).items()[0].int(), 1);
-        assert!(!is_reported());
+        let aside = server.dir().join("appendonlydir.unused-1");
+        assert_eq!(aside.exists(), kept.is_some());
+        if let Some(name) = kept {
+            let content = fs::read(aside.join(name)).unwrap();
+            assert!(String::from_utf8_lossy(&content).contains("a backup"));
+        }
+        server.kill9();
+        fs::remove_file(server.dir().join("eagle.pool")).unwrap();
+        server.start();
+        assert_eq!(server.client().call(&["GET", "count"]).text(), "2");
     }
-    server.kill9();
-    fs::remove_file(server.dir().join("eagle.pool")).unwrap();
-    server.start();
-    assert_eq!(server.client().call(&["GET", "count"]).text(), "4");
 }
 
 #[test]
-fn files_that_are_changed_in_place_are_reported_until_a_rewrite() {
+fn a_new_time_of_modification_is_no_damage() {
     let server = logged("always").start();
     let (mut client, folder) = (server.client(), server.dir().join("appendonlydir"));
-    let is_reported = || {
-        server
-            .client()
-            .call(&["INFO", "health"])
-            .text()
-            .contains("aof_failing")
+    client.call(&["SET", "key", "value"]).ok();
+    let rewrites = client.info("aof_rewrites");
+    let mut last_touch = None;
+    // The writer checks the files once a second, which for an idle server is each second step at least.
+    let steps = |client: &mut Client| -> u64 {
+        let jobs = client.call(&["INFO", "jobs"]).text();
+        let (_, rest) = jobs.split_once("job_append:steps=").unwrap();
+        rest.split(',').next().unwrap().parse().unwrap()
     };
-    for (name, keeps_length) in [
-        ("1.incr.aof", false),
-        ("2.base.rdb", true),
-        ("manifest", true),
-    ] {
-        client.call(&["INCR", "count"]).int();
-        let path = folder.join(format!("appendonly.aof.{name}"));
-        let bytes = if keeps_length {
-            path.metadata().unwrap().len()
-        } else {
-            0
-        };
-        fs::write(path, vec![b'x'; bytes as usize]).unwrap();
-        client.call(&["INCR", "count"]).int();
-        wait_until("the finding", PATIENCE, is_reported);
-        client.call(&["BGREWRITEAOF"]);
-        wait_until("the finding to end", PATIENCE, || !is_reported());
-    }
+    let first = steps(&mut client);
+    wait_until("some checks of the files", PATIENCE, || {
+        let now = steps(&mut client);
+        if last_touch.replace(now) != Some(now) {
+            for entry in fs::read_dir(&folder).unwrap() {
+                let file = fs::File::open(entry.unwrap().path()).unwrap();
+                file.set_modified(std::time::SystemTime::now()).unwrap();
+            }
+        }
+        assert!(!is_reported(&server));
+        now > first + 6
+    });
+    assert_eq!(client.info("aof_rewrites"), rewrites);
 }
 
 #[test]
@@ -277,13 +311,11 @@ fn a_restart_does_not_continue_a_file_that_was_changed_in_place() {
     server.client().call(&["SET", "key", &"-".repeat(500)]).ok();
     let path = server.dir().join("appendonlydir/appendonly.aof.1.incr.aof");
     let file = fs::File::options().write(true).open(path).unwrap();
+    // The automatic rewrite must not end before the kill.
+    set_key_delay(&mut server.client(), "600000000");
     wait_until("the finding", PATIENCE, || {
-        std::os::unix::fs::FileExt::write_all_at(&file, b"x", 250).unwrap();
-        server
-            .client()
-            .call(&["INFO", "health"])
-            .text()
-            .contains("aof_failing")
+        file.write_all_at(b"x", 250).unwrap();
+        is_reported(&server)
     });
     server.kill9();
     server.start();

@@ -6,11 +6,12 @@
 
 use super::content::Checksum;
 use super::growing::GrowingFile;
-use super::manifest::{AofPlace, BaseForm, Manifest, ManifestError};
+use super::manifest::{AofPlace, BaseForm, Manifest};
 use super::read::HEAD_BYTES_MAX;
 use super::requests;
-use super::stamps::Stamps;
 use super::sum::{MARK, SECTOR_BYTES, Sum};
+use super::verify::Expected;
+use super::watch::Watch;
 use super::written::{ASIDE_BYTES_MAX, Ledger, Resume, StreamEnd, written_from};
 use crate::snapshot::Cut;
 use eagle_base::propagation::label;
@@ -19,7 +20,7 @@ use eagle_core::store::Keyspace;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -52,7 +53,7 @@ pub(super) struct Files {
     synced: u64,
     /// The file is not in the manifest yet, because its base is still being written.
     is_temporary: bool,
-    stamps: Stamps,
+    watch: Watch,
     /// The checksum of the last file alone, if it was begun by this process.
     last_checksum: Option<Checksum>,
     /// Bytes of all files in use: now, and after the last rewrite.
@@ -80,7 +81,7 @@ impl Files {
             is_between: true,
             synced: 0,
             is_temporary: true,
-            stamps: Stamps::default(),
+            watch: Watch::default(),
             last_checksum,
             live_bytes: bytes,
             base_bytes: 0,
@@ -121,7 +122,7 @@ impl Files {
                 is_between: from.is_between,
                 synced: 0,
                 is_temporary: false,
-                stamps: Stamps::default(),
+                watch: Watch::default(),
                 last_checksum,
                 live_bytes: base_bytes + bytes,
                 base_bytes,
@@ -154,7 +155,7 @@ impl Files {
             is_between: from.is_between,
             synced: 0,
             is_temporary: false,
-            stamps: Stamps::default(),
+            watch: Watch::default(),
             last_checksum: None,
             live_bytes: manifest.bytes(place)?,
             base_bytes,
@@ -167,70 +168,57 @@ impl Files {
         (self.place.clone(), self.manifest.clone())
     }
 
-    /// A file that another program has removed, replaced or changed.
+    /// A file that another program has removed, replaced or changed since the last base. Also call it when the files are new, so
+    /// that a change before the next call is noticed.
     pub fn unusable(&mut self) -> Option<PathBuf> {
         if self.is_temporary {
             return None;
         }
-        self.missing().or_else(|| {
-            let changed = self.changed()?;
-            // No stream has this ID, so the next start writes new files instead of continuing these.
-            self.ledger.rename(&self.keyspace, "");
-            Some(changed)
-        })
-    }
-
-    /// A file that was changed in place. The first call for a file notes its stamp.
-    fn changed(&mut self) -> Option<PathBuf> {
-        let parts = self.manifest.live();
-        let mut paths = Vec::from_iter(parts.map(|part| self.place.path_of(&part.name)));
-        self.stamps
-            .forget(|known| !paths.iter().any(|path| path == known));
-        let last = paths.pop()?;
-        if self.stamps.has_changed(&last, Some(self.bytes)) {
-            return Some(last);
-        }
+        let expected = Expected {
+            place: self.place.clone(),
+            manifest: self.manifest.clone(),
+            last_bytes: self.bytes,
+            checksum: self.ledger.checksum(),
+        };
+        self.watch.look(expected, self.file.file());
         if self.synced != self.bytes {
             // NFS sets the time when it stores the bytes.
             self.forget_last_stamp();
         }
-        let is_listed = match Manifest::read(&self.place) {
-            Ok(Some(found)) => found.live().eq(self.manifest.live()),
-            Err(ManifestError::Invalid { .. }) => false,
-            _ => true,
-        };
-        let earlier = paths
-            .into_iter()
-            .find(|path| self.stamps.has_changed(path, None));
-        earlier.or_else(|| (!is_listed).then(|| self.place.manifest()))
+        let path = self.watch.unusable.as_ref()?.path.clone();
+        self.note_history();
+        Some(path)
     }
 
-    /// Call it when the files are new, so that a change before the next check is noticed too.
-    pub fn note_stamps(&mut self) {
-        self.changed();
+    /// Notes the replication ID in the pool. Unusable files get one that no stream has, so that a start does not continue them.
+    fn note_history(&mut self) {
+        let id = self.watch.unusable.as_ref().map_or(&*self.history, |_| "");
+        self.ledger.rename(&self.keyspace, id);
     }
 
     fn forget_last_stamp(&mut self) {
         if let Some(last) = self.manifest.increments.last() {
-            self.stamps.forget(|known| known.ends_with(&last.name));
+            self.watch.forget(&self.place.path_of(&last.name));
         }
     }
 
-    /// A file that a start would not find, or the last one if another file has taken its name.
-    fn missing(&self) -> Option<PathBuf> {
-        let mut parts = self
-            .manifest
-            .live()
-            .map(|part| self.place.path_of(&part.name));
-        let last = parts.next_back()?;
-        let is_gone = match fs::metadata(&last) {
-            Ok(named) => (self.file.file().metadata()).is_ok_and(|open| open.ino() != named.ino()),
-            Err(error) => error.kind() == io::ErrorKind::NotFound,
+    /// Call it before a rewrite. It restores a removed folder, and keeps files that somebody else has put there.
+    pub fn prepare_rewrite(&mut self) -> io::Result<()> {
+        self.unusable();
+        let Some(unusable) = &mut self.watch.unusable else {
+            return Ok(());
         };
-        if is_gone {
-            return Some(last);
+        self.place.create_folder()?;
+        if unusable.is_foreign && !unusable.is_kept {
+            let found = Manifest::read(&self.place).ok().flatten();
+            let aside = (self.place).copy_aside(found.as_ref().unwrap_or(&self.manifest))?;
+            tracing::warn!(
+                "The changed append-only files are kept in {}. To load other files, stop the server before you put them in place",
+                aside.display()
+            );
+            unusable.is_kept = true;
         }
-        (parts.chain([self.place.manifest()])).find(|path| matches!(path.try_exists(), Ok(false)))
+        Ok(())
     }
 
     /// The replication ID of the stream in the files.
@@ -240,10 +228,10 @@ impl Files {
 
     /// Continues the same stream under the replication ID `id`.
     pub fn rename(&mut self, id: String) {
-        if !self.is_temporary {
-            self.ledger.rename(&self.keyspace, &id);
-        }
         self.history = id;
+        if !self.is_temporary {
+            self.note_history();
+        }
     }
 
     /// The last incremental file, and its length.
@@ -376,7 +364,7 @@ impl Files {
         let (file, head) = create(&self.place, &name, cut)?;
         let bytes = head.len() as u64;
         let checksum = (self.ledger.checksum()).map(|sum| sum.with_next_file().with(&head));
-        let stream = Some(StreamEnd {
+        let stream = self.watch.unusable.is_none().then_some(StreamEnd {
             history: &self.history,
             position: self.position,
             is_between: self.is_between,
@@ -439,7 +427,6 @@ impl Files {
         }
         self.manifest = next;
         self.is_temporary = false;
-        self.note_stamps();
         self.live_bytes = base_bytes + self.bytes;
         self.base_bytes = self.live_bytes;
         Ok(())

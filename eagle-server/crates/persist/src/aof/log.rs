@@ -352,7 +352,7 @@ impl AppendLog {
         let Some(reader) = self.keyspace.ring_archiver(files.position()) else {
             return Ok(false);
         };
-        files.note_stamps();
+        files.unusable();
         *self.files.lock() = Some(files);
         self.start_writer(reader)?;
         let mut state = self.state.lock();

@@ -133,7 +133,7 @@ impl AofPlace {
         let aside = self.unused_folder()?;
         fs::create_dir(&aside)?;
         let parts = manifest.live().map(|part| self.path_of(&part.name));
-        for path in parts.chain([self.manifest()]) {
+        for path in parts.chain([self.manifest()]).filter(|path| path.exists()) {
             let copy = aside.join(path.file_name().unwrap_or_default());
             fs::hard_link(&path, &copy).or_else(|_| fs::copy(&path, &copy).map(drop))?;
             sync_folder(&copy)?;

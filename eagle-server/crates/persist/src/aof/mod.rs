@@ -41,8 +41,8 @@ mod log;
 mod on_disk;
 pub mod requests;
 mod rewrite;
-mod stamps;
 pub mod sum;
+mod watch;
 mod writer;
 
 pub mod content;
@@ -53,6 +53,7 @@ pub mod manifest;
 pub mod offset;
 pub mod read;
 pub mod tail;
+pub mod verify;
 pub mod written;
 
 pub use durable::Durable;

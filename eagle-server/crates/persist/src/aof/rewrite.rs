@@ -80,7 +80,7 @@ impl AppendLog {
         }
     }
 
-    /// Whether to start a rewrite now: one is scheduled, a sync has failed and no base has been completed since, or the
+    /// Whether to start a rewrite now: one is scheduled, a sync has failed or a file is unusable, or the
     /// files are larger than `bytes_min` and have grown by `percentage` since the last one (0: never).
     pub fn is_due(&self, percentage: u64, bytes_min: u64, now_s: u64) -> bool {
         let figures = self.figures();
@@ -88,7 +88,8 @@ impl AppendLog {
             return false;
         }
         let (growth, has_grown) = (figures.growth(), figures.has_grown(percentage, bytes_min));
-        let is_urgent = figures.mode == Mode::On && self.trouble.load(Relaxed) & SYNC_FAILED != 0;
+        let is_urgent = figures.mode == Mode::On
+            && (self.trouble.load(Relaxed) & SYNC_FAILED != 0 || self.is_file_missing());
         if !figures.is_scheduled && !has_grown && !is_urgent {
             return false;
         }
@@ -179,7 +180,10 @@ impl RewriteGuard {
         // A cancelled rewrite may still be deleting its files.
         let _alone = log.rewriting.lock();
         let mode = log.state.lock().mode;
-        let present = log.files.lock().as_ref().map(Files::present);
+        let mut held = log.files.lock();
+        held.iter_mut().try_for_each(Files::prepare_rewrite)?;
+        let present = held.as_ref().map(Files::present);
+        drop(held);
         let (place, mut next) = match present {
             // The files stay in their folder, even if `dir` has changed.
             Some(present) if mode == Mode::On => present,
@@ -236,6 +240,7 @@ impl RewriteGuard {
             files.drop_checksums();
         }
         files.adopt(draft, form)?;
+        (log.is_file_missing).store(files.unusable().is_some(), Relaxed);
         if !job.keeps_history {
             files.delete_history();
         }

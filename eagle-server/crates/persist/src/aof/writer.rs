@@ -155,17 +155,18 @@ impl AofWriter<'_> {
         }
     }
 
-    /// Notices files that were removed, replaced or changed. It writes no new ones, as an operator may be putting a backup there.
+    /// Notices files that were removed, replaced or changed. A rewrite replaces them.
     fn check_files(&mut self) {
         if self.checked_at.elapsed() < SECOND {
             return;
         }
         self.checked_at = Instant::now();
-        let missing = self.log.files.lock().as_mut().and_then(Files::unusable);
+        let mut held = self.log.files.lock();
+        let missing = held.as_mut().and_then(Files::unusable);
         let was_missing = self.log.is_file_missing.swap(missing.is_some(), Relaxed);
         if let Some(path) = missing.filter(|_| !was_missing) {
             tracing::error!(
-                "The append-only file {} was removed or changed, so a power cut would lose writes",
+                "The append-only file {} was removed or changed, so a power cut would lose writes until a rewrite is complete",
                 path.display()
             );
         }

@@ -123,6 +123,14 @@ fn measure(place: &AofPlace, part: &Part) -> io::Result<(u64, End)> {
     Ok((bytes, End::read(&file, bytes)?))
 }
 
+/// The same, but a missing file counts as empty: a new base must be able to replace it.
+fn measure_if_present(place: &AofPlace, part: &Part) -> io::Result<(u64, End)> {
+    match measure(place, part) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Default::default()),
+        measured => measured,
+    }
+}
+
 /// The hash of the files in use, except for the last one's content.
 fn identity(place: &AofPlace, manifest: &Manifest) -> io::Result<u64> {
     let mut hasher = Xxh3::new();
@@ -131,7 +139,7 @@ fn identity(place: &AofPlace, manifest: &Manifest) -> io::Result<u64> {
         hasher.update(part.name.as_bytes());
         hasher.update(b"/");
         if parts.peek().is_some() {
-            let (bytes, end) = measure(place, part)?;
+            let (bytes, end) = measure_if_present(place, part)?;
             hasher.update(&bytes.to_le_bytes());
             hasher.update(&end.hash().to_le_bytes());
         }
@@ -368,7 +376,9 @@ impl Ledger {
         stream: Option<StreamEnd<'_>>,
     ) -> io::Result<Ledger> {
         let last = manifest.live().next_back();
-        let measured = last.map(|last| measure(place, last)).transpose()?;
+        let measured = last
+            .map(|last| measure_if_present(place, last))
+            .transpose()?;
         let (bytes, end) = measured.unwrap_or_default();
         Ok(Ledger {
             place: place.clone(),

@@ -150,8 +150,8 @@ fn append_log(case: &Case<'_>) -> Option<Finding> {
         return Some(Finding::critical(Reason::AofFailing, detail));
     }
     if log.is_file_missing() {
-        let detail = "A file was removed or changed, so a power cut would lose writes. Send BGREWRITEAOF. If that fails, set \
-                      appendonly no, move the files away, and set it to yes.";
+        let detail = "A file was removed or changed, so a power cut would lose writes until the automatic rewrite is complete. If \
+                      that fails, the log has the cause.";
         return Some(Finding::critical(Reason::AofFailing, detail));
     }
     let detail = "The last rewrite failed. The log has the cause.";

@@ -1,0 +1,145 @@
+//! Notices append-only files that another program has removed, replaced or changed while the server writes them.
+//!
+//! Names, lengths and last bytes are compared at once. If only a time of modification is new, another thread reads the files.
+
+use super::manifest::{AofPlace, Manifest, ManifestError};
+use super::verify::Expected;
+use eagle_base::process::threads;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::thread::JoinHandle;
+use std::time::SystemTime;
+
+/// So many bytes at the end of a file are compared. They include the checksum of a snapshot.
+const END_BYTES: u64 = 64;
+
+struct Stamp {
+    bytes: u64,
+    modified: SystemTime,
+    end: Vec<u8>,
+}
+
+impl Stamp {
+    fn of(path: &Path) -> io::Result<Stamp> {
+        let file = File::open(path)?;
+        let metadata = file.metadata()?;
+        let (bytes, modified) = (metadata.len(), metadata.modified()?);
+        let mut end = vec![0; bytes.min(END_BYTES) as usize];
+        file.read_exact_at(&mut end, bytes.saturating_sub(END_BYTES))?;
+        Ok(Stamp {
+            bytes,
+            modified,
+            end,
+        })
+    }
+}
+
+/// A file that a start could not load, or that lacks writes.
+pub(super) struct Unusable {
+    pub path: PathBuf,
+    /// The number of the last incremental file at that time. A base that replaces it repairs the files.
+    last_seq: u64,
+    /// The folder has content that this server has not written, which may be a backup.
+    pub is_foreign: bool,
+    /// That content has been set aside.
+    pub is_kept: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Watch {
+    stamps: BTreeMap<PathBuf, Stamp>,
+    /// A file with a new time of modification, which has not been read yet.
+    touched: Option<PathBuf>,
+    reading: Option<JoinHandle<Option<Unusable>>>,
+    pub unusable: Option<Unusable>,
+}
+
+impl Watch {
+    /// Looks at the files. `last` is the open incremental file. The first call for a file notes its stamp.
+    pub fn look(&mut self, files: Expected, last: &File) {
+        if let Some(thread) = self.reading.take_if(|thread| thread.is_finished())
+            && let Ok(Some(unusable)) = thread.join()
+        {
+            self.unusable = Some(unusable);
+        }
+        let first = files.manifest.increments.first();
+        (self.unusable).take_if(|old| first.is_some_and(|first| first.seq > old.last_seq));
+        let last_seq = files.manifest.increments.last().map_or(0, |part| part.seq);
+        let unusable = move |path, is_foreign| Unusable {
+            path,
+            last_seq,
+            is_foreign,
+            is_kept: false,
+        };
+        let changed = self.changed(&files, last);
+        match (&mut self.unusable, changed) {
+            (Some(known), changed) => known.is_foreign |= changed.is_some(),
+            (None, Some(path)) => self.unusable = Some(unusable(path, true)),
+            (None, None) => {
+                let missing = missing(&files.place, &files.manifest);
+                self.unusable = missing.map(|path| unusable(path, false));
+            }
+        }
+        if let Some(path) = self.touched.clone().filter(|_| self.reading.is_none()) {
+            let read = move || files.differs().then(|| unusable(path, true));
+            self.reading = threads::start("append-check", read).ok();
+            self.touched.take_if(|_| self.reading.is_some());
+        }
+    }
+
+    /// A file that exists, and is not the one that was written.
+    fn changed(&mut self, files: &Expected, last: &File) -> Option<PathBuf> {
+        let (place, manifest) = (&files.place, &files.manifest);
+        let mut paths = Vec::from_iter(manifest.live().map(|part| place.path_of(&part.name)));
+        self.stamps.retain(|known, _| paths.contains(known));
+        let last_path = paths.pop()?;
+        let inodes = last_path.metadata().ok().zip(last.metadata().ok());
+        if inodes.is_some_and(|(named, open)| named.ino() != open.ino())
+            || self.has_changed(&last_path, Some(files.last_bytes))
+        {
+            return Some(last_path);
+        }
+        let is_listed = match Manifest::read(place) {
+            Ok(Some(found)) => found.live().eq(manifest.live()),
+            Err(ManifestError::Invalid { .. }) => false,
+            _ => true,
+        };
+        let earlier = paths.into_iter().find(|path| self.has_changed(path, None));
+        earlier.or_else(|| (!is_listed).then(|| place.manifest()))
+    }
+
+    /// `written` is the length of the file, if this process still appends to it.
+    fn has_changed(&mut self, path: &Path, written: Option<u64>) -> bool {
+        let Ok(now) = Stamp::of(path) else {
+            return false;
+        };
+        if written.is_some_and(|bytes| bytes != now.bytes) {
+            return true;
+        }
+        let has_not_grown = |old: &&Stamp| written.is_none_or(|bytes| bytes == old.bytes);
+        if let Some(old) = self.stamps.get(path).filter(has_not_grown) {
+            if (old.bytes, &old.end) != (now.bytes, &now.end) {
+                return true;
+            }
+            if old.modified != now.modified {
+                self.touched = Some(path.to_owned());
+            }
+        }
+        self.stamps.insert(path.to_owned(), now);
+        false
+    }
+
+    /// Call it when this process may have changed the time or the length of the file `path`.
+    pub fn forget(&mut self, path: &Path) {
+        self.stamps.remove(path);
+    }
+}
+
+/// A file that a start would not find.
+fn missing(place: &AofPlace, manifest: &Manifest) -> Option<PathBuf> {
+    let parts = manifest.live().map(|part| place.path_of(&part.name));
+    (parts.chain([place.manifest()])).find(|path| matches!(path.try_exists(), Ok(false)))
+}
