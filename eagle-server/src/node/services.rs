@@ -48,6 +48,10 @@ pub(crate) struct Services {
     pub changes_at_start: OnceLock<u64>,
     /// The files with data that a primary has replaced after a loss, as last measured.
     pub kept_copies: Mutex<BTreeSet<PathBuf>>,
+    /// The files that were set aside, each with its disk space, as last measured.
+    pub leftovers: Mutex<Vec<(PathBuf, u64)>>,
+    /// The unclean pool that is deleted when its room is needed.
+    pub deletable_pool: Mutex<Option<PathBuf>>,
     pub restored_at_ms: AtomicU64,
     pub migrated_at_ms: AtomicU64,
     pub foreign_keys: Mutex<ForeignKeys>,

@@ -16,6 +16,7 @@ mod damaged;
 mod old_pool;
 mod own_pool;
 mod place;
+mod room;
 mod shm;
 
 use crate::command::own_files;
@@ -38,6 +39,7 @@ use eagle_persist::old_pool::{OldPool, Reason, find_released};
 use eagle_persist::shm_pool::ShmPool;
 pub use old_pool::restore;
 pub use place::{free_bytes, settle_place};
+pub(crate) use room::name_leftovers;
 pub use shm::move_home;
 use std::fs::File;
 use std::io;
@@ -82,7 +84,18 @@ pub fn open(settings: &Settings, repair: Option<Origin>) -> Result<Opened, Strin
     let home = place::pool_file(&settings.config).map(shm::behind_links);
     let settle = || home.as_deref().map_or(Ok(()), old_pool::settle);
     settle()?;
-    open_at(settings, home.clone(), repair).or_else(|error| settle().and(Err(error)))
+    let attempt = || {
+        open_at(settings, home.clone(), repair.clone()).or_else(|error| settle().and(Err(error)))
+    };
+    let Some(home) = &home else {
+        return attempt();
+    };
+    let opened = match attempt() {
+        Err(_) if room::make_for_pool(&settings.config, home) => attempt()?,
+        opened => opened?,
+    };
+    room::make_for_data(&settings.config, home, &opened);
+    Ok(opened)
 }
 
 fn open_at(

@@ -201,7 +201,8 @@ fn serve(
     });
     while let Some(inheritance) = next {
         let ended = try_undamaged(|| run_node(inheritance, &tls, &service_manager));
-        next = ended.map_err(|damaged| opening::refusal(&settings, &damaged.to_string()))??;
+        let ended = ended.map_err(|damaged| opening::refusal(&settings, &damaged.to_string()))?;
+        next = ended.map_err(|error| opening::name_leftovers(&settings, error))?;
     }
     Ok(())
 }

@@ -94,6 +94,7 @@ mod standby;
 mod standby_guards;
 mod time_series;
 mod tls_replication;
+mod unclean_pools;
 mod vector_sets;
 mod wait_aof;
 mod whole;

@@ -14,7 +14,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Flags, Traits};
 use crate::command::request::table::Entry;
 use crate::command::service::evict::Evictor;
-use crate::command::service::headroom;
+use crate::command::service::{headroom, unclean_pool};
 use crate::memory::pressure::{self, Demand};
 use crate::node::Node;
 use crate::session::{Multi, Session};
@@ -41,6 +41,7 @@ pub(super) fn put_off(cx: &mut Context<'_>, entry: &Entry) {
 
 /// Notes what a request that was [put off](put_off) waits for.
 pub(in crate::command) fn wait(node: &Node, session: &mut Session, argv: &[&[u8]]) -> Flow {
+    unclean_pool::give_way(node);
     let bytes = request_bytes(session, argv);
     session.demand = Some(headroom::demand(node, bytes, session.granted));
     WAIT_FOR_ROOM

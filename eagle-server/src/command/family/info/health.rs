@@ -13,9 +13,16 @@ pub(super) fn health(report: &mut Report, cx: &Context<'_>) {
     for ((field, _), loss) in FAILURES.iter().zip(losses(cx.node).into_iter().flatten()) {
         report.field(field, loss.name());
     }
+    let leftovers = cx.node.services().leftovers.lock().clone();
+    for (number, (path, bytes)) in leftovers.iter().enumerate() {
+        let path = as_value(&path.display().to_string());
+        report.field(
+            &format!("leftover{number}"),
+            format_args!("path={path},bytes={bytes}"),
+        );
+    }
     for found in &judgement.findings {
-        // Clients split such a line at each comma and equals sign.
-        let detail = found.detail.replace(',', ";").replace('=', " ");
+        let detail = as_value(&found.detail);
         report.field(
             &format!("finding_{}", found.reason.name()),
             format_args!(
@@ -26,6 +33,11 @@ pub(super) fn health(report: &mut Report, cx: &Context<'_>) {
             ),
         );
     }
+}
+
+/// Clients split a line at each comma and equals sign.
+fn as_value(text: &str) -> String {
+    (text.replace(',', ";").replace('=', " ")).replace(char::is_control, "?")
 }
 
 /// INFO jobs: the background jobs that are running.

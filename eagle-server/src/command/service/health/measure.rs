@@ -1,7 +1,9 @@
 //! Measures what a judgement cannot wait for: disks, files, memory, and the pings of the cluster bus.
 
 use super::{cpu, examine, is_nearly_gone};
-use crate::command::service::{ancestry, foreign_keys, kept_copy, pool_file};
+use crate::command::service::{
+    ancestry, foreign_keys, kept_copy, leftovers, pool_file, unclean_pool,
+};
 use crate::node::Node;
 use eagle_base::clock::unix_ms;
 use eagle_base::progress;
@@ -32,7 +34,13 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
     let mut is_logged = [false; LOGGED.len()];
     let mut cpu = cpu::Sample::take();
     let mut users = super::setup::Users::default();
+    let mut has_pruned = false;
     while progress::goes_on(stop) {
+        if !has_pruned && !node.is_replacing_pool() {
+            unclean_pool::keep_one(node);
+            has_pruned = true;
+        }
+        unclean_pool::give_way(node);
         let due_in = PERIOD.saturating_sub(measured_at.elapsed());
         std::thread::park_timeout(node.pause_for(STEP, false).min(due_in));
         crate::command::service::standby::drop_outdated_position(node);
@@ -82,6 +90,7 @@ pub(crate) fn measure_anew(node: &Node) {
     let measured = measure(node);
     *node.health.measured.lock() = Some(measured);
     kept_copy::forget_removed(node);
+    leftovers::measure(node);
     if let Some(pool) = node.repair().beside_ahead.get() {
         let ahead = old_pool::find_released(pool, old_pool::Reason::Ahead);
         *node.repair().ahead.lock() = ahead;

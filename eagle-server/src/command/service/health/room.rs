@@ -1,6 +1,7 @@
 //! Checks of room: the pool, the disks, `maxmemory`.
 
 use super::{Case, is_nearly_gone, size};
+use crate::command::service::leftovers;
 use crate::node::Node;
 use eagle_base::config::EvictionPolicy;
 use eagle_core::store::DATABASES_MAX;
@@ -64,6 +65,16 @@ pub(super) fn pool(case: &Case<'_>) -> Option<Finding> {
 }
 
 pub(super) fn disk(case: &Case<'_>) -> Option<Finding> {
+    let found = disk_shortage(case)?;
+    let hint = leftovers::hint(&case.node.services().leftovers.lock());
+    Some(Finding::new(
+        found.reason,
+        found.level,
+        found.detail + &hint,
+    ))
+}
+
+fn disk_shortage(case: &Case<'_>) -> Option<Finding> {
     if case.node.keyspace.disk().lacks_room() {
         let detail = "Writes are refused with MISCONF: each change of the pool needs new blocks, and its disk has too few.";
         return Some(Finding::critical(Reason::DiskNearlyFull, detail));

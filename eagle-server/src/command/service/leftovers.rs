@@ -1,0 +1,82 @@
+//! The list of files that the server has set aside, and no longer uses.
+
+use crate::node::Node;
+use eagle_base::config::Config;
+use eagle_core::text::human_bytes::human_bytes;
+use eagle_metrics::health::listed;
+use eagle_persist::aof::AofPlace;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// The path of the pool on its disk, behind symbolic links.
+pub(crate) fn pool_home(node: &Node) -> Option<PathBuf> {
+    match node.services().shm_pool.get() {
+        Some(shm) => Some(shm.home().to_owned()),
+        None => node.opened.0.path.as_ref()?.canonicalize().ok(),
+    }
+}
+
+/// The files named `<path>.<kind>-*` for one of the `kinds`.
+pub(super) fn beside(path: &Path, kinds: &[&str]) -> Vec<PathBuf> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let starts = Vec::from_iter(kinds.iter().map(|kind| format!("{name}.{kind}-")));
+    let is_match = |name: &str| starts.iter().any(|start| name.starts_with(start));
+    files_in(&path.with_file_name(""), is_match)
+}
+
+fn files_in(folder: &Path, is_match: impl Fn(&str) -> bool) -> Vec<PathBuf> {
+    let entries = folder.join(".").read_dir().into_iter().flatten().flatten();
+    let names = entries.map(|entry| entry.file_name());
+    let names = names.filter(|name| name.to_str().is_some_and(&is_match));
+    names.map(|name| folder.join(name)).collect()
+}
+
+/// The disk space of a file, or of the files in a folder.
+pub(super) fn stored_bytes(path: &Path) -> u64 {
+    match path.symlink_metadata() {
+        Ok(found) if found.is_dir() => {
+            let files = files_in(path, |_| true);
+            files.iter().map(|file| stored_bytes(file)).sum()
+        }
+        found => found.map_or(0, |file| file.blocks() * 512),
+    }
+}
+
+/// Each with its disk space, the largest first. `home` is the path of the pool.
+pub(crate) fn find(config: &Config, home: Option<&Path>) -> Vec<(PathBuf, u64)> {
+    let place = AofPlace::of(config);
+    let pools = home.map(|home| beside(home, &["unclean", "damaged", "replaced"]));
+    let is_kept_copy = |name: &str| name.starts_with("kept-") && name.ends_with(".rdb");
+    let paths = [
+        pools.unwrap_or_default(),
+        beside(place.folder(), &["unused"]),
+        files_in(place.folder(), |name| name.contains(".behind-")),
+        files_in(Path::new(&config.process.dir), is_kept_copy),
+    ];
+    let sized = paths.into_iter().flatten().map(|path| {
+        let bytes = stored_bytes(&path);
+        (path, bytes)
+    });
+    let mut sized = Vec::from_iter(sized);
+    sized.sort_by(|one, other| (other.1, &one.0).cmp(&(one.1, &other.0)));
+    sized
+}
+
+/// Renews the node's list. This may wait for a disk.
+pub(super) fn measure(node: &Node) {
+    let found = find(&node.config.snapshot(), pool_home(node).as_deref());
+    *node.services().leftovers.lock() = found;
+}
+
+/// A sentence to append to a report of too little room; empty if there are no leftovers.
+pub(crate) fn hint(leftovers: &[(PathBuf, u64)]) -> String {
+    let name =
+        |(path, bytes): &(PathBuf, u64)| format!("{} ({})", path.display(), human_bytes(*bytes));
+    match leftovers.is_empty() {
+        true => String::new(),
+        false => format!(
+            " Files that were set aside take room: {}.",
+            listed(&Vec::from_iter(leftovers.iter().map(name)))
+        ),
+    }
+}

@@ -1,0 +1,125 @@
+//! The pool that a power cut has left, `<pool>.unclean-N`. It is as large as the data, so only one is kept, and that one is deleted when
+//! its disk runs short of room.
+//!
+//! A pool for which the start has found no files may be the only copy. It is made read-only, which marks it for later starts too, and
+//! is never deleted for room.
+
+use super::leftovers::{self, stored_bytes};
+use crate::node::Node;
+use eagle_base::config::{Config, EvictionPolicy};
+use eagle_core::text::human_bytes::human_bytes;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Acquire;
+use std::time::SystemTime;
+
+/// The room that any server needs, for a new pool with its log ring and its reserve.
+pub(crate) const SPARE_BYTES: u64 = 32 << 20;
+
+/// A tenth of the disk is kept free, but no more than this. Below that, health warns.
+const MARGIN_BYTES_MAX: u64 = 1 << 30;
+
+fn all(home: &Path) -> Vec<PathBuf> {
+    leftovers::beside(home, &["unclean"])
+}
+
+fn is_only_copy(pool: &Path) -> bool {
+    (pool.metadata()).is_ok_and(|file| file.permissions().readonly())
+}
+
+fn used_at(pool: &Path) -> Option<SystemTime> {
+    pool.metadata().ok()?.modified().ok()
+}
+
+/// Whether the server may evict any key. Its data have their source elsewhere.
+pub(crate) fn is_cache(config: &Config) -> bool {
+    let policy = config.memory.maxmemory_policy;
+    config.memory.maxmemory != 0 && policy != EvictionPolicy::NoEviction && !policy.is_volatile()
+}
+
+/// Marks the last unclean pool beside `home` as the only copy of its data.
+pub(crate) fn protect(home: &Path) {
+    let last = all(home).into_iter().max_by_key(|pool| used_at(pool));
+    let Some(pool) = last.filter(|pool| !is_only_copy(pool)) else {
+        return;
+    };
+    let marked = pool.metadata().and_then(|file| {
+        let mut permissions = file.permissions();
+        permissions.set_readonly(true);
+        fs::set_permissions(&pool, permissions)
+    });
+    let name = pool.display();
+    match marked {
+        Ok(()) => tracing::warn!("No file has the data of {name}, so it stays until you delete it"),
+        Err(error) => tracing::warn!("Can't make {name} read-only: {error}"),
+    }
+}
+
+/// The disk space of the largest unclean pool that may be deleted for room, if there is one.
+pub(crate) fn deletable_bytes(home: &Path) -> Option<u64> {
+    let pools = all(home).into_iter().filter(|pool| !is_only_copy(pool));
+    pools.map(|pool| stored_bytes(&pool)).max()
+}
+
+/// Whether the disk of `home` has less than `bytes` free, besides its margin.
+pub(crate) fn lacks_room(home: &Path, bytes: u64) -> bool {
+    rustix::fs::statvfs(home.with_file_name(".")).is_ok_and(|disk| {
+        let margin = (disk.f_blocks.saturating_mul(disk.f_frsize) / 10).min(MARGIN_BYTES_MAX);
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        disk.f_blocks != 0 && free < bytes + margin.max(SPARE_BYTES)
+    })
+}
+
+/// Deletes the unclean pools that are not the only copy. Returns whether there were any.
+pub(crate) fn delete_for_room(home: &Path) -> bool {
+    let pools = all(home).into_iter().filter(|pool| !is_only_copy(pool));
+    let deleted = pools.filter(|pool| delete(pool, "its disk is short of room"));
+    deleted.count() > 0
+}
+
+fn delete(pool: &Path, reason: &str) -> bool {
+    let (name, size) = (pool.display(), human_bytes(stored_bytes(pool)));
+    let deleted = fs::remove_file(pool);
+    match &deleted {
+        Ok(()) => tracing::warn!("Deleted {name} ({size}), as {reason}"),
+        Err(error) => tracing::warn!("Can't delete {name}: {error}"),
+    }
+    deleted.is_ok()
+}
+
+/// Deletes all but one unclean pool, once the data are loaded. The largest only copy stays, or else the last pool.
+pub(super) fn keep_one(node: &Node) {
+    let Some(home) = leftovers::pool_home(node) else {
+        return;
+    };
+    let mut pools = all(&home);
+    let rank = |pool: &PathBuf| {
+        (
+            is_only_copy(pool).then(|| stored_bytes(pool)),
+            used_at(pool),
+        )
+    };
+    pools.sort_by_cached_key(rank);
+    let kept = pools.pop();
+    for pool in pools {
+        delete(&pool, "only one unclean pool is kept");
+    }
+    *node.services().deletable_pool.lock() = kept.filter(|pool| !is_only_copy(pool));
+}
+
+/// Deletes the unclean pool if writes, or the next snapshot or rewrite, need its room. It is quick if there is none.
+pub(in crate::command) fn give_way(node: &Node) {
+    let mut deletable = node.services().deletable_pool.lock();
+    let Some(pool) = deletable.as_ref().filter(|_| node.is_serving.load(Acquire)) else {
+        return;
+    };
+    let persistence = &node.config.load().persistence;
+    let has_files = persistence.appendonly || !persistence.save.is_empty();
+    if lacks_room(pool, node.keyspace.used_bytes() * u64::from(has_files)) {
+        if pool.exists() {
+            delete(pool, "its disk is short of room");
+        }
+        *deletable = None;
+        node.keyspace.survey();
+    }
+}

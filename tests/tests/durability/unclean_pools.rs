@@ -1,0 +1,152 @@
+//! The pools that power cuts leave do not fill the disk, and the only copy of data stays.
+
+use std::path::Path;
+
+use eagledb_tests::damage::{flip, reboot};
+use eagledb_tests::disk::Disk;
+use eagledb_tests::preset::Preset;
+use eagledb_tests::replicas::LONG;
+use eagledb_tests::{Launch, Server, wait_until};
+
+const KEYS: i64 = 400;
+
+/// Writes 40 MB that snapshots and compression make much smaller.
+fn fill(server: &Server, prefix: &str) {
+    let (mut client, value) = (server.client(), "v".repeat(100_000));
+    for key in 0..KEYS {
+        client
+            .call(&["SET", &format!("{prefix}{key}"), &value])
+            .ok();
+    }
+}
+
+fn start_on(disk: &Disk, launch: Launch) -> Server {
+    let launch = launch.option("string-compression", "no");
+    let server = (launch.option("pool-path", &disk.path("pool").display().to_string())).start();
+    fill(&server, "key");
+    server
+}
+
+fn cut_power(server: &mut Server, pool: &Path) {
+    let mut client = server.client();
+    if client.info("aof_enabled") == "1" {
+        client.call(&["WAITAOF", "1", "0", "0"]);
+    }
+    server.kill9();
+    reboot(pool);
+}
+
+fn unclean(folder: &Path) -> Vec<String> {
+    let names = folder.read_dir().unwrap().flatten();
+    let names = names.map(|entry| entry.file_name().into_string().unwrap());
+    names.filter(|name| name.contains(".unclean-")).collect()
+}
+
+fn health(server: &Server) -> String {
+    server.client().call(&["INFO", "health"]).text()
+}
+
+#[test]
+fn one_is_kept_and_listed() {
+    for preset in Preset::ALL {
+        let mut server = preset.launch().start();
+        let pool = server.dir().join("eagle.pool");
+        for _ in 0..3 {
+            server.client().call(&["INCR", "cuts"]).int();
+            cut_power(&mut server, &pool);
+            server.start();
+        }
+        wait_until("one pool to be left and listed", LONG, || {
+            let (names, health) = (unclean(server.dir()), health(&server));
+            names.len() == 1
+                && health.contains(&format!("/{},bytes=", names[0]))
+                && !health.contains("leftover1")
+        });
+        assert!(!health(&server).contains("finding_writes_left_out"));
+    }
+}
+
+#[test]
+fn a_start_takes_its_room() {
+    let saving = Launch::eagledb().option("save", "3600 1");
+    for (launch, keys, left_bytes) in [
+        (Preset::Durable.launch(), KEYS, 0),
+        (Preset::Durable.launch(), KEYS, 20 << 20),
+        (saving, KEYS, 20 << 20),
+        (Preset::Cache.launch(), 0, 0),
+    ] {
+        let Some(disk) = Disk::mount("200m") else {
+            return;
+        };
+        let mut server = start_on(&disk, launch);
+        if keys > 0 {
+            server.client().call(&["SAVE"]).ok();
+        }
+        cut_power(&mut server, &disk.path("pool"));
+        disk.reserve_all_but(left_bytes);
+        server.start();
+        assert_eq!(server.client().call(&["DBSIZE"]).int(), keys);
+        assert_eq!(disk.names(), ["pool"]);
+    }
+}
+
+#[test]
+fn writes_take_its_room() {
+    let Some(disk) = Disk::mount("400m") else {
+        return;
+    };
+    let mut server = start_on(&disk, Preset::Durable.launch());
+    cut_power(&mut server, &disk.path("pool"));
+    server.start();
+    assert_eq!(unclean(disk.dir()), ["pool.unclean-1"]);
+    // In one step, or this would also take the room that the server makes.
+    let filling = std::fs::File::create(disk.path("filling")).unwrap();
+    let free = rustix::fs::fstatvfs(&filling).unwrap();
+    let bytes = free.f_bavail * free.f_frsize - (15 << 20);
+    rustix::fs::fallocate(&filling, rustix::fs::FallocateFlags::empty(), 0, bytes).unwrap();
+    fill(&server, "more");
+    assert_eq!(disk.names(), ["pool"]);
+}
+
+#[test]
+fn the_only_copy_stays_and_is_named() {
+    let Some(disk) = Disk::mount("200m") else {
+        return;
+    };
+    let mut server = start_on(&disk, Launch::eagledb().option("save", ""));
+    let pool = disk.path("pool");
+    for _ in 0..2 {
+        cut_power(&mut server, &pool);
+        server.start();
+    }
+    server.stop();
+    server.set_option("appendonly", "yes");
+    server.start();
+    disk.fill();
+    wait_until("health to name the pool", LONG, || {
+        let health = health(&server);
+        let finding = health.lines().find(|it| it.contains("disk_nearly_full"));
+        finding.is_some_and(|line| line.contains("pool.unclean-1"))
+    });
+    assert_eq!(unclean(disk.dir()), ["pool.unclean-1"]);
+}
+
+#[test]
+fn damaged_files_do_not_displace_it() {
+    let Some(disk) = Disk::mount("200m") else {
+        return;
+    };
+    let mut server = start_on(&disk, Preset::Durable.launch());
+    cut_power(&mut server, &disk.path("pool"));
+    let file = server.dir().join("appendonlydir/appendonly.aof.1.incr.aof");
+    flip(&file, 30 << 20);
+    disk.reserve_all_but(10 << 20);
+    server.spawn();
+    assert!(server.wait_ready_or_end().is_err());
+    let log = server.log_since_start();
+    assert!(
+        log.lines().last().unwrap().contains("pool.unclean-1"),
+        "{log}"
+    );
+    assert_eq!(unclean(disk.dir()), ["pool.unclean-1"]);
+}
