@@ -43,10 +43,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// The periodic work for clients, ten times a second until shutdown, and a replica's copying of access clocks.
+/// The periodic work for clients, ten times a second until shutdown, a replica's copying of access clocks, and the
+/// failover from a failing disk.
 pub async fn clients(node: Arc<Node>, workers: Arc<Pool>) {
     tokio::join!(
         clocks::follow_primary(node.clone()),
+        super::disk_failover::run(node.clone()),
         look_after_clients(node, workers)
     );
 }

@@ -1,11 +1,13 @@
 //! Work that no client asks for: periodic tasks, defragmentation, and the care of the pool's memory and disk.
 
 mod activity;
+mod attempts;
 mod clocks;
 mod compression;
 pub mod cron;
 mod damage;
 mod defrag;
+mod disk_failover;
 mod give_back;
 mod idle_clients;
 mod memory_bound;

@@ -10,6 +10,7 @@
 //!   a server whose intact files have all writes   loads them
 //! ```
 
+use super::attempts::Attempts;
 use crate::command::own_files::{self, Unfit};
 use crate::command::step_down;
 use crate::node::repair::{Origin, Probe};
@@ -32,10 +33,6 @@ const REPLICAS_WAIT: Duration = Duration::from_secs(5);
 /// A replica connects once a second, so an older answer of its primary is out of date.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(2);
 
-/// The pause after an attempt that disturbs clients or reads all files. It doubles with each failure.
-const PAUSE: Duration = Duration::from_secs(5);
-const PAUSE_MAX: Duration = Duration::from_secs(600);
-
 /// Room that a new pool needs besides its pages.
 const SPARE_BYTES: u64 = 8 << 20;
 
@@ -44,24 +41,6 @@ pub(super) struct Repair {
     /// A request for a failover makes the cluster take this node for failed.
     failovers: Attempts,
     replacements: Attempts,
-}
-
-#[derive(Default)]
-struct Attempts {
-    failures: u32,
-    failed_at: Option<Instant>,
-}
-
-impl Attempts {
-    fn is_due(&self) -> bool {
-        let pause = PAUSE * (1 << self.failures.saturating_sub(1).min(10));
-        (self.failed_at).is_none_or(|at| at.elapsed() >= pause.min(PAUSE_MAX))
-    }
-
-    fn note_failure(&mut self) {
-        self.failures += 1;
-        self.failed_at = Some(Instant::now());
-    }
 }
 
 impl Repair {
@@ -157,7 +136,7 @@ impl Repair {
             let catalogue = catalogue.map_err(|_| "the function libraries are damaged")?;
             return Ok((flushed_at.elapsed() >= PERIOD).then_some(Origin::Flushed(catalogue)));
         }
-        if self.failovers.is_due() && step_down::yield_slots(node) {
+        if self.failovers.is_due() && step_down::yield_slots(node, "the pool is damaged") {
             // If the failover succeeds, the next look finds a replica.
             self.failovers.note_failure();
             return Ok(None);

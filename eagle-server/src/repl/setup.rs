@@ -5,6 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 const BYTES_MAX: usize = 4096;
 
+/// 1 if the replica can write and may be elected, else 0.
+pub(crate) const CAN_TAKE_OVER: &str = "can-take-over";
+
 /// Other releases may report more names, or fewer.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Setup(String);

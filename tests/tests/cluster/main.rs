@@ -13,6 +13,7 @@ mod cluster_replicas;
 mod cross_slot;
 mod differential_cluster;
 mod empty_slots;
+mod failing_primaries;
 mod failures;
 mod forecasts;
 mod foreign_keys;

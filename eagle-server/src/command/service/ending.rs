@@ -8,6 +8,8 @@
 //!                                                     file has lost its name, a snapshot is written instead
 //! ```
 //!
+//! With FAILOVER, a primary hands over before it writes that snapshot, so that clients do not wait for it.
+//!
 //! If a snapshot fails the server goes on, as redis-server does, unless the pool has everything and nobody has asked for
 //! that snapshot in particular. SHUTDOWN NOSAVE and FORCE end it in any case.
 
@@ -91,9 +93,7 @@ fn try_to_end(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bo
         return shutdown.is_requested();
     }
     // Anything written now would be neither in the snapshot nor at the replicas.
-    node.pause
-        .start(PausedBy::Server, u64::MAX, PauseMode::Write, unix_ms());
-    step_down::set_ending(node, true);
+    pause_writes(node);
     if waits {
         replication::catch_up(node, scheduled);
     }
@@ -104,28 +104,58 @@ fn try_to_end(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bo
             shutdown.give_up(scheduled);
         }
     }
-    if saves {
-        shutdown.save(scheduled, || {
-            tracing::info!("Saving the final RDB snapshot before exiting.");
-            if save_last(node, scheduled) || request.force || !shutdown.stands(scheduled) {
-                return;
-            }
-            if let Some(place) = place_without_snapshot(node, request) {
-                tracing::warn!("Error trying to save the DB. {place} has everything: exiting.");
-            } else if shutdown.give_up(scheduled) {
-                tracing::warn!("Error trying to save the DB, can't exit.");
-            }
-        });
+    let hands_over = request.failover && !node.following.is_replica();
+    if hands_over && shutdown.stands(scheduled) {
+        step_down::hand_over(node, scheduled);
     }
-    if request.failover && shutdown.stands(scheduled) {
+    if saves && hands_over && step_down::has_handed_over(node) {
+        // The clients that wait are redirected now.
+        resume_writes(node);
+        save(node, scheduled, request);
+        pause_writes(node);
+        // The successor may have failed, and this node may have taken writes since.
+        if !node.following.is_replica() {
+            save(node, scheduled, request);
+        }
+    } else if saves {
+        save(node, scheduled, request);
+    }
+    // A replica may have been elected while it saved.
+    if request.failover && !hands_over && shutdown.stands(scheduled) {
         step_down::hand_over(node, scheduled);
     }
     let ends = shutdown.finish(scheduled);
     if !ends {
-        step_down::set_ending(node, false);
-        node.pause.end(PausedBy::Server);
+        resume_writes(node);
     }
     ends
+}
+
+fn pause_writes(node: &Node) {
+    node.pause
+        .start(PausedBy::Server, u64::MAX, PauseMode::Write, unix_ms());
+    step_down::set_ending(node, true);
+}
+
+fn resume_writes(node: &Node) {
+    step_down::set_ending(node, false);
+    node.pause.end(PausedBy::Server);
+}
+
+/// Writes the last snapshot, and cancels the shutdown if the data are not safe without it.
+fn save(node: &Node, scheduled: Scheduled, request: ShutdownRequest) {
+    let shutdown = &node.shutdown;
+    shutdown.save(scheduled, || {
+        tracing::info!("Saving the final RDB snapshot before exiting.");
+        if save_last(node, scheduled) || request.force || !shutdown.stands(scheduled) {
+            return;
+        }
+        if let Some(place) = place_without_snapshot(node, request) {
+            tracing::warn!("Error trying to save the DB. {place} has everything: exiting.");
+        } else if shutdown.give_up(scheduled) {
+            tracing::warn!("Error trying to save the DB, can't exit.");
+        }
+    });
 }
 
 /// Where the data are although the last snapshot has failed; `None` if they are nowhere, or if the snapshot itself was
@@ -152,9 +182,13 @@ fn place_without_snapshot(node: &Node, request: ShutdownRequest) -> Option<Strin
     }
 }
 
-/// Writes the last snapshot. Returns whether it succeeded.
+/// Writes the last snapshot. Returns whether it succeeded, or is not needed any more.
 fn save_last(node: &Node, scheduled: Scheduled) -> bool {
     loop {
+        // A full synchronisation has begun. The primary has the data, and the snapshot file must not get a part of them.
+        if node.following.is_replica() && !has_data(node) {
+            return true;
+        }
         // Writes are paused, and would stay so if this unwound.
         let saved = catch_unwind(AssertUnwindSafe(|| {
             let guard = node.saving.begin_instead(unix_ms() / 1000);

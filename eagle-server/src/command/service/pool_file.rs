@@ -6,7 +6,6 @@
 
 use crate::command::request::errors::CommandError;
 use crate::node::Node;
-use crate::repl::follow::ONLY_READS;
 use eagle_core::pmem::{Damaged, MediumKind};
 use std::fmt;
 use std::io;
@@ -103,7 +102,9 @@ pub(crate) fn refusal(node: &Node) -> Option<CommandError> {
 #[cold]
 pub(crate) fn refusal_for_damage(node: &Node) -> Option<CommandError> {
     let damaged = node.keyspace.seals().damage()?;
-    Some(CommandError::owned(format!("{ONLY_READS}: {damaged}")))
+    Some(CommandError::owned(format!(
+        "MISCONF Only keys can be read: {damaged}"
+    )))
 }
 
 /// The reply to a request whose data are damaged.

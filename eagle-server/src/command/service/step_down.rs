@@ -1,12 +1,15 @@
 //! SHUTDOWN SAFE and FAILOVER: what a primary of a cluster does about its slots when it ends, or when its pool is
-//! damaged.
+//! damaged or its disk fails.
 
-use super::replication;
+use super::{replication, saving};
 use crate::node::shutdown::{Scheduled, ShutdownRequest};
 use crate::node::{Node, unix_ms};
 use crate::session::{PauseMode, PausedBy};
+use eagle_base::config::EvictionPolicy;
 use eagle_cluster::lossless;
+use eagle_core::pmem::Lack;
 use eagle_core::store::SLOTS;
+use eagle_persist::aof::Mode;
 use std::time::{Duration, Instant};
 
 /// How long to wait for a replica to say that it has all changes.
@@ -20,6 +23,27 @@ fn has_slots(node: &Node) -> bool {
         let topology = cluster.topology();
         (0..SLOTS as u16).any(|slot| topology.is_mine(slot))
     })
+}
+
+/// Whether this node could take writes as a primary: no MISCONF applies, and its disk is not full. It takes no lock of a slot or of the
+/// cluster.
+pub(crate) fn can_write(node: &Node) -> bool {
+    let config = node.config.load();
+    let lacks_files = || {
+        let figures = node.append_log.figures();
+        figures.mode == Mode::First && figures.past.has_failed
+    };
+    // A cache makes room, unless it has just failed to.
+    let is_full = || {
+        node.keyspace.lack() == Lack::Disk
+            && node.keyspace.headroom().is_short()
+            && (config.memory.maxmemory_policy == EvictionPolicy::NoEviction
+                || node.health.pool_refusals.are_recent(unix_ms()))
+    };
+    !(node.is_damaged()
+        || saving::write_refusal(node, &config).is_some()
+        || lacks_files()
+        || is_full())
 }
 
 /// Whether the server must not end, since it was to end only if the cluster does not need it.
@@ -59,8 +83,17 @@ pub fn hand_over(node: &Node, scheduled: Scheduled) {
     }
 }
 
-/// The same for a primary whose pool is damaged. Returns whether it has asked for a failover.
-pub(crate) fn yield_slots(node: &Node) -> bool {
+/// Whether this node has become a replica after [`hand_over`]. It takes the role a moment after the cluster has given it.
+pub(super) fn has_handed_over(node: &Node) -> bool {
+    let is_demoted = node
+        .cluster
+        .as_ref()
+        .is_some_and(|cluster| cluster.topology().my_primary().is_some());
+    is_demoted && wait_until(ANSWER_MAX, || node.following.is_replica())
+}
+
+/// Hands over without ending. `cause` is for the log. Returns whether it has asked for a failover.
+pub(crate) fn yield_slots(node: &Node, cause: &str) -> bool {
     if !has_slots(node) || node.replicas.is_empty() {
         return false;
     }
@@ -73,7 +106,7 @@ pub(crate) fn yield_slots(node: &Node) -> bool {
     pause.start(PausedBy::Server, u64::MAX, PauseMode::Write, unix_ms());
     let asks = has_successor(node);
     if asks {
-        tracing::warn!("Asking the cluster for a failover, as the pool is damaged");
+        tracing::warn!("Asking the cluster for a failover, as {cause}");
         await_election(node, || !node.shutdown.is_scheduled());
     }
     pause.end(PausedBy::Server);

@@ -7,9 +7,6 @@ use eagle_core::resp::{Reply, ReplyLimits};
 pub use eagle_persist::transfer::AS_VALKEY;
 use std::io::{self, ErrorKind};
 
-/// The start of the error with which a server answers PING and writes while its pool is damaged.
-pub(crate) const ONLY_READS: &str = "MISCONF Only keys can be read";
-
 /// What this node tells its primary about itself.
 pub struct Introduction<'a> {
     /// User and password; empty if there are none.
@@ -56,9 +53,12 @@ pub(crate) fn introduce(
         _ => error,
     })?;
     let wants_login = [&b"-NOAUTH"[..], b"-NOPERM", b"-ERR operation not permitted"];
-    // A damaged primary still sends its stream, so that a replica can take over with all writes.
-    let is_damaged = pong[1..].starts_with(ONLY_READS.as_bytes());
-    if pong[0] != b'+' && !is_damaged && !wants_login.iter().any(|error| pong.starts_with(error)) {
+    // A primary that refuses writes still sends its stream, so that a replica can take over with all of them.
+    let refuses_writes = pong.starts_with(b"-MISCONF");
+    if pong[0] != b'+'
+        && !refuses_writes
+        && !wants_login.iter().any(|error| pong.starts_with(error))
+    {
         return Err(io::Error::other(format!(
             "Error reply to PING from master: '{}'",
             shown(&pong)

@@ -18,6 +18,7 @@ pub use cluster::address_of;
 pub(crate) use losses::losses;
 pub(crate) use measure::measure_anew;
 pub use measure::{measured, watch};
+pub(crate) use replication::complete_copies;
 pub use room::{PoolRoom, pool_room};
 pub(crate) use stalls::sample_disk_waits;
 

@@ -69,7 +69,7 @@ fn is_server(replica: &Replica) -> bool {
 }
 
 /// The replicas that are online, and can hold all data.
-pub(super) fn complete_copies(node: &Node) -> Vec<Arc<Replica>> {
+pub(crate) fn complete_copies(node: &Node) -> Vec<Arc<Replica>> {
     let mut replicas = node.replicas.all();
     replicas.retain(|replica| {
         let lacks_nothing =

@@ -4,8 +4,9 @@
 
 use crate::command::request::permission;
 use crate::command::request::table::{Lookup, table};
+use crate::command::service::step_down;
 use crate::node::Node;
-use crate::repl::setup::Setup;
+use crate::repl::setup::{CAN_TAKE_OVER, Setup};
 use eagle_acl::User;
 use eagle_base::config::directive::find;
 use eagle_base::config::topic::lossless::LosslessMode;
@@ -60,7 +61,9 @@ pub(super) fn of(node: &Node, users: &mut Users) -> Setup {
     let settings = node.config.settings();
     let config = &settings.config;
     let is_turned_off = settings.added.lossless.cluster_lossless == Some(LosslessMode::No);
+    let can_take_over = step_down::can_write(node) && !config.cluster.cluster_replica_no_failover;
     let figures = [
+        (CAN_TAKE_OVER, u64::from(can_take_over)),
         ("users", users.digest(node)),
         ("login", u64::from(could_replicate_itself(node, config))),
         ("maxmemory", config.memory.maxmemory),

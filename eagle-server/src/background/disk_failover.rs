@@ -1,0 +1,51 @@
+//! With a preset, a primary of a cluster whose disk fails hands over to a replica that can write.
+
+use super::attempts::{Attempts, PAUSE_MAX};
+use crate::command::step_down;
+use crate::node::Node;
+use crate::repl::setup::CAN_TAKE_OVER;
+use eagle_base::config::topic::preset::Preset;
+use eagle_base::process::threads::offload;
+use eagle_base::ticks::Ticks;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// A failure must last so long. By then a replica has reported if its disk has failed too.
+const FAILURE_MIN: Duration = Duration::from_secs(3);
+
+/// Watches until shutdown.
+pub(super) async fn run(node: Arc<Node>) {
+    if node.cluster.is_none() || node.config.added().load().preset.preset == Preset::None {
+        return;
+    }
+    let ticks = Ticks::every(Duration::from_secs(1));
+    let (mut failing_since, mut attempts) = (None, Attempts::default());
+    loop {
+        tokio::select! {
+            () = node.shutdown.requested() => return,
+            () = ticks.next() => {}
+        }
+        // The repair of a damaged pool hands over by itself.
+        if step_down::can_write(&node) || node.is_damaged() || node.following.is_replica() {
+            failing_since = None;
+            continue;
+        }
+        let lasts = failing_since.get_or_insert_with(Instant::now).elapsed() >= FAILURE_MIN;
+        if (attempts.failed_at).is_some_and(|at| at.elapsed() > 2 * PAUSE_MAX) {
+            attempts = Attempts::default();
+        }
+        if lasts && attempts.is_due() && has_able_replica(&node) {
+            let owner = node.clone();
+            let _ =
+                offload(move || step_down::yield_slots(&owner, "the disk takes no writes")).await;
+            // A success counts too, so that disks that fail in turn cause ever fewer failovers.
+            attempts.note_failure();
+        }
+    }
+}
+
+/// Redis, Valkey and earlier releases report nothing, and count as able.
+fn has_able_replica(node: &Node) -> bool {
+    let replicas = crate::command::health::complete_copies(node);
+    (replicas.iter()).any(|replica| replica.setup.lock().get(CAN_TAKE_OVER) != Some(0))
+}

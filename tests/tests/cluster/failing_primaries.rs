@@ -1,0 +1,161 @@
+//! With a preset, a primary that fails or ends keeps its clients waiting only for the handover.
+
+use crate::lossless::served;
+use crate::lost_data::{cluster, served_by_any};
+use eagledb_tests::disk::Disk;
+use eagledb_tests::preset::Preset;
+use eagledb_tests::replicas::{LONG, wait_linked};
+use eagledb_tests::{Launch, Server, wait_for, wait_until};
+use rustix::process::Signal;
+
+/// A primary and two replicas that have the key `kept`.
+fn shard(launch: Launch) -> Vec<Server> {
+    let nodes = cluster(launch, 1, 2);
+    wait_ready(&nodes);
+    nodes
+}
+
+fn wait_ready(nodes: &[Server]) {
+    nodes[1..].iter().for_each(wait_linked);
+    served(&nodes[0], &["SET", "kept", "1"]);
+    wait_until("a failover to be possible", LONG, || {
+        let mut client = nodes[0].client();
+        let (info, health) = (["CLUSTER", "INFO"], ["INFO", "health"]);
+        let [info, health] = [info, health].map(|line| client.call(&line).text());
+        (!info.contains("copies:") || info.contains("copies:3"))
+            && !health.contains("failover_blocked")
+    });
+}
+
+fn is_primary(node: &Server) -> bool {
+    node.client().info("role") == "master"
+}
+
+/// Makes snapshots fail, so that the node refuses writes with MISCONF.
+fn break_snapshots(node: &Server) {
+    std::fs::create_dir(node.dir().join("dump.rdb")).unwrap();
+    let mut client = node.client();
+    client.call(&["BGSAVE"]);
+    wait_until("the snapshot to fail", LONG, || {
+        client.info("rdb_last_bgsave_status") == "err"
+    });
+}
+
+#[test]
+fn a_primary_whose_disk_is_full_hands_over() {
+    for (preset, name) in [
+        (Preset::Durable, "appendonlydir"),
+        (Preset::Durable, "eagle.pool"),
+        (Preset::Cache, "eagle.pool"),
+    ] {
+        let Some(disk) = Disk::mount("100m") else {
+            return;
+        };
+        let launch = preset.launch().option("maxmemory-policy", "noeviction");
+        let mut nodes = cluster(launch.option("save", ""), 1, 2);
+        assert!(nodes[1].stop().success());
+        nodes.swap(0, 1);
+        let (old, new) = (nodes[0].dir().join(name), disk.path(name));
+        let line = [&old, &new].map(|path| path.display().to_string());
+        eagledb_tests::tool::run("mv", &line, "", LONG).success();
+        std::os::unix::fs::symlink(new, old).unwrap();
+        nodes[0].start();
+        wait_linked(&nodes[0]);
+        wait_until("the node on the small disk to be the primary", LONG, || {
+            if !nodes[0]
+                .log_since_start()
+                .contains("Manual failover user request accepted")
+            {
+                nodes[0].client().call(&["CLUSTER", "FAILOVER"]);
+            }
+            is_primary(&nodes[0])
+        });
+        wait_ready(&nodes);
+        disk.fill();
+        let (mut client, value) = (nodes[0].client(), "v".repeat(100_000));
+        let mut count = 0;
+        wait_until("a refusal", LONG, || {
+            count += 1;
+            client
+                .call(&["SET", &count.to_string(), &value])
+                .error()
+                .is_some()
+        });
+        let heir = wait_for("a new primary", LONG, || {
+            nodes[1..].iter().find(|it| is_primary(it))
+        });
+        served(heir, &["SET", "new", &value]);
+        assert!(served(heir, &["DBSIZE"]).int() > count, "{preset:?} {name}");
+    }
+}
+
+#[test]
+fn a_primary_hands_over_only_when_a_replica_can_write() {
+    let nodes = shard(Preset::Durable.launch());
+    nodes.iter().rev().for_each(break_snapshots);
+    // A handover would come after three seconds.
+    let uptime = || {
+        nodes[0]
+            .client()
+            .info_number("server", "uptime_in_seconds")
+            .unwrap()
+    };
+    let failed_at = uptime();
+    wait_until("the failure to last", LONG, || uptime() > failed_at + 6);
+    assert!(!nodes[0].log().contains("Asking the cluster for a failover"));
+    std::fs::remove_dir(nodes[2].dir().join("dump.rdb")).unwrap();
+    nodes[2].client().call(&["SAVE"]).ok();
+    wait_until("the repaired node to take over", LONG, || {
+        is_primary(&nodes[2])
+    });
+    assert_eq!(served(&nodes[2], &["INCR", "kept"]).int(), 2);
+}
+
+#[test]
+fn a_primary_hands_over_before_its_last_snapshot() {
+    for preset in [Preset::Durable, Preset::Cache] {
+        let mut nodes = shard(preset.launch().option("save", "3600 1"));
+        let mut client = nodes[0].client();
+        // The snapshot lasts until the shutdown is cancelled.
+        client
+            .call(&["CONFIG", "SET", "rdb-key-save-delay", "600000000"])
+            .ok();
+        nodes[0].signal(Signal::TERM);
+        wait_until("the last snapshot", LONG, || {
+            nodes[0].log().contains("Saving the final RDB")
+        });
+        assert!(!is_primary(&nodes[0]));
+        // A client of the old primary is not kept waiting either.
+        let reply = client.call(&["SET", "other", "1"]);
+        assert!(reply.error().is_none() || reply.expect_error().starts_with("MOVED"));
+        assert_eq!(served_by_any(&nodes[1..], &["INCR", "kept"]).int(), 2);
+        client.call(&["SHUTDOWN", "ABORT"]).ok();
+        client
+            .call(&["CONFIG", "SET", "rdb-key-save-delay", "0"])
+            .ok();
+
+        // Now to the end. The node that stops has all data in its snapshot.
+        nodes.sort_by_cached_key(|node| !is_primary(node));
+        wait_ready(&nodes);
+        nodes[0].client().call(&["SET", "last", "write"]).ok();
+        assert!(nodes[0].stop().success());
+        assert_eq!(served_by_any(&nodes[1..], &["GET", "last"]).text(), "write");
+        let mut alone = Launch::eagledb().settle();
+        std::fs::copy(
+            nodes[0].dir().join("dump.rdb"),
+            alone.dir().join("dump.rdb"),
+        )
+        .unwrap();
+        alone.start();
+        assert_eq!(alone.client().call(&["GET", "last"]).text(), "write");
+        nodes[0].start();
+        wait_linked(&nodes[0]);
+        assert!(
+            !nodes[0]
+                .client()
+                .call(&["INFO", "health"])
+                .text()
+                .contains("writes_left_out")
+        );
+    }
+}
