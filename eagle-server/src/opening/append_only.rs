@@ -7,7 +7,7 @@ use eagle_core::pmem::MediumKind;
 use eagle_core::store::{Keyspace, OpenReport};
 use eagle_persist::aof::lost_end::{self, LostEnd};
 use eagle_persist::aof::written::{Standing, is_altered, standing};
-use eagle_persist::aof::{AofPlace, FoundFiles, Part};
+use eagle_persist::aof::{AofPlace, FoundFiles, Part, verify};
 use eagle_persist::load::Marks;
 use eagle_persist::old_pool::Reason;
 use std::io;
@@ -115,6 +115,22 @@ impl Files {
             )?,
         }
         Ok(None)
+    }
+
+    /// Deletes the files if no data were ever written to them. Returns whether it has.
+    pub fn remove_if_blank(&self) -> Result<bool, String> {
+        let FoundFiles {
+            place, manifest, ..
+        } = &self.found;
+        if !verify::are_blank(place, manifest).unwrap_or(false) {
+            return Ok(false);
+        }
+        let parts = manifest.live().map(|part| place.path_of(&part.name));
+        for path in std::iter::once(place.manifest()).chain(parts) {
+            std::fs::remove_file(&path)
+                .map_err(|error| format!("Can't remove {}: {error}", path.display()))?;
+        }
+        Ok(true)
     }
 
     /// Remembers the fingerprint of the snapshot file beside them.

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! appendonly yes, and there are files    the pool if it has all their data, else the files
+//!                                        but a foreign snapshot, if neither has ever held data
 //! otherwise                              the pool if it wrote or loaded the snapshot file itself, else the snapshot
 //! no pool, or none that can be trusted   the files; the snapshot if it was written after `appendonly` was turned off
 //! ```
@@ -18,6 +19,7 @@ mod own_pool;
 mod place;
 mod room;
 mod shm;
+mod unused_snapshot;
 
 use crate::command::own_files;
 use crate::command::saving::{self, Present};
@@ -218,6 +220,18 @@ fn choose(
     };
     let is_own = found.as_ref().map(|(print, marks)| is_own(print, marks));
     let marks = found.as_ref().map(|(_, marks)| marks);
+    // A new pool cannot recognise the server's own snapshot, so then only that of another program counts as foreign.
+    let is_foreign = is_own == Some(false)
+        && (!is_new || home.is_some() && marks.is_some_and(|marks| marks.pool.is_none()));
+    if let Some(blank) = files.as_ref().filter(|_| is_foreign && keyspace.is_empty())
+        && blank.remove_if_blank()?
+    {
+        tracing::warn!(
+            "The append-only files have never held data, so {} is loaded",
+            path.display()
+        );
+        files = None;
+    }
     let mut is_followed = true;
     if let Some(mut files) = files {
         let reason = match is_new {
@@ -229,11 +243,7 @@ fn choose(
                 // Do not mark the snapshot as known: the operator can still have it loaded, by turning `appendonly`
                 // off.
                 is_followed = false;
-                tracing::warn!(
-                    "{} is not the last snapshot of this pool, and is not loaded: appendonly is on, and there are \
-                     append-only files",
-                    path.display()
-                );
+                unused_snapshot::keep(settings, &path)?;
             }
         } else {
             if let Some(reason) = reason {

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use eagledb_tests::port::Port;
+use eagledb_tests::preset::Preset;
 use eagledb_tests::server::run_to_exit;
 use eagledb_tests::{Client, Launch, Server};
 
@@ -345,4 +346,55 @@ fn refusals_name_the_cause() {
         "cluster-enabled yes\ncluster-config-file sub/nodes.conf\n",
     );
     assert!(text.contains("sub/nodes.conf"), "{text}");
+}
+
+const ONE_KEY: &[&[u8]] = &[b"\xfe\0\0\x07brought\x01v"];
+
+#[test]
+fn a_new_installation_loads_the_snapshot_of_redis() {
+    for preset in Preset::ALL {
+        for keeps_pool in [true, false] {
+            let mut server = preset.launch().start();
+            assert!(server.stop().success());
+            if !keeps_pool {
+                fs::remove_file(server.dir().join("eagle.pool")).unwrap();
+            }
+            fs::write(server.dir().join("dump.rdb"), dump("REDIS0009", ONE_KEY)).unwrap();
+            server.start();
+            assert_eq!(server.client().call(&["GET", "brought"]).text(), "v");
+            // The files that the server writes have the key too.
+            server.kill9();
+            fs::remove_file(server.dir().join("eagle.pool")).unwrap();
+            server.start();
+            assert_eq!(server.client().call(&["GET", "brought"]).text(), "v");
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_that_is_not_loaded_is_kept_and_reported() {
+    let mut server = Preset::Durable.launch().start();
+    server.client().call(&["SET", "own", "v"]).ok();
+    assert!(server.stop().success());
+    let [path, kept] = ["dump.rdb", "dump.rdb.unused-1"].map(|name| server.dir().join(name));
+    fs::write(&path, dump("REDIS0009", ONE_KEY)).unwrap();
+    for _ in 0..2 {
+        server.start();
+        assert_eq!(
+            server.client().call(&["KEYS", "*"]).items()[0].text(),
+            "own"
+        );
+        let health = server.client().call(&["INFO", "health"]).text();
+        assert!(
+            health.contains("dump.rdb.unused-1 was not loaded"),
+            "{health}"
+        );
+        assert!(server.stop().success());
+    }
+    fs::remove_dir_all(server.dir().join("appendonlydir")).unwrap();
+    fs::rename(kept, path).unwrap();
+    server.start();
+    assert_eq!(server.client().call(&["GET", "brought"]).text(), "v");
+    let health = server.client().call(&["INFO", "health"]).text();
+    assert!(!health.contains("writes_left_out"), "{health}");
 }

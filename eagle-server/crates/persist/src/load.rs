@@ -579,6 +579,20 @@ fn read_notes(mut file: &File, mut take: impl FnMut(&[u8], &str)) -> io::Result<
     Ok(())
 }
 
+/// Whether a snapshot is readable, and has neither keys nor functions.
+pub(crate) fn has_only_notes(file: &File) -> io::Result<bool> {
+    let bytes = file.metadata()?.len();
+    let Ok(mut reader) = Reader::begin_of(Versions::Any, file, bytes, false) else {
+        return Ok(false);
+    };
+    loop {
+        match reader.next_small(|record| matches!(record, Record::Note(..))) {
+            Ok(Next::Taken(true)) => {}
+            next => return Ok(matches!(next, Ok(Next::End))),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,5 +1,6 @@
 //! The list of files that the server has set aside, and no longer uses.
 
+use super::saving;
 use crate::node::Node;
 use eagle_base::config::Config;
 use eagle_core::text::human_bytes::human_bytes;
@@ -17,7 +18,7 @@ pub(crate) fn pool_home(node: &Node) -> Option<PathBuf> {
 }
 
 /// The files named `<path>.<kind>-*` for one of the `kinds`.
-pub(super) fn beside(path: &Path, kinds: &[&str]) -> Vec<PathBuf> {
+pub(crate) fn beside(path: &Path, kinds: &[&str]) -> Vec<PathBuf> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let starts = Vec::from_iter(kinds.iter().map(|kind| format!("{name}.{kind}-")));
     let is_match = |name: &str| starts.iter().any(|start| name.starts_with(start));
@@ -50,6 +51,7 @@ pub(crate) fn find(config: &Config, home: Option<&Path>) -> Vec<(PathBuf, u64)> 
     let paths = [
         pools.unwrap_or_default(),
         beside(place.folder(), &["unused"]),
+        beside(&saving::file(config), &["unused"]),
         files_in(place.folder(), |name| name.contains(".behind-")),
         files_in(Path::new(&config.process.dir), is_kept_copy),
     ];
@@ -66,6 +68,29 @@ pub(crate) fn find(config: &Config, home: Option<&Path>) -> Vec<(PathBuf, u64)> 
 pub(super) fn measure(node: &Node) {
     let found = find(&node.config.snapshot(), pool_home(node).as_deref());
     *node.services().leftovers.lock() = found;
+}
+
+/// Sentences about a snapshot file that was not loaded, and is `kept` under another name.
+pub(crate) fn unused_snapshot_advice(config: &Config, kept: &Path) -> String {
+    format!(
+        "{} was not loaded, as the server has data in append-only files. To have it in place of those data, stop the server, move {} \
+         away, and rename the snapshot to {}. Otherwise delete it.",
+        kept.display(),
+        config.persistence.appenddirname,
+        config.persistence.dbfilename
+    )
+}
+
+/// The same for the first such file in the node's list, if there is one.
+pub(super) fn unused_snapshot(node: &Node, config: &Config) -> Option<String> {
+    let start = format!("{}.unused-", config.persistence.dbfilename);
+    let is_snapshot = |path: &Path| {
+        path.file_name()
+            .is_some_and(|name| name.to_string_lossy().starts_with(&start))
+    };
+    let leftovers = node.services().leftovers.lock();
+    let (kept, _) = leftovers.iter().find(|(path, _)| is_snapshot(path))?;
+    Some(unused_snapshot_advice(config, kept))
 }
 
 /// A sentence to append to a report of too little room; empty if there are no leftovers.

@@ -1,8 +1,9 @@
-//! Compares append-only files with their checksums, without loading them.
+//! Checks the content of append-only files, without loading them.
 
 use super::content::Checksum;
 use super::manifest::{AofPlace, Manifest};
 use super::read::{Fault, Requests};
+use crate::load::has_only_notes;
 use crate::trailer::{self, Trailer};
 use std::fs::File;
 use std::io;
@@ -20,9 +21,44 @@ pub fn are_intact(place: &AofPlace, manifest: &Manifest) -> io::Result<bool> {
     Ok(!manifest.is_empty())
 }
 
+/// Whether these are the first files of their server, and it has never written data to them.
+#[doc(hidden)]
+pub fn are_blank(place: &AofPlace, manifest: &Manifest) -> io::Result<bool> {
+    const NO_WRITES: [&[u8]; 3] = [b"ping", b"replconf", b"select"];
+    for part in manifest.live() {
+        let path = place.path_of(&part.name);
+        let file = File::open(&path)?;
+        if manifest.base.as_ref() == Some(part) && part.seq > 1 {
+            return Ok(false);
+        }
+        if is_snapshot(&path) {
+            match has_only_notes(&file)? {
+                true => continue,
+                false => return Ok(false),
+            }
+        }
+        let bytes = file.metadata()?.len();
+        let mut requests = Requests::new(file, 0, bytes);
+        loop {
+            let is_no_write =
+                |name: &[u8]| NO_WRITES.iter().any(|it| name.eq_ignore_ascii_case(it));
+            match requests.advance() {
+                Ok(true) if is_no_write(requests.words()[0]) => {}
+                Ok(false) => break,
+                _ => return Ok(false),
+            }
+        }
+    }
+    Ok(true)
+}
+
+fn is_snapshot(path: &Path) -> bool {
+    path.extension().is_some_and(|ending| ending == "rdb")
+}
+
 fn is_intact(path: &Path, may_break_off: bool) -> io::Result<bool> {
     let file = File::open(path)?;
-    if path.extension().is_some_and(|ending| ending == "rdb") {
+    if is_snapshot(path) {
         return Ok(trailer::check(&file, || Ok(()))? == Trailer::Matches);
     }
     let bytes = file.metadata()?.len();

@@ -198,6 +198,7 @@ fn left_out(case: &Case<'_>) -> Option<Finding> {
     }
     let mut details = Vec::from_iter(super::foreign_keys::strays(case.node));
     details.extend(super::foreign_keys::stalled(case.node));
+    details.extend(super::leftovers::unused_snapshot(case.node, case.config));
     if let Some(pool) = &*case.node.repair().ahead.lock() {
         details.push(format!(
             "The append-only files had been shortened, and were loaded. Only {} has the writes that they lacked.",
