@@ -288,3 +288,23 @@ fn the_status_names_a_node_with_another_password() {
         });
     }
 }
+
+#[test]
+fn shared_settings_need_what_config_set_needs() {
+    let changes = ["CLUSTER SHARED SET hz 20", "CLUSTER SHARED UNSET hz"];
+    for name in ["\"\"", "hidden"] {
+        let node = launch()
+            .config_file(&format!("rename-command CONFIG {name}"))
+            .start_alone();
+        for line in changes {
+            assert!(call(&node, line).expect_error().contains("renamed"));
+        }
+        assert!(call(&node, "CLUSTER SHARED LIST").items().is_empty());
+    }
+    let node = launch().start_alone();
+    call(&node, "ACL SETUSER default -config|set").ok();
+    for line in changes {
+        assert!(call(&node, line).expect_error().starts_with("NOPERM"));
+    }
+    assert_eq!(setting(&node, "hz"), "10");
+}

@@ -5,7 +5,9 @@ use super::{cluster, docs};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError, one_line};
+use crate::command::request::permission;
 use crate::command::request::spec::{Command, Flags};
+use crate::command::request::table::{Lookup, table};
 use crate::command::service::sharing::{Recorder, apply_values};
 use bytes::Bytes;
 use eagle_base::config::topic::sharing::why_per_node;
@@ -44,7 +46,15 @@ fn shared(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
 }
 
+/// Fails unless the client could also send CONFIG SET. A new name of CONFIG is a secret that this command cannot ask for.
 fn recorder<'a>(cx: &Context<'a>) -> Result<Recorder<'a>, CommandError> {
+    let argv: &[&[u8]] = &[b"config", b"set", b"", b""];
+    let Lookup::Found(entry) = table().lookup(argv) else {
+        return Err(error(
+            "Shared settings need CONFIG, which is renamed or disabled on this node",
+        ));
+    };
+    permission::require(cx, entry, argv)?;
     Recorder::of(cx)?.ok_or_else(|| {
         error("Shared settings need cluster-sharing yes, and a node that belongs to a cluster")
     })
