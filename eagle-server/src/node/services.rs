@@ -9,6 +9,7 @@ use crate::indexing::Indexes;
 use crate::repl::ancestry::Ancestry;
 use bytes::Bytes;
 use eagle_base::config::Differences;
+use eagle_base::config::kind::Secret;
 use eagle_cluster::SlotSet;
 use eagle_cluster::sharing::{Spread, Subject, file::Log};
 use eagle_cluster::{Entrance, NodeIndex, Topology};
@@ -84,6 +85,7 @@ pub(crate) struct Services {
     pub oversized_ring_bytes: AtomicU64,
     pub slots_replies: Mutex<SlotsReplies>,
     pub turns: Turns,
+    pub bus_secrets: Mutex<BusSecrets>,
     pub setup: crate::repl::setup::OwnSetup,
     pub forecast: Mutex<Forecast>,
     pub quiet: super::quiet::Quiet,
@@ -94,6 +96,14 @@ pub(crate) struct Services {
     pub definitions_file: Mutex<Option<(Log, u64)>>,
     /// The version of the pool's definitions that was last compared with the catalogue. It is locked before any slot.
     pub definitions_compared: Mutex<Option<u64>>,
+}
+
+/// The secrets that the bus uses while the configured one changes.
+#[derive(Default)]
+pub(crate) struct BusSecrets {
+    pub proved: Secret,
+    /// The secret that it has proved before and still accepts, and the time of the switch.
+    pub former: Option<(Secret, std::time::Instant)>,
 }
 
 /// How far append-only files have the replication stream.

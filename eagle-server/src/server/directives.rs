@@ -70,23 +70,6 @@ fn set_thresholds(keyspace: &Keyspace, config: &Config) {
         .store(bound(encoding.zset_max_listpack_value), Ordering::Relaxed);
 }
 
-/// Gives the bus its secrets before its first link, and whenever they change.
-fn follow_bus_secret(node: &Node) {
-    use cluster::bus::secret;
-    let Some(cluster) = &node.cluster else {
-        return;
-    };
-    secret::apply(cluster, &node.config.added().load().bus_secret);
-    let cluster = Arc::downgrade(cluster);
-    node.config
-        .on_apply_added(secret::DIRECTIVES, move |change| {
-            if let Some(cluster) = cluster.upgrade() {
-                secret::apply(&cluster, &change.new.added.bus_secret);
-            }
-            Ok(())
-        });
-}
-
 /// Tells the writers of snapshots and replication streams which modules the replicas have.
 fn follow_modules_at_replicas(node: &Node) {
     use eagle_rdb::module_type::set_at_replicas;
@@ -212,7 +195,7 @@ pub(super) fn follow_config(node: &Arc<Node>) {
         }
         Ok(())
     });
-    follow_bus_secret(node);
+    command::sharing::secret::start(node);
     let Some(cluster) = node.cluster.as_ref().map(Arc::downgrade) else {
         return;
     };

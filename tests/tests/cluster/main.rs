@@ -44,6 +44,7 @@ mod open_slot_databases;
 mod open_slots;
 mod order_cluster;
 mod overview;
+mod passwords;
 mod planned_ends;
 mod planned_failovers;
 mod presets;

@@ -123,11 +123,11 @@ fn config_rewrite_keeps_the_values_that_differ_from_the_preset() {
     let mut server = Launch::eagledb().config_file(file).start();
     let mut client = server.client();
     must(&mut client, "AUTH old");
-    let secret = must(&mut client, "CONFIG GET cluster-bus-secret").items()[1].text();
     must(
         &mut client,
         "CONFIG SET maxmemory-policy noeviction requirepass word",
     );
+    let secret = must(&mut client, "CONFIG GET cluster-bus-secret").items()[1].text();
     must(&mut client, "CONFIG REWRITE");
     let text = std::fs::read_to_string(server.config_path()).unwrap();
     assert!(

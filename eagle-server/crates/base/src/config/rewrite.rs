@@ -60,8 +60,7 @@ pub(super) fn rewrite_all(
 fn rewritten(old: &[u8], settings: &Settings, users: &[Vec<u8>], forces_all: bool) -> Vec<u8> {
     let mut page = Page::read(old);
     let config = &settings.config;
-    let mut default = Settings::default();
-    default.take_implied(settings, |_| true);
+    let mut default = settings.implied();
     // After CONFIG SET dbfilename the pool is still the same one, and the next start must find it.
     default.config.pool.pool_path = pool_beside(&config.persistence.dbfilename);
     for directive in all() {

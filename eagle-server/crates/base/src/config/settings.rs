@@ -19,6 +19,14 @@ impl Settings {
         self.take_preset(given, &is_unset);
     }
 
+    /// The values that the directives would have if they were not set, given the others in `self`.
+    #[doc(hidden)]
+    pub fn implied(&self) -> Settings {
+        let mut implied = Settings::default();
+        implied.take_implied(self, |_| true);
+        implied
+    }
+
     /// Applies the dialect's own defaults to the directives whose names satisfy `is_unset`.
     pub(super) fn take_defaults(&mut self, dialect: Dialect, is_unset: impl Fn(&str) -> bool) {
         self.take(dialect.manners().defaults, is_unset);

@@ -33,6 +33,11 @@ impl Passwords {
         }
     }
 
+    /// Whether the node has reported the same passwords and the same configured bus secret.
+    pub fn agree_at(&self, id: &NodeId) -> bool {
+        self.peers.get(id) == Some(&self.own)
+    }
+
     /// False for a node that has sent no digest, as version 0.1.0 does not.
     pub fn differ_at(&self, id: &NodeId) -> bool {
         self.peers.get(id).is_some_and(|digest| *digest != self.own)

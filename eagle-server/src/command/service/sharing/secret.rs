@@ -1,0 +1,183 @@
+//! The secrets that the bus uses. A preset derives one from the password, and nodes get a new password one at a time.
+//!
+//! ```text
+//!                                            proves   also accepts
+//!   the password changes here                old      new
+//!   all running nodes have the new one       new      old
+//!   no peer proves the old secret any more   new
+//! ```
+//!
+//! The secret that the node proves is stored, so a restart with the new password continues in the first line.
+
+use super::peers;
+use crate::node::Node;
+use eagle_base::config::Settings;
+use eagle_base::config::kind::Secret;
+use eagle_base::config::topic::bus_secret::BusSecret;
+use eagle_base::whole_file::{Draft, sync_folder};
+use eagle_cluster::bus::secret;
+use eagle_cluster::{Cluster, sharing};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const DIRECTIVES: &[&str] = &[
+    "requirepass",
+    "cluster-bus-secret",
+    "cluster-bus-second-secret",
+    "cluster-bus-secret-required",
+];
+
+/// After its own switch, a node accepts the old secret for at least this long. A peer that connects just then may still prove it.
+const OVERLAP: Duration = Duration::from_secs(5);
+
+/// Call it before the first link. It applies the secrets, now and whenever the configuration changes.
+pub(crate) fn start(node: &Arc<Node>) {
+    node.config.on_apply_added(&["requirepass"], |change| {
+        let is_set = |name: &str| change.directives.iter().any(|it| it.name == name);
+        let (old, new) = (change.old, &mut *change.new);
+        let (before, after) = (old.implied(), new.implied());
+        let masterauth = |settings: &Settings| settings.config.replication.masterauth.clone();
+        if !is_set("masterauth") && masterauth(old) == masterauth(&before) {
+            new.config.replication.masterauth = masterauth(&after);
+        }
+        let is_derived = !secret_of(old).is_empty() && secret_of(old) == secret_of(&before);
+        if !is_set("cluster-bus-secret") && is_derived && !secret_of(&after).is_empty() {
+            new.added.bus_secret.cluster_bus_secret = secret_of(&after).clone();
+        }
+        Ok(())
+    });
+    let Some(cluster) = &node.cluster else {
+        return;
+    };
+    let settings = node.config.settings();
+    let stored = std::fs::read(file(&settings)).unwrap_or_default();
+    node.services().bus_secrets.lock().proved = stored[..].into();
+    apply(node, cluster, &settings, false);
+    let weak = Arc::downgrade(node);
+    node.config.on_apply_added(DIRECTIVES, move |change| {
+        if let Some(node) = weak.upgrade()
+            && let Some(cluster) = &node.cluster
+        {
+            let is_set = change
+                .directives
+                .iter()
+                .any(|it| it.name == "cluster-bus-secret");
+            apply(
+                &node,
+                cluster,
+                change.new,
+                is_set && !is_derived(change.new),
+            );
+        }
+        Ok(())
+    });
+}
+
+fn secret_of(settings: &Settings) -> &Secret {
+    &settings.added.bus_secret.cluster_bus_secret
+}
+
+fn is_derived(settings: &Settings) -> bool {
+    !secret_of(settings).is_empty() && secret_of(settings) == secret_of(&settings.implied())
+}
+
+fn file(settings: &Settings) -> PathBuf {
+    let config = &settings.config;
+    Path::new(&config.process.dir).join(format!("{}.secret", config.cluster.cluster_config_file))
+}
+
+/// Passes the secrets on to the bus. `switches`: the node proves the configured one from now on.
+fn apply(node: &Node, cluster: &Cluster, settings: &Settings, switches: bool) {
+    let configured = &settings.added.bus_secret;
+    let wanted = &configured.cluster_bus_secret;
+    let mut secrets = node.services().bus_secrets.lock();
+    let is_rotated_by_hand = !configured.cluster_bus_second_secret.is_empty();
+    if switches || is_rotated_by_hand || wanted.is_empty() || secrets.proved.is_empty() {
+        secrets.proved = wanted.clone();
+    }
+    let is_waiting = secrets.proved != *wanted;
+    let second = match &secrets.former {
+        _ if is_waiting => wanted,
+        Some((former, _)) if !is_rotated_by_hand => former,
+        _ => &configured.cluster_bus_second_secret,
+    };
+    let mut in_force: BusSecret = configured.clone();
+    in_force.cluster_bus_secret = secrets.proved.clone();
+    in_force.cluster_bus_second_secret = second.clone();
+    secret::apply(cluster, &in_force);
+    let path = file(settings);
+    let stored = (is_waiting || is_derived(settings)).then_some(&secrets.proved);
+    if let Err(error) = store(&path, stored) {
+        tracing::warn!(
+            "Can't write {}: {error}. After a restart with another password, this node may not be able to join",
+            path.display()
+        );
+    }
+}
+
+fn store(path: &Path, secret: Option<&Secret>) -> io::Result<()> {
+    let present = std::fs::read(path).ok();
+    match secret.map(Secret::as_bytes) {
+        secret if secret == present.as_deref() => Ok(()),
+        None => std::fs::remove_file(path),
+        Some(secret) => {
+            let mut draft = Draft::create(path.with_added_extension("tmp"), path, 0o600)?;
+            draft.write_all(secret)?;
+            draft.replace()?;
+            sync_folder(path)
+        }
+    }
+}
+
+/// Goes on to the next line of the table when that is safe. Call it periodically, without the lock of the shared values.
+pub(super) fn follow(node: &Node, cluster: &Cluster) {
+    let secrets = &node.services().bus_secrets;
+    let wanted = node
+        .config
+        .added()
+        .load()
+        .bus_secret
+        .cluster_bus_secret
+        .clone();
+    let (is_waiting, switched_at) = {
+        let secrets = secrets.lock();
+        (
+            secrets.proved != wanted,
+            secrets.former.as_ref().map(|(_, at)| *at),
+        )
+    };
+    let is_due = match switched_at {
+        _ if is_waiting => is_accepted_by_all(cluster),
+        Some(at) => at.elapsed() >= OVERLAP && secret::count_proofs(cluster)[1] == 0,
+        None => false,
+    };
+    if !is_due {
+        return;
+    }
+    node.config.between_changes(|| {
+        let settings = node.config.settings();
+        if *secret_of(&settings) != wanted {
+            return;
+        }
+        let mut held = secrets.lock();
+        held.former = is_waiting.then(|| (held.proved.clone(), Instant::now()));
+        drop(held);
+        if is_waiting {
+            tracing::warn!(
+                "All running nodes accept the new bus secret, so this node proves it now"
+            );
+        }
+        apply(node, cluster, &settings, true);
+    });
+}
+
+/// Whether the other nodes accept the configured secret: they report the same one, or all that this node hears prove it already.
+fn is_accepted_by_all(cluster: &Cluster) -> bool {
+    let [old_proofs, new_proofs] = secret::count_proofs(cluster);
+    let running = peers::running(cluster);
+    let state = sharing::lock(cluster);
+    let all_agree = running.is_some_and(|ids| ids.iter().all(|id| state.passwords.agree_at(id)));
+    all_agree || old_proofs == 0 && new_proofs > 0
+}

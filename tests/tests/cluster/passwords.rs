@@ -1,0 +1,152 @@
+//! With a preset, an administrator changes passwords and users as in Redis: by commands or in files, one node at a time.
+
+use eagledb_tests::preset::Preset;
+use eagledb_tests::replicas::LONG;
+use eagledb_tests::{Client, Reply, Server, wait_until};
+
+const PRESETS: [Preset; 2] = [Preset::Durable, Preset::Cache];
+
+fn settle(preset: Preset, password: &str) -> Server {
+    let launch = preset.launch().option("repl-diskless-sync-delay", "0");
+    let launch = launch.config_file(&format!("requirepass {password}\n"));
+    launch.cluster_node(2000).settle()
+}
+
+/// A primary and two replicas with the password `old`.
+fn shard(preset: Preset) -> Vec<Server> {
+    let mut nodes = Vec::from_iter((0..3).map(|_| settle(preset, "old")));
+    let seeds = Vec::from_iter(nodes.iter().map(Server::address)).join(" ");
+    for node in &mut nodes {
+        node.set_option("cluster-form", &format!("1 2 {seeds}"));
+        node.start();
+    }
+    wait_well(&nodes, "old");
+    nodes
+}
+
+fn login(node: &Server, user: &str, password: &str) -> Option<Client> {
+    let mut client = node.client();
+    let reply = client.call(&["AUTH", user, password]);
+    reply.error().is_none().then_some(client)
+}
+
+#[track_caller]
+fn call(node: &Server, password: &str, line: &str) -> Reply {
+    let mut client = login(node, "default", password).expect("the password works");
+    client.call(&Vec::from_iter(line.split(' ')))
+}
+
+/// Waits until all nodes know each other, replicate, and have no finding about the cluster.
+#[track_caller]
+fn wait_well(nodes: &[Server], password: &str) {
+    const OF_MACHINE: [&str; 3] = ["finding_cpu", "finding_disk", "finding_pool_nearly"];
+    let is_finding = |line: &str| {
+        line.starts_with("finding_") && !OF_MACHINE.iter().any(|it| line.starts_with(it))
+    };
+    wait_until("the cluster to be well", LONG, || {
+        nodes.iter().all(|node| {
+            let info = call(node, password, "CLUSTER INFO").text();
+            info.contains("cluster_state:ok")
+                && info.contains(&format!("cluster_known_nodes:{}", nodes.len()))
+                && info.contains("cluster_bus_links_with_second_secret:0")
+                && !call(node, password, "INFO health")
+                    .text()
+                    .lines()
+                    .any(is_finding)
+        })
+    });
+}
+
+fn edit(node: &Server, change: impl Fn(&str) -> Option<String>) {
+    let text = std::fs::read_to_string(node.config_path()).unwrap();
+    let lines = Vec::from_iter(text.lines().filter_map(change));
+    std::fs::write(node.config_path(), lines.join("\n") + "\n").unwrap();
+}
+
+fn write_new_password(node: &Server) {
+    edit(node, |line| {
+        Some(line.replace("requirepass old", "requirepass new"))
+    });
+}
+
+fn restart(node: &mut Server) {
+    assert!(node.stop().success());
+    node.start();
+}
+
+/// Adds a replica that knows only the password `new`.
+fn add_node(nodes: &mut Vec<Server>, preset: Preset) {
+    let mut node = settle(preset, "new");
+    node.start();
+    let is_primary = |node: &&Server| call(node, "new", "ROLE").items()[0].text() == "master";
+    let primary = nodes.iter().find(is_primary).unwrap();
+    let id = call(primary, "new", "CLUSTER MYID").text();
+    wait_until("the new node to join", LONG, || {
+        call(
+            &node,
+            "new",
+            &format!("CLUSTER MEET 127.0.0.1 {}", primary.port()),
+        )
+        .ok();
+        call(&node, "new", &format!("CLUSTER REPLICATE {id}"))
+            .error()
+            .is_none()
+    });
+    nodes.push(node);
+    wait_well(nodes, "new");
+    assert!(
+        nodes
+            .iter()
+            .all(|node| login(node, "default", "old").is_none())
+    );
+}
+
+#[test]
+fn a_password_that_is_set_on_all_nodes_survives_a_restart_and_admits_new_nodes() {
+    for preset in PRESETS {
+        let mut nodes = shard(preset);
+        for node in &nodes {
+            call(node, "old", "CONFIG SET requirepass new").ok();
+            write_new_password(node);
+        }
+        restart(&mut nodes[1]);
+        wait_well(&nodes, "new");
+        add_node(&mut nodes, preset);
+
+        let mut stranger = settle(preset, "old");
+        stranger.start();
+        wait_until("the old password to open the bus no longer", LONG, || {
+            call(
+                &stranger,
+                "old",
+                &format!("CLUSTER MEET 127.0.0.1 {}", nodes[0].port()),
+            )
+            .ok();
+            nodes[0]
+                .log()
+                .contains("the peer has another cluster-bus-secret")
+        });
+    }
+}
+
+#[test]
+fn a_password_is_changed_in_the_files_with_restarts_in_turn() {
+    for preset in PRESETS {
+        change_in_files(shard(preset), preset);
+    }
+}
+
+fn change_in_files(mut nodes: Vec<Server>, preset: Preset) {
+    for node in &mut nodes {
+        write_new_password(node);
+        restart(node);
+        wait_until("the node to reach the others", LONG, || {
+            let status = call(node, "new", "CLUSTER SHARED STATUS");
+            let mut states = status.items().iter().map(|it| it.items()[5].text());
+            states.all(|state| state != "not-covered" && state != "unreachable")
+        });
+        assert!(login(node, "default", "old").is_none());
+    }
+    wait_well(&nodes, "new");
+    add_node(&mut nodes, preset);
+}
