@@ -85,6 +85,8 @@ pub(crate) struct Services {
     pub oversized_ring_bytes: AtomicU64,
     pub slots_replies: Mutex<SlotsReplies>,
     pub turns: Turns,
+    /// Sentences about the shared values and passwords that differ between this node and others; empty if none do.
+    pub differences: Mutex<String>,
     pub bus_secrets: Mutex<BusSecrets>,
     pub setup: crate::repl::setup::OwnSetup,
     pub forecast: Mutex<Forecast>,

@@ -136,7 +136,7 @@ fn a_password_is_changed_in_the_files_with_restarts_in_turn() {
     }
 }
 
-fn change_in_files(mut nodes: Vec<Server>, preset: Preset) {
+fn change_in_files(mut nodes: Vec<Server>, preset: Preset) -> Vec<Server> {
     for node in &mut nodes {
         write_new_password(node);
         restart(node);
@@ -149,4 +149,108 @@ fn change_in_files(mut nodes: Vec<Server>, preset: Preset) {
     }
     wait_well(&nodes, "new");
     add_node(&mut nodes, preset);
+    nodes
+}
+
+fn wait_logins(nodes: &[Server], user: &str, password: &str, works: bool) {
+    wait_until(&format!("the login of {user} to be {works}"), LONG, || {
+        nodes
+            .iter()
+            .all(|node| login(node, user, password).is_some() == works)
+    });
+}
+
+#[test]
+fn a_user_that_is_removed_from_a_file_stays_removed() {
+    for preset in PRESETS {
+        let mut nodes = shard(preset);
+        for user in ["leaver", "stayer"] {
+            call(&nodes[1], "old", &format!("ACL SETUSER {user} on >first")).ok();
+        }
+        call(&nodes[1], "old", "CONFIG REWRITE").ok();
+        wait_logins(&nodes, "stayer", "first", true);
+        // The file has an outdated password for this user, which nobody edits.
+        call(&nodes[0], "old", "ACL SETUSER stayer resetpass >second").ok();
+        wait_logins(&nodes, "stayer", "second", true);
+        edit(&nodes[1], |line| {
+            (!line.starts_with("user leaver")).then(|| line.to_owned())
+        });
+        for _ in 0..2 {
+            restart(&mut nodes[1]);
+            assert!(login(&nodes[1], "leaver", "first").is_none());
+            assert!(login(&nodes[1], "stayer", "second").is_some());
+        }
+        assert!(nodes[1].log().contains("so that change wins"));
+        wait_logins(&nodes, "leaver", "first", false);
+        call(&nodes[0], "old", "ACL SETUSER leaver on >again").ok();
+        wait_logins(&nodes, "leaver", "again", true);
+    }
+}
+
+#[test]
+fn a_new_password_in_the_files_wins_over_the_shared_default_user() {
+    for preset in PRESETS {
+        let nodes = shard(preset);
+        call(&nodes[0], "old", "ACL SETUSER default -lolwut").ok();
+        call(&nodes[0], "old", "CLUSTER SHARED SET masterauth old").ok();
+        wait_until("the shared values", LONG, || {
+            nodes
+                .iter()
+                .all(|node| call(node, "old", "CLUSTER SHARED LIST").items().len() == 2)
+        });
+        let nodes = change_in_files(nodes, preset);
+        for node in &nodes {
+            assert!(
+                call(node, "new", "LOLWUT")
+                    .expect_error()
+                    .starts_with("NOPERM")
+            );
+        }
+    }
+}
+
+#[test]
+fn a_setting_that_one_node_has_saved_wins_there_and_is_reported() {
+    let mut nodes = shard(Preset::Durable);
+    let hz = |node: &Server| call(node, "old", "CONFIG GET hz").items()[1].text();
+    call(&nodes[1], "old", "CLUSTER SHARED SET hz 20").ok();
+    wait_until("the setting", LONG, || {
+        nodes.iter().all(|node| hz(node) == "20")
+    });
+    call(&nodes[1], "old", "CONFIG SET hz 30").ok();
+    call(&nodes[1], "old", "CONFIG REWRITE").ok();
+    restart(&mut nodes[1]);
+    assert_eq!([hz(&nodes[0]), hz(&nodes[1])], ["20", "30"]);
+    wait_until("the finding", LONG, || {
+        call(&nodes[1], "old", "INFO health")
+            .text()
+            .contains("own value for the shared setting hz")
+    });
+    call(&nodes[0], "old", "CLUSTER SHARED SET hz 40").ok();
+    wait_well(&nodes, "old");
+    wait_until("the later change", LONG, || hz(&nodes[1]) == "40");
+    restart(&mut nodes[1]);
+    assert_eq!(hz(&nodes[1]), "40");
+}
+
+#[test]
+fn acl_load_takes_the_edits_of_its_file() {
+    let launch = Preset::Cache.launch().option("aclfile", "users.acl");
+    let launch = launch.option("cluster-bus-secret", "the-secret-of-the-bus");
+    let mut node = launch.cluster_node(2000).settle();
+    let file = node.dir().join("users.acl");
+    std::fs::write(&file, "").unwrap();
+    node.start();
+    for line in [
+        "CLUSTER ADDSLOTS 0",
+        "ACL SETUSER leaver on >word",
+        "ACL SAVE",
+        "ACL SETUSER unsaved on >word",
+    ] {
+        call(&node, "any", line).ok();
+    }
+    std::fs::write(&file, "").unwrap();
+    call(&node, "any", "ACL LOAD").ok();
+    assert!(login(&node, "leaver", "word").is_none());
+    assert!(login(&node, "unsaved", "word").is_some());
 }

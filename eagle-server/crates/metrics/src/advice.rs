@@ -65,6 +65,9 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
         Reason::FailoverHarmful => {
             "Give all nodes of the shard the same settings and users, also in their files."
         }
+        Reason::NodesDiffer => {
+            "Make the same change on the other nodes, or undo it. CLUSTER SHARED STATUS has the details."
+        }
         Reason::ReplicaLost => "Start the replica again, or set up another one with REPLICAOF.",
         Reason::ReplicaBehind if is_critical => {
             "Read the replica's log, and let it synchronise in full before you rely on it."

@@ -88,6 +88,7 @@ reasons! {
     ReplicaBehind "replica_behind" "a replica is behind",
     FailoverBlocked "failover_blocked" "no replica would be elected",
     FailoverHarmful "failover_harmful" "a failover would do harm",
+    NodesDiffer "nodes_differ" "nodes have different passwords or settings",
     ArchiveDamaged "archive_damaged" "the archive has lost objects",
     ArchiveSnapshotFailed "archive_snapshot_failed" "a snapshot for the archive failed",
     ArchiveBehind "archive_behind" "the archive is behind",

@@ -49,7 +49,7 @@ impl ReleasedReason {
             | Reason::StandbyLoading
             | Reason::StandbyStopped
             | Reason::StandbyBehind => Some(ReleasedReason::ReplicaBehind),
-            Reason::FailoverBlocked | Reason::FailoverHarmful => {
+            Reason::FailoverBlocked | Reason::FailoverHarmful | Reason::NodesDiffer => {
                 Some(ReleasedReason::ShardWithoutReplica)
             }
             Reason::PoolDamaged | Reason::WritesLeftOut => Some(ReleasedReason::PoolLost),

@@ -5,10 +5,12 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Hold, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Docs, Family, Traits, help_row};
+use crate::command::service::sharing::note_written;
 use eagle_base::config::directive::{self, Flags as DirectiveFlags};
 use eagle_base::config::live::matching;
 use eagle_base::config::special::os_error_text;
 use eagle_base::config::{Caller, Permission, SetError};
+use eagle_cluster::sharing::Kind;
 use std::io;
 use std::sync::atomic::Ordering;
 
@@ -246,5 +248,10 @@ pub(super) fn rewrite_file(cx: &Context<'_>, forces_all: bool) -> Option<io::Res
     } else {
         Vec::new()
     };
-    Some(cx.node.config.rewrite(file, &users, forces_all))
+    let written = cx.node.config.rewrite(file, &users, forces_all);
+    let kinds: &[Kind] = match cx.config.security.aclfile.is_empty() {
+        true => &[Kind::Setting, Kind::User],
+        false => &[Kind::Setting],
+    };
+    Some(written.inspect(|()| note_written(cx.node, kinds)))
 }

@@ -59,6 +59,8 @@ pub struct State {
     spread: Spread,
     /// The users and settings that the server has put in force or has refused, with their versions.
     pub applied: BTreeMap<Key, super::Version>,
+    /// Digests of the users and settings in this node's own files, each with the time of its last edit, or 0.
+    pub own_files: Catalogue,
     /// Why values are not in force on this node.
     pub problems: BTreeMap<Key, String>,
     pub passwords: super::Passwords,
@@ -98,12 +100,22 @@ impl State {
 
     /// Makes changes at this node, `origin`, and stores them durably. After an error, nothing has changed.
     pub fn record(&mut self, origin: NodeId, changes: Vec<Change>) -> Result<(), String> {
+        self.record_at(origin, changes, unix_ms())
+    }
+
+    /// The same for changes that were made at `time_ms`, as in a file. Later changes of other nodes win over them.
+    pub fn record_at(
+        &mut self,
+        origin: NodeId,
+        changes: Vec<Change>,
+        time_ms: u64,
+    ) -> Result<(), String> {
         if changes.is_empty() {
             return Ok(());
         }
         let mut next = self.spread.clone();
         let only_deletes = changes.iter().all(|(_, value)| value.is_none());
-        let new = next.change(changes, origin, unix_ms());
+        let new = next.change(changes, origin, time_ms);
         let entries = next.entries();
         if entries.len() > CATALOGUE_BYTES_MAX && !only_deletes {
             return Err(format!(
@@ -123,6 +135,7 @@ impl State {
             *self = State {
                 log: std::mem::take(&mut self.log),
                 spread: Spread::new(Subject::Values),
+                own_files: std::mem::take(&mut self.own_files),
                 ..State::default()
             };
             self.store_merged(None);

@@ -5,7 +5,9 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::spec::{Command, Docs};
-use crate::command::service::sharing::{Recorder, apply_values, is_hearing_too_much};
+use crate::command::service::sharing::{
+    Recorder, apply_values, is_hearing_too_much, note_read, note_written,
+};
 use crate::node::Node;
 use bytes::Bytes;
 use eagle_acl::{Acl, Identity, User};
@@ -222,7 +224,10 @@ fn load(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         .acl
         .load_and_tell(file, new_users_hear_all(cx), changed);
     if let Some(state) = &mut shared {
-        // Shared users take precedence over those of the file.
+        if outcome.is_ok() {
+            note_read(node, state, &[Kind::User]);
+        }
+        // Shared users take precedence over those that were not edited in the file.
         state.applied.retain(|key, _| key.0 != Kind::User);
         kills_itself |= apply_values(node, state, Some(own));
     }
@@ -264,5 +269,6 @@ fn save(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
             "ERR There was an error trying to save the ACLs. Please check the server logs for more information",
         ));
     }
+    note_written(cx.node, &[Kind::User]);
     cx.reply_ok()
 }

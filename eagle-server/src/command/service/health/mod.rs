@@ -68,6 +68,7 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     cluster::bare_shards,
     failover::blocked,
     failover::harmful,
+    differences,
     archive::damaged,
     archive::snapshot_failed,
     archive::behind,
@@ -266,6 +267,11 @@ fn clients(case: &Case<'_>) -> Option<Finding> {
         let detail = format!("{count} are connected{port}, and maxclients is {max}.");
         Finding::warning(Reason::MaxclientsNear, detail)
     })
+}
+
+fn differences(case: &Case<'_>) -> Option<Finding> {
+    let detail = case.node.services().differences.lock().clone();
+    (!detail.is_empty()).then(|| Finding::warning(Reason::NodesDiffer, detail))
 }
 
 fn pause(case: &Case<'_>) -> Option<Finding> {

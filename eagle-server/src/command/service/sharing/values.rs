@@ -1,5 +1,7 @@
 //! Shared users and settings.
 
+use super::differences::{self, CHANGED_HERE};
+use super::edits::{self, DEFAULT_USER};
 use crate::command::request::context::Context;
 use crate::command::request::errors::{CommandError, one_line};
 use crate::node::Node;
@@ -12,8 +14,6 @@ use eagle_cluster::NodeId;
 use eagle_cluster::sharing::{self, Change, Key, Kind, State};
 use parking_lot::MutexGuard;
 use std::sync::Arc;
-
-const CHANGED_HERE: &str = "CONFIG SET has changed it on this node";
 
 pub(super) fn is_on(node: &Node) -> bool {
     node.config.added().load().sharing.cluster_sharing
@@ -87,20 +87,30 @@ pub(in crate::command) fn apply_values(node: &Node, state: &mut State, own: Opti
         let was_refused = state
             .problems
             .get(key)
-            .is_some_and(|why| why != CHANGED_HERE);
+            .is_some_and(|why| !why.starts_with(CHANGED_HERE));
+        if was_refused && !is_new {
+            continue;
+        }
+        let is_default_user = *kind == Kind::User && name == DEFAULT_USER;
+        let is_due = is_new && !edits::is_later(state, key, entry.version);
         let outcome = match (kind, entry.value.as_deref()) {
-            (Kind::User, rules) if is_new => apply_user(node, name, rules, &mut end),
-            (Kind::Setting, Some(value)) if is_new => apply_setting(node, name, value),
-            (Kind::Setting, Some(value)) if !was_refused => {
-                let present = directive::find(name).map(|row| node.config.settings().show(row));
-                match present.as_deref() == Some(value) {
-                    true => Ok(()),
-                    false => Err(CHANGED_HERE.to_owned()),
-                }
-            }
-            (Kind::Setting, None) => Ok(()),
-            _ => continue,
+            (Kind::User, rules) if is_due => apply_user(node, name, rules, &mut end),
+            (Kind::Setting, Some(value)) if is_due => apply_setting(node, name, value),
+            _ => Ok(()),
         };
+        let security = &node.config.load().security;
+        if is_new
+            && is_default_user
+            && security.aclfile.is_empty()
+            && edits::is_later(state, &edits::password_key(), entry.version)
+        {
+            node.acl
+                .set_default_password(security.requirepass.as_bytes());
+        }
+        let outcome = outcome.and_then(|()| match differences::own_value(node, state, key) {
+            Some(own) if !is_due || is_default_user => Err(differences::describe(&own)),
+            _ => Ok(()),
+        });
         note_outcome(state, key, outcome);
     }
     ends_own
