@@ -14,7 +14,7 @@
 #
 # The ports are published only on loopback. For clients on other machines, set these variables in docker/.env:
 #
-#   REDISCLI_AUTH   the password, which redis-cli reads from there too
+#   REDISCLI_AUTH   the password, which redis-cli reads from there too; a node that has had one does not start without the variable
 #   ANNOUNCE_IP     the address or name at which they reach this machine
 #   PUBLISH_IP      the address to publish on, if ANNOUNCE_IP is a name or behind NAT; 0.0.0.0 for all
 #
@@ -33,6 +33,9 @@ x-node: &node
     - sh
     - -c
     - >-
+      if [ -e has-password ] && [ -z "$${REDISCLI_AUTH+set}" ]; then
+      echo "This node had a password. Set REDISCLI_AUTH, or set it to nothing to remove the password." >&2; exit 1; fi;
+      if [ -n "$$REDISCLI_AUTH" ]; then touch has-password; else rm -f has-password; fi;
       exec docker-entrypoint.sh eagledb --preset ${EAGLEDB_PRESET:-durable} --cluster-enabled yes
       --cluster-form 3 1 node-1 node-2 node-3 node-4 node-5 node-6
       --cluster-announce-networks published,listen=$$PORT,host=${ANNOUNCE_IP:-127.0.0.1}

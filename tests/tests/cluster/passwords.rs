@@ -1,8 +1,9 @@
 //! With a preset, an administrator changes passwords and users as in Redis: by commands or in files, one node at a time.
 
+use eagledb_tests::inputs::input;
 use eagledb_tests::preset::Preset;
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::{Client, Reply, Server, wait_until};
+use eagledb_tests::{Client, Launch, Reply, Server, tool, wait_until};
 
 const PRESETS: [Preset; 2] = [Preset::Durable, Preset::Cache];
 
@@ -253,4 +254,45 @@ fn acl_load_takes_the_edits_of_its_file() {
     call(&node, "any", "ACL LOAD").ok();
     assert!(login(&node, "leaver", "word").is_none());
     assert!(login(&node, "unsaved", "word").is_some());
+}
+
+#[test]
+fn a_replica_with_a_password_follows_a_primary_without_one() {
+    for (preset, primary) in PRESETS
+        .into_iter()
+        .zip([Launch::eagledb(), Launch::redis()])
+    {
+        let primary = primary.option("repl-diskless-sync-delay", "0").start();
+        primary.client().call(&["SET", "key", "copied"]).ok();
+        let replica = preset.launch().option("requirepass", "word").start();
+        call(
+            &replica,
+            "word",
+            &format!("REPLICAOF 127.0.0.1 {}", primary.port()),
+        )
+        .ok();
+        wait_until("the key", LONG, || {
+            call(&replica, "word", "GET key").bytes() == Some(b"copied")
+        });
+    }
+}
+
+#[test]
+fn a_node_of_the_compose_file_does_not_lose_its_password_with_the_variable() {
+    let file = std::fs::read_to_string(input("docker/compose.yml")).unwrap();
+    let (_, command) = file.split_once("- >-").unwrap();
+    let (check, _) = command.split_once("exec docker-entrypoint.sh").unwrap();
+    let check = check.replace("$$", "$").replace('\n', " ");
+    let volume = tempfile::tempdir().unwrap();
+    for (variable, starts) in [
+        ("unset REDISCLI_AUTH", true),
+        ("REDISCLI_AUTH=word", true),
+        ("unset REDISCLI_AUTH", false),
+        ("REDISCLI_AUTH=", true),
+        ("unset REDISCLI_AUTH", true),
+    ] {
+        let script = format!("cd {}; {variable}; {check} true", volume.path().display());
+        let ended = tool::run("sh", &["-c", &script], "", LONG);
+        assert_eq!(ended.code == 0, starts, "{variable}: {}", ended.text);
+    }
 }

@@ -2,7 +2,9 @@
 
 use super::wire::Wire;
 use crate::repl::ancestry::{self, Announcement};
-use eagle_cluster::outbound::configured_auth;
+use eagle_base::config::Settings;
+use eagle_base::config::topic::preset::Preset;
+use eagle_cluster::outbound::{configured_auth, needs_no_password};
 use eagle_core::resp::{Reply, ReplyLimits};
 pub use eagle_persist::transfer::AS_VALKEY;
 use std::io::{self, ErrorKind};
@@ -35,15 +37,24 @@ fn shown(line: &[u8]) -> String {
     line.escape_ascii().to_string()
 }
 
-/// Introduces this node to the primary.
-pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
-    introduce(wire, own).map(drop)
+/// Whether `masterauth` is the node's own password, as a preset makes it. That says nothing about the primary's password.
+pub(crate) fn is_password_derived(settings: &Settings) -> bool {
+    let config = &settings.config;
+    settings.added.preset.preset != Preset::None
+        && config.replication.masterauth == config.security.requirepass
 }
 
-/// Like [`greet`]. Returns the primary's description of its data, if it gives one.
+/// Introduces this node to the primary.
+pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
+    introduce(wire, own, false).map(drop)
+}
+
+/// Like [`greet`]. Returns the primary's description of its data, if it gives one. `is_password_optional`: the primary may have
+/// no password.
 pub(crate) fn introduce(
     wire: &mut Wire,
     own: &Introduction<'_>,
+    is_password_optional: bool,
 ) -> io::Result<Option<Announcement>> {
     wire.send(&[&[b"PING"]])?;
     let pong = wire.line().map_err(|error| match error.kind() {
@@ -68,7 +79,8 @@ pub(crate) fn introduce(
     if let Some(auth) = configured_auth(own.user, own.password) {
         wire.send_encoded(&auth)?;
         let reply = wire.line()?;
-        if reply[0] == b'-' {
+        let is_unneeded = is_password_optional && needs_no_password(&shown(&reply));
+        if reply[0] == b'-' && !is_unneeded {
             return Err(io::Error::other(format!(
                 "Unable to AUTH to MASTER: {}",
                 shown(&reply)

@@ -167,7 +167,8 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     let mut wire = Wire::dial(link, dialing)?;
     tracing::info!("MASTER <-> REPLICA sync started");
     link.set_phase(LinkPhase::Handshake);
-    let primary = introduce(&mut wire, &introduction(&config))?;
+    let is_derived = crate::repl::follow::is_password_derived(&node.config.settings());
+    let primary = introduce(&mut wire, &introduction(&config), is_derived)?;
     let cluster = node.cluster.as_ref().filter(|_| !link.leaves_cluster());
     if cluster.is_some() {
         check_identity(node, &mut wire)?;
