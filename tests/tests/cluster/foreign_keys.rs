@@ -300,6 +300,32 @@ fn a_source_that_has_lost_writes_does_not_overwrite_moved_keys() {
 }
 
 #[test]
+fn a_resumed_move_stops_at_a_large_hash_only_if_it_differs() {
+    let cluster = filled();
+    let fields = String::from_iter((0..1000).map(|field| format!(" f{field} v")));
+    send(&cluster.nodes[0], &format!("HSET {{bar}}hash{fields}"));
+    set_slot(&cluster, 1, "IMPORTING", 0);
+    set_slot(&cluster, 0, "MIGRATING", 1);
+    let port = cluster.nodes[1].port();
+    send(
+        &cluster.nodes[0],
+        &format!("MIGRATE 127.0.0.1 {port} {{bar}}hash 0 60000 COPY"),
+    );
+    send(&cluster.nodes[0], "HSET {bar}hash f500 other");
+    assert!(
+        rebalance(&cluster)
+            .failure()
+            .contains("hash\" of database 0 differs")
+    );
+    send(&cluster.nodes[0], "HSET {bar}hash f500 v");
+    rebalance(&cluster).success();
+    assert_eq!(
+        cluster.client().call(&["HLEN", "{bar}hash"]).unwrap().int(),
+        1000
+    );
+}
+
+#[test]
 fn the_keys_of_an_import_that_was_just_abandoned_outlast_a_drain() {
     let cluster = amid_migration();
     let (target, id) = (&cluster.nodes[1], cluster.id(2));

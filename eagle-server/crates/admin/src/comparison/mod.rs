@@ -20,7 +20,7 @@ use keys::{Extent, Findings};
 pub use readers::{Owner, scan};
 use std::fmt::Display;
 pub use summary::Reader;
-use terms::Method;
+use terms::{Method, Terms};
 
 /// Compare each primary with its replicas while they serve, and name the slots that differ.
 ///
@@ -150,6 +150,31 @@ pub fn of_scanned<'r, 'a>(
     }
     report_equal(&found, new_name);
     Ok(())
+}
+
+/// Whether a key that is being migrated is shown to be equal at both ends.
+pub(crate) fn is_migrated<'a>(
+    source: &mut Peer<'a>,
+    target: &mut Peer<'a>,
+    db: u64,
+    key: &[u8],
+) -> Result<bool, Failure> {
+    let mut terms = Terms::of(
+        &mut [&mut *source],
+        &mut [&mut *target],
+        Method::FinishedScan,
+    )?;
+    terms.renew_horizon();
+    let read = |peer: &mut Peer<'a>, is_importing: bool| {
+        let mut reader = Reader::new(peer)?;
+        (reader.db, reader.is_importing) = (db, is_importing);
+        Ok::<_, Failure>(reader.summaries(&[key.to_vec()], &terms)?.remove(0))
+    };
+    let (old, new) = (read(source, false)?, read(target, true)?);
+    Ok(old.is_read()
+        && new.is_read()
+        && !old.is_partial()
+        && old.difference(&new, &terms).is_none())
 }
 
 fn demand_no_difference(

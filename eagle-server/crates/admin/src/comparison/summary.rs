@@ -86,7 +86,7 @@ impl Summary {
         }
     }
 
-    fn is_read(&self) -> bool {
+    pub fn is_read(&self) -> bool {
         !self.is_refused && !self.has_failed
     }
 
@@ -129,6 +129,8 @@ pub struct Reader<'r, 'a> {
     pub db: u64,
     /// The requests that prepare a connection. Each pipeline has them, as it may use a new connection.
     preamble: Vec<Request>,
+    /// The keys are in a slot that the node imports, so each request needs ASKING.
+    pub(super) is_importing: bool,
 }
 
 impl<'r, 'a> Reader<'r, 'a> {
@@ -147,6 +149,7 @@ impl<'r, 'a> Reader<'r, 'a> {
             peer,
             db: 0,
             preamble,
+            is_importing: false,
         })
     }
 
@@ -155,11 +158,16 @@ impl<'r, 'a> Reader<'r, 'a> {
         &mut self,
         requests: impl IntoIterator<Item = Request>,
     ) -> Result<Vec<Result<Reply, String>>, Failure> {
+        let asking = self.is_importing.then(|| request(&["ASKING"]));
+        let requests =
+            (requests.into_iter()).flat_map(|one| asking.clone().into_iter().chain([one]));
         let all: Vec<Request> = self.preamble.iter().cloned().chain(requests).collect();
-        Ok(self
-            .peer
-            .try_call_all(self.db, &all)?
-            .split_off(self.preamble.len()))
+        let replies = self.peer.try_call_all(self.db, &all)?.into_iter();
+        let extra = usize::from(self.is_importing);
+        Ok(replies
+            .skip(self.preamble.len() + extra)
+            .step_by(1 + extra)
+            .collect())
     }
 
     pub(super) fn summaries(

@@ -9,6 +9,7 @@
 use super::nodes::Nodes;
 use super::plan::{Protocol, Transfer};
 use crate::address::Address;
+use crate::comparison;
 use crate::layout::{AGREE_TIMEOUT, Layout};
 use crate::outcome::{Failure, Progress, counted, fail};
 use crate::peer::{Peer, Request, items_of, number_of, request, strings_of};
@@ -178,8 +179,12 @@ impl Mover<'_> {
                 continue;
             };
             let at_source = self.source.peer.call_all(db, [dump(key)])?;
-            if dumped_value(&at_source[0]) != Some(at_target) {
-                let (source, target) = (&self.source.peer.address, &self.target.peer.address);
+            // Equal values may have different payloads, as the order of a hash table differs between servers.
+            let (source, target) = (&mut self.source.peer, &mut self.target.peer);
+            if dumped_value(&at_source[0]) != Some(at_target)
+                && !comparison::is_migrated(source, target, db, key)?
+            {
+                let (source, target) = (&source.address, &target.address);
                 return fail(format!(
                     "the key \"{}\" of database {db} differs at {source} and {target}. Clients get the first value. The second is \
                      newer only if {source} has lost writes, as in a power cut. Delete the outdated one; at {target}, send ASKING \
