@@ -1,5 +1,7 @@
 //! `eagledb move --by-scan`, from a Redis that forbids replication and CONFIG, as managed services do.
 
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -357,4 +359,49 @@ fn a_reset_of_the_statistics_is_no_flush_and_hides_no_swap() {
             running.finish().success();
         }
     }
+}
+
+/// A proxy on a port of its own. The `number`th connection goes to `port_of(number)`, and INFO shows no databases through it.
+pub fn proxy(port_of: impl Fn(usize) -> u16 + Send + 'static) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let relay = |mut from: TcpStream, mut to: TcpStream| {
+        std::thread::spawn(move || {
+            let mut buffer = vec![0; 1 << 20];
+            while let Ok(len @ 1..) = from.read(&mut buffer) {
+                for at in Vec::from_iter(memchr::memmem::find_iter(&buffer[..len], b"\r\ndb")) {
+                    buffer[at + 2] = b'x';
+                }
+                if to.write_all(&buffer[..len]).is_err() {
+                    break;
+                }
+            }
+            let _ = to.shutdown(Shutdown::Both);
+        })
+    };
+    std::thread::spawn(move || {
+        for (number, client) in listener.incoming().flatten().enumerate() {
+            let server = TcpStream::connect(("127.0.0.1", port_of(number))).unwrap();
+            relay(client.try_clone().unwrap(), server.try_clone().unwrap());
+            relay(server, client);
+        }
+    });
+    port
+}
+
+#[test]
+fn keys_that_info_does_not_show_are_moved() {
+    let (old, new) = (Launch::redis().start(), preset::eagledb().start());
+    let mut client = old.client();
+    for line in ["DEBUG POPULATE 300", "SELECT 3", "SET other 1"] {
+        call(&mut client, line);
+    }
+    let port = old.port();
+    let from = format!("127.0.0.1:{}", proxy(move |_| port));
+    let mut running =
+        Running::start(&["move", "--by-scan", "--from", &from, "--to", &new.address()]);
+    running.wait_said(QUESTION);
+    running.answer("yes");
+    running.finish().success();
+    assert_eq!(digest(&new), digest(&old));
 }

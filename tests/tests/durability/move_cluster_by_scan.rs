@@ -199,3 +199,36 @@ fn the_libraries_of_the_target_are_checked_before_any_change() {
         "{said}"
     );
 }
+
+#[test]
+fn a_name_may_stand_for_all_nodes_of_a_shard() {
+    let (primary, replica) = (redis().start_alone(), redis().cluster_node(15_000).start());
+    let (port, id) = (
+        primary.port(),
+        must(&mut primary.client(), "CLUSTER MYID").text(),
+    );
+    must(
+        &mut replica.client(),
+        &format!("CLUSTER MEET 127.0.0.1 {port}"),
+    );
+    wait_until("the primary to know its replica", LONG, || {
+        replica.client().call(&["CLUSTER", "REPLICATE", &id]);
+        must(&mut primary.client(), "CLUSTER NODES")
+            .text()
+            .contains("slave")
+    });
+    wait_online(&primary);
+    must(&mut primary.client(), "SET key value");
+    let ports = [port, replica.port()];
+    let name = crate::move_by_scan::proxy(move |number| ports[number.min(1)]);
+    let new = preset::eagledb().start();
+    let line = format!(
+        "move --by-scan --from 127.0.0.1:{name} --to {}",
+        new.address()
+    );
+    let mut running = Running::start(&Vec::from_iter(line.split(' ')));
+    running.wait_said(QUESTION);
+    running.answer("yes");
+    running.finish().success();
+    assert_eq!(must(&mut new.client(), "GET key").text(), "value");
+}

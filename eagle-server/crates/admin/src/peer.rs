@@ -7,6 +7,7 @@ use super::outcome::{Failure, fail, shell_word};
 use super::waiting;
 use eagle_base::clock::unix_ms;
 use eagle_core::resp::{Protocol, Reply, Writer};
+use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -236,6 +237,22 @@ impl<'a> Peer<'a> {
     pub(crate) fn own_keys(&mut self) -> Result<u64, Failure> {
         let _ = self.try_call(&["CLUSTER", "MYID"])?;
         Ok(self.section("keyspace")?.keys())
+    }
+
+    /// Database 0, and the others that have keys. A proxy may omit lines of INFO, so the usual ones are also asked for their size.
+    pub(crate) fn databases_to_scan(&mut self) -> Result<BTreeSet<u64>, Failure> {
+        const USUAL: std::ops::Range<u64> = 1..16;
+        let info = self.info()?;
+        let mut databases = BTreeSet::from_iter(info.numbered("db").map(|(db, _)| db).chain([0]));
+        if !info.is_cluster() {
+            let select = |db: u64| request(&["SELECT", &db.to_string()]);
+            let probes = USUAL.flat_map(|db| [select(db), request(&["DBSIZE"])]);
+            let replies = self.try_call_all(0, &Vec::from_iter(probes.chain([select(0)])))?;
+            let sized = USUAL.zip(replies.chunks(2));
+            let filled = sized.filter(|(_, pair)| matches!(pair, [Ok(_), Ok(Reply::Integer(1..))]));
+            databases.extend(filled.map(|(db, _)| db));
+        }
+        Ok(databases)
     }
 
     /// The databases in which this cluster node has keys.

@@ -103,11 +103,14 @@ pub fn compare<'r, 'a>(
 
 impl Comparison<'_, '_, '_> {
     fn compare_all(&mut self) -> Result<(), Failure> {
-        let (old, new) = (self.old.keyspaces()?, self.new.keyspaces()?);
+        let old = self.old.keyspaces()?;
         let total: u64 = old.iter().map(Info::keys).sum();
-        let databases = old.iter().chain(&new).flat_map(|info| info.numbered("db"));
+        let mut databases = BTreeSet::new();
+        for peer in self.old.peers().into_iter().chain(self.new.peers()) {
+            databases.extend(peer.databases_to_scan()?);
+        }
         let mut progress = Progress::begin();
-        for db in databases.map(|(db, _)| db).collect::<BTreeSet<_>>() {
+        for db in databases {
             self.db = db;
             self.old.select(db);
             self.new.select(db);
@@ -121,7 +124,7 @@ impl Comparison<'_, '_, '_> {
                     progress.show(|| format!("Comparing the keys: {}", percent(done, total)));
                 }
             }
-            for at in 0..new.len() {
+            for at in 0..self.new.all.len() {
                 let mut cursor = Some("0".to_owned());
                 while !self.has_enough()
                     && let Some(keys) = self.new.scan(at, &mut cursor)?

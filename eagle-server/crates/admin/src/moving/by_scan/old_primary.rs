@@ -28,6 +28,8 @@ const SILENT_ROUNDS_MAX: u64 = 3;
 pub(super) struct OldPrimary<'a> {
     pub peer: Peer<'a>,
     slots: SlotSet,
+    /// The databases to scan, as of the start.
+    first_databases: BTreeSet<u64>,
     changes: Changes<'a>,
     collected_at: Instant,
     witness: Witness,
@@ -61,6 +63,7 @@ impl<'a> OldPrimary<'a> {
         let witness = Witness::begin(&mut peer)?;
         let changes = Changes::begin(&mut peer)?;
         Ok(OldPrimary {
+            first_databases: peer.databases_to_scan()?,
             silent_rounds: (changes.source == Source::Events).then_some(0),
             peer,
             slots,
@@ -77,10 +80,11 @@ impl<'a> OldPrimary<'a> {
         self.slots.contains(key_slot(key))
     }
 
-    /// The databases that have keys.
+    /// The databases that may have keys.
     pub fn databases(&mut self) -> Result<BTreeSet<u64>, Failure> {
         let keyspace = self.peer.section("keyspace")?;
-        Ok(keyspace.numbered("db").map(|(db, _)| db).collect())
+        let listed = keyspace.numbered("db").map(|(db, _)| db);
+        Ok(listed.chain(self.first_databases.clone()).collect())
     }
 
     pub fn lacks_events(&self) -> bool {

@@ -64,7 +64,13 @@ impl<'a> Side<'a> {
         // A node that has all slots may be behind a tunnel, where its own address is of no use.
         let has_all_slots = layout.myself().line.slots.len() == usize::from(SLOT_COUNT);
         for member in layout.primaries() {
-            let address = match has_all_slots {
+            // But a name may also stand for all nodes of a shard, so that the next connection reaches a replica.
+            let is_reached_directly = || {
+                let own = || Layout::of(&mut Peer::new(&member.address, seed.access));
+                layout.replicas_of(member.line.id).next().is_some()
+                    && own().is_ok_and(|own| own.myself().line.id == member.line.id)
+            };
+            let address = match has_all_slots && !is_reached_directly() {
                 true => side.seed.clone(),
                 false => member.address.clone(),
             };
