@@ -170,14 +170,22 @@ fn with_one_command() {
 #[test]
 fn a_cluster_with_one_command_while_clients_write() {
     Rotation::of_test().first(Preset::Durable).choose();
-    let at_once = |launch: Launch| launch.option("repl-diskless-sync-delay", "0");
-    let cluster = Cluster::create(vec![at_once(Launch::redis()); 3]).without_failures();
+    let at_once = |launch: Launch| {
+        // A spare replica must stay in its shard.
+        let launch = launch.option("cluster-allow-replica-migration", "no");
+        launch.option("repl-diskless-sync-delay", "0")
+    };
+    let mut cluster = Cluster::create(vec![at_once(Launch::redis()); 3]).without_failures();
+    let own_replica = cluster.add_replica(at_once(Launch::redis()), 0);
+    eagledb_tests::replicas::wait_linked(&cluster.nodes[own_replica]);
+    cluster.wait_agreed();
+    let old = &cluster.nodes[..own_replica];
     // The page asks for this beside a preset.
     let launch = preset::eagledb().option("cluster-lossless", "no");
     let new = [(); 3].map(|()| at_once(launch.clone()).cluster_node(15_000).start());
     let mut reader = Reader::new(&[], &[]);
     let names = ["7000", "7001", "7002", "7003", "7004", "7005"];
-    for (there, node) in names.into_iter().zip(cluster.nodes.iter().chain(&new)) {
+    for (there, node) in names.into_iter().zip(old.iter().chain(&new)) {
         reader.replace(there, node.port());
     }
     let too_few = admin::run(&[
@@ -194,15 +202,18 @@ fn a_cluster_with_one_command_while_clients_write() {
     );
     cluster.while_writing(|| {
         let moves = [
-            (PAGE.block("move a cluster"), &new[..], &cluster.nodes[..]),
-            (
-                PAGE.block("move a cluster back"),
-                &cluster.nodes[..],
-                &new[..],
-            ),
+            (PAGE.block("move a cluster"), &new[..], old),
+            (PAGE.block("move a cluster back"), old, &new[..]),
         ];
         for (block, primaries, replicas) in moves {
             let said = reader.follow(&block);
+            // The replica of Redis leaves with its product, and stays after the move back.
+            let is_leaving = replicas[0].port() == old[0].port();
+            let id = cluster.id(own_replica);
+            let is_removed = said
+                .lines()
+                .any(|line| line.contains("del-node") && line.ends_with(&id));
+            assert_eq!(is_removed, is_leaving, "{said}");
             assert!(
                 primaries
                     .iter()

@@ -348,6 +348,18 @@ fn tell_the_way_back(options: &Move, layout: &Layout, shards: &[Shard]) {
         .iter()
         .filter(|member| !is_new(member))
         .collect();
+    // Replicas that run the product of the new primaries stay, as the operator's own after a move back. So does one that does not
+    // answer. Between servers of one product, all that --to does not name are old.
+    let product = |member: &Member| {
+        let info = Peer::new(&member.address, &options.access).info().ok()?;
+        Some(std::mem::discriminant(&Release::of(&info)))
+    };
+    let new_product = product(&shards[0].newcomers[0]);
+    let is_other = |member: &&Member| product(member).is_some_and(|it| Some(it) != new_product);
+    let of_other_product = Vec::from_iter(old.iter().copied().filter(is_other));
+    if !of_other_product.is_empty() {
+        old = of_other_product;
+    }
     old.sort_by_key(|member| {
         shards
             .iter()
