@@ -283,7 +283,16 @@ impl Node {
     /// Whether the writes that no client asks for must wait, such as expiry and eviction.
     pub(crate) fn holds_own_writes(&self, now_ms: u64) -> bool {
         // In this order, since the pause of a failover ends after the demotion.
-        self.pause.current(now_ms).is_some() || self.is_demoted() || self.is_damaged()
+        self.pause.current(now_ms).is_some()
+            || self.may_lack_writes()
+            || self.is_demoted()
+            || self.is_damaged()
+    }
+
+    /// Whether this primary of a cluster has not compared its data with those of its replicas yet.
+    pub(crate) fn may_lack_writes(&self) -> bool {
+        let gate = self.cluster.as_deref().map(eagle_cluster::lossless::gate);
+        gate.is_some_and(|gate| gate.may_lack_writes()) && !self.following.is_replica()
     }
 
     /// Whether damage was found in the pool.

@@ -10,6 +10,7 @@ use crate::repl::ancestry::Ancestry;
 use bytes::Bytes;
 use eagle_base::config::Differences;
 use eagle_base::config::kind::Secret;
+use eagle_base::position::{Cause, Position};
 use eagle_cluster::SlotSet;
 use eagle_cluster::sharing::{Spread, Subject, file::Log};
 use eagle_cluster::{Entrance, NodeIndex, Topology};
@@ -31,8 +32,9 @@ pub(crate) struct Services {
     pub shm_pool: OnceLock<Arc<ShmPool>>,
     /// The digest of the snapshot file that the node last wrote or loaded, and the node's count of loads then.
     pub saved: Mutex<Option<(u64, u64)>>,
-    /// The offset of the snapshot that the node has loaded at its start. The stream is longer by the keys that had expired.
-    pub snapshot_offset: OnceLock<u64>,
+    /// Set if the node has started with a new pool: the cause of its first term, and the position of the files that it has loaded.
+    pub cause_of_start: OnceLock<Cause>,
+    pub loaded_at: OnceLock<Position>,
     /// Set if the node has loaded append-only files at its start.
     pub files_end: OnceLock<FilesEnd>,
     /// The end of the stream when replies were first seen to wait for the present append-only files.
@@ -45,8 +47,6 @@ pub(crate) struct Services {
     pub is_deposed: AtomicBool,
     /// This replica has received the data of another shard than that of its snapshot.
     pub has_changed_shard: AtomicBool,
-    /// The count of changes when the data had been loaded.
-    pub changes_at_start: OnceLock<u64>,
     /// The files with data that a primary has replaced after a loss, as last measured.
     pub kept_copies: Mutex<BTreeSet<PathBuf>>,
     /// The files that were set aside, each with its disk space, as last measured.

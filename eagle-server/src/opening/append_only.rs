@@ -143,9 +143,9 @@ impl Files {
         let FoundFiles {
             place, manifest, ..
         } = &self.found;
-        let (end, extent) = replay::load_to_end(node, place, manifest)?;
+        let (end, position) = replay::load_to_end(node, place, manifest)?;
         node.services().files_end.get_or_init(|| end);
-        let noted = replay::adopt_at(node, place, manifest, end, extent).and_then(|()| {
+        let noted = replay::adopt_at(node, place, manifest, end, position).and_then(|()| {
             // Marks the snapshot file as known. Otherwise it would be loaded once `appendonly` is turned off.
             node.keyspace.set_origin(self.snapshot.unwrap_or_default())
         });

@@ -1,134 +1,92 @@
-//! Where a node's data come from. By that a replica can tell that its primary has lost data since both were last linked.
+//! The part of a node's [position](eagle_base::position) that must outlast its data: the earlier terms, and the servers that it belongs with.
 //!
-//! Data that begin in a new pool, empty or from files, have the ID of that pool as their *origin*. Replicas take over the origin with the
-//! data, so it outlasts restarts and failovers. The *family* is the first origin, and outlasts the pool too.
+//! A node stores it in `<dbfilename>.ancestry`, and a primary tells it to its replicas. Both texts are those of release 0.4.0.
 
-use eagle_persist::extent::Extent;
+use eagle_base::position::{Cause, Position};
 use std::fmt;
+use xxhash_rust::xxh3::xxh3_128;
 
-/// A replica adds this to `REPLCONF capa`. A primary that knows it replies with an [`Announcement`].
+/// A replica adds this to `REPLCONF capa`. A primary that knows it replies with its [`Ancestry`].
 pub(crate) const CAPABILITY: &[u8] = b"eagledb-ancestry";
 
-/// The data had to be kept, and that failed. Until it succeeds, no other data may replace them.
-pub(crate) const NOT_KEPT: u128 = 0;
-
-/// Earlier starts are forgotten.
-const STARTS_MAX: usize = 32;
-
-/// The content of `<dbfilename>.ancestry`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Ancestry {
-    pub pool: u128,
+    /// A random number that replicas take over from their primary. It relates two copies after one has lost all its terms.
     pub family: u128,
-    pub origin: u128,
-    /// Data of this origin may replace those of this node. It is the origin at the last link or write, or
-    /// [`NOT_KEPT`].
-    pub accepted: u128,
     /// A hash of the last primary's node ID, or outside a cluster of its address.
     pub primary: u128,
-    /// A hash of the ID of that primary's shard, or 0.
+    /// The position when its last term began, or the primary's when the link came up.
+    pub position: Position,
+    /// Only the file has the other fields. This one is the ID of the pool that it describes.
+    pub pool: u128,
+    /// A hash of the ID of the last primary's shard, or 0.
     pub shard: u128,
-    /// The extent of the files that the pool was loaded from. Its last ID is that of the pool's stream just after the load.
-    pub loaded: Extent,
-    /// A random number for each start in this directory, the oldest first.
-    pub starts: Vec<u32>,
-    /// The last primary's latest one.
-    pub primary_start: Option<u32>,
+    /// The pool was filled from files or began empty, and has not been linked to another node since.
+    pub is_reloaded: bool,
+    /// The data had to be kept, and that has failed. Until it succeeds, no other data may replace them.
+    pub must_keep: bool,
 }
 
 impl Ancestry {
-    pub fn new(pool: u128, origin: u128) -> Ancestry {
-        Ancestry {
-            pool,
-            family: origin,
-            origin,
-            accepted: origin,
-            ..Ancestry::default()
-        }
-    }
-
-    pub fn add_start(&mut self) {
-        self.starts
-            .drain(..self.starts.len().saturating_sub(STARTS_MAX - 1));
-        self.starts.push(rand::random());
-    }
-
     pub fn parse(text: &str) -> Option<Ancestry> {
         let mut words = text.split_ascii_whitespace();
+        let [pool, family, origin, accepted, primary, shard] = [(); 6].map(|()| hex(words.next()));
         Some(Ancestry {
-            pool: hex(words.next())?,
-            family: hex(words.next())?,
-            origin: hex(words.next())?,
-            accepted: hex(words.next())?,
-            primary: hex(words.next())?,
-            shard: hex(words.next())?,
-            loaded: Extent::parse(words.next()?)?,
-            starts: parse_starts(words.next()),
-            primary_start: parse_starts(words.next()).pop(),
+            family: family?,
+            primary: primary?,
+            position: Position::parse(words.next()?)?,
+            pool: pool?,
+            shard: shard?,
+            is_reloaded: origin? == pool?,
+            must_keep: accepted? == 0,
         })
+    }
+
+    /// Later releases may add words.
+    pub fn parse_reply(reply: &[u8]) -> Option<Ancestry> {
+        let text = str::from_utf8(reply.strip_prefix(b"+OK ")?).ok()?;
+        let mut words = text.split(' ');
+        Some(Ancestry {
+            family: hex(words.next())?,
+            position: Position::parse(words.nth(1)?)?,
+            primary: hex(words.next())?,
+            ..Ancestry::default()
+        })
+    }
+
+    pub fn reply(&self) -> String {
+        let (family, position, primary) = (self.family, &self.position, self.primary);
+        format!("OK {family:x} {:x} {position} {primary:x}", self.origin())
+    }
+
+    /// A replica of 0.4.0 compares its position with its primary's only when this number has changed. Only a failover leaves it as it is.
+    fn origin(&self) -> u128 {
+        let mut ids = self.position.terms.iter().map(|(id, _)| id.as_str());
+        let is_failover = |id| matches!(Cause::of(id), Some(Cause::Failover | Cause::Lossless));
+        xxh3_128(ids.rfind(|id| !is_failover(id)).unwrap_or("").as_bytes())
     }
 }
 
 impl fmt::Display for Ancestry {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            out,
-            "{:x} {:x} {:x} {:x} {:x} {:x} {} {} {}",
+        let origin = if self.is_reloaded {
+            self.pool
+        } else {
+            self.origin()
+        };
+        let accepted = if self.must_keep { 0 } else { origin };
+        for number in [
             self.pool,
             self.family,
-            self.origin,
-            self.accepted,
+            origin,
+            accepted,
             self.primary,
             self.shard,
-            self.loaded,
-            starts_text(&self.starts),
-            starts_text(self.primary_start.as_slice())
-        )
+        ] {
+            write!(out, "{number:x} ")?;
+        }
+        self.position.fmt(out)
     }
-}
-
-/// A primary's description of its data. Later releases may add words.
-pub(crate) struct Announcement {
-    pub family: u128,
-    pub origin: u128,
-    pub extent: Extent,
-    /// See [`Ancestry::primary`].
-    pub last_primary: u128,
-    /// See [`Ancestry::starts`].
-    pub starts: Vec<u32>,
-}
-
-impl Announcement {
-    pub fn parse(reply: &[u8]) -> Option<Announcement> {
-        let mut words = str::from_utf8(reply.strip_prefix(b"+OK ")?)
-            .ok()?
-            .split(' ');
-        Some(Announcement {
-            family: hex(words.next())?,
-            origin: hex(words.next())?,
-            extent: Extent::parse(words.next()?)?,
-            last_primary: hex(words.next())?,
-            starts: parse_starts(words.next()),
-        })
-    }
-
-    pub fn reply(&self) -> String {
-        let starts = starts_text(&self.starts);
-        format!(
-            "OK {:x} {:x} {} {:x} {starts}",
-            self.family, self.origin, self.extent, self.last_primary
-        )
-    }
-}
-
-/// A dash, and each number after a comma.
-fn starts_text(starts: &[u32]) -> String {
-    (starts.iter()).fold("-".to_owned(), |text, start| format!("{text},{start}"))
-}
-
-fn parse_starts(word: Option<&str>) -> Vec<u32> {
-    let numbers = word.unwrap_or_default().split(',');
-    numbers.filter_map(|number| number.parse().ok()).collect()
 }
 
 fn hex(word: Option<&str>) -> Option<u128> {

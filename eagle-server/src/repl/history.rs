@@ -25,9 +25,14 @@
 //! A primary takes a new ID at each start, in the same way. Its directory may be a restored old copy, or a clone of one
 //! that is in use elsewhere. Under the old ID it would then write different bytes than replicas already have. With a
 //! new ID, a replica continues only if this pool has all of the replica's stream. So one ID never names two streams.
+//!
+//! Each ID is a term of the node's [`Position`]. The label has the last three, and the [ancestry](super::ancestry) the earlier ones.
 
+use eagle_base::clock::unix_ms;
+use eagle_base::position::{Cause, Position, end_of_writes};
 use eagle_base::propagation::LabelWord;
 use eagle_base::propagation::label::{self, ID_BYTES, INCOMPLETE_AT, SELECTED_AT};
+use eagle_core::pmem::try_undamaged;
 use eagle_core::store::{Guard, Keyspace, OutOfSpace, RING_LABEL_BYTES};
 use eagle_persist::load::StreamPosition;
 use parking_lot::Mutex;
@@ -54,11 +59,7 @@ pub struct Identity {
 
 impl Identity {
     pub fn fresh() -> Identity {
-        Identity {
-            id: random_hex_id(),
-            before: None,
-            earlier: None,
-        }
+        Identity::followed(next_term(&Position::default(), Cause::Gap))
     }
 
     fn decode(label: &[u8; RING_LABEL_BYTES]) -> Option<Identity> {
@@ -148,6 +149,8 @@ impl Identity {
 #[derive(Debug)]
 pub struct History {
     identity: Mutex<Identity>,
+    /// A position on this stream, with the earlier terms. On a replica it may be the primary's, and lie ahead. Locked after `identity`.
+    known: Mutex<Position>,
     /// Held while the ring is created or removed.
     keeping: Mutex<()>,
     /// The pool had no room for the ring at the last attempt.
@@ -160,8 +163,18 @@ impl History {
     /// Reads the history from the pool, or begins a new one.
     pub fn open(keyspace: &Keyspace) -> History {
         let known = Identity::decode(&keyspace.ring_label());
+        let identity = known.clone().unwrap_or_else(Identity::fresh);
+        let head = keyspace.ring_head();
+        let mut position = Position {
+            written: head,
+            terms: Vec::new(),
+        };
+        for (id, next) in Vec::from_iter(identity.names()).into_iter().rev() {
+            position.add(id, head.min(next.saturating_sub(1)));
+        }
         let history = History {
-            identity: Mutex::new(known.clone().unwrap_or_else(Identity::fresh)),
+            identity: Mutex::new(identity),
+            known: Mutex::new(position),
             keeping: Mutex::new(()),
             is_out_of_room: AtomicBool::new(false),
             is_untold: AtomicBool::new(false),
@@ -182,6 +195,59 @@ impl History {
     /// The present IDs.
     pub fn identity(&self) -> Identity {
         self.identity.lock().clone()
+    }
+
+    /// The position of the data.
+    pub(crate) fn position(&self, keyspace: &Keyspace) -> Position {
+        self.position_in(keyspace, &self.identity.lock())
+    }
+
+    fn position_in(&self, keyspace: &Keyspace, identity: &Identity) -> Position {
+        let (mut position, head) = (self.known.lock().clone(), keyspace.ring_head());
+        let written = try_undamaged(|| end_of_writes(keyspace, head)).unwrap_or(head);
+        // The ring does not show the PINGs before its beginning, but the known position does.
+        position.written = match written <= position.end() {
+            true => written.min(position.written),
+            false => written,
+        };
+        position.add(&identity.id, head);
+        position.until(head)
+    }
+
+    /// A position with all terms, which changes only with the ID.
+    pub(crate) fn at_last_term(&self, keyspace: &Keyspace) -> Position {
+        let identity = self.identity.lock();
+        if (self.known.lock().terms.last()).is_none_or(|(id, _)| *id != identity.id) {
+            self.end_term(keyspace, &identity);
+            self.end_term(keyspace, &identity);
+        }
+        self.known.lock().clone()
+    }
+
+    /// Call it before the ID changes.
+    fn end_term(&self, keyspace: &Keyspace, identity: &Identity) -> Position {
+        let position = self.position_in(keyspace, identity);
+        self.known.lock().clone_from(&position);
+        position
+    }
+
+    /// Takes the earlier terms from `history`, if it has one of this stream.
+    pub(crate) fn learn(&self, history: &Position) {
+        let mut known = self.known.lock();
+        *known = std::mem::take(&mut *known).with_history(history);
+    }
+
+    /// This replica receives the stream of a primary that was at `position` when the link began.
+    pub(crate) fn follow_terms(&self, keyspace: &Keyspace, position: &Position) {
+        let identity = self.identity.lock();
+        let own = self.position_in(keyspace, &identity);
+        let mut known = position.clone();
+        // The primary may have begun a term since.
+        if own.end() > known.end() {
+            known.written = own.written;
+        }
+        known.add(&identity.id, own.end().max(known.end()));
+        *self.known.lock() = known;
     }
 
     /// The present IDs, for another node that will continue this stream.
@@ -243,12 +309,18 @@ impl History {
 
     /// From here on the stream is this node's own, under a new ID. Call it while nothing is added to the stream.
     pub fn become_primary(&self, keyspace: &Keyspace, guard: &Guard) {
+        self.begin_term(keyspace, guard, Cause::Failover);
+    }
+
+    /// The same, for this cause.
+    pub(crate) fn begin_term(&self, keyspace: &Keyspace, guard: &Guard, cause: Cause) {
         let mut identity = self.identity.lock();
         self.is_untold.store(false, Relaxed);
+        let position = self.end_term(keyspace, &identity);
         *identity = match History::is_incomplete(keyspace) {
             // Other nodes have other data at the same offset, so none may continue from there.
-            true => Identity::fresh(),
-            false => identity.renamed(random_hex_id(), keyspace.ring_head()),
+            true => Identity::followed(next_term(&position, Cause::Loss)),
+            false => identity.renamed(next_term(&position, cause), keyspace.ring_head()),
         };
         let _ = keyspace.set_ring_label(guard, &identity.encode());
         // Replicas do not know which database the old primary had selected, so the stream must select one again.
@@ -257,13 +329,26 @@ impl History {
 
     /// For a start as a primary: the pool's stream continues under a new ID. Without a ring, no replica can continue.
     pub fn begin(&self, keyspace: &Keyspace) {
+        self.start_term(keyspace, Cause::Restart);
+    }
+
+    /// The same, for this cause.
+    pub(crate) fn start_term(&self, keyspace: &Keyspace, cause: Cause) {
         let guard = keyspace.pin();
         if keyspace.ring_is_on() {
-            self.become_primary(keyspace, &guard);
+            self.begin_term(keyspace, &guard, cause);
             self.is_untold.store(true, Relaxed);
         } else {
             self.renew(keyspace, &guard);
         }
+    }
+
+    /// Begins a term after data that were loaded at `position`. No replica can continue from there.
+    pub(crate) fn begin_after(&self, keyspace: &Keyspace, position: Position, cause: Cause) {
+        let mut identity = self.identity.lock();
+        *identity = Identity::followed(next_term(&position, cause));
+        *self.known.lock() = position;
+        let _ = keyspace.set_ring_label(&keyspace.pin(), &identity.encode());
     }
 
     /// Replaces the history by `new`. `replace` makes the pool take over another dataset, including the ring's label.
@@ -275,6 +360,7 @@ impl History {
         let mut identity = self.identity.lock();
         let done = replace(&new)?;
         *identity = new;
+        *self.known.lock() = Position::default();
         Ok(done)
     }
 
@@ -288,20 +374,33 @@ impl History {
         follows: bool,
         kept_bytes: u64,
     ) -> Result<(), OutOfSpace> {
+        let cause = (!follows).then_some(Cause::Loss);
+        self.resume_for(keyspace, from, cause, kept_bytes)
+    }
+
+    /// The same. `cause` is that of the new term, unless the node follows a primary.
+    pub(crate) fn resume_for(
+        &self,
+        keyspace: &Keyspace,
+        from: &StreamPosition,
+        cause: Option<Cause>,
+        kept_bytes: u64,
+    ) -> Result<(), OutOfSpace> {
         let _turn = self.keeping.lock();
         let mut identity = self.identity.lock();
-        let theirs = Identity::followed(from.history.clone());
-        let next = match follows {
-            true => theirs,
-            false => theirs.renamed(random_hex_id(), from.offset),
+        let (theirs, position) = (Identity::followed(from.history.clone()), position_of(from));
+        let next = match cause {
+            None => theirs,
+            Some(cause) => theirs.renamed(next_term(&position, cause), from.offset),
         };
         let guard = keyspace.pin();
         keyspace.resize_ring(&guard, None)?;
         keyspace.set_ring_head(&guard, from.offset)?;
-        let selected = follows.then_some(from.selected);
+        let selected = cause.is_none().then_some(from.selected);
         keyspace.set_ring_label(&guard, &next.label(selected))?;
         keyspace.resize_ring(&guard, Some(kept_bytes))?;
         *identity = next;
+        *self.known.lock() = position;
         Ok(())
     }
 
@@ -324,7 +423,8 @@ impl History {
     /// Begins a new ID. No replica can continue from the old one.
     pub fn renew(&self, keyspace: &Keyspace, guard: &Guard) {
         let mut identity = self.identity.lock();
-        *identity = Identity::fresh();
+        let position = self.end_term(keyspace, &identity);
+        *identity = Identity::followed(next_term(&position, Cause::Gap));
         let _ = keyspace.set_ring_label(guard, &identity.encode());
     }
 
@@ -366,6 +466,18 @@ impl History {
             );
         }
     }
+}
+
+/// The position of a snapshot, as far as the notes of Redis tell it.
+pub(crate) fn position_of(from: &StreamPosition) -> Position {
+    Position {
+        written: from.offset,
+        terms: vec![(from.history.clone(), from.offset)],
+    }
+}
+
+fn next_term(position: &Position, cause: Cause) -> String {
+    position.next_term(cause, unix_ms(), rand::random())
 }
 
 /// Gives the ring up to half of the free pages. If there are none, the smallest ring comes from the pool's reserve.

@@ -21,6 +21,7 @@ mod unsent;
 pub use failover::{Failover, Handover, HandoverPhase};
 pub use feed::{Feed, Start};
 pub use follow::{Following, Link, LinkPhase, OwnKey, Recast};
+pub(crate) use history::position_of;
 pub use history::{History, Identity, random_hex_id, selected_word};
 pub(crate) use omissions::{Account, Bar, Omissions};
 #[cfg(test)]

@@ -7,7 +7,6 @@ use crate::session::{PauseMode, PausedBy};
 use eagle_base::clock::unix_ms;
 use eagle_base::config::special::PrimaryAddress;
 use eagle_cluster as cluster;
-use eagle_cluster::lossless::{self, OwnCopy};
 use eagle_core::store::Access;
 use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -80,23 +79,10 @@ impl cluster::Listener for ClientsOf {
         });
         // A copy that lacks a write of the primary must not replace the primary.
         let lacks_write = crate::repl::History::is_incomplete(&node.keyspace);
-        let is_loading = node.loading.is_shown() && link.is_some();
         let link = link.filter(|_| !lacks_write);
         // A damaged replica is better than none, but any other goes first.
         let is_flawed = lacks_write || node.is_damaged() && node.following.is_replica();
         let has_copy = !is_incomplete && !node.following.awaits_other_data();
-        if let Some(cluster) = &node.cluster {
-            // The completion of a new pool holds the lock of `repair` while it waits for the disk.
-            let is_waiting = !is_loading && node.is_replacing_pool();
-            let can_go_back = is_waiting.then(|| node.repair().with(|new| new.can_go_back));
-            lossless::gate(cluster).set_copy(match can_go_back.flatten() {
-                _ if is_loading => OwnCopy::Changing,
-                Some(true) => OwnCopy::Changing,
-                Some(false) => OwnCopy::Unreadable,
-                None if has_copy && is_flawed => OwnCopy::Flawed(node.keyspace.ring_head()),
-                None => OwnCopy::AsShown,
-            });
-        }
         cluster::ReplicationView {
             // For other nodes, a replica with offset 0 is one that is still loading.
             offset: match has_copy && !is_flawed {

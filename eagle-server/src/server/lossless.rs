@@ -1,12 +1,11 @@
 //! Connects lossless failover with the node's configuration, its start, and its append-only files.
 
-use crate::command::fsync_claim;
+use crate::command::{ancestry, fsync_claim};
 use crate::node::Node;
 use eagle_base::config::Settings;
 use eagle_base::config::topic::lossless::LosslessMode;
 use eagle_cluster::Cluster;
 use eagle_cluster::lossless::{self, DataSource, Loaded, Rules};
-use eagle_core::store::DATABASES_MAX;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,9 +17,6 @@ const DIRECTIVES: &[&str] = &[
 
 /// How often the append-only files are looked at.
 const PERIOD: Duration = Duration::from_millis(100);
-
-/// How often the keys are counted while lossless failover is off.
-const COUNT_PERIOD: Duration = Duration::from_secs(1);
 
 /// Call it before the append-only file follows the configuration, so that the claim ends first.
 pub(super) fn guard_fsync_claim(node: &Arc<Node>) {
@@ -94,7 +90,7 @@ fn apply(node: &Node, settings: &Settings) -> Result<(), String> {
 }
 
 /// Reports the source of the data, which are loaded now. `replaces_pool`: an administrator has put their file in place. The task
-/// that it returns counts the keys and watches the append-only files until shutdown.
+/// that it returns watches the append-only files until shutdown.
 pub(super) fn start(
     node: &Arc<Node>,
     cluster: &Arc<Cluster>,
@@ -115,32 +111,22 @@ pub(super) fn start(
             None => eagle_base::process::boot_id(),
         }),
         is_trusted: replaces_pool || is_beyond_comparison,
-        offset: match (files_end, node.services().snapshot_offset.get()) {
-            (Some(end), _) => end.offset.unwrap_or(0),
-            (None, Some(offset)) => *offset,
-            (None, None) => node.keyspace.ring_head(),
-        },
+        position: ancestry::position_at_start(&node, source),
     };
-    gate.set_keys(count_keys(&node));
+    let weak = Arc::downgrade(&node);
+    gate.report_with(Box::new(move || ancestry::report(&*weak.upgrade()?)));
     cluster.act(|state, _| state.note_loaded(loaded));
     async move {
         loop {
             let next_look = async {
-                let _ = tokio::time::timeout(COUNT_PERIOD, gate.turned_on()).await;
+                gate.turned_on().await;
                 tokio::time::sleep(PERIOD).await;
             };
             tokio::select! {
                 _ = node.shutdown.requested() => return,
                 () = next_look => {}
             }
-            gate.set_keys(count_keys(&node));
             fsync_claim::renew(&node);
         }
     }
-}
-
-fn count_keys(node: &Node) -> u64 {
-    (0..DATABASES_MAX as u8)
-        .map(|db| node.keyspace.len(db))
-        .sum()
 }

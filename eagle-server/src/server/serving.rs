@@ -5,7 +5,7 @@ use crate::command;
 use crate::command::{append_log, own_files, replacement};
 use crate::net::{Listener, Listening, Pool};
 use crate::node::Node;
-use crate::node::repair::Origin;
+use crate::node::repair::{Origin, Replacement};
 use crate::opening::Source;
 use crate::server::service_manager::ServiceManager;
 use crate::server::signals;
@@ -51,6 +51,11 @@ pub(super) async fn serve_until_shutdown(
         Some(Source::Files(_)) => DataSource::AppendOnlyFiles,
         _ => DataSource::Other,
     };
+    if data_source != DataSource::Pool {
+        let is_flushed = |new: &Replacement| matches!(new.origin, Some(Origin::Flushed(_)));
+        let is_restore = replaces_pool || node.repair().with(is_flushed) == Some(true);
+        command::ancestry::begin_new_pool(node, data_source, is_restore);
+    }
     let mut loading = pin!(async {
         let outcome = make_ready(node, source).await;
         command::sharing::hold_clients(node);
@@ -81,7 +86,6 @@ pub(super) async fn serve_until_shutdown(
                 cron::Background::start(node)
                     .map_err(|error| format!("Can't start the keyspace thread: {error}"))?,
             );
-            command::ancestry::start(node);
             command::moves::pause_restored(node);
             if let Some(bus) = bus {
                 tasks.spawn(super::lossless::start(
@@ -98,6 +102,7 @@ pub(super) async fn serve_until_shutdown(
             command::standby::start(node);
             command::health::measure_anew(node);
             node.is_serving.store(true, Ordering::Release);
+            command::ancestry::note_term(node);
             log_ready(&settings);
             service_manager.tell_ready(node);
             Ok(())

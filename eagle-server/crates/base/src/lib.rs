@@ -9,6 +9,7 @@ pub mod clock;
 pub mod config;
 pub mod log;
 pub mod ordered;
+pub mod position;
 pub mod process;
 pub mod progress;
 pub mod propagation;

@@ -205,9 +205,11 @@ impl Cluster {
             // If `change` promotes this replica to primary, the replication offset must be up to date.
             state.set_replication(listener.replication());
         }
-        // The listener has just told the gate about its copy.
         state.set_progress(self.gate.progress(lossless::clock_ms()));
         let result = change(state, *latest_ms);
+        if state.wants_report() {
+            state.set_report(self.gate.report());
+        }
         if let (Some(slots), Some(keeper)) =
             (state.take_slots_to_hold(), self.leftovers().keeper.get())
         {
@@ -227,6 +229,7 @@ impl Cluster {
             self.carry_out(store, effect);
         }
         self.gate.settle(&role);
+        self.gate.set_may_lack_writes(state.may_lack_writes());
         result
     }
 

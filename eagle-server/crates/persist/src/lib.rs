@@ -5,8 +5,6 @@
 pub mod aof;
 mod backlog;
 pub mod encoder;
-#[doc(hidden)]
-pub mod extent;
 pub mod failure_note;
 pub mod index_notes;
 pub mod indexes;

@@ -15,8 +15,8 @@ use super::pace::Pace;
 use super::sink::Sink;
 use super::staged::Staged;
 use crate::aof::sum::Summing;
-use crate::extent::{self, Extent};
 use crate::indexes;
+use eagle_base::position::{self, Position};
 use eagle_base::propagation::label;
 use eagle_base::whole_file::{Draft, sync_folder};
 use eagle_core::pmem::try_undamaged;
@@ -125,8 +125,8 @@ pub fn write(
         let mut notes = vec![(NUMBER_NOTE, number.to_string())];
         if keyspace.ring_is_on() {
             notes.extend(stream_notes(&keyspace.ring_label(), snapshot.ring_head()));
-            let extent = Extent::of_ring(keyspace, snapshot.ring_head());
-            notes.push((extent::NOTE, extent.to_string()));
+            let at = Position::of_ring(keyspace, snapshot.ring_head());
+            notes.push((position::NOTE, at.to_string()));
         }
         Ok(notes)
     };

@@ -17,7 +17,7 @@ use crate::command::service::older_replicas;
 use crate::command::service::replication;
 use crate::command::service::sentinel;
 use crate::repl::ancestry::CAPABILITY;
-use crate::repl::{Feed, Handover, HandoverPhase, Member, Phase, Replica, Start, Transfer};
+use crate::repl::{Feed, Handover, HandoverPhase, Member, Phase, Start, Transfer};
 use crate::session::ADDRESS_BYTES_MAX;
 use eagle_base::config::special::PrimaryAddress;
 use eagle_base::config::topic::PoolLog;
@@ -158,8 +158,6 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
         {
             replicas.partial.fetch_add(1, Relaxed);
             let feed = Feed::new(join(), start);
-            // Its data are a part of this history, and it may get writes long before it acknowledges any.
-            note_follower(cx, feed.replica());
             // Under another ID it may have followed another primary, which has left out more.
             let is_own_id = cx.node.history.identity().id.as_bytes() == id;
             let earlier = earlier.filter(|earlier| is_own_id || !earlier.is_whole());
@@ -398,7 +396,7 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         }
     }
     if words.ends_with(&[b"capa", CAPABILITY]) {
-        cx.out.simple(ancestry::announcement(cx.node).reply());
+        cx.out.simple(ancestry::announcement(cx.node));
         return Ok(Flow::Done);
     }
     // A replica has told its port by now, and waits for this reply before it sends PSYNC.
@@ -451,22 +449,11 @@ fn acknowledge(cx: &mut Context<'_>, value: &[u8], rest: &[&[u8]]) {
         {
             *replica.setup.lock() = crate::repl::setup::Setup::parse(text);
         }
-        if !replica.has_acked() {
-            note_follower(cx, &replica);
-        }
         replica.acknowledge(position, cx.now_ms / 1000);
         if cx.session.replica_term.is_some() {
             cx.thread.lossless.acknowledge(info.id, position);
         }
         replicas.acknowledged.notify_waiters();
-    }
-}
-
-/// Saves that the replica follows this primary's history, for a comparison after a loss of data.
-fn note_follower(cx: &Context<'_>, replica: &Replica) {
-    if let Some(cluster) = &cx.node.cluster {
-        let address = replica.offer.name(&replica.client);
-        cluster.act(|state, _| eagle_cluster::lossless::Rules::note_follower(state, &address));
     }
 }
 

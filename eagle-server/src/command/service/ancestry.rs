@@ -1,17 +1,19 @@
-//! Keeps the node's [ancestry](crate::repl::ancestry) up to date. Its file exists once the node has had a primary or an EagleDB replica.
+//! Gives each new term its cause, and keeps the node's [ancestry](crate::repl::ancestry) up to date. Its file exists once the node has had a
+//! primary or an EagleDB replica.
 
 use super::saving;
 use crate::node::Node;
-use crate::repl::Link;
-use crate::repl::ancestry::{Ancestry, Announcement, NOT_KEPT};
+use crate::repl::ancestry::Ancestry;
+use crate::repl::{History, Link};
 use eagle_base::config::{Config, EvictionPolicy};
+use eagle_base::position::{Cause, Position};
 use eagle_base::whole_file::{Draft, sync_folder};
-use eagle_core::pmem::try_undamaged;
+use eagle_cluster::lossless::{DataSource, Report, Rules};
+use eagle_core::store::DATABASES_MAX;
 use eagle_persist::aof::offset;
-use eagle_persist::extent::{Extent, end_of_writes};
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Acquire, Relaxed};
 use xxhash_rust::xxh3::xxh3_128;
 
 const EXTENSION: &str = "ancestry";
@@ -23,10 +25,6 @@ pub(super) fn beside_snapshot(node: &Node, extension: &str) -> PathBuf {
     snapshot.with_added_extension(extension)
 }
 
-fn pool_id(node: &Node) -> u128 {
-    u128::from_be_bytes(node.keyspace.pool_id())
-}
-
 /// Whether the configuration says that any key may be lost.
 pub(super) fn is_pure_cache(config: &Config) -> bool {
     let policy = config.memory.maxmemory_policy;
@@ -35,103 +33,161 @@ pub(super) fn is_pure_cache(config: &Config) -> bool {
     !has_files && (evicts_any || config.pool.pool_path.is_empty())
 }
 
-/// Reads the file. Call it before any data are loaded.
+fn own(node: &Node) -> Ancestry {
+    node.services().ancestry.lock().0.clone()
+}
+
+/// Reads the file. Call it before the node takes its role.
 pub(crate) fn restore(node: &Node) {
     let path = beside_snapshot(node, EXTENSION);
     let text = std::fs::read_to_string(&path);
     let saved = text.ok().and_then(|text| Ancestry::parse(&text));
-    let pool = pool_id(node);
-    let mut own = saved.clone().unwrap_or_else(|| Ancestry::new(pool, pool));
-    own.add_start();
+    let pool = u128::from_be_bytes(node.keyspace.pool_id());
+    let mut own = saved.clone().unwrap_or_default();
     if saved.is_some() {
         offset::keep_in(&node.append_log);
-    } else if path.exists() {
-        tracing::warn!(
-            "{} cannot be read, so any primary may have lost data",
-            path.display()
-        );
-        own.accepted = NOT_KEPT;
-    }
-    if own.pool != pool {
-        (own.pool, own.loaded) = (pool, Extent::default());
-        // A repair loses nothing, and an administrator who replaces the files wants the replicas to follow.
-        if !node.is_replacing_pool() {
-            // The files may have writes from after an earlier loss, which no other node has seen.
-            own.accepted = own.origin;
-            own.origin = pool;
+    } else {
+        (own.family, own.must_keep) = (pool, path.exists());
+        if own.must_keep {
+            let path = path.display();
+            tracing::warn!("{path} cannot be read, so any primary may have lost data");
         }
     }
+    own.is_reloaded |= std::mem::replace(&mut own.pool, pool) != pool;
+    node.history.learn(&own.position);
     *node.services().ancestry.lock() = (own, saved);
 }
 
-/// Records the extent of the files that a start has just loaded.
-pub(in crate::command) fn note_loaded(node: &Node, mut extent: Extent) {
-    if !extent.ids.is_empty() {
-        extent.add(&node.history.identity().id, node.keyspace.ring_head());
-        node.services().ancestry.lock().0.loaded = extent;
+/// The cause of the term that begins when this replica becomes a primary.
+pub(super) fn cause_of_promotion(node: &Node) -> Cause {
+    let cluster = node.cluster.as_ref();
+    let by_rules = cluster.and_then(|cluster| cluster.look(Rules::promotion_cause));
+    by_rules.unwrap_or(match own(node).is_reloaded {
+        true => Cause::Loss,
+        false => Cause::Failover,
+    })
+}
+
+/// Begins the term of a new pool. Call it before any file is loaded. `is_restore`: an administrator has chosen the data.
+pub(crate) fn begin_new_pool(node: &Node, source: DataSource, is_restore: bool) {
+    let has_all =
+        || (node.cluster.as_ref()).is_some_and(|it| it.look(Rules::claims_complete_files));
+    let cause = match source {
+        // A replica's term begins at its promotion. A repair loses nothing.
+        _ if node.following.is_replica() => Cause::Restart,
+        _ if is_restore => Cause::Restore,
+        _ if node.is_replacing_pool() => Cause::Restart,
+        DataSource::AppendOnlyFiles if has_all() => Cause::Lossless,
+        _ => Cause::Loss,
+    };
+    node.services().cause_of_start.get_or_init(|| cause);
+    (node.history).begin_after(&node.keyspace, Position::default(), cause);
+}
+
+pub(in crate::command) fn cause_of_start(node: &Node) -> Cause {
+    *(node.services().cause_of_start.get()).unwrap_or(&Cause::Restore)
+}
+
+/// Records the position of the files that a start has loaded, and returns it with its earlier terms.
+pub(in crate::command) fn note_loaded(node: &Node, position: Position) -> Position {
+    let end = position.end();
+    let position = position.with_history(&own(node).position).until(end);
+    node.services().loaded_at.get_or_init(|| position.clone());
+    position
+}
+
+/// The position of the data at the start. The stream may be longer by now, by the keys that had expired.
+pub(crate) fn position_at_start(node: &Node, source: DataSource) -> Position {
+    let loaded = node.services().loaded_at.get().cloned();
+    let position = match source {
+        DataSource::Pool => node.history.position(&node.keyspace),
+        _ => loaded.unwrap_or_default(),
+    };
+    plain(node, position)
+}
+
+/// All nodes that never had data have one position, and so have all whose data name no term.
+fn plain(node: &Node, position: Position) -> Position {
+    match (position.terms.is_empty(), node.keyspace.is_empty()) {
+        (is_unnamed, true) if is_unnamed || position.written == 0 => Position::default(),
+        (true, false) => Position::UNKNOWN,
+        _ => position,
     }
 }
 
-/// Brings the file up to date, if there is one.
-fn save(node: &Node) {
-    if node.services().ancestry.lock().1.is_some() {
-        change(node, |_| ());
+/// Describes this node's copy, in any role. `None` while other data are being loaded, as the old ones may return.
+pub(crate) fn report(node: &Node) -> Option<Report> {
+    if node.loading.is_shown() && node.following.is_replica() {
+        return None;
+    }
+    // The completion of a new pool holds the lock of `repair` while it waits for the disk, so the cheap test comes first.
+    let can_go_back = (node.is_replacing_pool()).then(|| node.repair().with(|new| new.can_go_back));
+    match can_go_back.flatten() {
+        Some(can_go_back) => (!can_go_back).then_some(Report::UNREADABLE),
+        None => Some(Report {
+            position: plain(node, node.history.position(&node.keyspace)),
+            keys: (0..DATABASES_MAX as u8)
+                .map(|db| node.keyspace.len(db))
+                .sum(),
+            is_intact: !node.is_damaged() && !History::is_incomplete(&node.keyspace),
+        }),
     }
 }
 
-/// Call it when the data are loaded, and before clients are served.
-pub(crate) fn start(node: &Node) {
-    node.services()
-        .changes_at_start
-        .get_or_init(|| changes(node));
-    save(node);
-}
-
-fn changes(node: &Node) -> u64 {
-    node.stats.sum(|worker| &worker.changes)
-}
-
-/// Once clients have written to a primary after its loss, the data from before may not simply replace its own.
-pub(super) fn note_writes(node: &Node) {
-    let services = node.services();
-    let is_unsettled = |own: &Ancestry| own.origin == own.pool && own.accepted != own.origin;
-    if is_unsettled(&services.ancestry.lock().0)
-        && !node.following.is_replica()
-        && services
-            .changes_at_start
-            .get()
-            .is_some_and(|first| changes(node) != *first)
-    {
-        change(node, |own| own.accepted = own.origin);
+/// Saves a new term. Call it when the data are loaded, and periodically.
+pub(crate) fn note_term(node: &Node) {
+    let is_loaded = node.is_serving.load(Acquire);
+    if !is_loaded || node.services().ancestry.lock().1.is_none() || node.is_damaged() {
+        return;
+    }
+    let (position, saved) = (
+        node.history.at_last_term(&node.keyspace),
+        own(node).position,
+    );
+    // Files may be older than all saved terms. Those terms stay until this node serves such data, or has replaced them.
+    let serves = || !node.following.is_replica() && !node.may_lack_writes();
+    if position == saved || position.has_lost_since(&saved).is_some() || serves() {
+        change(node, |own| own.position = position);
     }
 }
 
 /// The node has deleted its data, and left its shard.
 pub(super) fn forget(node: &Node) {
-    node.services().ancestry.lock().0 = Ancestry::new(pool_id(node), rand::random());
-    save(node);
+    (node.history).begin_after(&node.keyspace, Position::default(), Cause::Loss);
+    let mut state = node.services().ancestry.lock();
+    state.0 = Ancestry {
+        family: rand::random(),
+        pool: state.0.pool,
+        ..Ancestry::default()
+    };
+    drop(state);
+    note_term(node);
 }
 
 /// Call it before an EagleDB replica gets data from this node.
 pub(in crate::command) fn note_replica(node: &Node) {
-    change(node, |own| own.accepted = own.origin);
+    let position = node.history.at_last_term(&node.keyspace);
+    change(node, |own| {
+        (own.position, own.is_reloaded) = (position, false)
+    });
 }
 
-/// The data of this primary may replace those of this node.
-pub(super) fn accept(node: &Node, primary: Option<&Announcement>) {
+/// The data are kept, or need not be. A damaged pool is replaced after a restart, when only the file tells what was compared.
+pub(super) fn note_kept(node: &Node, primary: Option<&Ancestry>) {
     change(node, |own| {
-        own.accepted = primary.map_or(own.origin, |it| it.origin)
+        own.must_keep = false;
+        if let Some(primary) = primary.filter(|_| node.is_damaged() || node.is_replacing_pool()) {
+            own.position.clone_from(&primary.position);
+        }
     });
 }
 
 pub(super) fn note_not_kept(node: &Node) {
-    change(node, |own| own.accepted = NOT_KEPT);
+    change(node, |own| own.must_keep = true);
 }
 
 pub(super) fn is_not_kept(node: &Node) -> bool {
-    node.following.is_replica()
-        && node.services().ancestry.lock().0.accepted == NOT_KEPT
-        && !is_pure_cache(&node.config.load())
+    node.following.is_replica() && own(node).must_keep && !is_pure_cache(&node.config.load())
 }
 
 /// The cluster gives this node another primary.
@@ -142,40 +198,26 @@ pub(super) fn note_new_primary(node: &Node, was_replica: bool) {
 
 /// Whether this node's primary has taken its slots without a move of their keys.
 fn has_lost_slots(node: &Node) -> bool {
-    let cluster = node
-        .cluster
-        .as_ref()
-        .filter(|_| node.services().is_deposed.load(Relaxed));
-    cluster.is_some_and(|it| {
-        !it.jobs
-            .all()
-            .iter()
-            .any(|job| Some(job.peer) == primary_id(node))
-    })
+    let is_deposed = node.services().is_deposed.load(Relaxed);
+    let jobs = node.cluster.as_ref().map(|cluster| cluster.jobs.all());
+    is_deposed && jobs.is_some_and(|it| it.iter().all(|job| Some(job.peer) != primary_id(node)))
 }
 
 /// This node has the data of its primary now.
-pub(in crate::command) fn inherit(node: &Node, link: &Link, primary: Option<&Announcement>) {
+pub(in crate::command) fn inherit(node: &Node, link: &Link, primary: Option<&Ancestry>) {
     node.services().is_deposed.store(false, Relaxed);
-    let stream = node.history.identity().id;
+    if let Some(primary) = primary {
+        node.history.follow_terms(&node.keyspace, &primary.position);
+    }
+    let position = node.history.at_last_term(&node.keyspace);
     change(node, |own| {
-        // The replicas of another kind of server share an origin too.
-        own.origin = primary.map_or(xxh3_128(stream.as_bytes()), |it| it.origin);
         let family = primary.map_or(own.family, |it| it.family);
         if std::mem::replace(&mut own.family, family) != family && node.cluster.is_some() {
             node.services().has_changed_shard.store(true, Relaxed);
         }
-        own.accepted = own.origin;
-        own.primary_start = primary.and_then(|it| it.starts.last().copied());
-        own.primary = primary_hash(node, link);
-        own.shard = shard_hash(node).unwrap_or(0);
+        (own.position, own.is_reloaded, own.must_keep) = (position, false, false);
+        (own.primary, own.shard) = (primary_hash(node, link), shard_hash(node).unwrap_or(0));
     });
-}
-
-/// A snapshot has replaced the data that were loaded at the start.
-pub(in crate::command) fn note_replaced(node: &Node) {
-    node.services().ancestry.lock().0.loaded = Extent::default();
-    save(node);
 }
 
 fn primary_id(node: &Node) -> Option<eagle_cluster::NodeId> {
@@ -185,19 +227,16 @@ fn primary_id(node: &Node) -> Option<eagle_cluster::NodeId> {
 
 fn shard_hash(node: &Node) -> Option<u128> {
     let topology = node.cluster.as_ref()?.topology();
-    Some(xxh3_128(
-        topology.node(topology.my_primary()?).shard.as_bytes(),
-    ))
+    let primary = topology.node(topology.my_primary()?);
+    Some(xxh3_128(primary.shard.as_bytes()))
 }
 
 /// A replica may learn the ID of its shard after the link has come up.
 pub(super) fn note_shard(node: &Node) {
-    let (Some(shard), Some(link)) = (shard_hash(node), node.following.link()) else {
-        return;
-    };
-    let is_outdated =
-        |own: &Ancestry| own.shard != shard && own.primary == primary_hash(node, &link);
-    if link.is_up() && is_outdated(&node.services().ancestry.lock().0) {
+    if let (Some(shard), Some(link)) = (shard_hash(node), node.following.link())
+        && link.is_up()
+        && node.services().ancestry.lock().0.primary == primary_hash(node, &link)
+    {
         change(node, |own| own.shard = shard);
     }
 }
@@ -209,67 +248,43 @@ fn primary_hash(node: &Node, link: &Link) -> u128 {
     }
 }
 
-/// Whether the primary's data may stem from a loss that this node has not accepted yet.
-pub(super) fn is_new_loss(node: &Node, link: &Link, primary: &Announcement) -> bool {
-    let own = node.services().ancestry.lock().0.clone();
-    // A primary that has lost its directory has only its address or its node ID left.
-    let is_same = own.primary == primary_hash(node, link);
-    let is_sibling = own.primary != 0 && own.primary == primary.last_primary
-        || shard_hash(node) == Some(own.shard);
-    let is_related = is_same || is_sibling || own.family == primary.family || has_lost_slots(node);
-    let has_new_origin = is_related && own.accepted != primary.origin;
-    // An older copy of its directory has the same origin. It branches off from this node's stream, or lacks a later start.
-    let identity = node.history.identity();
-    let is_shared = |id: &str| primary.extent.ids.iter().any(|(theirs, _)| theirs == id);
-    let has_restarted = own.primary_start != primary.starts.last().copied();
-    let is_branch = has_restarted && identity.names().any(|(id, _)| is_shared(id));
-    let lacks_start = own
-        .primary_start
-        .is_some_and(|start| !primary.starts.contains(&start));
-    !is_pure_cache(&node.config.load()) && (has_new_origin || is_same && (is_branch || lacks_start))
+/// The position by which this node's copy is compared. A pool that cannot be opened has an unknown one.
+pub(super) fn position(node: &Node) -> Position {
+    let report = report(node).unwrap_or(Report::UNREADABLE);
+    let cluster = node.cluster.as_ref();
+    let lost_at = cluster.and_then(|cluster| cluster.look(Rules::lost_at));
+    lost_at
+        .filter(|_| !report.is_unreadable())
+        .unwrap_or(report.position)
 }
 
-pub(in crate::command) fn announcement(node: &Node) -> Announcement {
-    let mut extent = extent_with(node, node.keyspace.ring_head());
-    let own = &node.services().ancestry.lock().0;
-    // Data that began with these files still have their writes when the stream has forgotten its first ID.
-    for (id, end) in own.loaded.ids.iter().filter(|_| own.origin == own.pool) {
-        extent.add(id, *end);
-    }
-    Announcement {
-        family: own.family,
-        origin: own.origin,
-        extent,
-        last_primary: own.primary,
-        starts: own.starts.clone(),
-    }
+/// Whether the data at `position` have writes that the primary lacks, and that nobody has given up.
+pub(super) fn must_keep(node: &Node, link: &Link, position: &Position, primary: &Ancestry) -> bool {
+    let own = own(node);
+    let may_replace = primary.position.may_replace(position).or_else(|| {
+        // Data from before the saved terms are outdated, unless the primary has lost later ones.
+        let has_lost = primary.position.has_lost_since(&own.position)?;
+        (position.number() <= own.position.number()).then_some(!has_lost)
+    });
+    // Without a shared term, the primary has either lost its directory, or an administrator has named another server.
+    let is_related = own.family == primary.family
+        || own.primary == primary_hash(node, link)
+        || own.primary != 0 && own.primary == primary.primary
+        || shard_hash(node) == Some(own.shard)
+        || has_lost_slots(node);
+    !is_pure_cache(&node.config.load()) && may_replace.map_or(is_related, |may| !may)
 }
 
-/// The extent of this node's data.
-pub(super) fn extent(node: &Node) -> Extent {
-    let head = node.keyspace.ring_head();
-    let written = try_undamaged(|| end_of_writes(&node.keyspace, head));
-    extent_with(node, written.unwrap_or(head))
+pub(in crate::command) fn announcement(node: &Node) -> String {
+    let position = node.history.position(&node.keyspace);
+    Ancestry {
+        position,
+        ..own(node)
+    }
+    .reply()
 }
 
-/// The same, if the log ring has no write from the offset `written` on.
-fn extent_with(node: &Node, written: u64) -> Extent {
-    let (identity, head) = (node.history.identity(), node.keyspace.ring_head());
-    let names = Vec::from_iter(identity.names());
-    let mut extent = node.services().ancestry.lock().0.loaded.clone();
-    let is_continued = |last: &&(String, u64)| names.iter().any(|(id, _)| *id == last.0);
-    match extent.ids.last().filter(is_continued) {
-        Some((_, loaded_end)) if written <= *loaded_end => {}
-        Some(_) => extent.written = written,
-        None => (extent.written, extent.ids) = (written, Vec::new()),
-    }
-    for (id, next) in names.into_iter().rev() {
-        extent.add(id, head.min(next.saturating_sub(1)));
-    }
-    extent
-}
-
-/// Changes the ancestry, and saves it. If that fails, the next link tries again.
+/// Changes the ancestry, and saves it. If that fails, the next change tries again.
 fn change(node: &Node, edit: impl FnOnce(&mut Ancestry)) {
     let (own, saved) = &mut *node.services().ancestry.lock();
     edit(own);

@@ -7,10 +7,10 @@ use super::ancestry::{self, beside_snapshot};
 use super::saving;
 use crate::node::Node;
 use crate::repl::Link;
-use crate::repl::ancestry::Announcement;
+use crate::repl::ancestry::Ancestry;
+use eagle_base::position::{Order, Position};
 use eagle_base::whole_file::{Draft, sync_folder};
 use eagle_cluster::SlotSet;
-use eagle_persist::extent::Extent;
 use eagle_persist::snapshot::{self, Form, Parts};
 use std::io::{self, BufWriter};
 use std::path::{Path, PathBuf};
@@ -56,8 +56,8 @@ pub(super) fn forget_removed(node: &Node) {
     }
 }
 
-fn path_for(node: &Node, own: &Extent) -> PathBuf {
-    let id = own.complete_ids().next().unwrap_or_default();
+fn path_for(node: &Node, own: &Position) -> PathBuf {
+    let id = own.last_written_term().unwrap_or("unknown");
     beside_snapshot(node, &format!("{KEPT}{id:.12}-{}", own.written))
 }
 
@@ -65,7 +65,7 @@ fn path_for(node: &Node, own: &Extent) -> PathBuf {
 pub(in crate::command) fn unwritten(node: &Node) -> Option<PathBuf> {
     let is_due = ancestry::is_not_kept(node) && !node.keyspace.is_empty();
     is_due
-        .then(|| path_for(node, &ancestry::extent(node)))
+        .then(|| path_for(node, &ancestry::position(node)))
         .filter(|path| !path.exists())
 }
 
@@ -73,16 +73,17 @@ pub(in crate::command) fn unwritten(node: &Node) -> Option<PathBuf> {
 pub(in crate::command) fn secure(
     node: &Node,
     link: &Link,
-    primary: Option<&Announcement>,
+    primary: Option<&Ancestry>,
     mut beat: impl FnMut(),
 ) -> Result<(), NotKept> {
     let is_damaged = node.is_damaged() || node.is_replacing_pool();
-    let is_new_loss = primary.is_some_and(|it| ancestry::is_new_loss(node, link, it));
-    if !is_new_loss && !ancestry::is_not_kept(node) || !is_damaged && node.keyspace.is_empty() {
+    let own = ancestry::position(node);
+    let must_keep = primary.is_some_and(|it| ancestry::must_keep(node, link, &own, it));
+    if !must_keep && !ancestry::is_not_kept(node) || !is_damaged && node.keyspace.is_empty() {
         return Ok(());
     }
-    let own = ancestry::extent(node);
-    if primary.is_none_or(|it| !it.extent.contains(&own)) {
+    let has_all = |it: &Ancestry| matches!(it.position.compare(&own), Order::Equal | Order::Ahead);
+    if !primary.is_some_and(has_all) {
         let path = path_for(node, &own);
         find(node);
         let count = (node.services().kept_copies.lock().iter())
@@ -116,7 +117,7 @@ pub(in crate::command) fn secure(
             path.display()
         );
     }
-    ancestry::accept(node, primary);
+    ancestry::note_kept(node, primary);
     Ok(())
 }
 

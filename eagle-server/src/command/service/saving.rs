@@ -6,15 +6,15 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::service::libraries::load_libraries;
 use crate::command::service::{ancestry, own_files, pool_file};
 use crate::node::{Node, unix_ms};
-use crate::repl::{Batch, Job};
+use crate::repl::{Batch, Job, position_of};
 use eagle_base::config::Differences;
 use eagle_base::config::topic::VersionCheck;
 use eagle_base::config::{Config, EvictionPolicy};
+use eagle_base::position::{self, Position};
 use eagle_base::process::affinity::Work;
 use eagle_base::process::threads;
 use eagle_core::store::{Access, DATABASES_MAX};
 use eagle_persist::encoder::Spelling;
-use eagle_persist::extent::{self, Extent};
 use eagle_persist::load::{self, LoadError, Loaded, Options};
 use eagle_persist::saving::SaveGuard;
 use eagle_persist::snapshot::{self, Form, Parts, Plan, Progress};
@@ -205,7 +205,7 @@ pub fn follow_save_points(node: &Arc<Node>) {
     if node.loading.current().is_some() || node.is_damaged() || node.is_replacing_pool() {
         return;
     }
-    // After a power cut, the old snapshot's offset would be compared with those of the new shard.
+    // After a power cut, the old snapshot would be compared with those of the new shard.
     let has_changed_shard = &node.services().has_changed_shard;
     if has_changed_shard.swap(false, Relaxed) && !points.is_empty() && file(&config).exists() {
         has_changed_shard.fetch_or(in_background(node).is_err(), Relaxed);
@@ -252,9 +252,11 @@ pub fn load(
         ..load_options(&config)
     };
     // Only at startup. Later the stream would not show how the data came here.
-    let resumed = origin.is_some() && resume(node, &config, path);
+    let resumed = origin.and_then(|_| resume(node, &config, path));
     let options = Options {
-        tells_expired: resumed.then_some(config.memory.lazyfree_lazy_expire),
+        // In a cluster, a primary deletes nothing until it has compared its data.
+        keeps_expired: options.keeps_expired || resumed.is_some() && node.may_lack_writes(),
+        tells_expired: (resumed.as_ref()).map(|_| config.memory.lazyfree_lazy_expire),
         ..options
     };
     let bytes = std::fs::metadata(path).map_or(0, |file| file.len());
@@ -269,13 +271,14 @@ pub fn load(
     log_notes(&loaded);
     log_unreachable(node, &config);
     add_functions(node, &loaded.functions, present)?;
-    if !resumed && !node.following.is_replica() {
+    if resumed.is_none() && !node.following.is_replica() {
         node.history.renew(&node.keyspace, &node.keyspace.pin());
     }
-    let mut notes = loaded.notes.iter();
-    if resumed && let Some((_, text)) = notes.find(|(name, _)| name == extent::NOTE.as_bytes()) {
-        let extent = Extent::parse(&String::from_utf8_lossy(text));
-        ancestry::note_loaded(node, extent.unwrap_or_default());
+    if let Some(resumed) = resumed {
+        let note = (loaded.notes.iter()).find(|(name, _)| name == position::NOTE.as_bytes());
+        let noted = note.and_then(|(_, text)| Position::parse(str::from_utf8(text).ok()?));
+        let position = resumed.with_history(&noted.unwrap_or_default());
+        node.history.learn(&ancestry::note_loaded(node, position));
     }
     if let Some(origin) = origin {
         node.keyspace
@@ -302,16 +305,11 @@ pub(in crate::command) fn try_loading(node: &Node, path: &Path) -> Result<(), St
 }
 
 /// Continues the replication stream from the offset of the snapshot at `path`, so that replicas need no full
-/// synchronisation. Returns whether that worked.
-fn resume(node: &Node, config: &Config, path: &Path) -> bool {
-    let Ok(Some(from)) = load::stream_of(path) else {
-        return false;
-    };
-    node.services().snapshot_offset.get_or_init(|| from.offset);
-    let (follows, kept_bytes) = (node.following.is_replica(), config.kept_log_bytes());
-    let resumed = node
-        .history
-        .resume(&node.keyspace, &from, follows, kept_bytes);
+/// synchronisation. Returns the snapshot's position if that worked.
+fn resume(node: &Node, config: &Config, path: &Path) -> Option<Position> {
+    let from = load::stream_of(path).ok()??;
+    let cause = (!node.following.is_replica()).then(|| ancestry::cause_of_start(node));
+    let resumed = (node.history).resume_for(&node.keyspace, &from, cause, config.kept_log_bytes());
     if resumed.is_ok() {
         tracing::info!(
             "The stream of changes continues after the snapshot, at offset {} of the history {}",
@@ -319,7 +317,7 @@ fn resume(node: &Node, config: &Config, path: &Path) -> bool {
             from.history
         );
     }
-    resumed.is_ok()
+    resumed.ok().map(|()| position_of(&from))
 }
 
 /// Options for loading a snapshot under this configuration: into an empty keyspace, as on a primary.

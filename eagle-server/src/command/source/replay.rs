@@ -20,13 +20,13 @@ use crate::node::{Node, Thread, unix_ms};
 use crate::session::{ClientInfo, Origin, Routing, Session};
 use eagle_base::config::Config;
 use eagle_base::config::special::os_error_text;
+use eagle_base::position::Position;
 use eagle_core::resp::{Protocol, Reply, ReplyLimits, Writer};
 use eagle_core::store::DATABASES_MAX;
 use eagle_persist::aof::form::Flaw;
 use eagle_persist::aof::read::{Fault, Requests};
 use eagle_persist::aof::written::{Ledger, StreamEnd, note_content};
 use eagle_persist::aof::{AofPlace, Manifest, Part, offset, tail};
-use eagle_persist::extent::Extent;
 use eagle_persist::load::{self, Options};
 use eagle_persist::loading::LoadGuard;
 use std::fs::{self, File};
@@ -60,7 +60,7 @@ pub(crate) fn load_to_end(
     node: &Arc<Node>,
     place: &AofPlace,
     manifest: &Manifest,
-) -> Result<(FilesEnd, Extent), String> {
+) -> Result<(FilesEnd, Position), String> {
     let config = node.config.snapshot();
     let (total_bytes, now_s) = (total_bytes(place, manifest)?, unix_ms() / 1000);
     let quiet_bytes = config.debug.loading_process_events_interval_bytes;
@@ -75,7 +75,7 @@ pub(crate) fn load_to_end(
         out: Writer::new(Protocol::Resp2),
         failed: None,
         end: FilesEnd::default(),
-        extent: Extent::default(),
+        position: Position::default(),
     };
     let mut parts = manifest.live().peekable();
     while let Some(part) = parts.next() {
@@ -93,7 +93,7 @@ pub(crate) fn load_to_end(
         );
     }
     saving::log_unreachable(node, &replay.config);
-    Ok((replay.end, replay.extent))
+    Ok((replay.end, replay.position))
 }
 
 /// Records in the pool that these files, which were just loaded, hold all of its data. A new history begins, since the
@@ -104,7 +104,7 @@ pub fn adopt(node: &Node, place: &AofPlace, manifest: &Manifest) -> io::Result<(
         place,
         manifest,
         FilesEnd::default(),
-        Extent::default(),
+        Position::default(),
     )
 }
 
@@ -114,17 +114,16 @@ pub(crate) fn adopt_at(
     place: &AofPlace,
     manifest: &Manifest,
     end: FilesEnd,
-    extent: Extent,
+    position: Position,
 ) -> io::Result<()> {
     let keyspace = &node.keyspace;
     if let Some(offset) = end.offset {
         let kept_bytes = node.config.load().kept_log_bytes();
         (node.history.skip_to(keyspace, offset, kept_bytes)).map_err(io::Error::other)?;
     }
-    if !node.following.is_replica() {
-        node.history.renew(keyspace, &keyspace.pin());
-    }
-    ancestry::note_loaded(node, extent);
+    let position = ancestry::note_loaded(node, position);
+    let cause = ancestry::cause_of_start(node);
+    node.history.begin_after(keyspace, position, cause);
     let id = node.history.identity().id;
     let stream = keyspace.ring_is_on().then(|| StreamEnd {
         history: &id,
@@ -166,7 +165,7 @@ struct Replay<'l> {
     failed: Option<String>,
     /// As of the last complete request or transaction.
     end: FilesEnd,
-    extent: Extent,
+    position: Position,
 }
 
 impl Replay<'_> {
@@ -321,8 +320,11 @@ impl Replay<'_> {
                         return Ok((whole, Some(Fault::Cut)));
                     }
                     Ok(false) => {
-                        self.end.offset = offset::reached(requests).or(self.end.offset);
-                        offset::extend(&mut self.extent, requests, false);
+                        // The offset 0 at the end says that a full synchronisation has followed. The data are still those before it.
+                        let reached = offset::reached(requests);
+                        let reached = reached.filter(|at| *at != 0 || self.end.offset.is_none());
+                        self.end.offset = reached.or(self.end.offset);
+                        offset::extend(&mut self.position, requests, false);
                         return Ok((whole, None));
                     }
                     Err(fault) => return Ok((whole, Some(fault))),
@@ -337,7 +339,7 @@ impl Replay<'_> {
                 }
                 if !session.in_multi() {
                     self.note_end(requests, whole == position);
-                    offset::extend(&mut self.extent, requests, is_write);
+                    offset::extend(&mut self.position, requests, is_write);
                     whole = requests.position();
                 }
                 rest(self.config.debug.key_load_delay);

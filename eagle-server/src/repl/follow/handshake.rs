@@ -1,7 +1,7 @@
 //! The start of a connection to the primary: this node introduces itself and says which data it has.
 
 use super::wire::Wire;
-use crate::repl::ancestry::{self, Announcement};
+use crate::repl::ancestry::{self, Ancestry};
 use eagle_base::config::Settings;
 use eagle_base::config::topic::preset::Preset;
 use eagle_cluster::outbound::{configured_auth, needs_no_password};
@@ -55,7 +55,7 @@ pub(crate) fn introduce(
     wire: &mut Wire,
     own: &Introduction<'_>,
     is_password_optional: bool,
-) -> io::Result<Option<Announcement>> {
+) -> io::Result<Option<Ancestry>> {
     wire.send(&[&[b"PING"]])?;
     let pong = wire.line().map_err(|error| match error.kind() {
         ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset if !wire.is_tls() => io::Error::other(
@@ -110,7 +110,7 @@ pub(crate) fn introduce(
     for _ in &requests {
         // An old primary may not know these options, and works without them.
         let reply = wire.line()?;
-        announcement = Announcement::parse(&reply).or(announcement);
+        announcement = Ancestry::parse_reply(&reply).or(announcement);
         if reply[0] == b'-' {
             tracing::info!(
                 "(Non critical) Master does not understand REPLCONF: {}",

@@ -10,6 +10,7 @@
 pub(crate) mod carried;
 mod certificates;
 mod control;
+mod copies;
 mod form;
 mod manifest;
 mod node;

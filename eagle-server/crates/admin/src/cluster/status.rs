@@ -1,9 +1,10 @@
 //! `eagledb cluster status`: the totals of a running cluster, each primary with its replicas, the hot keys, the moves under way, and
 //! what is wrong.
 
+use super::copies;
 use crate::access::{Access, LongHelp};
 use crate::outcome::{Failure, counted, fail, say};
-use crate::overview::{Entry, Finding, Observer, Overview};
+use crate::overview::{Answer, Entry, Finding, Observer, Overview};
 use crate::peer::Info;
 use crate::seed::ClusterSeed;
 use crate::waiting;
@@ -44,16 +45,26 @@ impl Status {
         let nodes = client.text(&["CLUSTER", "NODES"]).map_err(failed)?;
         let overview = self.observe(&nodes, &seed.host)?;
         let is_up = info.text("cluster_state") == "ok";
+        let (stopped, serving): (Vec<_>, Vec<_>) = (overview.nodes.iter())
+            .filter(|node| !node.line.slots.is_empty())
+            .partition(|node| is_stopped(node));
+        // The nodes themselves say ok while a primary refuses requests, or until its silence counts as a failure.
+        let state = match stopped.is_empty() {
+            true => info.text("cluster_state"),
+            false => "fail",
+        };
+        let served: usize = serving.iter().map(|node| node.line.slots.len()).sum();
         say(&format!(
-            "cluster_state:{}, {} of {SLOT_COUNT} slots served",
-            info.text("cluster_state"),
-            served_slots(&overview)
+            "cluster_state:{state}, {served} of {SLOT_COUNT} slots served"
         ));
         say(&totals(&overview));
         let findings = findings(&overview, is_up);
         let sections = [
             table(&overview),
             lossless(&overview),
+            (stopped.iter())
+                .flat_map(|primary| copies::lines(&overview, primary))
+                .collect(),
             overview.losses(),
             hot_keys(&overview),
             changes(&overview),
@@ -102,15 +113,9 @@ fn is_down(node: &Entry) -> bool {
         .is_err_and(|silence| !silence.is_denial)
 }
 
-fn served_slots(overview: &Overview) -> usize {
-    let refuses = |node: &Entry| {
-        (node.answer.as_ref()).is_ok_and(|answer| answer.lossless_state == "refusing")
-    };
-    let working = overview
-        .nodes
-        .iter()
-        .filter(|node| !is_down(node) && !refuses(node));
-    working.map(|node| node.line.slots.len()).sum()
+fn is_stopped(primary: &Entry) -> bool {
+    let refuses = |answer: &Answer| answer.lossless_state == "refusing" || !answer.is_up;
+    is_down(primary) || primary.answer.as_ref().is_ok_and(refuses)
 }
 
 fn totals(overview: &Overview) -> String {

@@ -6,6 +6,7 @@ use crate::peer::{Info, field_of, items_of, number_of, part, text_of};
 use crate::release::Release;
 use crate::reshape::{Transfer, running_migrations};
 use eagle_cluster::config_file::{ClusterFile, NodeLine, OpenSlot};
+use eagle_cluster::lossless::Report;
 use eagle_cluster::{NodeFlags, NodeId, SlotSet};
 use eagle_core::resp::Reply;
 use eagle_metrics::advice::advice;
@@ -33,6 +34,10 @@ pub struct Answer {
     pub(crate) known_witnesses: String,
     /// `cluster_lossless_state`. It is empty if lossless failover is off.
     pub(crate) lossless_state: String,
+    /// The node's own `cluster_state` is `ok`.
+    pub(crate) is_up: bool,
+    /// Its copy of its shard's data; `None` while it loads, and from other servers and earlier releases.
+    pub(crate) copy: Option<Report>,
     pub(crate) findings: Vec<Finding>,
     /// For each of [`FAILURES`]; `None` if the node does not tell.
     pub(crate) losses: [Option<Loss>; 3],
@@ -82,6 +87,8 @@ impl Answer {
             is_witness: cluster.text("cluster_witness") == "yes",
             known_witnesses: cluster.text("cluster_known_witnesses").to_owned(),
             lossless_state: cluster.text("cluster_lossless_state").to_owned(),
+            is_up: cluster.text("cluster_state") == "ok",
+            copy: None,
             findings: Vec::new(),
             losses: [None; 3],
             hot_keys: None,
@@ -94,6 +101,7 @@ impl Answer {
         if release == Release::EagleDb {
             let health = Info::of(text_of(&client.request(&["INFO", "health"])?));
             answer.findings = findings(&health);
+            answer.copy = Report::parse(health.text("copy"));
             answer.losses = FAILURES.map(|(field, _)| Loss::named(health.text(field)));
             answer.hot_keys = hot_keys(&client.request(&["CLUSTER", "HOTKEYS"])?);
             let lease = client.request(&["CLUSTER", "LEASE", "STATUS"])?;

@@ -5,11 +5,12 @@
 //!
 //! Requests read only atomics. The state machine and acknowledgements of replicas take a short lock.
 
-use super::{OwnCopy, Progress, Role, Term, Verdict};
+use super::{Progress, Report, Role, Term, Verdict};
 use crate::NodeId;
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, fence};
 use tokio::sync::Notify;
@@ -51,6 +52,8 @@ pub struct Gate {
     is_primary: AtomicBool,
     /// The verdict has a refusal or unsettled slots.
     is_troubled: AtomicBool,
+    /// See [`Rules::may_lack_writes`](super::Rules::may_lack_writes).
+    may_lack_writes: AtomicBool,
     /// The number of the valid tickets.
     period: AtomicU64,
     /// One more than the offset that all awaited replicas have. 0 if one of them is not connected: without a connected replica,
@@ -59,9 +62,12 @@ pub struct Gate {
     /// 0 without a term.
     lease_until_ms: AtomicU64,
     inner: Mutex<Inner>,
+    reporter: OnceLock<Reporter>,
     /// Notified when a pending reply may have become confirmed or void.
     pub changed: Notify,
 }
+
+type Reporter = Box<dyn Fn() -> Option<Report> + Send + Sync>;
 
 #[derive(Default)]
 struct Inner {
@@ -71,8 +77,7 @@ struct Inner {
     linked_in: Option<Term>,
     is_fsynced: bool,
     is_ending: bool,
-    keys: u64,
-    copy: OwnCopy,
+    cannot_write: bool,
 }
 
 struct Link {
@@ -125,6 +130,16 @@ impl Gate {
 
     pub fn is_primary(&self) -> bool {
         self.is_primary.load(SeqCst)
+    }
+
+    /// Whether this node has not compared its data yet. It then makes no writes of its own, which would count as a later term.
+    #[inline]
+    pub fn may_lack_writes(&self) -> bool {
+        self.may_lack_writes.load(Relaxed)
+    }
+
+    pub(crate) fn set_may_lack_writes(&self, may_lack_writes: bool) {
+        self.may_lack_writes.store(may_lack_writes, Relaxed);
     }
 
     /// Call it before the request is routed.
@@ -243,14 +258,18 @@ impl Gate {
         }
     }
 
-    /// See [`Progress::keys`].
-    pub fn set_keys(&self, keys: u64) {
-        self.inner.lock().keys = keys;
+    /// Sets the source of [`Rules::set_report`](super::Rules::set_report). It is called with the cluster's lock.
+    pub fn report_with(&self, reporter: Reporter) {
+        let _ = self.reporter.set(reporter);
     }
 
-    /// See [`Progress::copy`].
-    pub fn set_copy(&self, copy: OwnCopy) {
-        self.inner.lock().copy = copy;
+    pub(crate) fn report(&self) -> Option<Report> {
+        self.reporter.get()?()
+    }
+
+    /// See [`Progress::cannot_write`].
+    pub fn set_cannot_write(&self, cannot_write: bool) {
+        self.inner.lock().cannot_write = cannot_write;
     }
 
     /// See [`Progress::linked_in`].
@@ -278,8 +297,7 @@ impl Gate {
         Progress {
             clock_ms,
             neglected: neglected.map(|link| link.replica).collect(),
-            keys: inner.keys,
-            copy: inner.copy,
+            cannot_write: inner.cannot_write,
             acknowledged: inner.acknowledged().collect(),
             linked_in: inner.linked_in,
             is_fsynced: inner.is_fsynced,

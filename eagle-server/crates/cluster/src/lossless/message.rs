@@ -1,6 +1,6 @@
 //! The bus messages of lossless failover and of handovers. They travel as MODULE messages, which other servers drop, and consist of words.
 
-use super::Holding;
+use super::Report;
 use super::record::{Record, Term, parse_flag};
 use crate::NodeId;
 use crate::bus::Body;
@@ -37,10 +37,14 @@ pub enum Message {
     Resign { shard: NodeId, is_chosen: bool },
     /// The answer to that.
     Standing { is_complete: bool },
-    /// To its replicas: the primary has lost data, and asks how much they hold.
+    /// To a replica that is no member, and has the best copy: no node is complete. It answers with its standing.
+    Incomplete,
+    /// To its replicas: the primary may lack writes, and asks for their positions.
     Compare,
     /// The answer to that.
-    Holds(Holding),
+    Position(Report),
+    /// The answer that 0.4.0 and earlier releases know: whether the copy is intact, its offset, and its number of keys.
+    Holds(bool, u64, u64),
     /// To one replica: the primary asks it to take over now.
     Succeed,
     /// To each node, by a node that answers as a sentinel: its `cluster-sentinel-port`, as clients reach it, or 0.
@@ -71,13 +75,10 @@ impl Message {
             Message::Resign { shard, is_chosen } => format!("resign {shard} {}", flag(is_chosen)),
             Message::Standing { is_complete } => format!("standing {}", flag(is_complete)),
             Message::Compare => "compare".to_owned(),
-            Message::Holds(held) => {
-                format!(
-                    "holds {} {} {}",
-                    flag(&held.is_whole),
-                    held.offset,
-                    held.keys
-                )
+            Message::Incomplete => "incomplete".to_owned(),
+            Message::Position(report) => format!("position {report}"),
+            Message::Holds(is_intact, offset, keys) => {
+                format!("holds {} {offset} {keys}", flag(is_intact))
             }
             Message::Succeed => "succeed".to_owned(),
             Message::SentinelPort(port) => format!("sentinel {port}"),
@@ -128,11 +129,13 @@ impl Message {
                 is_chosen: parse_flag(is_chosen)?,
             },
             ["compare"] => Message::Compare,
-            ["holds", is_whole, offset, keys] => Message::Holds(Holding {
-                is_whole: parse_flag(is_whole)?,
-                offset: offset.parse().ok()?,
-                keys: keys.parse().ok()?,
-            }),
+            ["incomplete"] => Message::Incomplete,
+            ["position", report] => Message::Position(Report::parse(report)?),
+            ["holds", is_intact, offset, keys] => Message::Holds(
+                parse_flag(is_intact)?,
+                offset.parse().ok()?,
+                keys.parse().ok()?,
+            ),
             ["succeed"] => Message::Succeed,
             ["sentinel", port] => Message::SentinelPort(port.parse().ok()?),
             ["standing", is_complete] => Message::Standing {
@@ -186,6 +189,9 @@ mod tests {
                 is_chosen: false,
             },
             Message::Standing { is_complete: true },
+            Message::Incomplete,
+            Message::Position(Report::parse(&format!("1/7/50,{}:64", "a".repeat(40))).unwrap()),
+            Message::Holds(true, 64, 7),
         ] {
             let Body::Module { payload, .. } = message.body() else {
                 panic!("{message:?} is no module message");

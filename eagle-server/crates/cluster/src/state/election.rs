@@ -220,10 +220,11 @@ impl ClusterState {
             .filter(|node| !node.flags.contains(NodeFlags::NOFAILOVER) && !node.is_failed())
     }
 
-    /// How many rivals go first: those that have more data, or the same amount and a smaller ID.
+    /// How many rivals go first: those that can write, then those that have more data, then those with a smaller ID.
     fn rank(&self, primary: NodeKey) -> usize {
-        let mine = (self.replication.offset, std::cmp::Reverse(self.my_id()));
-        let place = |node: &Node| (node.offset, std::cmp::Reverse(node.id));
+        let at = |node: &Node, offset| (!node.cannot_write(), offset, std::cmp::Reverse(node.id));
+        let mine = at(self.me(), self.replication.offset);
+        let place = |node: &Node| at(node, node.offset);
         let rivals = self.rivals(primary);
         rivals.filter(|node| place(node) > mine).count()
     }

@@ -73,6 +73,7 @@ impl ClusterState {
         let drawbacks = |key: &NodeKey| {
             let node = self.node(*key);
             (
+                node.cannot_write(),
                 node.flags.contains(NodeFlags::NOFAILOVER),
                 !node.takes_requests(),
             )

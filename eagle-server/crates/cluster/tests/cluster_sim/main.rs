@@ -12,10 +12,12 @@ mod data;
 mod forming;
 mod moves;
 mod network;
+mod outages;
 mod scenario;
 mod size;
 mod world;
 
+use eagledb_tests::seeds::Seeds;
 use scenario::{Plan, run};
 
 /// Seeds of the ordinary run; each also decides the cluster's shape.
@@ -104,6 +106,30 @@ fn a_restart_resumes_the_deletion_of_a_claimed_slot() {
 #[test]
 fn a_move_that_replaces_a_voter_gives_no_quorum_to_both_sides() {
     moves::run(9408..9409, false);
+}
+
+/// `CLUSTER_SIM_OUTAGES_SECONDS` makes it a long run with new seeds.
+#[test]
+fn after_any_outage_a_shard_returns_with_its_best_copy() {
+    let count = if number("CLUSTER_SIM_SEED").is_some() {
+        1
+    } else {
+        60
+    };
+    let mut seeds = Seeds::new("CLUSTER_SIM_OUTAGES_SECONDS", "CLUSTER_SIM_SEED", 0, count);
+    let mut counts = outages::Counts::new();
+    let results = seeds.by_ref().map(|seed| outages::run(seed, &mut counts));
+    let faults = Vec::from_iter(results.filter_map(Result::err).take(30));
+    println!(
+        "{} seeds from {}: {counts:#?}",
+        seeds.taken(),
+        seeds.first()
+    );
+    let last_lines = Vec::from_iter(faults.iter().filter_map(|fault| fault.lines().last()));
+    assert!(faults.is_empty(), "{}\n{last_lines:#?}", faults[0]);
+    for event in ["went on after a loss", "better replica", "kept copy"] {
+        assert!(count == 1 || counts.contains_key(event), "no {event}");
+    }
 }
 
 /// `CLUSTER_SIM_FORMING=n` runs n seeds, from `CLUSTER_SIM_SEED` on.

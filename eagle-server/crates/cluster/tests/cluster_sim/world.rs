@@ -5,9 +5,10 @@ use crate::data::Data;
 use crate::network::{Agenda, Conn, ConnIndex, End, Event, Way};
 use bytes::Bytes;
 use eagle_cluster::config_file::ClusterFile;
-use eagle_cluster::lossless::{self, DataSource, Gate, Rules};
+use eagle_cluster::lossless::{self, DataSource, Gate, Report, Rules};
+use eagle_cluster::moves::ranges_text;
 use eagle_cluster::state::{ClusterState, Config, Effect, LinkId, ReplicationView, forming};
-use eagle_cluster::{NodeId, SLOT_COUNT};
+use eagle_cluster::{NodeId, SLOT_COUNT, SlotSet};
 use rand::rngs::StdRng;
 use rand::{Rng, RngExt, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -42,8 +43,32 @@ pub struct Guard {
     pub gate: Arc<Gate>,
     /// Where the data come from at the next start.
     pub source: DataSource,
+    pub pool: u128,
+    /// The data, which a start also finds.
+    pub copy: Report,
+    /// `None` in a run that does not model the state of the link.
+    pub is_linked: Option<bool>,
+    /// Of the last start from files: it has happened, and the node has claimed that they have all acknowledged writes.
+    pub has_new_pool: bool,
+    pub claims_files: bool,
     /// The rate of the clock for leases, in percent of the true one.
     pub clock_percent: u64,
+}
+
+impl Guard {
+    pub fn new(settings: lossless::Settings, clock_percent: u64) -> Guard {
+        Guard {
+            settings,
+            gate: Arc::default(),
+            source: DataSource::Pool,
+            pool: 0,
+            copy: Report::default(),
+            is_linked: None,
+            has_new_pool: false,
+            claims_files: false,
+            clock_percent,
+        }
+    }
 }
 
 pub struct Host {
@@ -224,6 +249,12 @@ impl World {
             .state
             .as_mut()
             .map(|state| change(state, now_ms));
+        let host = &mut self.hosts[index];
+        if let (Some(state), Some(guard)) = (&mut host.state, &host.guard)
+            && state.wants_report()
+        {
+            state.set_report(Some(guard.copy.clone()));
+        }
         self.carry_out(index);
         result
     }
@@ -235,9 +266,23 @@ impl World {
         self.carry_out(index);
     }
 
+    pub fn guard_of(&self, index: HostIndex) -> &Guard {
+        self.hosts[index]
+            .guard
+            .as_ref()
+            .expect("the host has a guard")
+    }
+
+    pub fn guard_mut(&mut self, index: HostIndex) -> &mut Guard {
+        self.hosts[index]
+            .guard
+            .as_mut()
+            .expect("the host has a guard")
+    }
+
     fn start_guard(&mut self, index: HostIndex) {
         if let Some(guard) = &mut self.hosts[index].guard {
-            guard.gate = Arc::default();
+            (guard.gate, guard.is_linked) = (Arc::default(), guard.is_linked.and(Some(false)));
         }
         self.report_progress(index);
         let host = &mut self.hosts[index];
@@ -248,11 +293,15 @@ impl World {
             state
                 .configure_lossless(guard.settings)
                 .expect("a witness gets no data");
+            if guard.source != DataSource::Pool {
+                guard.has_new_pool = true;
+                guard.claims_files = state.claims_complete_files();
+            }
             state.note_loaded(eagle_cluster::lossless::Loaded {
                 source: guard.source,
-                pool: 0,
+                pool: guard.pool,
                 is_trusted: false,
-                offset: 0,
+                position: guard.copy.position.clone(),
             });
         }
     }
@@ -261,6 +310,7 @@ impl World {
         let clock_ms = self.lease_clock(index);
         let host = &mut self.hosts[index];
         if let (Some(state), Some(guard)) = (&mut host.state, &host.guard) {
+            state.note_link(guard.is_linked.unwrap_or(true));
             state.set_progress(guard.gate.progress(clock_ms));
         }
     }
@@ -744,6 +794,32 @@ impl World {
     fn chance(&mut self, of_a_million: u32) -> bool {
         of_a_million > 0 && self.rng.random_range(0..1_000_000) < of_a_million
     }
+}
+
+/// The `nodes.conf` of a host in a cluster that has run before. `shard_of` gives each host's primary.
+pub fn nodes_conf(
+    ids: &[NodeId],
+    own: HostIndex,
+    epoch: usize,
+    shard_of: impl Fn(HostIndex) -> HostIndex,
+    slots_of: impl Fn(HostIndex) -> SlotSet,
+) -> String {
+    let line = |host: HostIndex| {
+        let (id, ip, shard) = (ids[host], ip_of(host), shard_of(host));
+        let myself = if host == own { "myself," } else { "" };
+        let role = match host == shard {
+            true => "master -".to_owned(),
+            false => format!("slave {}", ids[shard]),
+        };
+        let (epoch, slots) = (shard + 1, ranges_text(&slots_of(host), " "));
+        let line = format!("{id} {ip}:7000@17000 {myself}{role} 0 1 {epoch} connected {slots}");
+        line.trim_end().to_owned() + "\n"
+    };
+    let (lines, shard) = (
+        String::from_iter((0..ids.len()).map(line)),
+        ids[shard_of(own)],
+    );
+    format!("{lines}vars currentEpoch {epoch} lastVoteEpoch 0 shardId {shard}\n")
 }
 
 pub fn ip_of(index: HostIndex) -> IpAddr {

@@ -6,12 +6,12 @@
 //! ```
 //!
 //! They stand at the beginning of each file, and where the process or the ID changes. The requests after them are the stream, byte for byte.
-//! So a node that has loaded its files knows their offset, and can tell whether a replica has more. A base has its offset as
-//! a note. When a full synchronisation replaces the stream, the old files end with the offset 0, which means unknown.
+//! So a node that has loaded its files knows their position, and can tell whether a replica has more. A base has its offset as
+//! a note. When a full synchronisation replaces the stream, the old files end with the offset 0, so that earlier releases do not compare it.
 
 use super::AppendLog;
 use super::read::Requests;
-use crate::extent::{Extent, parse_id};
+use eagle_base::position::{Position, parse_id};
 use xxhash_rust::xxh3::xxh3_64;
 
 const MARK: &str = "#OFFSET:";
@@ -44,23 +44,23 @@ pub(super) fn parse_history(text: &[u8]) -> Option<&str> {
     parse_id(text.strip_prefix(HISTORY_MARK.as_bytes())?.trim_ascii_end())
 }
 
-/// Adds the requests that were read to `extent`. Call it after each complete request or transaction, and at the end of a file.
+/// Adds the requests that were read to `position`. Call it after each complete request or transaction, and at the end of a file.
 #[doc(hidden)]
-pub fn extend<R>(extent: &mut Extent, requests: &mut Requests<R>, is_write: bool) {
-    if std::mem::take(&mut requests.has_jumped) {
-        extent.ids.clear();
-    }
+pub fn extend<R>(position: &mut Position, requests: &mut Requests<R>, is_write: bool) {
     match (requests.offset, &requests.history) {
         (Some(offset), Some(id)) => {
-            if is_write {
-                extent.written = offset;
-            } else if extent.ids.is_empty() {
-                extent.written = offset - requests.len as u64;
+            if std::mem::take(&mut requests.has_jumped) {
+                position.terms.clear();
             }
-            extent.add(id, offset);
+            if is_write {
+                position.written = offset;
+            } else if position.terms.is_empty() {
+                position.written = offset - requests.len as u64;
+            }
+            position.add(id, offset);
         }
-        (None, _) if !is_write => {}
-        _ => extent.ids.clear(),
+        _ if is_write => position.terms.clear(),
+        _ => {}
     }
 }
 

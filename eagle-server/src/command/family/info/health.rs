@@ -1,7 +1,9 @@
-//! INFO health, which only EagleDB has: the judgement, and a line for each finding, the worst first.
+//! INFO health, which only EagleDB has: the judgement, the position of a cluster node, and a line for each finding, the worst first.
 
 use crate::command::request::context::Context;
+use crate::command::service::ancestry;
 use crate::command::service::health::{examine, losses};
+use eagle_cluster::lossless::Rules;
 use eagle_metrics::info::Report;
 use eagle_metrics::losses::FAILURES;
 
@@ -12,6 +14,11 @@ pub(super) fn health(report: &mut Report, cx: &Context<'_>) {
     report.field("health_findings", judgement.findings.len());
     for ((field, _), loss) in FAILURES.iter().zip(losses(cx.node).into_iter().flatten()) {
         report.field(field, loss.name());
+    }
+    if let Some(cluster) = &cx.node.cluster
+        && let Some(copy) = ancestry::report(cx.node)
+    {
+        report.field("copy", cluster.look(|state| state.compared_report(copy)));
     }
     let leftovers = cx.node.services().leftovers.lock().clone();
     for (number, (path, bytes)) in leftovers.iter().enumerate() {

@@ -141,6 +141,10 @@ pub fn start(node: &Node) {
             let was_replica = History::selected(&node.keyspace).is_some();
             node.following.follow_again(primary, was_replica);
         }
+        // The node has ended before it could act on its promotion.
+        None if History::selected(&node.keyspace).is_some() => {
+            (node.history).start_term(&node.keyspace, ancestry::cause_of_promotion(node));
+        }
         None => node.history.begin(&node.keyspace),
     }
 }
@@ -189,7 +193,8 @@ pub fn become_primary(node: &Node, guard: &Guard) {
     node.following.stop();
     append_log::pause_until_base(node);
     note_configured(node, None);
-    node.history.become_primary(&node.keyspace, guard);
+    let cause = ancestry::cause_of_promotion(node);
+    node.history.begin_term(&node.keyspace, guard, cause);
     // They learn the new replication ID when they reconnect.
     for replica in node.replicas.all() {
         replica.client.kill();

@@ -44,8 +44,12 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
         let due_in = PERIOD.saturating_sub(measured_at.elapsed());
         std::thread::park_timeout(node.pause_for(STEP, false).min(due_in));
         crate::command::service::standby::drop_outdated_position(node);
-        ancestry::note_writes(node);
+        ancestry::note_term(node);
         ancestry::note_shard(node);
+        if let Some(cluster) = &node.cluster {
+            let can_write = crate::command::service::step_down::can_write(node);
+            eagle_cluster::lossless::gate(cluster).set_cannot_write(!can_write);
+        }
         if measured_at.elapsed() < PERIOD {
             continue;
         }

@@ -17,7 +17,7 @@
 use super::shortage::Course;
 use crate::command::run::full_pool;
 use crate::command::service::libraries::load_libraries;
-use crate::command::service::{ancestry, saving};
+use crate::command::service::saving;
 use crate::node::{Node, unix_ms};
 use crate::repl::follow::{Length, Payload};
 use crate::repl::{Identity, Link, nameless};
@@ -303,7 +303,7 @@ fn replace(
         node.blocked.post(keys.into_iter().map(|key| (db, key)));
     }
     drop(committed);
-    ancestry::note_replaced(node);
+    super::lossless::note_replaced(node);
     load_libraries(node);
     Ok(())
 }

@@ -70,6 +70,13 @@ pub(super) fn note_full_sync(node: &Node, deletes: bool) {
     }
 }
 
+/// Call it when a snapshot has replaced the data, with no slot locked.
+pub(super) fn note_replaced(node: &Node) {
+    if let Some(cluster) = &node.cluster {
+        cluster.act(|state, _| state.note_replaced());
+    }
+}
+
 /// The offset that this replica may acknowledge. With `appendfsync always` that is the offset on its disk, and `None` while the
 /// disk is slow.
 pub(super) fn offset_to_acknowledge(node: &Node) -> Option<u64> {

@@ -7,7 +7,7 @@ use crate::command::source::primary::shortage::{Course, Shortage};
 use crate::command::source::primary::{load, lossless, obstacle, while_followed};
 use crate::node::repair::Probe;
 use crate::node::{Node, Thread};
-use crate::repl::ancestry::Announcement;
+use crate::repl::ancestry::Ancestry;
 use crate::repl::follow::{
     Answer, Dialing, Introduction, Payload, Wire, ask, introduce, node_id, tell_node_id,
 };
@@ -282,7 +282,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
 }
 
 /// Keeps a copy of the data if the primary has lost some. If that fails, it ends the connection, and waits before the next one.
-fn keep_copy(node: &Node, wire: &mut Wire, primary: Option<&Announcement>) -> io::Result<()> {
+fn keep_copy(node: &Node, wire: &mut Wire, primary: Option<&Ancestry>) -> io::Result<()> {
     let link = wire.link().clone();
     // The copy is completed even if the connection is lost meanwhile.
     let secured = kept_copy::secure(node, &link, primary, || drop(wire.keep_alive()));

@@ -3,7 +3,7 @@
 //! ```text
 //!   Idle --- granted leases have ended ---> Preparing --- a quorum has promised ---> Holding
 //!    ^                                          | the record does not name this node, or it has lost data
-//!    '-------------- tries again ------------ Unfit: asks a member to take over
+//!    '-------------- tries again ------------ Unfit: asks a complete member, or else the best copy, to take over
 //! ```
 
 use super::holder::Holder;
@@ -23,6 +23,9 @@ const FORCED_STEP: u64 = 1 << 32;
 /// An unfit primary turns to the next member after this time. After some turns it asks the keepers again.
 const TURN_MS: u64 = 2000;
 const TURNS: u64 = 4;
+
+pub(super) const COMPARES: &str =
+    "this primary may lack acknowledged writes, and compares its data with those of its replicas";
 
 #[derive(Debug, Default)]
 pub(super) enum Phase {
@@ -214,7 +217,7 @@ impl ClusterState {
         }
         let is_fit = latest.members.is_empty() || self.is_complete_in(&latest);
         // A replica may hold more all the same: the shard has given no guarantee yet, or the disk has lost fsynced writes.
-        let must_compare = self.lossless.loss.is_some();
+        let must_compare = self.lossless.comparison.lost_at.is_some();
         if is_fit && !must_compare || !self.is_lossless() {
             return self.begin_term(term, latest);
         }
@@ -265,7 +268,7 @@ impl ClusterState {
             "rule 8: granted leases end first"
         );
         if is_on {
-            self.end_loss();
+            self.end_comparison();
         }
         self.set_on_in_shard(is_on);
         self.set_standing(term, is_on);
@@ -277,64 +280,56 @@ impl ClusterState {
         self.begin_holding(record);
     }
 
-    /// The nodes that may have writes that this unfit primary lacks.
-    fn better_nodes(&self, unfit: &Unfit) -> BTreeSet<NodeId> {
-        let mut nodes = unfit.latest.members.clone();
-        if !self.is_complete() && !nodes.is_empty() {
-            // Even a replica that was late has more than a primary without data.
-            let has_less = |id: &NodeId| unfit.standings.contains_key(id) && self.is_surpassed(id);
-            nodes.extend(self.replica_ids().into_iter().filter(|id| !has_less(id)));
-        }
-        nodes.retain(|id| {
+    pub(super) fn is_unfit(&self) -> bool {
+        matches!(self.lossless.phase, Phase::Unfit(_))
+    }
+
+    /// Whether the record that this unfit primary has found leaves a node out.
+    pub(super) fn is_outsider(&self, id: &NodeId) -> bool {
+        matches!(&self.lossless.phase, Phase::Unfit(Unfit { latest, .. })
+            if !latest.members.is_empty() && !latest.members.contains(id))
+    }
+
+    /// The other members that are complete, or have not answered. Only they are awaited without a limit.
+    fn possibly_complete(&self, unfit: &Unfit) -> BTreeSet<NodeId> {
+        let mut members = unfit.latest.members.clone();
+        members.retain(|id| {
             *id != self.my_id()
                 && self.lookup(id).is_some()
                 && unfit.standings.get(id) != Some(&false)
         });
-        nodes
+        members
     }
 
-    /// This member has loaded fsynced files. They have all acknowledged writes, unless the disk has lost their end. Only another member
-    /// with a higher offset can show that.
-    fn check_files(&mut self) {
+    pub(super) fn tick_unfit(&mut self) {
+        self.doubt_own_copy();
         let Phase::Unfit(unfit) = &self.lossless.phase else {
             return;
         };
         let (term, record) = (unfit.term, unfit.latest.clone());
-        let answers = Vec::from_iter(record.members.iter().map(|id| self.is_ahead(id)));
-        if answers.contains(&Some(true)) {
-            self.lose_completeness();
-        } else if !answers.contains(&None) {
-            self.begin_term(term, record);
+        if self.is_complete_in(&record) {
+            // Its fsynced files have all acknowledged writes, unless the disk has lost their end. Only another member can show that.
+            return match self.is_outdone_by(&record.members) {
+                Some(true) => self.lose_completeness(),
+                Some(false) => self.begin_term(term, record),
+                None => {}
+            };
         }
-    }
-
-    pub(super) fn tick_unfit(&mut self) {
-        let Phase::Unfit(unfit) = &self.lossless.phase else {
-            return;
+        let members = self.possibly_complete(unfit);
+        if members.is_empty() {
+            return self.go_on_with_best_copy(term, record);
+        }
+        let (complete, silent): (Vec<_>, Vec<_>) =
+            (members.iter()).partition(|id| unfit.standings.contains_key(id));
+        let is_given_up = |id| self.lookup(id).is_none_or(|key| self.is_given_up(key));
+        let mut fit = self.best_of(&complete, silent.iter().all(is_given_up));
+        // A primary that was replaced for only some of its slots is no replica, and tells no position.
+        let is_successor = |id: &&NodeId| {
+            self.lookup(id)
+                .is_some_and(|key| self.node(key).serves_slots())
         };
-        if self.is_complete_in(&unfit.latest) {
-            return self.check_files();
-        }
-        let better = self.better_nodes(unfit);
-        if better.is_empty() {
-            if self.awaits_holdings() {
-                return;
-            }
-            if let Some(replica) = self.fuller_replica() {
-                return self.yield_to(replica);
-            }
-            let (term, mut record) = (unfit.term, unfit.latest.clone());
-            record.members.clear();
-            let text = "Lossless failover: no node of this shard has kept all its data. Going on with the data of this node; \
-                        acknowledged writes may be lost.";
-            self.log(LogLevel::Warning, text);
-            return self.begin_term(term, record);
-        }
-        let (turn, record) = (unfit.ticks * TICK_MS / TURN_MS, unfit.latest.clone());
-        let fit = better
-            .iter()
-            .filter(|id| record.members.contains(id) && unfit.standings.contains_key(id));
-        let fit = self.fullest(fit.copied().collect(), &unfit.standings);
+        fit.extend(complete.iter().filter(is_successor));
+        let turn = unfit.ticks * TICK_MS / TURN_MS;
         let chosen = fit.get(turn as usize % fit.len().max(1));
         if unfit.ticks == 0 {
             let text = format!(
@@ -343,18 +338,59 @@ impl ClusterState {
             );
             self.log(LogLevel::Warning, text);
         }
-        for id in better {
-            self.tell(
-                id,
-                &Message::Resign {
-                    shard: record.shard,
-                    is_chosen: chosen == Some(&id),
-                },
-            );
+        for id in members {
+            let (shard, is_chosen) = (record.shard, chosen == Some(&id));
+            self.tell(id, &Message::Resign { shard, is_chosen });
         }
         match &mut self.lossless.phase {
             Phase::Unfit(unfit) if turn < TURNS => unfit.ticks += 1,
             _ => self.leave_term(),
+        }
+    }
+
+    /// No member is complete, so acknowledged writes may be lost. The node with the best copy begins the record anew.
+    fn go_on_with_best_copy(&mut self, term: Term, mut record: Record) {
+        if self.awaits_answers() {
+            return;
+        }
+        if let Some(replica) = self.better_replica() {
+            self.make_electable(self.node(replica).id);
+            return self.yield_to(replica);
+        }
+        if record.term == term {
+            // This term has a record already, for a replica that has fallen silent.
+            return self.leave_term();
+        }
+        record.members.clear();
+        let text = "Lossless failover: no node of this shard has kept all its data. Going on with the data of this node; \
+                    acknowledged writes may be lost.";
+        self.log(LogLevel::Warning, text);
+        self.begin_term(term, record);
+    }
+
+    /// The voters elect only members. So the replica with the best copy becomes one, once it has saved that it is not complete.
+    fn make_electable(&mut self, id: NodeId) {
+        let (is_outsider, my_id) = (self.is_outsider(&id), self.my_id());
+        let Phase::Unfit(unfit) = &mut self.lossless.phase else {
+            return;
+        };
+        if is_outsider && unfit.standings.get(&id) != Some(&false) {
+            return self.tell(id, &Message::Incomplete);
+        }
+        // The keepers may lack the record of an earlier attempt.
+        let record = &mut unfit.latest;
+        if !is_outsider && (record.term.primary != Some(my_id) || record.members.is_empty()) {
+            return;
+        }
+        if record.members.insert(id) || record.term != unfit.term {
+            (record.term, record.serial) = (unfit.term, record.serial + 1);
+        }
+        let record = record.clone();
+        if self.keep(record.clone()) {
+            let message = Message::Store(record.clone());
+            for to in record.all_keepers().chain([id]) {
+                self.tell(to, &message);
+            }
         }
     }
 
@@ -378,12 +414,15 @@ impl ClusterState {
                 "no voter that answers has this shard's record. Bring back the former primary, or set cluster-lossless no to accept a loss".to_owned()
             }
             Phase::Unfit(unfit) => {
-                let mut better = self.better_nodes(unfit);
-                better.extend(self.fuller_replica().map(|key| self.node(key).id));
+                let mut others = self.possibly_complete(unfit);
+                others.extend(self.better_replica().map(|key| self.node(key).id));
+                if others.is_empty() {
+                    return COMPARES.to_owned();
+                }
                 format!(
-                    "this primary may lack acknowledged writes that these nodes have: {}. If none of them takes over, run \
-                     CLUSTER FAILOVER TAKEOVER at the best replica, or CLUSTER FORGET them here to accept the loss",
-                    ids_text(&better, ", ")
+                    "this primary may lack acknowledged writes that these nodes have: {}. If none of them takes over, \
+                     `eagledb cluster status` shows each copy, and the command that loses least",
+                    ids_text(&others, ", ")
                 )
             }
             Phase::Holding(holder) if holder.is_settled() && !holder.wants_to_drop() => {

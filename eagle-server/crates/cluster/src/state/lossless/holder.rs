@@ -6,12 +6,12 @@
 //!        '------------- a quorum has stored a record without it <------------------'
 //! ```
 
-use super::acquire::Phase;
+use super::acquire::{COMPARES, Phase};
 use super::{LEASE_MS, TICK_MS};
 use crate::NodeId;
 use crate::lossless::message::Message;
 use crate::lossless::record::{NODES_MAX, Record, ids_text};
-use crate::lossless::{Term, Verdict};
+use crate::lossless::{Rules, Term, Verdict};
 use crate::moves::Stage;
 use crate::state::effect::LogLevel;
 use crate::state::node::NodeKey;
@@ -482,7 +482,7 @@ impl ClusterState {
     pub(super) fn verdict(&self) -> Verdict {
         let holder = self.holder().filter(|holder| holder.committed.is_some());
         let stalled_ms = self.lossless.stalled_ticks * TICK_MS;
-        let is_unfit = matches!(self.lossless.phase, Phase::Unfit(_));
+        let is_unfit = self.is_unfit();
         let is_unsettled = |stage| matches!(stage, Stage::Granted | Stage::Import);
         let mut unsettled = None;
         for one in self
@@ -502,7 +502,9 @@ impl ClusterState {
                 .flat_map(|holder| holder.awaited().map(|(id, _)| *id))
                 .collect(),
             lease_until_ms: holder.map_or(0, Holder::lease_until_ms),
-            refusal: (is_unfit || stalled_ms >= PATIENCE_MS).then(|| self.reason_not_to_serve()),
+            refusal: (is_unfit || stalled_ms >= PATIENCE_MS)
+                .then(|| self.reason_not_to_serve())
+                .or_else(|| self.may_lack_writes().then(|| COMPARES.to_owned())),
             gives_up: is_unfit || stalled_ms >= PATIENCE_MS + self.config.node_timeout_ms,
             unsettled,
         };

@@ -37,6 +37,8 @@ impl Marks {
     const WANTS_SEAT: u8 = 0x04;
     /// The node is a replica that receives its primary's stream.
     pub(super) const LINKED: u8 = 0x02;
+    /// The node would refuse writes as a primary, since its disk is full or fails.
+    const CANNOT_WRITE: u8 = 0x01;
 
     pub(super) const OF_WITNESS: Marks = Marks(Marks::SUPPORTS | Marks::WITNESS);
 }
@@ -57,6 +59,10 @@ impl Node {
 
     pub(in crate::state) fn takes_requests(&self) -> bool {
         self.has_mark(Marks::TAKES_REQUESTS)
+    }
+
+    pub(in crate::state) fn cannot_write(&self) -> bool {
+        self.has_mark(Marks::CANNOT_WRITE)
     }
 
     pub(super) fn refuses_connections(&self) -> bool {
@@ -96,7 +102,18 @@ impl ClusterState {
         };
         let seat = u8::from(self.lossless.settings.replicas_vote) * Marks::WANTS_SEAT;
         let linked = u8::from(self.lossless.shows_link) * Marks::LINKED;
-        Marks(Marks::SUPPORTS | Marks::TAKES_REQUESTS | witness | replaceable | seat | linked)
+        let failure = u8::from(self.lossless.shows_write_failure) * Marks::CANNOT_WRITE;
+        let always = Marks::SUPPORTS | Marks::TAKES_REQUESTS;
+        Marks(always | witness | replaceable | seat | linked | failure)
+    }
+
+    /// The other nodes of the shard choose a successor by this mark.
+    pub(super) fn show_write_failure(&mut self) {
+        let cannot_write = self.lossless.progress.cannot_write;
+        if std::mem::replace(&mut self.lossless.shows_write_failure, cannot_write) != cannot_write {
+            self.note_marks(self.myself, self.own_marks());
+            self.broadcast_pong();
+        }
     }
 
     /// Clients of Sentinel ask any node about a replica's link, and the next heartbeat may be half a node timeout away.

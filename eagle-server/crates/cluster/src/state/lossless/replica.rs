@@ -75,6 +75,15 @@ impl ClusterState {
         }
     }
 
+    /// No member is complete, so this replica is not either, although it has lost nothing. Its primary is about to make it a member.
+    pub(super) fn on_incomplete(&mut self, sender: NodeKey) {
+        if self.me().primary == Some(sender) {
+            self.lose_completeness();
+            let is_complete = false;
+            self.tell(self.node(sender).id, &Message::Standing { is_complete });
+        }
+    }
+
     /// Whether this replica has all acknowledged writes, however long it has not heard of its primary. `None` if its shard has no
     /// lossless failover, so that the usual rules decide.
     pub(in crate::state) fn has_all_writes(&self) -> Option<bool> {

@@ -44,7 +44,6 @@ struct Link {
     is_closed: Arc<AtomicBool>,
     /// An acknowledgement on its way.
     acknowledged: Option<u64>,
-    has_acknowledged: bool,
 }
 
 impl Run {
@@ -177,12 +176,6 @@ impl Run {
         if self.can_talk(host, other)
             && let Some(offset) = self.promise().links[at].acknowledged.take()
         {
-            if !std::mem::replace(&mut self.promise().links[at].has_acknowledged, true) {
-                let address = format!("{}:{}", self.world.hosts[host].ip, crate::world::PORT);
-                self.world
-                    .with(other, |state, _| state.note_follower(&address));
-                self.running(other)?;
-            }
             self.gate(other).acknowledge(number, offset);
         }
         Some(term)
@@ -212,7 +205,6 @@ impl Run {
             term,
             is_closed,
             acknowledged: None,
-            has_acknowledged: false,
         });
         Some(())
     }

@@ -1,0 +1,105 @@
+//! The copies of each shard that does not serve, and the command that brings it back with the least loss.
+
+use crate::overview::{Entry, Overview};
+use eagle_base::position::Order;
+use eagle_cluster::NodeFlags;
+use eagle_cluster::lossless::Report;
+use eagle_metrics::health::listed;
+
+fn report_of(node: &Entry) -> Option<&Report> {
+    node.answer.as_ref().ok()?.copy.as_ref()
+}
+
+/// The lines for the shard of a `primary` that does not serve.
+pub(super) fn lines(overview: &Overview, primary: &Entry) -> Vec<String> {
+    let is_in_shard = |node: &&Entry| {
+        node.line.id == primary.line.id || node.line.primary == Some(primary.line.id)
+    };
+    // A former primary counts as one without slots until it is back.
+    let may_be_former = |node: &&Entry| {
+        node.answer.is_err()
+            && node.line.slots.is_empty()
+            && !node.line.flags.contains(NodeFlags::REPLICA)
+            && !overview.is_witness(node)
+    };
+    let all = || overview.nodes.iter();
+    let nodes = Vec::from_iter(all().filter(is_in_shard).chain(all().filter(may_be_former)));
+    let copies = nodes
+        .iter()
+        .filter_map(|node| Some((*node, report_of(node)?)));
+    let copies = Vec::from_iter(copies.filter(|(_, report)| !report.is_unreadable()));
+    let best = (copies.iter()).reduce(|best, next| {
+        if next.1.is_better_than(best.1) {
+            next
+        } else {
+            best
+        }
+    });
+    let Some((best, best_report)) = best else {
+        return Vec::new();
+    };
+    let mut lines = vec![format!(
+        "The shard of {} does not serve. Its copies:",
+        primary.name
+    )];
+    for node in &nodes {
+        let text = match report_of(node) {
+            None if node.answer.is_err() => "no answer".to_owned(),
+            None => "its position is not known yet".to_owned(),
+            Some(report) => describe(report, best_report),
+        };
+        lines.push(format!("  {:<22} {text}", node.name));
+    }
+    let silent = Vec::from_iter(nodes.iter().filter(|node| node.answer.is_err()));
+    if silent.is_empty() {
+        lines.push("All its nodes answer, so it chooses the best copy itself. If it does not, the primary's log says why.".to_owned());
+        return lines;
+    }
+    let names = listed(&Vec::from_iter(silent.iter().map(|node| node.name.clone())));
+    let (host, port) = best.name.rsplit_once(':').unwrap_or_default();
+    let client = format!(
+        "redis-cli -h {} -p {port} cluster",
+        host.trim_matches(['[', ']'])
+    );
+    let command = match best.line.id == primary.line.id {
+        true => Vec::from_iter(
+            silent
+                .iter()
+                .map(|node| format!("{client} forget {}", node.line.id)),
+        )
+        .join("; "),
+        false => format!("{client} failover takeover"),
+    };
+    lines.extend([
+        format!("Start {names}, and the shard returns with its best copy. Otherwise this command loses least:"),
+        format!("    {command}"),
+        format!(
+            "It loses the writes after offset {}, which only {names} can have.",
+            best_report.position.written
+        ),
+    ]);
+    lines
+}
+
+fn describe(report: &Report, best: &Report) -> String {
+    let (position, keys) = (&report.position, report.keys);
+    let Some(term) = position.last_written_term() else {
+        return match keys {
+            _ if report.is_unreadable() => "its pool cannot be opened".to_owned(),
+            0 => "no data".to_owned(),
+            _ => format!("{keys} keys, from files without a position"),
+        };
+    };
+    let relation = match position.compare(&best.position) {
+        Order::Equal | Order::Ahead => "the best copy".to_owned(),
+        Order::Behind => {
+            let bytes = best.position.written.saturating_sub(position.written);
+            format!("{bytes} bytes of writes behind")
+        }
+        Order::Diverged => "diverged in an earlier term".to_owned(),
+    };
+    format!(
+        "term {term:.8}, offset {}, {keys} keys: {relation}",
+        position.written
+    )
+}

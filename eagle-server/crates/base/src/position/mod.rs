@@ -1,0 +1,234 @@
+//! The position of a copy of the data in its replication stream, and the one comparison of copies.
+//!
+//! A *term* is a part of the stream that one process has written as the primary. Its name is the replication ID. A position lists the
+//! terms that lead to the copy, each with its end:
+//!
+//! ```text
+//!   term a  |-----------------+------- 900     a:900          a primary that was replaced
+//!   term b                500 +----- 700       a:500,b:700    its successor
+//! ```
+//!
+//! These two copies have diverged, and the second is the better one, as its term is later. `docs/lossless-protocol.md` has the rules.
+
+mod ring;
+mod term;
+
+pub use ring::end_of_writes;
+pub use term::{Cause, parse_id};
+
+use std::fmt;
+
+/// The name of the note in a snapshot.
+pub const NOTE: &str = "eagledb-extent";
+
+/// Earlier terms are forgotten.
+const TERMS_MAX: usize = 64;
+
+/// The default is the position of a node without data.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Position {
+    /// No write begins at this offset or later.
+    pub written: u64,
+    /// The oldest first, each with the offset at which it ends in this copy.
+    pub terms: Vec<(String, u64)>,
+}
+
+/// How the writes of one copy relate to those of another.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Order {
+    Equal,
+    Ahead,
+    Behind,
+    /// Neither copy is shown to have all writes of the other.
+    Diverged,
+}
+
+impl Position {
+    /// The position of data whose files name no term.
+    pub const UNKNOWN: Position = Position {
+        written: 1,
+        terms: Vec::new(),
+    };
+
+    pub fn end(&self) -> u64 {
+        self.terms.last().map_or(0, |(_, end)| *end)
+    }
+
+    /// Records that the copy has the term `id` up to `offset`.
+    pub fn add(&mut self, id: &str, offset: u64) {
+        match self.terms.iter_mut().rfind(|(known, _)| known == id) {
+            Some((_, end)) => *end = offset.max(*end),
+            None => self.terms.push((id.to_owned(), offset)),
+        }
+        if self.terms.len() > TERMS_MAX {
+            // A server that restarts in a loop must not push out the terms that its replicas know.
+            let is_idle = |pair: &[(String, u64)]| {
+                pair[0].1 == pair[1].1 && Cause::of(&pair[1].0) == Some(Cause::Restart)
+            };
+            let idle = self.terms[..TERMS_MAX].windows(2).position(is_idle);
+            self.terms.remove(idle.map_or(0, |before| before + 1));
+        }
+    }
+
+    /// The position that the copy had at `offset`.
+    pub fn until(mut self, offset: u64) -> Position {
+        if let Some(last) = self.terms.iter().position(|(_, end)| *end > offset) {
+            self.terms.truncate(last + 1);
+            self.terms[last].1 = offset;
+        }
+        self.written = self.written.min(offset);
+        self
+    }
+
+    /// Adds the earlier terms from a longer `history`. A pool or a file names only its last ones.
+    pub fn with_history(self, history: &Position) -> Position {
+        let Some((own, shared)) = self.last_shared(history) else {
+            return self;
+        };
+        let mut longer = history.clone();
+        longer.terms.truncate(shared + 1);
+        if self.written > longer.end().min(self.terms[own].1) {
+            longer.written = self.written;
+        }
+        let written = longer.written.min(self.written);
+        longer.terms[shared].1 = self.terms[own].1;
+        // A replica takes its primary's ID while it still receives the end of the term before.
+        if own + 1 < self.terms.len() {
+            longer = longer.until(self.terms[own].1);
+        }
+        for (id, end) in &self.terms[own + 1..] {
+            longer.add(id, *end);
+        }
+        Position { written, ..longer }
+    }
+
+    pub fn compare(&self, other: &Position) -> Order {
+        match (self.contains(other), other.contains(self)) {
+            (true, true) => Order::Equal,
+            (true, false) => Order::Ahead,
+            (false, true) => Order::Behind,
+            (false, false) => Order::Diverged,
+        }
+    }
+
+    /// Whether a shard should go on with this copy and not with the other. Of two that have diverged, the later term wins.
+    pub fn is_better_than(&self, other: &Position) -> bool {
+        match self.compare(other) {
+            Order::Diverged => (self.number(), self.written) > (other.number(), other.written),
+            order => order == Order::Ahead,
+        }
+    }
+
+    /// Whether this copy of a primary may replace `other` without keeping it: it has all writes of `other`, or a failover or an
+    /// administrator has given up the rest. `None` if the two share no term.
+    pub fn may_replace(&self, other: &Position) -> Option<bool> {
+        let is_later_restore = |((id, _), number): (&(String, u64), u64)| {
+            Cause::of(id) == Some(Cause::Restore) && number > other.number()
+        };
+        if self.contains(other) || self.terms.iter().zip(self.numbers()).any(is_later_restore) {
+            return Some(true);
+        }
+        let (own, shared) = self.last_shared(other)?;
+        let causes = self.causes_after(own);
+        let written = other.terms.iter().take(other.last_written() + 1);
+        let is_of_one_primary = (written.skip(shared + 1))
+            .all(|(id, _)| Cause::of(id).is_some_and(Cause::keeps_primary));
+        let gives_up = |cause: &Option<Cause>| match cause {
+            Some(Cause::Lossless) => true,
+            Some(Cause::Failover) => is_of_one_primary,
+            _ => false,
+        };
+        Some(causes.is_empty() || !causes.iter().any(is_loss) && causes.iter().any(gives_up))
+    }
+
+    /// Whether this copy has gone on after a loss at the point where it leaves `history`. `None` if the two share no term.
+    pub fn has_lost_since(&self, history: &Position) -> Option<bool> {
+        let (own, _) = self.last_shared(history)?;
+        Some(self.causes_after(own).iter().any(is_loss))
+    }
+
+    /// The last term in which the copy was changed.
+    pub fn last_written_term(&self) -> Option<&str> {
+        (self.terms.get(self.last_written())).map(|(id, _)| id.as_str())
+    }
+
+    /// The number of that term. Later terms have higher ones.
+    pub fn number(&self) -> u64 {
+        self.numbers().nth(self.last_written()).unwrap_or(0)
+    }
+
+    /// The ID for a term that continues this position.
+    pub fn next_term(&self, cause: Cause, now_ms: u64, random: u128) -> String {
+        let last = self.numbers().last().unwrap_or(0);
+        let number = match cause.keeps_primary() {
+            true => last,
+            false => now_ms.max(last + 1),
+        };
+        term::id(number, cause, random)
+    }
+
+    pub fn parse(text: &str) -> Option<Position> {
+        let mut parts = text.split(',');
+        let mut position = Position {
+            written: parts.next()?.parse().ok()?,
+            terms: Vec::new(),
+        };
+        for part in parts {
+            let (id, end) = part.split_once(':')?;
+            position.add(parse_id(id.as_bytes())?, end.parse().ok()?);
+        }
+        Some(position)
+    }
+
+    /// Whether this copy is shown to have all writes of `other`.
+    fn contains(&self, other: &Position) -> bool {
+        let has = |(id, _): &(String, u64)| {
+            (self.terms.iter()).any(|(own, end)| own == id && *end >= other.written)
+        };
+        *other == Position::default() || other.terms.iter().skip(other.last_written()).any(has)
+    }
+
+    fn last_written(&self) -> usize {
+        let is_written = |pair: &[(String, u64)]| {
+            pair[0].1 < self.written || Cause::of(&pair[1].0).is_some_and(Cause::changes_data)
+        };
+        (self.terms.windows(2).rposition(is_written)).map_or(0, |before| before + 1)
+    }
+
+    /// A term of another server, or of an earlier release, counts as the next after the one before it.
+    fn numbers(&self) -> impl Iterator<Item = u64> {
+        self.terms.iter().scan(0, |last, (id, _)| {
+            *last = term::parse(id).map_or(*last + 1, |(number, _)| number);
+            Some(*last)
+        })
+    }
+
+    /// The places of the last term that both have.
+    fn last_shared(&self, other: &Position) -> Option<(usize, usize)> {
+        let mut own = self.terms.iter().enumerate().rev();
+        own.find_map(|(own, (id, _))| Some((own, other.terms.iter().position(|(it, _)| it == id)?)))
+    }
+
+    /// The causes of the terms that begin at the end of the term at `place`. All but the last are empty.
+    fn causes_after(&self, place: usize) -> Vec<Option<Cause>> {
+        let fork = self.terms[place].1;
+        let pairs = self.terms[place..].windows(2);
+        let begun = pairs.take_while(|pair| pair[0].1 == fork);
+        begun.map(|pair| Cause::of(&pair[1].0)).collect()
+    }
+}
+
+/// A term of another server, or of an earlier release, may have begun with a loss.
+fn is_loss(cause: &Option<Cause>) -> bool {
+    matches!(cause, Some(Cause::Loss) | None)
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}", self.written)?;
+        (self.terms.iter()).try_for_each(|(id, end)| write!(out, ",{id}:{end}"))
+    }
+}
+
+#[cfg(test)]
+mod tests;

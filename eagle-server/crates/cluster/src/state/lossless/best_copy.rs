@@ -1,0 +1,415 @@
+//! A primary that may lack writes serves only after it has compared its [position](eagle_base::position) with those of its replicas.
+//!
+//! If a replica has a better copy, the primary [asks it to take over](crate::state::succession). With lossless failover the shard's
+//! record decides first. This comparison then checks a member's fsynced files, or decides if no member is complete (`acquire.rs`).
+//!
+//! An election does not see positions. So a replica that has lost data compares too, once it is elected.
+
+use super::{Marks, TICK_MS};
+use crate::NodeId;
+use crate::lossless::message::Message;
+use crate::lossless::{DataSource, Loaded, Report};
+use crate::state::effect::LogLevel;
+use crate::state::node::{Node, NodeKey};
+use crate::state::open::ClusterState;
+use eagle_base::position::Position;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A silent node is awaited for this many node timeouts, as it may be starting too.
+const SILENT_TIMEOUTS: u64 = 4;
+
+/// The wait for a node that has missed writes: it had failed, or the shard's record does not name it.
+const SHORT_WAIT_MS: u64 = 2000;
+
+#[derive(Debug, Default)]
+pub(super) struct Comparison {
+    /// Saved: the position at which this node was found to lack writes, until it serves or has replaced its data. Writes that
+    /// reach it meanwhile are not guaranteed, and do not make its copy a better one.
+    pub lost_at: Option<Position>,
+    /// Saved: this replica has not been linked since it came to its shard, so its data are those of another one.
+    pub has_other_data: bool,
+    /// Saved: the offset at which this primary took over, until all nodes of its shard follow it.
+    pub promoted_at: Option<u64>,
+    /// Saved if they say that a pool is unreadable.
+    pub answers: BTreeMap<NodeId, Report>,
+    pub own: Option<Report>,
+    /// This replica's primary waits for an answer.
+    is_asked: bool,
+    /// The nodes that tell a position. Earlier releases tell only an offset.
+    exact: BTreeSet<NodeId>,
+    /// When the comparison began, and the nodes that had failed or were this node's replicas then.
+    began_tick: u64,
+    failed: BTreeSet<NodeId>,
+    replicas: BTreeSet<NodeId>,
+    /// The replica that was last asked to take over.
+    heir: Option<NodeKey>,
+}
+
+impl ClusterState {
+    /// Call it at the start, before any message has come. `has_kept`: the data are those of the last run.
+    pub(super) fn note_position(&mut self, loaded: Loaded, has_kept: bool) {
+        let position = loaded.position;
+        let lost_at = match self.lossless.comparison.lost_at.take() {
+            // Release 0.4.0 has saved only the offset.
+            Some(former) if former.terms.is_empty() && former.written > 1 => {
+                position.until(former.written)
+            }
+            Some(former) if loaded.source == DataSource::Pool && has_kept => former,
+            // While this node was comparing, such writes may have reached its files.
+            Some(former) if (former.terms.last()).is_some_and(|it| position.terms.contains(it)) => {
+                former
+            }
+            Some(_) => position,
+            None if has_kept || !self.has_copies() && self.other_copies().next().is_none() => {
+                return;
+            }
+            None if loaded.is_trusted => return self.note_promoted_at(position.end()),
+            None => position,
+        };
+        self.begin_comparison(lost_at);
+    }
+
+    fn begin_comparison(&mut self, lost_at: Position) {
+        let nodes = self.other_copies().map(|key| self.node(key));
+        let failed = BTreeSet::from_iter(nodes.filter(|it| it.is_failed()).map(|it| it.id));
+        let (replicas, began_tick) = (self.replica_ids(), self.ticks);
+        let comparison = &mut self.lossless.comparison;
+        comparison.answers.retain(|_, it| it.is_unreadable());
+        comparison.replicas = &BTreeSet::from_iter(replicas) - &failed;
+        (comparison.lost_at, comparison.failed) = (Some(lost_at), failed);
+        (comparison.began_tick, comparison.heir) = (began_tick, None);
+        self.pending.health = true;
+        self.save(true);
+    }
+
+    /// This primary gets no term by the shard's record, so it must compare even if it has lost nothing.
+    pub(super) fn doubt_own_copy(&mut self) {
+        let comparison = &self.lossless.comparison;
+        if let Some(own) = (comparison.own.clone()).filter(|_| comparison.lost_at.is_none()) {
+            self.begin_comparison(own.position);
+        }
+    }
+
+    pub(super) fn end_comparison(&mut self) {
+        let comparison = &mut self.lossless.comparison;
+        comparison.answers.clear();
+        comparison.exact.clear();
+        comparison.own = None;
+        if let Some(position) = comparison.lost_at.take() {
+            self.note_promoted_at(position.end());
+            self.pending.health = true;
+        }
+    }
+
+    fn note_promoted_at(&mut self, offset: u64) {
+        let at = &mut self.lossless.comparison.promoted_at;
+        *at = Some(offset.min(at.unwrap_or(offset)));
+        self.save(true);
+    }
+
+    /// `must_compare`: nobody has shown that this replica has the best copy.
+    pub(super) fn note_promotion(&mut self, must_compare: bool) {
+        let comparison = &mut self.lossless.comparison;
+        let lost_at = comparison.lost_at.clone();
+        let offset = (lost_at.as_ref()).map_or(self.replication.offset, Position::end);
+        comparison.promoted_at = Some(offset);
+        match lost_at.filter(|_| must_compare) {
+            Some(position) => self.begin_comparison(position),
+            None => self.end_comparison(),
+        }
+    }
+
+    /// This primary's replicas, and the nodes that may have been in its shard at its promotion and do not follow it yet.
+    fn other_copies(&self) -> impl Iterator<Item = NodeKey> {
+        // `nodes.conf` does not have the shards of other nodes.
+        let is_left_behind = |(key, node): &(&NodeKey, &Node)| {
+            **key != self.myself
+                && !node.is_witness()
+                && !node.in_handshake()
+                && node.shard_id.is_none_or(|id| id == self.my_shard())
+                && !self.node(node.primary.unwrap_or(**key)).serves_slots()
+        };
+        let is_promoted = self.lossless.comparison.promoted_at.is_some();
+        let others = (is_promoted && self.me().serves_slots()).then(|| self.nodes.iter());
+        let others = others.into_iter().flatten().filter(is_left_behind);
+        (self.me().replicas.iter().copied()).chain(others.map(|(key, _)| *key))
+    }
+
+    /// Whether this primary must not serve yet. Lossless failover refuses by its own rules.
+    pub(in crate::state) fn compares_data(&self) -> bool {
+        self.lossless.comparison.lost_at.is_some()
+            && self.me().serves_slots()
+            && !self.is_lossless()
+            && self.other_copies().next().is_some()
+    }
+
+    pub(super) fn needs_own_report(&self) -> bool {
+        let comparison = &self.lossless.comparison;
+        let compares = comparison.lost_at.is_some() || self.is_unfit();
+        comparison.is_asked || compares && self.me().is_primary()
+    }
+
+    pub(super) fn on_compare(&mut self, sender: NodeKey) {
+        self.lossless.comparison.is_asked |= self.me().primary == Some(sender);
+    }
+
+    /// Takes the server's description of this node's copy, and answers the primary if that has asked.
+    pub(super) fn take_own_report(&mut self, report: Option<Report>) {
+        let own = report.map(|report| self.as_compared(report));
+        let is_asked = std::mem::take(&mut self.lossless.comparison.is_asked);
+        if let (true, Some(own), Some(primary)) = (is_asked, &own, self.me().primary) {
+            let id = self.node(primary).id;
+            self.tell(id, &Message::Position(own.clone()));
+            let (is_intact, offset, keys) = (own.is_intact, own.position.end(), own.keys);
+            self.tell(id, &Message::Holds(is_intact, offset, keys));
+        }
+        self.lossless.comparison.own = own;
+    }
+
+    pub(super) fn as_compared(&self, mut report: Report) -> Report {
+        let comparison = &self.lossless.comparison;
+        if let Some(position) = (comparison.lost_at.as_ref()).filter(|_| !report.is_unreadable()) {
+            (report.position, report.is_intact) = (position.clone(), false);
+        }
+        match comparison.has_other_data || report.position == Position::default() {
+            true => Report::default(),
+            false => report,
+        }
+    }
+
+    pub(super) fn on_position(&mut self, sender: NodeId, report: Report) {
+        if self.lossless.comparison.lost_at.is_some() {
+            self.lossless.comparison.exact.insert(sender);
+            self.note_answer(sender, report);
+        }
+    }
+
+    /// The answer of an earlier release. Later ones send it too, after their position.
+    pub(super) fn on_holds(&mut self, sender: NodeId, is_intact: bool, offset: u64, keys: u64) {
+        if !self.lossless.comparison.exact.contains(&sender)
+            && let Some(report) = self.report_of_offset(&sender, is_intact, offset, keys)
+        {
+            self.note_answer(sender, report);
+        }
+    }
+
+    fn note_answer(&mut self, sender: NodeId, report: Report) {
+        let is_unreadable = report.is_unreadable();
+        let before = self.lossless.comparison.answers.insert(sender, report);
+        if before.is_some_and(|it| it.is_unreadable()) != is_unreadable {
+            self.save(true);
+        }
+    }
+
+    /// Places a bare offset in this node's own history. If the node has not followed this primary, it may have writes that the shard
+    /// has abandoned, and counts only up to the promotion.
+    fn report_of_offset(
+        &self,
+        id: &NodeId,
+        is_intact: bool,
+        offset: u64,
+        keys: u64,
+    ) -> Option<Report> {
+        let comparison = &self.lossless.comparison;
+        let own = comparison.lost_at.clone()?;
+        let fork = (comparison.promoted_at)
+            .filter(|fork| !comparison.replicas.contains(id) && own.written > *fork);
+        let offset = offset.min(fork.unwrap_or(offset));
+        let mut position = Position::UNKNOWN;
+        if let (1.., Some((last, _))) = (offset, own.clone().until(offset).terms.last()) {
+            position = own.until(offset);
+            position.add(last, offset);
+            position.written = offset;
+        }
+        Some(Report {
+            position,
+            keys,
+            is_intact: is_intact && fork.is_none(),
+        })
+    }
+
+    /// `None` if the node is no replica of this primary, or has not answered.
+    fn report_of(&self, key: NodeKey) -> Option<Report> {
+        let (comparison, node) = (&self.lossless.comparison, self.node(key));
+        let mut report = match node.marks.is_none() || node.takes_requests() {
+            _ if node.primary != Some(self.myself) => return None,
+            true => comparison.answers.get(&node.id)?.clone(),
+            // Other servers tell only the offset in their headers.
+            false => {
+                let has_data = node.offset != 0;
+                self.report_of_offset(&node.id, has_data, node.offset, has_data.into())?
+            }
+        };
+        report.is_intact &= !comparison.failed.contains(&node.id);
+        Some(report)
+    }
+
+    /// The answers that count. An unreadable pool counts while its node is silent: an administrator may have stopped it for a repair.
+    fn reports(&self) -> impl Iterator<Item = (NodeKey, Report)> {
+        let replicas = self.me().replicas.iter();
+        let reports = replicas.filter_map(|key| Some((*key, self.report_of(*key)?)));
+        reports.filter(|(key, report)| report.is_unreadable() || !self.is_given_up(*key))
+    }
+
+    /// The replica with the best copy, if that is better than this node's. An unreadable pool may be.
+    pub(super) fn better_replica(&self) -> Option<NodeKey> {
+        let own = self.lossless.comparison.own.as_ref()?;
+        let better =
+            (self.reports()).filter(|(_, it)| it.is_unreadable() || it.is_better_than(own));
+        let best = better.reduce(|best, next| {
+            // Of two equal copies, one may be damaged.
+            let is_sounder =
+                next.1.is_intact && !best.1.is_intact && !best.1.is_better_than(&next.1);
+            let wins = next.1.is_unreadable() || next.1.is_better_than(&best.1) || is_sounder;
+            if wins && !best.1.is_unreadable() {
+                next
+            } else {
+                best
+            }
+        });
+        best.map(|(key, _)| key)
+    }
+
+    /// Whether the position of one of these nodes shows that it has a better copy. `None` while one may still say so.
+    pub(super) fn is_outdone_by(&self, nodes: &BTreeSet<NodeId>) -> Option<bool> {
+        let own = self.lossless.comparison.own.as_ref()?;
+        let is_named = |key: &NodeKey| nodes.contains(&self.node(*key).id);
+        let is_better =
+            |report: &Report| !report.position.terms.is_empty() && report.is_better_than(own);
+        match (self.reports()).any(|(key, report)| is_named(&key) && is_better(&report)) {
+            false if self.awaited_copies().any(|key| is_named(&key)) => None,
+            is_outdone => Some(is_outdone),
+        }
+    }
+
+    /// Those of these complete members that may take over. One that has loaded its files may lack their end, so no other may have a
+    /// better copy. `has_all_standings`: no further member can turn out to be complete.
+    pub(super) fn best_of(&self, members: &[NodeId], has_all_standings: bool) -> Vec<NodeId> {
+        let is_named = |(key, _): &(NodeKey, Report)| members.contains(&self.node(*key).id);
+        let reports = Vec::from_iter(self.reports().filter(is_named));
+        let is_decided = has_all_standings && !self.awaits_answers();
+        let is_best = |own: &Report| !reports.iter().any(|(_, other)| other.is_better_than(own));
+        let fit = (reports.iter()).filter(|(_, own)| own.is_intact || is_decided && is_best(own));
+        fit.map(|(key, _)| self.node(*key).id).collect()
+    }
+
+    fn awaited_copies(&self) -> impl Iterator<Item = NodeKey> {
+        (self.other_copies())
+            .filter(|key| self.report_of(*key).is_none() && !self.is_given_up(*key))
+    }
+
+    /// Whether a node may still tell that it has a better copy.
+    pub(super) fn awaits_answers(&self) -> bool {
+        self.lossless.comparison.own.is_none() || self.awaited_copies().next().is_some()
+    }
+
+    pub(super) fn is_given_up(&self, key: NodeKey) -> bool {
+        let (comparison, node) = (&self.lossless.comparison, self.node(key));
+        let has_missed_writes = comparison.failed.contains(&node.id) || self.is_outsider(&node.id);
+        let wait_ms = match has_missed_writes && !comparison.answers.contains_key(&node.id) {
+            true => SHORT_WAIT_MS,
+            false => SILENT_TIMEOUTS * self.config.node_timeout_ms,
+        };
+        // The time for which this node was loading or paused does not count.
+        let mut silent_ms = (self.ticks - comparison.began_tick) * TICK_MS;
+        // A node that does not become a replica never answers.
+        if node.primary == Some(self.myself) {
+            silent_ms = silent_ms.min(self.now_ms.saturating_sub(node.data_received_ms));
+        }
+        // A node that is cut off cannot tell who has failed.
+        silent_ms > wait_ms && self.heard_ms() + self.config.node_timeout_ms >= self.now_ms
+    }
+
+    /// Call it before this replica acknowledges any write of a new link.
+    pub(super) fn note_own_data(&mut self) {
+        let is_linked = self.is_linked && self.replication.data_age_ms.is_some();
+        if is_linked && self.me().is_replica() {
+            self.end_comparison();
+        }
+        let is_own = is_linked || self.me().is_primary();
+        if is_own && std::mem::take(&mut self.lossless.comparison.has_other_data) {
+            self.save(true);
+        }
+    }
+
+    fn forget_promotion(&mut self) {
+        let comparison = &self.lossless.comparison;
+        let Some(fork) = comparison.promoted_at else {
+            return;
+        };
+        let follows = |node: &Node| {
+            let has_advanced = node.offset > fork && node.offset <= self.replication.offset;
+            node.primary == Some(self.myself)
+                && (node.has_mark(Marks::LINKED) || node.is_foreign() && has_advanced)
+        };
+        let is_followed = || self.other_copies().all(|key| follows(self.node(key)));
+        if self.me().is_replica() || comparison.lost_at.is_none() && is_followed() {
+            self.lossless.comparison.promoted_at = None;
+            self.save(false);
+        }
+    }
+
+    pub(super) fn tick_comparison(&mut self) {
+        self.forget_promotion();
+        if self.lossless.comparison.lost_at.is_none() || self.me().is_replica() {
+            return;
+        }
+        for id in self.replica_ids() {
+            self.tell(id, &Message::Compare);
+        }
+        if self.is_lossless() && self.me().serves_slots() {
+            return;
+        }
+        if !self.compares_data() {
+            return self.end_comparison();
+        }
+        let waited_ticks = self.ticks - self.lossless.comparison.began_tick;
+        if waited_ticks == 1 {
+            let text = "This primary did not keep its data. It serves after it has compared them with those of its replicas.";
+            self.log(LogLevel::Warning, text);
+        }
+        let better = self.better_replica();
+        // An intact copy is as good as that of any failover, so silent nodes get only a moment.
+        let is_intact = (better.and_then(|key| self.report_of(key))).is_some_and(|it| it.is_intact);
+        if self.awaits_answers() && !(is_intact && waited_ticks * TICK_MS > SHORT_WAIT_MS) {
+            return;
+        }
+        if let Some(replica) = better {
+            return self.yield_to(replica);
+        }
+        let text = "No replica that answers has more data than this primary. Going on with the data of this node.";
+        self.log(LogLevel::Warning, text);
+        self.end_comparison();
+    }
+
+    /// Asks a replica with a better copy to take over. Call it in each tick until it has.
+    pub(super) fn yield_to(&mut self, replica: NodeKey) {
+        let is_unreadable = (self.report_of(replica)).is_some_and(|it| it.is_unreadable());
+        if self.lossless.comparison.heir.replace(replica) != Some(replica) {
+            let way = if self.is_lossless() {
+                "TAKEOVER"
+            } else {
+                "FORCE"
+            };
+            let name = self.named(replica);
+            let text = if is_unreadable {
+                format!(
+                    "The replica {name} cannot open its pool, and perhaps has more data than this primary. Restart it without that \
+                     pool to compare its files, or CLUSTER FORGET it here. `eagledb pool salvage` reads the keys of the pool."
+                )
+            } else {
+                format!(
+                    "The replica {name} has more data than this primary, and is asked to take over. If it does not, run CLUSTER \
+                     FAILOVER {way} there, or CLUSTER FORGET it here to go on with the data of this node."
+                )
+            };
+            self.log(LogLevel::Warning, text);
+        }
+        match self.node(replica).takes_requests() {
+            _ if is_unreadable => {}
+            true => self.tell(self.node(replica).id, &Message::Succeed),
+            false if self.ticks.is_multiple_of(10) => self.declare_own_failure(),
+            false => {}
+        }
+    }
+}

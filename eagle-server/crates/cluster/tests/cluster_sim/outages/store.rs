@@ -1,0 +1,450 @@
+//! The data of each node, its files, and replication, as in `command/service/ancestry.rs` and `command/source/primary`.
+//!
+//! Each write names the write before it. So the laws know the true content of each copy, whatever its position says.
+
+use super::{NODE_TIMEOUT_MS, Run};
+use crate::world::HostIndex;
+use eagle_base::position::{Cause, Position};
+use eagle_cluster::NodeId;
+use eagle_cluster::lossless::{Admission, Confirmation, DataSource, Gate, Rules, Term, Ticket};
+use eagle_cluster::state::{Effect, LogLevel, ReplicationView};
+use rand::RngExt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+/// What survives a power cut.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Files {
+    Always,
+    EverySecond,
+    Snapshots,
+}
+
+pub(super) struct Write {
+    before: Option<usize>,
+    is_acknowledged: bool,
+    /// An ordinary failover has lost it.
+    is_excused: bool,
+}
+
+#[derive(Clone, Default, PartialEq)]
+struct Data {
+    last_write: Option<usize>,
+    position: Position,
+}
+
+#[derive(Default)]
+pub(super) struct Store {
+    data: Data,
+    /// The part of the files that is on the disk.
+    on_disk: Data,
+    /// After a full synchronisation, the old files stay until then.
+    new_files_ms: u64,
+    /// It has kept a copy although it was there whenever the shard went on after a loss.
+    has_kept_without_doubt: bool,
+    /// The shard has gone on after a loss without this node, so nobody can tell which of its writes were acknowledged.
+    was_left_out: bool,
+    /// The life that was last seen, and when it began.
+    life: Option<(u32, u64)>,
+    is_reloaded: bool,
+    is_primary: bool,
+    pub is_paused: bool,
+    link: Option<Link>,
+    linked_ms: Option<u64>,
+    /// The writes whose replies wait, each with its ticket and its end.
+    replies: Vec<(usize, Ticket, u64)>,
+}
+
+struct Link {
+    number: u64,
+    primary: HostIndex,
+    primary_life: u32,
+    term: Option<Term>,
+    is_closed: Arc<AtomicBool>,
+}
+
+impl Run {
+    pub(super) fn gate(&self, host: HostIndex) -> Arc<Gate> {
+        self.world.guard_of(host).gate.clone()
+    }
+
+    pub(super) fn linked_to(&self, host: HostIndex) -> Option<HostIndex> {
+        self.stores[host].link.as_ref().map(|link| link.primary)
+    }
+
+    fn history(&self, data: &Data) -> impl Iterator<Item = usize> {
+        std::iter::successors(data.last_write, |write| self.writes[*write].before)
+    }
+
+    /// The writes of one copy that another lacks. Later writes have higher numbers.
+    fn missing(&self, of: &Data, within: &Data) -> Vec<usize> {
+        let mut others = self.history(within).peekable();
+        let is_missing = |write: &usize| {
+            while others.next_if(|other| other > write).is_some() {}
+            others.peek() != Some(write)
+        };
+        self.history(of).take_while(is_missing).collect()
+    }
+
+    pub(super) fn shut_down(&mut self, host: HostIndex, down_ms: u64) {
+        let store = &mut self.stores[host];
+        if self.world.hosts[host].is_running() && self.world.now_ms >= store.new_files_ms {
+            store.on_disk = store.data.clone();
+        }
+        self.world.crash(host, down_ms);
+    }
+
+    pub(super) fn cut_power(&mut self, host: HostIndex, down_ms: u64) {
+        self.count("power cut");
+        self.world.crash(host, down_ms);
+        let store = &mut self.stores[host];
+        (store.data, store.is_reloaded, store.new_files_ms) = (store.on_disk.clone(), true, 0);
+        let guard = self.world.guard_mut(host);
+        guard.pool += 1;
+        guard.source = match self.files {
+            Files::Snapshots => DataSource::Other,
+            Files::Always | Files::EverySecond => DataSource::AppendOnlyFiles,
+        };
+        self.publish(host);
+    }
+
+    pub(super) fn hear_notices(&mut self) {
+        for (host, notice) in self.world.notices.replace(Vec::new()).unwrap_or_default() {
+            match notice {
+                Effect::Log(level, text)
+                    if level != LogLevel::Debug && host < self.stores.len() =>
+                {
+                    self.note(host, &text);
+                    if text.contains("Going on with the data of this node") {
+                        self.check_choice(host);
+                    } else if text.contains("is asked to take over") {
+                        self.count("better replica");
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Law 3. A node that has been there for a few seconds has had the time to answer.
+    fn check_choice(&mut self, host: HostIndex) {
+        self.count("went on after a loss");
+        let counts =
+            |write: &usize| self.writes[*write].is_acknowledged && !self.writes[*write].is_excused;
+        let latest = |host: HostIndex| self.history(&self.stores[host].data).find(counts);
+        let is_there = |other: &HostIndex| {
+            let since_ms = self.stores[*other]
+                .life
+                .map_or(u64::MAX, |(_, at_ms)| at_ms);
+            let machine = &self.world.hosts[*other];
+            self.stores[*other]
+                .life
+                .is_some_and(|(life, _)| life == machine.life)
+                && since_ms.max(self.healed_ms) + 3 * NODE_TIMEOUT_MS < self.world.now_ms
+        };
+        let (there, away): (Vec<_>, Vec<_>) = (0..self.stores.len()).partition(is_there);
+        let better = there
+            .into_iter()
+            .find(|other| latest(*other) > latest(host));
+        for other in away {
+            self.stores[other].was_left_out |= other != host;
+        }
+        if let Some(other) = better {
+            self.fail(format!(
+                "host {host} goes on, and host {other} has a better copy"
+            ));
+        }
+    }
+
+    /// Law 5.
+    pub(super) fn check_kept_copies(&mut self) {
+        let Some(primary) = (0..self.stores.len()).find(|host| self.is_serving(*host)) else {
+            return;
+        };
+        let served = self.history(&self.stores[primary].data);
+        let is_acknowledged = |write: &usize| self.writes[*write].is_acknowledged;
+        let all = (0..self.writes.len()).filter(is_acknowledged).count();
+        let has_kept = self.stores.iter().any(|store| store.has_kept_without_doubt);
+        if served.filter(is_acknowledged).count() < all {
+            self.count("run with lost writes");
+            if self.is_lossless && self.files == Files::Always {
+                self.fail("an acknowledged write is lost, although each was fsynced".to_owned());
+            }
+        } else if has_kept && self.is_lossless {
+            self.fail("a copy is kept, although no acknowledged write was lost".to_owned());
+        }
+    }
+
+    pub(super) fn serve(&mut self, host: HostIndex) {
+        if self.running(host).is_none() {
+            return;
+        }
+        let hosts = &self.world.hosts;
+        let role = hosts[host].disk.split_once("myself,slave");
+        let id = role.and_then(|(_, rest)| NodeId::parse(rest.split(' ').nth(1)?.as_bytes()));
+        let primary = hosts.iter().position(|it| Some(it.id) == id);
+        self.take_role(host, primary.is_none());
+        self.write_files(host);
+        self.keep_link(host, primary);
+        if primary.is_none() && self.running(host).is_some() {
+            self.send_replies(host);
+            self.write(host);
+        }
+        self.publish(host);
+    }
+
+    /// Begins a term after a start or a promotion.
+    fn take_role(&mut self, host: HostIndex, is_primary: bool) {
+        let (life, now_ms) = (self.world.hosts[host].life, self.world.now_ms);
+        let by_rules = self.running(host).and_then(Rules::promotion_cause);
+        let claims_files = self.world.guard_of(host).claims_files;
+        let store = &mut self.stores[host];
+        let has_started = store.life.is_none_or(|(seen, _)| seen != life);
+        let has_new_pool =
+            has_started && std::mem::take(&mut self.world.guard_mut(host).has_new_pool);
+        if has_started {
+            (store.life, store.link, store.is_paused) = (Some((life, now_ms)), None, false);
+            store.linked_ms = (!store.is_reloaded && !store.is_primary).then_some(0);
+            store.replies.clear();
+        }
+        let cause = match std::mem::replace(&mut store.is_primary, is_primary) {
+            _ if !is_primary => return,
+            _ if has_new_pool && claims_files => Cause::Lossless,
+            _ if has_new_pool => Cause::Loss,
+            true if has_started => Cause::Restart,
+            true => return,
+            false if store.is_reloaded => by_rules.unwrap_or(Cause::Loss),
+            false => by_rules.unwrap_or(Cause::Failover),
+        };
+        let position = &mut store.data.position;
+        let id = position.next_term(cause, now_ms, self.world.rng.random());
+        position.add(&id, position.end());
+        let text = format!(
+            "begins a term for the cause {cause:?} at {}",
+            position.end()
+        );
+        self.note(host, &text);
+        if cause == Cause::Failover && !self.is_lossless {
+            for other in 0..self.stores.len() {
+                for write in self.missing(&self.stores[other].data, &self.stores[host].data) {
+                    self.writes[write].is_excused = true;
+                }
+            }
+        }
+    }
+
+    fn write_files(&mut self, host: HostIndex) {
+        let chance = match self.files {
+            Files::Always => 1.0,
+            Files::EverySecond => 0.03,
+            Files::Snapshots => 0.004,
+        };
+        let store = &mut self.stores[host];
+        let has_files = self.world.now_ms >= store.new_files_ms;
+        if has_files && self.world.rng.random_bool(chance) {
+            store.on_disk.clone_from(&store.data);
+        }
+        let is_fsynced = has_files && self.files == Files::Always;
+        self.gate(host).set_fsynced(is_fsynced && self.is_lossless);
+    }
+
+    /// Keys expire even while no client is served, but not during a comparison. There are seconds without writes.
+    fn write(&mut self, host: HostIndex) {
+        let (gate, store) = (self.gate(host), &self.stores[host]);
+        let waits_for_files = self.files == Files::Always && self.world.now_ms < store.new_files_ms;
+        if store.is_paused || waits_for_files || (self.world.elapsed_ms() / 2500).is_multiple_of(3)
+        {
+            return;
+        }
+        let is_admitted = self.running(host).is_some_and(|state| state.is_ok())
+            && self.owns_slot(host)
+            && gate.admit(|| Some(0)) == Admission::Run;
+        let is_expiry = store.data.last_write.is_some()
+            && self
+                .running(host)
+                .is_some_and(|state| !state.may_lack_writes())
+            && self.world.rng.random_bool(0.02);
+        let is_ping = !is_expiry && self.world.rng.random_bool(0.3);
+        if !is_admitted && !is_expiry {
+            return;
+        }
+        let store = &mut self.stores[host];
+        let (position, write) = (&mut store.data.position, self.writes.len());
+        position.terms.last_mut().expect("a primary has a term").1 += 1;
+        if is_ping {
+            return;
+        }
+        position.written = position.end();
+        self.writes.push(Write {
+            before: store.data.last_write.replace(write),
+            is_acknowledged: false,
+            is_excused: false,
+        });
+        if !is_expiry {
+            store.replies.push((write, gate.ticket(), position.end()));
+        }
+    }
+
+    fn send_replies(&mut self, host: HostIndex) {
+        let (gate, now_ms) = (self.gate(host), self.world.lease_clock(host));
+        // A primary that was replaced without knowing loses its writes by that failover.
+        let epoch = |host| self.running(host).map(|state| state.my_claim().1);
+        let is_replaced = !self.is_lossless
+            && (0..self.stores.len()).any(|other| {
+                self.stores[other].is_primary && other != host && epoch(other) != Some(0)
+            });
+        for reply @ (write, ticket, end) in std::mem::take(&mut self.stores[host].replies) {
+            match gate.confirm(ticket, end, || now_ms) {
+                Confirmation::Given => {
+                    (
+                        self.writes[write].is_acknowledged,
+                        self.writes[write].is_excused,
+                    ) = (true, is_replaced);
+                    self.count("acknowledged write");
+                }
+                Confirmation::Pending => self.stores[host].replies.push(reply),
+                Confirmation::Void => {}
+            }
+        }
+    }
+
+    fn keep_link(&mut self, host: HostIndex, primary: Option<HostIndex>) {
+        let is_there = |primary: &HostIndex| {
+            let store = &self.stores[*primary];
+            store.is_primary
+                && store
+                    .life
+                    .is_some_and(|(life, _)| life == self.world.hosts[*primary].life)
+                && self.world.hosts[*primary].is_running()
+                && self.world.hear_each_other(host, *primary)
+        };
+        let primary = primary.filter(is_there);
+        let Some(link) = self.stores[host].link.take() else {
+            let is_due = self.world.rng.random_bool(0.2);
+            self.stores[host].link = primary
+                .filter(|_| is_due)
+                .and_then(|it| self.connect(host, it));
+            return;
+        };
+        let (gate, from) = (self.gate(link.primary), link.primary);
+        if primary != Some(from)
+            || self.world.hosts[from].life != link.primary_life
+            || link.is_closed.load(Relaxed)
+        {
+            self.gate(host).set_linked(None);
+            return gate.unlink(link.number);
+        }
+        // With `always`, a replica acknowledges what its files have.
+        gate.acknowledge(link.number, self.stores[host].data.position.end());
+        self.gate(host).set_linked(link.term);
+        if self.world.rng.random_bool(0.7) {
+            self.stores[host].data = self.stores[from].data.clone();
+        }
+        (self.stores[host].link, self.stores[host].linked_ms) =
+            (Some(link), Some(self.world.now_ms));
+    }
+
+    fn connect(&mut self, host: HostIndex, primary: HostIndex) -> Option<Link> {
+        let (known, id) = (self.running(host)?.known_term(), self.world.hosts[host].id);
+        let term = match self.is_lossless {
+            true => Some(
+                self.world
+                    .with(primary, |state, _| state.admit_replica(known))??,
+            ),
+            false => None,
+        };
+        (!self.running(primary)?.withholds_data()).then_some(())?;
+        self.world
+            .with(host, |state, _| state.accept_stream(term))?
+            .then_some(())?;
+        let (is_closed, number) = (Arc::new(AtomicBool::new(false)), self.world.rng.random());
+        let flag = is_closed.clone();
+        let close = Box::new(move || flag.store(true, Relaxed));
+        term.is_none_or(|term| self.gate(primary).link(number, id, term, close))
+            .then_some(())?;
+        self.synchronise(host, primary)?;
+        Some(Link {
+            number,
+            primary,
+            primary_life: self.world.hosts[primary].life,
+            term,
+            is_closed,
+        })
+    }
+
+    /// Laws 4 and 5.
+    fn synchronise(&mut self, host: HostIndex, primary: HostIndex) -> Option<()> {
+        let (own, theirs) = (
+            self.stores[host].data.clone(),
+            self.stores[primary].data.clone(),
+        );
+        let position = self
+            .running(host)?
+            .lost_at()
+            .unwrap_or(own.position.clone());
+        let missing = self.missing(&own, &theirs);
+        let is_owed =
+            |write: &usize| self.writes[*write].is_acknowledged && !self.writes[*write].is_excused;
+        if own.last_write.is_some() && theirs.position.may_replace(&position) != Some(true) {
+            self.count("kept copy");
+            if missing.is_empty() {
+                self.fail(format!(
+                    "host {host} keeps a copy, and has no write to keep"
+                ));
+            }
+            self.note(host, &format!("keeps {position} from {}", theirs.position));
+            self.stores[host].has_kept_without_doubt |= !self.stores[host].was_left_out;
+        } else if missing.iter().any(is_owed) {
+            self.fail(format!(
+                "host {host} gives up {position} for {}",
+                theirs.position
+            ));
+        }
+        if !missing.is_empty() || self.stores[host].is_reloaded {
+            self.gate(host).set_fsynced(false);
+            self.world
+                .with(host, |state, _| state.note_full_sync(false));
+            self.running(host)?;
+            self.stores[host].new_files_ms =
+                self.world.now_ms + self.world.rng.random_range(1..1500);
+            self.stores[host].data = theirs.clone();
+            self.publish(host);
+            self.world.with(host, |state, _| state.note_replaced());
+        }
+        let store = &mut self.stores[host];
+        store.was_left_out = false;
+        (store.data, store.is_reloaded, store.linked_ms) = (theirs, false, Some(self.world.now_ms));
+        self.stores[primary].is_reloaded = false;
+        self.publish(host);
+        self.running(host).map(drop)
+    }
+
+    /// Tells the state machine about the host's copy.
+    fn publish(&mut self, host: HostIndex) {
+        let store = &self.stores[host];
+        // A node that has loaded its files shows no offset until it is linked.
+        let has_copy = store.is_primary || store.linked_ms.is_some();
+        let view = ReplicationView {
+            offset: if has_copy {
+                store.data.position.end()
+            } else {
+                0
+            },
+            data_age_ms: (store.linked_ms.filter(|_| !store.is_primary))
+                .map(|at_ms| self.world.now_ms - at_ms),
+            is_still: store.is_paused,
+        };
+        let guard = self.world.guard_mut(host);
+        guard.copy.position = match store.data.last_write {
+            Some(_) => store.data.position.clone(),
+            None => Position::default(),
+        };
+        (guard.copy.keys, guard.copy.is_intact) = (store.data.last_write.is_some().into(), true);
+        guard.is_linked = Some(store.link.is_some());
+        let host = &mut self.world.hosts[host];
+        host.replication = view;
+        host.state
+            .iter_mut()
+            .for_each(|state| state.set_replication(view));
+    }
+}
