@@ -40,7 +40,7 @@ part_quick() {
 
 part_models() {
   EAGLEDB_ALL=1 PROPTEST_RNG_SEED=$seed CLUSTER_SIM_SEED=$seed CLUSTER_SIM_SEEDS=100 CLUSTER_SIM_MOVES=300 CLUSTER_SIM_LOSSLESS=100 \
-    CLUSTER_SIM_SEATS=100 CLUSTER_SIM_FORMING=100 tests/run.sh --again unit simulation
+    CLUSTER_SIM_SEATS=100 CLUSTER_SIM_FORMING=100 CLUSTER_SIM_OUTAGES_SECONDS=600 tests/run.sh --again unit simulation
 }
 
 part_cases() {

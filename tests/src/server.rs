@@ -417,6 +417,11 @@ impl Server {
         Some(status)
     }
 
+    /// Sets the program for later starts.
+    pub fn set_program(&mut self, program: &Path) {
+        self.launch.program = Some(program.to_owned());
+    }
+
     /// Sets an option for later starts.
     pub fn set_option(&mut self, name: &str, value: &str) {
         let flag = format!("--{name}");

@@ -14,4 +14,4 @@ cd "$(dirname "$0")/../../.."
 last=$(awk '/^#/ { inside = $0 == "## Releases" } inside && /^\| / { commit = $2 } END { print commit }' eagle-core/FORMAT.md)
 EAGLEDB_OLD_BIN=${EAGLEDB_OLD_BIN:-$(tests/lab/upgrade/build.sh "${1:-$last}")}
 export EAGLEDB_OLD_BIN EAGLEDB_PRESET=${EAGLEDB_PRESET:-none}
-exec tests/run.sh one released_cluster:: --ignored --nocapture
+exec tests/run.sh one cluster_of_a_release --ignored --nocapture

@@ -43,6 +43,7 @@ mod one_server;
 mod open_slot_databases;
 mod open_slots;
 mod order_cluster;
+mod outages;
 mod overview;
 mod passwords;
 mod planned_ends;

@@ -1,0 +1,388 @@
+//! With `preset durable`, a shard returns from any outage by itself, with its best copy. `cluster_sim/outages` has the same laws.
+
+use crate::kept_copies::{health, kept};
+use crate::lossless::{served, state};
+use crate::lost_data::{last_file, served_by_any};
+use eagledb_tests::damage::reboot;
+use eagledb_tests::preset::Preset;
+use eagledb_tests::replicas::LONG;
+use eagledb_tests::seeds::Seeds;
+use eagledb_tests::{Client, Launch, Reply, Server, admin, binary, wait_for, wait_until};
+use rand::rngs::SmallRng;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+use rustix::process::Signal;
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+/// A formed cluster. The nodes of the shard that has the key `bar` come first, and its primary before them.
+struct Site {
+    nodes: Vec<Server>,
+    copies: usize,
+}
+
+impl Site {
+    fn form(launch: Launch, shards: usize, replicas: usize) -> Site {
+        let launch = launch
+            .cluster_node(3000)
+            .option("repl-diskless-sync-delay", "0");
+        let all = (0..shards * (1 + replicas)).map(|_| launch.clone().settle());
+        let mut nodes = Vec::from_iter(all);
+        let seeds = Vec::from_iter(nodes.iter().map(Server::address)).join(" ");
+        for node in &mut nodes {
+            node.set_option("cluster-form", &format!("{shards} {replicas} {seeds}"));
+            node.spawn();
+        }
+        nodes.iter_mut().for_each(Server::wait_ready);
+        let copies = 1 + replicas;
+        let mut site = Site { nodes, copies };
+        site.come_to_rest();
+        site
+    }
+
+    fn three_nodes() -> Site {
+        Site::form(Preset::Durable.launch(), 1, 2)
+    }
+
+    fn three_shards() -> Site {
+        Site::form(Preset::Durable.launch(), 3, 1)
+    }
+
+    /// Waits until the shard serves with all its copies, and each node is healthy or has kept a copy.
+    fn come_to_rest(&mut self) {
+        let is_sound = |node: &Server| {
+            matches!(&*state(node), "serving" | "synchronous")
+                && (is_healthy(node) || !kept(node).is_empty())
+        };
+        let primary = wait_for("the shard to return", LONG, || {
+            let mut nodes = self.nodes.iter();
+            let primary = nodes.find(|node| call(node.port(), &["EXISTS", "bar"]).is_some())?;
+            let copies = primary.client().cluster_info("cluster_lossless_copies");
+            (copies == self.copies.to_string() && self.nodes.iter().all(is_sound))
+                .then(|| primary.port())
+        });
+        let follows = |node: &Server| {
+            node.client().call(&["ROLE"]).items().get(2) == Some(&Reply::Int(primary.into()))
+        };
+        (self.nodes).sort_by_cached_key(|node| (node.port() != primary, !follows(node)));
+    }
+
+    /// Writes at whichever node serves, and waits until its files have the write.
+    fn write(&self, value: &str) {
+        served_by_any(&self.nodes, &["SET", "bar", value]);
+        let mut primary = self.nodes.iter().filter(|node| node.is_running());
+        let primary = primary.find(|node| call(node.port(), &["EXISTS", "bar"]).is_some());
+        let mut client = primary.expect("a node serves").client();
+        client.call(&["SET", "bar", value]).ok();
+        client.call(&["WAITAOF", "1", "0", "0"]);
+    }
+
+    fn assert_returns_with(&mut self, value: &str) {
+        self.come_to_rest();
+        assert_eq!(served(&self.nodes[0], &["GET", "bar"]).text(), value);
+        assert!(self.nodes.iter().all(|node| kept(node).is_empty()));
+    }
+}
+
+/// A busy test machine is no fault of the node.
+fn is_healthy(node: &Server) -> bool {
+    let is_of_machine = |line: &str| line.contains("_cpu_starved:") || line.contains("_disk_slow:");
+    (health(node).lines()).all(|line| !line.starts_with("finding_") || is_of_machine(line))
+}
+
+/// The reply, unless it is an error or takes long.
+fn call(port: u16, command: &[&str]) -> Option<Reply> {
+    let mut client = Client::connect(port).ok()?;
+    client.send(command).ok()?;
+    let reply = client.receive_within(Duration::from_secs(2)).ok()?;
+    reply.error().is_none().then_some(reply)
+}
+
+/// The machine loses power, and with it the end of the append-only file after `synced` bytes.
+fn cut_power(node: &mut Server, synced: Option<u64>) {
+    node.kill9();
+    reboot(&node.dir().join("eagle.pool"));
+    let file = std::fs::File::options().write(true).open(last_file(node));
+    if let (Ok(file), Some(synced)) = (file, synced) {
+        (file.set_len(synced.min(file.metadata().unwrap().len()))).unwrap();
+    }
+}
+
+fn wait_copies(node: &Server, count: &str) {
+    wait_until("the record to change", LONG, || {
+        node.client().cluster_info("cluster_lossless_copies") == count
+    });
+}
+
+#[test]
+fn a_successor_that_loses_power_after_a_handover_returns_with_its_writes() {
+    let mut site = Site::three_shards();
+    site.write("before");
+    assert!(site.nodes[0].stop().success());
+    site.write("after");
+    wait_copies(&site.nodes[1], "1");
+    cut_power(&mut site.nodes[1], None);
+    site.nodes[..2].iter_mut().for_each(Server::start);
+    site.assert_returns_with("after");
+}
+
+#[test]
+fn a_takeover_in_place_of_that_successor_makes_it_keep_its_writes() {
+    let mut site = Site::three_shards();
+    site.write("before");
+    assert!(site.nodes[0].stop().success());
+    site.write("the-later-value");
+    cut_power(&mut site.nodes[1], None);
+    site.nodes[0].start();
+    let port = site.nodes[0].port().to_string();
+    let said = admin::run(&["cluster", "status", "-p", &port]).text;
+    let advice = format!(
+        "redis-cli -h 127.0.0.1 -p {port} cluster failover takeover\nIt loses the writes after offset"
+    );
+    assert!(
+        said.starts_with("cluster_state:fail")
+            && said.contains("1 keys: the best copy")
+            && said.contains(&advice),
+        "{said}"
+    );
+    served(&site.nodes[0], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    site.nodes[1].start();
+    site.come_to_rest();
+    assert!(crate::kept_copies::has_kept(
+        &site.nodes[1],
+        "the-later-value"
+    ));
+}
+
+#[test]
+fn a_primary_that_loses_power_does_not_wait_for_a_replica_that_it_had_dropped() {
+    let mut site = Site::three_shards();
+    site.nodes[1].kill9();
+    site.write("alone");
+    cut_power(&mut site.nodes[0], None);
+    site.nodes[0].start();
+    assert_eq!(served(&site.nodes[0], &["GET", "bar"]).text(), "alone");
+    site.nodes[1].start();
+    site.assert_returns_with("alone");
+}
+
+#[test]
+fn a_replica_that_is_no_member_takes_over_if_it_has_the_best_copy() {
+    let mut site = Site::three_shards();
+    site.write("older");
+    let synced = last_file(&site.nodes[0]).metadata().unwrap().len();
+    site.write("newer");
+    site.nodes[1].signal(Signal::STOP);
+    wait_copies(&site.nodes[0], "1");
+    cut_power(&mut site.nodes[0], Some(synced));
+    site.nodes[1].signal(Signal::CONT);
+    site.nodes[0].start();
+    site.assert_returns_with("newer");
+}
+
+#[test]
+fn a_primary_that_was_cut_off_after_restarts_keeps_no_copy() {
+    let mut site = Site::three_shards();
+    for _ in 0..2 {
+        assert!(site.nodes[0].stop().success());
+        site.nodes[0].start();
+        site.come_to_rest();
+    }
+    site.write("acknowledged");
+    // The primary runs a write that no replica gets.
+    site.nodes[1].kill9();
+    site.nodes[2..]
+        .iter()
+        .for_each(|it| it.signal(Signal::STOP));
+    let keys = || site.nodes[0].client().info("db0");
+    let (before, mut client) = (keys(), site.nodes[0].client());
+    client
+        .send(&["SET", "{bar}2", "never acknowledged"])
+        .unwrap();
+    client.flush().unwrap();
+    wait_until("the write to run", LONG, || keys() != before);
+    site.nodes[0].signal(Signal::STOP);
+    site.nodes[2..].iter_mut().for_each(Server::kill9);
+    site.nodes[1..].iter_mut().for_each(Server::start);
+    served(&site.nodes[1], &["SET", "bar", "successor"]);
+    site.nodes[0].signal(Signal::CONT);
+    site.assert_returns_with("successor");
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Mishap {
+    Shutdown,
+    Kill,
+    PowerCut,
+}
+
+/// Takes all nodes of the shard down and up again, in random orders, while a client adds members to a set.
+/// Afterwards the shard must have each acknowledged member, unless all files that had it were shortened.
+fn outage(site: &mut Site, rng: &mut SmallRng, is_always: bool) {
+    let ports = Vec::from_iter(site.nodes[..site.copies].iter().map(Server::port));
+    let (is_over, prefix) = (AtomicBool::new(false), rng.random::<u32>());
+    let mut order = Vec::from_iter(0..site.copies);
+    let (mut surviving, count) = (Vec::new(), AtomicUsize::new(0));
+    let acknowledged = std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            let members = (0..).map(|number| (number, format!("<{prefix}-{number}>")));
+            let add = |(number, member): &(usize, String)| {
+                std::thread::sleep(Duration::from_millis(2));
+                call(ports[number % ports.len()], &["SADD", "{bar}set", member]).is_some()
+            };
+            let members = members.take_while(|_| !is_over.load(Relaxed));
+            let added = members.filter(add).map(|(_, member)| member);
+            Vec::from_iter(added.inspect(|_| _ = count.fetch_add(1, Relaxed)))
+        });
+        let _ends = Ending(&is_over);
+        wait_until("some writes", LONG, || count.load(Relaxed) >= 20);
+        order.shuffle(rng);
+        for place in &order {
+            let node = &mut site.nodes[*place];
+            let synced = last_file(node).metadata().map_or(0, |file| file.len());
+            // The time between two mishaps is the input of this test.
+            std::thread::sleep(Duration::from_millis(
+                [5, 100, 700, 2500][rng.random_range(0..4)],
+            ));
+            let mishap = [
+                Mishap::Shutdown,
+                Mishap::Kill,
+                Mishap::PowerCut,
+                Mishap::PowerCut,
+            ][rng.random_range(0..4)];
+            println!("{}: {mishap:?}", node.port());
+            match mishap {
+                Mishap::Shutdown => assert!(node.stop().success()),
+                Mishap::Kill => node.kill9(),
+                Mishap::PowerCut => cut_power(node, (!is_always).then_some(synced)),
+            }
+            surviving.extend(std::fs::read(last_file(node)).unwrap_or_default());
+        }
+        is_over.store(true, Relaxed);
+        writer.join().unwrap()
+    });
+    order.shuffle(rng);
+    for place in order {
+        println!("{}: start", site.nodes[place].port());
+        site.nodes[place].start();
+        std::thread::sleep(Duration::from_millis(
+            [0, 300, 3000][rng.random_range(0..3)],
+        ));
+    }
+    site.come_to_rest();
+    let members = served(&site.nodes[0], &["SMEMBERS", "{bar}set"]);
+    let members = BTreeSet::from_iter(members.items().iter().map(Reply::text));
+    let lost = Vec::from_iter(acknowledged.iter().filter(|it| !members.contains(*it)));
+    let copies = Vec::from_iter(site.nodes.iter().flat_map(kept));
+    println!(
+        "{} writes, {} lost, {} copies kept",
+        acknowledged.len(),
+        lost.len(),
+        copies.len()
+    );
+    let surviving = String::from_utf8_lossy(&surviving);
+    for member in &lost {
+        assert!(!is_always, "{member} is lost");
+        assert!(
+            !surviving.contains(*member) || !copies.is_empty(),
+            "{member} is lost in silence"
+        );
+    }
+    let is_mixed = site
+        .nodes
+        .iter()
+        .any(|it| it.client().info("eagledb_version") != env!("CARGO_PKG_VERSION"));
+    assert!(
+        copies.is_empty() || !lost.is_empty() || is_mixed,
+        "{copies:?} are needless"
+    );
+    copies
+        .iter()
+        .for_each(|file| std::fs::remove_file(file).unwrap());
+    site.come_to_rest();
+}
+
+/// Ends the writer when an assertion fails.
+struct Ending<'a>(&'a AtomicBool);
+
+impl Drop for Ending<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Relaxed);
+    }
+}
+
+fn launch_for(seed: u64) -> (Launch, bool) {
+    let is_always = seed % 2 == 1;
+    let fsync = if is_always { "always" } else { "everysec" };
+    println!("seed {seed}, appendfsync {fsync}");
+    (
+        Preset::Durable.launch().option("appendfsync", fsync),
+        is_always,
+    )
+}
+
+/// `EAGLEDB_OUTAGES_SECONDS` makes it a long run, and `EAGLEDB_OUTAGES_SEED` is the first seed.
+fn random_outages(shards: usize, replicas: usize) {
+    for seed in Seeds::new("EAGLEDB_OUTAGES_SECONDS", "EAGLEDB_OUTAGES_SEED", 0, 2) {
+        let (launch, is_always) = launch_for(seed);
+        let (mut site, mut rng) = (
+            Site::form(launch, shards, replicas),
+            SmallRng::seed_from_u64(seed),
+        );
+        for _ in 0..2 {
+            outage(&mut site, &mut rng, is_always);
+        }
+    }
+}
+
+#[test]
+fn three_nodes_return_from_random_outages() {
+    random_outages(1, 2);
+}
+
+#[test]
+fn three_shards_return_from_random_outages() {
+    random_outages(3, 1);
+}
+
+#[test]
+fn the_status_names_the_member_that_a_primary_with_the_best_copy_must_forget() {
+    let mut site = Site::three_nodes();
+    site.write("kept");
+    let id = served(&site.nodes[2], &["CLUSTER", "MYID"]).text();
+    site.nodes.iter().for_each(|node| node.signal(Signal::STOP));
+    site.nodes.iter_mut().for_each(|node| cut_power(node, None));
+    site.nodes[..2].iter_mut().for_each(Server::start);
+    let port = site.nodes[0].port().to_string();
+    let advice = format!("redis-cli -h 127.0.0.1 -p {port} cluster forget {id}\n");
+    wait_until("the advice", LONG, || {
+        admin::run(&["cluster", "status", "-p", &port])
+            .text
+            .contains(&advice)
+    });
+    served(&site.nodes[0], &["CLUSTER", "FORGET", &id]);
+    assert_eq!(served(&site.nodes[0], &["GET", "bar"]).text(), "kept");
+}
+
+/// The nodes of the shard are upgraded one by one. After each, the whole shard has an outage.
+#[test]
+#[ignore = "needs the binary of a release: tests/lab/upgrade/run.sh"]
+fn a_cluster_of_a_release_loses_no_write_to_outages_during_its_upgrade() {
+    let old = std::env::var_os("EAGLEDB_OLD_BIN").expect("EAGLEDB_OLD_BIN names a binary");
+    for seed in Seeds::new("EAGLEDB_OUTAGES_SECONDS", "EAGLEDB_OUTAGES_SEED", 0, 4) {
+        let (launch, is_always) = launch_for(seed);
+        let mut site = Site::form(launch.program(old.clone().into()), 1, 2);
+        let mut rng = SmallRng::seed_from_u64(seed);
+        let mut ports = Vec::from_iter(site.nodes.iter().map(Server::port));
+        ports.shuffle(&mut rng);
+        for port in ports {
+            let node = site.nodes.iter_mut().find(|it| it.port() == port).unwrap();
+            assert!(node.stop().success());
+            node.set_program(binary::eagledb());
+            node.start();
+            site.come_to_rest();
+            outage(&mut site, &mut rng, is_always);
+        }
+    }
+}
