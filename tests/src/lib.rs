@@ -10,6 +10,7 @@ pub mod archives;
 pub mod binary;
 pub mod buckets;
 pub mod cache;
+pub mod cache_loads;
 #[cfg(feature = "openssl")]
 pub mod chains;
 pub mod client;

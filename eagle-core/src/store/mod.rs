@@ -78,7 +78,7 @@ pub use hashed_key::{HashedKey, HashedKeys};
 pub use key_slot::key_slot;
 pub use keys::cost::Overhead;
 #[doc(hidden)]
-pub use keys::density::Density;
+pub use keys::density::{Density, Reuses};
 pub use keys::sample::Among;
 #[doc(hidden)]
 pub use keyspace::compression::{AtOnce, CompressionCounts};

@@ -211,7 +211,7 @@ impl Job {
         let memory = &node.config.load().memory;
         let is_lfu = memory.maxmemory_policy.is_lfu();
         let is_warm = |clock| match is_lfu {
-            true if density.is_on() => density.score(clock, 1) == 0,
+            true if density.is_on() => density.score_by_age(clock) == 0,
             true => lfu_decayed(clock, now_ms, memory.lfu_decay_time) >= WARM_COUNTER_MIN,
             false => idle_s(clock, now_ms) == 0,
         };

@@ -1,7 +1,10 @@
 //! The upkeep of the [density policies](eagle_core::store::Density): their tick, and the memory of their ghosts.
 
 use eagle_core::pmem::try_undamaged;
-use eagle_core::store::{Access, Among, DATABASES_MAX, Keyspace};
+use eagle_core::store::{Access, Among, DATABASES_MAX, Density, Keyspace};
+
+/// These policies sample so many times more keys: the large ones, which they look for, are few.
+pub(crate) const SAMPLES_FACTOR: usize = 2;
 
 /// Keys from which the present tick is estimated.
 const TICK_SAMPLES: u64 = 64;
@@ -12,6 +15,14 @@ const GHOST_SHARE: u64 = 64;
 
 /// Without `maxmemory`, a turnover is a growth by the size of the data, or by this.
 const TURNOVER_BYTES_MIN: u64 = 16 << 20;
+
+/// Growth is measured only now and then. More ticks at once would make the keys old that were written just before.
+const GROWTH_TICKS_MAX: u64 = 4;
+
+/// The memory for the ghosts of a full cache.
+pub(super) fn ghost_bytes(keys: u64, maxmemory: u64) -> u64 {
+    (GHOST_BYTES_PER_KEY * keys).min(maxmemory / GHOST_SHARE)
+}
 
 /// The keys of all databases.
 pub(crate) fn key_count(keyspace: &Keyspace) -> u64 {
@@ -54,7 +65,8 @@ fn newest_tick(keyspace: &Keyspace) -> Option<u16> {
 /// Lets ticks pass while the data grow, as evictions do in a full cache.
 #[derive(Default)]
 pub(crate) struct Upkeep {
-    used_bytes: Option<u64>,
+    /// Only growth beyond this counts: the data of a full cache shrink and grow again as strings are compressed.
+    peak_bytes: Option<u64>,
 }
 
 impl Upkeep {
@@ -62,23 +74,25 @@ impl Upkeep {
     pub(crate) fn follow(&mut self, keyspace: &Keyspace, maxmemory: u64) {
         let density = keyspace.density();
         if !density.is_on() {
-            self.used_bytes = None;
+            self.peak_bytes = None;
             return density.size_ghosts(0);
         }
         let used = keyspace.counted_bytes();
-        let grown = used.saturating_sub(self.used_bytes.replace(used).unwrap_or(used));
+        let peak = self.peak_bytes.filter(|peak| used >= peak / 4 * 3);
+        let grown = used.saturating_sub(peak.unwrap_or(used));
+        self.peak_bytes = peak.max(Some(used));
         let whole = if maxmemory == 0 {
             TURNOVER_BYTES_MIN
         } else {
             maxmemory
         };
-        density.advance(grown, whole.max(used));
+        let whole = whole.max(used);
+        let grown_max = whole / u64::from(Density::TURNOVER_TICKS) * GROWTH_TICKS_MAX;
+        density.advance(grown.min(grown_max), whole);
         if maxmemory == 0 || used < maxmemory / 4 {
             density.size_ghosts(0);
         } else if used > maxmemory / 4 * 3 {
-            density.size_ghosts(
-                (GHOST_BYTES_PER_KEY * key_count(keyspace)).min(maxmemory / GHOST_SHARE),
-            );
+            density.size_ghosts(ghost_bytes(key_count(keyspace), maxmemory));
         }
     }
 }

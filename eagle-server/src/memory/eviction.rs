@@ -5,6 +5,7 @@
 //!
 //! Each sampled key misses the cache. So the samples for a *round* of evictions are drawn at once, and their misses overlap.
 
+use eagle_core::store::Density;
 use std::time::Duration;
 
 /// The most candidates to keep.
@@ -17,6 +18,13 @@ const ROUND_SAMPLES_MAX: usize = 80;
 /// A round evicts at most one key in this many. Among few keys, those that are written meanwhile would be better victims.
 const ROUND_SHARE: u64 = 256;
 
+/// Under a density policy, a key is *fresh* for so many ticks after its last use: a sixteenth of a turnover at least.
+const FRESH_TICKS: u32 = 5;
+
+/// The search for a key that is not fresh ends after so many samples for each key, or after so many in all.
+const SEARCH_SAMPLES_PER_KEY: u64 = 8;
+const SEARCH_SAMPLES_MAX: u64 = 16 << 10;
+
 /// A key that may be evicted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
@@ -28,6 +36,13 @@ pub struct Candidate {
     found_at: usize,
 }
 
+impl Candidate {
+    /// Whether it was fresh when it got its score from a density policy.
+    pub(crate) fn is_fresh(&self) -> bool {
+        self.score < Density::least_score_at(FRESH_TICKS)
+    }
+}
+
 /// The best candidates. Their data may be out of date.
 #[derive(Default, Debug)]
 pub struct Candidates {
@@ -35,6 +50,8 @@ pub struct Candidates {
     best: Vec<Candidate>,
     /// The evictions that are left of the round.
     left: usize,
+    /// The tick in which a search has found only fresh keys.
+    fresh_tick: Option<u16>,
 }
 
 impl Candidates {
@@ -74,6 +91,18 @@ impl Candidates {
     /// The candidates that the rest of the round will take.
     pub fn coming(&self) -> &[Candidate] {
         &self.best[self.best.len().saturating_sub(self.left)..]
+    }
+
+    /// Whether a density policy should sample more of its `keys`, because the best candidate is fresh. A few large old keys may hide
+    /// among many small new ones. A search that fails is not repeated in the same tick.
+    pub(crate) fn looks_for_older(&mut self, density: &Density, keys: u64, sampled: u64) -> bool {
+        if !self.coming().last().is_some_and(Candidate::is_fresh) {
+            return false;
+        }
+        if sampled >= SEARCH_SAMPLES_MAX.min(SEARCH_SAMPLES_PER_KEY * keys) {
+            self.fresh_tick = Some(density.tick());
+        }
+        self.fresh_tick != Some(density.tick())
     }
 
     /// Removes and returns the best candidate; `None` at the end of the round.

@@ -49,6 +49,7 @@ pub(crate) struct Services {
     /// The files with data that a primary has replaced after a loss, as last measured.
     pub kept_copies: Mutex<BTreeSet<PathBuf>>,
     pub restored_at_ms: AtomicU64,
+    pub density_credit: crate::memory::credit::Credit,
     pub migrated_at_ms: AtomicU64,
     pub foreign_keys: Mutex<ForeignKeys>,
     /// The slots that their recorded owner does not claim.

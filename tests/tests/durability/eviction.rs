@@ -1,5 +1,6 @@
 //! `maxmemory`: which keys are evicted under each policy, and that no others are.
 
+mod beside_lru;
 mod clocks;
 mod density;
 mod gaps;

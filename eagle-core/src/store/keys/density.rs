@@ -5,9 +5,12 @@
 //! ```
 //!
 //! This is the layout of LFU, with *ticks* in place of minutes. Ticks count work: 64 pass in a *turnover*, in which the cache evicts as
-//! many keys as it holds. So the ranking is the same at any request rate. When ticks wrap, an unused key only gets a second life.
+//! many bytes as it holds. So the ranking is the same at any request rate. When ticks wrap, an unused key only gets a second life.
 //!
-//! An evicted key leaves a *ghost*, two bytes with its uses. If the key comes back soon, it goes on counting from there.
+//! An evicted key leaves a *ghost*, four bytes with its clock. If the key comes back soon, it goes on counting from there.
+//!
+//! The *horizon* is the age up to which LRU would keep a key. Reads and returns are counted on each side of it, so that the caller can
+//! compare the policy with LRU.
 
 use crate::store::dash::hash::Hash;
 use crate::store::hashed_key::HashedKey;
@@ -16,19 +19,32 @@ use arc_swap::ArcSwap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed};
 
-const TURNOVER_TICKS: u32 = 64;
+const TURNOVER_TICKS: u32 = Density::TURNOVER_TICKS;
 
 /// The uses of a key are halved after each such time without one.
 const HALF_LIFE_TICKS: u32 = 4 * TURNOVER_TICKS;
 
-/// Added to each age, so that size and uses rank the newest keys too.
-const AGE_TICKS_MIN: u32 = TURNOVER_TICKS / 8;
+/// Younger keys go last, and the oldest of them first. They have had little time to be read, or to be compressed.
+const GRACE_TICKS: u32 = TURNOVER_TICKS / 4;
+
+/// Above this, the size of a key weighs only by its square root: a large value usually costs more to make again.
+const LINEAR_BYTES_MAX: u64 = 16 << 10;
 
 /// A clock may be ahead by so much: the present tick is estimated after a crash.
 const AHEAD_TICKS_MAX: u32 = 16 * TURNOVER_TICKS;
 
-/// It is also the mask of the uses in a ghost. The other bits are from the key's hash.
+/// More uses do not improve the rank of a key.
 const USES_MAX: u32 = 31;
+
+/// Above `USES_MAX` the counter is logarithmic, for OBJECT FREQ. Its first step takes so many reads, and every second step doubles that.
+const FIRST_STEP_READS: u32 = 128;
+const COUNTER_MAX: u32 = 63;
+
+/// A ghost: `31..16 bits of the key's hash | 15..6 tick of the last use | 5 its return is not counted yet | 4..0 uses`.
+const GHOST_TAG_SHIFT: u32 = 16;
+const GHOST_TICK_SHIFT: u32 = 6;
+const GHOST_TICK_MASK: u32 = 0x3ff;
+const GHOST_IS_AWAY: u32 = 1 << 5;
 
 /// A key in constant use goes last, whatever its size: `USES_MAX` understates its uses.
 const HOT_USES_MIN: u32 = 8;
@@ -37,19 +53,40 @@ const HOT_AGE_TICKS_MAX: u32 = 1;
 /// Of further reads in one tick, one in this many counts. A burst says little about later uses.
 const BURST_ONE_IN: u32 = 16;
 
-/// The part of a tick that has passed, in a cache line of its own: evictions change it, and every read needs the tick.
+/// The counters that change often, in a cache line of their own: every read needs the tick.
 #[derive(Debug, Default)]
 #[repr(align(128))]
-struct Fraction(AtomicU32);
+struct Counters {
+    /// The part of a tick that has passed.
+    fraction: AtomicU32,
+    late_reads: AtomicU32,
+    early_returns: AtomicU32,
+    late_returns: AtomicU32,
+}
+
+/// How keys were used again.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Reuses {
+    /// Reads of keys beyond the horizon: LRU would have missed them.
+    pub late_reads: u32,
+    /// Evicted keys that came back within the horizon: LRU would have kept them.
+    pub early_returns: u32,
+    /// Those that came back later.
+    pub late_returns: u32,
+}
 
 /// The present tick, and the ghosts.
 #[derive(Debug, Default)]
 pub struct Density {
     is_on: AtomicBool,
     tick: AtomicU16,
-    fraction: Box<Fraction>,
+    /// The ticks by which the horizon is shorter than a turnover.
+    horizon_lack: AtomicU32,
+    counters: Box<Counters>,
     /// Indexed by the key's hash. A ghost replaces the one in its place.
-    ghosts: ArcSwap<Vec<AtomicU16>>,
+    ghosts: ArcSwap<Vec<AtomicU32>>,
     ghost_bytes: AtomicU64,
 }
 
@@ -63,6 +100,10 @@ impl Keyspace {
 }
 
 impl Density {
+    /// The ticks of a turnover.
+    #[doc(hidden)]
+    pub const TURNOVER_TICKS: u32 = 64;
+
     /// Whether the clocks that count uses are of this kind.
     #[inline]
     pub fn is_on(&self) -> bool {
@@ -89,15 +130,41 @@ impl Density {
     pub fn advance(&self, part: u64, whole: u64) {
         let ticks = (u128::from(part.min(whole)) << 32) * u128::from(TURNOVER_TICKS)
             / u128::from(whole.max(1));
-        let before = self.fraction.0.fetch_add(ticks as u32, Relaxed);
+        let before = self.counters.fraction.fetch_add(ticks as u32, Relaxed);
         let passed = ((ticks + u128::from(before)) >> 32) as u16;
         if passed > 0 {
             self.tick.fetch_add(passed, Relaxed);
         }
     }
 
+    /// The age up to which LRU would keep a key, at most a turnover.
+    #[doc(hidden)]
     #[inline]
-    fn age(&self, clock: u32) -> u32 {
+    pub fn horizon(&self) -> u32 {
+        TURNOVER_TICKS - self.horizon_lack.load(Relaxed)
+    }
+
+    /// Sets the horizon.
+    #[doc(hidden)]
+    pub fn set_horizon(&self, ticks: u32) {
+        let lack = TURNOVER_TICKS.saturating_sub(ticks);
+        self.horizon_lack.store(lack, Relaxed);
+    }
+
+    /// The counts since the last call.
+    #[doc(hidden)]
+    pub fn take_reuses(&self) -> Reuses {
+        Reuses {
+            late_reads: self.counters.late_reads.swap(0, Relaxed),
+            early_returns: self.counters.early_returns.swap(0, Relaxed),
+            late_returns: self.counters.late_returns.swap(0, Relaxed),
+        }
+    }
+
+    /// The ticks since the last use of a key.
+    #[doc(hidden)]
+    #[inline]
+    pub fn age(&self, clock: u32) -> u32 {
         let age = u32::from(self.tick().wrapping_sub((clock >> 8) as u16));
         if age > u32::from(u16::MAX) - AHEAD_TICKS_MAX {
             0
@@ -106,11 +173,11 @@ impl Density {
         }
     }
 
-    /// The uses of a key that still count.
+    /// The uses of a key that still count. Above 31 the number is logarithmic.
     #[inline]
     pub fn uses(&self, clock: u32) -> u32 {
         // A higher number is from another policy.
-        let uses = if clock & 0xff > USES_MAX {
+        let uses = if clock & 0xff > COUNTER_MAX {
             1
         } else {
             clock & 0xff
@@ -121,22 +188,28 @@ impl Density {
 
     #[inline]
     fn clock(&self, uses: u32) -> u32 {
-        u32::from(self.tick()) << 8 | uses.min(USES_MAX)
+        u32::from(self.tick()) << 8 | uses.min(COUNTER_MAX)
     }
 
     /// The clock of a key that is read now.
     #[inline]
     pub fn after_read(&self, clock: u32, random: impl FnOnce() -> u32) -> u32 {
-        let uses = self.uses(clock);
-        let counts =
-            uses < USES_MAX && (self.age(clock) > 0 || random().is_multiple_of(BURST_ONE_IN));
+        let (uses, age) = (self.uses(clock), self.age(clock));
+        if age > self.horizon() {
+            self.counters.late_reads.fetch_add(1, Relaxed);
+        }
+        let counts = match uses.checked_sub(USES_MAX) {
+            None => age > 0 || random().is_multiple_of(BURST_ONE_IN),
+            Some(steps) => random().is_multiple_of(FIRST_STEP_READS << (steps / 2)),
+        };
         self.clock(uses + u32::from(counts))
     }
 
     /// The clock of a key that is written now. A second call in the same tick changes nothing.
     #[inline]
     pub fn after_write(&self, clock: u32) -> u32 {
-        self.clock(self.uses(clock) + u32::from(self.age(clock) > 0))
+        let uses = self.uses(clock);
+        self.clock(uses + u32::from(uses < USES_MAX && self.age(clock) > 0))
     }
 
     /// The clock to store for one from a snapshot or from RESTORE, which know no ticks.
@@ -148,35 +221,91 @@ impl Density {
         }
     }
 
+    /// The clock of a key that is created now.
+    #[doc(hidden)]
+    pub fn after_creation(&self, key: &HashedKey<'_>) -> u32 {
+        self.of_new_key(key.hash())
+    }
+
+    /// A command may call this several times for one key.
     #[inline(never)]
     pub(in crate::store) fn of_new_key(&self, hash: Hash) -> u32 {
         let ghosts = self.ghosts.load();
-        let uses = ghost_of(&ghosts, hash).map(|(ghost, tag)| u32::from(ghost.load(Relaxed) ^ tag));
-        self.clock(uses.filter(|uses| *uses <= USES_MAX).unwrap_or(0) + 1)
+        let Some((place, tag)) = ghost_of(&ghosts, hash) else {
+            return self.clock(1);
+        };
+        let ghost = place.load(Relaxed);
+        if ghost >> GHOST_TAG_SHIFT != tag {
+            return self.clock(1);
+        }
+        if ghost & GHOST_IS_AWAY != 0 {
+            place.store(ghost & !GHOST_IS_AWAY, Relaxed);
+            let age = u32::from(self.tick()).wrapping_sub(ghost >> GHOST_TICK_SHIFT);
+            let returns = match age & GHOST_TICK_MASK < self.horizon() {
+                true => &self.counters.early_returns,
+                false => &self.counters.late_returns,
+            };
+            returns.fetch_add(1, Relaxed);
+        }
+        self.clock(USES_MAX.min((ghost & USES_MAX) + 1))
     }
 
-    /// The key with the highest score is evicted first.
+    /// The key with the highest score is evicted first. A key in constant use has 0.
     #[inline]
     pub fn score(&self, clock: u32, bytes: u64) -> u64 {
-        if self.age(clock) <= HOT_AGE_TICKS_MAX && self.uses(clock) >= HOT_USES_MIN {
-            return 0;
+        let age = self.age(clock);
+        if age < GRACE_TICKS {
+            return self.score_by_age(clock);
         }
-        let per_byte = ((self.age(clock) + AGE_TICKS_MIN) << 8) / self.uses(clock).max(1);
-        bytes.saturating_mul(u64::from(per_byte))
+        let weight = match bytes {
+            ..=LINEAR_BYTES_MAX => bytes,
+            _ => bytes.saturating_mul(LINEAR_BYTES_MAX).isqrt(),
+        };
+        let per_byte = (age << 8) / self.uses(clock).clamp(1, USES_MAX);
+        Density::least_score_at(GRACE_TICKS) + weight * u64::from(per_byte)
+    }
+
+    /// The same in the order of LRU. Uses decide only among the keys of one tick.
+    #[doc(hidden)]
+    #[inline]
+    pub fn score_by_age(&self, clock: u32) -> u64 {
+        let (age, uses) = (self.age(clock), self.uses(clock).min(USES_MAX));
+        match age <= HOT_AGE_TICKS_MAX && uses >= HOT_USES_MIN {
+            true => 0,
+            false => Density::least_score_at(age) + u64::from(USES_MAX - uses),
+        }
+    }
+
+    /// All younger keys have a lower score of either kind, for an `age` up to a quarter of a turnover.
+    #[doc(hidden)]
+    #[inline]
+    pub fn least_score_at(age: u32) -> u64 {
+        u64::from(age) << 8
     }
 
     /// Leaves the ghost of a key.
     pub fn note_evicted(&self, key: &HashedKey<'_>, clock: u32) {
         let ghosts = self.ghosts.load();
-        if let Some((ghost, tag)) = ghost_of(&ghosts, key.hash()) {
-            ghost.store(tag | self.uses(clock) as u16, Relaxed);
+        if let Some((place, tag)) = ghost_of(&ghosts, key.hash()) {
+            let tick = (clock >> 8 & GHOST_TICK_MASK) << GHOST_TICK_SHIFT;
+            let uses = self.uses(clock).min(USES_MAX);
+            place.store(
+                tag << GHOST_TAG_SHIFT | tick | GHOST_IS_AWAY | uses,
+                Relaxed,
+            );
         }
+    }
+
+    /// How many ghosts there is room for.
+    #[doc(hidden)]
+    pub fn ghost_count(&self) -> u64 {
+        self.ghost_bytes() / size_of::<AtomicU32>() as u64
     }
 
     /// Gives the ghosts `bytes` of memory, within a factor of two. A change forgets them all.
     pub fn size_ghosts(&self, bytes: u64) {
         if !(bytes / 2..=2 * bytes).contains(&self.ghost_bytes()) {
-            let ghosts = (0..bytes / 2).map(|_| AtomicU16::new(0));
+            let ghosts = (0..bytes / size_of::<AtomicU32>() as u64).map(|_| AtomicU32::new(0));
             self.ghosts.store(Arc::new(ghosts.collect()));
             self.ghost_bytes.store(bytes, Relaxed);
         }
@@ -189,8 +318,8 @@ impl Density {
 }
 
 /// The place of a key's ghost, and the bits that tell it from others.
-fn ghost_of(ghosts: &[AtomicU16], hash: Hash) -> Option<(&AtomicU16, u16)> {
+fn ghost_of(ghosts: &[AtomicU32], hash: Hash) -> Option<(&AtomicU32, u32)> {
     let index = (u128::from(hash.position() >> 16) * ghosts.len() as u128) >> 32;
-    let tag = hash.position() as u16 & !(USES_MAX as u16);
+    let tag = u32::from(hash.position() as u16);
     Some((ghosts.get(index as usize)?, tag))
 }

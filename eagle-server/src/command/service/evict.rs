@@ -14,16 +14,18 @@ pub(crate) use crate::command::notify::clock::{idle_s, lfu_decayed};
 use crate::command::notify::deliver::publish_event;
 use crate::command::notify::end;
 use crate::command::request::blocking::post_ready;
+use crate::memory::credit::Evictable;
+use crate::memory::density::{SAMPLES_FACTOR, key_count};
 use crate::memory::eviction::{Candidate, Candidates, time_max};
 use crate::node::{Node, Thread};
 use crate::tracking::TurnChanges;
 use eagle_base::config::special::EventClasses;
 use eagle_base::config::{Config, EvictionPolicy};
 use eagle_core::store::{
-    Access, Among, HashedKeys, Intent, KeyInfo, TrashLeft, View, Worker, key_slot,
+    Access, Among, HashedKeys, Intent, KeyInfo, Keyspace, TrashLeft, View, Worker, key_slot,
 };
-use rand::Rng;
 use rand::seq::IteratorRandom;
+use rand::{Rng, RngExt};
 use smallvec::SmallVec;
 use std::cell::RefCell;
 use std::sync::atomic::Ordering::Relaxed;
@@ -67,9 +69,6 @@ const FRUITLESS_MAX: usize = 1000;
 
 /// How long a thread that serves clients waits for the slot of a victim.
 const VICTIM_WAIT_MAX: Duration = Duration::from_millis(1);
-
-/// The density policies sample so many times more keys: the large ones, which they look for, are few.
-const DENSITY_SAMPLES_FACTOR: usize = 2;
 
 /// About what a key takes in its slot's table, and for its clock.
 const RECORD_BYTES: u64 = 20;
@@ -281,8 +280,11 @@ impl Evictor<'_> {
             let goes_on = freed_bytes < wanted_bytes
                 && stream.is_wanted()
                 && !node.slots_in_transfer.any()
-                && (self.candidates.coming().last())
-                    .is_some_and(|next| next.db == db && view.try_join(key_slot(&next.key)));
+                && self.candidates.coming().last().is_some_and(|next| {
+                    next.db == db
+                        && !(keyspace.density().is_on() && next.is_fresh())
+                        && view.try_join(key_slot(&next.key))
+                });
             next = goes_on.then(|| self.candidates.take()).flatten();
         }
         if gone.is_empty() {
@@ -302,25 +304,36 @@ impl Evictor<'_> {
 
     /// Chooses the key to evict next.
     fn choose(&mut self, config: &Config, now_ms: u64) -> Option<Candidate> {
-        let memory = &config.memory;
-        let policy = memory.maxmemory_policy;
+        let keyspace = &self.node.keyspace;
+        let (density, mut sampled) = (keyspace.density(), 0);
+        if self.candidates.coming().is_empty() {
+            sampled += self.sample(config, now_ms)?;
+        }
+        // In a paged pool, each sample may read the disk.
+        if density.is_on() && !keyspace.is_paging() && self.candidates.coming().last()?.is_fresh() {
+            let keys = (0..config.databases() as u8).map(|db| evictable_keys(keyspace, config, db));
+            let keys = keys.sum();
+            while self.candidates.looks_for_older(density, keys, sampled) {
+                sampled += self.sample(config, now_ms)?;
+            }
+        }
+        self.candidates.take()
+    }
+
+    /// Begins a round, and offers its samples as candidates. Returns their number; `None` if a random policy finds no key.
+    fn sample(&mut self, config: &Config, now_ms: u64) -> Option<u64> {
+        let (node, memory) = (self.node, &config.memory);
+        let (keyspace, policy) = (&node.keyspace, memory.maxmemory_policy);
         let among = if policy.is_volatile() {
             Among::Volatile
         } else {
             Among::All
         };
-        if let Some(best) = self.candidates.take() {
-            return Some(best);
-        }
-        let keyspace = &self.node.keyspace;
         let guard = keyspace.pin();
         let view = keyspace.view(self.worker, &guard, Access::LockFree, now_ms);
         let (mut rng, density) = (rand::rng(), keyspace.density());
-        let databases = config.databases() as u8;
-        let keys_of = |db| match among {
-            Among::All => keyspace.len(db),
-            Among::Volatile => keyspace.expires(db),
-        };
+        let (databases, is_density) = (config.databases() as u8, density.is_on());
+        let keys_of = |db| evictable_keys(keyspace, config, db);
         // A random policy takes each key that is sampled, and gives each database the same chance, as Redis does.
         let (first, samples) = match is_random(policy) {
             true => (
@@ -329,25 +342,35 @@ impl Evictor<'_> {
                     .choose(&mut rng)?,
                 1,
             ),
-            false if density.is_on() => (
-                0,
-                DENSITY_SAMPLES_FACTOR * memory.maxmemory_samples as usize,
-            ),
+            false if is_density => (0, SAMPLES_FACTOR * memory.maxmemory_samples as usize),
             false => (0, memory.maxmemory_samples as usize),
         };
         let keys = (0..databases).map(keys_of).sum();
-        let (per_key, samples) = (samples, self.candidates.begin_round(keys, samples));
-        if density.is_on() {
-            density.advance((samples / per_key) as u64, keys);
-        }
+        let samples = self.candidates.begin_round(keys, samples);
+        let mut round = (is_density && !is_random(policy) && keys > 0).then(|| {
+            let evictable = Evictable {
+                keys,
+                are_all: among == Among::All || keys >= key_count(keyspace),
+                data_bytes: node.data_bytes(),
+            };
+            (node.services().density_credit).begin_round(density, evictable)
+        });
         // These are measured with their slots locked.
         let mut large = Vec::new();
         for db in (first..databases).chain(0..first) {
-            view.sample(db, among, samples, &mut || rng.next_u64(), |entry| {
-                if density.is_on() && entry.is_apart() {
-                    return large.push((db, entry.key().to_vec()));
+            // Density gives each key the same chance. The other policies sample all databases alike, as Redis does.
+            let count = match keys_of(db) {
+                own @ 1.. if round.is_some() && own < keys => {
+                    ((samples as u64 * own + rng.random_range(0..keys)) / keys) as usize
                 }
-                let score = score(self.node, config, &view, db, entry);
+                _ => samples,
+            };
+            view.sample(db, among, count, &mut || rng.next_u64(), |entry| {
+                let score = match &mut round {
+                    Some(_) if entry.is_apart() => return large.push((db, entry.key().to_vec())),
+                    Some(round) => round.sample(entry.clock(), rough_bytes(&view, db, entry)),
+                    None => score(node, config, &view, db, entry),
+                };
                 self.candidates.offer(score, db, entry.key());
             });
             if is_random(policy) && !self.candidates.coming().is_empty() {
@@ -355,19 +378,19 @@ impl Evictor<'_> {
             }
         }
         drop(view);
-        for (db, key) in large {
-            let slots = [key_slot(&key)];
-            let view = keyspace.try_view(
-                self.worker,
-                &guard,
-                Access::Slots(&slots),
-                0,
-                Duration::ZERO,
-            );
-            let score = view
-                .and_then(|view| Some(score(self.node, config, &view, db, &view.find(db, &key)?)));
-            // A key in a locked slot is the last choice.
-            self.candidates.offer(score.unwrap_or(0), db, &key);
+        if let Some(mut round) = round {
+            for (db, key) in large {
+                let slots = [key_slot(&key)];
+                let access = Access::Slots(&slots);
+                let view = keyspace.try_view(self.worker, &guard, access, 0, Duration::ZERO);
+                let score = view.and_then(|view| {
+                    let entry = view.find(db, &key)?;
+                    Some(round.sample(entry.clock(), rough_bytes(&view, db, &entry)))
+                });
+                // A key in a locked slot is the last choice.
+                self.candidates.offer(score.unwrap_or(0), db, &key);
+            }
+            round.end();
         }
         // To remove a key also takes the lock of its slot, and the bit of its block.
         for victims in self.candidates.coming().chunk_by(|a, b| a.db == b.db) {
@@ -375,7 +398,15 @@ impl Evictor<'_> {
             let known = &mut HashedKeys::default();
             keyspace.prefetch_for(Intent::Change, &guard, victims[0].db, keys, known);
         }
-        self.candidates.take()
+        Some(samples as u64)
+    }
+}
+
+/// How many keys of a database the policy may evict.
+fn evictable_keys(keyspace: &Keyspace, config: &Config, db: u8) -> u64 {
+    match config.memory.maxmemory_policy.is_volatile() {
+        true => keyspace.expires(db),
+        false => keyspace.len(db),
     }
 }
 
@@ -397,6 +428,8 @@ fn remove(node: &Node, config: &Config, view: &mut View<'_>, victim: &Candidate)
         });
         if let Some(entry) = entry.filter(|_| density.is_on()) {
             density.note_evicted(&known, entry.clock());
+            let credit = &node.services().density_credit;
+            credit.note_victim(density, entry.clock(), rough_bytes(view, db, &entry));
         }
         let bytes = entry.map(|entry| match entry.may_be_large() {
             true => u64::MAX,
@@ -425,10 +458,7 @@ pub(in crate::command) fn holds_writes(node: &Node, config: &Config) -> bool {
 /// Whether the policy allows eviction, and there is a key that it may take.
 pub fn can_evict(node: &Node, config: &Config) -> bool {
     let (keyspace, policy) = (&node.keyspace, config.memory.maxmemory_policy);
-    let has_keys = |db| match policy.is_volatile() {
-        true => keyspace.expires(db) > 0,
-        false => keyspace.len(db) > 0,
-    };
+    let has_keys = |db| evictable_keys(keyspace, config, db) > 0;
     config.memory.maxmemory != 0
         && policy != EvictionPolicy::NoEviction
         && !config.memory.import_mode
@@ -449,6 +479,14 @@ fn is_random(policy: EvictionPolicy) -> bool {
     )
 }
 
+/// About the memory that a key takes. A value that is stored apart counts only if the view has locked its slot.
+#[inline]
+fn rough_bytes(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> u64 {
+    let is_measured = entry.is_apart() && view.may_write();
+    let apart = is_measured.then(|| view.rough_value_bytes(db, entry.key()));
+    (apart.flatten().unwrap_or(0)).saturating_add(entry.bytes() + RECORD_BYTES)
+}
+
 /// How good a candidate a key is: the highest score is evicted first.
 #[inline]
 fn score(node: &Node, config: &Config, view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> u64 {
@@ -458,16 +496,8 @@ fn score(node: &Node, config: &Config, view: &View<'_>, db: u8, entry: &KeyInfo<
         EvictionPolicy::VolatileTtl => u64::MAX - entry.ttl_at().unwrap_or(u64::MAX),
         _ if is_random(policy) => 0,
         _ if density.is_on() => {
-            let is_measured = entry.is_apart() && view.may_write();
-            let apart = is_measured
-                .then(|| view.rough_value_bytes(db, entry.key()))
-                .flatten();
-            density.score(
-                entry.clock(),
-                apart
-                    .unwrap_or(0)
-                    .saturating_add(entry.bytes() + RECORD_BYTES),
-            )
+            let credit = &node.services().density_credit;
+            credit.score(density, entry.clock(), rough_bytes(view, db, entry))
         }
         _ if policy.is_lfu() => 255 - u64::from(lfu_decayed(entry.clock(), now_ms, decay_minutes)),
         _ => u64::from(idle_s(entry.clock(), now_ms)),

@@ -1,10 +1,12 @@
 //! The density policies: uses per byte, which age with evictions.
 
+use std::ops::Range;
+
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::sketches::must;
 use eagledb_tests::{Client, Launch, Server, wait_until};
 
-use super::{each, figure, shrink};
+use super::{each, figure};
 
 /// A full cache of about 1,500 keys, and the value that each has.
 fn full() -> (Server, Client, String) {
@@ -18,24 +20,47 @@ fn full() -> (Server, Client, String) {
     (server, client, value)
 }
 
-#[test]
-fn popular_keys_outlast_a_scan_and_go_when_they_stay_unused() {
-    let (_server, mut client, value) = full();
-    each(&mut client, "SET", "hot", 0..200, &[&value]);
-    for round in 0..8 {
+/// Scans 2,000 new keys, which is more than the cache holds. Meanwhile it reads 200 popular keys once, and writes the missing ones.
+/// `rounds` are twentieths of that. Returns the hits.
+fn scan(client: &mut Client, rounds: Range<usize>, value: &str) -> i64 {
+    let round = |round: usize| {
         each(
-            &mut client,
+            client,
             "SET",
-            &format!("round{round}"),
-            0..50,
-            &[&value],
+            "scan",
+            100 * round..100 * round + 100,
+            &[value],
         );
-        each(&mut client, "STRLEN", "hot", 0..200, &[]);
-    }
-    each(&mut client, "SET", "scan", 0..3000, &[&value]);
-    assert!(each(&mut client, "EXISTS", "hot", 0..200, &[]) > 180);
-    each(&mut client, "SET", "scan", 3000..15_000, &[&value]);
-    assert!(each(&mut client, "EXISTS", "hot", 0..200, &[]) < 10);
+        let popular = round % 20 * 10..round % 20 * 10 + 10;
+        let bytes = each(client, "STRLEN", "popular", popular.clone(), &[]);
+        each(client, "SETNX", "popular", popular, &[value]);
+        bytes / value.len() as i64
+    };
+    rounds.map(round).sum()
+}
+
+#[test]
+fn popular_keys_outlast_scans_and_go_when_they_stay_unused() {
+    let (_server, mut client, value) = full();
+    scan(&mut client, 0..80, &value);
+    let hits = scan(&mut client, 80..100, &value);
+    assert!(hits > 120, "{hits}");
+    each(&mut client, "SET", "last", 0..4000, &[&value]);
+    assert!(each(&mut client, "EXISTS", "popular", 0..200, &[]) < 10);
+}
+
+#[test]
+fn object_freq_tells_a_thousand_reads_from_a_hundred_thousand() {
+    let launch = Launch::eagledb().option("preset", "cache");
+    let server = launch.start();
+    let client = &mut server.client();
+    let [rare, frequent] = [("rare", 1), ("frequent", 100)].map(|(key, thousands)| {
+        client.call(&["SET", key, "v"]).ok();
+        let reads = [vec!["MGET"], vec![key; 1000]].concat();
+        client.pipeline(&vec![reads; thousands]);
+        client.call(&["OBJECT", "FREQ", key]).int()
+    });
+    assert!(rare < frequent, "{rare}, {frequent}");
 }
 
 #[test]
@@ -60,28 +85,29 @@ fn a_large_key_in_constant_use_stays() {
 }
 
 #[test]
-fn large_values_go_before_older_small_ones() {
+fn large_values_go_before_older_small_ones_while_old_keys_are_read() {
     let members = Vec::from_iter((0..40).map(|number| format!("{number:0250}")));
     let (string, members) = (
         members.concat(),
         Vec::from_iter(members.iter().map(String::as_str)),
     );
-    for (command, rest) in [
+    let kinds = [
         ("SET", &[&*string][..]),
         ("SADD", &members),
         ("HSET", &members),
         ("RPUSH", &members),
-    ] {
-        let server = Launch::eagledb().start();
-        let client = &mut server.client();
-        must(client, "CONFIG SET maxmemory-policy allkeys-density");
-        each(client, "SET", "small", 0..300, &[members[0]]);
-        each(client, command, "large", 0..300, rest);
-        shrink(client, 70);
-        assert!(
-            each(client, "EXISTS", "small", 0..300, &[]) > 290,
-            "{command}"
-        );
+    ];
+    let (_server, mut client, value) = full();
+    let client = &mut client;
+    scan(client, 0..60, &value);
+    each(client, "SET", "small", 0..100, &[members[0]]);
+    for (command, rest) in kinds {
+        each(client, command, command, 0..3, rest);
+    }
+    scan(client, 60..70, &value);
+    assert!(each(client, "EXISTS", "small", 0..100, &[]) > 95);
+    for (command, _) in kinds {
+        assert!(each(client, "EXISTS", command, 0..3, &[]) <= 1, "{command}");
     }
 }
 
@@ -106,8 +132,7 @@ fn an_evicted_key_comes_back_with_its_uses() {
             ])
             .ok();
         assert_eq!(client.call(&["OBJECT", "FREQ", &key]).int(), 9);
-        client.call(&["SET", &key, &value.repeat(200)]).ok();
-        each(client, "SET", &key, 0..700, &[&value]);
+        each(client, "SET", &key, 0..1900, &[&value]);
         client.call(&["SETNX", &key, "v"]).int() == 1
             && client.call(&["OBJECT", "FREQ", &key]).int() > 9
     });
@@ -120,13 +145,15 @@ fn uses_survive_a_snapshot_and_a_crash_without_saved_clocks() {
     each(&mut client, "SET", "later", 0..10_000, &[&value]);
     must(&mut client, "SET k v");
     client.pipeline(&vec![vec!["GET", "k"]; 2000]);
+    let uses = must(&mut client, "OBJECT FREQ k").int();
+    assert!(uses >= 31);
     must(&mut client, "DEBUG RELOAD");
-    assert_eq!(must(&mut client, "OBJECT FREQ k").int(), 31);
+    assert_eq!(must(&mut client, "OBJECT FREQ k").int(), uses);
     server.kill9();
     let _ = std::fs::remove_file(super::clocks::file(&server));
     server.start();
     let client = &mut server.client();
-    assert_eq!(must(client, "OBJECT FREQ k").int(), 31);
+    assert_eq!(must(client, "OBJECT FREQ k").int(), uses);
     // The keys from before are older than new ones.
     each(client, "SET", "new", 0..800, &[&value]);
     assert!(each(client, "EXISTS", "new", 0..800, &[]) > 740);

@@ -1,0 +1,203 @@
+//! The comparison of the density policies with LRU. They rank keys by density only while that saves misses, and otherwise by age.
+//!
+//! The *credit* counts the misses that density has saved lately, less those that it has caused. A credit fades within a quarter of a
+//! turnover, so a new working set is ranked by age. A debt stays until it is paid.
+//!
+//! LRU would hold the bytes that were used last, whether or not density has evicted them. The age of the oldest of these is the
+//! [horizon](Density::horizon). It is estimated from the ages of the sampled keys and of the victims.
+
+#[cfg(test)]
+mod simulation;
+
+use eagle_core::store::Density;
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+const TICKS: usize = Density::TURNOVER_TICKS as usize;
+
+/// The share of a credit that is left after a tick, and the same for the weight of a sample.
+const CREDIT_FADING: f64 = 0.875;
+const SAMPLE_FADING: f64 = 0.5;
+
+/// A key that returns beyond the horizon was missed by both policies. It shows that old keys are worth keeping, and is the only source
+/// of credit while keys are ranked by age.
+const LATE_RETURN_CREDIT: f64 = 0.5;
+
+/// A victim within the horizon costs this at once, because its return would be known too late.
+const EARLY_VICTIM_COST: f64 = 1.0 / 32.0;
+
+/// The account of a node.
+pub(crate) struct Credit {
+    is_positive: AtomicBool,
+    /// The bytes of all keys that may be evicted.
+    turnover_bytes: AtomicU64,
+    victims: Box<Victims>,
+    books: Box<Mutex<Books>>,
+}
+
+/// In cache lines of their own: each eviction writes here.
+#[repr(align(128))]
+struct Victims {
+    /// Their bytes, by the tick of their last use.
+    bytes: [AtomicU64; TICKS],
+    /// How many were within the horizon.
+    early: AtomicU64,
+}
+
+struct Books {
+    tick: u16,
+    credit: f64,
+    /// The bytes of the sampled keys, by age. The last entry includes all older ones.
+    sampled_bytes: [f64; TICKS + 1],
+    sampled_keys: f64,
+}
+
+impl Default for Credit {
+    fn default() -> Credit {
+        Credit {
+            is_positive: AtomicBool::new(false),
+            turnover_bytes: AtomicU64::new(u64::MAX),
+            victims: Box::new(Victims {
+                bytes: [const { AtomicU64::new(0) }; TICKS],
+                early: AtomicU64::new(0),
+            }),
+            books: Box::new(Mutex::new(Books {
+                tick: 0,
+                credit: 0.0,
+                sampled_bytes: [0.0; TICKS + 1],
+                sampled_keys: 0.0,
+            })),
+        }
+    }
+}
+
+/// The keys that may be evicted.
+#[derive(Clone, Copy)]
+pub(crate) struct Evictable {
+    pub keys: u64,
+    /// Whether these are all keys.
+    pub are_all: bool,
+    pub data_bytes: u64,
+}
+
+/// One round of samples. If several threads sample at once, only the samples of one are counted.
+pub(crate) struct Round<'a> {
+    credit: &'a Credit,
+    density: &'a Density,
+    evictable: Evictable,
+    books: Option<MutexGuard<'a, Books>>,
+}
+
+impl Credit {
+    /// The key with the highest score is evicted first.
+    #[inline]
+    pub(crate) fn score(&self, density: &Density, clock: u32, bytes: u64) -> u64 {
+        match self.is_positive.load(Relaxed) {
+            true => density.score(clock, bytes),
+            false => density.score_by_age(clock),
+        }
+    }
+
+    /// Begins a round of samples, and settles the ticks that have passed.
+    pub(crate) fn begin_round<'a>(
+        &'a self,
+        density: &'a Density,
+        evictable: Evictable,
+    ) -> Round<'a> {
+        let mut books = self.books.try_lock();
+        if let Some(books) = books.as_mut().filter(|books| books.tick != density.tick()) {
+            self.settle(books, density, evictable.keys);
+        }
+        Round {
+            credit: self,
+            density,
+            evictable,
+            books,
+        }
+    }
+
+    /// Counts a victim, and lets its time pass.
+    pub(crate) fn note_victim(&self, density: &Density, clock: u32, bytes: u64) {
+        let age = density.age(clock);
+        if age < Density::TURNOVER_TICKS {
+            self.victims.bytes[(clock >> 8) as usize % TICKS].fetch_add(bytes, Relaxed);
+        }
+        if age < density.horizon() && self.is_positive.load(Relaxed) {
+            self.victims.early.fetch_add(1, Relaxed);
+        }
+        density.advance(bytes, self.turnover_bytes.load(Relaxed));
+    }
+
+    fn settle(&self, books: &mut Books, density: &Density, keys: u64) {
+        let tick = density.tick();
+        let passed = tick.wrapping_sub(std::mem::replace(&mut books.tick, tick));
+        for age in 0..TICKS.min(passed.into()) {
+            self.victim_bytes(tick, age).store(0, Relaxed);
+        }
+        density.set_horizon(self.horizon(books));
+        for bytes in &mut books.sampled_bytes {
+            *bytes *= SAMPLE_FADING;
+        }
+        books.sampled_keys *= SAMPLE_FADING;
+
+        let reuses = density.take_reuses();
+        // Among very small keys, most ghosts are replaced before their keys return.
+        let keys_per_ghost = (keys as f64 / density.ghost_count().max(1) as f64).max(1.0);
+        let returns =
+            LATE_RETURN_CREDIT * f64::from(reuses.late_returns) - f64::from(reuses.early_returns);
+        let risk = EARLY_VICTIM_COST * self.victims.early.swap(0, Relaxed) as f64;
+        books.credit += f64::from(reuses.late_reads) + keys_per_ghost * returns - risk;
+        books.credit = match books.credit > 0.0 {
+            true => books.credit * CREDIT_FADING.powi(passed.into()),
+            false => books.credit.max(-(keys as f64)),
+        };
+        self.is_positive
+            .store(books.credit > EARLY_VICTIM_COST, Relaxed);
+    }
+
+    fn victim_bytes(&self, tick: u16, age: usize) -> &AtomicU64 {
+        &self.victims.bytes[usize::from(tick).wrapping_sub(age) % TICKS]
+    }
+
+    /// The least age up to which the present keys and the victims together would fill the cache.
+    fn horizon(&self, books: &Books) -> u32 {
+        const FULL: f64 = 0.999;
+        let sampled_bytes = books.sampled_bytes.iter().sum::<f64>().max(1.0);
+        let turnover_bytes = self.turnover_bytes.load(Relaxed).max(1) as f64;
+        let mut share = 0.0;
+        let fills = |age: &usize| {
+            share += books.sampled_bytes[*age] / sampled_bytes;
+            share += self.victim_bytes(books.tick, *age).load(Relaxed) as f64 / turnover_bytes;
+            share >= FULL
+        };
+        (0..TICKS).find(fills).unwrap_or(TICKS) as u32
+    }
+}
+
+impl Round<'_> {
+    /// Counts a sampled key, and returns its score.
+    #[inline]
+    pub(crate) fn sample(&mut self, clock: u32, bytes: u64) -> u64 {
+        if let Some(books) = &mut self.books {
+            books.sampled_bytes[TICKS.min(self.density.age(clock) as usize)] += bytes as f64;
+            books.sampled_keys += 1.0;
+        }
+        self.credit.score(self.density, clock, bytes)
+    }
+
+    /// Ends the round, and sets the length of a turnover.
+    pub(crate) fn end(self) {
+        let Some(books) = self.books else {
+            return;
+        };
+        let mut bytes = self.evictable.data_bytes;
+        if !self.evictable.are_all && books.sampled_keys > 0.0 {
+            let mean = books.sampled_bytes.iter().sum::<f64>() / books.sampled_keys;
+            bytes = bytes.min((mean * self.evictable.keys as f64) as u64);
+        }
+        // Each sampled key reads this cache line, so small changes are not stored.
+        if bytes.abs_diff(self.credit.turnover_bytes.load(Relaxed)) > bytes / 64 {
+            self.credit.turnover_bytes.store(bytes, Relaxed);
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! `preset cache` beside exact LRU, under the loads of the policy's simulation.
+
+use eagledb_tests::cache_loads::{Access, Load, Lru};
+use eagledb_tests::sketches::must;
+use eagledb_tests::{Client, Launch};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::figure;
+
+const CACHE_BYTES: u64 = 2 << 20;
+
+/// About what a key takes besides its value.
+const KEY_BYTES: u64 = 64;
+
+struct Application {
+    client: Client,
+    /// Values are parts of this. They shrink by about a sixth.
+    text: String,
+}
+
+impl Application {
+    fn write(&self, access: &Access) -> Vec<String> {
+        let (key, len) = (access.key.to_string(), (access.bytes - KEY_BYTES) as usize);
+        let value = &self.text[access.key as usize * 7919 % (self.text.len() - len)..][..len];
+        if !access.is_collection {
+            return vec!["SET".into(), key, value.into()];
+        }
+        let elements = (0..len / 200).map(|number| value[200 * number..][..200].to_owned());
+        ["RPUSH".into(), key].into_iter().chain(elements).collect()
+    }
+
+    /// Reads different keys of one database, and writes the missing ones. Returns those.
+    fn misses(&mut self, batch: &[Access]) -> Vec<Access> {
+        let mut reads = vec![vec!["SELECT".to_owned(), batch[0].db.to_string()]];
+        reads.extend(batch.iter().map(|access| {
+            let read = if access.is_collection {
+                "LLEN"
+            } else {
+                "STRLEN"
+            };
+            vec![read.to_owned(), access.key.to_string()]
+        }));
+        let lengths = self.client.pipeline(&reads);
+        let missed = batch.iter().zip(&lengths[1..]);
+        let missed = Vec::from_iter(missed.filter(|(_, len)| len.int() == 0).map(|it| *it.0));
+        let writes = Vec::from_iter(missed.iter().map(|access| self.write(access)));
+        for reply in self.client.pipeline(&writes) {
+            assert_eq!(reply.error(), None);
+        }
+        missed
+    }
+}
+
+/// The first accesses, as far as a pipeline hardly changes their result.
+fn first_batch(accesses: &[Access]) -> &[Access] {
+    let mut bytes = 0;
+    let ends = |place: &usize| {
+        let access = &accesses[*place];
+        bytes += accesses[place - 1].bytes;
+        bytes >= CACHE_BYTES / 200
+            || access.db != accesses[0].db
+            || accesses[..*place].iter().any(|it| it.key == access.key)
+    };
+    &accesses[..(1..accesses.len()).find(ends).unwrap_or(accesses.len())]
+}
+
+fn holds_the_law(load: Load) {
+    let server = Launch::eagledb().option("preset", "cache").start();
+    let mut client = server.client();
+    for db in 0..3 {
+        must(&mut client, &format!("SELECT {db}"));
+        must(&mut client, "SET first 1");
+    }
+    let limit = figure(&mut client, "memory", "used_memory") + CACHE_BYTES;
+    must(&mut client, &format!("CONFIG SET maxmemory {limit}"));
+    let mut random = StdRng::seed_from_u64(1);
+    let text = String::from_iter((0..1 << 20).map(|_| random.random_range('0'..'p')));
+    let mut application = Application { client, text };
+    let (accesses, mut lru) = (load.accesses(CACHE_BYTES, 1), Lru::new(CACHE_BYTES));
+    let (mut rest, mut misses) = (&accesses[..], 0);
+    while !rest.is_empty() {
+        let batch = first_batch(rest);
+        for access in application.misses(batch) {
+            assert!(!access.is_fresh, "{access:?} is lost");
+            misses += usize::from(access.counts);
+        }
+        rest = &rest[batch.len()..];
+    }
+    let of_lru = accesses.iter().filter(|it| lru.misses(it) && it.counts);
+    let of_lru = of_lru.count();
+    println!("{load:?}: {misses} misses, and {of_lru} under LRU");
+    assert!(figure(&mut application.client, "stats", "evicted_keys") > 0);
+    assert!(misses <= of_lru + of_lru / 10);
+}
+
+#[test]
+fn popular_keys() {
+    holds_the_law(Load::Popular);
+}
+
+#[test]
+fn scans() {
+    holds_the_law(Load::Scans);
+}
+
+#[test]
+fn sessions_amid_litter() {
+    holds_the_law(Load::Sessions);
+}
+
+#[test]
+fn sessions_amid_popular_keys() {
+    holds_the_law(Load::SessionsAmidPopular);
+}
+
+#[test]
+fn collections_in_steady_use() {
+    holds_the_law(Load::Collections);
+}
+
+#[test]
+fn pages_after_small_values() {
+    holds_the_law(Load::Pages);
+}
+
+#[test]
+fn small_values_after_large_ones() {
+    holds_the_law(Load::SmallAfterLarge);
+}
+
+#[test]
+fn a_shifting_working_set() {
+    holds_the_law(Load::Shifts);
+}
