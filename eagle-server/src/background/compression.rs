@@ -15,6 +15,13 @@ use std::time::{Duration, Instant};
 const TURN: Duration = Duration::from_millis(10);
 const REST_FACTOR: u32 = 3;
 
+/// It does not rest while the data of a replica exceed `maxmemory` by one part in this many. Soon its writer would have to compress.
+const URGENT_EXCESS_SHARE: u64 = 32;
+
+/// `undo` leaves one part in this many of `maxmemory` free, within these bounds: a step may expand a whole bucket of strings.
+const UNDO_MARGIN_SHARE: u64 = 8;
+const UNDO_MARGIN_BYTES: (u64, u64) = (512 << 10, 4 << 20);
+
 /// The time between two looks, and the same while compression is not used.
 const PERIOD: Duration = Duration::from_millis(100);
 const UNUSED_PERIOD: Duration = Duration::from_secs(10);
@@ -29,8 +36,6 @@ const GAIN_SHARE: u64 = 16;
 /// After less traffic, it begins after a pause that keeps such walks to about a hundredth of a core.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_PER_KEY_US: u64 = 20;
-/// A replica compresses as it writes, so its walks mostly count.
-const REPLICA_PAUSE_PER_KEY_US: u64 = 200;
 
 /// Reads are counted for a period. The strings with many then stay plain for a while, up to one part in this many of the data.
 const READS_PERIOD: Duration = Duration::from_secs(1);
@@ -42,7 +47,7 @@ const WARM_COUNTER_MIN: u8 = 12;
 
 pub(super) fn run(node: &Node, stop: &AtomicBool) {
     let _passing = Passing::begin();
-    let mut job = None;
+    let (mut job, mut has_warned) = (None, false);
     while progress::goes_on(stop) {
         node.halt.sit_out();
         let mode = node.follow_compression();
@@ -56,13 +61,20 @@ pub(super) fn run(node: &Node, stop: &AtomicBool) {
             StringCompression::Undo => Aim::Expand,
             _ => Aim::Count,
         };
-        if must_wait(node, aim) {
+        let lacks_room = aim == Aim::Expand && lacks_room_to_expand(node);
+        if lacks_room && !has_warned {
+            tracing::warn!(
+                "'string-compression undo' waits for room. Raise 'maxmemory' or 'pool-size', or delete keys"
+            );
+        }
+        has_warned = aim == Aim::Expand && (has_warned || lacks_room);
+        if lacks_room || must_wait(node) {
             node.rest(PERIOD, node.loading.current().is_some());
             continue;
         }
         let (job, started) = (job.get_or_insert_with(|| Job::new(node)), processor_time());
         if mode == StringCompression::Yes {
-            Compressor::train(&node.keyspace);
+            node.train_dictionary();
             job.follow_reads(node);
         }
         let goes_on = job.walk(node, aim);
@@ -75,9 +87,10 @@ pub(super) fn run(node: &Node, stop: &AtomicBool) {
             );
         }
         while let Some(left) = rested_at.checked_duration_since(Instant::now())
+            && !is_urgent(node)
             && progress::goes_on(stop)
         {
-            park_timeout(left);
+            park_timeout(left.min(PERIOD));
         }
     }
 }
@@ -91,18 +104,27 @@ fn rest_unused(stop: &AtomicBool) {
     }
 }
 
-fn must_wait(node: &Node, aim: Aim) -> bool {
+fn is_urgent(node: &Node) -> bool {
     let config = node.config.load();
-    let lacks_room = aim == Aim::Expand
-        && (1..node.data_bytes()).contains(&config.memory.maxmemory)
-        && !node.ignores_maxmemory(&config);
-    if lacks_room {
-        node.evicting.store(true, Relaxed);
-        node.pressure.call();
-    }
+    let limit = config.memory.maxmemory;
+    limit != 0
+        && node.ignores_maxmemory(&config)
+        && node.data_bytes() > limit.saturating_add(limit / URGENT_EXCESS_SHARE)
+}
+
+/// Whether keys might be evicted, or writes refused, if more strings were expanded.
+fn lacks_room_to_expand(node: &Node) -> bool {
+    let (config, room) = (node.config.load(), node.keyspace.headroom());
+    let limit = config.memory.maxmemory;
+    let margin = (limit / UNDO_MARGIN_SHARE).clamp(UNDO_MARGIN_BYTES.0, UNDO_MARGIN_BYTES.1);
+    let used = node.data_bytes() + node.clients.counted_memory();
+    (1..used + margin).contains(&limit) && !node.ignores_maxmemory(&config)
+        || room.free < 2 * room.margin()
+}
+
+fn must_wait(node: &Node) -> bool {
     // Saved clocks belong to the places that the keys have now.
     node.pressure.awaits_clocks.load(Relaxed)
-        || lacks_room
         || node.loading.current().is_some()
         || node.is_damaged()
         || node.cron_paused.load(Relaxed)
@@ -185,7 +207,6 @@ impl Job {
         let much = TRAFFIC_BYTES_MIN.max(data_bytes / TRAFFIC_SHARE) << doublings;
         let per_key_us = match aim {
             Aim::Expand => 0,
-            _ if node.following.is_replica() && !self.has_work => REPLICA_PAUSE_PER_KEY_US,
             _ => PAUSE_PER_KEY_US,
         };
         let pause = PAUSE_MIN + Duration::from_micros(per_key_us * key_count(keyspace));
@@ -215,6 +236,8 @@ impl Job {
             true => lfu_decayed(clock, now_ms, memory.lfu_decay_time) >= WARM_COUNTER_MIN,
             false => idle_s(clock, now_ms) == 0,
         };
+        // A step may train a dictionary.
+        let _training = node.services().compression.training.lock();
         let goes_on = loop {
             if let Some(walked) = self
                 .compressor
@@ -227,6 +250,9 @@ impl Job {
             let room = keyspace.soft_headroom();
             if room.free < room.margin() / 2 {
                 node.pressure.call();
+                break false;
+            }
+            if aim == Aim::Expand && lacks_room_to_expand(node) {
                 break false;
             }
             if started.elapsed() >= TURN {

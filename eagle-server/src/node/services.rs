@@ -48,7 +48,7 @@ pub(crate) struct Services {
     pub changes_at_start: OnceLock<u64>,
     /// The files with data that a primary has replaced after a loss, as last measured.
     pub kept_copies: Mutex<BTreeSet<PathBuf>>,
-    pub restored_at_ms: AtomicU64,
+    pub compression: super::compression::InlineCompression,
     pub density_credit: crate::memory::credit::Credit,
     pub migrated_at_ms: AtomicU64,
     pub foreign_keys: Mutex<ForeignKeys>,

@@ -127,9 +127,11 @@ fn a_load_and_a_replica_take_twice_maxmemory_of_plain_strings() {
     // Only writers compress then.
     call(&mut replica.client(), "DEBUG PAUSE-CRON 1").ok();
     follow(&replica, &primary);
-    write(&mut primary.client(), 0, 12_000..16_000);
-    assert_same(&primary, &replica);
     assert!(number(&mut replica.client(), "used_memory") < LIMIT);
+    write(&mut primary.client(), 0, 6000..16_000);
+    assert_same(&primary, &replica);
+    let used = number(&mut replica.client(), "used_memory");
+    assert!((LIMIT..LIMIT + LIMIT / 5).contains(&used), "{used}");
 
     call(&mut primary.client(), "SAVE").ok();
     let mut loader = bounded().settle();
@@ -150,6 +152,99 @@ fn a_load_and_a_replica_take_twice_maxmemory_of_plain_strings() {
 }
 
 #[test]
+fn with_enough_memory_no_writer_compresses() {
+    let [primary, replica] = [(); 2].map(|()| Launch::eagledb().option("preset", "cache").start());
+    follow(&replica, &primary);
+    let mut clients = [primary.client(), replica.client()];
+    for client in &mut clients {
+        call(client, "DEBUG PAUSE-CRON 1").ok();
+    }
+    write(&mut clients[0], 0, 0..1);
+    restore(&mut clients[0], "restored", &record(0, 1).repeat(4));
+    clients[0]
+        .call(&["SET", "set", &record(0, 1).repeat(4)])
+        .ok();
+    assert_same(&primary, &replica);
+    for client in &mut clients {
+        assert!(call(client, "MEMORY USAGE restored").int() > 1800);
+        assert!(call(client, "MEMORY USAGE set").int() > 1800);
+    }
+}
+
+#[test]
+fn with_little_memory_restore_compresses_only_its_own_string() {
+    let server = launch("yes").option("maxmemory", "8mb").start();
+    let client = &mut server.client();
+    call(client, "DEBUG PAUSE-CRON 1").ok();
+    write(client, 0, 0..3000);
+    restore(client, "restored", &record(0, 1).repeat(4));
+    client.call(&["SET", "set", &record(0, 1).repeat(4)]).ok();
+    assert!(call(client, "MEMORY USAGE restored").int() < 1000);
+    assert!(call(client, "MEMORY USAGE set").int() > 1800);
+}
+
+fn restore(client: &mut Client, key: &str, value: &str) {
+    client.call(&["SET", key, value]).ok();
+    let dump = client.call(&["DUMP", key]);
+    let payload = dump.bytes().unwrap();
+    client
+        .call(&[b"RESTORE", key.as_bytes(), b"0", payload, b"REPLACE"])
+        .ok();
+}
+
+/// A cache of 4 MB with 100 compressed strings, which have 10 MB.
+fn with_large_strings() -> (Server, Client) {
+    let launch = launch("all").option("maxmemory", "4mb");
+    let server = launch.option("maxmemory-policy", "allkeys-lru").start();
+    let (mut client, value) = (server.client(), record(0, 1).repeat(200));
+    for number in 0..100 {
+        client.call(&["SET", &format!("k{number}"), &value]).ok();
+    }
+    (server, client)
+}
+
+#[test]
+fn a_transaction_expands_no_more_than_the_memory_of_a_command() {
+    let (server, mut client) = with_large_strings();
+    call(
+        &mut client,
+        "CONFIG SET string-compression no command-max-memory 3mb",
+    )
+    .ok();
+    let data = digest(&server);
+    let mut append = |keys: usize| {
+        call(&mut client, "MULTI").ok();
+        for number in 0..keys {
+            call(&mut client, &format!("APPEND k{number} x"));
+        }
+        call(&mut client, "EXEC")
+    };
+    let refusal = format!("{:?}", append(100).error());
+    assert!(
+        refusal.contains("EXECABORT") && refusal.contains("command-max-memory"),
+        "{refusal}"
+    );
+    let script = "for i = 0, 99 do redis.pcall('SETBIT', 'k' .. i, 0, 1) end";
+    let refusal = format!("{:?}", server.client().call(&["EVAL", script, "0"]).error());
+    assert!(refusal.contains("command-max-memory"), "{refusal}");
+    assert_eq!(digest(&server), data);
+    assert_eq!(append(20).items().len(), 20);
+}
+
+#[test]
+fn undo_waits_for_room_and_evicts_nothing() {
+    let (server, mut client) = with_large_strings();
+    call(&mut client, "CONFIG SET string-compression undo").ok();
+    wait_until("undo to wait", LONG, || {
+        assert_eq!(number(&mut client, "evicted_keys"), 0);
+        server.log().contains("waits for room")
+    });
+    call(&mut client, "CONFIG SET maxmemory 20mb").ok();
+    wait_figure(&mut client, "compression_in_format", |is| is == 0);
+    assert_eq!(call(&mut client, "DBSIZE").int(), 100);
+}
+
+#[test]
 fn a_load_compresses_appended_strings_even_without_maxmemory() {
     let mut server = launch("yes").option("appendonly", "yes").start();
     let mut client = server.client();
@@ -163,11 +258,13 @@ fn a_load_compresses_appended_strings_even_without_maxmemory() {
 }
 
 #[test]
-fn the_target_of_a_move_compresses_from_the_first_key_on() {
-    let cluster = Cluster::create(vec![launch("yes"); 3]).without_failures();
+fn the_target_of_a_move_compresses_as_it_writes_if_it_has_little_memory() {
+    let node = launch("yes").option("maxmemory", "8mb");
+    let cluster = Cluster::create(vec![node; 3]).without_failures();
     let [mut source, mut target] = [0, 1].map(|place| cluster.nodes[place].client());
     source.call(&["SET", "bar", &record(0, 1).repeat(4)]).ok();
     call(&mut target, "DEBUG PAUSE-CRON 1").ok();
+    target.call(&["SET", "c", &"v".repeat(2 << 20)]).ok();
     call(
         &mut source,
         &format!(

@@ -42,6 +42,8 @@ pub(in crate::store) struct WriterState<'a> {
     pub(in crate::store) later: bool,
     /// Whether its log may name the words of dictionaries, which no other transaction may store then.
     pub(in crate::store) has_dictionary_words: bool,
+    /// The bytes of the compressed strings that it has expanded to change them.
+    pub(in crate::store) expanded_bytes: u64,
 }
 
 impl<'a> WriterState<'a> {
@@ -53,6 +55,7 @@ impl<'a> WriterState<'a> {
             pending: Pending::NONE,
             later: false,
             has_dictionary_words: false,
+            expanded_bytes: 0,
         }
     }
 }

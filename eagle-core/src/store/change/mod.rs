@@ -55,6 +55,8 @@ pub(super) struct Change<'v, 'a> {
     pub(super) row: &'v Cell<&'a [HashedKey<'a>]>,
     pub(super) trash: &'v mut Option<(usize, MutexGuard<'a, ()>)>,
     pub(super) trash_list: usize,
+    /// The view compresses strings as it writes them.
+    pub(super) compresses: bool,
 }
 
 impl<'a> Change<'_, 'a> {

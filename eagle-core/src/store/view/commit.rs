@@ -91,7 +91,7 @@ impl<'a> View<'a> {
     pub fn renew(&mut self, locks: Locks<'a>) {
         assert!(!self.locks.any(), "the view has ended");
         if let Some(state) = &mut self.state {
-            state.later = false;
+            (state.later, state.expanded_bytes) = (false, 0);
             state.tx.use_reserve(false);
             self.start = Some(state.tx.savepoint());
         }
@@ -101,6 +101,7 @@ impl<'a> View<'a> {
         self.saw_expired.set(false);
         *self.met.get_mut() = None;
         self.row.set(&[]);
+        self.compresses = false;
         (self.known, self.seen, self.stays_closed) = (None, None, false);
     }
 

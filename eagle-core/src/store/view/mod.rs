@@ -75,6 +75,8 @@ pub struct View<'a> {
     pub(super) read_wait_max: Option<Duration>,
     /// Lock-free readers are kept out until the caller drops what the commit returns.
     stays_closed: bool,
+    /// Strings are compressed as they are written, whatever the keyspace says.
+    compresses: bool,
     /// Collects the slots read, if all reads must be of one instant.
     pub(super) seen: Option<&'a ReadSet>,
 }
@@ -121,6 +123,7 @@ impl<'a> View<'a> {
             row: Cell::new(&[]),
             read_wait_max,
             stays_closed: false,
+            compresses: false,
             seen: None,
         }
     }
@@ -385,6 +388,7 @@ impl<'a> View<'a> {
             row: &self.row,
             trash: &mut self.trash,
             trash_list: self.trash_list,
+            compresses: self.compresses,
         });
         if result.is_err() {
             self.undo_to(&savepoint, &notes_mark);
@@ -399,6 +403,20 @@ impl<'a> View<'a> {
             change.writer.state.tx.use_reserve(frees);
             Ok(())
         });
+    }
+
+    /// Says whether the strings that this view writes from now on are compressed at once, if they shrink. It trains no dictionary.
+    #[doc(hidden)]
+    #[inline]
+    pub fn compress_strings(&mut self, compresses: bool) {
+        self.compresses = compresses;
+    }
+
+    /// The bytes of the compressed strings that this transaction has expanded to change them.
+    #[doc(hidden)]
+    #[inline]
+    pub fn expanded_bytes(&self) -> u64 {
+        self.state.as_ref().map_or(0, |state| state.expanded_bytes)
     }
 
     /// Ends the previous change, so that the next one can be undone by itself.

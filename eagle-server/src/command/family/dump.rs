@@ -256,9 +256,12 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let ttl = crate::command::request::args::parse_integer(ttl)?;
     let ttl =
         u64::try_from(ttl).map_err(|_| CommandError::new("ERR Invalid TTL value, must be >= 0"))?;
-    cx.node.note_restore(cx.now_ms);
     foreign_keys::note_transfer(cx.node, key, cx.now_ms);
-    if cx.may_block && payload.len() >= bulk::PAYLOAD_BYTES_MIN {
+    let is_long = payload.len() >= bulk::PAYLOAD_BYTES_MIN;
+    if cx.may_block
+        && (is_long
+            || cx.origin().may_wait() && cx.node.restore_needs_training(payload.len() as u64))
+    {
         return Ok(restore_later(cx, args.argv(), options, ttl));
     }
     let value = read(cx.node, payload, cx.origin().has_run_before())?;
@@ -273,7 +276,10 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return cx.reply_ok();
     }
     let old = type_at(&cx.view, db, key);
-    value.store(&mut cx.view, db, key, expiry)?;
+    cx.view.compress_strings(cx.node.compresses_restored());
+    let stored = value.store(&mut cx.view, db, key, expiry);
+    cx.view.compress_strings(false);
+    stored?;
     // A module value does replace the key by a new one, which the view reports by itself.
     if old.is_some() && !matches!(value, AnyValue::Module(_)) {
         // In Redis, the key was deleted and created again.
@@ -450,6 +456,10 @@ impl Restoration {
             Ok(value) => value,
             Err(error) => return error.into(),
         };
+        let compresses = node.compresses_restored();
+        if compresses {
+            node.train_dictionary();
+        }
         let slots = [key_slot(&self.words[1])];
         bulk::change(
             node,
@@ -457,6 +467,7 @@ impl Restoration {
             &slots,
             &self.author,
             |view, stream, notices| {
+                view.compress_strings(compresses);
                 self.store(node, view, stream, notices, &value)?;
                 Ok(b"+OK\r\n")
             },

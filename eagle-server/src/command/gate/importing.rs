@@ -83,7 +83,6 @@ fn admit(
         }
         inbound.is_ready = true;
     }
-    thread.node.note_restore(crate::node::unix_ms());
     let Lookup::Found(entry) = table().lookup(argv) else {
         let name = &argv[0][..argv[0].len().min(64)];
         return Err(format!(

@@ -14,7 +14,7 @@ use crate::command::request::spec::{Flags, Traits};
 use crate::command::request::table::Entry;
 use crate::command::service::follow;
 use crate::command::service::pool_file;
-use crate::session::CachingFlags;
+use crate::session::{CachingFlags, Origin};
 use eagle_base::clock::Moment;
 use eagle_core::pmem::{try_reading, try_undamaged};
 use eagle_core::resp::Mark;
@@ -157,9 +157,17 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow
     if is_observed {
         cx.observe_start(request, is_again);
     }
+    match cx.origin() {
+        Origin::Client | Origin::File => {}
+        Origin::Primary => cx.view.compress_strings(cx.node.compresses_replicated()),
+        Origin::Import => cx.view.compress_strings(cx.node.compresses_restored()),
+    }
     let mut outcome = call_handler(cx, request);
     if is_pool_full(&outcome) {
         outcome = try_with_reserve(cx, request, &before);
+    }
+    if matches!(start, Start::Within(_)) && cx.view.expanded_bytes() > 0 {
+        outcome = outcome.and_then(|flow| charge_expansions(cx).map(|()| flow));
     }
     if cx.view.saw_expired() || cx.view.has_met() {
         cx.node.expiry_clock.note(cx.now_ms);
@@ -225,6 +233,20 @@ fn call_within_budget(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
         }
         Err(cx.abort(budget::refusal(exceeded)))
     })
+}
+
+/// The strings that a transaction or script has expanded count as the memory of one command. Nothing is evicted before it ends.
+#[cold]
+fn charge_expansions(cx: &mut Context<'_>) -> Result<(), CommandError> {
+    if !cx.may_abort() {
+        return Ok(());
+    }
+    let (limits, bytes) = (
+        budget::limits(cx.thread, &cx.config),
+        cx.view.expanded_bytes(),
+    );
+    eagle_budget::run(limits, || eagle_budget::need(bytes as usize))
+        .map_err(|exceeded| cx.abort(budget::refusal(exceeded)))
 }
 
 #[inline(always)]

@@ -54,10 +54,11 @@ impl Change<'_, '_> {
     #[inline(never)]
     pub(super) fn compressed_at_once(&self, plain: &[u8], form: StringForm) -> Option<Vec<u8>> {
         let (keyspace, reader) = (self.keyspace, self.writer.reader());
-        if form != StringForm::Auto && keyspace.compression.is(AtOnce::Shrinking) {
+        let is = |at_once| keyspace.compression.is(at_once);
+        if form != StringForm::Auto && is(AtOnce::Shrinking) && !self.compresses {
             return None;
         }
-        if !keyspace.compression.is(AtOnce::Shrinking)
+        if (is(AtOnce::Loaded) || is(AtOnce::All))
             && !self.writer.state.has_dictionary_words
             && let Some(trained) = keyspace.train()
         {

@@ -49,6 +49,7 @@ impl Change<'_, '_> {
             StringShape::Text(text) => text.as_bytes(&mut digits),
             StringShape::Compressed(string) => {
                 plain = self.keyspace.expand(&reader, string);
+                self.writer.state.expanded_bytes += plain.len() as u64;
                 &plain
             }
         };

@@ -94,7 +94,8 @@ impl Change<'_, '_> {
             StringForm::Auto | StringForm::Plain | StringForm::Raw => Encoding::Raw,
         };
         let stored;
-        let (encoding, value) = if !self.keyspace.compression.is(AtOnce::Nothing)
+        let (encoding, value) = if (self.compresses
+            || !self.keyspace.compression.is(AtOnce::Nothing))
             && let Some(compressed) = self.compressed_at_once(value, form)
         {
             stored = compressed;
