@@ -68,6 +68,30 @@ fn the_timeline_survives_kill_9_and_a_restart_and_does_not_grow() {
 }
 
 #[test]
+fn an_idle_server_writes_its_points_only_with_the_next_mark() {
+    let mut watched = Watched::start(Launch::eagledb().option("preset", "cache"));
+    let (port, file) = (
+        watched.port(),
+        watched.server.dir().join("eagle.pool.timeline"),
+    );
+    let points = || {
+        let timeline = document(port, "/timeline.json?span=900");
+        timeline["points"].as_array().unwrap().len()
+    };
+    wait_mark(port, "Started");
+    wait_until("two points that change no file", LONG, || {
+        let (before, content) = (points(), std::fs::read(&file).unwrap());
+        wait_until("two more points", LONG, || points() >= before + 2);
+        std::fs::read(&file).unwrap() == content
+    });
+    let before = points();
+    assert!(watched.server.stop().success());
+    watched.server.start();
+    wait_mark(port, "Shut down");
+    assert!(points() >= before);
+}
+
+#[test]
 fn hot_and_large_keys_are_found_with_their_slots() {
     let watched = Watched::start(Launch::eagledb());
     let (port, mut client) = (watched.port(), watched.server.client());

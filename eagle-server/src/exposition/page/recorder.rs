@@ -9,7 +9,8 @@ use crate::node::Node;
 use eagle_base::clock::unix_ms;
 use eagle_core::pmem::try_reading;
 use eagle_metrics::health::Level;
-use eagle_metrics::timeline::{Change, SAMPLE_S, TimelineFile, Tone};
+use eagle_metrics::timeline::{Figures, SAMPLE_S, TimelineFile, Tone, names};
+use std::collections::BTreeMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
@@ -17,12 +18,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const TICK: Duration = Duration::from_millis(100);
 
 /// For how long after a request of the page keys are still ranked.
 const VIEWED_S: u64 = 60;
+
+/// A server with fewer commands a second is idle: probes, monitoring and replicas send some too.
+const BUSY_COMMANDS_PER_S: f32 = 10.0;
+
+/// How long the points of an idle server stay out of the file. After any change, the kernel may write the whole file to the disk.
+const IDLE_WRITE_PERIOD: Duration = Duration::from_secs(3600);
 
 pub(in crate::exposition) struct Recorder {
     /// Nothing is sent. The thread ends when this is dropped.
@@ -92,7 +99,11 @@ fn run(records: &Records, ended: &Receiver<()>) {
         if now_s / SAMPLE_S != before_s / SAMPLE_S {
             let latest = meter.read(&node, std::mem::replace(&mut worst, Level::Ok));
             let changes = records.timeline.lock().add(now_s, &latest.figures);
-            changes.iter().for_each(|change| keeper.store(change));
+            keeper.unwritten.extend(changes);
+            let is_idle = commands_per_s(&latest.figures) < BUSY_COMMANDS_PER_S;
+            if !is_idle || keeper.written_at.elapsed() >= IDLE_WRITE_PERIOD {
+                keeper.write();
+            }
             *records.latest.lock() = latest;
         }
         before_s = now_s;
@@ -100,10 +111,18 @@ fn run(records: &Records, ended: &Receiver<()>) {
     keeper.mark(Tone::Note, "Shut down");
 }
 
+fn commands_per_s(figures: &Figures) -> f32 {
+    let place = names().iter().position(|name| *name == "commands");
+    place.map_or(0.0, |place| figures[place])
+}
+
 /// Writes to the timeline and its file. The page works without the file, so a failure is only logged, once.
 struct Keeper<'a> {
     records: &'a Records,
     file: Option<TimelineFile>,
+    /// The records that the file lacks, by their offset.
+    unwritten: BTreeMap<usize, Vec<u8>>,
+    written_at: Instant,
     has_failed: bool,
 }
 
@@ -113,6 +132,8 @@ impl<'a> Keeper<'a> {
         let mut keeper = Keeper {
             records,
             file: None,
+            unwritten: BTreeMap::new(),
+            written_at: Instant::now(),
             has_failed: false,
         };
         let home = node.services().shm_pool.get().map(|shm| shm.home());
@@ -135,13 +156,17 @@ impl<'a> Keeper<'a> {
             .timeline
             .lock()
             .mark(unix_ms() / 1000, tone, text);
-        self.store(&change);
+        self.unwritten.extend([change]);
+        self.write();
         self.records.marks.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn store(&mut self, change: &Change) {
-        if let Some(Err(error)) = self.file.as_ref().map(|file| file.write(change)) {
-            self.fail(&error);
+    fn write(&mut self) {
+        self.written_at = Instant::now();
+        for change in std::mem::take(&mut self.unwritten) {
+            if let Some(Err(error)) = self.file.as_ref().map(|file| file.write(&change)) {
+                self.fail(&error);
+            }
         }
     }
 
