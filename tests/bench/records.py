@@ -30,11 +30,18 @@ def short_random_bytes() -> list[bytes]:
     return [chance.randbytes(chance.randint(100, 300)) for _ in range(20_000)]
 
 
+def equal_random_bytes() -> list[bytes]:
+    """2,000 bytes each."""
+    chance = random.Random(1)
+    return [chance.randbytes(2000) for _ in range(5000)]
+
+
 KINDS: dict[str, Callable[[], list[bytes]]] = {
     "json": crate_versions,
     "text": debian_packages,
     "random": random_bytes,
     "short-random": short_random_bytes,
+    "equal-random": equal_random_bytes,
 }
 
 
