@@ -53,10 +53,13 @@ impl ControlGroup {
 
     /// A group with a limit of memory, as a container has.
     pub fn with_memory(bytes: u64) -> Option<ControlGroup> {
+        ControlGroup::of("memory", |group| group.set_memory(bytes))
+    }
+
+    /// Changes the limit of memory in place. Returns whether the kernel has taken it.
+    pub fn set_memory(&self, bytes: u64) -> bool {
         let limit = &bytes.to_string();
-        ControlGroup::of("memory", |group| {
-            group.set("memory.max", limit) || group.set("memory.limit_in_bytes", limit)
-        })
+        self.set("memory.max", limit) || self.set("memory.limit_in_bytes", limit)
     }
 
     /// That needs root; otherwise the test is skipped with a message.

@@ -103,7 +103,8 @@ storage:
   # network volume would slow the writes down. The pool is copied at each start and stop, for which a pod has 60 seconds.
   sharedMemory: false
 
-# With limits.memory, maxmemory is (limit - 128 MiB) / 1.5.
+# With limits.memory, maxmemory is (limit - 128 MiB) / 1.5. Without it, the preset cache takes requests.memory, or else 1Gi. That preset
+# also fits storage.size by the same rule.
 resources: {}
 nodeSelector: {}
 tolerations: []

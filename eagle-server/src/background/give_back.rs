@@ -1,7 +1,9 @@
 //! Releases free pages of the pool to the operating system. This has its own thread, because a file system may wait for
 //! its disk for each piece, and expiry and eviction must not wait for that. The thread also checks the free space on
-//! that disk, keeps the pool's reserve filled, and unshares blocks that the pool's file shares with a copy.
+//! that disk, keeps the pool's reserve filled, and unshares blocks that the pool's file shares with a copy. It keeps
+//! the size of a cache within its container.
 
+use crate::background::cache_size::Follower;
 use crate::background::pool_disk::Unsharing;
 use crate::node::Node;
 use crate::node::spare_time::SpareTime;
@@ -39,8 +41,12 @@ pub fn run(node: &Node, stop: &AtomicBool) {
     let small_heap = std::sync::Once::new();
     let mut search_due_at = Instant::now();
     let (mut released, mut given_back) = (0, 0);
+    let mut cache_size = Follower::new(node);
     while progress::goes_on(stop) {
         node.rest(PERIOD, false);
+        if let Some(cache_size) = &mut cache_size {
+            cache_size.follow(node);
+        }
         node.keyspace.survey();
         node.keyspace.fill_reserve();
         unsharing.follow(node);

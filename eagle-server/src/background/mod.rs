@@ -1,6 +1,7 @@
 //! Work that no client asks for: periodic tasks, defragmentation, and the care of the pool's memory and disk.
 
 mod activity;
+mod cache_size;
 mod clocks;
 mod compression;
 pub mod cron;

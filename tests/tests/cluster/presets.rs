@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use eagledb_tests::code::sources::files_with_ending;
 use eagledb_tests::damage::reboot;
+use eagledb_tests::disk::Disk;
 use eagledb_tests::failures::{Conditions, Network};
 use eagledb_tests::inputs::input;
 use eagledb_tests::pages::Reader;
@@ -164,6 +165,56 @@ fn a_move_names_the_bus_secret_that_redis_lacks() {
         "{}",
         said.text
     );
+}
+
+#[test]
+fn a_cache_fits_its_disk_and_keeps_its_size_at_a_restart() {
+    let Some(disk) = Disk::mount("64m") else {
+        return;
+    };
+    let file = format!(
+        "preset cache\npool-path {}",
+        disk.path("eagle.pool").display()
+    );
+    let mut server = Launch::eagledb().config_file(&file).start();
+    let mut client = server.client();
+    assert_eq!(number(&mut client, "maxmemory"), (64 << 20) / 3);
+    wait_until("the log to name the choice", LONG, || {
+        server
+            .log()
+            .contains("to 21 MiB, to fit 64 MiB of room on the disk")
+    });
+    let value = Vec::from_iter((0..200_000).map(|_| rand::random::<u8>()));
+    for key in 0..400 {
+        client
+            .call(&[b"SET", key.to_string().as_bytes(), &value])
+            .ok();
+    }
+    assert!(rustix::fs::statvfs(disk.dir()).is_ok_and(|disk| disk.f_bavail > disk.f_blocks / 4));
+    must(&mut client, "CONFIG REWRITE");
+    let text = std::fs::read_to_string(server.config_path()).unwrap();
+    assert!(!text.contains("maxmemory "), "{text}");
+    assert!(server.stop().success());
+    server.start();
+    assert!(number(&mut server.client(), "maxmemory") > 20 << 20);
+}
+
+#[test]
+fn a_cache_follows_a_limit_that_changes_in_place() {
+    let Some(group) = ControlGroup::with_memory(512 << 20) else {
+        return;
+    };
+    let launch = Launch::eagledb().option("preset", "cache");
+    let server = group.contain(launch).start();
+    wait_until("the log to name the choice", LONG, || {
+        server.log().contains("to fit 512 MiB of memory")
+    });
+    for (limit, maxmemory) in [(320 << 20, 128 << 20), (1 << 30, 256 << 20)] {
+        assert!(group.set_memory(limit));
+        wait_until("maxmemory to follow", LONG, || {
+            number(&mut server.client(), "maxmemory") == maxmemory
+        });
+    }
 }
 
 #[test]

@@ -33,14 +33,24 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- join " " .Values.extraArgs | regexFind "--(requirepass|aclfile|user default|port|tls-cluster|cluster-announce-hostname|rename-command) " -}}
 {{- end -}}
 
-{{/* In bytes. It is empty without a memory limit, or if extraArgs set it. */}}
+{{/* The maxmemory that fits a quantity of memory or disk, such as 2Gi. */}}
+{{- define "eagledb.within" -}}
+{{- $units := dict "" 1 "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
+{{- $unit := toString . | regexFind "[A-Za-z]*$" -}}
+{{- $bytes := mulf (toString . | trimSuffix $unit) (get $units $unit | required (print . " has an unknown unit")) | int64 -}}
+{{- div (max (sub $bytes 134217728 | mul 2) $bytes) 3 -}}
+{{- end -}}
+
+{{/* In bytes. It is empty without a memory limit, or if extraArgs set it. The preset cache always gets one: it would take the node. */}}
 {{- define "eagledb.maxmemory" -}}
 {{- $limit := ((.Values.resources).limits).memory -}}
-{{- if and $limit (not (join " " .Values.extraArgs | contains "--maxmemory ")) -}}
-{{- $units := dict "" 1 "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
-{{- $unit := toString $limit | regexFind "[A-Za-z]*$" -}}
-{{- $bytes := mulf (toString $limit | trimSuffix $unit) (get $units $unit | required "the memory limit has an unknown unit") | int64 -}}
-{{- div (max (sub $bytes 134217728 | mul 2) $bytes) 3 -}}
+{{- if not (join " " .Values.extraArgs | contains "--maxmemory ") -}}
+{{- if eq "cache" (toString .Values.preset) -}}
+{{- $memory := $limit | default ((.Values.resources).requests).memory | default "1Gi" -}}
+{{- min (include "eagledb.within" $memory) (include "eagledb.within" .Values.storage.size) -}}
+{{- else if $limit -}}
+{{- include "eagledb.within" $limit -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}
 

@@ -7,6 +7,8 @@ struct Version {
     /// The mount directory, relative to the cgroup root.
     mount: &'static str,
     limits: &'static [&'static str],
+    /// The line of `memory.stat` with the least limit of all ancestors, which a container cannot see otherwise.
+    inherited_limit: Option<&'static str>,
     /// The lines of `memory.stat` for memory that counts toward the limit and, unlike the page cache, cannot be
     /// reclaimed.
     held: &'static [&'static str],
@@ -17,6 +19,7 @@ struct Version {
 const FIRST: Version = Version {
     mount: "memory",
     limits: &["memory.limit_in_bytes"],
+    inherited_limit: Some("hierarchical_memory_limit"),
     held: &["total_rss", "total_shmem"],
     held_by_kernel: Some("memory.kmem.usage_in_bytes"),
 };
@@ -24,6 +27,7 @@ const FIRST: Version = Version {
 const SECOND: Version = Version {
     mount: "",
     limits: &["memory.max", "memory.high"],
+    inherited_limit: None,
     held: &["anon", "shmem", "kernel", "sock"],
     held_by_kernel: None,
 };
@@ -77,7 +81,16 @@ fn limit_of(folder: &Path, version: &Version) -> Option<u64> {
         .limits
         .iter()
         .filter_map(|name| number_in(&folder.join(name)));
-    limits.min().filter(|limit| *limit < LIMIT_MAX)
+    let inherited = version.inherited_limit.and_then(|name| {
+        number_behind(
+            &std::fs::read_to_string(folder.join("memory.stat")).ok()?,
+            name,
+        )
+    });
+    limits
+        .chain(inherited)
+        .min()
+        .filter(|limit| *limit < LIMIT_MAX)
 }
 
 fn left_in(folder: &Path, version: &Version) -> Option<u64> {
@@ -148,5 +161,17 @@ mod tests {
         };
         assert_eq!(available(membership, &files("1000\n")), Some(893));
         assert_eq!(available(membership, &files("9223372036854771712\n")), None);
+    }
+
+    #[test]
+    fn the_limit_of_a_hidden_parent_counts() {
+        let files = [
+            ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            (
+                "memory/memory.stat",
+                "hierarchical_memory_limit 1000\ntotal_rss 100\n",
+            ),
+        ];
+        assert_eq!(available("4:memory:/ecs/task/1\n", &files), Some(900));
     }
 }

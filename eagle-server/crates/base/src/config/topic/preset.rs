@@ -2,8 +2,8 @@
 //!
 //! The values here are part of the released interface. Nodes of different releases must also derive the same bus secret.
 
-use crate::cgroup;
 use crate::config::Settings;
+use crate::config::cache_size::CacheSize;
 use crate::config::directive::topic;
 use crate::config::kind::{OneOf, Secret, choices};
 use sha2::{Digest, Sha256};
@@ -50,7 +50,10 @@ impl Settings {
                 self.take(&[("maxmemory-policy", "allkeys-density")], is_unset);
                 self.take(&[("string-compression", "yes")], is_unset);
                 self.take(
-                    &[("maxmemory", &cache_bytes(memory_bytes()).to_string())],
+                    &[(
+                        "maxmemory",
+                        &CacheSize::of(&given.config).maxmemory.to_string(),
+                    )],
                     is_unset,
                 );
                 let log_bytes = cache_log_bytes(given.config.memory.maxmemory);
@@ -81,19 +84,6 @@ impl Settings {
             self.take(&[("cluster-sharing", "yes")], is_unset);
         }
     }
-}
-
-/// The memory of the container, or else of the machine.
-fn memory_bytes() -> u64 {
-    let system = rustix::system::sysinfo();
-    let machine = system.totalram * u64::from(system.mem_unit);
-    cgroup::limit_bytes().map_or(machine, |limit| limit.min(machine))
-}
-
-/// The `maxmemory` that fits so much memory, by the rule of `docs/memory.md` that allows for indexes.
-fn cache_bytes(memory_bytes: u64) -> u64 {
-    const BESIDES_BYTES: u64 = 128 << 20;
-    (2 * memory_bytes.saturating_sub(BESIDES_BYTES)).max(memory_bytes) / 3
 }
 
 /// The backlog of a cache. The usual size would be a large share of a small cache, whose full synchronisation costs little.

@@ -1,0 +1,92 @@
+//! The `maxmemory` of `preset cache`: it fits the memory, and the file systems that hold the pool.
+
+use super::Config;
+use super::topic::{POOL_NAME, pool_beside};
+use crate::cgroup;
+use parking_lot::Mutex;
+use rustix::fs::{Access, access, statvfs};
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// The size on a full disk. 0 would mean no limit.
+const MAXMEMORY_MIN: u64 = 4 << 20;
+
+/// The size of a cache, and the resource that limits it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CacheSize {
+    pub maxmemory: u64,
+    /// The resource, in words for a sentence.
+    pub resource: &'static str,
+    pub resource_bytes: u64,
+}
+
+impl CacheSize {
+    /// The size at the first call for this pool, or less if the memory has been lowered since.
+    ///
+    /// The disk is measured only once. Its room changes all the time, and CONFIG REWRITE must recognise the default.
+    pub fn of(config: &Config) -> CacheSize {
+        static FIRST: Mutex<BTreeMap<PathBuf, CacheSize>> = Mutex::new(BTreeMap::new());
+        let memory = CacheSize::within("memory", memory_bytes());
+        let shared_name = config.pool.pool_path.strip_prefix("shm:");
+        let name = match shared_name.unwrap_or(&config.pool.pool_path) {
+            // At the start, the default does not follow `dbfilename` yet.
+            name if name == POOL_NAME => pool_beside(&config.persistence.dbfilename),
+            name => name.to_owned(),
+        };
+        let pool = Path::new(&config.process.dir).join(&name);
+        let measure = || {
+            let disk = room_for(&pool).filter(|_| !name.is_empty());
+            // The pool may be there already, so the free bytes say nothing.
+            let shared = shared_name.and_then(|_| statvfs("/dev/shm").ok());
+            let shared = shared.map(|system| system.f_blocks.saturating_mul(system.f_frsize));
+            let sizes = [
+                disk.map(|bytes| CacheSize::within("room on the disk", bytes)),
+                (shared.filter(|bytes| *bytes != 0))
+                    .map(|bytes| CacheSize::within("/dev/shm", bytes)),
+            ];
+            sizes.into_iter().flatten().fold(memory, CacheSize::least)
+        };
+        let first = *FIRST.lock().entry(pool.clone()).or_insert_with(measure);
+        first.least(memory)
+    }
+
+    /// By the rule of `docs/memory.md` that allows for indexes. On a disk, the rest is for gaps, the backlog and the other files.
+    fn within(resource: &'static str, bytes: u64) -> CacheSize {
+        const BESIDES_BYTES: u64 = 128 << 20;
+        let thrice = bytes
+            .saturating_sub(BESIDES_BYTES)
+            .saturating_mul(2)
+            .max(bytes);
+        CacheSize {
+            maxmemory: MAXMEMORY_MIN.max(thrice / 3),
+            resource,
+            resource_bytes: bytes,
+        }
+    }
+
+    fn least(self, other: CacheSize) -> CacheSize {
+        std::cmp::min_by_key(self, other, |size| size.maxmemory)
+    }
+}
+
+/// The memory of the container, or else of the machine.
+fn memory_bytes() -> u64 {
+    let system = rustix::system::sysinfo();
+    let machine = system.totalram * u64::from(system.mem_unit);
+    cgroup::limit_bytes().map_or(machine, |limit| limit.min(machine))
+}
+
+/// The free bytes of a pool's disk, plus those that the pool has. `None` if no pool can be there, or the file system does not tell.
+fn room_for(pool: &Path) -> Option<u64> {
+    const BLOCK_BYTES: u64 = 512;
+    let (place, own_bytes) = match pool.metadata() {
+        Ok(file) => (pool, file.blocks() * BLOCK_BYTES),
+        Err(_) => (pool.parent()?, 0),
+    };
+    access(place, Access::WRITE_OK).ok()?;
+    let disk = statvfs(place).ok().filter(|disk| disk.f_blocks != 0)?;
+    let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
+    Some(free_bytes.saturating_add(own_bytes))
+}
