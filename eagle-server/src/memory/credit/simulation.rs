@@ -3,8 +3,7 @@
 use super::{Credit, Evictable};
 use crate::memory::density::{SAMPLES_FACTOR, ghost_bytes};
 use crate::memory::eviction::Candidates;
-use eagle_core::pmem::PoolOptions;
-use eagle_core::store::Keyspace;
+use eagle_core::store::{Keyspace, PoolOptions};
 use eagledb_tests::cache_loads::{Access, Load, Lru};
 use rand::rngs::StdRng;
 use rand::{Rng, RngExt, SeedableRng};
