@@ -1,4 +1,4 @@
-//! The upkeep of the [density policies](eagle_core::store::Density): their tick, and the memory of their ghosts.
+//! The upkeep of the [density policies](eagle_core::store::Density): their tick, and the memory of their ghosts and of clients.
 
 use eagle_core::pmem::try_undamaged;
 use eagle_core::store::{Access, Among, DATABASES_MAX, Density, Keyspace};
@@ -22,6 +22,24 @@ const GROWTH_TICKS_MAX: u64 = 4;
 /// The memory for the ghosts of a full cache.
 pub(super) fn ghost_bytes(keys: u64, maxmemory: u64) -> u64 {
     (GHOST_BYTES_PER_KEY * keys).min(maxmemory / GHOST_SHARE)
+}
+
+/// The bytes of client buffers for which no key is evicted. Slow readers of large replies would otherwise empty a small cache.
+///
+/// The first sixteenth of `maxmemory` counts, and so does all beyond the room that the container of `preset cache` has to spare.
+pub(crate) fn uncounted_client_bytes(
+    keyspace: &Keyspace,
+    client_bytes: u64,
+    maxmemory: u64,
+) -> u64 {
+    const COUNTED_SHARE: u64 = 16;
+    const SPARE_SHARE: u64 = 4;
+    const SPARE_BYTES: u64 = 64 << 20;
+    if !keyspace.density().is_on() {
+        return 0;
+    }
+    let spare = maxmemory.min(maxmemory / SPARE_SHARE + SPARE_BYTES);
+    spare.min(client_bytes.saturating_sub(maxmemory / COUNTED_SHARE))
 }
 
 /// The keys of all databases.

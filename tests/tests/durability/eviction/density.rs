@@ -1,5 +1,7 @@
 //! The density policies: uses per byte, which age with evictions.
 
+use std::io::Write;
+use std::net::TcpStream;
 use std::ops::Range;
 
 use eagledb_tests::replicas::LONG;
@@ -47,6 +49,37 @@ fn popular_keys_outlast_scans_and_go_when_they_stay_unused() {
     assert!(hits > 120, "{hits}");
     each(&mut client, "SET", "last", 0..4000, &[&value]);
     assert!(each(&mut client, "EXISTS", "popular", 0..200, &[]) < 10);
+}
+
+#[test]
+fn slow_readers_of_large_replies_evict_few_keys() {
+    let launch = Launch::eagledb().option("preset", "cache");
+    let server = launch
+        .option("maxmemory", "32mb")
+        .option("string-compression", "no")
+        .start();
+    let client = &mut server.client();
+    each(client, "SET", "page", 0..350, &[&"v".repeat(100_000)]);
+    let before = client.call(&["DBSIZE"]).int();
+    let pages = Vec::from_iter((300..350).map(|page| format!("page:{page}")));
+    let request = format!("MGET {}\r\n", pages.join(" ")).repeat(4);
+    let mut readers = Vec::new();
+    while figure(client, "memory", "mem_clients_normal") < 16 << 20 {
+        let held = figure(client, "memory", "mem_clients_normal");
+        let mut reader = TcpStream::connect(server.address()).unwrap();
+        reader.write_all(request.as_bytes()).unwrap();
+        readers.push(reader);
+        wait_until("a reply to be held", LONG, || {
+            figure(client, "memory", "mem_clients_normal") > held + (1 << 20)
+        });
+    }
+    wait_until("eviction to end", LONG, || {
+        client.call(&["SET", "k", "v"]).ok();
+        let uncounted = figure(client, "memory", "mem_not_counted_for_evict");
+        figure(client, "memory", "used_memory") <= (33 << 20) + uncounted
+    });
+    let after = client.call(&["DBSIZE"]).int();
+    assert!(after >= before - before / 10, "{after} of {before}");
 }
 
 #[test]

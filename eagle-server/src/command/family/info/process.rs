@@ -2,6 +2,7 @@
 
 use crate::command::notify::clock::lru_clock;
 use crate::command::request::context::Context;
+use crate::memory::density::uncounted_client_bytes;
 use crate::session::Census;
 use eagle_base::config::topic::Supervision;
 use eagle_base::config::{Choice, Differences};
@@ -241,10 +242,12 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     let kept = (ring.head - ring.floor.min(ring.head)).min(ring.kept_bytes);
     let replicas = cx.node.replicas.all();
     let held: u64 = replicas.iter().map(|replica| replica.held_bytes()).sum();
+    let (counted, maxmemory) = (cx.node.clients.counted_memory(), cx.config.memory.maxmemory);
+    let for_clients = uncounted_client_bytes(&cx.node.keyspace, counted, maxmemory);
     report.integers(&[
         (
             "mem_not_counted_for_evict",
-            cx.node.indexes().memory.uncounted_bytes() + for_replicas,
+            cx.node.indexes().memory.uncounted_bytes() + for_replicas + for_clients,
         ),
         ("mem_replication_backlog", kept),
         ("mem_total_replication_buffers", kept + held),
