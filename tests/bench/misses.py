@@ -116,6 +116,7 @@ def main() -> None:
     parser.add_argument("--values", nargs="+", choices=records.KINDS, default=list(records.KINDS))
     parser.add_argument("--equal", choices=["resident", "maxmemory"], default="resident")
     parser.add_argument("--maxmemory", type=lambda text: int(text) << 20, default="64", help="MiB")
+    parser.add_argument("--peer-extra", type=lambda text: int(text) << 20, default="0", help="MiB more for the peers, which use 1 when empty")
     parser.add_argument("--requests", type=int, default=200_000, help="of each trace, at most")
     parser.add_argument("--seconds", type=float, default=180, help="of a replay, at least")
     options = parser.parse_args()
@@ -129,7 +130,8 @@ def main() -> None:
         for kind in options.values:
             replay, limit = Replay(options.traces / f"{trace}.trace.xz", kind, options), options.maxmemory
             ours = Cache("eagledb", [options.binary, "--preset", "cache"], "allkeys-density", limit)
-            caches = [ours, *(Cache(name, [others[name]], f"allkeys-{policy}", limit) for name in others for policy in ("lru", "lfu"))]
+            theirs = limit + options.peer_extra
+            caches = [ours, *(Cache(name, [others[name]], f"allkeys-{policy}", theirs) for name in others for policy in ("lru", "lfu"))]
             replay.run(caches, ours if options.equal == "resident" else None)
             replay.report(f"{trace} | {kind} | {options.equal}", caches, ours)
 
