@@ -146,6 +146,8 @@ impl Load {
         };
         let (large, small_keys) = (cache_bytes / 100, (cache_bytes / SMALL_BYTES) as usize);
         let drawn = |random: &mut StdRng| drawn_bytes(random, large);
+        // The cache is full from the start.
+        script.litter(1200, SMALL_BYTES);
         match self {
             Load::Popular | Load::Scans => {
                 let keys = script.new_keys(1000, drawn);
@@ -157,10 +159,7 @@ impl Load {
                     }
                 }
             }
-            Load::Sessions => {
-                script.litter(1200, SMALL_BYTES);
-                script.sessions(|script| script.litter(28, SMALL_BYTES));
-            }
+            Load::Sessions => script.sessions(|script| script.litter(28, SMALL_BYTES)),
             Load::SessionsAmidPopular => {
                 let keys = script.new_keys(1000, |_| SMALL_BYTES);
                 script.popular(&keys, 4 * small_keys);
@@ -185,7 +184,7 @@ impl Load {
                 script.accesses.extend(pages.repeat(4));
             }
             Load::SmallAfterLarge => {
-                script.litter(1500, large);
+                script.litter(2500, large);
                 for _ in 0..10 {
                     let keys = script.new_keys(4, |_| SMALL_BYTES);
                     script.accesses.extend(&keys);

@@ -9,6 +9,7 @@
 #[cfg(test)]
 mod simulation;
 
+use super::density::ghost_bytes;
 use eagle_core::store::Density;
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -25,6 +26,12 @@ const LATE_RETURN_CREDIT: f64 = 0.5;
 
 /// A victim within the horizon costs this at once, because its return would be known too late.
 const EARLY_VICTIM_COST: f64 = 1.0 / 32.0;
+
+/// A credit counts only above this, and above two returns: now and then a new key matches the ghost of another.
+const NOISE_PER_KEY: f64 = 1.0 / 4096.0;
+
+/// A small cache may be full before the keyspace thread has given it ghosts. Then eviction does, with at most so many bytes.
+const FIRST_GHOST_BYTES_MAX: u64 = 1 << 20;
 
 /// The account of a node.
 pub(crate) struct Credit {
@@ -107,6 +114,10 @@ impl Credit {
         let mut books = self.books.try_lock();
         if let Some(books) = books.as_mut().filter(|books| books.tick != density.tick()) {
             self.settle(books, density, evictable.keys);
+            if density.ghost_count() == 0 {
+                let bytes = ghost_bytes(evictable.keys, evictable.data_bytes);
+                density.size_ghosts(bytes.min(FIRST_GHOST_BYTES_MAX));
+            }
         }
         Round {
             credit: self,
@@ -151,8 +162,8 @@ impl Credit {
             true => books.credit * CREDIT_FADING.powi(passed.into()),
             false => books.credit.max(-(keys as f64)),
         };
-        self.is_positive
-            .store(books.credit > EARLY_VICTIM_COST, Relaxed);
+        let noise = keys_per_ghost.max(keys as f64 * NOISE_PER_KEY);
+        self.is_positive.store(books.credit > noise, Relaxed);
     }
 
     fn victim_bytes(&self, tick: u16, age: usize) -> &AtomicU64 {
