@@ -2,6 +2,7 @@
 
 mod activity;
 mod attempts;
+mod cache_size;
 mod clocks;
 mod compression;
 pub mod cron;

@@ -53,7 +53,8 @@ pub(crate) struct Services {
     pub leftovers: Mutex<Vec<(PathBuf, u64)>>,
     /// The unclean pool that is deleted when its room is needed.
     pub deletable_pool: Mutex<Option<PathBuf>>,
-    pub restored_at_ms: AtomicU64,
+    pub compression: super::compression::InlineCompression,
+    pub density_credit: crate::memory::credit::Credit,
     pub migrated_at_ms: AtomicU64,
     pub foreign_keys: Mutex<ForeignKeys>,
     /// The slots that their recorded owner does not claim.
