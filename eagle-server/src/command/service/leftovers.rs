@@ -47,13 +47,11 @@ pub(super) fn stored_bytes(path: &Path) -> u64 {
 pub(crate) fn find(config: &Config, home: Option<&Path>) -> Vec<(PathBuf, u64)> {
     let place = AofPlace::of(config);
     let pools = home.map(|home| beside(home, &["unclean", "damaged", "replaced"]));
-    let is_kept_copy = |name: &str| name.starts_with("kept-") && name.ends_with(".rdb");
     let paths = [
         pools.unwrap_or_default(),
         beside(place.folder(), &["unused"]),
-        beside(&saving::file(config), &["unused"]),
+        beside(&saving::file(config), &["unused", "kept"]),
         files_in(place.folder(), |name| name.contains(".behind-")),
-        files_in(Path::new(&config.process.dir), is_kept_copy),
     ];
     let sized = paths.into_iter().flatten().map(|path| {
         let bytes = stored_bytes(&path);

@@ -28,7 +28,10 @@ impl Set {
             ("all", []) => Set::All,
             ("repeat", [times, pattern]) => Set::Repeat {
                 times: times.parse().expect("a number of runs"),
-                pattern: Regex::new(pattern).expect("a regular expression"),
+                pattern: Regex::new(pattern).unwrap_or_else(|error| {
+                    eprintln!("The pattern is no regular expression: {error}");
+                    std::process::exit(2)
+                }),
             },
             _ => panic!("no set of tests: {name} {arguments:?}"),
         }
