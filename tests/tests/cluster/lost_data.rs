@@ -203,7 +203,7 @@ pub fn wait_logged(node: &Server, line: &str) {
     wait_until(line, LONG, || node.log().contains(line));
 }
 
-fn claims_fsynced_files(node: &Server) -> bool {
+pub fn claims_fsynced_files(node: &Server) -> bool {
     let file = std::fs::read_to_string(node.dir().join("nodes.conf")).unwrap();
     let standing = file
         .split_once(" standing ")

@@ -2,7 +2,7 @@
 
 use crate::kept_copies::{health, kept};
 use crate::lossless::{served, state};
-use crate::lost_data::{last_file, served_by_any};
+use crate::lost_data::{claims_fsynced_files, last_file, served_by_any};
 use eagledb_tests::damage::reboot;
 use eagledb_tests::preset::Preset;
 use eagledb_tests::replicas::LONG;
@@ -208,6 +208,23 @@ fn a_primary_that_was_cut_off_after_restarts_keeps_no_copy() {
     served(&site.nodes[1], &["SET", "bar", "successor"]);
     site.nodes[0].signal(Signal::CONT);
     site.assert_returns_with("successor");
+}
+
+#[test]
+fn a_replica_with_fsynced_files_does_not_wait_long_for_the_primary_that_it_replaces() {
+    let mut site = Site::form(launch_for(1).0, 3, 1);
+    site.write("fsynced");
+    wait_until("the claim", LONG, || claims_fsynced_files(&site.nodes[1]));
+    site.nodes[..2]
+        .iter()
+        .for_each(|it| it.signal(Signal::STOP));
+    site.nodes[..2]
+        .iter_mut()
+        .for_each(|it| cut_power(it, None));
+    // Four of these timeouts are longer than this test waits. The other nodes report the failure.
+    site.nodes[1].set_option("cluster-node-timeout", "20000");
+    site.nodes[1].start();
+    assert_eq!(served(&site.nodes[1], &["GET", "bar"]).text(), "fsynced");
 }
 
 #[derive(Clone, Copy, Debug)]

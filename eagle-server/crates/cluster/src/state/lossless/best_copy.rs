@@ -70,7 +70,7 @@ impl ClusterState {
     }
 
     fn begin_comparison(&mut self, lost_at: Position) {
-        let nodes = self.other_copies().map(|key| self.node(key));
+        let nodes = self.nodes.values();
         let failed = BTreeSet::from_iter(nodes.filter(|it| it.is_failed()).map(|it| it.id));
         let (replicas, began_tick) = (self.replica_ids(), self.ticks);
         let comparison = &mut self.lossless.comparison;
