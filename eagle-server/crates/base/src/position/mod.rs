@@ -129,7 +129,13 @@ impl Position {
             return Some(true);
         }
         let (own, shared) = self.last_shared(other)?;
-        let causes = self.causes_after(own);
+        let mut causes = self.causes_after(own);
+        // A primary that has restarted may let keys expire before it learns of its successor, and then take over from that node.
+        if causes.iter().all(|cause| *cause == Some(Cause::Restart)) {
+            let mut later = self.terms[own + 1..].iter().map(|(id, _)| Cause::of(id));
+            let next = later.find(|cause| *cause != Some(Cause::Restart));
+            causes.extend(next.filter(|cause| *cause == Some(Cause::Lossless)));
+        }
         let written = other.terms.iter().take(other.last_written() + 1);
         let is_of_one_primary = (written.skip(shared + 1))
             .all(|(id, _)| Cause::of(id).is_some_and(Cause::keeps_primary));

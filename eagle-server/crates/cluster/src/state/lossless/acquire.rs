@@ -329,6 +329,7 @@ impl ClusterState {
                 .is_some_and(|key| self.node(key).serves_slots())
         };
         fit.extend(complete.iter().filter(is_successor));
+        let has_rival = members.iter().any(|id| is_successor(&id));
         let turn = unfit.ticks * TICK_MS / TURN_MS;
         let chosen = fit.get(turn as usize % fit.len().max(1));
         if unfit.ticks == 0 {
@@ -337,6 +338,11 @@ impl ClusterState {
                 self.reason_not_to_serve()
             );
             self.log(LogLevel::Warning, text);
+        }
+        // A member that has missed the record that names it does not stand for election. A primary that was replaced for only some
+        // of its slots would take a new record for the beginning of this node's term.
+        if let Some(id) = chosen.filter(|_| turn > 0 && !has_rival) {
+            self.store_again(*id);
         }
         for id in members {
             let (shard, is_chosen) = (record.shard, chosen == Some(&id));
@@ -378,10 +384,18 @@ impl ClusterState {
             return self.tell(id, &Message::Incomplete);
         }
         // The keepers may lack the record of an earlier attempt.
-        let record = &mut unfit.latest;
-        if !is_outsider && (record.term.primary != Some(my_id) || record.members.is_empty()) {
-            return;
+        let record = &unfit.latest;
+        if is_outsider || record.term.primary == Some(my_id) && !record.members.is_empty() {
+            self.store_again(id);
         }
+    }
+
+    /// Sends the latest record in this node's term to the keepers and to a replica, which it names from now on.
+    fn store_again(&mut self, id: NodeId) {
+        let Phase::Unfit(unfit) = &mut self.lossless.phase else {
+            return;
+        };
+        let record = &mut unfit.latest;
         if record.members.insert(id) || record.term != unfit.term {
             (record.term, record.serial) = (unfit.term, record.serial + 1);
         }

@@ -26,8 +26,9 @@ pub(super) struct Comparison {
     /// Saved: the position at which this node was found to lack writes, until it serves or has replaced its data. Writes that
     /// reach it meanwhile are not guaranteed, and do not make its copy a better one.
     pub lost_at: Option<Position>,
-    /// Saved: this replica has not been linked since it came to its shard, so its data are those of another one.
-    pub has_other_data: bool,
+    /// Saved: the shard whose data this replica has, from a change of its primary until it is linked. The new shard's ID may be
+    /// unknown at that change, and turn out to be the same.
+    pub data_shard: Option<NodeId>,
     /// Saved: the offset at which this primary took over, until all nodes of its shard follow it.
     pub promoted_at: Option<u64>,
     /// Saved if they say that a pool is unreadable.
@@ -150,7 +151,9 @@ impl ClusterState {
     }
 
     pub(super) fn on_compare(&mut self, sender: NodeKey) {
-        self.lossless.comparison.is_asked |= self.me().primary == Some(sender);
+        let comparison = &self.lossless.comparison;
+        let knows_shard = comparison.data_shard.is_none() || self.node(sender).shard_id.is_some();
+        self.lossless.comparison.is_asked |= self.me().primary == Some(sender) && knows_shard;
     }
 
     /// Takes the server's description of this node's copy, and answers the primary if that has asked.
@@ -171,7 +174,10 @@ impl ClusterState {
         if let Some(position) = (comparison.lost_at.as_ref()).filter(|_| !report.is_unreadable()) {
             (report.position, report.is_intact) = (position.clone(), false);
         }
-        match comparison.has_other_data || report.position == Position::default() {
+        let has_other_data = comparison
+            .data_shard
+            .is_some_and(|id| id != self.my_shard());
+        match has_other_data || report.position == Position::default() {
             true => Report::default(),
             false => report,
         }
@@ -327,7 +333,7 @@ impl ClusterState {
             self.end_comparison();
         }
         let is_own = is_linked || self.me().is_primary();
-        if is_own && std::mem::take(&mut self.lossless.comparison.has_other_data) {
+        if is_own && self.lossless.comparison.data_shard.take().is_some() {
             self.save(true);
         }
     }
