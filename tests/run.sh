@@ -154,6 +154,8 @@ run_queue() {
     ! is_wanted redis || redis-tests/run.sh --list "${options[@]}" | sed 's|^|redis\tredis-tests/run.sh --job |' || return
     server_files | sed 's/^/server\t/'
   } >>"$report/jobs"
+  # A repetition does not use the passes.
+  [[ $again == no || $set == repeat ]] || rm -f "$report/passed"
   "$target/debug/runner" "$set" "$lanes" "$report" "$(settings)" "${repetition[@]}" <"$report/jobs"
 }
 
@@ -229,7 +231,8 @@ usage() {
   exit 2
 }
 
-[[ ${1:-} != --again ]] || { rm -f "$report/passed" && shift; }
+again=no
+[[ ${1:-} != --again ]] || { again=yes && shift; }
 set=all
 repetition=()
 phases=("${checks[@]}" build code unit integration redis simulation)
