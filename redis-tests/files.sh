@@ -17,7 +17,12 @@ run_suite() {
     # These tests have patterns, which a cluster refuses.
     [[ $file != unit/sort ]] || tags+=' -cluster:skip'
   fi
-  start_server "$mode"
+  if ! start_server "$mode"; then
+    stop_server
+    echo "the server died or hung at its start. Its log says:" >"$log"
+    { grep -m 1 'Failed listening' "$log.server" || tail -n 1 "$log.server"; } >>"$log"
+    return
+  fi
   (cd "$tree" && TERM=dumb timeout $file_seconds_max ./runtest --host 127.0.0.1 --port "$port" \
     --single "$file" --tags "$tags" --durable --timeout 600 --baseport $((port + 40)) --portcount 20 \
     "${options[@]}" "$@") >"$log" 2>&1 || echo "runtest ended with $?" >>"$log"

@@ -6,7 +6,7 @@ is_forwarding() { [[ $1 == namespace || $1 == proxy || $1 == replica ]]; }
 # is_reference: whether the server under test is a Redis or a Valkey, which has none of EagleDB's own options.
 is_reference() { [[ ${binary##*/} == redis-server* || ${binary##*/} == valkey-server* ]]; }
 
-# start_server MODE: one fresh server per file, so that a crash costs one file only.
+# start_server MODE: one fresh server per file, so that a crash costs one file only. If it fails, the port may be another server's.
 start_server() {
   dir=$(mktemp -d) port=$first_port
   local cluster=no allowed=yes
@@ -25,14 +25,23 @@ start_server() {
     --enable-protected-configs $allowed --enable-debug-command $allowed --enable-module-command $allowed \
     "${server_args[@]}" >"$log.server" 2>&1 &
   server=$!
-  # A minute, as the machine may be busy with the other modes.
-  for _ in {1..1200}; do
-    grep -q 'Ready to accept connections' "$log.server" && break
-    sleep 0.05
-  done
+  await_ready 1 || return
   [[ $cluster == no ]] || redis-cli -p "$port" cluster addslotsrange 0 16383 >/dev/null
   [[ $1 != cluster ]] || await_cluster "$port"
   [[ $1 != service ]] || await_text $((port + 1)) status=ok info sentinel
+}
+
+# await_ready COUNT: fails unless that many servers have started. It waits a minute, as the machine may be busy with the other modes.
+await_ready() {
+  local process
+  for _ in {1..1200}; do
+    (($(grep -c 'Ready to accept connections' "$log.server") < $1)) || return 0
+    for process in $server; do
+      kill -0 "$process" 2>/dev/null || return 1
+    done
+    sleep 0.05
+  done
+  return 1
 }
 
 # await_text PORT TEXT WORD...: repeats a command until its reply has the text.
@@ -59,10 +68,7 @@ start_nodes() {
       --cluster-proxy-timeout 60000 --cluster-node-timeout 60000 "$@" >>"$log.server" 2>&1 &
     server+=" $!"
   done
-  for _ in {1..1200}; do
-    (($(grep -c 'Ready to accept connections' "$log.server") == 2)) && break
-    sleep 0.05
-  done
+  await_ready 2 || return
   {
     # In a namespace, the first node can serve slots too: none of the suite's keys is in these.
     local own=0
