@@ -1,5 +1,13 @@
 # Sourced by run.sh: runs the files of a suite, one at a time, and judges each.
 
+# run_in_tree SECONDS COMMAND...: runs a suite with a time limit. `timeout` makes a process group, which Ctrl-C does not reach by itself.
+run_in_tree() (
+  cd "$tree" || exit
+  TERM=dumb timeout "$@" &
+  trap 'kill -KILL -- $! -$!; exit 130' INT TERM HUP
+  wait $!
+)
+
 # run_suite MODE FILE LOG OPTION...: one run of one file, its output in LOG.
 run_suite() {
   local mode=$1 file=$2 log=$3 options=() tags=-slow
@@ -23,9 +31,9 @@ run_suite() {
     { grep -m 1 'Failed listening' "$log.server" || tail -n 1 "$log.server"; } >>"$log"
     return
   fi
-  (cd "$tree" && TERM=dumb timeout $file_seconds_max ./runtest --host 127.0.0.1 --port "$port" \
+  run_in_tree $file_seconds_max ./runtest --host 127.0.0.1 --port "$port" \
     --single "$file" --tags "$tags" --durable --timeout 600 --baseport $((port + 40)) --portcount 20 \
-    "${options[@]}" "$@") >"$log" 2>&1 || echo "runtest ended with $?" >>"$log"
+    "${options[@]}" "$@" >"$log" 2>&1 || echo "runtest ended with $?" >>"$log"
   stop_server
 }
 
@@ -43,8 +51,8 @@ run_suite_with_own_servers() {
   [[ -z ${dialect_of[$1]-} ]] || options+=(--dont-clean)
   shift 3
   # The suite itself listens on one of the 32 ports before those of its servers.
-  (cd "$tree" && TERM=dumb timeout "$seconds_max" ./runtest --clients 1 --single "$file" --durable --timeout $((seconds_max - 300)) \
-    --baseport $((first_port + 32)) --portcount 68 "${options[@]}" "$@") >"$log" 2>&1 || echo "runtest ended with $?" >>"$log"
+  run_in_tree "$seconds_max" ./runtest --clients 1 --single "$file" --durable --timeout $((seconds_max - 300)) \
+    --baseport $((first_port + 32)) --portcount 68 "${options[@]}" "$@" >"$log" 2>&1 || echo "runtest ended with $?" >>"$log"
   tail -v -n 2000 "$tree"/tests/tmp/server*/std{out,err} >"$log.server" 2>/dev/null || true
   rm -rf "$tree"/tests/tmp/*
 }

@@ -111,6 +111,8 @@ list_jobs() {
 # run_job LANE MODE NAME: a lane has 100 of the run's ports, and a directory for a copy of the suite.
 run_job() {
   local first_port=$((port_base + 100 * $1)) tree=$PWD/.work/lanes/$1 mode=$2 name=$3 line listed seconds server_options
+  # Otherwise Ctrl-C would end only the suite, and the lane would go on.
+  trap '[[ -z ${server:-} ]] || stop_server; exit 130' INT
   line=$(jobs_of "$mode" | awk -v name="$name" '$2 == name')
   [[ -n $line ]] || { echo "FAILED: no list has $name in mode $mode" >>"$results/failures" && return 1; }
   read -r _ _ listed seconds server_options <<<"$line"

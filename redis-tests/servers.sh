@@ -90,5 +90,6 @@ stop_server() {
     kill -9 "$process" 2>/dev/null || echo "the server died" >>"$log"
     wait "$process" 2>/dev/null || true
   done
+  server=
   rm -rf "$dir"
 }

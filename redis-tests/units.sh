@@ -45,8 +45,7 @@ run_units() {
     make_certificates "$tree"
     single+=(--tls)
   fi
-  (cd "$tree" && TERM=dumb timeout $units_seconds_max "./runtest-$suite" "${single[@]}") >"$log" 2>&1 ||
-    echo "the suite ended with $?" >>"$log"
+  run_in_tree $units_seconds_max "./runtest-$suite" "${single[@]}" >"$log" 2>&1 || echo "the suite ended with $?" >>"$log"
   while read -r unit reference; do
     report_unit "$mode" "$unit" "$reference" "$log" || failed=1
   done <<<"$units"
