@@ -171,7 +171,7 @@ measure() {
   local TIMEFORMAT='%0R %0U %0S' idle status=0 result=passed wall user system
   idle=$(idle_ticks)
   echo "== $1"
-  { time "${@:2}" 2>&1 </dev/null | tee "$report/$1.log" || status=$?; } 2>"$report/time"
+  { time "${@:2}" 2>&1 </dev/null 9>&- | tee "$report/$1.log" || status=$?; } 2>"$report/time"
   read -r wall user system <"$report/time"
   case $status in
     0) ;;
@@ -215,6 +215,12 @@ merge_times() {
   awk '!/^#/ { title = $0; sub(/^ *[0-9.]+ +[0-9.]+ +/, "", title); line[title] = $0 } END { for (title in line) print line[title] }' "$@" |
     LC_ALL=C sort -b -k 3 >"$report/merged"
   cp "$report/merged" "$1"
+}
+
+# Runs of one checkout share their reports and ports. `measure` keeps the lock from the jobs, whose processes may outlast the run.
+lock_report() {
+  exec 9>"$report/lock"
+  flock --nonblock 9 || { echo "Waiting for another run in this checkout to end." && flock 9; }
 }
 
 # Jobs of less than two seconds are not listed.
@@ -290,6 +296,7 @@ if [[ ${1:-} == one ]]; then
   exit
 fi
 
+lock_report
 truncate -s 0 "$report"/{jobs,rows,phases,counts,times,notes,failures}
 status=0
 if is_wanted build redis "${!targets_of[@]}"; then
