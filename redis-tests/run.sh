@@ -185,8 +185,12 @@ repeat_timeouts() {
 }
 
 run_all() {
-  local mode failed=0 tries_again=yes
+  local mode name failed=0 tries_again=yes
   prepare
+  if ! command -v "$binary" >/dev/null; then
+    echo "FAILED: $binary is no program. Build it, or name another by EAGLEDB_BIN, such as target/debug/eagledb."
+    return 1
+  fi
   printf '%-18s %-43s %5s %7s %8s %7s\n' mode file ok failed skipped listed
   run_in_lanes $((2 * lane_count)) lists internal tls standalone nodebug service cluster namespace proxy replica "${!version_of[@]}"
   # By themselves: their nodes take each other for failed when the machine is busy. With TLS, the 20 nodes of a run make 380 handshakes
@@ -204,6 +208,10 @@ run_all() {
     echo "FAILED: no list has these files in these modes"
     return 1
   fi
+  for name in "${files[@]}"; do
+    ((failed)) || cut -d ' ' -f 6 "$results/totals" | grep -xF -- "$name" >/dev/null ||
+      { echo "FAILED: $name has not run in these modes" && return 1; }
+  done
   return $failed
 }
 

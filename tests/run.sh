@@ -30,6 +30,7 @@
 #   EAGLEDB_OPENSSL       yes builds TLS and buckets, and runs their tests. no shares the build of `cargo quick`. The default is yes
 #                         for `all`, in a build directory that `all` has used, and with EAGLEDB_BIN
 set -euo pipefail
+fail() { echo "$1" >&2 && exit 1; }
 # Before anything that needs Linux or its version of bash.
 "$(dirname "$0")/setup.sh" --check build
 [[ ${EAGLEDB_BIN:-} != */* ]] || EAGLEDB_BIN=$(realpath "$EAGLEDB_BIN")
@@ -39,6 +40,7 @@ target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
 report=$target/tests
 # redis-tests/run.sh has ports for this many jobs.
 lanes_max=20
+[[ ${EAGLEDB_TEST_THREADS:-1} =~ ^[1-9][0-9]*$ ]] || fail "EAGLEDB_TEST_THREADS must be a number above 0."
 lanes=$((${EAGLEDB_TEST_THREADS:-lanes_max} < lanes_max ? ${EAGLEDB_TEST_THREADS:-lanes_max} : lanes_max))
 export EAGLEDB_BIN=${given_binary:-$target/debug/eagledb}
 # Property tests try the same cases in each run. Plain `cargo test` looks for new ones.
@@ -226,7 +228,7 @@ lock_report() {
 # Jobs of less than two seconds are not listed.
 record() {
   local list=tests/cases/times head
-  [[ -s $report/latest-times ]] || { echo "No job has run in this checkout, so there are no times to record." >&2 && exit 1; }
+  [[ -s $report/latest-times ]] || fail "No job has run in this checkout, so there are no times to record."
   head=$(grep '^#' $list)
   merge_times $list "$report/latest-times"
   { echo "$head" && awk '$1 >= 2' "$report/merged"; } >$list
@@ -250,6 +252,7 @@ case ${1:-quick} in
   all) (($# == 1)) || usage ;;
   one) ;;
   record)
+    (($# == 1)) || usage
     record
     exit
     ;;
@@ -269,6 +272,9 @@ case ${1:-quick} in
     phases=("$@")
     ;;
 esac
+
+# A name without a slash may be on the PATH only later, as redis-server is.
+[[ $given_binary != */* || -x $given_binary ]] || fail "EAGLEDB_BIN names no program: $given_binary"
 
 # Each choice has a build of its own. So a directory keeps the choice of `all`, which covers the other one.
 [[ ${1:-} != all && -z $given_binary && ! -e $target/debug/has-openssl ]] || : "${EAGLEDB_OPENSSL:=yes}"
