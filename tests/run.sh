@@ -214,7 +214,7 @@ summarise() {
 # merge_times OLD NEW: updates the first file by the second. Both have a line for each job, with its times and its title.
 merge_times() {
   touch "$1"
-  awk '!/^#/ { title = $0; sub(/^ *[0-9.]+ +[0-9.]+ +/, "", title); line[title] = $0 } END { for (title in line) print line[title] }' "$@" |
+  awk '{ title = $0 } sub(/^ *[0-9.]+ +[0-9.]+ +/, "", title) { line[title] = $0 } END { for (title in line) print line[title] }' "$@" |
     LC_ALL=C sort -b -k 3 >"$report/merged"
   cp "$report/merged" "$1"
 }
