@@ -3,7 +3,7 @@
 #
 #   tests/run.sh            the quick set: the phase code, an integration test of each module, and a part of Redis's suite
 #   tests/run.sh all        everything that a change has to pass. tests/setup.sh installs its tools; some tests need root
-#   tests/run.sh one NAME   the tests of tests/tests whose path has NAME: a file or a function. Options of `cargo test` may follow
+#   tests/run.sh one NAME   the tests of tests/tests whose name, as in module::function, has NAME. Options such as --nocapture may follow
 #   tests/run.sh repeat TIMES PATTERN [PHASE...]
 #                           looks for tests that fail by chance: runs each test whose name matches the regular expression that many
 #                           times. A timeout is final. The phases are code, unit, simulation or integration, which is the default
@@ -296,9 +296,9 @@ trap 'rm -rf --one-file-system "$TMPDIR"' EXIT
 if [[ ${1:-} == one ]]; then
   use_reference
   [[ -n $given_binary ]] || compiling build --workspace --bin eagledb --test code
-  compiling test --workspace --no-fail-fast --test commands --test cluster --test durability -- \
+  compiling test --workspace --no-fail-fast --test code --test commands --test cluster --test durability -- \
     --test-threads "${EAGLEDB_TEST_THREADS:-10}" "${@:2}" | tee "$TMPDIR/output"
-  grep -aqE '^running [1-9]|: test$' "$TMPDIR/output" || { echo "No test has '${2:-}' in its path." && exit 1; }
+  grep -aqE '^running [1-9]|: test$' "$TMPDIR/output" || { echo "No test has '${2:-}' in its name." && exit 1; }
   exit
 fi
 
