@@ -201,6 +201,7 @@ summarise() {
   sort -u "$report/notes" | sed -n 's/^\[skipped\] [^ ]*::[^ ]* \([^:]*\).*/\1/p' | sort | uniq -c |
     sed -E 's|^ *([0-9]+) (.*)|[skipped] \2: \1 (target/tests/notes)|'
   cat "$report/failures"
+  [[ ! -s $report/failures || ! -s $report/times ]] || echo "The whole output of each failed job is in $report/queue.log."
   [[ $set != repeat ]] || sed -n 's/^FAILED: //p' "$report/failures" | sort | uniq -c | sed -E 's/^ *([0-9]+) (.*)/\2: failed runs: \1/'
   read -r passed failed skipped unchanged left_out <"$report/counts" || return 0
   ((unchanged == 0)) || echo "$unchanged jobs had passed on the same inputs, and did not run again."
