@@ -111,6 +111,8 @@ list_jobs() {
 # run_job LANE MODE NAME: a lane has 100 of the run's ports, and a directory for a copy of the suite.
 run_job() {
   local first_port=$((port_base + 100 * $1)) tree=$PWD/.work/lanes/$1 mode=$2 name=$3 line listed seconds server_options
+  # Otherwise Ctrl-C would end only the suite, and the lane would go on.
+  trap '[[ -z ${server:-} ]] || stop_server; exit 130' INT
   line=$(jobs_of "$mode" | awk -v name="$name" '$2 == name')
   [[ -n $line ]] || { echo "FAILED: no list has $name in mode $mode" >>"$results/failures" && return 1; }
   read -r _ _ listed seconds server_options <<<"$line"
@@ -183,8 +185,12 @@ repeat_timeouts() {
 }
 
 run_all() {
-  local mode failed=0 tries_again=yes
+  local mode name failed=0 tries_again=yes
   prepare
+  if ! command -v "$binary" >/dev/null; then
+    echo "FAILED: $binary is no program. Build it, or name another by EAGLEDB_BIN, such as target/debug/eagledb."
+    return 1
+  fi
   printf '%-18s %-43s %5s %7s %8s %7s\n' mode file ok failed skipped listed
   run_in_lanes $((2 * lane_count)) lists internal tls standalone nodebug service cluster namespace proxy replica "${!version_of[@]}"
   # By themselves: their nodes take each other for failed when the machine is busy. With TLS, the 20 nodes of a run make 380 handshakes
@@ -202,6 +208,10 @@ run_all() {
     echo "FAILED: no list has these files in these modes"
     return 1
   fi
+  for name in "${files[@]}"; do
+    ((failed)) || cut -d ' ' -f 6 "$results/totals" | grep -xF -- "$name" >/dev/null ||
+      { echo "FAILED: $name has not run in these modes" && return 1; }
+  done
   return $failed
 }
 

@@ -3,7 +3,7 @@
 #
 #   tests/run.sh            the quick set: the phase code, an integration test of each module, and a part of Redis's suite
 #   tests/run.sh all        everything that a change has to pass. tests/setup.sh installs its tools; some tests need root
-#   tests/run.sh one NAME   the tests of tests/tests whose path has NAME: a file or a function. Options of `cargo test` may follow
+#   tests/run.sh one NAME   the tests of tests/tests whose name, as in module::function, has NAME. Options such as --nocapture may follow
 #   tests/run.sh repeat TIMES PATTERN [PHASE...]
 #                           looks for tests that fail by chance: runs each test whose name matches the regular expression that many
 #                           times. A timeout is final. The phases are code, unit, simulation or integration, which is the default
@@ -30,6 +30,7 @@
 #   EAGLEDB_OPENSSL       yes builds TLS and buckets, and runs their tests. no shares the build of `cargo quick`. The default is yes
 #                         for `all`, in a build directory that `all` has used, and with EAGLEDB_BIN
 set -euo pipefail
+fail() { echo "$1" >&2 && exit 1; }
 # Before anything that needs Linux or its version of bash.
 "$(dirname "$0")/setup.sh" --check build
 [[ ${EAGLEDB_BIN:-} != */* ]] || EAGLEDB_BIN=$(realpath "$EAGLEDB_BIN")
@@ -39,6 +40,7 @@ target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
 report=$target/tests
 # redis-tests/run.sh has ports for this many jobs.
 lanes_max=20
+[[ ${EAGLEDB_TEST_THREADS:-1} =~ ^[1-9][0-9]*$ ]] || fail "EAGLEDB_TEST_THREADS must be a number above 0."
 lanes=$((${EAGLEDB_TEST_THREADS:-lanes_max} < lanes_max ? ${EAGLEDB_TEST_THREADS:-lanes_max} : lanes_max))
 export EAGLEDB_BIN=${given_binary:-$target/debug/eagledb}
 # Property tests try the same cases in each run. Plain `cargo test` looks for new ones.
@@ -154,6 +156,8 @@ run_queue() {
     ! is_wanted redis || redis-tests/run.sh --list "${options[@]}" | sed 's|^|redis\tredis-tests/run.sh --job |' || return
     server_files | sed 's/^/server\t/'
   } >>"$report/jobs"
+  # A repetition does not use the passes.
+  [[ $again == no || $set == repeat ]] || rm -f "$report/passed"
   "$target/debug/runner" "$set" "$lanes" "$report" "$(settings)" "${repetition[@]}" <"$report/jobs"
 }
 
@@ -169,7 +173,7 @@ measure() {
   local TIMEFORMAT='%0R %0U %0S' idle status=0 result=passed wall user system
   idle=$(idle_ticks)
   echo "== $1"
-  { time "${@:2}" 2>&1 </dev/null | tee "$report/$1.log" || status=$?; } 2>"$report/time"
+  { time "${@:2}" 2>&1 </dev/null 9>&- | tee "$report/$1.log" || status=$?; } 2>"$report/time"
   read -r wall user system <"$report/time"
   case $status in
     0) ;;
@@ -197,6 +201,7 @@ summarise() {
   sort -u "$report/notes" | sed -n 's/^\[skipped\] [^ ]*::[^ ]* \([^:]*\).*/\1/p' | sort | uniq -c |
     sed -E 's|^ *([0-9]+) (.*)|[skipped] \2: \1 (target/tests/notes)|'
   cat "$report/failures"
+  [[ ! -s $report/failures || ! -s $report/times ]] || echo "The whole output of each failed job is in $report/queue.log."
   [[ $set != repeat ]] || sed -n 's/^FAILED: //p' "$report/failures" | sort | uniq -c | sed -E 's/^ *([0-9]+) (.*)/\2: failed runs: \1/'
   read -r passed failed skipped unchanged left_out <"$report/counts" || return 0
   ((unchanged == 0)) || echo "$unchanged jobs had passed on the same inputs, and did not run again."
@@ -210,15 +215,21 @@ summarise() {
 # merge_times OLD NEW: updates the first file by the second. Both have a line for each job, with its times and its title.
 merge_times() {
   touch "$1"
-  awk '!/^#/ { title = $0; sub(/^ *[0-9.]+ +[0-9.]+ +/, "", title); line[title] = $0 } END { for (title in line) print line[title] }' "$@" |
+  awk '{ title = $0 } sub(/^ *[0-9.]+ +[0-9.]+ +/, "", title) { line[title] = $0 } END { for (title in line) print line[title] }' "$@" |
     LC_ALL=C sort -b -k 3 >"$report/merged"
   cp "$report/merged" "$1"
+}
+
+# Runs of one checkout share their reports and ports. `measure` keeps the lock from the jobs, whose processes may outlast the run.
+lock_report() {
+  exec 9>"$report/lock"
+  flock --nonblock 9 || { echo "Waiting for another run in this checkout to end." && flock 9; }
 }
 
 # Jobs of less than two seconds are not listed.
 record() {
   local list=tests/cases/times head
-  [[ -s $report/latest-times ]] || { echo "No job has run in this checkout, so there are no times to record." >&2 && exit 1; }
+  [[ -s $report/latest-times ]] || fail "No job has run in this checkout, so there are no times to record."
   head=$(grep '^#' $list)
   merge_times $list "$report/latest-times"
   { echo "$head" && awk '$1 >= 2' "$report/merged"; } >$list
@@ -229,7 +240,8 @@ usage() {
   exit 2
 }
 
-[[ ${1:-} != --again ]] || { rm -f "$report/passed" && shift; }
+again=no
+[[ ${1:-} != --again ]] || { again=yes && shift; }
 set=all
 repetition=()
 phases=("${checks[@]}" build code unit integration redis simulation)
@@ -241,6 +253,7 @@ case ${1:-quick} in
   all) (($# == 1)) || usage ;;
   one) ;;
   record)
+    (($# == 1)) || usage
     record
     exit
     ;;
@@ -260,6 +273,9 @@ case ${1:-quick} in
     phases=("$@")
     ;;
 esac
+
+# A name without a slash may be on the PATH only later, as redis-server is.
+[[ $given_binary != */* || -x $given_binary ]] || fail "EAGLEDB_BIN names no program: $given_binary"
 
 # Each choice has a build of its own. So a directory keeps the choice of `all`, which covers the other one.
 [[ ${1:-} != all && -z $given_binary && ! -e $target/debug/has-openssl ]] || : "${EAGLEDB_OPENSSL:=yes}"
@@ -281,12 +297,13 @@ trap 'rm -rf --one-file-system "$TMPDIR"' EXIT
 if [[ ${1:-} == one ]]; then
   use_reference
   [[ -n $given_binary ]] || compiling build --workspace --bin eagledb --test code
-  compiling test --workspace --no-fail-fast --test commands --test cluster --test durability -- \
+  compiling test --workspace --no-fail-fast --test code --test commands --test cluster --test durability -- \
     --test-threads "${EAGLEDB_TEST_THREADS:-10}" "${@:2}" | tee "$TMPDIR/output"
-  grep -aqE '^running [1-9]|: test$' "$TMPDIR/output" || { echo "No test has '${2:-}' in its path." && exit 1; }
+  grep -aqE '^running [1-9]|: test$' "$TMPDIR/output" || { echo "No test has '${2:-}' in its name." && exit 1; }
   exit
 fi
 
+lock_report
 truncate -s 0 "$report"/{jobs,rows,phases,counts,times,notes,failures}
 status=0
 if is_wanted build redis "${!targets_of[@]}"; then
