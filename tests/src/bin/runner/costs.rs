@@ -37,7 +37,8 @@ pub struct Costs(HashMap<String, Cost>);
 
 impl Costs {
     pub fn read() -> Costs {
-        Costs::parse(&std::fs::read_to_string(PATH).expect("the list is readable"))
+        let text = std::fs::read_to_string(PATH).expect("the list is readable");
+        Costs::parse(text.trim_start_matches('\u{feff}'))
     }
 
     fn parse(text: &str) -> Costs {

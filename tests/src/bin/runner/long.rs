@@ -9,7 +9,8 @@ pub struct LongTests(BTreeMap<String, BTreeMap<String, bool>>);
 
 impl LongTests {
     pub fn read() -> LongTests {
-        LongTests::parse(&std::fs::read_to_string(PATH).expect("the list is readable"))
+        let text = std::fs::read_to_string(PATH).expect("the list is readable");
+        LongTests::parse(text.trim_start_matches('\u{feff}'))
     }
 
     fn parse(text: &str) -> LongTests {
