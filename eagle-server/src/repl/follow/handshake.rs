@@ -123,6 +123,12 @@ pub(crate) fn introduce(
     wire.line().map(|_| announcement)
 }
 
+/// Asks for the primary's description of its data again.
+pub(crate) fn ask_ancestry(wire: &mut Wire) -> io::Result<Option<Ancestry>> {
+    wire.send(&[&[b"REPLCONF", b"capa", ancestry::CAPABILITY]])?;
+    Ok(Ancestry::parse_reply(&wire.line()?))
+}
+
 /// Asks the server for its ID in the cluster; `None` if it does not tell, as the user may not be allowed to ask.
 pub(crate) fn node_id(wire: &mut Wire) -> io::Result<Option<Vec<u8>>> {
     wire.send(&[&[b"CLUSTER", b"MYID"]])?;

@@ -9,7 +9,8 @@ use crate::node::repair::Probe;
 use crate::node::{Node, Thread};
 use crate::repl::ancestry::Ancestry;
 use crate::repl::follow::{
-    Answer, Dialing, Introduction, Payload, Wire, ask, introduce, node_id, tell_node_id,
+    Answer, Dialing, Introduction, Payload, Wire, ask, ask_ancestry, introduce, node_id,
+    tell_node_id,
 };
 use crate::repl::{HandoverPhase, History, Link, LinkPhase, random_hex_id};
 use eagle_base::config::Config;
@@ -168,7 +169,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     tracing::info!("MASTER <-> REPLICA sync started");
     link.set_phase(LinkPhase::Handshake);
     let is_derived = crate::repl::follow::is_password_derived(&node.config.settings());
-    let primary = introduce(&mut wire, &introduction(&config), is_derived)?;
+    let mut primary = introduce(&mut wire, &introduction(&config), is_derived)?;
     let cluster = node.cluster.as_ref().filter(|_| !link.leaves_cluster());
     if cluster.is_some() {
         check_identity(node, &mut wire)?;
@@ -181,6 +182,10 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     if let Some(cluster) = cluster {
         tell_node_id(&mut wire, cluster.look(|state| state.my_id()).as_bytes())?;
         term = lossless::agree(node, &mut wire)?;
+        // The primary may have been loading its files when it first described its data.
+        if primary.is_some() {
+            primary = ask_ancestry(&mut wire)?.or(primary);
+        }
     }
     let course = shortage.course(node, &mut wire)?;
     if course == Course::Wait {
