@@ -43,6 +43,8 @@ pub(crate) struct Services {
     pub compares_data: AtomicBool,
     /// The ancestry of the data, and the one in the file.
     pub ancestry: Mutex<(Ancestry, Option<Ancestry>)>,
+    /// The last attempt to write that file has failed, and the log has said so.
+    pub is_ancestry_unsaved: AtomicBool,
     /// The cluster has made this primary a replica, and no link has come up since.
     pub is_deposed: AtomicBool,
     /// This replica has received the data of another shard than that of its snapshot.

@@ -141,7 +141,7 @@ fn a_takeover_in_place_of_that_successor_makes_it_keep_its_writes() {
         "redis-cli -h 127.0.0.1 -p {port} cluster failover takeover\nIt loses the writes after offset"
     );
     assert!(
-        said.starts_with("cluster_state:fail")
+        said.matches("does not serve").count() == 1
             && said.contains("1 keys: the best copy")
             && said.contains(&advice),
         "{said}"

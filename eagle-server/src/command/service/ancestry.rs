@@ -301,8 +301,11 @@ fn change(node: &Node, edit: impl FnOnce(&mut Ancestry)) {
         draft.replace()?;
         sync_folder(&path)
     };
-    match write() {
+    let written = write();
+    let has_failed = (node.services().is_ancestry_unsaved).swap(written.is_err(), Relaxed);
+    match written {
         Ok(()) => *saved = Some(own.clone()),
+        Err(_) if has_failed => {}
         Err(error) => tracing::warn!("Can't write {}: {error}", path.display()),
     }
 }

@@ -44,11 +44,17 @@ pub(super) fn lines(overview: &Overview, primary: &Entry) -> Vec<String> {
     )];
     for node in &nodes {
         let text = match report_of(node) {
+            None if node.line.flags.contains(NodeFlags::FAIL) => "marked as failed".to_owned(),
             None if node.answer.is_err() => "no answer".to_owned(),
-            None => "its position is not known yet".to_owned(),
+            None => "it tells no position".to_owned(),
             Some(report) => describe(report, best_report),
         };
         lines.push(format!("  {:<22} {text}", node.name));
+    }
+    // Redis, Valkey, earlier releases and a node that is loading may have a better copy than any that is shown.
+    if (nodes.iter()).any(|node| node.answer.is_ok() && report_of(node).is_none()) {
+        lines.push("Not all copies can be compared here. Start the primary; its log then names the best copy.".to_owned());
+        return lines;
     }
     let silent = Vec::from_iter(nodes.iter().filter(|node| node.answer.is_err()));
     if silent.is_empty() {
@@ -73,10 +79,10 @@ pub(super) fn lines(overview: &Overview, primary: &Entry) -> Vec<String> {
     lines.extend([
         format!("Start {names}, and the shard returns with its best copy. Otherwise this command loses least:"),
         format!("    {command}"),
-        format!(
-            "It loses the writes after offset {}, which only {names} can have.",
-            best_report.position.written
-        ),
+        match best_report.position.written {
+            0 if best_report.keys == 0 => format!("It loses all keys of the shard, which only {names} can have."),
+            offset => format!("It loses the writes after offset {offset}, which only {names} can have."),
+        },
     ]);
     lines
 }

@@ -4,7 +4,7 @@
 use super::copies;
 use crate::access::{Access, LongHelp};
 use crate::outcome::{Failure, counted, fail, say};
-use crate::overview::{Answer, Entry, Finding, Observer, Overview};
+use crate::overview::{Entry, Finding, Observer, Overview};
 use crate::peer::Info;
 use crate::seed::ClusterSeed;
 use crate::waiting;
@@ -47,11 +47,11 @@ impl Status {
         let is_up = info.text("cluster_state") == "ok";
         let (stopped, serving): (Vec<_>, Vec<_>) = (overview.nodes.iter())
             .filter(|node| !node.line.slots.is_empty())
-            .partition(|node| is_stopped(node));
-        // The nodes themselves say ok while a primary refuses requests, or until its silence counts as a failure.
-        let state = match stopped.is_empty() {
-            true => info.text("cluster_state"),
-            false => "fail",
+            .partition(|node| is_down(node) || lacks_writes(node));
+        // The nodes themselves say ok while a lossless primary refuses requests.
+        let state = match stopped.iter().any(|primary| lacks_writes(primary)) {
+            true => "fail",
+            false => info.text("cluster_state"),
         };
         let served: usize = serving.iter().map(|node| node.line.slots.len()).sum();
         say(&format!(
@@ -78,6 +78,7 @@ impl Status {
             .is_some_and(|least| worst == Level::Critical || worst.name() == least);
         match is_up {
             true if is_too_bad => fail(format!("there is a finding of the level {}", worst.name())),
+            true if state != "ok" => fail("a primary refuses requests"),
             true => Ok(()),
             false => fail(format!(
                 "{}:{} says that the cluster is down",
@@ -113,9 +114,12 @@ fn is_down(node: &Entry) -> bool {
         .is_err_and(|silence| !silence.is_denial)
 }
 
-fn is_stopped(primary: &Entry) -> bool {
-    let refuses = |answer: &Answer| answer.lossless_state == "refusing" || !answer.is_up;
-    is_down(primary) || primary.answer.as_ref().is_ok_and(refuses)
+/// Other primaries may refuse requests only because this one's slots are not served.
+fn lacks_writes(primary: &Entry) -> bool {
+    primary.answer.as_ref().is_ok_and(|answer| {
+        let is_comparing = |found: &Finding| found.detail.contains("this primary has lost data");
+        answer.lossless_state == "refusing" || answer.findings.iter().any(is_comparing)
+    })
 }
 
 fn totals(overview: &Overview) -> String {

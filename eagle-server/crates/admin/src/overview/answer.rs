@@ -34,8 +34,6 @@ pub struct Answer {
     pub(crate) known_witnesses: String,
     /// `cluster_lossless_state`. It is empty if lossless failover is off.
     pub(crate) lossless_state: String,
-    /// The node's own `cluster_state` is `ok`.
-    pub(crate) is_up: bool,
     /// Its copy of its shard's data; `None` while it loads, and from other servers and earlier releases.
     pub(crate) copy: Option<Report>,
     pub(crate) findings: Vec<Finding>,
@@ -87,7 +85,6 @@ impl Answer {
             is_witness: cluster.text("cluster_witness") == "yes",
             known_witnesses: cluster.text("cluster_known_witnesses").to_owned(),
             lossless_state: cluster.text("cluster_lossless_state").to_owned(),
-            is_up: cluster.text("cluster_state") == "ok",
             copy: None,
             findings: Vec::new(),
             losses: [None; 3],

@@ -6,4 +6,4 @@ mod summary;
 
 pub use observer::Observer;
 pub use summary::Overview;
-pub(crate) use {answer::Answer, answer::Finding, summary::Entry};
+pub(crate) use {answer::Finding, summary::Entry};
