@@ -43,7 +43,7 @@ pub const CRATES: [Layers; 3] = [
         crate_dir: "eagle-server/crates/base",
         layers: &[
             &["process", "released"],
-            &["config"],
+            &["config", "position"],
             &[
                 "build",
                 "cgroup",

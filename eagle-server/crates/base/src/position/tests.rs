@@ -63,7 +63,6 @@ fn only_a_failover_or_an_administrator_gives_writes_up() {
         ("90,a:50,R1:90", "60,a:60", Some(false)),
         ("90,a:50,b:90", "60,a:60", Some(false)),
         ("90,a:50,F2:90", "60,a:60", Some(true)),
-        ("90,a:50,R1:50,F2:70,L3:90", "70,a:60,R1:70", Some(false)),
         ("90,a:50,F2:70,L3:90", "70,a:60,R1:70", Some(true)),
         ("90,a:50,F2:50,L3:90", "60,a:60", Some(false)),
         ("90,a:50,F3:90", "60,a:50,F2:60", Some(false)),

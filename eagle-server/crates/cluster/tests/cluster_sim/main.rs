@@ -10,6 +10,7 @@
 mod checks;
 mod data;
 mod forming;
+mod guard;
 mod moves;
 mod network;
 mod outages;

@@ -2,10 +2,11 @@
 
 use crate::checks::Checks;
 use crate::data::Data;
+pub use crate::guard::Guard;
 use crate::network::{Agenda, Conn, ConnIndex, End, Event, Way};
 use bytes::Bytes;
 use eagle_cluster::config_file::ClusterFile;
-use eagle_cluster::lossless::{self, DataSource, Gate, Report, Rules};
+use eagle_cluster::lossless::{DataSource, Rules};
 use eagle_cluster::moves::ranges_text;
 use eagle_cluster::state::{ClusterState, Config, Effect, LinkId, ReplicationView, forming};
 use eagle_cluster::{NodeId, SLOT_COUNT, SlotSet};
@@ -35,40 +36,6 @@ pub struct Weather {
     pub stall: u32,
     /// A host crashes before one of its effects.
     pub crash: u32,
-}
-
-/// A host's part in lossless failover.
-pub struct Guard {
-    pub settings: lossless::Settings,
-    pub gate: Arc<Gate>,
-    /// Where the data come from at the next start.
-    pub source: DataSource,
-    pub pool: u128,
-    /// The data, which a start also finds.
-    pub copy: Report,
-    /// `None` in a run that does not model the state of the link.
-    pub is_linked: Option<bool>,
-    /// Of the last start from files: it has happened, and the node has claimed that they have all acknowledged writes.
-    pub has_new_pool: bool,
-    pub claims_files: bool,
-    /// The rate of the clock for leases, in percent of the true one.
-    pub clock_percent: u64,
-}
-
-impl Guard {
-    pub fn new(settings: lossless::Settings, clock_percent: u64) -> Guard {
-        Guard {
-            settings,
-            gate: Arc::default(),
-            source: DataSource::Pool,
-            pool: 0,
-            copy: Report::default(),
-            is_linked: None,
-            has_new_pool: false,
-            claims_files: false,
-            clock_percent,
-        }
-    }
 }
 
 pub struct Host {
