@@ -264,7 +264,11 @@ pub(super) fn must_keep(node: &Node, link: &Link, position: &Position, primary: 
     let may_replace = primary.position.may_replace(position).or_else(|| {
         // Data from before the saved terms are outdated, unless the primary has lost later ones.
         let has_lost = primary.position.has_lost_since(&own.position)?;
-        (position.number() <= own.position.number()).then_some(!has_lost)
+        // Without a backlog a snapshot names no term, and may have writes of the last saved one.
+        let mut latest = own.position.clone();
+        latest.written = latest.end() + 1;
+        let may_be_later = position.terms.is_empty() && primary.position.may_replace(&latest) == Some(false);
+        (position.number() <= own.position.number()).then_some(!has_lost && !may_be_later)
     });
     // Without a shared term, the primary has either lost its directory, or an administrator has named another server.
     let is_related = own.family == primary.family

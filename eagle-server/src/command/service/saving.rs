@@ -92,6 +92,8 @@ pub(super) fn write(node: &Node, guard: SaveGuard<'_>, at_cut: impl FnOnce()) ->
     if node.is_replacing_pool() {
         return Err(io::Error::other("the pool does not have its data yet"));
     }
+    // Without a backlog a snapshot names no term, and counts as no later than the saved ones.
+    ancestry::note_term(node);
     let started = Instant::now();
     let written = snapshot::write(
         &node.keyspace,
