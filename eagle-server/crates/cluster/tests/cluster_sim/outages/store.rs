@@ -48,6 +48,8 @@ pub(super) struct Store {
     life: Option<(u32, u64)>,
     is_reloaded: bool,
     is_primary: bool,
+    /// The config epoch that the node had when it last ran.
+    epoch: u64,
     pub is_paused: bool,
     link: Option<Link>,
     linked_ms: Option<u64>,
@@ -176,9 +178,10 @@ impl Run {
     }
 
     pub(super) fn serve(&mut self, host: HostIndex) {
-        if self.running(host).is_none() {
+        let Some(state) = self.running(host) else {
             return;
-        }
+        };
+        self.stores[host].epoch = state.my_claim().1;
         let hosts = &self.world.hosts;
         let role = hosts[host].disk.split_once("myself,slave");
         let id = role.and_then(|(_, rest)| NodeId::parse(rest.split(' ').nth(1)?.as_bytes()));
@@ -288,11 +291,8 @@ impl Run {
     fn send_replies(&mut self, host: HostIndex) {
         let (gate, now_ms) = (self.gate(host), self.world.lease_clock(host));
         // A primary that was replaced without knowing loses its writes by that failover.
-        let epoch = |host| self.running(host).map(|state| state.my_claim().1);
-        let is_replaced = !self.is_lossless
-            && (0..self.stores.len()).any(|other| {
-                self.stores[other].is_primary && other != host && epoch(other) != Some(0)
-            });
+        let is_later = |other: &Store| other.is_primary && other.epoch > self.stores[host].epoch;
+        let is_replaced = !self.is_lossless && self.stores.iter().any(is_later);
         for reply @ (write, ticket, end) in std::mem::take(&mut self.stores[host].replies) {
             match gate.confirm(ticket, end, || now_ms) {
                 Confirmation::Given => {
