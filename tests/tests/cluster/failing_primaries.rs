@@ -6,6 +6,9 @@ use eagledb_tests::disk::Disk;
 use eagledb_tests::preset::Preset;
 use eagledb_tests::replicas::{LONG, wait_linked};
 use eagledb_tests::{Launch, Server, wait_for, wait_until};
+use rand::SeedableRng;
+use rand::distr::{Alphanumeric, SampleString};
+use rand::rngs::SmallRng;
 use rustix::process::Signal;
 
 /// A primary and two replicas that have the key `kept`.
@@ -72,7 +75,9 @@ fn a_primary_whose_disk_is_full_hands_over() {
         });
         wait_ready(&nodes);
         disk.fill();
-        let (mut client, value) = (nodes[0].client(), "v".repeat(100_000));
+        // A cache would compress any other value to nearly nothing.
+        let value = Alphanumeric.sample_string(&mut SmallRng::seed_from_u64(1), 100_000);
+        let mut client = nodes[0].client();
         let mut count = 0;
         wait_until("a refusal", LONG, || {
             count += 1;
