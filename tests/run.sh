@@ -3,7 +3,7 @@
 #
 #   tests/run.sh            the quick set: the phase code, an integration test of each module, and a part of Redis's suite
 #   tests/run.sh all        everything that a change has to pass. tests/setup.sh installs its tools; some tests need root
-#   tests/run.sh one NAME   the tests of tests/tests whose name, as in module::function, has NAME. Options such as --nocapture may follow
+#   tests/run.sh one NAME   the integration tests whose name, as in module::function, has NAME. Options such as --nocapture may follow
 #   tests/run.sh repeat TIMES PATTERN [PHASE...]
 #                           looks for tests that fail by chance: runs each test whose name matches the regular expression that many
 #                           times. A timeout is final. The phases are code, unit, simulation or integration, which is the default
@@ -158,7 +158,8 @@ run_queue() {
   } >>"$report/jobs"
   # A repetition does not use the passes.
   [[ $again == no || $set == repeat ]] || rm -f "$report/passed"
-  "$target/debug/runner" "$set" "$lanes" "$report" "$(settings)" "${repetition[@]}" <"$report/jobs"
+  # The queue ends when this script does, by whichever signal.
+  RUNNER_OWNER=$$ "$target/debug/runner" "$set" "$lanes" "$report" "$(settings)" "${repetition[@]}" <"$report/jobs"
 }
 
 # The clock ticks in which cores were idle since the machine has started: the fields idle and iowait of proc_stat(5).
@@ -237,7 +238,7 @@ record() {
 
 usage() {
   sed -n '2,/^set/s/^# \?//p' tests/run.sh
-  exit 2
+  exit "${1:-2}"
 }
 
 again=no
@@ -252,6 +253,7 @@ case ${1:-quick} in
     ;;
   all) (($# == 1)) || usage ;;
   one) ;;
+  help | --help | -h) usage 0 ;;
   record)
     (($# == 1)) || usage
     record
@@ -297,14 +299,14 @@ trap 'rm -rf --one-file-system "$TMPDIR"' EXIT
 if [[ ${1:-} == one ]]; then
   use_reference
   [[ -n $given_binary ]] || compiling build --workspace --bin eagledb --test code
-  compiling test --workspace --no-fail-fast --test code --test commands --test cluster --test durability -- \
+  compiling test --workspace --no-fail-fast --test code --test commands --test cluster --test durability --test linked -- \
     --test-threads "${EAGLEDB_TEST_THREADS:-10}" "${@:2}" | tee "$TMPDIR/output"
   grep -aqE '^running [1-9]|: test$' "$TMPDIR/output" || { echo "No test has '${2:-}' in its name." && exit 1; }
   exit
 fi
 
 lock_report
-truncate -s 0 "$report"/{jobs,rows,phases,counts,times,notes,failures}
+truncate -s 0 "$report"/{jobs,rows,phases,counts,times,passing-times,notes,failures}
 status=0
 if is_wanted build redis "${!targets_of[@]}"; then
   measure build build_and_fetch && { [[ ${phases[*]} == build ]] || measure queue run_queue; } || status=1
@@ -314,7 +316,7 @@ else
     measure "$phase" tests/checks.sh "$phase" | grep -v '^\[input\]' || status=1
   done
 fi
-merge_times "$report"/{latest-times,times}
+merge_times "$report"/{latest-times,passing-times}
 summarise
 if [[ $set == repeat && $status == 0 && ! -s $report/times ]]; then
   echo "No test has run that matches '${repetition[1]}'."

@@ -58,8 +58,9 @@ pub fn run<S: AsRef<OsStr>>(
     limit: Duration,
 ) -> Finished {
     binary::require(&program);
-    let mut child = Command::new("timeout")
-        .arg("--kill-after=5")
+    // timeout(1) leaves the process group, so Ctrl-C would not reach the tool. It passes this signal on instead.
+    let mut child = Command::new("setpriv")
+        .args(["--pdeathsig", "TERM", "--", "timeout", "--kill-after=5"])
         .arg(limit.as_secs().to_string())
         .arg(program)
         .args(args)

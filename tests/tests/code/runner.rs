@@ -2,10 +2,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use eagledb_tests::inputs::checkout;
 use eagledb_tests::tool::{self, Finished};
+use eagledb_tests::wait_until;
 use tempfile::TempDir;
 
 /// A folder with scripts, and with the report of the runner.
@@ -26,6 +28,11 @@ impl Folder {
 
     /// Runs each text as a job. It finds this folder in `$here`.
     fn run(&self, scripts: &[&str]) -> Finished {
+        self.run_for(std::process::id(), scripts)
+    }
+
+    /// The same, for as long as the process `owner` runs.
+    fn run_for(&self, owner: u32, scripts: &[&str]) -> Finished {
         let here = self.0.path().to_str().unwrap();
         let mut jobs = String::new();
         for (number, text) in scripts.iter().enumerate() {
@@ -42,6 +49,7 @@ impl Folder {
         let chdir = format!("--chdir={}", checkout().display());
         let line = [
             &chdir,
+            &format!("RUNNER_OWNER={owner}"),
             runner.to_str().unwrap(),
             "all",
             "4",
@@ -57,6 +65,19 @@ fn no_process_outlasts_its_job() {
     let folder = Folder::new();
     folder.run(&["sleep 1000 & echo $! >$here/pid"]).success();
     assert!(!Path::new("/proc").join(folder.read("pid").trim()).exists());
+}
+
+#[test]
+fn the_queue_ends_with_its_owner() {
+    let folder = Folder::new();
+    let mut owner = Command::new("sleep").arg("1000").spawn().unwrap();
+    let pid = owner.id();
+    let reaper = std::thread::spawn(move || owner.wait());
+    let script = format!("echo $$ >$here/pid; kill {pid}; exec sleep 1000");
+    folder.run_for(pid, &[&script]).failure();
+    reaper.join().unwrap().unwrap();
+    let job = Path::new("/proc").join(folder.read("pid").trim());
+    wait_until("the job to end", Duration::from_secs(60), || !job.exists());
 }
 
 #[test]

@@ -16,7 +16,7 @@
 //!               server  a file that the server under test is made of
 //! ```
 //!
-//! It must start in the root of the checkout.
+//! It must start in the root of the checkout. With a process ID in `RUNNER_OWNER`, the runner and its jobs end when that process does.
 #![forbid(unsafe_code)]
 
 mod costs;
@@ -50,6 +50,7 @@ fn main() -> ExitCode {
     let [set, lanes, folder, settings, rest @ ..] = &arguments[..] else {
         panic!("usage: runner quick|all|repeat LANES REPORT SETTINGS [TIMES PATTERN] <JOBS");
     };
+    supervisor::when_owner_ends(|| std::process::exit(1));
     let set = Set::parse(set, rest);
     let lanes = lanes.parse().expect("a number of lanes above 0");
     let folder = PathBuf::from(folder);

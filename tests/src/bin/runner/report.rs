@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `times` | the seconds of each job, by the clock and of the processor |
+//! | `passing-times` | the same for the jobs that have passed |
 //! | `phases` | a row for each phase |
 //! | `counts` | the numbers of passed, failed, skipped, unchanged and left-out jobs |
 //! | `notes`, `failures` | lines for the end of the run |
@@ -60,6 +61,9 @@ impl Report {
     pub fn add(&self, job: &Job, start: Moment, ended: &Ended, judged: &Judged) {
         let (title, cost) = (&job.title, ended.cost);
         append(&self.folder.join("times"), &format!("{cost}  {title}"));
+        if judged.verdict == Verdict::Passed {
+            append(&self.folder.join("passing-times"), &format!("{cost}  {title}"));
+        }
         judged.notes.iter().for_each(|note| self.note(note));
         let output = || Vec::from_iter(ended.lines()).join("\n");
         match judged.verdict {

@@ -67,6 +67,7 @@ pub fn run_if_asked(arguments: &[String]) -> Option<ExitCode> {
         eprintln!("The job is killed, as it has not ended in {limit:?}.");
         let _ = process::kill_process(job, Signal::KILL);
     });
+    when_owner_ends(move || _ = process::kill_process(job, Signal::KILL));
     let status = loop {
         match process::wait(WaitOptions::empty()).expect("the job is a child") {
             Some((pid, status)) if pid == job => break status,
@@ -77,6 +78,20 @@ pub fn run_if_asked(arguments: &[String]) -> Option<ExitCode> {
     let by_signal = status.terminating_signal().map(|n| SIGNAL_BASE + n);
     let code = status.exit_status().or(by_signal).expect("it has ended");
     Some(ExitCode::from(code as u8))
+}
+
+/// Calls `end` on another thread when the process in `RUNNER_OWNER` has ended, if that variable is set.
+pub fn when_owner_ends(end: impl FnOnce() + Send + 'static) {
+    let owner = std::env::var("RUNNER_OWNER").ok();
+    let Some(owner) = owner.and_then(|pid| Pid::from_raw(pid.parse().ok()?)) else {
+        return;
+    };
+    std::thread::spawn(move || {
+        while !stat(owner).is_empty() {
+            std::thread::sleep(Duration::from_millis(500));
+        }
+        end();
+    });
 }
 
 /// Kills and reaps all children. The children of a killed one become children too.
