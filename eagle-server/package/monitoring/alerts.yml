@@ -80,13 +80,13 @@ groups:
         annotations: {summary: "{{ $labels.instance }} refuses connections"}
       - alert: EagledbCritical
         expr: >-
-          eagledb_health_finding{reason!~"pool_(full|lost)|maxmemory_reached|snapshot_failed|too_few_replicas|cluster_down|slots_unserved|aof_failing|(archive|standby)_.*"} == 2
+          eagledb_health_finding{reason!~"pool_(full|lost)|maxmemory_reached|snapshot_failed|too_few_replicas|cluster_down|slots_unserved|aof_failing|writes_left_out|(archive|standby)_.*"} == 2
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }}: {{ $labels.reason }}"}
       - alert: EagledbWarning
         expr: >-
-          eagledb_health_finding{reason!~"primary_lost|replica_behind|(pool|disk)_nearly_full|maxmemory_near|snapshot_failed|aof_failing|(archive|standby)_.*"} == 1
+          eagledb_health_finding{reason!~"primary_lost|replica_behind|(pool|disk)_nearly_full|maxmemory_near|snapshot_failed|aof_failing|writes_left_out|(archive|standby)_.*"} == 1
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }}: {{ $labels.reason }}"}

@@ -3,7 +3,7 @@
 use crate::command::health;
 use crate::node::Node;
 use eagle_metrics::export::{Exposition, MetricKind};
-use eagle_metrics::health::{DiskSpace, Judgement, Level, Reason};
+use eagle_metrics::health::{WRITES_LEFT_OUT, DiskSpace, Judgement, Level, Reason};
 
 /// The health verdict; "starting" while there is no node yet.
 pub(super) fn judge(node: Option<&Node>) -> Judgement {
@@ -26,12 +26,10 @@ pub(super) fn judgement(page: &mut Exposition, judgement: &Judgement) {
         "eagledb_health_finding",
         "Each thing that can be wrong: 0 not found, 1 warning, 2 critical.",
         "reason",
-        Reason::ALL.iter().map(|reason| {
-            let level = judgement
-                .find(*reason)
-                .map_or(Level::Ok, |found| found.level);
-            (reason.name().to_owned(), number(level))
-        }),
+        (Reason::ALL.iter())
+            .map(|reason| (reason.name(), judgement.find(*reason).map(|it| it.level)))
+            .chain([(WRITES_LEFT_OUT, judgement.writes_left_out().map(|it| it.level))])
+            .map(|(name, level)| (name.to_owned(), number(level.unwrap_or(Level::Ok)))),
     );
     page.value(
         MetricKind::Gauge,

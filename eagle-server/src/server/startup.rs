@@ -27,9 +27,8 @@ const DEFAULTS: &str = "EAGLEDB_DEFAULTS";
 pub fn main() -> ExitCode {
     command::register_types();
     let args: Vec<OsString> = std::env::args_os().collect();
-    let program = args
-        .first()
-        .map_or("eagledb".into(), |name| name.to_string_lossy().into_owned());
+    let name = args.first().and_then(|path| Path::new(path).file_name());
+    let program = name.map_or("eagledb".into(), |name| name.to_string_lossy());
     let words: Vec<&[u8]> = args.iter().skip(1).map(|word| word.as_bytes()).collect();
     if words.first().is_some_and(|word| admin::is_subcommand(word)) {
         return admin::run(&args, command::classify);

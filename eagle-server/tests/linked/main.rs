@@ -1,5 +1,5 @@
 //! Tests that link the server's own code, or a client library, and run beside real servers. One program, as linking
-//! takes longer than most of them run: `cargo test -p eagle-server --test linked scripts::`.
+//! takes longer than most of them run: `cargo test --workspace --test linked scripts::`.
 
 mod cluster_interop;
 mod dump_redis;

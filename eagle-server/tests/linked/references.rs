@@ -12,7 +12,7 @@ use eagle_base::config::{Config, Dialect, elsewhere};
 use eagle_server::command::{Entry, table};
 use regex::Regex;
 
-const MARK: &str = "<!-- The rest is generated: EAGLEDB_WRITE_REFERENCES=1 cargo test -p eagle-server --test linked references:: -->\n";
+const MARK: &str = "<!-- The rest is generated: EAGLEDB_WRITE_REFERENCES=1 cargo test --workspace --test linked references:: -->\n";
 
 /// The longest line of a page, except in tables.
 const LINE_CHARS_MAX: usize = 140;
@@ -58,21 +58,21 @@ static ANNOTATIONS: LazyLock<Regex> = LazyLock::new(|| {
 
 #[test]
 fn the_reference_of_the_command_line_is_current() {
-    // Each command has its own section below.
-    let help = help_text("eagledb");
-    let parts = help.split("\n\n").filter(|it| !it.starts_with("Commands"));
-    let help = Vec::from_iter(parts).join("\n\n");
-    let mut text = format!("\n## The server\n\n```text\n{help}\n```\n");
+    let mut text = format!(
+        "\n## The server\n\n```text\n{}```\n",
+        help_text("eagledb")
+    );
     let mut all = eagle_admin::commands().disable_help_subcommand(true);
     all.build();
     let mut uses: BTreeMap<String, usize> = BTreeMap::new();
     for option in leaves(&all).into_iter().flat_map(Command::get_arguments) {
         *uses.entry(option_row(option)).or_default() += 1;
     }
+    // The default port differs between commands, so the address stays with each.
     let is_common = |option: &Arg| {
         uses[&option_row(option)] >= COMMON_USES_MIN
-            && option.get_id() != "help"
-            && !is_address(option)
+            && !option.is_required_set()
+            && !matches!(option.get_long(), Some("host" | "port" | "help"))
             && shared_heading(option).is_none()
     };
     let mut shared = BTreeMap::new();
@@ -100,9 +100,8 @@ fn the_reference_of_the_command_line_is_current() {
 fn the_reference_of_the_commands_is_current() {
     let mut groups: BTreeMap<&str, Vec<&Entry>> = BTreeMap::new();
     for entry in table().entries() {
-        // A container is listed only if it also runs without a subcommand. The introduction covers HELP.
-        let runs = entry.subcommands.is_empty() || entry.command.accepts(1);
-        if runs && !entry.full_name.ends_with("|help") {
+        // A container is listed only if it also runs without a subcommand.
+        if entry.subcommands.is_empty() || entry.command.accepts(1) {
             let group = groups.entry(entry.command.docs.group).or_default();
             group.push(entry);
         }
@@ -115,8 +114,8 @@ fn the_reference_of_the_commands_is_current() {
     for (group, mut entries) in groups {
         entries.sort_by_key(|entry| entry.full_name.replace('|', " "));
         text += &format!("\n## {group}\n");
-        let columns = ["command", "arguments", "since"];
-        text += &table_of(&columns, command_rows(&entries));
+        let columns = ["command", "arguments", "arity", "flags", "since"];
+        text += &table_of(&columns, entries.into_iter().map(command_row));
     }
     check("commands.md", &text);
 }
@@ -143,7 +142,7 @@ fn the_reference_of_the_directives_is_current() {
         ),
     ] {
         text += &format!("\n## {heading}\n{}", paragraph(introduction));
-        let columns = ["directive", "default", "notes"];
+        let columns = ["directive", "default", "CONFIG SET", "notes"];
         text += &table_of(&columns, directives.into_iter().map(directive_row));
     }
     let names = inert.iter().flat_map(|it| {
@@ -184,25 +183,15 @@ fn check(name: &'static str, wanted: &str) {
     );
 }
 
-const OPTION_COLUMNS: [&str; 2] = ["argument", "meaning"];
+const OPTION_COLUMNS: [&str; 3] = ["argument", "default", "meaning"];
 const SHARED_HEADINGS: [&str; 2] = ["Authentication", "TLS"];
 
 /// An option that so many commands have is described once.
 const COMMON_USES_MIN: usize = 4;
 
 /// The introduction of the page states these.
-const USUAL_EXIT_CODES: [&str; 2] = [
-    "Exit code: 0 done, 1 failed, 2 wrong command line, 130 interrupted.",
-    "Exit code: 0 done, 1 failed, 2 wrong command line, 3 plan declined, 130 interrupted.",
-];
-
-/// The introduction says this of all commands that show a plan.
-const RUN_AGAIN: &str = " If the command is interrupted, run it again.";
-
-/// Whether the option names the server. The introduction describes these, with their defaults.
-fn is_address(option: &Arg) -> bool {
-    matches!(option.get_long(), Some("host" | "port")) || option.to_string() == "[HOST:PORT]"
-}
+const USUAL_EXIT_CODES: &str =
+    "Exit code: 0 done, 1 failed, 2 wrong command line, 130 interrupted.";
 
 /// The commands below `command` that have no subcommands themselves.
 fn leaves(command: &Command) -> Vec<&Command> {
@@ -226,45 +215,28 @@ fn section(command: &Command, is_common: impl Fn(&Arg) -> bool) -> String {
     let mut text = format!("\n## {name}\n\n```text\n{usage}\n");
     if let Some(examples) = command.get_after_help() {
         let examples = examples.to_string();
-        let lines = examples
-            .lines()
-            .filter(|line| !USUAL_EXIT_CODES.contains(line));
+        let lines = examples.lines().filter(|line| *line != USUAL_EXIT_CODES);
         text.extend(lines.map(|line| format!("{line}\n")));
     }
     text += "```\n";
     let about = command.get_long_about().or(command.get_about());
     for part in about.expect("it has a help text").to_string().split("\n\n") {
-        text += &paragraph(&sentence(part).replace(RUN_AGAIN, ""));
+        text += &paragraph(&sentence(part));
     }
     let arguments = || command.get_arguments().filter(|it| it.get_id() != "help");
     let own = arguments().filter(|it| shared_heading(it).is_none() && !is_common(it));
-    let own = Vec::from_iter(own.filter(|it| !is_address(it)).map(option_row));
-    if !own.is_empty() {
-        text += &table_of(&OPTION_COLUMNS, own);
+    text += &table_of(&OPTION_COLUMNS, own.map(option_row));
+    let common = arguments().filter(|it| is_common(it));
+    let common = Vec::from_iter(common.map(|it| code(&it.to_string())));
+    let mut also = Vec::new();
+    if !common.is_empty() {
+        also.push(format!("{} ([common](#common-options))", common.join(", ")));
     }
-    let common = arguments()
-        .filter(|it| is_common(it))
-        .filter_map(Arg::get_long);
-    let mut also = Vec::from_iter(common.map(|long| format!("[`--{long}`](#common-options)")));
-    let connects = arguments().any(|it| shared_heading(it).is_some());
-    if let Some(port) = arguments().find(|it| it.get_long() == Some("port")) {
-        let stated = if name.contains(" cluster ") {
-            "7000"
-        } else {
-            "6379"
-        };
-        let default = port.get_default_values()[0].to_string_lossy();
-        assert!(
-            connects && default == stated,
-            "{name} contradicts the introduction"
-        );
-        also.push("the [connection options](#connection-options)".to_owned());
-    } else if connects {
+    if arguments().any(|it| shared_heading(it).is_some()) {
         also.push("the options for [authentication](#authentication) and [TLS](#tls)".to_owned());
     }
-    if let Some((last, others)) = also.split_last() {
-        let and = if others.is_empty() { "" } else { " and " };
-        text += &paragraph(&format!("It takes {}{and}{last}.", others.join(", ")));
+    if !also.is_empty() {
+        text += &paragraph(&format!("It also takes {}.", also.join(", and ")));
     }
     text
 }
@@ -274,52 +246,14 @@ fn option_row(option: &Arg) -> String {
     let end_of_options = if option.is_last_set() { "-- " } else { "" };
     let name = format!("{}{end_of_options}{option}", short.unwrap_or_default());
     let default = match option.get_default_values() {
-        [value] if option.get_action().takes_values() => {
-            format!(" Default: {}.", code(&value.to_string_lossy()))
-        }
+        [value] if option.get_action().takes_values() => code(&value.to_string_lossy()),
         _ => String::new(),
     };
     let help = option.get_help().expect("it has a help text").to_string();
-    row(&[&code(&name), &(sentence(&help) + &default)])
+    row(&[&code(&name), &default, &sentence(&help)])
 }
 
-/// Commands of one container or module share a row if they differ only in their names.
-fn command_rows(entries: &[&Entry]) -> Vec<String> {
-    let mut rows: Vec<(_, Vec<String>)> = Vec::new();
-    for entry in entries {
-        let family = entry.full_name.split_once(['|', '.']).map(|it| it.0);
-        let key = (family, command_cells(entry));
-        let name = entry.full_name.replace('|', " ").to_uppercase();
-        match rows.iter_mut().find(|it| it.0 == key) {
-            Some((_, names)) => names.push(name),
-            None => rows.push((key, vec![name])),
-        }
-    }
-    rows.iter()
-        .map(|((_, [syntax, since]), names)| row(&[&names.join(", "), syntax, since]))
-        .collect()
-}
-
-/// Writes `x [x ...]` as `x...`, the form that the syntax of other commands has already.
-fn without_repeats(syntax: &str) -> String {
-    for (at, _) in syntax.match_indices(" [") {
-        let Some((part, rest)) = syntax[at + 2..].split_once(" ...]") else {
-            break;
-        };
-        let before = syntax[..at].strip_suffix(part);
-        if let Some(before) = before.filter(|it| it.is_empty() || it.ends_with([' ', '[', '<'])) {
-            let is_group = part.starts_with('<') && part.find('>') == Some(part.len() - 1);
-            return without_repeats(&match is_group || !part.contains(' ') {
-                true => format!("{before}{part}...{rest}"),
-                false => format!("{before}<{part}>...{rest}"),
-            });
-        }
-    }
-    syntax.to_owned()
-}
-
-/// The arguments and the first version of a command.
-fn command_cells(entry: &Entry) -> [String; 2] {
+fn command_row(entry: &Entry) -> String {
     let (name, docs) = (entry.full_name.as_str(), &entry.command.docs);
     let container = name.split('|').next().unwrap_or(name);
     let version = docs.since.strip_suffix(".0").unwrap_or(docs.since);
@@ -336,10 +270,13 @@ fn command_cells(entry: &Entry) -> [String; 2] {
     if docs.is_internal {
         since += ", internal";
     }
-    [
-        code(&without_repeats(&ANNOTATIONS.replace_all(docs.syntax, ""))),
-        since,
-    ]
+    row(&[
+        &name.replace('|', " ").to_uppercase(),
+        &code(&ANNOTATIONS.replace_all(docs.syntax, "")),
+        &entry.command.arity.to_string(),
+        &entry.command.flags.names().collect::<Vec<_>>().join(" "),
+        &since,
+    ])
 }
 
 fn directive_row(directive: &Directive) -> String {
@@ -365,12 +302,7 @@ fn directive_row(directive: &Directive) -> String {
     let aliases = directive.aliases.iter().copied();
     let aliases = listed(aliases.chain(elsewhere::later_names(directive.name)));
     notes.extend((!aliases.is_empty()).then(|| format!("also named {aliases}")));
-    let marks = [
-        (Flags::IMMUTABLE, "immutable"),
-        (Flags::PROTECTED, "protected"),
-        (Flags::LATER, "later"),
-        (Flags::HIDDEN, "hidden"),
-    ];
+    let marks = [(Flags::LATER, "later"), (Flags::HIDDEN, "hidden")];
     let marks = marks.into_iter().filter(|(flag, _)| has(*flag));
     notes.extend(marks.map(|(_, mark)| mark.to_owned()));
     let mut notes = notes.join("; ");
@@ -382,7 +314,12 @@ fn directive_row(directive: &Directive) -> String {
             None => meaning.to_owned(),
         };
     }
-    row(&[&code(directive.name), &default, &notes])
+    let is_settable = match (has(Flags::IMMUTABLE), has(Flags::PROTECTED)) {
+        (true, _) => "no",
+        (false, true) => "protected",
+        (false, false) => "yes",
+    };
+    row(&[&code(directive.name), &default, is_settable, &notes])
 }
 
 /// The words that a directive takes, if its error for another word lists them.

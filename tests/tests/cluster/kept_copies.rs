@@ -40,7 +40,12 @@ pub fn health(node: &Server) -> String {
 }
 
 pub fn is_reported(node: &Server) -> bool {
-    health(node).contains("writes_left_out")
+    let health = health(node);
+    let has_exact_name = ["copy_kept", "stray_keys", "migration_stalled"]
+        .iter()
+        .any(|name| health.contains(&format!("advice_{name}:")));
+    assert_eq!(health.contains("finding_writes_left_out:"), has_exact_name, "{health}");
+    has_exact_name
 }
 
 pub fn has_kept(node: &Server, text: &str) -> bool {

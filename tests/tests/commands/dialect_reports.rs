@@ -28,6 +28,9 @@ fn the_server_has_the_name_and_the_defaults_of_its_dialect() {
         let mut client = server.client();
         assert_eq!(named(&mut client), product);
         assert_eq!(client.info("redis_version"), version);
+        let stats = run(&mut client, "MEMORY STATS");
+        let mut names = stats.items().iter().step_by(2).map(Reply::text);
+        assert_eq!(names.any(|it| it == "allocator.muzzy"), later > 0);
         assert_eq!(
             run(&mut client, "CONFIG GET lazyfree-lazy-expire").items()[1].text(),
             lazy

@@ -172,7 +172,8 @@ fn version_and_help_are_told() {
     let version = run_to_exit(dir.path(), &["-v"]).success();
     assert!(version.contains(" v="), "{version}");
     let help = run_to_exit(dir.path(), &["--help"]);
-    assert!(help.text.contains("Usage:"), "{}", help.text);
+    let is_whole = help.text.starts_with("Usage: eagledb") && help.text.ends_with('\n');
+    assert!(is_whole && help.text.contains("--preset cache"), "{}", help.text);
 }
 
 #[test]

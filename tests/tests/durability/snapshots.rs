@@ -347,3 +347,30 @@ fn a_damaged_snapshot_is_refused_and_left_alone() {
         assert!(left <= 2, "{what}: {left} files after two tries");
     }
 }
+
+#[test]
+fn the_file_of_a_snapshot_that_a_crash_has_interrupted_is_deleted() {
+    let mut server = Launch::eagledb().start();
+    let mut client = server.client();
+    fill(&mut client);
+    client.call(&["SAVE"]).ok();
+    let snapshot = fs::read(server.dir().join("dump.rdb")).unwrap();
+    server.kill9();
+    // No process has such an ID. The second file may still be written, and the third is not EagleDB's.
+    let files = [
+        ("temp-4200001.rdb", &snapshot[..snapshot.len() / 2], 3600),
+        ("temp-4200002.rdb", &snapshot[..snapshot.len() / 2], 0),
+        ("temp-4200003.rdb", b"REDIS0010\xfe\x00".as_slice(), 3600),
+    ];
+    let paths = files.map(|(name, content, age_s)| {
+        let path = server.dir().join(name);
+        fs::write(&path, content).unwrap();
+        let changed = std::time::SystemTime::now() - Duration::from_secs(age_s);
+        fs::File::open(&path).unwrap().set_modified(changed).unwrap();
+        path
+    });
+    server.start();
+    wait_until("the file to be deleted", PATIENCE, || !paths[0].exists());
+    assert!(server.stop().success());
+    assert!(paths[1].exists() && paths[2].exists());
+}

@@ -42,10 +42,19 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
         Reason::PoolLost => {
             "Keep the server running. Take a backup with `eagledb backup`, and then check the disk."
         }
-        Reason::WritesLeftOut => {
-            "If the finding names a file, remove that unless you need its writes. If it names a pool, you can go back: stop the \
-             server, move the append-only files and the snapshot away, and give that pool its former name."
+        Reason::CopyKept if is_critical => "Free space on the disk of 'dir', or repair it.",
+        Reason::CopyKept => {
+            "Restore the file to a spare server, and copy the keys that you need. Then delete the file."
         }
+        Reason::FilesShortened => {
+            "If you have shortened them, delete that pool. Otherwise stop the server, move the append-only files and the snapshot \
+             away, and give the pool its former name."
+        }
+        Reason::SnapshotUnused => "Load the snapshot as the finding says, or delete it.",
+        Reason::StrayKeys => {
+            "Find out whether the owner of the slot has these keys. Then move them there, or delete them."
+        }
+        Reason::MigrationStalled => "Run `eagledb cluster rebalance`, which finishes the migration.",
         Reason::DiskNearlyFull => "Free space on the disk, or enlarge it.",
         Reason::MaxclientsNear => {
             "Raise maxclients, or look in CLIENT LIST for a program that leaves connections open."

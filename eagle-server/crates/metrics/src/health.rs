@@ -72,7 +72,11 @@ reasons! {
     AofFailing "aof_failing" "the append-only file fails",
     TooFewReplicas "too_few_replicas" "too few replicas to write",
     PoolLost "pool_lost" "the pool's file is in danger",
-    WritesLeftOut "writes_left_out" "writes were set aside",
+    CopyKept "copy_kept" "a file has writes that the shard may lack",
+    FilesShortened "files_shortened" "the append-only files were shortened",
+    SnapshotUnused "snapshot_unused" "a snapshot was not loaded",
+    StrayKeys "stray_keys" "this node has keys of other shards",
+    MigrationStalled "migration_stalled" "a slot migration has stalled",
     ThreadsRefused "threads_refused" "no thread can be started",
     CpuStarved "cpu_starved" "the server lacks processor time",
     JobStuck "job_stuck" "a background job is stuck",
@@ -97,6 +101,16 @@ reasons! {
     StandbyStopped "standby_stopped" "the standby has stopped following",
     StandbyBehind "standby_behind" "the standby is behind",
     Paused "paused" "clients are paused",
+}
+
+/// The one name under which release 0.4.0 reports the reasons of [`Reason::leaves_writes_out`]. INFO and the metrics still have it too.
+pub const WRITES_LEFT_OUT: &str = "writes_left_out";
+
+impl Reason {
+    /// Whether some writes are in a file or on a node where clients do not find them.
+    pub fn leaves_writes_out(self) -> bool {
+        (Reason::CopyKept..=Reason::MigrationStalled).contains(&self)
+    }
 }
 
 /// One current problem.
@@ -164,6 +178,16 @@ impl Judgement {
 
     pub fn find(&self, reason: Reason) -> Option<&Finding> {
         self.findings.iter().find(|found| found.reason == reason)
+    }
+
+    /// The findings that have the name [`WRITES_LEFT_OUT`] too, joined into one.
+    pub fn writes_left_out(&self) -> Option<Finding> {
+        let findings = self.findings.iter().filter(|found| found.reason.leaves_writes_out());
+        findings.cloned().reduce(|worst, next| Finding {
+            detail: format!("{} {}", worst.detail, next.detail),
+            since_s: worst.since_s.min(next.since_s),
+            ..worst
+        })
     }
 
     /// Why clients should be sent to another node; `None` if that would not help them.

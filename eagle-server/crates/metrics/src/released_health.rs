@@ -52,7 +52,8 @@ impl ReleasedReason {
             Reason::FailoverBlocked | Reason::FailoverHarmful | Reason::NodesDiffer => {
                 Some(ReleasedReason::ShardWithoutReplica)
             }
-            Reason::PoolDamaged | Reason::WritesLeftOut => Some(ReleasedReason::PoolLost),
+            Reason::PoolDamaged => Some(ReleasedReason::PoolLost),
+            _ if reason.leaves_writes_out() => Some(ReleasedReason::PoolLost),
             Reason::ThreadsRefused | Reason::JobStuck => Some(ReleasedReason::ScriptBusy),
             Reason::CpuStarved | Reason::DiskSlow => Some(ReleasedReason::Paused),
             _ => Self::ALL.iter().copied().find(|it| it.full() == reason),

@@ -187,7 +187,9 @@ fn stats(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
             Count(scripts.functions.snapshot().bytes() as u64),
         ),
     ];
-    let after = totals(&usage, &overheads, used, peak);
+    let mut after = Vec::from(totals(&usage, &overheads, used, peak));
+    let has_muzzy = cx.node.dialect().reports_muzzy_memory;
+    after.retain(|(name, _)| has_muzzy || *name != "allocator.muzzy");
     cx.out.map(before.len() + overheads.dbs.len() + after.len());
     for (name, figure) in &before {
         write_figure(cx, name, figure);
@@ -216,7 +218,7 @@ fn totals(
     overheads: &Overheads,
     used: u64,
     peak: u64,
-) -> [(&'static str, Figure); 17] {
+) -> [(&'static str, Figure); 18] {
     use Figure::{Count, Real, Signed};
     let resident = process::resident_bytes();
     let keys: u64 = overheads.dbs.iter().map(|(_, keys, _)| keys).sum();
@@ -237,6 +239,7 @@ fn totals(
         ("allocator.allocated", Count(usage.used)),
         ("allocator.active", Count(usage.pages)),
         ("allocator.resident", Count(resident)),
+        ("allocator.muzzy", Count(0)),
         (
             "allocator-fragmentation.ratio",
             Real(ratio(usage.pages, usage.used)),

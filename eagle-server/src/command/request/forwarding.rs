@@ -229,7 +229,7 @@ mod tests {
         }
     }
 
-    const BEGIN: &str = "<!-- The part from here on is written from the command table: EAGLEDB_WRITE=1 cargo test -p eagle-server --lib forwarding -->\n";
+    const BEGIN: &str = "<!-- The part from here on is written from the command table: EAGLEDB_WRITE=1 cargo test --workspace --lib forwarding -->\n";
 
     fn tables() -> String {
         let mut text = BEGIN.to_owned();
@@ -271,7 +271,7 @@ mod tests {
         } else {
             assert!(
                 found == due,
-                "forwarding.md is out of date: EAGLEDB_WRITE=1 cargo test -p eagle-server --lib forwarding"
+                "forwarding.md is out of date: EAGLEDB_WRITE=1 cargo test --workspace --lib forwarding"
             );
         }
     }

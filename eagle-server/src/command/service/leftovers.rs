@@ -5,9 +5,12 @@ use crate::node::Node;
 use eagle_base::config::Config;
 use eagle_core::text::human_bytes::human_bytes;
 use eagle_metrics::health::listed;
-use eagle_persist::aof::AofPlace;
+use eagle_persist::aof::{AofPlace, Mode};
+use eagle_persist::load::marks_of;
+use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// The path of the pool on its disk, behind symbolic links.
 pub(crate) fn pool_home(node: &Node) -> Option<PathBuf> {
@@ -62,9 +65,35 @@ pub(crate) fn find(config: &Config, home: Option<&Path>) -> Vec<(PathBuf, u64)> 
     sized
 }
 
+/// Deletes the temporary files of snapshots that a crash has interrupted. Servers may share their directory, also from other
+/// containers, so a file must have been unchanged for a while. Files of Redis stay.
+fn remove_interrupted_snapshots(config: &Config) {
+    const UNCHANGED: Duration = Duration::from_secs(600);
+    let has_no_writer = |name: &str| {
+        let pid = name.strip_prefix("temp-").and_then(|it| it.strip_suffix(".rdb"));
+        let pid = pid.and_then(|pid| pid.parse::<u32>().ok());
+        pid.is_some_and(|pid| !Path::new("/proc").join(pid.to_string()).exists())
+    };
+    let is_interrupted = |path: &Path| {
+        let file = File::open(path).ok()?;
+        let is_old = file.metadata().ok()?.modified().ok()?.elapsed().ok()? > UNCHANGED;
+        Some(is_old && marks_of(&file).ok()?.pool.is_some())
+    };
+    for path in files_in(Path::new(&config.process.dir), has_no_writer) {
+        if is_interrupted(&path) == Some(true) && std::fs::remove_file(&path).is_ok() {
+            tracing::info!("Deleted {}, a snapshot that was interrupted", path.display());
+        }
+    }
+}
+
 /// Renews the node's list. This may wait for a disk.
 pub(super) fn measure(node: &Node) {
-    let found = find(&node.config.snapshot(), pool_home(node).as_deref());
+    let config = node.config.snapshot();
+    // After a loss of the pool, even a part of a snapshot may have keys that no other file has.
+    if !node.opened.0.created || node.append_log.figures().mode == Mode::On {
+        remove_interrupted_snapshots(&config);
+    }
+    let found = find(&config, pool_home(node).as_deref());
     *node.services().leftovers.lock() = found;
 }
 

@@ -6,7 +6,7 @@ use crate::node::Node;
 use eagle_base::config::Settings;
 use eagle_base::config::directive::{self, Flags};
 use eagle_cluster::{NodeFlags, NodeId, Topology};
-use eagle_metrics::health::{Judgement, Level, Reason, listed};
+use eagle_metrics::health::{Finding, Judgement, Level, Reason, listed};
 use eagle_metrics::timeline::Tone;
 use std::collections::BTreeMap;
 
@@ -15,16 +15,8 @@ type Event = (Tone, String);
 /// Health reasons that get no event of their own, as other events report them better.
 const UNMARKED: [Reason; 3] = [Reason::Starting, Reason::ShuttingDown, Reason::NodeFailed];
 
-/// The first reason of a pair may end because the second has replaced it. That is not reported as a recovery.
-const WORSE: [(Reason, Reason); 7] = [
-    (Reason::NodeSilent, Reason::NodeFailed),
-    (Reason::PoolNearlyFull, Reason::PoolFull),
-    (Reason::MaxmemoryNear, Reason::MaxmemoryReached),
-    (Reason::ReplicaBehind, Reason::ReplicaLost),
-    (Reason::SlotsUnserved, Reason::ClusterDown),
-    (Reason::ShardWithoutReplica, Reason::ClusterDown),
-    (Reason::ShardWithoutReplica, Reason::SlotsUnserved),
-];
+/// A lost replica is not reported while slots are not served, so that finding can end without a recovery.
+const HIDE_LOST_REPLICAS: [Reason; 2] = [Reason::ClusterDown, Reason::SlotsUnserved];
 
 pub(super) fn start(node: &Node) -> Event {
     let started = concat!("Started, version ", env!("CARGO_PKG_VERSION"));
@@ -95,24 +87,23 @@ fn health(before: &Judgement, now: &Judgement) -> Vec<Event> {
         return vec![(Tone::Good, "All well again".to_owned())];
     }
     let is_marked = |reason| !UNMARKED.contains(&reason);
-    let has_ended = |reason| {
-        let is_worse =
-            |(first, second): &(Reason, Reason)| *first == reason && now.find(*second).is_some();
-        is_marked(reason) && now.find(reason).is_none() && !WORSE.iter().any(is_worse)
+    let is_new = |found: &Finding| before.find(found.reason).map(|was| was.level) != Some(found.level);
+    // A finding that ends just as an equal or worse one begins may only have given way to that one.
+    let has_given_way = |was: &Finding| {
+        let hides = |found: &Finding| {
+            was.reason == Reason::ShardWithoutReplica && HIDE_LOST_REPLICAS.contains(&found.reason)
+        };
+        (now.findings.iter()).any(|found| is_new(found) && found.level >= was.level || hides(found))
     };
-    let ended = before
-        .findings
-        .iter()
-        .filter(|found| has_ended(found.reason));
+    let has_ended =
+        |was: &&Finding| is_marked(was.reason) && now.find(was.reason).is_none() && !has_given_way(was);
+    let ended = before.findings.iter().filter(has_ended);
     let ended = ended.map(|found| {
         // The summary would say that the fault is still there.
         let fault = found.reason.name().replace('_', " ");
         (Tone::Good, format!("Resolved: {fault}"))
     });
-    let begun = now.findings.iter().filter(|found| {
-        let was = before.find(found.reason).map(|was| was.level);
-        is_marked(found.reason) && was != Some(found.level)
-    });
+    let begun = (now.findings.iter()).filter(|found| is_marked(found.reason) && is_new(found));
     let begun = begun.map(|found| {
         let tone = if found.level == Level::Critical {
             Tone::Critical
@@ -228,4 +219,21 @@ fn cluster(before: &Members, now: &Members) -> Vec<Event> {
     happened
         .map(|((tone, kind), names)| (tone, format!("{kind}: {}", listed(&names))))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_finding_that_gives_way_to_a_worse_one_is_not_resolved() {
+        let is_resolved = |before: Finding, now: Finding| {
+            let [before, now] = [before, now].map(|it| Judgement { findings: vec![it] });
+            (health(&before, &now).iter()).any(|(_, text)| text.starts_with("Resolved"))
+        };
+        let (warning, critical) = (Finding::warning, Finding::critical);
+        assert!(!is_resolved(warning(Reason::ReplicaBehind, ""), warning(Reason::NodeSilent, "")));
+        assert!(!is_resolved(warning(Reason::Loading, ""), critical(Reason::PrimaryLost, "")));
+        assert!(is_resolved(critical(Reason::PoolFull, ""), warning(Reason::PoolNearlyFull, "")));
+    }
 }

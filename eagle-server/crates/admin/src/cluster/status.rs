@@ -346,7 +346,7 @@ fn findings(overview: &Overview, is_up: bool) -> Vec<(Finding, Vec<String>)> {
             disowns_slots(overview, node)
         });
         let detail = "This node imports a slot that no node migrates, so its keys there are unreachable. See \"Stray keys\" in the manual.";
-        add(Reason::WritesLeftOut, Level::Warning, detail, &|node| {
+        add(Reason::StrayKeys, Level::Warning, detail, &|node| {
             imports_alone(overview, node)
         });
     } else {

@@ -10,7 +10,7 @@ use eagle_cluster::lossless::Report;
 use eagle_cluster::{NodeFlags, NodeId, SlotSet};
 use eagle_core::resp::Reply;
 use eagle_metrics::advice::advice;
-use eagle_metrics::health::{Level, Reason};
+use eagle_metrics::health::{WRITES_LEFT_OUT, Level, Reason};
 use eagle_metrics::losses::{FAILURES, Loss};
 use std::io;
 
@@ -186,11 +186,15 @@ fn findings(health: &Info) -> Vec<Finding> {
             detail: part(value, "detail").replace(';', ","),
         })
     };
-    health
-        .fields()
-        .filter_map(finding)
-        .take(LISTED_MAX)
-        .collect()
+    let mut findings = Vec::from_iter(health.fields().filter_map(finding).take(LISTED_MAX));
+    // A node of 0.4.0 has only the general name. Later ones have both.
+    let is_exact = |found: &Finding| {
+        (Reason::ALL.iter()).any(|it| it.leaves_writes_out() && it.name() == found.reason)
+    };
+    if findings.iter().any(is_exact) {
+        findings.retain(|found| found.reason != WRITES_LEFT_OUT);
+    }
+    findings
 }
 
 /// Judges a Redis or Valkey replica by the link to its primary.

@@ -201,11 +201,16 @@ pub fn help_text(program: &str) -> String {
          \n\
          Every directive of the configuration file is an option: --name value ..., or --name=value\n\
          \n\
+         Presets choose the defaults for a new installation:\n\
+         \x20      --preset durable             for data: an append-only file, and failover without loss\n\
+         \x20      --preset cache               for a cache: eviction, compression, and a maxmemory that fits\n\
+         \n\
          Examples:\n\
-         \x20      {program} --port 7777 --pool-path /mnt/pmem0/eagle.pool\n\
-         \x20      {program} /etc/eagledb.conf --loglevel verbose\n\
-         \x20      {program} --port 7777 --replicaof 127.0.0.1 8888\n\
-         \x20      echo 'maxmemory 128mb' | {program} -"
+         \x20      {program} --preset durable --dir /var/lib/eagledb\n\
+         \x20      {program} --preset cache --maxmemory 1gb\n\
+         \x20      {program} /etc/eagledb/eagledb.conf --loglevel verbose\n\
+         \x20      {program} --port 6380 --replicaof 127.0.0.1 6379\n\
+         \x20      {program} cluster start --replicas 1 -- --preset durable\n"
     )
 }
 

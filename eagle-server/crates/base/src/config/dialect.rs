@@ -507,6 +507,8 @@ differences! {
     orders_field_arguments_freely: bool = [false, false, false], redis_8_8 true;
     /// INFO and CLIENT LIST have the fields that Redis has added since 8.0.
     reports_as_redis_8_8: bool = [false, false, false], redis_8_8 true;
+    /// MEMORY STATS has `allocator.muzzy`.
+    reports_muzzy_memory: bool = [false, true, true];
     /// Failure reports about a node are added and renewed also after it was marked as failed.
     takes_reports_after_failure: bool = [true, true, false];
 }

@@ -1,9 +1,11 @@
-//! INFO health, which only EagleDB has: the judgement, the position of a cluster node, and a line for each finding, the worst first.
+//! INFO health, which only EagleDB has: the judgement, the position of a cluster node, and two lines for each finding, the worst first.
 
 use crate::command::request::context::Context;
 use crate::command::service::ancestry;
 use crate::command::service::health::{examine, losses};
 use eagle_cluster::lossless::Rules;
+use eagle_metrics::advice::advice;
+use eagle_metrics::health::{Finding, WRITES_LEFT_OUT};
 use eagle_metrics::info::Report;
 use eagle_metrics::losses::FAILURES;
 
@@ -29,17 +31,23 @@ pub(super) fn health(report: &mut Report, cx: &Context<'_>) {
         );
     }
     for found in &judgement.findings {
-        let detail = as_value(&found.detail);
-        report.field(
-            &format!("finding_{}", found.reason.name()),
-            format_args!(
-                "level={},since={},summary={},detail={detail}",
-                found.level.name(),
-                found.since_s,
-                found.reason.summary()
-            ),
-        );
+        let name = found.reason.name();
+        finding(report, name, found.reason.summary(), found);
+        // Clients take a line without an equals sign for plain text, so this one keeps its commas.
+        let text = format!("{} {}", found.detail, advice(found.reason, found.level));
+        report.field(&format!("advice_{name}"), text.replace('=', " "));
     }
+    if let Some(found) = judgement.writes_left_out() {
+        finding(report, WRITES_LEFT_OUT, "writes were set aside", &found);
+    }
+}
+
+fn finding(report: &mut Report, name: &str, summary: &str, found: &Finding) {
+    let (level, since_s, detail) = (found.level.name(), found.since_s, as_value(&found.detail));
+    report.field(
+        &format!("finding_{name}"),
+        format_args!("level={level},since={since_s},summary={summary},detail={detail}"),
+    );
 }
 
 /// Clients split a line at each comma and equals sign.

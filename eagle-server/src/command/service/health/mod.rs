@@ -7,6 +7,7 @@ mod archive;
 mod cluster;
 mod cpu;
 mod failover;
+mod left_out;
 mod losses;
 mod measure;
 mod replication;
@@ -47,7 +48,11 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     snapshots,
     append_log,
     damage,
-    left_out,
+    left_out::kept_copies,
+    left_out::shortened_files,
+    left_out::unused_snapshot,
+    left_out::stray_keys,
+    left_out::stalled_migration,
     pool_file,
     clients,
     pause,
@@ -191,31 +196,6 @@ fn damage(case: &Case<'_>) -> Option<Finding> {
         detail += &format!(" The pool is not replaced: {obstacle}.");
     }
     Some(Finding::critical(Reason::PoolDamaged, detail).sending_away(true))
-}
-
-fn left_out(case: &Case<'_>) -> Option<Finding> {
-    if let Some(failure) = super::foreign_keys::failure(case.node) {
-        return Some(Finding::critical(Reason::WritesLeftOut, failure));
-    }
-    let mut details = Vec::from_iter(super::foreign_keys::strays(case.node));
-    details.extend(super::foreign_keys::stalled(case.node));
-    details.extend(super::leftovers::unused_snapshot(case.node, case.config));
-    if let Some(pool) = &*case.node.repair().ahead.lock() {
-        details.push(format!(
-            "The append-only files had been shortened, and were loaded. Only {} has the writes that they lacked.",
-            pool.display()
-        ));
-    }
-    let kept = case.node.services().kept_copies.lock();
-    if !kept.is_empty() {
-        let names = Vec::from_iter(kept.iter().map(|path| path.display().to_string()));
-        details.push(format!(
-            "Keys that their present primary may lack are kept in {}, unless you have created it empty. `eagledb restore --merge \
-             --match` brings some back, over any newer values. Then remove each file.",
-            listed(&names)
-        ));
-    }
-    (!details.is_empty()).then(|| Finding::warning(Reason::WritesLeftOut, details.join(" ")))
 }
 
 fn pool_file(case: &Case<'_>) -> Option<Finding> {
