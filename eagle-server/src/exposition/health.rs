@@ -3,7 +3,7 @@
 use crate::command::health;
 use crate::node::Node;
 use eagle_metrics::export::{Exposition, MetricKind};
-use eagle_metrics::health::{WRITES_LEFT_OUT, DiskSpace, Judgement, Level, Reason};
+use eagle_metrics::health::{DiskSpace, Judgement, Level, Reason, WRITES_LEFT_OUT};
 
 /// The health verdict; "starting" while there is no node yet.
 pub(super) fn judge(node: Option<&Node>) -> Judgement {
@@ -28,7 +28,10 @@ pub(super) fn judgement(page: &mut Exposition, judgement: &Judgement) {
         "reason",
         (Reason::ALL.iter())
             .map(|reason| (reason.name(), judgement.find(*reason).map(|it| it.level)))
-            .chain([(WRITES_LEFT_OUT, judgement.writes_left_out().map(|it| it.level))])
+            .chain([(
+                WRITES_LEFT_OUT,
+                judgement.writes_left_out().map(|it| it.level),
+            )])
             .map(|(name, level)| (name.to_owned(), number(level.unwrap_or(Level::Ok)))),
     );
     page.value(

@@ -16,7 +16,6 @@ use std::cell::{Cell, RefCell};
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -59,8 +58,10 @@ impl Port {
     fn count_clients(&self, change: isize) {
         let clients = &mut self.facts.borrow_mut().clients;
         *clients = clients.saturating_add_signed(change);
-        let for_health = &self.node.services().sentinel_port_clients;
-        for_health.store(*clients as u64, Relaxed);
+        self.node
+            .services()
+            .measured
+            .set_sentinel_port_clients(*clients as u64);
     }
 }
 

@@ -205,7 +205,7 @@ pub struct LoadedCounts {
 impl Node {
     /// The search indexes in the pool.
     pub(crate) fn indexes(&self) -> &crate::indexing::Indexes {
-        &self.services().indexes
+        self.services().search.indexes()
     }
 
     /// Whether the node keeps all data of its source, even above `maxmemory`.

@@ -4,7 +4,6 @@ use super::{Node, unix_ms};
 use eagle_base::config::topic::PoolLog;
 use eagle_base::config::{Config, EvictionPolicy};
 use eagle_core::pmem::ring::KEPT_BYTES_MAX;
-use std::sync::atomic::Ordering;
 
 impl Node {
     /// Turns the log ring on or off, as the configuration and its readers need it. Call it without any slot locked.
@@ -73,11 +72,8 @@ impl Node {
 
     /// The size that the log ring can have of the configured one. Logs once if that is less.
     fn ring_bytes(&self, config: &Config) -> u64 {
-        let (wanted, told) = (
-            config.kept_log_bytes(),
-            &self.services().oversized_ring_bytes,
-        );
-        if wanted > KEPT_BYTES_MAX && told.swap(wanted, Ordering::Relaxed) != wanted {
+        let (wanted, replication) = (config.kept_log_bytes(), &self.services().replication);
+        if wanted > KEPT_BYTES_MAX && replication.note_oversized_backlog(wanted) {
             tracing::warn!(
                 "The backlog holds at most {KEPT_BYTES_MAX} bytes, not the {wanted} of 'repl-backlog-size' or 'pool-log-size'"
             );

@@ -98,7 +98,7 @@ pub(super) fn start(
     replaces_pool: bool,
 ) -> impl Future<Output = ()> + use<> {
     let (node, gate) = (node.clone(), lossless::gate(cluster).clone());
-    let files_end = node.services().files_end.get();
+    let files_end = node.services().start.files_end();
     // The files of an earlier release cannot be compared, and a replica may lag behind them.
     let is_beyond_comparison = source == DataSource::AppendOnlyFiles
         && files_end.is_some_and(|end| end.offset.is_none() && end.has_changes_without_offset)

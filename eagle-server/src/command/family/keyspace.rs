@@ -397,7 +397,7 @@ fn swapdb(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     )?;
     let (a, b) = (cx.parse_db(first)?, cx.parse_db(second)?);
     if is_checked {
-        let definitions = cx.node.services().definitions.read();
+        let definitions = cx.node.services().search.definitions().read();
         if definitions
             .schemas
             .keys()

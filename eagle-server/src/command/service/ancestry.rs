@@ -3,6 +3,7 @@
 
 use super::saving;
 use crate::node::Node;
+use crate::node::services::AncestryFile;
 use crate::repl::ancestry::Ancestry;
 use crate::repl::{History, Link};
 use eagle_base::config::{Config, EvictionPolicy};
@@ -34,7 +35,7 @@ pub(super) fn is_pure_cache(config: &Config) -> bool {
 }
 
 fn own(node: &Node) -> Ancestry {
-    node.services().ancestry.lock().0.clone()
+    node.services().replication.ancestry().own.clone()
 }
 
 /// Reads the file. Call it before the node takes its role.
@@ -55,7 +56,11 @@ pub(crate) fn restore(node: &Node) {
     }
     own.is_reloaded |= std::mem::replace(&mut own.pool, pool) != pool;
     node.history.learn(&own.position);
-    *node.services().ancestry.lock() = (own, saved);
+    *node.services().replication.ancestry() = AncestryFile {
+        own,
+        saved,
+        has_failed: false,
+    };
 }
 
 /// The cause of the term that begins when this replica becomes a primary.
@@ -80,25 +85,25 @@ pub(crate) fn begin_new_pool(node: &Node, source: DataSource, is_restore: bool) 
         DataSource::AppendOnlyFiles if has_all() => Cause::Lossless,
         _ => Cause::Loss,
     };
-    node.services().cause_of_start.get_or_init(|| cause);
+    node.services().start.note_cause(cause);
     (node.history).begin_after(&node.keyspace, Position::default(), cause);
 }
 
 pub(in crate::command) fn cause_of_start(node: &Node) -> Cause {
-    *(node.services().cause_of_start.get()).unwrap_or(&Cause::Restore)
+    node.services().start.cause().unwrap_or(Cause::Restore)
 }
 
 /// Records the position of the files that a start has loaded, and returns it with its earlier terms.
 pub(in crate::command) fn note_loaded(node: &Node, position: Position) -> Position {
     let end = position.end();
     let position = position.with_history(&own(node).position).until(end);
-    node.services().loaded_at.get_or_init(|| position.clone());
+    node.services().start.note_loaded_position(&position);
     position
 }
 
 /// The position of the data at the start. The stream may be longer by now, by the keys that had expired.
 pub(crate) fn position_at_start(node: &Node, source: DataSource) -> Position {
-    let loaded = node.services().loaded_at.get().cloned();
+    let loaded = node.services().start.loaded_position().cloned();
     let position = match source {
         DataSource::Pool => node.history.position(&node.keyspace),
         _ => loaded.unwrap_or_default(),
@@ -137,7 +142,7 @@ pub(crate) fn report(node: &Node) -> Option<Report> {
 /// Saves a new term. Call it when the data are loaded, and periodically.
 pub(crate) fn note_term(node: &Node) {
     let is_loaded = node.is_serving.load(Acquire);
-    if !is_loaded || node.services().ancestry.lock().1.is_none() || node.is_damaged() {
+    if !is_loaded || node.services().replication.ancestry().saved.is_none() || node.is_damaged() {
         return;
     }
     let (position, saved) = (
@@ -154,10 +159,10 @@ pub(crate) fn note_term(node: &Node) {
 /// The node has deleted its data, and left its shard.
 pub(super) fn forget(node: &Node) {
     (node.history).begin_after(&node.keyspace, Position::default(), Cause::Loss);
-    let mut state = node.services().ancestry.lock();
-    state.0 = Ancestry {
+    let mut state = node.services().replication.ancestry();
+    state.own = Ancestry {
         family: rand::random(),
-        pool: state.0.pool,
+        pool: state.own.pool,
         ..Ancestry::default()
     };
     drop(state);
@@ -193,19 +198,19 @@ pub(super) fn is_not_kept(node: &Node) -> bool {
 /// The cluster gives this node another primary.
 pub(super) fn note_new_primary(node: &Node, was_replica: bool) {
     let is_deposed = !was_replica && node.is_serving.load(Relaxed);
-    node.services().is_deposed.store(is_deposed, Relaxed);
+    node.services().replication.set_deposed(is_deposed);
 }
 
 /// Whether this node's primary has taken its slots without a move of their keys.
 fn has_lost_slots(node: &Node) -> bool {
-    let is_deposed = node.services().is_deposed.load(Relaxed);
+    let is_deposed = node.services().replication.is_deposed();
     let jobs = node.cluster.as_ref().map(|cluster| cluster.jobs.all());
     is_deposed && jobs.is_some_and(|it| it.iter().all(|job| Some(job.peer) != primary_id(node)))
 }
 
 /// This node has the data of its primary now.
 pub(in crate::command) fn inherit(node: &Node, link: &Link, primary: Option<&Ancestry>) {
-    node.services().is_deposed.store(false, Relaxed);
+    node.services().replication.set_deposed(false);
     if let Some(primary) = primary {
         node.history.follow_terms(&node.keyspace, &primary.position);
     }
@@ -213,7 +218,7 @@ pub(in crate::command) fn inherit(node: &Node, link: &Link, primary: Option<&Anc
     change(node, |own| {
         let family = primary.map_or(own.family, |it| it.family);
         if std::mem::replace(&mut own.family, family) != family && node.cluster.is_some() {
-            node.services().has_changed_shard.store(true, Relaxed);
+            node.services().replication.note_change_of_shard();
         }
         (own.position, own.is_reloaded, own.must_keep) = (position, false, false);
         (own.primary, own.shard) = (primary_hash(node, link), shard_hash(node).unwrap_or(0));
@@ -235,7 +240,7 @@ fn shard_hash(node: &Node) -> Option<u128> {
 pub(super) fn note_shard(node: &Node) {
     if let (Some(shard), Some(link)) = (shard_hash(node), node.following.link())
         && link.is_up()
-        && node.services().ancestry.lock().0.primary == primary_hash(node, &link)
+        && node.services().replication.ancestry().own.primary == primary_hash(node, &link)
     {
         change(node, |own| own.shard = shard);
     }
@@ -267,7 +272,8 @@ pub(super) fn must_keep(node: &Node, link: &Link, position: &Position, primary: 
         // Without a backlog a snapshot names no term, and may have writes of the last saved one.
         let mut latest = own.position.clone();
         latest.written = latest.end() + 1;
-        let may_be_later = position.terms.is_empty() && primary.position.may_replace(&latest) == Some(false);
+        let may_be_later =
+            position.terms.is_empty() && primary.position.may_replace(&latest) == Some(false);
         (position.number() <= own.position.number()).then_some(!has_lost && !may_be_later)
     });
     // Without a shared term, the primary has either lost its directory, or an administrator has named another server.
@@ -290,7 +296,11 @@ pub(in crate::command) fn announcement(node: &Node) -> String {
 
 /// Changes the ancestry, and saves it. If that fails, the next change tries again.
 fn change(node: &Node, edit: impl FnOnce(&mut Ancestry)) {
-    let (own, saved) = &mut *node.services().ancestry.lock();
+    let AncestryFile {
+        own,
+        saved,
+        has_failed,
+    } = &mut *node.services().replication.ancestry();
     edit(own);
     // While a pool is being replaced, the file describes the old one, which may return.
     if saved.as_ref() == Some(own) || node.is_replacing_pool() || is_pure_cache(&node.config.load())
@@ -306,10 +316,10 @@ fn change(node: &Node, edit: impl FnOnce(&mut Ancestry)) {
         sync_folder(&path)
     };
     let written = write();
-    let has_failed = (node.services().is_ancestry_unsaved).swap(written.is_err(), Relaxed);
+    let had_failed = std::mem::replace(has_failed, written.is_err());
     match written {
         Ok(()) => *saved = Some(own.clone()),
-        Err(_) if has_failed => {}
+        Err(_) if had_failed => {}
         Err(error) => tracing::warn!("Can't write {}: {error}", path.display()),
     }
 }

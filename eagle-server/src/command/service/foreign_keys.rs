@@ -16,7 +16,7 @@ use eagle_cluster::{Cluster, SLOT_COUNT, SlotSet, Topology};
 use eagle_core::pmem::try_undamaged;
 use eagle_core::store::{Access, DATABASES_MAX, key_slot};
 use std::fs::{self, File};
-use std::sync::atomic::Ordering::{Acquire, Relaxed};
+use std::sync::atomic::Ordering::Acquire;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
@@ -86,7 +86,7 @@ fn hold(node: &Node, slots: &SlotSet) {
     if slots.is_empty() || is_pure_cache(&node.config.load()) {
         return;
     }
-    let _marking = node.services().foreign_keys_marker.lock();
+    let _marking = node.services().foreign_keys.lock_marker();
     node.services().foreign_keys.lock().held.union_with(&slots);
     let marker = beside_snapshot(node, MARKER);
     if let Err(error) = File::create(&marker).and_then(|_| sync_folder(&marker)) {
@@ -180,7 +180,7 @@ fn save(node: &Node) {
             path.display()
         );
     }
-    let _marking = node.services().foreign_keys_marker.lock();
+    let _marking = node.services().foreign_keys.lock_marker();
     {
         let mut state = state.lock();
         state.held.subtract(&held);
@@ -244,7 +244,7 @@ pub(in crate::command) fn note_transfer(node: &Node, key: &[u8], now_ms: u64) {
     if let Some(cluster) = &node.cluster
         && cluster.topology().is_open(key_slot(key))
     {
-        node.services().migrated_at_ms.store(now_ms, Relaxed);
+        node.services().foreign_keys.note_migrated(now_ms);
     }
 }
 
@@ -259,7 +259,7 @@ fn measure_open_slots(node: &Node, cluster: &Cluster) {
         .filter(|(_, end)| matches!(end, OpenSlot::ImportingFrom(_)));
     let imported = filled(node, &imports.map(|(slot, _)| *slot).collect());
     let mut state = services.foreign_keys.lock();
-    if services.migrated_at_ms.load(Relaxed).abs_diff(unix_ms()) < MOVING_MS {
+    if services.foreign_keys.migrated_at_ms().abs_diff(unix_ms()) < MOVING_MS {
         state.open = LastingSlots::default();
     }
     state.open.observe(&open.into_keys().collect());

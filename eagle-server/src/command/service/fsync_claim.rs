@@ -15,7 +15,7 @@ pub(crate) fn renew(node: &Node) {
     let Some(gate) = node.cluster.as_deref().map(lossless::gate) else {
         return;
     };
-    let (log, mut earlier_end) = (&node.append_log, node.services().fsynced_from.lock());
+    let (log, mut earlier_end) = (&node.append_log, node.services().replication.fsynced_from());
     let waits =
         gate.is_on() && log.durable.is_awaited() && fsyncs_always(node) && !log.lacks_writes();
     // Unlike `durable`, this has no position while the files are those of a stream that was replaced.
@@ -33,7 +33,7 @@ pub(crate) fn withdraw(node: &Node) {
     let Some(cluster) = &node.cluster else {
         return;
     };
-    let mut earlier_end = node.services().fsynced_from.lock();
+    let mut earlier_end = node.services().replication.fsynced_from();
     *earlier_end = None;
     node.append_log.doubt_on_disk();
     lossless::gate(cluster).set_fsynced(false);

@@ -43,15 +43,15 @@ pub(crate) fn find(node: &Node) {
     let paths = entries.into_iter().flatten().flatten().map(|it| it.path());
     let prefix = prefix.as_os_str().as_encoded_bytes();
     let kept = paths.filter(|path| path.as_os_str().as_encoded_bytes().starts_with(prefix));
-    *node.services().kept_copies.lock() = kept.collect();
+    node.services().files.set_kept_copies(kept.collect());
 }
 
 /// Takes the files that an administrator has removed off the list.
 pub(super) fn forget_removed(node: &Node) {
-    let listed = node.services().kept_copies.lock().clone();
+    let listed = node.services().files.kept_copies();
     for path in listed {
         if matches!(path.try_exists(), Ok(false)) {
-            node.services().kept_copies.lock().remove(&path);
+            node.services().files.forget_kept_copy(&path);
         }
     }
 }
@@ -86,7 +86,7 @@ pub(in crate::command) fn secure(
     if !primary.is_some_and(has_all) {
         let path = path_for(node, &own);
         find(node);
-        let count = (node.services().kept_copies.lock().iter())
+        let count = (node.services().files.kept_copies().iter())
             .filter(|path| !path.to_string_lossy().contains(OF_SLOTS))
             .count();
         let kept = if path.exists() {
@@ -151,6 +151,6 @@ pub(super) fn write(
         )?;
         out.into_inner()?.replace()?;
     }
-    node.services().kept_copies.lock().insert(path.to_owned());
+    node.services().files.add_kept_copy(path);
     sync_folder(path)
 }

@@ -70,7 +70,9 @@ pub(crate) fn find(config: &Config, home: Option<&Path>) -> Vec<(PathBuf, u64)> 
 fn remove_interrupted_snapshots(config: &Config) {
     const UNCHANGED: Duration = Duration::from_secs(600);
     let has_no_writer = |name: &str| {
-        let pid = name.strip_prefix("temp-").and_then(|it| it.strip_suffix(".rdb"));
+        let pid = name
+            .strip_prefix("temp-")
+            .and_then(|it| it.strip_suffix(".rdb"));
         let pid = pid.and_then(|pid| pid.parse::<u32>().ok());
         pid.is_some_and(|pid| !Path::new("/proc").join(pid.to_string()).exists())
     };
@@ -81,7 +83,10 @@ fn remove_interrupted_snapshots(config: &Config) {
     };
     for path in files_in(Path::new(&config.process.dir), has_no_writer) {
         if is_interrupted(&path) == Some(true) && std::fs::remove_file(&path).is_ok() {
-            tracing::info!("Deleted {}, a snapshot that was interrupted", path.display());
+            tracing::info!(
+                "Deleted {}, a snapshot that was interrupted",
+                path.display()
+            );
         }
     }
 }
@@ -94,7 +99,7 @@ pub(super) fn measure(node: &Node) {
         remove_interrupted_snapshots(&config);
     }
     let found = find(&config, pool_home(node).as_deref());
-    *node.services().leftovers.lock() = found;
+    node.services().files.set_leftovers(found);
 }
 
 /// Sentences about a snapshot file that was not loaded, and is `kept` under another name.
@@ -115,7 +120,7 @@ pub(super) fn unused_snapshot(node: &Node, config: &Config) -> Option<String> {
         path.file_name()
             .is_some_and(|name| name.to_string_lossy().starts_with(&start))
     };
-    let leftovers = node.services().leftovers.lock();
+    let leftovers = node.services().files.leftovers();
     let (kept, _) = leftovers.iter().find(|(path, _)| is_snapshot(path))?;
     Some(unused_snapshot_advice(config, kept))
 }

@@ -92,7 +92,7 @@ pub(crate) fn is_of_snapshot(config: &Config, digest: u64) -> bool {
 /// when that was so.
 pub(crate) fn note_snapshot(node: &Node, config: &Config, loads: u64) {
     let saved = snapshot_digest(config).map(|digest| (digest, loads));
-    *node.services().saved.lock() = saved;
+    node.services().files.set_snapshot(saved);
 }
 
 /// Notes where the start has looked for the pool and the files.
@@ -118,7 +118,7 @@ pub(crate) fn have_all_writes(node: &Node) -> bool {
         let is_written = log.figures().mode == Mode::On && !log.lacks_writes();
         return is_written && log.place() == Some(AofPlace::of(&config)) && log.flush();
     }
-    let saved = *node.services().saved.lock();
+    let saved = node.services().files.snapshot();
     let present = || Some((snapshot_digest(&config)?, node.loading.count()));
     node.changes() == 0 && saved.is_some() && saved == present()
 }

@@ -208,9 +208,11 @@ pub fn follow_save_points(node: &Arc<Node>) {
         return;
     }
     // After a power cut, the old snapshot would be compared with those of the new shard.
-    let has_changed_shard = &node.services().has_changed_shard;
-    if has_changed_shard.swap(false, Relaxed) && !points.is_empty() && file(&config).exists() {
-        has_changed_shard.fetch_or(in_background(node).is_err(), Relaxed);
+    let replication = &node.services().replication;
+    if replication.take_change_of_shard() && !points.is_empty() && file(&config).exists() {
+        if in_background(node).is_err() {
+            replication.note_change_of_shard();
+        }
     } else if let Some(point) = node.saving.due(points, changes, unix_ms() / 1000) {
         tracing::info!(
             "{} changes in {} seconds. Saving...",

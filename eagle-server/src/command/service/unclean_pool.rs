@@ -104,12 +104,12 @@ pub(super) fn keep_one(node: &Node) {
     for pool in pools {
         delete(&pool, "only one unclean pool is kept");
     }
-    *node.services().deletable_pool.lock() = kept.filter(|pool| !is_only_copy(pool));
+    *node.services().files.deletable_pool() = kept.filter(|pool| !is_only_copy(pool));
 }
 
 /// Deletes the unclean pool if writes, or the next snapshot or rewrite, need its room. It is quick if there is none.
 pub(in crate::command) fn give_way(node: &Node) {
-    let mut deletable = node.services().deletable_pool.lock();
+    let mut deletable = node.services().files.deletable_pool();
     let Some(pool) = deletable.as_ref().filter(|_| node.is_serving.load(Acquire)) else {
         return;
     };

@@ -87,7 +87,8 @@ fn health(before: &Judgement, now: &Judgement) -> Vec<Event> {
         return vec![(Tone::Good, "All well again".to_owned())];
     }
     let is_marked = |reason| !UNMARKED.contains(&reason);
-    let is_new = |found: &Finding| before.find(found.reason).map(|was| was.level) != Some(found.level);
+    let is_new =
+        |found: &Finding| before.find(found.reason).map(|was| was.level) != Some(found.level);
     // A finding that ends just as an equal or worse one begins may only have given way to that one.
     let has_given_way = |was: &Finding| {
         let hides = |found: &Finding| {
@@ -95,8 +96,9 @@ fn health(before: &Judgement, now: &Judgement) -> Vec<Event> {
         };
         (now.findings.iter()).any(|found| is_new(found) && found.level >= was.level || hides(found))
     };
-    let has_ended =
-        |was: &&Finding| is_marked(was.reason) && now.find(was.reason).is_none() && !has_given_way(was);
+    let has_ended = |was: &&Finding| {
+        is_marked(was.reason) && now.find(was.reason).is_none() && !has_given_way(was)
+    };
     let ended = before.findings.iter().filter(has_ended);
     let ended = ended.map(|found| {
         // The summary would say that the fault is still there.
@@ -232,8 +234,17 @@ mod tests {
             (health(&before, &now).iter()).any(|(_, text)| text.starts_with("Resolved"))
         };
         let (warning, critical) = (Finding::warning, Finding::critical);
-        assert!(!is_resolved(warning(Reason::ReplicaBehind, ""), warning(Reason::NodeSilent, "")));
-        assert!(!is_resolved(warning(Reason::Loading, ""), critical(Reason::PrimaryLost, "")));
-        assert!(is_resolved(critical(Reason::PoolFull, ""), warning(Reason::PoolNearlyFull, "")));
+        assert!(!is_resolved(
+            warning(Reason::ReplicaBehind, ""),
+            warning(Reason::NodeSilent, "")
+        ));
+        assert!(!is_resolved(
+            warning(Reason::Loading, ""),
+            critical(Reason::PrimaryLost, "")
+        ));
+        assert!(is_resolved(
+            critical(Reason::PoolFull, ""),
+            warning(Reason::PoolNearlyFull, "")
+        ));
     }
 }

@@ -179,7 +179,10 @@ fn has_room(node: &Node, pool: &Pool, socket: &Socket) -> bool {
     /// So many more may wait, as clients that have left may not be noticed yet.
     const SPARE: usize = 32;
     if descriptors::check(socket, Use::Client).is_err() {
-        node.services().descriptor_shortage.note(unix_ms());
+        node.services()
+            .measured
+            .descriptor_shortage()
+            .note(unix_ms());
         return false;
     }
     let clients_max = node.config.load().clients.maxclients as usize;
@@ -224,7 +227,8 @@ async fn accept_from(
             // CONFIG SET of a port or of `bind` has shut the socket down.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => return Ok(()),
             Err(error) => {
-                let (shortage, now_ms) = (&node.services().descriptor_shortage, unix_ms());
+                let (shortage, now_ms) =
+                    (node.services().measured.descriptor_shortage(), unix_ms());
                 let lacks_descriptors =
                     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE));
                 if !(lacks_descriptors && shortage.are_recent(now_ms)) {

@@ -176,7 +176,7 @@ impl Worker {
             .stack_size(STACK_BYTES)
             .spawn(move || {
                 let runtime = runtime.take();
-                let mut ids = node.services().worker_ids.lock();
+                let mut ids = node.services().measured.worker_ids();
                 let place = if is_first { 0 } else { ids.len() };
                 ids.insert(place, rustix::thread::gettid().as_raw_pid());
                 drop(ids);

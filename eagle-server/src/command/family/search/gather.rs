@@ -107,7 +107,7 @@ async fn present_schema(
 ) -> Result<Arc<Schema>, CommandError> {
     if node.cluster.is_some() {
         spreading::settle(node).await?;
-        let shared = node.services().definitions.read();
+        let shared = node.services().search.definitions().read();
         return shared
             .find(search.order.db, &search.order.name)
             .ok_or(NOT_FOUND);

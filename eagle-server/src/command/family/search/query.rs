@@ -166,13 +166,17 @@ fn finish(
         }
         Finished::Cursor(cursor) => {
             let opener = opener.expect("the request has a cursor");
-            let cursors = &node.services().cursors;
+            let cursors = node.services().search.cursors();
             let opened = cursors.open(node, opener.clone(), cursor, search.order.settings.resp3);
             opened.map_err(error)
         }
         Finished::Rankings(cursors, warnings) => {
             let opener = opener.expect("the request has a cursor");
-            let ids = node.services().cursors.open_both(node, opener, *cursors);
+            let ids = node
+                .services()
+                .search
+                .cursors()
+                .open_both(node, opener, *cursors);
             let [text, vector] = ids.map_err(error)?.map(Reply::count);
             Ok(written(
                 search,
@@ -228,7 +232,8 @@ fn describe(node: &Node, search: &Search, parts: Parts) -> Result<Vec<u8>, Comma
     let mut reply = eagle_search::info::reply(&schema, &sum, built, settings.resp3);
     let cursors = node
         .services()
-        .cursors
+        .search
+        .cursors()
         .counts(search.order.db, &search.schema.name);
     let cursors_max = node.config.added().load().search.search_index_cursor_limit;
     eagle_search::info::add_sections(&mut reply, &schema, &cursors, cursors_max);

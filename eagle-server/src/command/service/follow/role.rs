@@ -160,7 +160,10 @@ pub fn begin(node: &Arc<Node>, link: Arc<Link>) {
             let _ = previous.map(JoinHandle::join);
             (own.sources.follow_primary)(&own, &link);
         });
-        let was_lacking = (node.services().lacks_follower).swap(started.is_err(), Relaxed);
+        let was_lacking = node
+            .services()
+            .replication
+            .set_lacks_follower(started.is_err());
         started.map(Some).unwrap_or_else(|error| {
             if !was_lacking {
                 tracing::warn!("Can't start the replication thread: {error}");
@@ -172,12 +175,12 @@ pub fn begin(node: &Arc<Node>, link: Arc<Link>) {
 
 /// Starts the thread that [`begin`] could not start. Call it periodically.
 pub(crate) fn begin_again(node: &Arc<Node>) {
-    if !node.services().lacks_follower.load(Relaxed) {
+    if !node.services().replication.lacks_follower() {
         return;
     }
     // The role does not change while a slot is locked.
     if let Some(_locks) = node.keyspace.try_lock(Access::Slots(&[0]), Duration::ZERO)
-        && node.services().lacks_follower.load(Relaxed)
+        && node.services().replication.lacks_follower()
         && let Some(link) = node.following.link()
     {
         begin(node, link);

@@ -86,12 +86,7 @@ pub(super) fn state(case: &Case<'_>) -> Option<Finding> {
     if is_whole {
         return lossless_refusal(case).or_else(|| unclaimed(case, &topology));
     }
-    if case
-        .node
-        .services()
-        .compares_data
-        .load(std::sync::atomic::Ordering::Relaxed)
-    {
+    if case.node.services().measured.compares_data() {
         let detail = "Commands are refused with CLUSTERDOWN: this primary has lost data, and a replica may have more. The log says which.";
         return Some(Finding::critical(Reason::ClusterDown, detail).sending_away(true));
     }
@@ -137,8 +132,8 @@ fn unclaimed(case: &Case<'_>, topology: &Topology) -> Option<Finding> {
     let slots = case
         .node
         .services()
-        .unclaimed_slots
-        .lock()
+        .measured
+        .unclaimed_slots()
         .lasting(case.config);
     let owner = topology.node(topology.owner(slots.iter().next()?)?);
     let detail = format!(

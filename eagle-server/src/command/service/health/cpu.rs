@@ -18,7 +18,7 @@ const THROTTLED: &str = "Its cgroup uses up its CPU quota in nearly every period
 const DELAYED: &str = "Its threads wait for a processor most of the time.";
 
 pub(super) fn starved(case: &Case<'_>) -> Option<Finding> {
-    let detail = (*case.node.services().cpu_shortage.lock())?;
+    let detail = case.node.services().measured.cpu_shortage()?;
     Some(Finding::warning(Reason::CpuStarved, detail))
 }
 
@@ -44,7 +44,9 @@ impl Sample {
     pub(super) fn renew(&mut self, node: &Node) {
         if self.at.elapsed() >= WINDOW {
             let before = std::mem::replace(self, Sample::take());
-            *node.services().cpu_shortage.lock() = self.shortage_since(&before);
+            node.services()
+                .measured
+                .set_cpu_shortage(self.shortage_since(&before));
         }
     }
 

@@ -14,13 +14,12 @@ use eagle_metrics::health::{Finding, Level, Reason};
 const NAMED_MAX: usize = 6;
 
 pub(super) fn blocked(case: &Case<'_>) -> Option<Finding> {
-    let forecast = case.node.services().forecast.lock();
-    (forecast.blocked.clone())
-        .filter(|_| forecast.is_of_replica == case.node.following.is_replica())
+    let forecast = case.node.services().measured.forecast();
+    (forecast.blocked).filter(|_| forecast.is_of_replica == case.node.following.is_replica())
 }
 
 pub(super) fn harmful(case: &Case<'_>) -> Option<Finding> {
-    let found = case.node.services().forecast.lock().harmful.clone();
+    let found = case.node.services().measured.forecast().harmful;
     found.filter(|_| !case.node.following.is_replica())
 }
 
@@ -28,7 +27,7 @@ pub(super) fn harmful(case: &Case<'_>) -> Option<Finding> {
 pub(super) fn measure(node: &Node, cluster: &Cluster, users: &mut Users) {
     let is_of_replica = cluster.topology().my_primary().is_some();
     let own = setup::of(node, users);
-    node.services().setup.set(&own);
+    node.services().replication.setup().set(&own);
     let (obstacle, has_synchronous_replica) =
         cluster.look(|state| (state.failover_obstacle(), state.has_synchronous_replica()));
     let (topology, replicas) = (cluster.topology(), complete_copies(node));
@@ -58,14 +57,14 @@ pub(super) fn measure(node: &Node, cluster: &Cluster, users: &mut Users) {
         .take(NAMED_MAX)
         .map(|(_, text)| &**text)
         .collect();
-    *node.services().forecast.lock() = Forecast {
+    node.services().measured.set_forecast(Forecast {
         blocked: (obstacle.map(describe).or(lacks_copy))
             .map(|detail| Finding::warning(Reason::FailoverBlocked, detail)),
         harmful: (harms.first())
             .map(|(level, _)| Finding::new(Reason::FailoverHarmful, *level, texts.join(" "))),
         has_synchronous_replica,
         is_of_replica,
-    };
+    });
 }
 
 fn describe(obstacle: Obstacle) -> String {

@@ -88,7 +88,7 @@ fn beyond_files(config: &Config) -> Loss {
 }
 
 fn by_lost_machine(node: &Node) -> Loss {
-    if covers_all_clients(node) && node.services().forecast.lock().has_synchronous_replica {
+    if covers_all_clients(node) && node.services().measured.forecast().has_synchronous_replica {
         Loss::Nothing
     } else if complete_copies(node).is_empty() {
         Loss::Everything

@@ -60,17 +60,21 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
         foreign_keys::measure(node);
         cpu.renew(node);
         if let Err(Errno::MFILE | Errno::NFILE) = eventfd(0, EventfdFlags::CLOEXEC) {
-            node.services().descriptor_shortage.note(unix_ms());
+            node.services()
+                .measured
+                .descriptor_shortage()
+                .note(unix_ms());
         }
         if let Some(cluster) = &node.cluster {
             super::failover::measure(node, cluster, &mut users);
             let unclaimed = cluster.look(|state| state.unclaimed_slots());
-            node.services().unclaimed_slots.lock().observe(&unclaimed);
+            node.services()
+                .measured
+                .unclaimed_slots()
+                .observe(&unclaimed);
             let compares =
                 node.is_serving.load(Ordering::Acquire) && cluster.look(Rules::withholds_data);
-            node.services()
-                .compares_data
-                .store(compares, Ordering::Relaxed);
+            node.services().measured.set_compares_data(compares);
             let flag = &node.health.is_catching_up;
             flag.store(cluster.look(Rules::is_catching_up), Ordering::Relaxed);
         }
@@ -120,9 +124,10 @@ fn measure(node: &Node) -> Measured {
     let pool = node.opened.0.path.as_ref();
     let pool_stat = pool.and_then(|pool| stat_of(pool.parent()?));
     let files_stat = (saves || logs).then(|| stat_of(dir)).flatten();
-    *node.services().inode_shortage.lock() = [("'dir'", &files_stat), ("the pool", &pool_stat)]
+    let shortage = [("'dir'", &files_stat), ("the pool", &pool_stat)]
         .into_iter()
         .find_map(|(name, stat)| Some((name, few_inodes(stat.as_ref()?)?)));
+    node.services().measured.set_inode_shortage(shortage);
     let pool_disk = pool_stat.as_ref().and_then(space);
     let pool_bytes_max = match pool {
         Some(pool) => pool.metadata().ok().zip(pool_disk).map(|(file, disk)| {

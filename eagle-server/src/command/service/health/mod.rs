@@ -28,7 +28,7 @@ use crate::session::PausedBy;
 use eagle_base::clock::unix_ms;
 use eagle_base::config::Config;
 use eagle_base::process::descriptors;
-use eagle_metrics::health::{Finding, Judgement, Measured, Reason, Refusals, listed};
+use eagle_metrics::health::{Finding, Judgement, Measured, Reason, Refusals};
 use eagle_metrics::released_health::{ReleasedFinding, ReleasedJudgement, ReleasedReason};
 use std::sync::atomic::Ordering;
 
@@ -221,7 +221,7 @@ fn pool_file(case: &Case<'_>) -> Option<Finding> {
 fn clients(case: &Case<'_>) -> Option<Finding> {
     let refused_ago_s = descriptors::refused_at_ms().abs_diff(case.now_ms) / 1000;
     if refused_ago_s <= Refusals::RECENT_S
-        || (case.node.services().descriptor_shortage).are_recent(case.now_ms)
+        || (case.node.services().measured.descriptor_shortage()).are_recent(case.now_ms)
     {
         let detail = "New connections wait or are refused, and forwarded commands may fail, as the server can open no more files. \
                       Raise 'ulimit -n'.";
@@ -229,12 +229,7 @@ fn clients(case: &Case<'_>) -> Option<Finding> {
     }
     let count = (case.node.clients.len()).saturating_sub(case.node.clients.uncounted()) as u64;
     // The limit applies to each port by itself.
-    let (count, port) = match case
-        .node
-        .services()
-        .sentinel_port_clients
-        .load(Ordering::Relaxed)
-    {
+    let (count, port) = match case.node.services().measured.sentinel_port_clients() {
         more if more > count => (more, " to the sentinel's port"),
         _ => (count, ""),
     };
@@ -250,7 +245,7 @@ fn clients(case: &Case<'_>) -> Option<Finding> {
 }
 
 fn differences(case: &Case<'_>) -> Option<Finding> {
-    let detail = case.node.services().differences.lock().clone();
+    let detail = case.node.services().measured.differences();
     (!detail.is_empty()).then(|| Finding::warning(Reason::NodesDiffer, detail))
 }
 

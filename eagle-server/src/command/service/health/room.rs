@@ -66,7 +66,7 @@ pub(super) fn pool(case: &Case<'_>) -> Option<Finding> {
 
 pub(super) fn disk(case: &Case<'_>) -> Option<Finding> {
     let found = disk_shortage(case)?;
-    let hint = leftovers::hint(&case.node.services().leftovers.lock());
+    let hint = leftovers::hint(&case.node.services().files.leftovers());
     Some(Finding::new(
         found.reason,
         found.level,
@@ -94,7 +94,7 @@ fn disk_shortage(case: &Case<'_>) -> Option<Finding> {
     } else if let Some(disk) = measured.files_disk.filter(is_low) {
         format!("The disk of 'dir' {}.", has(disk))
     } else {
-        let (disk, free) = (*case.node.services().inode_shortage.lock())?;
+        let (disk, free) = case.node.services().measured.inode_shortage()?;
         format!("The disk of {disk} has {free} free inodes, and each new file needs one.")
     };
     Some(Finding::warning(Reason::DiskNearlyFull, detail))

@@ -51,7 +51,7 @@ pub(super) fn jobs(_: &Case<'_>) -> Option<Finding> {
 }
 
 pub(super) fn disk(case: &Case<'_>) -> Option<Finding> {
-    let waits = case.node.services().disk_waits.load(Relaxed);
+    let waits = case.node.services().measured.disk_waits();
     (waits >= WAITS_MIN).then(|| {
         let detail = format!(
             "Workers wait for it {} % of the time. A pool with 'pool-path shm:eagle.pool' is not written back.",
@@ -73,8 +73,9 @@ pub(crate) fn sample_disk_waits(node: &Node, stop: &AtomicBool) {
         // A paged pool is meant to wait for its disk, and cannot be in shared memory.
         let waits = !node.keyspace.is_paging() && (is_worker_waiting(node) || is_job_waiting(node));
         samples = samples << 1 | u128::from(waits);
-        let disk_waits = &node.services().disk_waits;
-        disk_waits.store(samples.count_ones(), Relaxed);
+        node.services()
+            .measured
+            .set_disk_waits(samples.count_ones());
         let now_written = node.paging.written_bytes.load(Relaxed);
         if now_written != written {
             (written, wrote_at) = (now_written, Instant::now());
@@ -88,7 +89,7 @@ pub(crate) fn sample_disk_waits(node: &Node, stop: &AtomicBool) {
 }
 
 fn is_worker_waiting(node: &Node) -> bool {
-    let ids = node.services().worker_ids.lock();
+    let ids = node.services().measured.worker_ids();
     ids.split_first().is_some_and(|(first, others)| {
         let others = others.sample(&mut rand::rng(), OTHERS_SAMPLED);
         others.chain([first]).any(|id| waits_for_disk(*id))

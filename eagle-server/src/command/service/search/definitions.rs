@@ -70,7 +70,7 @@ pub(in crate::command) fn find(
     if node.cluster.is_none() {
         return in_pool();
     }
-    let shared = &node.services().definitions;
+    let shared = node.services().search.definitions();
     let found = shared.read().find(db, name);
     found.or_else(|| in_pool().filter(|schema| shared.read().entry(db, &schema.name).is_none()))
 }
@@ -78,7 +78,7 @@ pub(in crate::command) fn find(
 /// All indexes that clients know in a database.
 pub(in crate::command) fn all(node: &Node, view: &View<'_>, db: u8) -> Vec<Arc<Schema>> {
     let mut all = indexing::definitions(view, db);
-    let shared = node.services().definitions.read();
+    let shared = node.services().search.definitions().read();
     all.retain(|schema| shared.entry(db, &schema.name).is_none());
     all.extend(shared.of_db(db).cloned());
     all
@@ -92,7 +92,12 @@ pub(in crate::command) fn alias_holders(
     alias: &[u8],
 ) -> BTreeSet<Vec<u8>> {
     let in_pool = indexing::alias_holders(view, db, alias);
-    let shared = node.services().definitions.read().alias_holders(db, alias);
+    let shared = node
+        .services()
+        .search
+        .definitions()
+        .read()
+        .alias_holders(db, alias);
     in_pool.into_iter().chain(shared).collect()
 }
 
@@ -201,7 +206,7 @@ fn warn_of_replicas(node: &Node, name: &[u8]) {
 
 /// Records changes for the whole cluster. Returns their entries, which the caller spreads.
 pub(in crate::command) fn share(node: &Node, cluster: &Cluster, edits: &[Edit]) -> Vec<u8> {
-    let mut shared = node.services().definitions.write();
+    let mut shared = node.services().search.definitions().write();
     shared.record(cluster, edits, unix_ms())
 }
 

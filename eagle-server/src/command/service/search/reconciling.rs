@@ -33,7 +33,8 @@ fn in_pool(
     let Some(names) = names else {
         let mut all = BTreeMap::from_iter(
             node.services()
-                .definitions
+                .search
+                .definitions()
                 .read()
                 .schemas
                 .keys()
@@ -61,7 +62,7 @@ fn in_pool(
 
 fn differences(node: &Node, view: &View<'_>, names: &IndexNames) -> Differences {
     let (in_pool, mut found) = (in_pool(node, view, names), Differences::default());
-    let shared = node.services().definitions.read();
+    let shared = node.services().search.definitions().read();
     for (key, schema) in in_pool {
         found.add(&key, schema, &shared);
     }
@@ -95,8 +96,8 @@ pub(super) fn reconcile(node: &Node) -> Result<bool, CommandError> {
     let Some(cluster) = node.cluster.as_ref().filter(|_| takes_writes(node)) else {
         return Ok(false);
     };
-    let shared = &node.services().definitions;
-    let mut compared = node.services().definitions_compared.lock();
+    let shared = node.services().search.definitions();
+    let mut compared = node.services().search.compared_version();
     // With any slot locked, no change is under way that the version already counts.
     let Some(lock) = node
         .keyspace

@@ -125,7 +125,7 @@ impl Shared {
 }
 
 pub(super) fn digest(node: &Node) -> u64 {
-    node.services().definitions.read().spread.digest()
+    node.services().search.definitions().read().spread.digest()
 }
 
 /// Reads the file of a cluster node. Call it before any client is served.
@@ -137,18 +137,18 @@ pub(crate) fn restore(node: &Node) -> Result<(), String> {
     let name = format!("{}.indexes", config.cluster.cluster_config_file);
     let path = Path::new(&config.process.dir).join(name);
     let stored = file::read(&path, "definitions of indexes")?;
-    node.services().definitions.write().take(&stored);
-    *node.services().definitions_file.lock() = Some((file::Log::new(path), digest(node)));
+    node.services().search.definitions().write().take(&stored);
+    *node.services().search.definitions_file() = Some((file::Log::new(path), digest(node)));
     Ok(())
 }
 
 /// Writes the file durably, unless it is up to date.
 pub(in crate::command) fn store(node: &Node) -> Result<(), CommandError> {
-    let mut file = node.services().definitions_file.lock();
+    let mut file = node.services().search.definitions_file();
     let Some((log, stored)) = file.as_mut().filter(|(_, stored)| *stored != digest(node)) else {
         return Ok(());
     };
-    let shared = &node.services().definitions;
+    let shared = node.services().search.definitions();
     let (changed, mut digest) = {
         let mut shared = shared.write();
         (shared.take_unstored(), shared.spread.digest())

@@ -100,5 +100,7 @@ pub(super) fn settle(node: &Node, cluster: &Cluster, state: &mut State) {
             listed(&others)
         ));
     }
-    *node.services().differences.lock() = sentences.join(" ");
+    node.services()
+        .measured
+        .set_differences(sentences.join(" "));
 }

@@ -210,7 +210,7 @@ impl<'t> Applier<'t> {
                     false => wire.acknowledge_with(offset, on_disk.position()),
                 };
                 if !self.is_incomplete
-                    && let Some(setup) = node.services().setup.news(&mut reported)
+                    && let Some(setup) = node.services().replication.setup().news(&mut reported)
                 {
                     let _ = wire.report(offset, &setup);
                 }

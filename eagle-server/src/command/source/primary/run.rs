@@ -302,7 +302,7 @@ fn keep_copy(node: &Node, wire: &mut Wire, primary: Option<&Ancestry>) -> io::Re
         tracing::warn!("No full resynchronization: {}", refusal.text);
         link.set_obstacle(Some(refusal.text));
     }
-    let copies = || node.services().kept_copies.lock().len();
+    let copies = || node.services().files.kept_copies().len();
     let (began, before) = (Instant::now(), copies());
     let is_changed = || copies() < before || refusal.path.exists();
     // A damaged pool has asked for no snapshot.

@@ -1,0 +1,55 @@
+//! The node's knowledge of the files in its directory, so that requests need not wait for the disk.
+
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+#[derive(Default)]
+pub(crate) struct Files {
+    snapshot: Mutex<Option<(u64, u64)>>,
+    kept_copies: Mutex<BTreeSet<PathBuf>>,
+    leftovers: Mutex<Vec<(PathBuf, u64)>>,
+    deletable_pool: Mutex<Option<PathBuf>>,
+}
+
+impl Files {
+    /// The digest of the snapshot file that the node last wrote or loaded, and the node's count of loads at that time.
+    pub fn snapshot(&self) -> Option<(u64, u64)> {
+        *self.snapshot.lock()
+    }
+
+    pub fn set_snapshot(&self, snapshot: Option<(u64, u64)>) {
+        *self.snapshot.lock() = snapshot;
+    }
+
+    /// The files in which this node has saved its data before a primary replaced them.
+    pub fn kept_copies(&self) -> BTreeSet<PathBuf> {
+        self.kept_copies.lock().clone()
+    }
+
+    pub fn set_kept_copies(&self, paths: BTreeSet<PathBuf>) {
+        *self.kept_copies.lock() = paths;
+    }
+
+    pub fn add_kept_copy(&self, path: &Path) {
+        self.kept_copies.lock().insert(path.to_owned());
+    }
+
+    pub fn forget_kept_copy(&self, path: &Path) {
+        self.kept_copies.lock().remove(path);
+    }
+
+    /// The files that were set aside, each with its disk space, as last measured.
+    pub fn leftovers(&self) -> Vec<(PathBuf, u64)> {
+        self.leftovers.lock().clone()
+    }
+
+    pub fn set_leftovers(&self, leftovers: Vec<(PathBuf, u64)>) {
+        *self.leftovers.lock() = leftovers;
+    }
+
+    /// The pool from before a power cut, if the node may delete it when the disk is short of room.
+    pub fn deletable_pool(&self) -> MutexGuard<'_, Option<PathBuf>> {
+        self.deletable_pool.lock()
+    }
+}
