@@ -119,7 +119,7 @@ impl Reader {
         let (program, server) = (dir.path().join("bin/eagledb"), binary::eagledb().display());
         let preset = preset::chosen().name();
         let text = format!(
-            "#!/bin/sh\ncase $1 in cluster | backup | restore | archive | standby | move) exec {server} \"$@\" ;; esac\n\
+            "#!/bin/sh\ncase $1 in cluster | backup | restore | archive | standby | move | pool) exec {server} \"$@\" ;; esac\n\
              exec {server} \"$@\" --enable-debug-command yes --bind 127.0.0.1 --preset {preset}\n"
         );
         fs::create_dir(dir.path().join("bin")).expect("own folder");

@@ -91,7 +91,9 @@ impl Rotation {
     pub fn of_test() -> Rotation {
         let thread = std::thread::current();
         let test = thread.name().expect("this is the test's own thread");
-        let forced = std::env::var("EAGLEDB_PRESET").ok().filter(|name| !name.is_empty());
+        let forced = std::env::var("EAGLEDB_PRESET")
+            .ok()
+            .filter(|name| !name.is_empty());
         let mut rotation = Rotation {
             test: test.to_owned(),
             presets: Preset::ALL.to_vec(),

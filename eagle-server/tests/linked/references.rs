@@ -58,10 +58,7 @@ static ANNOTATIONS: LazyLock<Regex> = LazyLock::new(|| {
 
 #[test]
 fn the_reference_of_the_command_line_is_current() {
-    let mut text = format!(
-        "\n## The server\n\n```text\n{}```\n",
-        help_text("eagledb")
-    );
+    let mut text = format!("\n## The server\n\n```text\n{}```\n", help_text("eagledb"));
     let mut all = eagle_admin::commands().disable_help_subcommand(true);
     all.build();
     let mut uses: BTreeMap<String, usize> = BTreeMap::new();

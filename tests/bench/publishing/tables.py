@@ -164,36 +164,34 @@ class Results:
             rows.append([title.replace(", us", ", µs"), *(with_spread(median(column), column) for column in columns), *ratio])
         return table([f"{len(rounds)} rounds" if rounds[1:] else "1 round", *names, *(["ratio"] if names[1:] else [])], rows)
 
-    def headlines(self) -> Iterator[tuple[str, str]]:
-        if self.read("fixed-rate", "rounds.json"):
-            nodes = {"primary": fixed_rate.PRIMARY, "replica": fixed_rate.REPLICA}
-            rate = fixed_rate.RATES[1]
-            yield (f"CPU time of a full cache at {rate:,} requests a second: cluster, replica, ACL",
-                   "; ".join(f"{node} {self.ratio('fixed-rate', fixed_rate.title(rate, figure))}" for node, figure in nodes.items()))
-        if cases := self.cases("production"):
-            yield ("CPU time of a cache in production: cluster, replica, append-only file, `maxmemory`, ACL",
-                   f"primary {mean_of(cases)}, replica {mean_of(cases, REPLICA)}")
-        if self.read("jobs", "rounds.json"):
-            ratios = (f"{name} {ratio_of(jobs.title(name), self.columns('jobs', jobs.title(name)))}" for name in jobs.LIBRARIES)
-            yield "CPU time of that primary for a job, with the library's own workers", "; ".join(ratios)
-        if cases := self.cases("cases"):
-            yield f"CPU time with default settings, mean of {len(cases)} workloads", mean_of(cases)
-            groups = ("held out from tuning", "job queues, rate limiters, sessions", "a plain cache")
-            yield f"of these: {'; '.join(groups)}", "; ".join(mean_of(list(filter(GROUPS[group], cases))) for group in groups)
-        if slower := [case for case in cases if case["figures"][OURS] < 1]:
-            lowest = min(case["figures"][OURS] for case in slower)
-            yield f"the {len(slower)} of these workloads in which **EagleDB loses**", f"{mean_of(slower)}, at worst {number(lowest)}"
-        if shapes := self.shapes():
-            yield f"resident memory, median of {len(shapes)} shapes of data", number(median(map(advantage, shapes.values())))
-        for part, title, headline in (("tails", f"{JOBS['snapshot']}: worst, ms", "slowest write during a snapshot"),
-                                      ("restart", RESTART, f"first reply after kill -9, {RESTART_KEYS:,} keys")):
-            if columns := self.columns(part, title):
-                ours, *others = map(median, columns)
-                yield headline, f"{ratio_of(title, columns)}: {number(ours)} ms against {number(min(others))} ms"
+    def headlines(self) -> Iterator[tuple[str, str, float, float]]:
+        """The README's figures, each with its unit, EagleDB's value and that of the better peer. All are costs."""
+        def medians(part: str, title: str) -> list[float]:
+            return list(map(median, self.columns(part, title)))
+
+        costs = self.shapes().get(SHAPES[1], {})
+        resident = [costs[name] for name in (OURS, REDIS, VALKEY) if name in costs]
+        rate = fixed_rate.RATES[0]
+        for headline, unit, values in (
+            (f"first reply after kill -9, with {RESTART_KEYS:,} keys", "ms", medians("restart", RESTART)),
+            ("slowest write during a snapshot", "ms", medians("tails", f"{JOBS['snapshot']}: worst, ms")),
+            ("memory for a key with a value of 200 bytes", "bytes", resident),
+            ("CPU time for a job of BullMQ", "µs", medians("jobs", jobs.title("BullMQ"))),
+            (f"CPU time for a request to a nearly idle cache ({rate:,} a second), where **EagleDB loses**", "µs",
+             medians("fixed-rate", fixed_rate.title(rate, fixed_rate.PRIMARY))),
+        ):
+            if values[1:]:
+                yield headline, unit, values[0], min(values[1:])
 
     def summary(self) -> str:
-        rows = list(self.headlines())
-        return table(["", "ratio"], rows) if rows else ""
+        rows = [(headline, f"{number(ours)} {unit}", f"{number(peer)} {unit}") for headline, unit, ours, peer in self.headlines()]
+        text = table(["less is better", "EagleDB", "the better of Redis and Valkey"], rows) if rows else ""
+        if cases := self.cases("cases"):
+            ratios = [case["figures"][OURS] for case in cases]
+            mean, lowest, slower = geometric_mean(ratios), min(ratios), sum(ratio < 1 for ratio in ratios)
+            text += (f"\nOver {len(cases)} workloads, the better peer needs {number(mean)} times EagleDB's CPU time on average. "
+                     f"In {slower} of them EagleDB needs more,\nat worst {1 / lowest:.1f} times as much.\n")
+        return text
 
     def section(self, name: str) -> str:
         special = {"facts": self.facts, "summary": self.summary, "production": self.production, "cases": self.groups,

@@ -44,7 +44,11 @@ pub fn is_reported(node: &Server) -> bool {
     let has_exact_name = ["copy_kept", "stray_keys", "migration_stalled"]
         .iter()
         .any(|name| health.contains(&format!("advice_{name}:")));
-    assert_eq!(health.contains("finding_writes_left_out:"), has_exact_name, "{health}");
+    assert_eq!(
+        health.contains("finding_writes_left_out:"),
+        has_exact_name,
+        "{health}"
+    );
     has_exact_name
 }
 

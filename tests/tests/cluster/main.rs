@@ -57,6 +57,7 @@ mod proxy_login;
 mod proxy_sessions;
 mod proxy_whole;
 mod rebalancing;
+mod recovery_page;
 mod redis_cli;
 mod released_cluster;
 mod replica_validity;

@@ -173,7 +173,11 @@ fn version_and_help_are_told() {
     assert!(version.contains(" v="), "{version}");
     let help = run_to_exit(dir.path(), &["--help"]);
     let is_whole = help.text.starts_with("Usage: eagledb") && help.text.ends_with('\n');
-    assert!(is_whole && help.text.contains("--preset cache"), "{}", help.text);
+    assert!(
+        is_whole && help.text.contains("--preset cache"),
+        "{}",
+        help.text
+    );
 }
 
 #[test]

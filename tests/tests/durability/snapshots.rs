@@ -366,7 +366,10 @@ fn the_file_of_a_snapshot_that_a_crash_has_interrupted_is_deleted() {
         let path = server.dir().join(name);
         fs::write(&path, content).unwrap();
         let changed = std::time::SystemTime::now() - Duration::from_secs(age_s);
-        fs::File::open(&path).unwrap().set_modified(changed).unwrap();
+        fs::File::open(&path)
+            .unwrap()
+            .set_modified(changed)
+            .unwrap();
         path
     });
     server.start();

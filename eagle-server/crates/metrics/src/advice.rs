@@ -54,7 +54,9 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
         Reason::StrayKeys => {
             "Find out whether the owner of the slot has these keys. Then move them there, or delete them."
         }
-        Reason::MigrationStalled => "Run `eagledb cluster rebalance`, which finishes the migration.",
+        Reason::MigrationStalled => {
+            "Run `eagledb cluster rebalance`, which finishes the migration."
+        }
         Reason::DiskNearlyFull => "Free space on the disk, or enlarge it.",
         Reason::MaxclientsNear => {
             "Raise maxclients, or look in CLIENT LIST for a program that leaves connections open."

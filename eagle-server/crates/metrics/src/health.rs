@@ -182,7 +182,10 @@ impl Judgement {
 
     /// The findings that have the name [`WRITES_LEFT_OUT`] too, joined into one.
     pub fn writes_left_out(&self) -> Option<Finding> {
-        let findings = self.findings.iter().filter(|found| found.reason.leaves_writes_out());
+        let findings = self
+            .findings
+            .iter()
+            .filter(|found| found.reason.leaves_writes_out());
         findings.cloned().reduce(|worst, next| Finding {
             detail: format!("{} {}", worst.detail, next.detail),
             since_s: worst.since_s.min(next.since_s),

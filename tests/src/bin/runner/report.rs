@@ -62,7 +62,10 @@ impl Report {
         let (title, cost) = (&job.title, ended.cost);
         append(&self.folder.join("times"), &format!("{cost}  {title}"));
         if judged.verdict == Verdict::Passed {
-            append(&self.folder.join("passing-times"), &format!("{cost}  {title}"));
+            append(
+                &self.folder.join("passing-times"),
+                &format!("{cost}  {title}"),
+            );
         }
         judged.notes.iter().for_each(|note| self.note(note));
         let output = || Vec::from_iter(ended.lines()).join("\n");

@@ -10,7 +10,7 @@ use eagle_cluster::lossless::Report;
 use eagle_cluster::{NodeFlags, NodeId, SlotSet};
 use eagle_core::resp::Reply;
 use eagle_metrics::advice::advice;
-use eagle_metrics::health::{WRITES_LEFT_OUT, Level, Reason};
+use eagle_metrics::health::{Level, Reason, WRITES_LEFT_OUT};
 use eagle_metrics::losses::{FAILURES, Loss};
 use std::io;
 
