@@ -139,8 +139,10 @@ impl Position {
         let written = other.terms.iter().take(other.last_written() + 1);
         let is_of_one_primary = (written.skip(shared + 1))
             .all(|(id, _)| Cause::of(id).is_some_and(Cause::keeps_primary));
+        // If both copies went on under new primaries, this one may be the older branch, which a loss has brought back.
+        let has_later_loss = (self.terms[own + 1..].iter()).any(|(id, _)| is_loss(&Cause::of(id)));
         let gives_up = |cause: &Option<Cause>| match cause {
-            Some(Cause::Lossless) => true,
+            Some(Cause::Lossless) => is_of_one_primary || !has_later_loss,
             Some(Cause::Failover) => is_of_one_primary,
             _ => false,
         };

@@ -134,10 +134,17 @@ fn after_any_outage_a_shard_returns_with_its_best_copy() {
 }
 
 /// In the first two runs, a complete member has missed its record. In the third, a replaced primary lets keys expire before it takes over
-/// again. In the fourth, a replica has missed a failover, and follows a node that is a replica by now.
+/// again. In the fourth, a replica has missed a failover, and follows a node that is a replica by now. In the fifth, a power cut
+/// brings back the files of a replaced primary.
 #[test]
 fn rare_outages_end_with_the_best_copy_too() {
-    for seed in [7_544_505_890, 7_544_506_782, 13_063_160_845, 13_063_161_163] {
+    for seed in [
+        7_544_505_890,
+        7_544_506_782,
+        13_063_160_845,
+        13_063_161_163,
+        2_632_975_705,
+    ] {
         outages::run(seed, &mut outages::Counts::new()).unwrap_or_else(|trace| panic!("{trace}"));
     }
 }
