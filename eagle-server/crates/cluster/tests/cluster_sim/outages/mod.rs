@@ -266,11 +266,12 @@ impl Run {
         }
     }
 
-    /// Whether a host has stored that it is the primary, or any record that may be the latest one names it.
+    /// Whether a host has stored that it is the primary, or the record of a running node names it.
     fn is_needed(&self, host: HostIndex) -> bool {
         let hosts = &self.world.hosts;
         let records = hosts
             .iter()
+            .filter(|it| it.is_running())
             .flat_map(|it| it.disk.split(" records ").nth(1));
         let records = records.flat_map(|list| list.split([',', ' ', '\n']));
         let fields = records.map(|record| Vec::from_iter(record.split('/')));
