@@ -33,9 +33,13 @@ const NOISE_PER_KEY: f64 = 1.0 / 4096.0;
 /// A small cache may be full before the keyspace thread has given it ghosts. Then eviction does, with at most so many bytes.
 const FIRST_GHOST_BYTES_MAX: u64 = 1 << 20;
 
+/// Keys in constant use go last, unless all but one in this many of a round's samples are such keys. Then only new keys would go.
+const HOT_REST_SHARE: u32 = 4;
+
 /// The account of a node.
 pub(crate) struct Credit {
     is_positive: AtomicBool,
+    are_most_hot: AtomicBool,
     /// The bytes of all keys that may be evicted.
     turnover_bytes: AtomicU64,
     victims: Box<Victims>,
@@ -63,6 +67,7 @@ impl Default for Credit {
     fn default() -> Credit {
         Credit {
             is_positive: AtomicBool::new(false),
+            are_most_hot: AtomicBool::new(false),
             turnover_bytes: AtomicU64::new(u64::MAX),
             victims: Box::new(Victims {
                 bytes: [const { AtomicU64::new(0) }; TICKS],
@@ -93,15 +98,21 @@ pub(crate) struct Round<'a> {
     density: &'a Density,
     evictable: Evictable,
     books: Option<MutexGuard<'a, Books>>,
+    samples: u32,
+    hot_samples: u32,
 }
 
 impl Credit {
     /// The key with the highest score is evicted first.
     #[inline]
     pub(crate) fn score(&self, density: &Density, clock: u32, bytes: u64) -> u64 {
-        match self.is_positive.load(Relaxed) {
+        let score = match self.is_positive.load(Relaxed) {
             true => density.score(clock, bytes),
             false => density.score_by_age(clock),
+        };
+        match score {
+            0 if self.are_most_hot.load(Relaxed) => density.score_by_age_alone(clock),
+            _ => score,
         }
     }
 
@@ -124,6 +135,8 @@ impl Credit {
             density,
             evictable,
             books,
+            samples: 0,
+            hot_samples: 0,
         }
     }
 
@@ -192,6 +205,8 @@ impl Round<'_> {
         if let Some(books) = &mut self.books {
             books.sampled_bytes[TICKS.min(self.density.age(clock) as usize)] += bytes as f64;
             books.sampled_keys += 1.0;
+            self.samples += 1;
+            self.hot_samples += u32::from(self.density.score_by_age(clock) == 0);
         }
         self.credit.score(self.density, clock, bytes)
     }
@@ -201,6 +216,10 @@ impl Round<'_> {
         let Some(books) = self.books else {
             return;
         };
+        let are_most_hot = (self.samples - self.hot_samples) * HOT_REST_SHARE < self.samples;
+        if are_most_hot != self.credit.are_most_hot.load(Relaxed) {
+            self.credit.are_most_hot.store(are_most_hot, Relaxed);
+        }
         let mut bytes = self.evictable.data_bytes;
         if !self.evictable.are_all && books.sampled_keys > 0.0 {
             let mean = books.sampled_bytes.iter().sum::<f64>() / books.sampled_keys;

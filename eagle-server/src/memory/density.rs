@@ -9,6 +9,9 @@ pub(crate) const SAMPLES_FACTOR: usize = 2;
 /// Keys from which the present tick is estimated.
 const TICK_SAMPLES: u64 = 64;
 
+/// So many ticks pass when the policy is turned on. Then the clocks of another policy look neither new nor in constant use.
+const SWITCH_TICKS: u16 = 2;
+
 /// The ghosts take so many bytes for each key, but about one part in this many of `maxmemory` at most.
 const GHOST_BYTES_PER_KEY: u64 = 4;
 const GHOST_SHARE: u64 = 64;
@@ -38,7 +41,7 @@ pub(crate) fn uncounted_client_bytes(
     if !keyspace.density().is_on() {
         return 0;
     }
-    let spare = maxmemory.min(maxmemory / SPARE_SHARE + SPARE_BYTES);
+    let spare = maxmemory / SPARE_SHARE + SPARE_BYTES;
     spare.min(client_bytes.saturating_sub(maxmemory / COUNTED_SHARE))
 }
 
@@ -54,7 +57,7 @@ pub(crate) fn switch(keyspace: &Keyspace, is_on: bool) {
         && !density.is_on()
         && let Ok(Some(tick)) = try_undamaged(|| newest_tick(keyspace))
     {
-        density.set_tick(tick);
+        density.set_tick(tick.wrapping_add(SWITCH_TICKS));
     }
     density.switch(is_on);
 }

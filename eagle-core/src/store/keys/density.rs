@@ -1,11 +1,13 @@
 //! The access clocks of the density policies, which evict the key with the fewest uses per byte and age.
 //!
 //! ```text
-//!   23..8 tick of the last use | 7..0 uses
+//!   23..8 tick of the last use | 7 created in that tick | 6 overwritten in that tick | 5..0 uses
 //! ```
 //!
 //! This is the layout of LFU, with *ticks* in place of minutes. Ticks count work: 64 pass in a *turnover*, in which the cache evicts as
 //! many bytes as it holds. So the ranking is the same at any request rate. When ticks wrap, an unused key only gets a second life.
+//!
+//! Reads let no time pass, so one tick may have all keys. The two flags keep what was just written from going first then.
 //!
 //! An evicted key leaves a *ghost*, four bytes with its clock. If the key comes back soon, it goes on counting from there.
 //!
@@ -39,6 +41,11 @@ const USES_MAX: u32 = 31;
 /// Above `USES_MAX` the counter is logarithmic, for OBJECT FREQ. Its first step takes so many reads, and every second step doubles that.
 const FIRST_STEP_READS: u32 = 128;
 const COUNTER_MAX: u32 = 63;
+
+/// The flags of a clock. At most one is set.
+const IS_CREATED: u32 = 1 << 7;
+const IS_OVERWRITTEN: u32 = 1 << 6;
+const FLAGS: u32 = IS_CREATED | IS_OVERWRITTEN;
 
 /// A ghost: `31..16 bits of the key's hash | 15..6 tick of the last use | 5 its return is not counted yet | 4..0 uses`.
 const GHOST_TAG_SHIFT: u32 = 16;
@@ -176,14 +183,29 @@ impl Density {
     /// The uses of a key that still count. Above 31 the number is logarithmic.
     #[inline]
     pub fn uses(&self, clock: u32) -> u32 {
-        // A higher number is from another policy.
-        let uses = if clock & 0xff > COUNTER_MAX {
-            1
-        } else {
-            clock & 0xff
-        };
-        uses.checked_shr(self.age(clock) / HALF_LIFE_TICKS)
+        u32::from(Density::counter(clock))
+            .checked_shr(self.age(clock) / HALF_LIFE_TICKS)
             .unwrap_or(0)
+    }
+
+    /// The uses that a key had at its last use.
+    #[doc(hidden)]
+    #[inline]
+    pub fn counter(clock: u32) -> u8 {
+        match clock & FLAGS {
+            // The clock is from another policy.
+            FLAGS => 1,
+            _ => (clock & COUNTER_MAX) as u8,
+        }
+    }
+
+    /// The flag of a clock, if that is of the present tick.
+    #[inline]
+    fn flag(clock: u32, age: u32) -> u32 {
+        match clock & FLAGS {
+            flag @ ..FLAGS if age == 0 => flag,
+            _ => 0,
+        }
     }
 
     #[inline]
@@ -202,14 +224,15 @@ impl Density {
             None => age > 0 || random().is_multiple_of(BURST_ONE_IN),
             Some(steps) => random().is_multiple_of(FIRST_STEP_READS << (steps / 2)),
         };
-        self.clock(uses + u32::from(counts))
+        self.clock(uses + u32::from(counts)) | Density::flag(clock, age)
     }
 
     /// The clock of a key that is written now. A second call in the same tick changes nothing.
     #[inline]
     pub fn after_write(&self, clock: u32) -> u32 {
-        let uses = self.uses(clock);
-        self.clock(uses + u32::from(uses < USES_MAX && self.age(clock) > 0))
+        let (uses, age) = (self.uses(clock), self.age(clock));
+        let flag = Density::flag(clock, age).max(IS_OVERWRITTEN);
+        self.clock(uses + u32::from(uses < USES_MAX && age > 0)) | flag
     }
 
     /// The clock to store for one from a snapshot or from RESTORE, which know no ticks.
@@ -230,13 +253,17 @@ impl Density {
     /// A command may call this several times for one key.
     #[inline(never)]
     pub(in crate::store) fn of_new_key(&self, hash: Hash) -> u32 {
+        self.clock(self.uses_of_new_key(hash)) | IS_CREATED
+    }
+
+    fn uses_of_new_key(&self, hash: Hash) -> u32 {
         let ghosts = self.ghosts.load();
         let Some((place, tag)) = ghost_of(&ghosts, hash) else {
-            return self.clock(1);
+            return 1;
         };
         let ghost = place.load(Relaxed);
         if ghost >> GHOST_TAG_SHIFT != tag {
-            return self.clock(1);
+            return 1;
         }
         if ghost & GHOST_IS_AWAY != 0 {
             place.store(ghost & !GHOST_IS_AWAY, Relaxed);
@@ -247,7 +274,7 @@ impl Density {
             };
             returns.fetch_add(1, Relaxed);
         }
-        self.clock(USES_MAX.min((ghost & USES_MAX) + 1))
+        USES_MAX.min((ghost & USES_MAX) + 1)
     }
 
     /// The key with the highest score is evicted first. A key in constant use has 0.
@@ -265,15 +292,22 @@ impl Density {
         Density::least_score_at(GRACE_TICKS) + weight * u64::from(per_byte)
     }
 
-    /// The same in the order of LRU. Uses decide only among the keys of one tick.
+    /// The same in the order of LRU, except for keys in constant use.
     #[doc(hidden)]
     #[inline]
     pub fn score_by_age(&self, clock: u32) -> u64 {
-        let (age, uses) = (self.age(clock), self.uses(clock).min(USES_MAX));
-        match age <= HOT_AGE_TICKS_MAX && uses >= HOT_USES_MIN {
+        match self.age(clock) <= HOT_AGE_TICKS_MAX && self.uses(clock) >= HOT_USES_MIN {
             true => 0,
-            false => Density::least_score_at(age) + u64::from(USES_MAX - uses),
+            false => self.score_by_age_alone(clock),
         }
+    }
+
+    /// The same without that exception. Of the keys of one tick, those that were only read go first and the created ones last, each
+    /// kind in the order of its uses. The clocks of LRU and LFU keep their order too.
+    #[doc(hidden)]
+    #[inline]
+    pub fn score_by_age_alone(&self, clock: u32) -> u64 {
+        Density::least_score_at(self.age(clock)) + u64::from(!(clock as u8))
     }
 
     /// All younger keys have a lower score of either kind, for an `age` up to a quarter of a turnover.

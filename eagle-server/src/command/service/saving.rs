@@ -13,7 +13,7 @@ use eagle_base::config::{Config, EvictionPolicy};
 use eagle_base::position::{self, Position};
 use eagle_base::process::affinity::Work;
 use eagle_base::process::threads;
-use eagle_core::store::{Access, DATABASES_MAX};
+use eagle_core::store::{Access, DATABASES_MAX, Density};
 use eagle_persist::encoder::Spelling;
 use eagle_persist::load::{self, LoadError, Loaded, Options};
 use eagle_persist::saving::SaveGuard;
@@ -170,6 +170,9 @@ pub(in crate::command) fn form(node: &Node, config: &Config, parts: Parts) -> Fo
         key_delay: config.debug.rdb_key_save_delay,
         now_s: unix_ms() / 1000,
         last_use: match config.memory.maxmemory_policy {
+            policy if policy.is_lfu() && node.keyspace.density().is_on() => {
+                |clock, _| Use::Frequency(Density::counter(clock))
+            }
             policy if policy.is_lfu() => |clock, _| Use::Frequency(clock as u8),
             EvictionPolicy::AllkeysLru | EvictionPolicy::VolatileLru => {
                 |clock, now_ms| Use::Idle(idle_s(clock, now_ms).into())

@@ -82,6 +82,59 @@ fn slow_readers_of_large_replies_evict_few_keys() {
     assert!(after >= before - before / 10, "{after} of {before}");
 }
 
+/// Writes a twentieth of a turnover to a [`full`] cache.
+fn write_a_twentieth(client: &mut Client, value: &str) {
+    each(client, "SET", "later", 0..75, &[value]);
+}
+
+#[test]
+fn written_keys_outlast_those_that_were_all_used_just_before() {
+    // So many reads make a key one in constant use.
+    const MANY: usize = 300;
+    for (command, times) in [("TOUCH", 1), ("TOUCH", MANY), ("SETRANGE", 1)] {
+        let (_server, mut client, value) = full();
+        let client = &mut client;
+        each(client, "SET", "old", 0..2000, &[&value]);
+        let keys = client.call(&["KEYS", "*"]);
+        let keys = Vec::from_iter(keys.items().iter().map(|key| key.clone().text()));
+        let keys = Vec::from_iter(keys.iter().map(String::as_str));
+        for key in &keys {
+            client.call(&match command {
+                "TOUCH" => [vec![command], vec![*key; times]].concat(),
+                _ => vec![command, key, "0", "w"],
+            });
+        }
+        each(client, "SET", "new", 0..15, &[&value]);
+        write_a_twentieth(client, &value);
+        let left = each(client, "EXISTS", "new", 0..15, &[]);
+        assert_eq!(left, 15, "{command} {times}");
+    }
+}
+
+#[test]
+fn written_keys_outlast_those_from_another_policy() {
+    for policy in ["allkeys-lfu", "allkeys-lru"] {
+        let (_server, mut client, value) = full();
+        let client = &mut client;
+        must(client, &format!("CONFIG SET maxmemory-policy {policy}"));
+        must(client, "FLUSHALL");
+        each(client, "SET", "old", 0..2000, &[&value]);
+        must(client, "CONFIG SET maxmemory-policy allkeys-density");
+        each(client, "SET", "new", 0..15, &[&value]);
+        write_a_twentieth(client, &value);
+        let left = each(client, "EXISTS", "new", 0..15, &[]);
+        assert_eq!(left, 15, "{policy}");
+    }
+}
+
+#[test]
+fn a_snapshot_has_the_uses_of_a_new_key() {
+    let (_server, mut client, _) = full();
+    must(&mut client, "SET k v");
+    must(&mut client, "DEBUG RELOAD");
+    assert!(must(&mut client, "OBJECT FREQ k").int() <= 2);
+}
+
 #[test]
 fn object_freq_tells_a_thousand_reads_from_a_hundred_thousand() {
     let launch = Launch::eagledb().option("preset", "cache");

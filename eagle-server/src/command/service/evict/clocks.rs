@@ -12,7 +12,7 @@ use crate::command::request::permission::may_run;
 use crate::node::{Node, unix_ms};
 use crate::session::Observer;
 use eagle_core::resp::{Reply, ReplyLimits};
-use eagle_core::store::{Access, DATABASES_MAX, PREFETCH_MAX};
+use eagle_core::store::{Access, DATABASES_MAX, Density, PREFETCH_MAX};
 
 /// About so many keys are in a reply. Those with longer names are left out.
 const KEYS: usize = 512;
@@ -104,9 +104,13 @@ pub(crate) fn take(node: &Node, cursor: u64, reply: &[u8]) -> Option<u64> {
         keyspace.density().set_tick(*tick as u16);
     }
     // The replica's own clients read too.
+    let uses = |clock: u32| match keyspace.density().is_on() {
+        true => Density::counter(clock),
+        false => clock as u8,
+    };
     let is_better = |own: u32, other: u32| match kind {
         0 => idle_s(own, now_ms) < idle_s(other, now_ms),
-        _ => own & 0xff > other & 0xff && (own >> 8).wrapping_sub(other >> 8) & 0xffff < 256,
+        _ => uses(own) > uses(other) && (own >> 8).wrapping_sub(other >> 8) & 0xffff < 256,
     };
     let (mut worker, guard) = (keyspace.worker(), keyspace.pin());
     let view = keyspace.view(&mut worker, &guard, Access::LockFree, 0);
