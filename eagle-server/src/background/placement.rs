@@ -61,7 +61,7 @@ impl Placement {
         let memory = &node.config.load().memory;
         let helps = applies && self.turnover * COST_MAX < usage.pages as f64;
         let excess = match headroom::soft_ceiling(node) {
-            Some(_) => memory.maxmemory / headroom::GAPS_SHARE + keyspace.uncounted_ring_bytes(),
+            Some(_) => memory.maxmemory / headroom::GAPS_SHARE + keyspace.uncounted_bytes(),
             None => memory.maxmemory / 4,
         };
         let limits = [memory.maxmemory.saturating_add(excess), memory_max / 4 * 3];

@@ -231,7 +231,7 @@ impl Node {
         }
     }
 
-    /// The used bytes of the pool and of the access clocks, without the log ring and the garbage of search indexes.
+    /// The used bytes of the pool and of the access clocks, without the log ring, the arrays of further databases, and the garbage of search indexes.
     #[inline]
     pub(crate) fn data_bytes(&self) -> u64 {
         let used = self.keyspace.counted_bytes() + self.keyspace.clock_bytes();

@@ -4,6 +4,7 @@ mod beside_lru;
 mod clocks;
 mod density;
 mod gaps;
+mod overhead;
 
 use std::ops::Range;
 use std::time::Duration;

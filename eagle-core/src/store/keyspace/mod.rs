@@ -106,6 +106,8 @@ pub struct Keyspace {
     has_new_trash: [AtomicBool; TRASH_LISTS],
     /// Keys of databases flushed by this process that have not been freed yet.
     flushed_keys: AtomicU64,
+    /// The bytes of the databases' root arrays, except for one.
+    further_array_bytes: AtomicU64,
     workers: AtomicUsize,
     snapshots: RwLock<Vec<Arc<SnapshotRun>>>,
     /// Whether there is any snapshot. Set while its slots are locked.
@@ -159,6 +161,7 @@ impl Keyspace {
             has_new_trash: std::array::from_fn(|_| AtomicBool::new(false)),
             is_reaped: std::array::from_fn(|_| AtomicBool::new(false)),
             flushed_keys: AtomicU64::new(0),
+            further_array_bytes: AtomicU64::new(0),
             workers: AtomicUsize::new(0),
             snapshots: RwLock::default(),
             snapshot_is_on: AtomicBool::new(false),
@@ -172,6 +175,7 @@ impl Keyspace {
     pub(super) fn count(&self) {
         let guard = self.pin();
         let reader = self.reader(&guard);
+        self.count_arrays(&guard);
         for db in 0..DATABASES_MAX as u8 {
             if let Some(array) = self.array(&reader, db) {
                 for slot in 0..SLOTS as u16 {

@@ -1,8 +1,10 @@
 //! The room that the pool has left, and its reserve for work that frees room.
 
 use super::{Guard, Keyspace, Worker};
-use crate::pmem::{Headroom, Lack};
+use crate::pmem::{Headroom, Lack, Pool};
 use crate::store::DATABASES_MAX;
+use crate::store::root::ARRAY_BYTES;
+use std::sync::atomic::Ordering::Relaxed;
 
 impl Keyspace {
     /// [`Usage::used`](super::Usage::used) alone, which takes no lock.
@@ -11,12 +13,19 @@ impl Keyspace {
         self.pool.allocated_bytes()
     }
 
-    /// [`Keyspace::used_bytes`] without [`Keyspace::uncounted_ring_bytes`].
+    /// [`Keyspace::used_bytes`] without [`Keyspace::uncounted_bytes`].
     #[doc(hidden)]
     #[inline]
     pub fn counted_bytes(&self) -> u64 {
-        self.used_bytes()
-            .saturating_sub(self.uncounted_ring_bytes())
+        self.used_bytes().saturating_sub(self.uncounted_bytes())
+    }
+
+    /// The used bytes that displace no key: [`Keyspace::uncounted_ring_bytes`], and the root arrays of all databases but one. No
+    /// eviction frees an array, so many databases would fill a small cache for good.
+    #[doc(hidden)]
+    #[inline]
+    pub fn uncounted_bytes(&self) -> u64 {
+        self.uncounted_ring_bytes() + self.further_array_bytes.load(Relaxed)
     }
 
     /// The part of the log ring that is overhead of the process, and displaces no key: all of a ring of the default size.
@@ -70,11 +79,15 @@ impl Keyspace {
         self.pool.survey(arrays);
     }
 
-    /// The number of databases that have a root array.
+    /// The number of databases that have a root array. Notes their bytes.
     pub(super) fn count_arrays(&self, guard: &Guard) -> u32 {
         let reader = self.reader(guard);
         let arrays = (0..DATABASES_MAX as u8).filter_map(|db| self.array(&reader, db));
-        arrays.count() as u32
+        let arrays = arrays.count() as u32;
+        let bytes = u64::from(arrays.saturating_sub(1)) * Pool::size_class(ARRAY_BYTES) as u64;
+        // A database never loses its array, so a lower count is an older one.
+        self.further_array_bytes.fetch_max(bytes, Relaxed);
+        arrays
     }
 
     /// Has new blocks placed close together, so that they change few pages of the file. For that the pool takes new pages instead of

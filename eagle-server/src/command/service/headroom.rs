@@ -90,7 +90,7 @@ pub(crate) fn soft_ceiling(node: &Node) -> Option<u64> {
         .saturating_add(limit / GAPS_SHARE)
         .max(used + used / GAPS_SHARE_ABOVE);
     let begun = BEGUN_BYTES_MIN.max(keyspace.usage().held);
-    Some(with_gaps.saturating_add(begun + keyspace.uncounted_ring_bytes()))
+    Some(with_gaps.saturating_add(begun + keyspace.uncounted_bytes()))
 }
 
 /// Tells the pool its soft ceiling. It has none while it is paged, or while a request finds it full.

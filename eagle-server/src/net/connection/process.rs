@@ -11,6 +11,8 @@ use zeroize::Zeroize;
 
 /// With more unsent reply bytes than this, no more requests run until some are written.
 const OUTPUT_BYTES_HIGH: usize = 16 * 1024 * 1024;
+/// The same while [the memory for replies is short](Connection::must_spare_replies).
+const SPARING_OUTPUT_BYTES_HIGH: usize = 64 * 1024;
 /// The most requests that run before other connections of the thread get their turn.
 const BATCH_MAX: usize = 4096;
 
@@ -63,6 +65,7 @@ impl Connection {
                 return Progress::Closing;
             }
             if self.is_output_full() {
+                self.count_unsent();
                 return Progress::OutputFull;
             }
             let input = &self.input[*done..];
@@ -122,7 +125,10 @@ impl Connection {
     /// Whether replies must be written before more requests run.
     #[inline(always)]
     pub(super) fn is_output_full(&self) -> bool {
-        self.out.len() + self.replies.len() > OUTPUT_BYTES_HIGH || self.replies.is_full()
+        let bytes = self.out.len() + self.replies.len();
+        self.replies.is_full()
+            || bytes > SPARING_OUTPUT_BYTES_HIGH
+                && (bytes > OUTPUT_BYTES_HIGH || self.must_spare_replies(bytes))
     }
 
     /// Runs the present request, which has `bytes` from `start` on in the read buffer. Returns the flow of the last

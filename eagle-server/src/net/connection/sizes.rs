@@ -4,11 +4,14 @@ use crate::command::Batch;
 use crate::net::connection::state::{Connection, Event};
 use crate::net::connection::stream::ClientStream;
 use crate::net::workers::reactor::READ_BYTES;
-use crate::session::{OUTPUT_BYTES_FREE, ReplyMode};
+use crate::session::{ClientKind, OUTPUT_BYTES_FREE, ReplyMode};
 use bytes::BytesMut;
 use eagle_base::clock::unix_ms;
-use eagle_base::config::Config;
+use eagle_base::config::{Config, EvictionPolicy};
 use std::sync::atomic::Ordering;
+
+/// Clients take much memory from one part in this many of `maxmemory` on.
+const MUCH_SHARE: u64 = 32;
 
 /// How many bytes of replies may wait for a client that has not logged in; as in Redis.
 const OUTPUT_BYTES_BEFORE_LOGIN_MAX: usize = OUTPUT_BYTES_FREE;
@@ -90,10 +93,28 @@ impl Connection {
     }
 
     fn clients_take_much(&self) -> bool {
-        /// Much is one part in this many of `maxmemory`.
-        const SHARE: u64 = 32;
         let maxmemory = self.thread.with_config(|config| config.memory.maxmemory);
-        maxmemory != 0 && self.thread.node.clients.counted_memory() > maxmemory / SHARE
+        maxmemory != 0 && self.thread.node.clients.counted_memory() > maxmemory / MUCH_SHARE
+    }
+
+    /// Whether the requests should wait until `unsent` bytes of replies are written, because a cache would evict keys for more.
+    ///
+    /// They do not wait if they take more memory than the replies: the client may read nothing before it has sent them all. Nor do they
+    /// wait if a limit is set for clients, which closes those that read too little.
+    #[inline(never)]
+    pub(super) fn must_spare_replies(&self, unsent: usize) -> bool {
+        let (info, clients) = (&self.session.info, &self.thread.node.clients);
+        let is_short = self.thread.with_config(|config| {
+            let (memory, limit) = (&config.memory, &config.clients.client_output_buffer_limit);
+            memory.maxmemory != 0
+                && memory.maxmemory_policy != EvictionPolicy::NoEviction
+                && config.client_bytes_max() == Some(u64::MAX)
+                && (limit.normal.hard_bytes_max, limit.normal.soft_bytes_max) == (0, 0)
+                && clients.counted_memory() + self.out.len() as u64 > memory.maxmemory / MUCH_SHARE
+        });
+        is_short
+            && info.kind() == ClientKind::Normal
+            && self.input.len() < unsent.min(self.query_bytes_max())
     }
 
     /// Releases the read buffer if it is empty. Returns whether it was.
@@ -113,6 +134,14 @@ impl Connection {
         if let Some(bytes_max) = self.thread.with_config(Config::client_bytes_max) {
             node.clients.count_memory(&self.session.info, bytes_max);
         }
+    }
+
+    /// Counts the replies that are not queued yet too. Other connections may build theirs before this one's task runs.
+    #[cold]
+    pub(super) fn count_unsent(&self) {
+        let bytes = self.out.len() + self.replies.len();
+        (self.session.info.output_bytes).store(bytes, Ordering::Relaxed);
+        self.count_memory();
     }
 
     /// Whether the unsent replies exceed `client-output-buffer-limit`, or the limit before login.

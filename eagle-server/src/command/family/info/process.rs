@@ -180,7 +180,9 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     let (for_replicas, clients) = client_bytes(cx);
     let clocks = cx.node.keyspace.clock_bytes();
     let used = cx.node.keyspace.counted_bytes() + clocks + for_replicas + clients;
-    let dataset = usage.used.saturating_sub(cx.node.keyspace.ring_bytes());
+    let keyspace = &cx.node.keyspace;
+    let arrays = (keyspace.uncounted_bytes()).saturating_sub(keyspace.uncounted_ring_bytes());
+    let dataset = usage.used.saturating_sub(keyspace.ring_bytes() + arrays);
     let peak = cx.node.used_peak.note(used);
     let memory = Resident::read();
     let resident = memory.all;
