@@ -61,7 +61,7 @@ impl Node {
         Compressor::train(&self.keyspace);
     }
 
-    /// Applies `string-compression`. Call it when a load has begun, and periodically.
+    /// Applies `string-compression`. Call it when a load has begun or ended, and periodically.
     ///
     /// A load may bring more plain strings than fit, and no walk runs meanwhile. A paged pool is rarely walked.
     pub(crate) fn follow_compression(&self) -> StringCompression {

@@ -232,6 +232,22 @@ fn a_transaction_expands_no_more_than_the_memory_of_a_command() {
 }
 
 #[test]
+fn by_default_a_transaction_expands_little_more_than_fits() {
+    let (_server, mut client) = with_large_strings();
+    let value = record(0, 1).repeat(200);
+    for number in 100..300 {
+        client.call(&["SET", &format!("k{number}"), &value]).ok();
+    }
+    call(&mut client, "CONFIG SET string-compression no").ok();
+    let script = "for i = 0, 299 do redis.call('APPEND', 'k' .. i, 'x') end";
+    let refusal = format!("{:?}", client.call(&["EVAL", script, "0"]).error());
+    assert!(refusal.contains("command-max-memory"), "{refusal}");
+    assert_eq!(call(&mut client, "DBSIZE").int(), 300);
+    call(&mut client, "CONFIG SET command-max-memory 64mb").ok();
+    assert_eq!(client.call(&["EVAL", script, "0"]).error(), None);
+}
+
+#[test]
 fn undo_waits_for_room_and_evicts_nothing() {
     let (server, mut client) = with_large_strings();
     call(&mut client, "CONFIG SET string-compression undo").ok();

@@ -9,6 +9,10 @@ use eagle_budget::{Exceeded, Limits};
 const BYTES_MIN: u64 = 96 << 20;
 const BYTES_WITHOUT_MAXMEMORY: u64 = 4 << 30;
 
+/// The same for expanded strings: so many bytes, and one part in this many of `maxmemory`.
+const EXPANDED_BYTES_MIN: u64 = 16 << 20;
+const EXPANDED_SHARE: u64 = 8;
+
 #[inline]
 pub(in crate::command) fn limits(thread: &Thread, config: &Config) -> Limits {
     thread.with_added(|added| {
@@ -23,6 +27,16 @@ pub(in crate::command) fn limits(thread: &Thread, config: &Config) -> Limits {
             room,
         }
     })
+}
+
+/// The most bytes of compressed strings that one transaction or script may expand. They stay plain, and keys are evicted for them. So
+/// by default they get less than a command, whose memory is free again when it ends.
+pub(in crate::command) fn expanded_bytes_max(thread: &Thread, config: &Config) -> u64 {
+    let maxmemory = config.memory.maxmemory;
+    if maxmemory == 0 || thread.with_added(|added| added.budget.command_max_memory) != 0 {
+        return u64::MAX;
+    }
+    free_bytes(&thread.node, config).saturating_add(EXPANDED_BYTES_MIN + maxmemory / EXPANDED_SHARE)
 }
 
 /// The bytes that are left below `maxmemory`.

@@ -245,8 +245,11 @@ fn charge_expansions(cx: &mut Context<'_>) -> Result<(), CommandError> {
         budget::limits(cx.thread, &cx.config),
         cx.view.expanded_bytes(),
     );
-    eagle_budget::run(limits, || eagle_budget::need(bytes as usize))
-        .map_err(|exceeded| cx.abort(budget::refusal(exceeded)))
+    let charged = match bytes <= budget::expanded_bytes_max(cx.thread, &cx.config) {
+        true => eagle_budget::run(limits, || eagle_budget::need(bytes as usize)),
+        false => Err(eagle_budget::Exceeded::Memory),
+    };
+    charged.map_err(|exceeded| cx.abort(budget::refusal(exceeded)))
 }
 
 #[inline(always)]

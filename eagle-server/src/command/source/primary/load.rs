@@ -102,6 +102,7 @@ pub(super) fn take_over(
         adopt(node, link, &loaded, id, offset)?;
         loaded
     };
+    node.follow_compression();
     Ok(selected(&loaded))
 }
 
