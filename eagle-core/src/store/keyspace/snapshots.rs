@@ -97,6 +97,8 @@ pub(in crate::store) struct SnapshotRun {
     arrays: [u64; DATABASES_MAX],
     /// By slot, read and written under the slot's lock. Slots outside the snapshot are done from the start.
     progress: Box<[AtomicU64]>,
+    /// By slot: it had no keys at the cut, and is done from the start. Empty if that was not looked for.
+    was_empty: Box<[bool]>,
     saved: [Mutex<Saved>; SHARDS],
     /// The memory that the names of saved keys take.
     saved_bytes: AtomicU64,
@@ -125,10 +127,31 @@ impl SnapshotRun {
             sink,
             arrays,
             progress,
+            was_empty: Box::default(),
             saved: std::array::from_fn(|_| Mutex::default()),
             saved_bytes: AtomicU64::new(0),
             unfinished: Mutex::default(),
         }
+    }
+
+    /// Finishes the slots that have no table in any database. The caller still has the locks of the cut, of all slots.
+    pub(in crate::store) fn finish_empty_slots(&mut self, reader: &Reader<'_>) {
+        self.was_empty = vec![true; SLOTS].into();
+        for array in self.arrays.into_iter().filter(|array| *array != 0) {
+            for (slot, is_empty) in (0..).zip(&mut self.was_empty) {
+                *is_empty &= reader.load(root::slot_at(array, slot)) == 0;
+            }
+        }
+        for (progress, is_empty) in self.progress.iter_mut().zip(&self.was_empty) {
+            if *is_empty {
+                *progress.get_mut() = DONE;
+            }
+        }
+    }
+
+    /// Whether [`SnapshotRun::finish_empty_slots`] has finished a slot. It need not be locked.
+    pub(in crate::store) fn was_empty(&self, slot: u16) -> bool {
+        self.was_empty.get(usize::from(slot)) == Some(&true)
     }
 
     fn saved(&self, slot: u16) -> &Mutex<Saved> {

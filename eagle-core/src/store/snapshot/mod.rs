@@ -161,7 +161,13 @@ impl Keyspace {
         }
         let reader = self.reader(&guard);
         let arrays = std::array::from_fn(|db| self.array(&reader, db as u8).unwrap_or(0));
-        let run = Arc::new(SnapshotRun::new(sink.clone(), arrays, slots.as_deref()));
+        let mut run = SnapshotRun::new(sink.clone(), arrays, slots.as_deref());
+        // With few keys, the walk would spend its time on empty slots, and FLUSHALL waits for it.
+        let keys: u64 = (0..DATABASES_MAX as u8).map(|db| self.len(db)).sum();
+        if slots.is_none() && keys < SLOTS as u64 && !self.is_paging() {
+            run.finish_empty_slots(&reader);
+        }
+        let run = Arc::new(run);
         let catalogue = match slots {
             // The catalogue changes with all slots locked only, as they are now.
             None => {
@@ -244,6 +250,14 @@ impl Snapshot<'_> {
         }
         let mut buckets = 0;
         while let Some(slot) = self.next_slot() {
+            if self.run.was_empty(slot) {
+                self.passed += 1;
+                buckets += 1;
+                if buckets >= buckets_max {
+                    return Some(true);
+                }
+                continue;
+            }
             // Before the lock, so that no writer waits for the disk.
             let left = buckets_max.saturating_sub(buckets);
             self.run.fetch(self.keyspace, slot, left);

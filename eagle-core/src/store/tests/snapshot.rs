@@ -130,6 +130,27 @@ fn a_step_hands_over_what_it_is_asked_for() {
     assert_eq!(before, KEYS);
 }
 
+#[test]
+fn a_snapshot_of_few_keys_locks_no_slot_that_was_empty_at_its_cut() {
+    let keyspace = super::open(32 << 20);
+    let (mut worker, guard) = (keyspace.worker(), keyspace.pin());
+    let mut set = |db, key: &[u8]| {
+        let mut view = keyspace.view(&mut worker, &guard, Access::All, NOW_MS);
+        view.set_string(db, key, b"v", StringForm::Auto, Ttl::Clear)
+            .unwrap();
+        view.commit();
+    };
+    set(0, b"first");
+    set(9, b"second");
+    let seen = Arc::new(Collector::default());
+    let mut snapshot = keyspace.begin_snapshot(seen.clone()).unwrap();
+    set(0, b"later");
+    let _lock = keyspace.slots().lock(Access::Slots(&[key_slot(b"later")]));
+    while snapshot.step_within(8, Some(Duration::ZERO)).unwrap() {}
+    let keys = Vec::from_iter(seen.0.lock().keys().cloned());
+    assert_eq!(keys, [(0, b"first".to_vec()), (9, b"second".to_vec())]);
+}
+
 /// Three threads run commands of every kind; snapshot after snapshot is taken meanwhile.
 #[test]
 fn snapshots_are_the_state_at_their_cut() {
