@@ -267,3 +267,22 @@ fn every_command_has_a_case() {
         .collect();
     assert!(missing.is_empty(), "tests/cases/growth lacks {missing:?}");
 }
+
+/// A search of each repetition for each member would take far longer than a client waits.
+#[test]
+fn an_intersection_reads_a_repeated_key_once() {
+    const COUNT: usize = 100_000;
+    let server = Launch::eagledb().start();
+    let mut client = server.client();
+    let members = Vec::from_iter((0..COUNT).map(|number| format!("m{number}")));
+    let members = Vec::from_iter(members.iter().map(String::as_str));
+    client.call(&[&["SADD", "set"], &members[..]].concat());
+    client.call(&["SADD", "few", "m1", "other"]);
+    let (keys, count) = (vec!["set"; COUNT], COUNT.to_string());
+    let common = client.call(&[&["SINTERCARD", &count], &keys[..]].concat());
+    assert_eq!(common.int(), COUNT as i64);
+    let common = client.call(&[&["SINTER"], &keys[..]].concat());
+    assert_eq!(common.items().len(), COUNT);
+    let common = client.call(&[&["SINTER"], &keys[..], &["few"]].concat());
+    assert_eq!(common.items().len(), 1);
+}

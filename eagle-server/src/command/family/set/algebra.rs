@@ -10,6 +10,7 @@ use crate::command::request::spec::{
 use eagle_base::config::special::EventClasses;
 use eagle_core::store::set_algebra::{difference, intersection, union};
 use eagle_core::store::{SetRef, Text, Ttl};
+use std::collections::HashSet;
 
 const SOURCES_FROM_1: &[KeySpec] = &[KeySpec::range(1, -1, 1, &[KeyFlags::RO, KeyFlags::ACCESS])];
 const SOURCES_FROM_2: KeySpec = KeySpec::range(2, -1, 1, &[KeyFlags::RO, KeyFlags::ACCESS]);
@@ -154,8 +155,27 @@ pub(super) fn operands<'v, 'a>(
     keys.iter().map(set).collect()
 }
 
+/// The same with each key only once.
+pub(super) fn distinct_operands<'v, 'a>(
+    cx: &'v Context<'a>,
+    keys: &[&'v [u8]],
+) -> Result<Vec<Option<SetRef<'v, 'a>>>, CommandError> {
+    /// Among so few keys, a search for repeated ones is faster than a hash set.
+    const SEARCHED_MAX: usize = 16;
+    let (mut sets, mut seen, mut place) = (operands(cx, keys)?, HashSet::new(), 0);
+    sets.retain(|_| {
+        let (before, key) = (&keys[..place], keys[place]);
+        place += 1;
+        match keys.len() {
+            ..=SEARCHED_MAX => !before.contains(&key),
+            _ => seen.insert(key),
+        }
+    });
+    Ok(sets)
+}
+
 fn all_common<'a>(cx: &Context<'a>, keys: &[&[u8]]) -> Result<Vec<Text<'a>>, CommandError> {
-    let sets = operands(cx, keys)?;
+    let sets = distinct_operands(cx, keys)?;
     let mut members = Vec::new();
     intersection(&sets, usize::MAX, &mut |member| members.push(member));
     Ok(members)

@@ -1,6 +1,6 @@
 //! The size of what sets have together: SINTERCARD, and SUNIONCARD and SDIFFCARD of Redis 8.10.
 
-use super::algebra::operands;
+use super::algebra::{distinct_operands, operands};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -37,7 +37,8 @@ pub(super) const SINTERCARD: Command = counting(
 fn sintercard(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let query = Query::parse(args, false)?;
     let mut count = 0;
-    intersection(&operands(cx, query.keys)?, query.limit, &mut |_| count += 1);
+    let sets = distinct_operands(cx, query.keys)?;
+    intersection(&sets, query.limit, &mut |_| count += 1);
     cx.reply_integer(count)
 }
 
