@@ -103,16 +103,19 @@ impl Connection {
     /// wait if a limit is set for clients, which closes those that read too little.
     #[inline(never)]
     pub(super) fn must_spare_replies(&self, unsent: usize) -> bool {
-        let (info, clients) = (&self.session.info, &self.thread.node.clients);
+        let (info, node) = (&self.session.info, &self.thread.node);
         let is_short = self.thread.with_config(|config| {
             let (memory, limit) = (&config.memory, &config.clients.client_output_buffer_limit);
             memory.maxmemory != 0
                 && memory.maxmemory_policy != EvictionPolicy::NoEviction
                 && config.client_bytes_max() == Some(u64::MAX)
                 && (limit.normal.hard_bytes_max, limit.normal.soft_bytes_max) == (0, 0)
-                && clients.counted_memory() + self.out.len() as u64 > memory.maxmemory / MUCH_SHARE
+                && node.clients.counted_memory() + self.out.len() as u64
+                    > memory.maxmemory / MUCH_SHARE
         });
+        // Under the policies of Redis, replies may fill the memory up to the first eviction, as they do there.
         is_short
+            && (node.keyspace.density().is_on() || node.stats.evicted_keys.value() > 0)
             && info.kind() == ClientKind::Normal
             && self.input.len() < unsent.min(self.query_bytes_max())
     }
