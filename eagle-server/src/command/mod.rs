@@ -50,13 +50,12 @@ pub use run::batch::{Batch, Counted};
 pub use run::bulk;
 pub(crate) use service::key_names;
 pub use service::moves;
+pub(crate) use service::replication::{ancestry, fsync_claim, kept_copy};
+pub use service::replication::{failover, follow, primary as replication};
+pub use service::{append_log, ending, evict, headroom, health, key_sizes, libraries, pool_file};
 pub(crate) use service::{
-    ancestry, foreign_keys, fsync_claim, kept_copy, leftovers, own_files, replacement, search,
-    sentinel, sharing, standby, step_down, unclean_pool,
-};
-pub use service::{
-    append_log, ending, evict, failover, follow, headroom, health, key_sizes, libraries, pool_file,
-    replication,
+    foreign_keys, leftovers, own_files, replacement, search, sentinel, sharing, standby, step_down,
+    unclean_pool,
 };
 pub use source::{SOURCES, replay};
 

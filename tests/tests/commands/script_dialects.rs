@@ -216,3 +216,15 @@ fn settings_of_cjson_hold_on_every_thread_until_scripts_are_flushed() {
     clients[2].call(&["SCRIPT", "FLUSH"]).ok();
     all_encode(&mut clients, "1234");
 }
+
+#[test]
+fn a_script_that_waits_for_a_time_ends() {
+    const SCRIPT: &str = "local first = redis.call('TIME')[2]
+        while redis.call('TIME')[2] == first do end
+        return 1";
+    for dialect in DIALECTS {
+        let launch = Launch::eagledb().option("busy-reply-threshold", "50");
+        let server = launch.option("dialect", dialect).start();
+        assert_eq!(server.client().call(&["EVAL", SCRIPT, "0"]), Reply::Int(1));
+    }
+}

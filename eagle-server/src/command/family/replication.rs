@@ -8,13 +8,13 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Command, Docs, Family, Flags, Scope, Traits};
-use crate::command::service::ancestry;
 use crate::command::service::backup;
 use crate::command::service::evict::clocks;
-use crate::command::service::failover;
-use crate::command::service::follow;
-use crate::command::service::older_replicas;
-use crate::command::service::replication;
+use crate::command::service::replication::ancestry;
+use crate::command::service::replication::failover;
+use crate::command::service::replication::follow;
+use crate::command::service::replication::older_replicas;
+use crate::command::service::replication::primary;
 use crate::command::service::sentinel;
 use crate::repl::ancestry::CAPABILITY;
 use crate::repl::{Feed, Handover, HandoverPhase, Member, Phase, Start, Transfer};
@@ -187,7 +187,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
         backup::start(&cx.thread.node, member, purpose);
     } else {
         cx.node.syncs.enlist(member);
-        replication::start_due(&cx.thread.node);
+        primary::start_due(&cx.thread.node);
     }
     Ok(become_replica(cx, feed))
 }

@@ -7,7 +7,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags};
 use crate::command::service::ending;
-use crate::command::service::replication;
+use crate::command::service::replication::primary;
 use crate::node::Node;
 use crate::node::shutdown::ShutdownRequest;
 use crate::repl::Phase;
@@ -42,7 +42,12 @@ fn time(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
     if cx.session.in_script && cx.config.manners().time_stands_in_scripts {
-        now = *cx.session.script_time.get_or_insert(now);
+        // Redis reads its clock again once a script counts as busy, so a script that waits for a time does end.
+        let first = *cx.session.script_time.get_or_insert(now);
+        let busy_ms = u128::from(cx.config.process.busy_reply_threshold);
+        if busy_ms == 0 || now.saturating_sub(first).as_millis() < busy_ms {
+            now = first;
+        }
     }
     cx.out.array(2);
     cx.out.bulk_display(now.as_secs());
@@ -241,7 +246,7 @@ fn shutdown(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     cx.session.awaits_end = true;
     if ending::needs_nothing(cx.node, options.request) {
         tracing::warn!("User requested shutdown...");
-        replication::tell_lagging(cx.node);
+        primary::tell_lagging(cx.node);
         cx.node.shutdown.begin();
         // No reply is sent: the connection closes when the server stops.
         return Ok(Flow::Later(Box::pin(std::future::pending())));

@@ -7,7 +7,7 @@ use crate::command::request::errors::CommandError;
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags};
 use crate::command::service::confirmation::{Wanted, wait_on_replica};
-use crate::command::service::replication;
+use crate::command::service::replication::primary;
 use crate::node::{Node, Thread};
 use std::pin::pin;
 
@@ -77,7 +77,7 @@ fn confirm(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         return cx.reply_integer(reached.replicas);
     }
     if reached.replicas < wanted.replicas() {
-        replication::ask_for_acks(cx.node, written);
+        primary::ask_for_acks(cx.node, written);
     }
     let (info, unblocked) = (cx.session.info.clone(), cx.session.info.begin_wait());
     if let Some(error) = wanted.refusal(cx.node) {

@@ -13,7 +13,7 @@ use crate::command::run::batch::Batch;
 use crate::command::run::full_pool::WAIT_FOR_ROOM;
 use crate::command::run::{gates, script};
 use crate::command::service::evict::{Evictor, Room, holds_writes};
-use crate::command::service::follow;
+use crate::command::service::replication::follow;
 use crate::command::service::{pool_file, saving};
 use crate::node::Node;
 use crate::session::Session;

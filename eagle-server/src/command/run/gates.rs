@@ -7,7 +7,7 @@ use crate::command::request::Request;
 use crate::command::request::compound::ClosedGates;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Flags, Traits};
-use crate::command::service::replication::lacks_replicas;
+use crate::command::service::replication::primary::lacks_replicas;
 use crate::command::service::{pool_file, saving};
 use crate::node::Node;
 use crate::session::Session;

@@ -1,6 +1,7 @@
 //! The append-only file of a node: started at startup or by CONFIG SET, and rewritten on command or when it has grown.
 
-use super::{fsync_claim, saving};
+use super::replication::fsync_claim;
+use super::saving;
 use crate::node::shutdown::ShutdownRequest;
 use crate::node::{Node, unix_ms};
 use eagle_base::config::{Change, Config};

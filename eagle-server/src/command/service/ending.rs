@@ -14,8 +14,9 @@
 //! that snapshot in particular. SHUTDOWN NOSAVE and FORCE end it in any case.
 
 use super::pool_file::{Loss, loss_after_sync};
+use super::replication::primary;
 use super::saving::{self, SaveError};
-use super::{append_log, replication, step_down};
+use super::{append_log, step_down};
 use crate::node::shutdown::{Scheduled, ShutdownRequest};
 use crate::node::{Node, unix_ms};
 use crate::session::{PauseMode, PausedBy};
@@ -32,7 +33,7 @@ pub fn needs_nothing(node: &Node, request: ShutdownRequest) -> bool {
     !request.failover
         && !wants_snapshot(node, request)
         && !needs_pool(node, request)
-        && !replication::is_awaited_at_shutdown(node, request)
+        && !primary::is_awaited_at_shutdown(node, request)
 }
 
 /// Whether all data are here, and not in a file that is being loaded, or will be. Such a file must not be overwritten
@@ -82,9 +83,9 @@ fn try_to_end(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bo
         return false;
     }
     let saves = wants_snapshot(node, request) || must_replace_pool(node, request);
-    let waits = replication::is_awaited_at_shutdown(node, request);
+    let waits = primary::is_awaited_at_shutdown(node, request);
     if !saves && !waits && !request.failover {
-        replication::tell_lagging(node);
+        primary::tell_lagging(node);
         return shutdown.finish(scheduled);
     }
     let _held = shutdown.hold_dataset();
@@ -95,10 +96,10 @@ fn try_to_end(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bo
     // Anything written now would be neither in the snapshot nor at the replicas.
     pause_writes(node);
     if waits {
-        replication::catch_up(node, scheduled);
+        primary::catch_up(node, scheduled);
     }
     if shutdown.stands(scheduled) {
-        replication::tell_lagging(node);
+        primary::tell_lagging(node);
         // `appendonly` may have been turned on during the wait.
         if waits && append_log::keeps_from_ending(node, request) {
             shutdown.give_up(scheduled);

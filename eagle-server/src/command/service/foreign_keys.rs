@@ -1,11 +1,11 @@
 //! Keys in slots of other shards that no move accounts for. They may be the only copy.
 //!
 //! While such keys stay here, health reports their slots as *stray*. Before they are deleted, they are written to a
-//! [kept copy](super::kept_copy). Until that is complete, an empty marker file makes a restart hold them again.
+//! [kept copy](super::replication::kept_copy). Until that is complete, an empty marker file makes a restart hold them again.
 
-use super::ancestry::{beside_snapshot, is_pure_cache};
-use super::kept_copy::{self, OF_SLOTS, RETRY_PAUSE};
 use super::moves::has_keys;
+use super::replication::ancestry::{beside_snapshot, is_pure_cache};
+use super::replication::kept_copy::{self, OF_SLOTS, RETRY_PAUSE};
 use crate::node::lasting_slots::LastingSlots;
 use crate::node::{Node, unix_ms};
 use eagle_base::whole_file::sync_folder;

@@ -1,29 +1,23 @@
-//! What the node does by itself, or on a command: eviction, snapshots, following a primary, failover, ending.
+//! What the node does by itself, or on a command: eviction, snapshots, replication, ending.
 
-pub(crate) mod ancestry;
 pub mod append_log;
 pub(crate) mod backup;
 pub mod confirmation;
 pub mod ending;
 pub mod evict;
-pub mod failover;
 pub(crate) mod feeds;
-pub mod follow;
 pub(crate) mod foreign_keys;
-pub(crate) mod fsync_claim;
 pub mod headroom;
 pub mod health;
-pub(crate) mod kept_copy;
 pub(crate) mod key_names;
 pub mod key_sizes;
 pub(crate) mod leftovers;
 pub mod libraries;
 pub mod moves;
-pub(crate) mod older_replicas;
 pub(crate) mod own_files;
 pub mod pool_file;
 pub(crate) mod replacement;
-pub mod replication;
+pub(crate) mod replication;
 pub mod saving;
 pub(crate) mod search;
 pub(crate) mod sentinel;

@@ -4,7 +4,8 @@
 use crate::command::notify::clock::{CLOCK_MASK, idle_s, lfu_clock, lru_clock};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::service::libraries::load_libraries;
-use crate::command::service::{ancestry, own_files, pool_file};
+use crate::command::service::replication::ancestry;
+use crate::command::service::{own_files, pool_file};
 use crate::node::{Node, unix_ms};
 use crate::repl::{Batch, Job, position_of};
 use eagle_base::config::Differences;

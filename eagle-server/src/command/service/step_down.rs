@@ -1,7 +1,8 @@
 //! SHUTDOWN SAFE and FAILOVER: what a primary of a cluster does about its slots when it ends, or when its pool is
 //! damaged or its disk fails.
 
-use super::{replication, saving};
+use super::replication::primary;
+use super::saving;
 use crate::node::shutdown::{Scheduled, ShutdownRequest};
 use crate::node::{Node, unix_ms};
 use crate::session::{PauseMode, PausedBy};
@@ -116,7 +117,7 @@ pub(crate) fn yield_slots(node: &Node, cause: &str) -> bool {
 /// Whether a replica says in time that it has all changes.
 fn has_successor(node: &Node) -> bool {
     let head = node.keyspace.ring_head();
-    replication::ask_for_acks(node, head);
+    primary::ask_for_acks(node, head);
     !node.replicas.is_empty() && wait_until(ANSWER_MAX, || node.replicas.count_acked(head) > 0)
 }
 

@@ -12,7 +12,7 @@ use crate::command::request::context::Flow;
 use crate::command::request::errors;
 use crate::command::request::table::{Lookup, table};
 use crate::command::run::batch::Batch;
-use crate::command::service::ancestry;
+use crate::command::service::replication::ancestry;
 use crate::command::service::saving::{self, Present};
 use crate::command::source::failure;
 use crate::node::services::FilesEnd;

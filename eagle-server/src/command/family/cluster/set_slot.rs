@@ -8,7 +8,7 @@ use crate::command::request::blocking::milliseconds;
 use crate::command::request::context::{Context, Flow, Hold, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Scope};
-use crate::command::service::replication::ask_for_acks;
+use crate::command::service::replication::primary::ask_for_acks;
 use crate::repl::{Phase, Replica};
 use crate::session::ToldReplicas;
 use eagle_base::propagation::request;

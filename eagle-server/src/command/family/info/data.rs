@@ -2,7 +2,8 @@
 
 use crate::command::family::within;
 use crate::command::request::context::Context;
-use crate::command::service::{follow, health, older_replicas, pool_file};
+use crate::command::service::replication::{follow, older_replicas};
+use crate::command::service::{health, pool_file};
 use crate::repl::{Link, LinkPhase, Phase, Replica};
 use eagle_cluster::{Topology, TopologyNode};
 use eagle_core::pmem::ring::KEPT_BYTES_MAX;

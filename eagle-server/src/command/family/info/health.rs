@@ -1,8 +1,8 @@
 //! INFO health, which only EagleDB has: the judgement, the position of a cluster node, and two lines for each finding, the worst first.
 
 use crate::command::request::context::Context;
-use crate::command::service::ancestry;
 use crate::command::service::health::{examine, losses};
+use crate::command::service::replication::ancestry;
 use eagle_cluster::lossless::Rules;
 use eagle_metrics::advice::advice;
 use eagle_metrics::health::{Finding, WRITES_LEFT_OUT};

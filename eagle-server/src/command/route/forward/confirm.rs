@@ -8,7 +8,7 @@ use crate::command::route::dispatch::Dispatch;
 use crate::command::run::batch::Batch;
 use crate::command::run::routing::{WAIT, dialect};
 use crate::command::service::confirmation::{Reached, Wanted};
-use crate::command::service::replication::ask_for_acks;
+use crate::command::service::replication::primary::ask_for_acks;
 use crate::node::Thread;
 use crate::session::{Routing, Session, WaitEnd};
 use bytes::Bytes;

@@ -1,9 +1,8 @@
 //! Measures what a judgement cannot wait for: disks, files, memory, and the pings of the cluster bus.
 
 use super::{cpu, examine, is_nearly_gone};
-use crate::command::service::{
-    ancestry, foreign_keys, kept_copy, leftovers, pool_file, unclean_pool,
-};
+use crate::command::service::replication::{ancestry, kept_copy};
+use crate::command::service::{foreign_keys, leftovers, pool_file, unclean_pool};
 use crate::node::Node;
 use eagle_base::clock::unix_ms;
 use eagle_base::progress;

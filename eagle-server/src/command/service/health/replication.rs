@@ -1,7 +1,7 @@
 //! Checks of replication: the primary of this node, and its replicas.
 
 use super::{Case, cluster, size};
-use crate::command::service::replication::lacks_replicas;
+use crate::command::service::replication::primary::lacks_replicas;
 use crate::node::Node;
 use crate::repl::{History, LinkPhase, Phase, Replica};
 use eagle_metrics::health::{Finding, Reason, listed};

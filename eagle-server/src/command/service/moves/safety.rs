@@ -4,7 +4,7 @@
 use super::begin::has_keys;
 use super::{Failure, wait_until};
 use crate::command::service::pool_file;
-use crate::command::service::replication::ask_for_acks;
+use crate::command::service::replication::primary::ask_for_acks;
 use crate::command::service::saving::{self, SaveError};
 use crate::node::Node;
 use eagle_base::config::Config;

@@ -1,6 +1,6 @@
 //! A replica's side of lossless failover: it agrees on a term with its primary, and acknowledges each batch at once.
 
-use crate::command::service::fsync_claim;
+use crate::command::service::replication::fsync_claim;
 use crate::node::Node;
 use crate::repl::follow::Wire;
 use eagle_cluster::lossless::{self, Rules, Term};

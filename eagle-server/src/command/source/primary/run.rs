@@ -1,6 +1,7 @@
 //! The thread that follows a primary.
 
-use crate::command::service::{ancestry, failover, foreign_keys, kept_copy, replacement};
+use crate::command::service::replication::{ancestry, failover, kept_copy};
+use crate::command::service::{foreign_keys, replacement};
 use crate::command::source::primary::apply::Applier;
 use crate::command::source::primary::incomplete::{self, FailedWrite, Failures};
 use crate::command::source::primary::shortage::{Course, Shortage};

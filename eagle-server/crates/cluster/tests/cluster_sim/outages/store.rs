@@ -1,4 +1,4 @@
-//! The data of each node, its files, and replication, as in `command/service/ancestry.rs` and `command/source/primary`.
+//! The data of each node, its files, and replication, as in `command/service/replication` and `command/source/primary`.
 //!
 //! Each write names the write before it. So the laws know the true content of each copy, whatever its position says.
 

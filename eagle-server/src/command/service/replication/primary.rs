@@ -3,7 +3,7 @@
 
 use super::failover;
 use super::older_replicas;
-use super::saving;
+use crate::command::service::saving;
 use crate::node::shutdown::{Scheduled, ShutdownRequest};
 use crate::node::{Node, unix_ms};
 use crate::repl::{Batch, Phase, Replica, Terms};
@@ -27,7 +27,7 @@ impl Rounds {
     /// Does what is due. Called several times a second.
     pub fn follow(&mut self, node: &Arc<Node>) {
         start_due(node);
-        super::backup::release_if_gone(node);
+        crate::command::service::backup::release_if_gone(node);
         failover::go_on(node);
         let now_s = unix_ms() / 1000;
         if !node.replicas.follow() {

@@ -1,7 +1,7 @@
 //! Gives each new term its cause, and keeps the node's [ancestry](crate::repl::ancestry) up to date. Its file exists once the node has had a
 //! primary or an EagleDB replica.
 
-use super::saving;
+use crate::command::service::saving;
 use crate::node::Node;
 use crate::node::services::AncestryFile;
 use crate::repl::ancestry::Ancestry;
@@ -20,14 +20,14 @@ use xxhash_rust::xxh3::xxh3_128;
 const EXTENSION: &str = "ancestry";
 
 /// The path that the snapshot had at the start, with one more extension.
-pub(super) fn beside_snapshot(node: &Node, extension: &str) -> PathBuf {
+pub(in crate::command) fn beside_snapshot(node: &Node, extension: &str) -> PathBuf {
     let first = node.repair().first_snapshot.get().cloned();
     let snapshot = first.unwrap_or_else(|| saving::file(&node.config.load()));
     snapshot.with_added_extension(extension)
 }
 
 /// Whether the configuration says that any key may be lost.
-pub(super) fn is_pure_cache(config: &Config) -> bool {
+pub(in crate::command) fn is_pure_cache(config: &Config) -> bool {
     let policy = config.memory.maxmemory_policy;
     let evicts_any = policy != EvictionPolicy::NoEviction && !policy.is_volatile();
     let has_files = config.persistence.appendonly || !config.persistence.save.is_empty();
@@ -237,7 +237,7 @@ fn shard_hash(node: &Node) -> Option<u128> {
 }
 
 /// A replica may learn the ID of its shard after the link has come up.
-pub(super) fn note_shard(node: &Node) {
+pub(in crate::command) fn note_shard(node: &Node) {
     if let (Some(shard), Some(link)) = (shard_hash(node), node.following.link())
         && link.is_up()
         && node.services().replication.ancestry().own.primary == primary_hash(node, &link)

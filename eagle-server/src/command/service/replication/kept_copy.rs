@@ -4,7 +4,7 @@
 //! ID and the offset of the data, so the same data are kept only once.
 
 use super::ancestry::{self, beside_snapshot};
-use super::saving;
+use crate::command::service::saving;
 use crate::node::Node;
 use crate::repl::Link;
 use crate::repl::ancestry::Ancestry;
@@ -17,8 +17,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const KEPT: &str = "kept-";
-/// A copy of [some slots](super::foreign_keys). Its keys leave the pool, so the number of such files needs no limit.
-pub(super) const OF_SLOTS: &str = "kept-slots-";
+/// A copy of [some slots](crate::command::service::foreign_keys). Its keys leave the pool, so the number of such files needs no limit.
+pub(in crate::command) const OF_SLOTS: &str = "kept-slots-";
 const DRAFT: &str = "keeping";
 
 /// The time between two attempts. Each may fill the disk for a moment.
@@ -47,7 +47,7 @@ pub(crate) fn find(node: &Node) {
 }
 
 /// Takes the files that an administrator has removed off the list.
-pub(super) fn forget_removed(node: &Node) {
+pub(in crate::command) fn forget_removed(node: &Node) {
     let listed = node.services().files.kept_copies();
     for path in listed {
         if matches!(path.try_exists(), Ok(false)) {
@@ -122,7 +122,7 @@ pub(in crate::command) fn secure(
 }
 
 /// Writes the keys of `slots`, or all data, unless the file exists. It stops when `goes_on` returns false.
-pub(super) fn write(
+pub(in crate::command) fn write(
     node: &Node,
     path: &Path,
     slots: Option<&SlotSet>,

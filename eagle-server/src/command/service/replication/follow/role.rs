@@ -4,7 +4,8 @@
 //! the replication stream is the same throughout.
 
 use crate::command::request::blocking;
-use crate::command::service::{ancestry, append_log, foreign_keys, replacement, sentinel};
+use crate::command::service::replication::ancestry;
+use crate::command::service::{append_log, foreign_keys, replacement, sentinel};
 use crate::node::{Node, unix_ms};
 use crate::repl::History;
 use crate::repl::Link;
