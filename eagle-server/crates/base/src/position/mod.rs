@@ -139,10 +139,14 @@ impl Position {
         let written = other.terms.iter().take(other.last_written() + 1);
         let is_of_one_primary = (written.skip(shared + 1))
             .all(|(id, _)| Cause::of(id).is_some_and(Cause::keeps_primary));
-        // If both copies went on under new primaries, this one may be the older branch, which a loss has brought back.
-        let has_later_loss = (self.terms[own + 1..].iter()).any(|(id, _)| is_loss(&Cause::of(id)));
+        // If both copies went on under new primaries, a loss may have brought the older of the two branches back.
+        // This copy is of that branch if it has a loss before any term that is later than the other copy's.
+        let mut after_fork = self.terms.iter().zip(self.numbers()).skip(own + 1);
+        let is_older_branch = after_fork
+            .find(|((id, _), number)| is_loss(&Cause::of(id)) || *number > other.number())
+            .is_some_and(|((id, _), _)| is_loss(&Cause::of(id)));
         let gives_up = |cause: &Option<Cause>| match cause {
-            Some(Cause::Lossless) => is_of_one_primary || !has_later_loss,
+            Some(Cause::Lossless) => is_of_one_primary || !is_older_branch,
             Some(Cause::Failover) => is_of_one_primary,
             _ => false,
         };

@@ -69,6 +69,7 @@ fn only_a_failover_or_an_administrator_gives_writes_up() {
         ("90,a:50,C3:90", "60,a:50,C2:60", Some(true)),
         ("90,a:50,R1:55,C3:90", "60,a:50,C2:60", Some(true)),
         ("90,a:50,C2:55,L4:90", "60,a:50,C3:60", Some(false)),
+        ("90,a:50,C3:55,L4:90", "60,a:50,C2:60", Some(true)),
         ("90,a:50,R1:55,F3:90", "60,a:60", Some(false)),
         ("90,a:90", "60,a:50,F2:60", Some(true)),
         ("0,A5:0", "60,a:60", Some(true)),

@@ -9,6 +9,7 @@ use eagle_cluster::NodeId;
 use eagle_cluster::lossless::{Admission, Confirmation, DataSource, Gate, Rules, Term, Ticket};
 use eagle_cluster::state::{Effect, LogLevel, ReplicationView};
 use rand::RngExt;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -40,6 +41,8 @@ pub(super) struct Store {
     on_disk: Data,
     /// After a full synchronisation, the old files stay until then.
     new_files_ms: u64,
+    /// The last write of each copy that it has kept.
+    kept: BTreeSet<Option<usize>>,
     /// It has kept a copy although it was there whenever the shard went on after a loss.
     has_kept_without_doubt: bool,
     /// The shard has gone on after a loss without this node, so nobody can tell which of its writes were acknowledged.
@@ -393,7 +396,10 @@ impl Run {
                 ));
             }
             self.note(host, &format!("keeps {position} from {}", theirs.position));
-            self.stores[host].has_kept_without_doubt |= !self.stores[host].was_left_out;
+            // The name of the file stands for its last write, so the same data are kept only once.
+            let store = &mut self.stores[host];
+            let is_new = store.kept.insert(own.last_write);
+            store.has_kept_without_doubt |= is_new && !store.was_left_out;
         } else if missing.iter().any(is_owed) {
             self.fail(format!(
                 "host {host} gives up {position} for {}",
