@@ -29,7 +29,8 @@ pub fn wait_linked(replica: &Server) {
 pub fn wait_online(primary: &Server) {
     let mut client = primary.client();
     wait_until("the replica to be online", LONG, || {
-        client.info("slave0").contains("state=online")
+        let info = client.call(&["INFO", "replication"]).text();
+        (info.lines()).any(|line| line.starts_with("slave0:") && line.contains("state=online"))
     });
 }
 

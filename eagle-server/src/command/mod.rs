@@ -51,8 +51,8 @@ pub use run::bulk;
 pub(crate) use service::key_names;
 pub use service::moves;
 pub(crate) use service::{
-    ancestry, foreign_keys, fsync_claim, kept_copy, leftovers, own_files, replacement, search,
-    sentinel, sharing, standby, step_down, unclean_pool,
+    ancestry, foreign_keys, foreign_nodes, fsync_claim, kept_copy, leftovers, lossless_settings,
+    own_files, replacement, search, sentinel, sharing, standby, step_down, unclean_pool,
 };
 pub use service::{
     append_log, ending, evict, failover, follow, headroom, health, key_sizes, libraries, pool_file,

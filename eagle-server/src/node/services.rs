@@ -91,6 +91,7 @@ pub(crate) struct Services {
     /// Sentences about the shared values and passwords that differ between this node and others; empty if none do.
     pub differences: Mutex<String>,
     pub bus_secrets: Mutex<BusSecrets>,
+    pub admission: Mutex<Admission>,
     pub setup: crate::repl::setup::OwnSetup,
     pub forecast: Mutex<Forecast>,
     pub quiet: super::quiet::Quiet,
@@ -109,6 +110,16 @@ pub(crate) struct BusSecrets {
     pub proved: Secret,
     /// The secret that it has proved before and still accepts, and the time of the switch.
     pub former: Option<(Secret, std::time::Instant)>,
+}
+
+/// Whether this node admits nodes of Redis and Valkey, in spite of its bus secret and lossless failover.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Admission {
+    #[default]
+    Closed,
+    /// It has met none since this time.
+    Awaiting(std::time::Instant),
+    Open,
 }
 
 /// How far append-only files have the replication stream.

@@ -195,6 +195,7 @@ pub(super) fn follow_config(node: &Arc<Node>) {
         }
         Ok(())
     });
+    command::foreign_nodes::restore(node);
     command::sharing::secret::start(node);
     let Some(cluster) = node.cluster.as_ref().map(Arc::downgrade) else {
         return;

@@ -1,9 +1,8 @@
 //! Connects lossless failover with the node's configuration, its start, and its append-only files.
 
+use crate::command::lossless_settings::{apply, is_on, reconnect};
 use crate::command::{ancestry, fsync_claim};
 use crate::node::Node;
-use eagle_base::config::Settings;
-use eagle_base::config::topic::lossless::LosslessMode;
 use eagle_cluster::Cluster;
 use eagle_cluster::lossless::{self, DataSource, Loaded, Rules};
 use std::sync::Arc;
@@ -46,47 +45,11 @@ pub(super) fn configure(node: &Arc<Node>) -> Result<(), String> {
         }
         apply(&node, change.new)?;
         if is_toggled {
-            // Both ends of a link agree on lossless failover when they connect.
-            node.replicas
-                .all()
-                .iter()
-                .for_each(|replica| _ = replica.client.kill());
-            node.following.link().inspect(|link| link.hang_up());
+            reconnect(&node);
         }
         Ok(())
     });
     Ok(())
-}
-
-fn is_on(settings: &Settings) -> bool {
-    (settings.added.lossless.cluster_lossless).is_some_and(|mode| mode != LosslessMode::No)
-}
-
-fn apply(node: &Node, settings: &Settings) -> Result<(), String> {
-    let sentinel = &settings.added.sentinel;
-    let sentinel_port = match (
-        sentinel.cluster_sentinel_port,
-        sentinel.cluster_sentinel_announce_port,
-    ) {
-        (0, _) => 0,
-        (port, 0) | (_, port) => port,
-    };
-    let wanted = lossless::Settings {
-        sentinel_port: (!sentinel.cluster_sentinel_name.is_empty()).then_some(sentinel_port),
-        is_on: is_on(settings),
-        is_turned_off: settings.added.lossless.cluster_lossless == Some(LosslessMode::No),
-        replicas_vote: settings.added.lossless.cluster_replicas_vote,
-        is_witness: settings.added.lossless.cluster_witness,
-        timeout_ms: settings.added.lossless.cluster_lossless_timeout,
-        replicas_min: settings.config.replication.min_replicas_to_write as usize,
-    };
-    match &node.cluster {
-        Some(cluster) => Ok(cluster.act(|state, _| state.configure_lossless(wanted))?),
-        None if wanted.is_on || wanted.is_witness => {
-            Err("cluster-lossless and cluster-witness need cluster-enabled yes".to_owned())
-        }
-        None => Ok(()),
-    }
 }
 
 /// Reports the source of the data, which are loaded now. `replaces_pool`: an administrator has put their file in place. The task

@@ -43,6 +43,7 @@ const OWN: &[&str] = &[
     "client|lossless",
     "client|namespace",
     "client|routing",
+    "cluster|admit-foreign",
     "cluster|hotkeys",
     "cluster|lease",
     "cluster|myslots",

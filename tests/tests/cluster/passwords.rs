@@ -200,13 +200,14 @@ fn a_new_password_in_the_files_wins_over_the_shared_default_user() {
                 .all(|node| call(node, "old", "CLUSTER SHARED LIST").items().len() == 2)
         });
         let nodes = change_in_files(nodes, preset);
-        for node in &nodes {
-            assert!(
-                call(node, "new", "LOLWUT")
-                    .expect_error()
-                    .starts_with("NOPERM")
-            );
-        }
+        let is_refused = |node: &Server| {
+            let error = call(node, "new", "LOLWUT").error();
+            error.is_some_and(|error| error.starts_with("NOPERM"))
+        };
+        let (added, restarted) = nodes.split_last().unwrap();
+        assert!(restarted.iter().all(is_refused));
+        // A new node asks for the shared values only after it has joined.
+        wait_until("the new node to get the user", LONG, || is_refused(added));
     }
 }
 

@@ -14,7 +14,7 @@ use eagledb_tests::preset::{self, Fault, Preset, Rotation};
 use eagledb_tests::replicas::{LONG, number};
 use eagledb_tests::resources::ControlGroup;
 use eagledb_tests::sketches::must;
-use eagledb_tests::{Client, Launch, Server, admin, wait_for, wait_until};
+use eagledb_tests::{Client, Launch, Server, wait_for, wait_until};
 
 fn logged_in(server: &Server) -> Client {
     let mut client = server.client();
@@ -140,30 +140,6 @@ fn config_rewrite_keeps_the_values_that_differ_from_the_preset() {
     assert_settings(
         &server,
         &format!("maxmemory-policy=noeviction cluster-bus-secret={secret}"),
-    );
-}
-
-#[test]
-fn a_move_names_the_bus_secret_that_redis_lacks() {
-    let old = Launch::redis().cluster_node(5000).start_alone();
-    must(&mut old.client(), "CONFIG SET requirepass word");
-    let new = Launch::eagledb()
-        .config_file("preset durable\nrequirepass word\ncluster-enabled yes")
-        .start();
-    let said = admin::run(&[
-        "move",
-        "--check",
-        "--from",
-        &old.address(),
-        "--to",
-        &new.address(),
-        "-a",
-        "word",
-    ]);
-    assert!(
-        said.code != 0 && said.text.contains("`cluster-bus-secret` is set"),
-        "{}",
-        said.text
     );
 }
 

@@ -180,8 +180,7 @@ fn a_cluster_with_one_command_while_clients_write() {
     eagledb_tests::replicas::wait_linked(&cluster.nodes[own_replica]);
     cluster.wait_agreed();
     let old = &cluster.nodes[..own_replica];
-    // The page asks for this beside a preset.
-    let launch = preset::eagledb().option("cluster-lossless", "no");
+    let launch = preset::eagledb();
     let new = [(); 3].map(|()| at_once(launch.clone()).cluster_node(15_000).start());
     let mut reader = Reader::new(&[], &[]);
     let names = ["7000", "7001", "7002", "7003", "7004", "7005"];

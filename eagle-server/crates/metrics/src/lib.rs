@@ -22,6 +22,8 @@ pub mod resident;
 mod slots;
 mod slowlog;
 mod stats;
+#[doc(hidden)]
+pub mod successor;
 pub mod tap;
 pub mod timeline;
 

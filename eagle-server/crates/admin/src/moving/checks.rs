@@ -17,15 +17,6 @@ pub struct Findings {
     warnings: Vec<String>,
 }
 
-/// Whether the bus of `node` requires a secret, and `other` has none.
-fn locks_out(node: &mut Peer<'_>, other: &mut Peer<'_>) -> Result<bool, Failure> {
-    let has_secret = |peer: &mut Peer<'_>| {
-        let secret = peer.setting("cluster-bus-secret");
-        secret.map(|secret| secret.is_some_and(|secret| !secret.is_empty()))
-    };
-    Ok(has_secret(node)? && node.is_on("cluster-bus-secret-required")? && !has_secret(other)?)
-}
-
 impl Findings {
     pub fn obstacle(&mut self, text: String) {
         self.obstacles.push(text);
@@ -66,12 +57,6 @@ impl Findings {
                 ));
             }
         }
-        if share_cluster && (locks_out(old, new)? || locks_out(new, old)?) {
-            self.obstacle(format!(
-                "`cluster-bus-secret` is set at only one of {} and {}. A preset derives one from the password; Redis and Valkey need `cluster-bus-secret \"\"`",
-                old.address, new.address
-            ));
-        }
         self.check_successor(old, new)
     }
 
@@ -84,7 +69,9 @@ impl Findings {
         let (old_info, new_info) = (old.info()?, new.info()?);
         self.check_commands(old, new)?;
         super::modules::check(self, old, new)?;
-        self.check_users(old, new)?;
+        if old.has_password() && !new.has_password() {
+            self.warning("the old server has a password, and the new one has none.".to_owned());
+        }
         if Release::of(&old_info) == Release::EagleDb && Release::of(&new_info) != Release::EagleDb
         {
             // These do not read the definitions in a snapshot of EagleDB.
@@ -312,28 +299,6 @@ impl Findings {
                 "clients have used {}, which the new server does not know.",
                 others.join(", ")
             ));
-        }
-        Ok(())
-    }
-
-    fn check_users(&mut self, old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
-        if old.has_password() && !new.has_password() {
-            self.warning("the old server has a password, and the new one has none.".to_owned());
-        }
-        if let (Ok(before), Ok(after)) = (
-            old.try_call(&["ACL", "USERS"])?,
-            new.try_call(&["ACL", "USERS"])?,
-        ) {
-            let missing = items_of(&before)
-                .iter()
-                .filter(|user| !items_of(&after).contains(user));
-            let missing: Vec<String> = missing.map(text_of).collect();
-            if !missing.is_empty() {
-                self.warning(format!(
-                    "users are not moved, and the new server lacks: {}.",
-                    missing.join(", ")
-                ));
-            }
         }
         Ok(())
     }

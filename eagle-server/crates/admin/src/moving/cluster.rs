@@ -3,7 +3,8 @@
 use super::checks::{self, Findings};
 use super::command::Move;
 use super::follow::{self, Changed};
-use super::{modules, versions};
+use super::mixing::Mixing;
+use super::{clients, modules, users, versions};
 use crate::access::Access;
 use crate::address::Address;
 use crate::layout::{AGREE_TIMEOUT, Layout, Member, wait_until_all_have_met};
@@ -34,7 +35,7 @@ impl Shard {
 
 pub fn run(options: &Move, mut seed: Peer<'_>) -> Result<(), Failure> {
     let access = &options.access;
-    let (layout, shards) =
+    let (layout, shards, mixing) =
         plan(options, &mut seed).map_err(|failure| failure.and("Nothing was changed."))?;
     let due = || shards.iter().filter(|shard| !shard.is_moved());
     if options.check {
@@ -54,13 +55,19 @@ pub fn run(options: &Move, mut seed: Peer<'_>) -> Result<(), Failure> {
     }
     let mut moved = shards.len() - due().count();
     let mut work = || {
-        follow_all(&layout, &shards, options)?;
+        follow_all(&layout, &shards, &mixing, options)?;
         if due().next().is_some() {
-            let newcomers = shards.iter().flat_map(|shard| &shard.newcomers);
-            let strangers = newcomers.filter(|new| layout.find(new.line.id).is_none());
-            let nodes: Vec<&Member> = layout.members.iter().chain(strangers).collect();
-            wait_until_all_have_met(&nodes, access)?;
+            wait_until_all_have_met(&all_nodes(&layout, &shards), access)?;
+            if options.copy_users {
+                due().try_for_each(|shard| copy_users(shard, access))?;
+            }
             options.agree("Writes to each shard wait for a moment, and clients are redirected. Hand over now?")?;
+            if !options.allow_rejections {
+                // Users may have changed meanwhile, or may mean less at the new nodes than their rules say.
+                let mut findings = Findings::default();
+                check_clients(&layout, &shards, options, false, &mut findings)?;
+                findings.tell()?;
+            }
         }
         for shard in due() {
             hand_over(shard, options)?;
@@ -75,14 +82,54 @@ pub fn run(options: &Move, mut seed: Peer<'_>) -> Result<(), Failure> {
              --cluster del-node` removes a node.",
             shards.len()
         ))
-    })?;
+    })
+    .inspect_err(|_| mixing.tell())?;
     seed.close();
     tell_the_way_back(options, &Layout::of(&mut seed)?, &shards);
+    mixing.tell();
     Ok(())
 }
 
+/// The nodes of the cluster, and the new nodes that have yet to join.
+fn all_nodes<'a>(layout: &'a Layout, shards: &'a [Shard]) -> Vec<&'a Member> {
+    let newcomers = shards.iter().flat_map(|shard| &shard.newcomers);
+    let strangers = newcomers.filter(|new| layout.find(new.line.id).is_none());
+    layout.members.iter().chain(strangers).collect()
+}
+
+/// Checks that each new node would serve the clients of its shard. `will_copy`: users are copied before the handover.
+fn check_clients(
+    layout: &Layout,
+    shards: &[Shard],
+    options: &Move,
+    will_copy: bool,
+    findings: &mut Findings,
+) -> Result<(), Failure> {
+    let mut rejections = Vec::new();
+    for shard in shards.iter().filter(|shard| !shard.is_moved()) {
+        let mut old = Peer::node(&shard.primary.address, &options.access);
+        let id = shard.primary.line.id;
+        let joining = (shard.newcomers.iter()).filter(|new| new.line.primary != Some(id));
+        let replicas = layout.replicas_of(id).count() + joining.count();
+        for member in &shard.newcomers {
+            let mut new = Peer::node(&member.address, &options.access);
+            rejections.extend(clients::rejections(&mut old, &mut new, will_copy)?);
+            rejections.extend(clients::lack_of_replicas(&mut new, replicas)?);
+        }
+    }
+    clients::judge(rejections, options, findings);
+    Ok(())
+}
+
+/// Call it when the new nodes have joined, as only then they share and store their users.
+fn copy_users(shard: &Shard, access: &Access) -> Result<(), Failure> {
+    let mut old = Peer::node(&shard.primary.address, access);
+    (shard.newcomers.iter())
+        .try_for_each(|new| users::copy(&mut old, &mut Peer::node(&new.address, access)))
+}
+
 /// Checks both ends, and gives each new node its shard.
-fn plan(options: &Move, seed: &mut Peer<'_>) -> Result<(Layout, Vec<Shard>), Failure> {
+fn plan(options: &Move, seed: &mut Peer<'_>) -> Result<(Layout, Vec<Shard>, Mixing), Failure> {
     let access = &options.access;
     let layout = Layout::of(seed)?;
     let mut findings = Findings::default();
@@ -112,8 +159,10 @@ fn plan(options: &Move, seed: &mut Peer<'_>) -> Result<(Layout, Vec<Shard>), Fai
             findings.check_pair(&mut old, &mut new)?;
         }
     }
+    let mixing = Mixing::plan(&all_nodes(&layout, &shards), access, &mut findings)?;
+    check_clients(&layout, &shards, options, options.copy_users, &mut findings)?;
     findings.tell()?;
-    Ok((layout, shards))
+    Ok((layout, shards, mixing))
 }
 
 /// The nodes of `--to`: as the cluster knows them, or as they know themselves if they have not joined.
@@ -130,6 +179,9 @@ fn newcomers(
                 "{address} is not a cluster node; start it with `cluster-enabled yes`"
             ));
             continue;
+        }
+        if peer.is_on("cluster-witness")? {
+            findings.obstacle(format!("{address} is a witness, so it cannot be elected"));
         }
         let own = Layout::of(&mut peer)?;
         let mut member = own.myself().clone();
@@ -194,7 +246,12 @@ fn deal_out(layout: &Layout, newcomers: Vec<Member>) -> Result<Vec<Shard>, Failu
     }
 }
 
-fn follow_all(layout: &Layout, shards: &[Shard], options: &Move) -> Result<(), Failure> {
+fn follow_all(
+    layout: &Layout,
+    shards: &[Shard],
+    mixing: &Mixing,
+    options: &Move,
+) -> Result<(), Failure> {
     let access = &options.access;
     let pairs = || {
         shards.iter().flat_map(|shard| {
@@ -205,11 +262,7 @@ fn follow_all(layout: &Layout, shards: &[Shard], options: &Move) -> Result<(), F
         })
     };
     // Any node may become a replica now, including a primary that never had to authenticate to another node.
-    let strangers = pairs()
-        .map(|(_, new)| new)
-        .filter(|new| layout.find(new.line.id).is_none());
-    let nodes = layout.members.iter().chain(strangers);
-    let mut nodes: Vec<Peer<'_>> = nodes
+    let mut nodes: Vec<Peer<'_>> = (all_nodes(layout, shards).into_iter())
         .map(|member| Peer::new(&member.address, access))
         .collect();
     let infos = nodes
@@ -222,10 +275,19 @@ fn follow_all(layout: &Layout, shards: &[Shard], options: &Move) -> Result<(), F
         versions::tell(node, &releases, true)?;
         versions::tell_modules(node, &infos, true)?;
     }
+    let joining = || pairs().filter(|(primary, new)| new.line.primary != Some(primary.line.id));
+    for (primary, new) in joining() {
+        let mut old = Peer::new(&primary.address, access);
+        let mut new = Peer::new(&new.address, access);
+        old.cluster_info()?;
+        if modules::has_older(&new.info()?, &old.info()?) {
+            checks::read_all_data(&mut old, &mut new)?;
+        }
+    }
+    (layout.members.iter()).try_for_each(|member| mixing.prepare(member, access))?;
     let mut sign_in_and_join = || {
-        for (primary, new) in
-            pairs().filter(|(primary, new)| new.line.primary != Some(primary.line.id))
-        {
+        for (primary, new) in joining() {
+            mixing.prepare(new, access)?;
             join(primary, new, access, &mut given_login)?;
         }
         for node in &mut nodes {
@@ -274,9 +336,6 @@ fn join(
         Peer::new(&member.address, access),
     );
     old.cluster_info()?;
-    if modules::has_older(&new.info()?, &old.info()?) {
-        checks::read_all_data(&mut old, &mut new)?;
-    }
     let mut changed = Changed::default();
     changed.give_login(&mut new, follow::login_at(&old))?;
     if changed.has_password() && old.has_password() {
@@ -327,6 +386,7 @@ fn hand_over(shard: &Shard, options: &Move) -> Result<(), Failure> {
     if !options.yes {
         options.compare(&mut old, &mut new)?;
     }
+    wait_until_electable(&mut old, &mut new)?;
     checks::before_handover(&mut old, &mut new, &shard.run_id)?;
     waiting::go_on()?;
     layout.hand_over(access, primary, heir)?;
@@ -335,6 +395,19 @@ fn hand_over(shard: &Shard, options: &Move) -> Result<(), Failure> {
         new.address, old.address
     ));
     follow::check_nothing_refused(&mut new)
+}
+
+/// The voters of a lossless shard refuse a replica that is not synchronous, and writes would wait in vain for its election.
+fn wait_until_electable(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
+    const STATE: &str = "cluster_lossless_state";
+    let what = format!("{} to be electable", new.address);
+    wait_for(&what, AGREE_TIMEOUT, || {
+        let is_lossless = !old.cluster_info()?.text(STATE).is_empty();
+        match !is_lossless || new.cluster_info()?.text(STATE) == "synchronous" {
+            true => Ok(()),
+            false => fail("its shard has lossless failover, and it is not a synchronous replica"),
+        }
+    })
 }
 
 fn tell_the_way_back(options: &Move, layout: &Layout, shards: &[Shard]) {

@@ -17,7 +17,10 @@ use std::path::PathBuf;
 ///
 /// For a cluster, --from is any of its nodes, and --to lists new, empty nodes with cluster-enabled: one for each
 /// primary, and more to be their replicas. Clients of a cluster are redirected; clients of a single server need the new
-/// address. Users and the configuration are not moved.
+/// address. The configuration is not moved, and users only with --copy-users.
+///
+/// While nodes of Redis or Valkey are in the cluster, EagleDB's nodes do without their bus secret and lossless failover.
+/// Both return by themselves when you have removed those nodes.
 ///
 /// If sentinels watch the old server, the command finds them, and has them announce the new one.
 #[derive(Args)]
@@ -42,6 +45,12 @@ pub struct Move {
     /// Do not compare the keys of the two servers before the handover.
     #[arg(long)]
     pub(super) no_compare: bool,
+    /// Copy the ACL users that the new server lacks or that may do less there, except `default`.
+    #[arg(long, conflicts_with_all = ["by_scan", "to_user"])]
+    pub(super) copy_users: bool,
+    /// Hand over a cluster, or a server under Sentinel, although the users or settings of the new side would reject clients.
+    #[arg(long)]
+    pub(super) allow_rejections: bool,
     /// DELETE the existing keys of the new server.
     #[arg(long)]
     pub replace: bool,

@@ -5,14 +5,17 @@
 
 mod by_scan;
 mod checks;
+mod clients;
 mod cluster;
 mod command;
 mod follow;
 mod handover;
+mod mixing;
 mod modules;
 mod sentinels;
 mod service;
 mod single;
+mod users;
 mod versions;
 
 pub use command::Move;

@@ -6,7 +6,7 @@ use super::follow::{self, Changed};
 use super::handover;
 use super::sentinels::{self, Sentinel};
 use super::service::Service;
-use super::{modules, versions};
+use super::{clients, modules, users, versions};
 use crate::address::Address;
 use crate::outcome::{Failure, counted, fail, program, say, warn};
 use crate::peer::{Info, Peer};
@@ -76,6 +76,8 @@ pub fn run<'a>(
         return Ok(());
     }
     single.sentinel = Sentinel::of(&mut single.old, &mut single.new, &sentinel_access)
+        .map_err(|failure| failure.and("Nothing was changed."))?;
+    (single.check_clients(options.copy_users))
         .map_err(|failure| failure.and("Nothing was changed."))?;
     if options.check {
         let keys = counted(single.read_all_data()?, "key");
@@ -155,6 +157,18 @@ impl Single<'_> {
         }
         findings.check_pair(&mut self.old, &mut self.new)?;
         findings.tell().map(|()| stage)
+    }
+
+    /// Sentinels send clients to the new server as they are. Without them, the operator changes the clients anyway.
+    fn check_clients(&mut self, will_copy: bool) -> Result<(), Failure> {
+        let mut findings = Findings::default();
+        if self.sentinel.is_some() {
+            let rejections = clients::rejections(&mut self.old, &mut self.new, will_copy)?;
+            clients::judge(rejections, self.options, &mut findings);
+        } else if !self.options.copy_users {
+            users::warn_of_missing(&mut findings, &mut self.old, &mut self.new)?;
+        }
+        findings.tell()
     }
 
     fn check_old(&mut self, info: &Info, findings: &mut Findings) -> Result<(), Failure> {
@@ -275,6 +289,9 @@ impl Single<'_> {
 
     fn agree(&mut self) -> Result<(), Failure> {
         let (old, new) = (self.old.address.clone(), self.new.address.clone());
+        if self.options.copy_users {
+            users::copy(&mut self.old, &mut self.new)?;
+        }
         self.options.compare(&mut self.old, &mut self.new)?;
         let keys = counted(self.new.section("keyspace")?.keys(), "key");
         say(&format!("{new} is in sync, with {keys}."));

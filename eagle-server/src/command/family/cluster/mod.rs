@@ -3,6 +3,7 @@
 //! Subcommands that give slots away run with all slots locked. So no command that was routed by the old slot table is
 //! still running when the new one applies.
 
+mod admit;
 mod migrate_slots;
 mod migration;
 mod order;
@@ -42,6 +43,7 @@ const CLUSTER: Command = Command::new(
 .subcommands(&[
     &order::ADDSLOTS,
     &order::ADDSLOTSRANGE,
+    &admit::ADMIT_FOREIGN,
     &order::BUMPEPOCH,
     &migrate_slots::CANCELSLOTMIGRATIONS,
     &report::COUNT_FAILURE_REPORTS,
@@ -114,6 +116,8 @@ fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         "    Make this node the owner of slots that have none.",
         "ADDSLOTSRANGE <start slot> <end slot> [<start slot> <end slot> ...]",
         "    Make this node the owner of ranges of slots that have none.",
+        "ADMIT-FOREIGN",
+        "    Do without the bus secret and lossless failover, until Redis and Valkey nodes have left.",
         "BUMPEPOCH",
         "    Take an epoch above all known ones, without a vote.",
         "COUNT-FAILURE-REPORTS <node-id>",

@@ -8,6 +8,7 @@ use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Command, Docs, Flags, Handler, Traits};
 use crate::command::run::redirect::entrance;
 use crate::command::service::foreign_keys;
+use crate::command::service::foreign_nodes;
 use crate::command::service::shards::slots_text;
 use crate::node::services::SlotsAudience;
 use bytes::Bytes;
@@ -55,6 +56,7 @@ fn info(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         text
     });
     let text = text + &eagle_cluster::bus::secret::info_text(cluster(cx)?);
+    let text = text + foreign_nodes::info_text(cx.node);
     let text = text + &foreign_keys::info_text(cx.node, &cluster(cx)?.topology());
     cx.out.verbatim(b"txt", text);
     Ok(Flow::Done)

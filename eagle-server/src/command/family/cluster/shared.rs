@@ -46,15 +46,20 @@ fn shared(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
 }
 
-/// Fails unless the client could also send CONFIG SET. A new name of CONFIG is a secret that this command cannot ask for.
-fn recorder<'a>(cx: &Context<'a>) -> Result<Recorder<'a>, CommandError> {
+/// Fails unless the client could also send CONFIG SET. A new name of CONFIG is a secret that a command cannot ask for. `what_needs` begins
+/// the error.
+pub(super) fn require_config_set(cx: &Context<'_>, what_needs: &str) -> Result<(), CommandError> {
     let argv: &[&[u8]] = &[b"config", b"set", b"", b""];
     let Lookup::Found(entry) = table().lookup(argv) else {
-        return Err(error(
-            "Shared settings need CONFIG, which is renamed or disabled on this node",
-        ));
+        return Err(error(format!(
+            "{what_needs} CONFIG, which is renamed or disabled on this node"
+        )));
     };
-    permission::require(cx, entry, argv)?;
+    permission::require(cx, entry, argv)
+}
+
+fn recorder<'a>(cx: &Context<'a>) -> Result<Recorder<'a>, CommandError> {
+    require_config_set(cx, "Shared settings need")?;
     Recorder::of(cx)?.ok_or_else(|| {
         error("Shared settings need cluster-sharing yes, and a node that belongs to a cluster")
     })

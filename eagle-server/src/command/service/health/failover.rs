@@ -1,7 +1,7 @@
 //! The forecast of a cluster's primary: if this node or a zone failed now, would a replica be elected, and would clients work there?
 
 use super::replication::complete_copies;
-use super::setup::{self, COMPARED, Users};
+use super::setup::{self, Users};
 use super::{Case, size};
 use crate::node::Node;
 use crate::node::services::Forecast;
@@ -9,6 +9,7 @@ use crate::repl::setup::Setup;
 use eagle_cluster::Cluster;
 use eagle_cluster::lossless::{self, Obstacle, Rules};
 use eagle_metrics::health::{Finding, Level, Reason};
+use eagle_metrics::successor::{self, COMPARED};
 
 /// The most effects that a finding names.
 const NAMED_MAX: usize = 6;
@@ -122,20 +123,13 @@ impl Pair<'_> {
 
     /// The replica would have so many `clients` and `replicas`.
     fn limits(&self, clients: usize, replicas: usize) -> Vec<String> {
-        let (name, mut harms) = (&self.name, Vec::new());
-        if let Some((own, most)) = self.both("maxclients")
-            && most < own.min(clients as u64)
-        {
-            harms.push(format!(
-                "{name} would refuse clients: its maxclients is only {most}."
-            ));
-        }
-        if let Some(least) = self.theirs.get("min-replicas")
-            && least > replicas as u64
-        {
-            harms.push(format!("{name} would refuse writes until this node is back: its min-replicas-to-write is {least}. Lower that, or add a replica."));
-        }
-        harms
+        let (name, least) = (&self.name, self.theirs.get("min-replicas"));
+        let of_clients = (self.both("maxclients"))
+            .and_then(|(own, most)| successor::lacks_room(name, most, own.min(clients as u64)));
+        let of_writes = least.filter(|least| *least > replicas as u64).map(|least| {
+            format!("{name} would refuse writes until this node is back: its min-replicas-to-write is {least}. Lower that, or add a replica.")
+        });
+        of_clients.into_iter().chain(of_writes).collect()
     }
 
     fn settings(&self, is_lossless: bool) -> Vec<String> {
@@ -151,9 +145,9 @@ impl Pair<'_> {
                 harms.push(format!("{node} could not follow the next primary: set masterauth and masteruser to a login that may run PSYNC and REPLCONF."));
             }
         }
-        for (directive, effect) in COMPARED
+        for (directive, effect, _) in COMPARED
             .into_iter()
-            .filter(|(directive, _)| differs(directive))
+            .filter(|(directive, ..)| differs(directive))
         {
             harms.push(format!("{name} has another {directive}, so {effect}."));
         }

@@ -11,23 +11,9 @@ use eagle_acl::User;
 use eagle_base::config::directive::find;
 use eagle_base::config::topic::lossless::LosslessMode;
 use eagle_base::config::{CertificateUser, Config};
+use eagle_metrics::successor::COMPARED;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
-
-/// Directives on which clients rely, each with the effect of another value.
-pub(super) const COMPARED: [(&str, &str); 8] = [
-    ("dialect", "replies would change"),
-    ("cluster-routing", "clients could get MOVED"),
-    (
-        "cluster-allow-cross-slot-keys",
-        "clients could get CROSSSLOT",
-    ),
-    ("cluster-databases", "clients could miss databases"),
-    ("notify-keyspace-events", "subscribers could miss events"),
-    ("proto-max-bulk-len", "large values could be refused"),
-    ("maxmemory-policy", "it would evict differently"),
-    ("user-namespaces", "clients would see other keys"),
-];
 
 /// The users at the last look, each with its digest.
 #[derive(Default)]
@@ -84,7 +70,7 @@ pub(super) fn of(node: &Node, users: &mut Users) -> Setup {
         ),
         ("node-timeout", config.cluster.cluster_node_timeout),
     ];
-    let digests = COMPARED.map(|(name, _)| {
+    let digests = COMPARED.map(|(name, ..)| {
         let directive = find(name.as_bytes()).expect("it is a directive");
         (name, xxh3_64(&settings.show(directive)))
     });

@@ -10,6 +10,7 @@
 //! The secret that the node proves is stored, so a restart with the new password continues in the first line.
 
 use super::peers;
+use crate::command::service::foreign_nodes;
 use crate::node::Node;
 use eagle_base::config::Settings;
 use eagle_base::config::kind::Secret;
@@ -89,7 +90,12 @@ fn file(settings: &Settings) -> PathBuf {
 }
 
 /// Passes the secrets on to the bus. `switches`: the node proves the configured one from now on.
-fn apply(node: &Node, cluster: &Cluster, settings: &Settings, switches: bool) {
+pub(in crate::command) fn apply(
+    node: &Node,
+    cluster: &Cluster,
+    settings: &Settings,
+    switches: bool,
+) {
     let configured = &settings.added.bus_secret;
     let wanted = &configured.cluster_bus_secret;
     let mut secrets = node.services().bus_secrets.lock();
@@ -106,6 +112,7 @@ fn apply(node: &Node, cluster: &Cluster, settings: &Settings, switches: bool) {
     let mut in_force: BusSecret = configured.clone();
     in_force.cluster_bus_secret = secrets.proved.clone();
     in_force.cluster_bus_second_secret = second.clone();
+    in_force.cluster_bus_secret_required &= !foreign_nodes::are_admitted(node);
     secret::apply(cluster, &in_force);
     let path = file(settings);
     let stored = (is_waiting || is_derived(settings)).then_some(&secrets.proved);

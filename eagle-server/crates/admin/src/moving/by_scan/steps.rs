@@ -111,6 +111,7 @@ fn check(options: &Move, old: &Side<'_>, new: &Side<'_>) -> Result<(Vec<Info>, b
         for (to, new_peer) in new.primaries.iter().zip(&mut new_peers) {
             if from.slots.intersects(&to.slots) {
                 findings.check_successor(old_peer, new_peer)?;
+                crate::moving::users::warn_of_missing(&mut findings, old_peer, new_peer)?;
             }
         }
     }

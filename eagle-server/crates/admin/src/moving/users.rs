@@ -1,0 +1,254 @@
+//! Compares and copies ACL users. Products and releases spell the same rules differently, so it compares what the rules allow.
+
+use super::checks::Findings;
+use crate::outcome::{Failure, fail, say, warn};
+use crate::peer::{Peer, items_of, part, request, strings_of, text_of};
+use std::collections::BTreeMap;
+
+const DEFAULT_USER: &[u8] = b"default";
+
+/// The rules of a user, as ACL LIST shows them.
+struct User(Vec<Vec<u8>>);
+
+/// A command in use, such as `client|setname`, with its categories, such as `@read`.
+struct Used {
+    name: String,
+    categories: Vec<String>,
+}
+
+/// A user of the old server that the new one lacks, or that may do less there.
+struct Lack {
+    name: Vec<u8>,
+    user: User,
+    /// `None` if the user is missing but disabled, so that no client notices.
+    effect: Option<String>,
+}
+
+impl User {
+    /// The rules before the selectors.
+    fn root(&self) -> impl DoubleEndedIterator<Item = &[u8]> {
+        let end = self.0.iter().position(|word| word.starts_with(b"("));
+        let root = &self.0[..end.unwrap_or(self.0.len())];
+        root.iter().map(Vec::as_slice)
+    }
+
+    fn has(&self, rule: &[u8]) -> bool {
+        self.root().any(|word| word == rule)
+    }
+
+    fn selectors(&self) -> usize {
+        self.0.iter().filter(|word| word.starts_with(b"(")).count()
+    }
+
+    /// The last rule that names a command decides.
+    fn may_run(&self, command: &Used) -> bool {
+        let container = command.name.split('|').next().unwrap_or_default();
+        let decision = self.root().rev().find_map(|word| {
+            let (sign, subject) = word
+                .split_first()
+                .filter(|(sign, _)| b"+-".contains(sign))?;
+            let categories = command.categories.iter().map(String::as_str);
+            let mut names = categories.chain(["@all", container, &command.name]);
+            (names.any(|name| name.as_bytes().eq_ignore_ascii_case(subject)))
+                .then_some(*sign == b'+')
+        });
+        decision.unwrap_or(false)
+    }
+
+    /// The first thing that `self` allows and `other` does not.
+    fn first_loss(&self, other: &User, used: &[Used]) -> Option<String> {
+        let lacks = |marks: &[u8], all: &[u8]| {
+            let is_marked = |word: &[u8]| word.first().is_some_and(|mark| marks.contains(mark));
+            !other.has(all) && self.root().any(|word| is_marked(word) && !other.has(word))
+        };
+        // Redis 6.0 has no rules for channels, and allows all.
+        let limits_channels =
+            other.has(b"resetchannels") || other.root().any(|word| word.starts_with(b"&"));
+        let losses = [
+            (!other.has(b"on"), "is disabled"),
+            (
+                self.has(b"nopass") && !other.has(b"nopass"),
+                "needs a password",
+            ),
+            (lacks(b"#", b"nopass"), "has other passwords"),
+            (lacks(b"~%", b"~*"), "has other keys"),
+            (limits_channels && lacks(b"&", b"&*"), "has other channels"),
+            (other.selectors() < self.selectors(), "has fewer selectors"),
+        ];
+        let loss = losses.into_iter().find(|(is_lost, _)| *is_lost);
+        loss.map(|(_, text)| text.to_owned()).or_else(|| {
+            let lost = used
+                .iter()
+                .find(|it| self.may_run(it) && !other.may_run(it))?;
+            Some(format!(
+                "may not run {}",
+                lost.name.to_uppercase().replace('|', " ")
+            ))
+        })
+    }
+}
+
+/// `None` if the server has no ACL LIST, or refuses it.
+fn users_of(server: &mut Peer<'_>) -> Result<Option<BTreeMap<Vec<u8>, User>>, Failure> {
+    let user = |line: &[u8]| {
+        let mut words = line.split(|byte| *byte == b' ').skip(1).map(<[u8]>::to_vec);
+        Some((words.next()?, User(words.collect())))
+    };
+    let list = server.try_call(&["ACL", "LIST"])?.ok();
+    Ok(list.map(|list| strings_of(&list).filter_map(user).collect()))
+}
+
+/// The commands that have run at `old` and that `new` knows.
+fn used_commands(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<Vec<Used>, Failure> {
+    const CATEGORIES_AT: usize = 6;
+    let statistics = old.section("commandstats")?;
+    let called = statistics
+        .fields()
+        .filter(|(_, value)| part(value, "calls") != "0");
+    let names = Vec::from_iter(called.filter_map(|(field, _)| field.strip_prefix("cmdstat_")));
+    let questions = Vec::from_iter(names.iter().map(|name| request(&["COMMAND", "INFO", name])));
+    let answers = new.try_call_all(0, &questions)?;
+    let used = names.into_iter().zip(answers).filter_map(|(name, answer)| {
+        let answer = answer.ok()?;
+        let categories = items_of(items_of(&answer).first()?).get(CATEGORIES_AT)?;
+        Some(Used {
+            name: name.to_owned(),
+            categories: items_of(categories).iter().map(text_of).collect(),
+        })
+    });
+    Ok(used.collect())
+}
+
+fn lacks(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<Option<Vec<Lack>>, Failure> {
+    let (Some(before), Some(after)) = (users_of(old)?, users_of(new)?) else {
+        return Ok(None);
+    };
+    let used = used_commands(old, new)?;
+    let lack = |(name, user): (Vec<u8>, User)| {
+        let effect = match (after.get(&name), user.has(b"on")) {
+            (None, is_on) => is_on.then(|| "is missing".to_owned()),
+            (Some(other), true) => Some(user.first_loss(other, &used)?),
+            (Some(_), false) => return None,
+        };
+        Some(Lack { name, user, effect })
+    };
+    Ok(Some(before.into_iter().filter_map(lack).collect()))
+}
+
+/// The users of `old` whose clients `new` would reject. `will_copy`: users are copied before the handover.
+pub fn rejections(
+    old: &mut Peer<'_>,
+    new: &mut Peer<'_>,
+    will_copy: bool,
+) -> Result<Vec<String>, Failure> {
+    let found = lacks(old, new)?.unwrap_or_default();
+    let describe = |lack: Lack| {
+        let advice = match lack.name == DEFAULT_USER {
+            true => "give it the same rules there",
+            false if will_copy => return None,
+            false => "--copy-users copies it",
+        };
+        let (name, effect) = (lack.name.escape_ascii(), lack.effect?);
+        Some(format!(
+            "the user {name} {effect} at {}; {advice}.",
+            new.address
+        ))
+    };
+    Ok(found.into_iter().filter_map(describe).collect())
+}
+
+/// For a move after which the operator changes the clients anyway.
+pub fn warn_of_missing(
+    findings: &mut Findings,
+    old: &mut Peer<'_>,
+    new: &mut Peer<'_>,
+) -> Result<(), Failure> {
+    let question = ["ACL", "USERS"];
+    if let (Ok(before), Ok(after)) = (old.try_call(&question)?, new.try_call(&question)?) {
+        let missing = (items_of(&before).iter()).filter(|user| !items_of(&after).contains(user));
+        let missing: Vec<String> = missing.map(text_of).collect();
+        if !missing.is_empty() {
+            findings.warning(format!(
+                "users are not moved, and the new server lacks: {}.",
+                missing.join(", ")
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Gives `new` the users of `old` that it lacks or that may do less there. `default` stays, as it has the new server's own password.
+pub fn copy(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
+    let Some(mut found) = lacks(old, new)? else {
+        return fail(format!(
+            "--copy-users needs ACL LIST at {} and {}",
+            old.address, new.address
+        ));
+    };
+    found.retain(|lack| lack.name != DEFAULT_USER);
+    let mut names = Vec::new();
+    for Lack { name, user, .. } in found {
+        let mut words = request(&[&b"ACL"[..], b"SETUSER", &name, b"reset"]);
+        // Valkey shows this default, which Redis does not know.
+        words.extend(user.0.into_iter().filter(|word| word != b"alldbs"));
+        let name = name.escape_ascii().to_string();
+        if let Err(refusal) = new.try_call(&words)? {
+            return fail(format!(
+                "{} refuses the user {name}: {refusal}",
+                new.address
+            ));
+        }
+        names.push(name);
+    }
+    if names.is_empty() {
+        return Ok(());
+    }
+    say(&format!(
+        "Copied users to {}: {}",
+        new.address,
+        names.join(", ")
+    ));
+    if !new.is_on("cluster-sharing")? {
+        warn(&format!(
+            "{} has these users only until a restart. Send it CONFIG REWRITE, or ACL SAVE if it has an `aclfile`.",
+            new.address
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rules_are_compared_by_what_they_allow() {
+        let user = |rules: &str| User(rules.split(' ').map(Vec::from).collect());
+        let used = [("get", "@read"), ("client|id", "@connection")].map(|(name, category)| Used {
+            name: name.to_owned(),
+            categories: vec![category.to_owned()],
+        });
+        let old = user("on #a ~a:* resetchannels -@all +@read +client (~b +set)");
+        for (rules, loss) in [
+            (
+                "on sanitize-payload #b #a ~* &* alldbs +@all (~b -@all +set)",
+                None,
+            ),
+            ("on #a ~a:* -@all +get +client|id (~b +set)", None),
+            ("off #a ~* +@all ()", Some("is disabled")),
+            ("on #b ~* +@all ()", Some("has other passwords")),
+            ("on nopass ~b:* +@all (~a:*)", Some("has other keys")),
+            ("on #a ~* +@all", Some("has fewer selectors")),
+            (
+                "on #a ~* +@all -@connection (+@all)",
+                Some("may not run CLIENT ID"),
+            ),
+        ] {
+            assert_eq!(
+                old.first_loss(&user(rules), &used).as_deref(),
+                loss,
+                "{rules}"
+            );
+        }
+    }
+}

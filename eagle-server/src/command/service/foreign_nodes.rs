@@ -1,0 +1,108 @@
+//! The time in which nodes of Redis or Valkey belong to the cluster, as during `eagledb move`.
+//!
+//! They cannot prove a bus secret, and take no part in lossless failover. After CLUSTER ADMIT-FOREIGN this node does without both, whatever
+//! its directives say, until it knows no such node any more. A marker file keeps that state through restarts.
+
+use super::lossless_settings;
+use super::sharing::secret;
+use crate::node::Node;
+use crate::node::services::Admission;
+use eagle_base::whole_file::sync_folder;
+use eagle_cluster::Cluster;
+use eagle_cluster::lossless::Rules;
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// How long a node waits for the first foreign node.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+fn marker(node: &Node) -> PathBuf {
+    let config = node.config.load();
+    Path::new(&config.process.dir).join(format!("{}.foreign", config.cluster.cluster_config_file))
+}
+
+pub(crate) fn are_admitted(node: &Node) -> bool {
+    *node.services().admission.lock() != Admission::Closed
+}
+
+/// Call it before the bus secret and lossless failover are configured.
+pub(crate) fn restore(node: &Node) {
+    if node.cluster.is_some() && marker(node).exists() {
+        *node.services().admission.lock() = Admission::Open;
+        log_admission();
+    }
+}
+
+fn log_admission() {
+    tracing::warn!(
+        "This node admits nodes of Redis and Valkey. Until they have left, it requires no bus secret, and lossless failover is off"
+    );
+}
+
+pub(in crate::command) fn admit(node: &Node, cluster: &Cluster) -> io::Result<()> {
+    let mut outcome = Ok(());
+    node.config.between_changes(|| {
+        let path = marker(node);
+        outcome = File::create(&path).and_then(|_| sync_folder(&path));
+        if outcome.is_ok() && change(node, cluster, Admission::Awaiting(Instant::now())) {
+            log_admission();
+        }
+    });
+    outcome
+}
+
+/// Ends the admission once the foreign nodes have left. Call it periodically.
+pub(in crate::command) fn follow(node: &Node, cluster: &Cluster) {
+    if !are_admitted(node) {
+        return;
+    }
+    node.config.between_changes(|| {
+        let admission = *node.services().admission.lock();
+        let has_ended = match (cluster.look(Rules::has_foreign_node), admission) {
+            (Some(true), _) => {
+                change(node, cluster, Admission::Open);
+                false
+            }
+            (None, _) => false,
+            (Some(false), Admission::Awaiting(since)) => since.elapsed() >= PATIENCE,
+            (Some(false), _) => true,
+        };
+        if has_ended {
+            let path = marker(node);
+            if let Err(error) = std::fs::remove_file(&path).and_then(|()| sync_folder(&path)) {
+                tracing::warn!("Can't remove {}: {error}", path.display());
+            }
+            change(node, cluster, Admission::Closed);
+            tracing::warn!(
+                "This node knows no node of Redis or Valkey, so its directives for the bus secret and lossless failover hold again"
+            );
+        }
+    });
+}
+
+/// Returns whether the admission has begun or ended. No CONFIG SET may run meanwhile.
+fn change(node: &Node, cluster: &Cluster, next: Admission) -> bool {
+    let before = std::mem::replace(&mut *node.services().admission.lock(), next);
+    let is_toggled = (before == Admission::Closed) != (next == Admission::Closed);
+    if is_toggled {
+        let settings = node.config.settings();
+        secret::apply(node, cluster, &settings, false);
+        if let Err(error) = lossless_settings::apply(node, &settings) {
+            tracing::warn!("Can't change lossless failover: {error}");
+        }
+        if lossless_settings::is_on(&settings) {
+            lossless_settings::reconnect(node);
+        }
+    }
+    is_toggled
+}
+
+/// The line of CLUSTER INFO, while foreign nodes are admitted.
+pub(in crate::command) fn info_text(node: &Node) -> &'static str {
+    match are_admitted(node) {
+        true => "cluster_admits_foreign:yes\r\n",
+        false => "",
+    }
+}

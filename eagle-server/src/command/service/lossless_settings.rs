@@ -1,0 +1,49 @@
+//! Passes the directives of lossless failover on to the bus.
+
+use super::foreign_nodes;
+use crate::node::Node;
+use eagle_base::config::Settings;
+use eagle_base::config::topic::lossless::LosslessMode;
+use eagle_cluster::lossless::{self, Rules};
+
+pub(crate) fn is_on(settings: &Settings) -> bool {
+    (settings.added.lossless.cluster_lossless).is_some_and(|mode| mode != LosslessMode::No)
+}
+
+pub(crate) fn apply(node: &Node, settings: &Settings) -> Result<(), String> {
+    let sentinel = &settings.added.sentinel;
+    let sentinel_port = match (
+        sentinel.cluster_sentinel_port,
+        sentinel.cluster_sentinel_announce_port,
+    ) {
+        (0, _) => 0,
+        (port, 0) | (_, port) => port,
+    };
+    let is_suspended = foreign_nodes::are_admitted(node);
+    let wanted = lossless::Settings {
+        sentinel_port: (!sentinel.cluster_sentinel_name.is_empty()).then_some(sentinel_port),
+        is_on: is_on(settings) && !is_suspended,
+        is_turned_off: is_suspended
+            || settings.added.lossless.cluster_lossless == Some(LosslessMode::No),
+        replicas_vote: settings.added.lossless.cluster_replicas_vote,
+        is_witness: settings.added.lossless.cluster_witness,
+        timeout_ms: settings.added.lossless.cluster_lossless_timeout,
+        replicas_min: settings.config.replication.min_replicas_to_write as usize,
+    };
+    match &node.cluster {
+        Some(cluster) => Ok(cluster.act(|state, _| state.configure_lossless(wanted))?),
+        None if wanted.is_on || wanted.is_witness => {
+            Err("cluster-lossless and cluster-witness need cluster-enabled yes".to_owned())
+        }
+        None => Ok(()),
+    }
+}
+
+/// Ends the links of replication, because their ends agree on lossless failover when they connect.
+pub(crate) fn reconnect(node: &Node) {
+    node.replicas
+        .all()
+        .iter()
+        .for_each(|replica| _ = replica.client.kill());
+    node.following.link().inspect(|link| link.hang_up());
+}
