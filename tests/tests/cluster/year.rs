@@ -167,8 +167,8 @@ fn wait_without(mut fault: impl FnMut() -> Option<String>) {
 
 /// The files in a node's directory that it has no use for.
 fn leftovers(node: &Server) -> Vec<String> {
-    const USED: &str = "redis.conf server.log eagle.pool dump.rdb appendonlydir appendonly.aof.manifest \
-                        nodes.conf nodes.conf.shared nodes.conf.edits nodes.conf.secret";
+    const USED: &str = "redis.conf server.log eagle.pool eagle.pool.clocks dump.rdb dump.rdb.ancestry appendonlydir \
+                        appendonly.aof.manifest nodes.conf nodes.conf.shared nodes.conf.edits nodes.conf.secret";
     let folder = node.dir().join("appendonlydir");
     let manifest = std::fs::read_to_string(folder.join("appendonly.aof.manifest"));
     let used = format!("{USED} {}", manifest.unwrap_or_default());
@@ -201,7 +201,7 @@ impl Site {
         site.nodes = Vec::from_iter((0..shards * site.nodes_per_shard).map(|_| site.start_node()));
         let addresses = Vec::from_iter(site.nodes.iter().map(Server::address)).join(" ");
         let replicas = site.nodes_per_shard - 1;
-        site.eagledb(&format!("cluster create {addresses} --replicas {replicas}"));
+        site.eagledb(&format!("cluster create {addresses} --replicas {replicas} --yes"));
         site.wait_well();
         site
     }
