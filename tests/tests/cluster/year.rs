@@ -91,7 +91,7 @@ fn live_a_year(preset: Preset, shards: usize, quarter: usize) {
     let seed = number_from_env("EAGLEDB_YEAR_SEED").unwrap_or(1);
     let mut steps = STEPS.to_vec();
     steps.shuffle(&mut SmallRng::seed_from_u64(seed));
-    let mut rng = SmallRng::seed_from_u64(seed ^ (quarter as u64) << 32);
+    let mut rng = SmallRng::seed_from_u64(seed ^ ((quarter as u64) << 32));
     if !wants_all() {
         steps = steps.chunks(STEPS.len() / 4).nth(quarter).unwrap().to_vec();
     }
@@ -201,7 +201,9 @@ impl Site {
         site.nodes = Vec::from_iter((0..shards * site.nodes_per_shard).map(|_| site.start_node()));
         let addresses = Vec::from_iter(site.nodes.iter().map(Server::address)).join(" ");
         let replicas = site.nodes_per_shard - 1;
-        site.eagledb(&format!("cluster create {addresses} --replicas {replicas} --yes"));
+        site.eagledb(&format!(
+            "cluster create {addresses} --replicas {replicas} --yes"
+        ));
         site.wait_well();
         site
     }
@@ -260,7 +262,12 @@ impl Site {
     fn start_node(&self) -> Server {
         let users = self.users.iter().filter(|(name, _)| *name != "default");
         let lines = users.map(|(name, password)| format!("user {}\n", user_rules(name, password)));
-        self.start(self.preset.launch(), &String::from_iter(lines))
+        self.start(self.launch(), &String::from_iter(lines))
+    }
+
+    /// With so long a node timeout, news of other nodes would otherwise take seconds.
+    fn launch(&self) -> Launch {
+        self.preset.launch().option("cluster-ping-interval", "1000")
     }
 
     fn client(&self, node: &Server) -> Client {
@@ -453,7 +460,7 @@ impl Site {
                     &format!("masterauth {}\n", self.password()),
                 );
                 self.check(ledger);
-                self.move_to(self.preset.launch(), "");
+                self.move_to(self.launch(), "");
             }
         }
     }

@@ -56,6 +56,37 @@ fn count_up(mut client: Client) -> i64 {
 }
 
 #[test]
+fn users_are_copied_on_request() {
+    let old = Launch::redis()
+        .option("repl-diskless-sync-delay", "0")
+        .start();
+    let new = preset::eagledb().start();
+    let rules = ["ACL", "SETUSER", "shop", "on", ">word", "~shop:*", "+@read"];
+    old.client().call(&rules).ok();
+    let (from, to) = (old.address(), new.address());
+    let said = admin::run(&[
+        "move",
+        "--from",
+        &from,
+        "--to",
+        &to,
+        "--yes",
+        "--copy-users",
+    ])
+    .success();
+    assert!(said.contains("only until a restart"), "{said}");
+    let mut client = new.client();
+    client.call(&["AUTH", "shop", "word"]).ok();
+    assert!(client.call(&["GET", "shop:1"]).is_nil());
+    assert!(
+        client
+            .call(&["GET", "other"])
+            .expect_error()
+            .starts_with("NOPERM")
+    );
+}
+
+#[test]
 fn no_acknowledged_write_is_lost_there_or_back() {
     // The second is as a server before 6.2, and would go on taking writes as a replica.
     let without_failover =

@@ -409,3 +409,22 @@ fn move_changes_no_role_unless_it_may_ask_for_a_failover() {
         assert_eq!(server.client().info("role"), "master");
     }
 }
+
+#[test]
+fn move_needs_the_users_at_the_new_server_and_not_at_the_sentinel() {
+    let (old, new) = (start(Launch::redis()), start(preset::eagledb()));
+    for server in [&old, &new] {
+        call(server, "ACL SETUSER mover on >word ~* &* +@all").ok();
+    }
+    call(&old, "ACL SETUSER shop on >other ~* +@read").ok();
+    let sentinel = watch(&old, "");
+    wait_watches(&sentinel, &old);
+    let (from, to) = (old.address(), new.address());
+    let check = |more: &str| {
+        let line = format!("move --check --from {from} --to {to} --user mover --pass word {more}");
+        admin::run(&Vec::from_iter(line.split_whitespace()))
+    };
+    let said = check("").failure();
+    assert!(said.contains("the user shop is missing"), "{said}");
+    check("--copy-users").success();
+}

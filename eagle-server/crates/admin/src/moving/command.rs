@@ -142,14 +142,17 @@ impl Move {
         })
     }
 
-    /// The credentials for the sentinels.
-    pub(super) fn sentinel_access(&self) -> Access {
-        let mut access = self.access.clone();
+    /// The logins to try at a sentinel, in order. Sentinels seldom have the users of their servers.
+    pub(super) fn sentinel_logins(&self) -> Vec<Access> {
+        let mut as_default = self.access.clone();
+        as_default.user = None;
         let own = self.sentinel_pass.clone();
-        if let Some(pass) = own.or_else(|| secret_in("EAGLEDB_SENTINEL_AUTH")) {
-            (access.user, access.pass) = (None, Some(pass));
+        match own.or_else(|| secret_in("EAGLEDB_SENTINEL_AUTH")) {
+            Some(pass) => as_default.pass = Some(pass),
+            None if self.access.user.is_some() => return vec![self.access.clone(), as_default],
+            None => {}
         }
-        access
+        vec![as_default]
     }
 
     /// Fails if the data of `new` differ from those of its primary, unless --no-compare was given.

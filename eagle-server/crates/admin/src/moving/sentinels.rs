@@ -41,7 +41,7 @@ impl<'a> Sentinel<'a> {
     pub fn of(
         old: &mut Peer<'_>,
         new: &mut Peer<'_>,
-        access: &'a Access,
+        logins: &'a [Access],
     ) -> Result<Option<Sentinel<'a>>, Failure> {
         let channels = old.try_call(&["PUBSUB", "CHANNELS", HELLO_CHANNEL])?;
         if !channels.is_ok_and(|channels| !items_of(&channels).is_empty()) {
@@ -52,8 +52,13 @@ impl<'a> Sentinel<'a> {
             old.address
         );
         let (address, service) = hear_hello(old).map_err(|failure| failure.and(&watched))?;
-        let mut peer = Peer::new(&address, access);
-        let reached = peer.call(&["SENTINEL", "MASTER", &service]);
+        let question = ["SENTINEL", "MASTER", &service];
+        let mut peer = Peer::new(&address, &logins[0]);
+        let mut reached = peer.call(&question);
+        if let Some(login) = logins.get(1).filter(|_| peer.is_denied()) {
+            peer = Peer::new(&address, login);
+            reached = peer.call(&question);
+        }
         reached.map_err(|failure| {
             failure.and(format!("{watched} --sentinel-pass gives their password."))
         })?;

@@ -49,7 +49,7 @@ pub fn run<'a>(
     ends: Ends<'a>,
 ) -> Result<(), Failure> {
     let old_at = options.follow.as_ref().unwrap_or(&old.address).clone();
-    let sentinel_access = options.sentinel_access();
+    let sentinel_logins = options.sentinel_logins();
     let mut single = Single {
         options,
         old,
@@ -65,7 +65,7 @@ pub fn run<'a>(
     if stage == Stage::HandedOver {
         // An earlier run may have ended between the exchange of roles and its last step.
         if !matches!(single.ends, Ends::Servers) || sentinels::is_preferred(&mut single.new)? {
-            single.sentinel = Sentinel::of(&mut single.old, &mut single.new, &sentinel_access)?;
+            single.sentinel = Sentinel::of(&mut single.old, &mut single.new, &sentinel_logins)?;
         }
         if let Some(sentinel) = single.sentinel.as_mut().filter(|_| !options.check) {
             let known_as = sentinel.find(&mut single.new)?;
@@ -75,7 +75,7 @@ pub fn run<'a>(
         single.tell_the_way_back();
         return Ok(());
     }
-    single.sentinel = Sentinel::of(&mut single.old, &mut single.new, &sentinel_access)
+    single.sentinel = Sentinel::of(&mut single.old, &mut single.new, &sentinel_logins)
         .map_err(|failure| failure.and("Nothing was changed."))?;
     (single.check_clients(options.copy_users))
         .map_err(|failure| failure.and("Nothing was changed."))?;
