@@ -139,7 +139,8 @@ impl Carried {
     }
 }
 
-fn set_user<'r>(name: &'r [u8], rules: &'r [u8]) -> Vec<&'r [u8]> {
+/// The request that gives a user exactly these rules.
+pub fn set_user<'r>(name: &'r [u8], rules: &'r [u8]) -> Vec<&'r [u8]> {
     let head = [&b"ACL"[..], b"SETUSER", name, b"reset"];
     // A selector may be split at its spaces: the server joins its words again.
     let rules = rules.split(|byte| *byte == b' ');

@@ -156,6 +156,9 @@ impl Single<'_> {
             ));
         }
         findings.check_pair(&mut self.old, &mut self.new)?;
+        if !self.options.copy_users {
+            users::warn_of_missing(&mut findings, &mut self.old, &mut self.new)?;
+        }
         findings.tell().map(|()| stage)
     }
 
@@ -165,8 +168,6 @@ impl Single<'_> {
         if self.sentinel.is_some() {
             let rejections = clients::rejections(&mut self.old, &mut self.new, will_copy)?;
             clients::judge(rejections, self.options, &mut findings);
-        } else if !self.options.copy_users {
-            users::warn_of_missing(&mut findings, &mut self.old, &mut self.new)?;
         }
         findings.tell()
     }
@@ -315,6 +316,9 @@ impl Single<'_> {
         }
         if !self.options.yes {
             self.options.compare(&mut self.old, &mut self.new)?;
+        }
+        if !self.options.allow_rejections {
+            self.check_clients(false)?;
         }
         checks::before_handover(&mut self.old, &mut self.new, &self.run_id)
     }

@@ -1,6 +1,7 @@
 //! Compares and copies ACL users. Products and releases spell the same rules differently, so it compares what the rules allow.
 
 use super::checks::Findings;
+use crate::cluster::carried::set_user;
 use crate::outcome::{Failure, fail, say, warn};
 use crate::peer::{Peer, items_of, part, request, strings_of, text_of};
 use std::collections::BTreeMap;
@@ -188,10 +189,9 @@ pub fn copy(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
     found.retain(|lack| lack.name != DEFAULT_USER);
     let mut names = Vec::new();
     for Lack { name, user, .. } in found {
-        let mut words = request(&[&b"ACL"[..], b"SETUSER", &name, b"reset"]);
         // Valkey shows this default, which Redis does not know.
-        words.extend(user.0.into_iter().filter(|word| word != b"alldbs"));
-        let name = name.escape_ascii().to_string();
+        let rules = Vec::from_iter(user.0.into_iter().filter(|word| word != b"alldbs")).join(&b' ');
+        let (words, name) = (set_user(&name, &rules), name.escape_ascii().to_string());
         if let Err(refusal) = new.try_call(&words)? {
             return fail(format!(
                 "{} refuses the user {name}: {refusal}",

@@ -67,7 +67,8 @@ impl<'a> Side<'a> {
             // But a name may also stand for all nodes of a shard, so that the next connection reaches a replica.
             let is_reached_directly = || {
                 let own = || Layout::of(&mut Peer::new(&member.address, seed.access));
-                layout.replicas_of(member.line.id).next().is_some()
+                // A primary knows a new replica a moment before it knows whose replica that is.
+                layout.members.len() > 1
                     && own().is_ok_and(|own| own.myself().line.id == member.line.id)
             };
             let address = match has_all_slots && !is_reached_directly() {
