@@ -54,8 +54,8 @@ pub(crate) use service::replication::{ancestry, fsync_claim, kept_copy};
 pub use service::replication::{failover, follow, primary as replication};
 pub use service::{append_log, ending, evict, headroom, health, key_sizes, libraries, pool_file};
 pub(crate) use service::{
-    foreign_keys, leftovers, own_files, replacement, search, sentinel, sharing, standby, step_down,
-    unclean_pool,
+    foreign_keys, foreign_nodes, leftovers, lossless_settings, own_files, replacement, search,
+    sentinel, sharing, standby, step_down, unclean_pool,
 };
 pub use source::{SOURCES, replay};
 

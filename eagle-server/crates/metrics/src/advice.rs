@@ -79,6 +79,9 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
         Reason::NodesDiffer => {
             "Make the same change on the other nodes, or undo it. CLUSTER SHARED STATUS has the details."
         }
+        Reason::ForeignNodes => {
+            "When the move is done, remove the old nodes with `eagledb cluster remove`."
+        }
         Reason::ReplicaLost => "Start the replica again, or set up another one with REPLICAOF.",
         Reason::ReplicaBehind if is_critical => {
             "Read the replica's log, and let it synchronise in full before you rely on it."

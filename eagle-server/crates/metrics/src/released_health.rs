@@ -49,9 +49,10 @@ impl ReleasedReason {
             | Reason::StandbyLoading
             | Reason::StandbyStopped
             | Reason::StandbyBehind => Some(ReleasedReason::ReplicaBehind),
-            Reason::FailoverBlocked | Reason::FailoverHarmful | Reason::NodesDiffer => {
-                Some(ReleasedReason::ShardWithoutReplica)
-            }
+            Reason::FailoverBlocked
+            | Reason::FailoverHarmful
+            | Reason::NodesDiffer
+            | Reason::ForeignNodes => Some(ReleasedReason::ShardWithoutReplica),
             Reason::PoolDamaged => Some(ReleasedReason::PoolLost),
             _ if reason.leaves_writes_out() => Some(ReleasedReason::PoolLost),
             Reason::ThreadsRefused | Reason::JobStuck => Some(ReleasedReason::ScriptBusy),

@@ -44,6 +44,7 @@ pub(crate) struct Services {
     pub archiving: super::archiving::Archiving,
     pub foreign_keys: foreign_keys::ForeignKeys,
     pub bus_secrets: Mutex<BusSecrets>,
+    pub admission: Mutex<Admission>,
     pub slots_replies: Mutex<SlotsReplies>,
     pub sentinel_clients: Mutex<SentinelClients>,
 
@@ -64,6 +65,16 @@ pub(crate) struct BusSecrets {
     pub proved: Secret,
     /// The secret that it has proved before and still accepts, and the time of the switch.
     pub former: Option<(Secret, std::time::Instant)>,
+}
+
+/// Whether this node admits nodes of Redis and Valkey, in spite of its bus secret and lossless failover.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Admission {
+    #[default]
+    Closed,
+    /// The node admits them since this time, and has met none yet.
+    Awaiting(std::time::Instant),
+    Open,
 }
 
 /// The places in the lock queue of jobs that several threads attempt.

@@ -17,7 +17,10 @@ use std::path::PathBuf;
 ///
 /// For a cluster, --from is any of its nodes, and --to lists new, empty nodes with cluster-enabled: one for each
 /// primary, and more to be their replicas. Clients of a cluster are redirected; clients of a single server need the new
-/// address. Users and the configuration are not moved.
+/// address. The configuration is not moved, and users only with --copy-users.
+///
+/// While nodes of Redis or Valkey are in the cluster, EagleDB's nodes do without their bus secret and lossless failover.
+/// Both return by themselves when you have removed those nodes.
 ///
 /// If sentinels watch the old server, the command finds them, and has them announce the new one.
 #[derive(Args)]
@@ -42,6 +45,12 @@ pub struct Move {
     /// Do not compare the keys of the two servers before the handover.
     #[arg(long)]
     pub(super) no_compare: bool,
+    /// Copy the ACL users that the new server lacks or that may do less there, except `default`.
+    #[arg(long, conflicts_with_all = ["by_scan", "to_user"])]
+    pub(super) copy_users: bool,
+    /// Hand over a cluster, or a server under Sentinel, although the users or settings of the new side would reject clients.
+    #[arg(long)]
+    pub(super) allow_rejections: bool,
     /// DELETE the existing keys of the new server.
     #[arg(long)]
     pub replace: bool,
@@ -133,14 +142,17 @@ impl Move {
         })
     }
 
-    /// The credentials for the sentinels.
-    pub(super) fn sentinel_access(&self) -> Access {
-        let mut access = self.access.clone();
+    /// The logins to try at a sentinel, in order. Sentinels seldom have the users of their servers.
+    pub(super) fn sentinel_logins(&self) -> Vec<Access> {
+        let mut as_default = self.access.clone();
+        as_default.user = None;
         let own = self.sentinel_pass.clone();
-        if let Some(pass) = own.or_else(|| secret_in("EAGLEDB_SENTINEL_AUTH")) {
-            (access.user, access.pass) = (None, Some(pass));
+        match own.or_else(|| secret_in("EAGLEDB_SENTINEL_AUTH")) {
+            Some(pass) => as_default.pass = Some(pass),
+            None if self.access.user.is_some() => return vec![self.access.clone(), as_default],
+            None => {}
         }
-        access
+        vec![as_default]
     }
 
     /// Fails if the data of `new` differ from those of its primary, unless --no-compare was given.

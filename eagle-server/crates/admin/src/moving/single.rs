@@ -6,7 +6,7 @@ use super::follow::{self, Changed};
 use super::handover;
 use super::sentinels::{self, Sentinel};
 use super::service::Service;
-use super::{modules, versions};
+use super::{clients, modules, users, versions};
 use crate::address::Address;
 use crate::outcome::{Failure, counted, fail, program, say, warn};
 use crate::peer::{Info, Peer};
@@ -49,7 +49,7 @@ pub fn run<'a>(
     ends: Ends<'a>,
 ) -> Result<(), Failure> {
     let old_at = options.follow.as_ref().unwrap_or(&old.address).clone();
-    let sentinel_access = options.sentinel_access();
+    let sentinel_logins = options.sentinel_logins();
     let mut single = Single {
         options,
         old,
@@ -65,7 +65,7 @@ pub fn run<'a>(
     if stage == Stage::HandedOver {
         // An earlier run may have ended between the exchange of roles and its last step.
         if !matches!(single.ends, Ends::Servers) || sentinels::is_preferred(&mut single.new)? {
-            single.sentinel = Sentinel::of(&mut single.old, &mut single.new, &sentinel_access)?;
+            single.sentinel = Sentinel::of(&mut single.old, &mut single.new, &sentinel_logins)?;
         }
         if let Some(sentinel) = single.sentinel.as_mut().filter(|_| !options.check) {
             let known_as = sentinel.find(&mut single.new)?;
@@ -75,7 +75,9 @@ pub fn run<'a>(
         single.tell_the_way_back();
         return Ok(());
     }
-    single.sentinel = Sentinel::of(&mut single.old, &mut single.new, &sentinel_access)
+    single.sentinel = Sentinel::of(&mut single.old, &mut single.new, &sentinel_logins)
+        .map_err(|failure| failure.and("Nothing was changed."))?;
+    (single.check_clients(options.copy_users))
         .map_err(|failure| failure.and("Nothing was changed."))?;
     if options.check {
         let keys = counted(single.read_all_data()?, "key");
@@ -154,7 +156,20 @@ impl Single<'_> {
             ));
         }
         findings.check_pair(&mut self.old, &mut self.new)?;
+        if !self.options.copy_users {
+            users::warn_of_missing(&mut findings, &mut self.old, &mut self.new)?;
+        }
         findings.tell().map(|()| stage)
+    }
+
+    /// Sentinels send clients to the new server as they are. Without them, the operator changes the clients anyway.
+    fn check_clients(&mut self, will_copy: bool) -> Result<(), Failure> {
+        let mut findings = Findings::default();
+        if self.sentinel.is_some() {
+            let rejections = clients::rejections(&mut self.old, &mut self.new, will_copy)?;
+            clients::judge(rejections, self.options, &mut findings);
+        }
+        findings.tell()
     }
 
     fn check_old(&mut self, info: &Info, findings: &mut Findings) -> Result<(), Failure> {
@@ -275,6 +290,9 @@ impl Single<'_> {
 
     fn agree(&mut self) -> Result<(), Failure> {
         let (old, new) = (self.old.address.clone(), self.new.address.clone());
+        if self.options.copy_users {
+            users::copy(&mut self.old, &mut self.new)?;
+        }
         self.options.compare(&mut self.old, &mut self.new)?;
         let keys = counted(self.new.section("keyspace")?.keys(), "key");
         say(&format!("{new} is in sync, with {keys}."));
@@ -298,6 +316,9 @@ impl Single<'_> {
         }
         if !self.options.yes {
             self.options.compare(&mut self.old, &mut self.new)?;
+        }
+        if !self.options.allow_rejections {
+            self.check_clients(false)?;
         }
         checks::before_handover(&mut self.old, &mut self.new, &self.run_id)
     }

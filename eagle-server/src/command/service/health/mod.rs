@@ -74,6 +74,7 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     failover::blocked,
     failover::harmful,
     differences,
+    foreign_nodes,
     archive::damaged,
     archive::snapshot_failed,
     archive::behind,
@@ -242,6 +243,12 @@ fn clients(case: &Case<'_>) -> Option<Finding> {
         let detail = format!("{count} are connected{port}, and maxclients is {max}.");
         Finding::warning(Reason::MaxclientsNear, detail)
     })
+}
+
+fn foreign_nodes(case: &Case<'_>) -> Option<Finding> {
+    let detail = "Until they have left, the bus requires no secret, and a failover can lose acknowledged writes.";
+    super::foreign_nodes::are_admitted(case.node)
+        .then(|| Finding::warning(Reason::ForeignNodes, detail))
 }
 
 fn differences(case: &Case<'_>) -> Option<Finding> {
