@@ -593,7 +593,7 @@ impl Heap {
         self.space.trim_step(self.ground(), keep, count_max)
     }
 
-    /// Pages that can be accessed.
+    /// The number of pages that are mapped, and so can be accessed.
     pub(super) fn mapped(&self) -> u32 {
         self.space.mapped()
     }

@@ -1,11 +1,11 @@
 //! Access clocks beside the pool. A read notes its time here, so that it changes no page that the kernel would write to the disk.
 //!
-//! A page of the heap in which a block has been used gets one *cell* of four bytes for each block that can begin in it. The cell is
-//! found from the block's offset alone, so it can be prefetched together with the block. It is empty from the allocation of the block
-//! until its first use; so long the clock inside the block counts.
+//! When a block is first used, its heap page gets one *cell* of four bytes for each block that can begin in the page. A cell holds the
+//! access time of its block. The block's offset alone locates the cell, so both can be prefetched together. From the allocation of a block
+//! until its first use, the cell is empty, and the access time inside the block applies.
 //!
-//! Cells can be [`saved`] and restored, and a block may have been reused in between. So a cell has a *tag*, a hash of the clock
-//! inside its block, and counts as empty if that does not match.
+//! Cells can be [`saved`] and restored, and a block may have been reused in between. So each cell has a *tag*: a hash of the access time
+//! inside its block. A cell whose tag does not match counts as empty.
 
 mod saved;
 
@@ -26,7 +26,7 @@ const FILLED: u32 = 1 << 31;
 
 const CLOCK_MASK: u32 = (1 << 24) - 1;
 
-/// The upper byte of the cell for a block that has the clock `stored` inside.
+/// The tag (the upper byte of a cell) for a block that has the access time `stored` inside.
 #[inline]
 fn tag(stored: u32) -> u32 {
     stored.wrapping_mul(0x9e37_79b1) & !CLOCK_MASK | FILLED
@@ -34,7 +34,8 @@ fn tag(stored: u32) -> u32 {
 
 const CELL_BYTES: u64 = size_of::<AtomicU32>() as u64;
 
-/// The number of cells of a page. All its blocks give the same: a run may begin in each half, whatever its length.
+/// The number of cells of a page. The result is the same for each block of the page. It is at least 2, because a run of any length may
+/// begin in each half of a page.
 fn cell_count(block_bytes: u64) -> u32 {
     PAGE_BYTES.div_ceil(block_bytes).max(2) as u32
 }
@@ -60,13 +61,13 @@ impl PageCells {
         (!first.is_null()).then(|| first.wrapping_add(index as usize).cast_const())
     }
 
-    /// The cells. The guard is that of [`Clocks::changing`].
+    /// All cells of this page. The guard proves that the caller holds [`Clocks::changing`].
     fn all<'g>(&'g self, _changing: &'g MutexGuard<'_, ()>) -> &'g [AtomicU32] {
         let first = self.first.load(Ordering::Acquire);
         if first.is_null() {
             return &[];
         }
-        // SAFETY: it is from a box of so many cells, which is freed only under the lock.
+        // SAFETY: the pointer is from a boxed slice of `count` cells, which is freed only under the lock that the caller holds.
         unsafe { std::slice::from_raw_parts(first, self.count.load(Ordering::Relaxed) as usize) }
     }
 
@@ -80,7 +81,7 @@ impl PageCells {
             return 0;
         }
         let count = self.count.load(Ordering::Relaxed);
-        // SAFETY: `Clocks::cells_of` made it from a box of so many cells, and the caller says that nobody has one.
+        // SAFETY: `Clocks::cells_of` made the pointer from a boxed slice of `count` cells. The caller guarantees that no cell is borrowed.
         drop(unsafe { Box::from_raw(ptr::slice_from_raw_parts_mut(first, count as usize)) });
         u64::from(count) * CELL_BYTES
     }
@@ -95,7 +96,7 @@ pub struct Clocks {
     /// Made with the first cell: without an eviction policy that needs clocks, every function here ends at this test.
     chunks: OnceLock<Box<[Chunk]>>,
     bytes: AtomicU64,
-    /// Held to add or free cells, and to use those of a page that may have no busy block.
+    /// Hold this lock to add or free cells, and to use the cells of a page that may have no allocated block.
     changing: Mutex<()>,
 }
 
@@ -150,7 +151,7 @@ impl Clocks {
         }
     }
 
-    /// The cells of a page. It gets `count` of them if it has none.
+    /// The cells of a page. Allocates `count` cells if the page has none yet.
     fn cells_of<'g>(
         &'g self,
         page: u32,
@@ -214,7 +215,8 @@ impl Drop for Clocks {
 
 /// As for [`Pool::bytes`], the caller must be pinned since before it read the offset of the block from the pool.
 impl Pool {
-    /// The clock that was noted beside a block, if any was since its allocation. `stored` is the clock inside the block.
+    /// The access time in a block's cell; `None` if none was recorded since the block's allocation. `stored` is the access time inside the
+    /// block.
     #[inline]
     pub(crate) fn clock(&self, at: Offset, stored: u32) -> Option<u32> {
         // SAFETY: the pin keeps the block busy.
@@ -222,7 +224,7 @@ impl Pool {
         Some(cell ^ tag(stored)).filter(|clock| *clock <= CLOCK_MASK)
     }
 
-    /// Notes a clock of 24 bits beside a block.
+    /// Records an access time of 24 bits in a block's cell.
     #[inline]
     pub(crate) fn set_clock(&self, at: Offset, stored: u32, clock: u32) {
         let clocks = &self.heap().clocks;

@@ -1,7 +1,7 @@
 //! Opening a pool for a tool. The file is opened for reading only, and recovery runs in a private copy.
 //!
-//! A start refuses a pool that is cut, not trusted, or damaged before its heap. Here each of these is a *fault*, and the copy is
-//! changed until the rest can be read.
+//! The server refuses to start on a pool that is truncated, untrusted, or damaged in the areas before its heap. Here each such problem is
+//! only recorded as a *fault*, and the private copy is patched until the rest can be read.
 
 use super::{
     OpenError, Pool,
@@ -21,7 +21,7 @@ use super::{
 use rustix::fs::FlockOperation;
 use std::{fs::File, io, os::unix::fs::FileExt, path::Path};
 
-/// What opening a pool for a tool has found.
+/// The problems that were found when a tool opened the pool.
 #[derive(Debug, Default)]
 pub(crate) struct Inspection {
     pub faults: Vec<String>,
@@ -68,7 +68,7 @@ impl Pool {
 
         found.check_head(&medium, &superblock, copies)?;
         if found.has_damaged_roots || medium.peek(FRONTIER) > u64::from(pages) {
-            // Pages beyond the true frontier are free, so this hides nothing.
+            // This may overstate the frontier. That is harmless, because pages beyond the true frontier are marked as free.
             medium.store(FRONTIER, u64::from(pages));
             found.has_damaged_roots = true;
             found.fault("its roots or its page table are damaged");
@@ -131,7 +131,7 @@ impl Inspection {
         Ok(())
     }
 
-    /// Takes each page whose word in the page table is invalid for a free one. Reading a value does not need these words.
+    /// Marks each page with an invalid entry in the page table as free. Values can be read without these entries.
     fn clear_invalid_pages(&mut self, medium: &Medium, geometry: Geometry, frontier: u32) {
         let mut cleared = 0;
         loop {
@@ -149,7 +149,7 @@ impl Inspection {
         }
     }
 
-    /// Ends the transactions that were in flight, as far as that is possible, and gives up a log ring that cannot be opened.
+    /// Completes or undoes the interrupted transactions, as far as possible. Discards the replication backlog if it cannot be opened.
     fn recover(&mut self, medium: &Medium, superblock: &Superblock) {
         let geometry = superblock.geometry;
         let recovered = try_undamaged(|| {

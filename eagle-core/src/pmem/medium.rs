@@ -182,7 +182,7 @@ impl Medium {
         *self.pass.lock()
     }
 
-    /// Makes a change, and then decides again which accesses are plain.
+    /// Changes the state of the checksum pass. Then decides again which accesses may skip the slow path.
     pub(super) fn change_pass<T>(&self, change: impl FnOnce(&mut Pass) -> T) -> T {
         let pass = &mut *self.pass.lock();
         let result = change(pass);

@@ -246,7 +246,7 @@ fn open_file(
     // First, as a file that is not trusted may also be shorter than it should be.
     if let Some(refusal) = distrust_of(&superblock, &file, options.boot_id) {
         return Err(match copies {
-            // The lost copy may have said that the pool is closed. Then it must not be set aside as worthless.
+            // The unreadable copy may have recorded a clean close. So report damage: a pool that is merely untrusted would be set aside.
             Copies::OneLost if !superblock.unstored => OpenError::Damaged(
                 "one copy of its superblock cannot be read, and the other does not say that it was closed".into(),
             ),
@@ -320,7 +320,7 @@ fn open_file(
     }
 }
 
-/// Makes the error for a pool whose contents cannot be trusted; `None` if they can.
+/// The reason why the pool's contents cannot be trusted, as an error; `None` if they can be trusted.
 pub(super) fn distrust_of(
     superblock: &Superblock,
     file: &File,
@@ -417,7 +417,7 @@ fn assemble(
     }
     let recovered = found == Found::Existing && !superblock.clean;
     superblock.clean = false;
-    // It describes the data as they were when the pool was closed.
+    // The note describes the data at the time of the close, so it is not valid any more.
     superblock.closing_note = 0;
     write_superblock(&medium, &mut superblock).map_err(io)?;
     recovery::recover(&medium, geometry, &logs);
@@ -499,7 +499,7 @@ pub(super) fn write_superblock(medium: &Medium, superblock: &mut Superblock) -> 
         return sync().and(Err(error));
     }
     sync()?;
-    // The update counts already. Nobody waits for the second copy, so the next update begins with that one.
+    // The update is already durable. The second copy is not synced, so the next update overwrites that copy first.
     let _ = write_copy(medium, superblock.mirror(), &bytes);
     Ok(())
 }

@@ -4,7 +4,7 @@ use super::{Damaged, Offset, Pool, medium::Site, pool::Shared};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-/// Immutable bytes of the pool, which their owner can compute again. They keep the pool mapped.
+/// Immutable bytes in the pool that their owner can compute again if they are damaged. This handle keeps the pool mapped.
 #[derive(Debug)]
 pub(crate) struct LastingBytes {
     shared: Arc<Shared>,
@@ -15,7 +15,7 @@ pub(crate) struct LastingBytes {
 }
 
 impl LastingBytes {
-    /// Whether some of them are damaged in a way that harms nothing else. Unwinds for other damage.
+    /// Whether these bytes have damage that affects no other data. Unwinds if the damage affects other data too.
     pub(crate) fn is_spoiled(&self) -> bool {
         let (medium, at) = (&self.shared.heap.medium, self.at.raw());
         let end = at.saturating_add(self.len as u64);
@@ -47,8 +47,8 @@ impl Drop for LastingBytes {
 }
 
 impl Pool {
-    /// Like [`Pool::bytes`] without a pin. The caller neither changes these bytes nor frees their block while the result lives.
-    /// The block has nothing else in the `room` bytes from `at` on.
+    /// Like [`Pool::bytes`], but needs no epoch pin. While the result lives, the caller must not change these bytes or free their block.
+    /// The `room` bytes from `at` on must hold no other data.
     pub(crate) fn lasting_bytes(&self, at: Offset, len: usize, room: u64) -> LastingBytes {
         let harmless = &self.medium().sealer().seals.harmless;
         harmless.add_expendable(at.raw()..at.raw().saturating_add(room));

@@ -159,8 +159,8 @@ impl PoolDisk<'_> {
             watch.before = now;
             return;
         }
-        // This count also shows pages that were reclaimed on request, which the machine's counters leave out. It does not lag. So while the
-        // pool is locked, it grows only by pages that were read from the disk later and never mapped.
+        // Unlike the machine's counters, this count includes pages that were reclaimed on request, and it is never out of date. So while
+        // the pool is locked in memory, it grows only by pages that were read from the disk later and never mapped.
         let reclaimed = map.reclaimed_pages();
         let has_grown = !was_locked && failure.reclaimed.is_some() && reclaimed > failure.reclaimed;
         failure.reclaimed = reclaimed;

@@ -7,7 +7,7 @@ use super::superblock::Superblock;
 use super::{MediumKind, Pool};
 use std::io;
 
-/// The checksums of a pool. Its owner calls [`PoolSeals::add_tables`] and the three kinds of steps now and then.
+/// Access to the checksums of a pool. The pool's owner must periodically call [`PoolSeals::add_tables`] and the three step methods.
 #[derive(Debug, Clone, Copy)]
 pub struct PoolSeals<'p> {
     pool: &'p Pool,
@@ -84,19 +84,20 @@ impl PoolSeals<'_> {
         self.pool.medium().sealer().check_step()
     }
 
-    /// Compares the megabyte at `at` with its checksums again, and passes over what the disk cannot read. Returns where the next
-    /// step begins, if there is one; the first begins at 0. The caller must not be pinned.
+    /// Verifies the checksums of the megabyte at `at` again, and skips blocks that the disk cannot read. Start with `at` = 0. Returns the
+    /// offset for the next step, or `None` at the end. The caller must not hold an epoch pin.
     pub fn recheck_step(&self, at: u64) -> Option<u64> {
         self.pool.medium().sealer().recheck_step(at)
     }
 
-    /// Gives checksums to those frames from `at` on that have not changed since the last round of steps came by. The rest is as for
-    /// [`PoolSeals::recheck_step`].
+    /// Computes checksums for the blocks at `at` that have not changed since the previous round of steps. The offsets and the rule about
+    /// pins are as for [`PoolSeals::recheck_step`].
     pub fn rest_step(&self, at: u64) -> Option<u64> {
         self.pool.medium().sealer().rest_step(at)
     }
 
-    /// Has each frame compared with its checksum again before its next use. Returns false, and does nothing, unless the pool is paged.
+    /// Makes the pool verify each block's checksum again before the block's next use. If the pool is not paged, does nothing and returns
+    /// false.
     pub fn recheck_on_use(&self) -> bool {
         let is_paged = self.pool.is_paging();
         if is_paged {
@@ -105,7 +106,7 @@ impl PoolSeals<'_> {
         is_paged
     }
 
-    /// Bytes of the damage that was found in free space and in parts of search indexes. It is no [`PoolSeals::damage`].
+    /// The number of damaged bytes found in free space and in stored search indexes. They do not count as [`PoolSeals::damage`].
     pub fn harmless_bytes(&self) -> u64 {
         self.pool.medium().sealer().seals.harmless.bytes()
     }

@@ -43,7 +43,7 @@ pub struct Gauge {
     /// Frames: the ceiling in the upper half, the free ones in the lower.
     frames: AtomicU64,
     lacks_disk: AtomicBool,
-    /// Bytes that the pages in use should not exceed, or 0. No allocation fails for it.
+    /// A soft limit for the bytes of the pages in use; 0 means none. Exceeding it makes no allocation fail.
     soft_ceiling: AtomicU64,
 }
 
@@ -64,7 +64,7 @@ impl Gauge {
         }
     }
 
-    /// The room below the soft ceiling, if that is the lower one.
+    /// The room below the soft ceiling, or below the hard limit if that is lower.
     #[inline]
     pub fn soft_headroom(&self) -> Headroom {
         let (room, ceiling) = (self.headroom(), self.soft_ceiling.load(Relaxed));
@@ -75,7 +75,7 @@ impl Gauge {
         Headroom { ceiling, free }
     }
 
-    /// Sets the soft ceiling, or removes it with 0. It comes down only as fast as the pages in use do.
+    /// Sets the soft ceiling; 0 removes it. While more than `bytes` are in use, the ceiling falls only as fast as the usage does.
     pub fn set_soft_ceiling(&self, bytes: u64) {
         let (room, before) = (self.headroom(), self.soft_headroom());
         let used = room.ceiling - room.free;

@@ -45,11 +45,11 @@ pub enum Copies {
     Intact,
     /// A flipped bit was found by the checksum, and corrected.
     Corrected,
-    /// One cannot be read. It may have been the newer one: releases up to 0.3.0 update only one copy at a time.
+    /// One copy cannot be read. It may have been the newer one, because releases up to 0.3.0 update only one copy at a time.
     OneLost,
 }
 
-/// The copy that matches its checksum and differs from `bytes` in one bit, if there is one. Any two copies that match their
+/// Tries to correct one flipped bit in `bytes`, so that the checksum matches. The result is unique, because any two copies with valid
 /// checksums differ in at least six bits.
 fn corrected(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut bytes = bytes.to_vec();
@@ -147,7 +147,7 @@ impl Superblock {
         bytes
     }
 
-    /// Offset of the other copy, which gets the same bytes once those at [`Superblock::home`] are stored.
+    /// The offset of the second copy. It is written after the copy at [`Superblock::home`] is on stable storage.
     pub fn mirror(&self) -> u64 {
         SUPERBLOCK_BYTES - self.home()
     }
@@ -173,9 +173,9 @@ impl Superblock {
         let mut best = Superblock::newest(copies)?;
         if let Some(lost) = lost {
             condition = Copies::OneLost;
-            // The lost copy may have been newer, and have taken the note back.
+            // The unreadable copy may have been newer, and may have cleared the note.
             best.closing_note = 0;
-            // The next update must not begin with the only valid copy.
+            // The next update must not overwrite the only valid copy first.
             best.sequence += u64::from(best.home() == lost as u64 * SUPERBLOCK_BYTES);
         }
         Ok((best, condition))

@@ -1,4 +1,4 @@
-//! A timer that runs only while one thread uses a processor.
+//! A timer that measures the processor time of one thread.
 
 use std::io;
 use std::os::unix::thread::JoinHandleExt;

@@ -27,7 +27,7 @@ fn times_of(who: libc::c_int) -> (Duration, Duration) {
     (duration(usage.ru_utime), duration(usage.ru_stime))
 }
 
-/// How long the calling thread has run.
+/// The processor time that the calling thread has used.
 pub(crate) fn own_thread_time() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)

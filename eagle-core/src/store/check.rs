@@ -99,7 +99,8 @@ impl Checker<'_> {
         }
     }
 
-    /// Expands the entry at `at`, if it is compressed. Not for the trash, whose dictionaries may be gone.
+    /// Checks that the entry at `at` can be expanded, if it is compressed. Do not call it for deleted values, whose dictionaries may be
+    /// gone.
     fn compressed_string(&mut self, keyspace: &Keyspace, at: u64) {
         if let Some(string) = Blob::read(&self.reader, at).compressed(&self.reader) {
             self.needs_layout(root::VERSION_COMPRESSED, at);
@@ -317,9 +318,9 @@ impl Checker<'_> {
     }
 }
 
-/// Checks a pool file that no server has open, and never writes to it. Settles what a crash has interrupted in a private copy,
-/// checks the checksums and then everything else. The counts are zero if damage has ended the check before it could make them.
-/// `boot_id` is this boot of the machine.
+/// Checks a pool file that no server has open, and never writes to it. Runs crash recovery in a private copy, verifies the checksums, and
+/// then checks all structures. The counts in the report are zero if damage ended the check early. `boot_id` identifies the current boot of
+/// the machine.
 pub fn check(path: &Path, boot_id: [u8; 16]) -> Result<CheckReport, OpenError> {
     let (pool, mut found) = Pool::inspect(path, boot_id)?;
     while pool.seals().check_step().map_err(OpenError::Io)? {}

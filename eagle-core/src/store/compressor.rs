@@ -1,9 +1,11 @@
 //! The compressor walks all keys. It compresses the cold strings, counts what is saved, and removes unused dictionaries.
 //!
-//! It looks without locks, and locks a slot for one string at a time. Like a defragmentation, it changes no value, so nobody is told.
+//! It reads without locks, and locks a slot only to rewrite one string. Like defragmentation, it changes no value, so it sends no
+//! notification.
 //!
-//! A walk that has met no string with some dictionary only suspects that it is unused. The next walk is a *proof*: it begins and
-//! ends with all slots locked, and in between writers note the dictionary of each string that they put where the walk may have been.
+//! Removing a dictionary takes two walks. If the first walk finds no string that uses the dictionary, the second walk is a *proof*. A proof
+//! begins and ends with all slots locked. In between, a writer that stores a string where the walk may already have passed records the
+//! string's dictionary as used.
 
 use std::collections::HashSet;
 use std::sync::atomic::Ordering::Relaxed;
@@ -23,40 +25,40 @@ use super::{DATABASES_MAX, SLOTS, key_slot};
 
 const LOCK_WAIT_MAX: Duration = Duration::from_millis(2);
 
-/// A step ends after so many buckets and keys, or when it has rewritten so many bytes.
+/// A step ends after this many buckets and keys, or when it has rewritten this many bytes.
 const STEP_LOOKS: usize = 512;
 const STEP_BYTES: u64 = 64 << 10;
 
-/// A string is hot with so many sampled reads.
+/// A string with at least this many sampled reads is hot.
 const HOT_READS_MIN: u32 = 4;
 
-/// While a snapshot runs, longer entries keep their form: their size says whether it takes them in pieces.
+/// While a snapshot runs, entries longer than this are not rewritten. The snapshot decides by an entry's size whether to copy it in pieces.
 const BESIDE_SNAPSHOT_BYTES_MAX: usize = 15 << 10;
 
 /// What a walk does with strings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Aim {
-    /// It leaves them as they are.
+    /// Only count the strings.
     #[default]
     Count,
-    /// It compresses the cold ones.
+    /// Compress the cold strings.
     Compress,
-    /// It expands all, and then gives the pool its earlier layout version.
+    /// Expand all strings, and then return the pool to its earlier layout version.
     Expand,
 }
 
-/// What a whole walk has done.
+/// The result of a complete walk.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Walked {
-    /// The bytes of the blobs that it has freed.
+    /// The bytes of the blobs that the walk has freed.
     pub freed_bytes: u64,
-    /// The bytes of those that it has made.
+    /// The bytes of the blobs that the walk has written.
     pub written_bytes: u64,
-    /// It has left strings plain because they are in use.
+    /// The walk left some strings uncompressed because they are in use.
     pub has_met_warm: bool,
-    /// Another walk has work, even if nothing changes.
+    /// Work remains for another walk, even if no key changes.
     pub has_left_work: bool,
 }
 
@@ -64,10 +66,10 @@ pub struct Walked {
 #[derive(Default)]
 pub struct Compressor {
     walk: Option<Walk>,
-    /// The strings that the last walk has left, by the number of their dictionary.
+    /// How many strings used each dictionary at the end of the last walk.
     users: Option<Users>,
     refused: Refused,
-    /// The hashes of the keys that were expanded for their reads, and their bytes.
+    /// The hashes of the keys that were expanded because they are read often, and their total size.
     hot: HashSet<u64>,
     hot_bytes: u64,
 }
@@ -81,7 +83,8 @@ struct Walk {
     slot: u16,
     position: u64,
     is_proof: bool,
-    /// The current dictionary at the start, and one whose strings are compressed again to free its number.
+    /// The current dictionary at the start of the walk, and a dictionary that is being retired. The strings of the retired dictionary are
+    /// compressed again, so that its number can be reused.
     current: u8,
     leaving: Option<u8>,
     users: Users,
@@ -95,7 +98,8 @@ impl Compressor {
         self.walk.is_some()
     }
 
-    /// Begins or continues a walk, and returns its result at its end. `is_warm` judges an access clock.
+    /// Begins or continues a walk. Returns the result when the walk is complete. `is_warm` tells from a key's access time whether it is in
+    /// use.
     pub fn step(
         &mut self,
         keyspace: &Keyspace,
@@ -143,7 +147,7 @@ impl Compressor {
         None
     }
 
-    /// Tries a new dictionary, if that is due.
+    /// Trains a new dictionary if one is due, and adopts it if it is better.
     pub fn train(keyspace: &Keyspace) {
         if let Some(trained) = keyspace.train() {
             match (0..64).find_map(|slot| keyspace.try_lock(Access::Slots(&[slot]), LOCK_WAIT_MAX))
@@ -154,7 +158,8 @@ impl Compressor {
         }
     }
 
-    /// Expands the strings that were read often since the last call, until all such have `bytes_max`. Walks leave them plain.
+    /// Expands the strings that were read often since the last call, until the hot strings total `bytes_max`. Walks do not compress them
+    /// again.
     pub fn expand_hot(&mut self, keyspace: &Keyspace, worker: &mut Worker, bytes_max: u64) {
         let reads = std::mem::take(&mut *keyspace.compression.reads.lock());
         for ((db, key), count) in reads {
@@ -168,7 +173,7 @@ impl Compressor {
         }
     }
 
-    /// Lets walks compress those strings again. Returns whether there were any.
+    /// Lets walks compress the hot strings again. Returns whether there were any.
     pub fn forget_hot(&mut self) -> bool {
         self.hot = HashSet::new();
         std::mem::take(&mut self.hot_bytes) > 0
@@ -204,7 +209,7 @@ impl Compressor {
         walk
     }
 
-    /// Whether an entry should get another form.
+    /// Whether the walk should compress or expand this entry.
     fn wants(
         &self,
         view: &View<'_>,
@@ -252,7 +257,7 @@ impl Compressor {
 }
 
 impl Walk {
-    /// The records of the next bucket. `None` while a writer keeps its slot closed.
+    /// The records of the next bucket; `None` while a writer is changing the bucket's slot.
     fn next_bucket<'a>(&mut self, view: &View<'a>) -> Option<Vec<Record>> {
         let keyspace = view.keyspace();
         if keyspace.array(&view.reader(), self.db).is_none()
@@ -286,7 +291,7 @@ impl Walk {
         self.saved_bytes += string.len().saturating_sub(string.0.len() as u64);
     }
 
-    /// Ends a proof. If anything is in the way, a later one tries again.
+    /// Ends a proof, and removes the dictionaries that it has shown to be unused. If that is not possible now, a later proof tries again.
     fn remove_unused(&self, keyspace: &Keyspace, worker: &mut Worker) -> Option<()> {
         let guard = keyspace.pin();
         let mut view = keyspace.try_view(worker, &guard, Access::All, 0, 10 * LOCK_WAIT_MAX)?;
@@ -311,7 +316,8 @@ impl Walk {
     }
 }
 
-/// The dictionaries that can go if these are their users, and then 0 if the layout version can.
+/// The numbers of the dictionaries that can be removed, given the counts in `users`. A final 0 means that the layout version can be lowered
+/// too.
 fn unused(keyspace: &Keyspace, reader: &Reader<'_>, aim: Aim, users: &Users) -> Vec<u8> {
     let kept =
         (aim == Aim::Compress && !keyspace.is_empty()).then(|| keyspace.current_dictionary(reader));
@@ -331,12 +337,12 @@ fn plain_of<'a>(reader: &Reader<'a>, blob: &Blob) -> Option<&'a [u8]> {
 
 enum Recoded {
     To(Blob),
-    /// The key has no string that would gain.
+    /// The key holds no string that compression would shrink.
     Refused,
     NotNow,
 }
 
-/// Compresses or expands one string. One with the dictionary `leaving` loses that in any case.
+/// Compresses or expands one string. A string that uses the dictionary `leaving` is always rewritten without it.
 fn recode(
     keyspace: &Keyspace,
     worker: &mut Worker,
@@ -396,7 +402,7 @@ fn recode(
     written.map_or(Recoded::NotNow, Recoded::To)
 }
 
-/// The blobs that have not shrunk, as one bit for each hash, so that not every walk tries them.
+/// Remembers the blobs that did not shrink, so that later walks skip them. It keeps one bit for each hash.
 #[derive(Default)]
 struct Refused {
     bits: Vec<u8>,
@@ -407,7 +413,7 @@ struct Refused {
 impl Refused {
     const BYTES: usize = 1 << 20;
 
-    /// Forgets all if there is another dictionary, or if an eighth of the other blobs would be taken for them.
+    /// Clears the bits if the dictionary has changed, or if they are so full that an eighth of all other blobs would be skipped by mistake.
     fn renew(&mut self, dictionary: u8) {
         if dictionary != self.dictionary || self.count > Refused::BYTES {
             *self = Refused {

@@ -171,7 +171,7 @@ impl Encoding {
     /// [`Encoding::Quicklist`] for both.
     pub(super) const TAGGED_LIST: Encoding = Encoding::Intset;
 
-    /// How compressed strings are stored. Callers see [`Encoding::Raw`] and [`Encoding::Embstr`].
+    /// The encodings that mark compressed strings in the pool. Callers see [`Encoding::Raw`] and [`Encoding::Embstr`] instead.
     pub(super) const COMPRESSED_RAW: Encoding = Encoding::Listpack;
     pub(super) const COMPRESSED_EMBSTR: Encoding = Encoding::Intset;
 
@@ -355,7 +355,7 @@ impl<'a> Text<'a> {
 pub enum StringValue<'a> {
     /// One piece.
     Text(Text<'a>),
-    /// Was chunks, or compressed.
+    /// A copy of a string that is stored in chunks, or compressed.
     Joined(Vec<u8>),
 }
 

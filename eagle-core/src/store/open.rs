@@ -188,7 +188,7 @@ impl Keyspace {
         match try_undamaged(|| keyspace.read_roots()).flatten() {
             Ok(read) => read.map(|()| keyspace).map_err(Refusal::Other),
             Err(damaged) => {
-                // So it stays trusted.
+                // Close the pool cleanly, so that the next start still trusts it.
                 let _ = keyspace.close();
                 Err(Refusal::Damaged(damaged.to_string()))
             }
@@ -214,7 +214,7 @@ impl Keyspace {
         Ok(Keyspace::new(pool, maker))
     }
 
-    /// The keyspace in a pool that was opened for a tool, of whose heap nothing has been read. Needs no room in the pool.
+    /// Builds the keyspace of a pool that was opened for a tool, and whose heap has not been read yet. Allocates nothing in the pool.
     pub(super) fn inspected(pool: Pool, found: &Inspection) -> Result<Keyspace, OpenError> {
         let version = pool.load_u64(pool.root(), Ordering::Acquire);
         if let Some(why) = refusal(&pool, version).filter(|_| !found.has_damaged_roots) {
@@ -261,8 +261,9 @@ fn refusal(pool: &Pool, version: u64) -> Option<String> {
     })
 }
 
-/// Reads the log ring of a pool file that no server has open: the position of its first byte, and its bytes. Never writes to the
-/// file. `boot_id` is this boot of the machine's. [`Salvage::faults`](super::Salvage::faults) says whether the pool can be trusted.
+/// Reads the replication backlog from a pool file that no server has open. Returns the position of its first byte, and its bytes. Never
+/// writes to the file. `boot_id` identifies the current boot of the machine. [`Salvage::faults`](super::Salvage::faults) says whether the
+/// pool can be trusted.
 pub fn read_ring(path: &Path, boot_id: [u8; 16]) -> Result<(u64, Vec<u8>), OpenError> {
     let (pool, _) = Pool::inspect(path, boot_id)?;
     let state = pool.ring_state();

@@ -35,7 +35,7 @@ pub(crate) fn digits(guard: &Guard, number: i64) -> &[u8] {
     lent.unwrap_or_else(|_| Lender::new().lend(guard, text))
 }
 
-/// Keeps `bytes` as long as the pin.
+/// Keeps `bytes` alive until the epoch pin `guard` ends.
 pub(crate) fn bytes(guard: &Guard, bytes: Vec<u8>) -> &[u8] {
     let bytes = Box::into_raw(bytes.into_boxed_slice());
     // SAFETY: The pointer is from `Box::into_raw`, and nothing writes through it. The function runs after the end of the caller's

@@ -1,4 +1,4 @@
-//! The queue of the requests that have not got their locks. It makes the locks of slots fair.
+//! The queue of requests that failed to get their locks. It makes slot locks fair.
 //!
 //! A thread must not wait long for a lock, as it has other clients. So a request that fails keeps a [`Place`] between its attempts.
 //! Places are grouped in *rounds*:
@@ -9,14 +9,16 @@
 //!   each further miss   in a closed round, claims the request's slots
 //! ```
 //!
-//! A request takes no slot that an earlier round claims. So once a request has claimed, only the members of its own and earlier rounds
-//! can go before it, each once, and one request on each thread that had already asked.
+//! A request must not lock a slot that an earlier round has claimed. So once a request has claimed its slots, only a bounded number of
+//! requests can overtake it: each member of its own or an earlier round once, and on each thread one request that had already passed the
+//! check.
 //!
-//! The order is not strictly first come, first served. That would hand a hot slot from thread to thread for as long as anybody waits,
-//! which is for ever. For the same reason, the time behind an earlier round does not count towards `PATIENCE`.
+//! The order is deliberately not first come, first served. A strict order would pass a hot slot from thread to thread for as long as any
+//! request waits, and at a hot slot some request always waits. For the same reason, time spent waiting for an earlier round does not count
+//! towards `PATIENCE`.
 //!
-//! Claims exclude nothing; only locks do. The oldest round yields to nobody, and nobody waits for a claim while holding a lock. So
-//! claims cannot cause a deadlock.
+//! Claims cannot cause a deadlock. They only decide the order; mutual exclusion comes from the locks. The oldest round yields to nobody,
+//! and nobody waits for a claim while holding a lock.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -24,10 +26,10 @@ use std::time::{Duration, Instant};
 
 use super::primitive::{AtomicU64, Mutex, MutexGuard, Ordering::Relaxed};
 
-/// How long a request competes with later ones.
+/// How long a request competes with later requests before it gets priority over them.
 pub(crate) const PATIENCE: Duration = Duration::from_millis(10);
 
-/// The claims of a round do not count while none of its members has tried for so long: their threads may be stuck.
+/// The claims of a round are ignored while none of its members has made an attempt for this long, because their threads may be stuck.
 const LEASE: Duration = Duration::from_secs(5);
 
 /// Stands for all slots. Any other list of slots is ascending.
@@ -35,13 +37,13 @@ pub(crate) const ALL: &[u16] = &[u16::MAX];
 
 const HINTS: usize = if cfg!(loom) { 2 } else { 256 };
 
-/// Aligned, as each request reads `places`.
+/// The queue is aligned to a cache line, because every request reads `places`.
 #[repr(align(64))]
 pub(crate) struct LockQueue {
     places: AtomicU64,
-    /// The places that have claims.
+    /// The number of places that have claims.
     claimants: AtomicU64,
-    /// The claims of the slots with each remainder, so that most requests need not lock `rounds`.
+    /// Counts of claims, indexed by the slot number modulo `HINTS`. With these, most requests need not lock `rounds`.
     hints: [AtomicU64; HINTS],
     claims_of_all: AtomicU64,
     rounds: Mutex<Rounds>,
@@ -104,7 +106,7 @@ impl LockQueue {
             && self.rounds().claim_before(round, slots, now())
     }
 
-    /// A place in the open round, for a request that has waited `since` then.
+    /// Joins the open round, for a request that began to wait at `since`.
     pub(crate) fn join(self: &Arc<Self>, since: Instant) -> Place {
         self.places.fetch_add(1, Relaxed);
         Place {
@@ -131,13 +133,14 @@ impl LockQueue {
 pub(crate) struct Place {
     queue: Arc<LockQueue>,
     round: u64,
-    /// Since when no earlier round has been in the request's way.
+    /// The instant from which no earlier round has blocked this request.
     first_since: Option<Instant>,
     claimed: Vec<u16>,
 }
 
 impl Place {
-    /// Notes that an attempt has not got `slots`. Returns whether the round is closed; the request must then [claim](Place::claim).
+    /// Records that an attempt failed to lock `slots`. Returns whether the round is closed; the request must then [claim](Place::claim) its
+    /// slots.
     pub(crate) fn miss(&mut self, slots: &[u16], now: Instant) -> bool {
         let mut rounds = self.queue.rounds();
         if rounds.open == self.round {
@@ -168,7 +171,7 @@ impl Place {
         if slots == self.claimed {
             return;
         }
-        // The new claims first, so that no counter is zero in between.
+        // Add the new claims before removing the old ones, so that no counter is zero in between.
         self.queue.claimants.fetch_add(1, Relaxed);
         for slot in slots {
             *round.claims.entry(*slot).or_default() += 1;

@@ -1,4 +1,4 @@
-//! Notices how much happens at a node, and so decides when the node is [quiet](crate::node::quiet).
+//! Measures the activity of a node, and decides when the node is [quiet](crate::node::quiet).
 
 use crate::command::{Entry, headroom, table};
 use crate::node::Node;
@@ -6,13 +6,14 @@ use crate::node::quiet::Level;
 use std::mem::replace;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// A node reaches a level after so many looks in a row that allow it.
+/// A node enters a quieter level after this many consecutive checks that allow it.
 const LOOKS_MIN: u32 = 20;
 
-/// A steady node runs at most so many commands between two looks. Above that, wake-ups cost little beside the requests.
+/// A node counts as steady if it runs at most this many commands between two checks. Above that, wake-ups cost little compared with the
+/// requests.
 const COMMANDS_MAX: u64 = 3000;
 
-/// Its data and its pages stay within so many bytes of their sizes at the last change.
+/// A steady node's data and pages also stay within this many bytes of their sizes at the last change.
 const DRIFT_BYTES_MAX: u64 = 2 << 20;
 
 /// The kinds of commands, by the work that they may leave to background threads.
@@ -20,7 +21,7 @@ const DRIFT_BYTES_MAX: u64 = 2 << 20;
 enum Kind {
     /// Primaries, replicas and probes send these all the time, and they leave no work.
     Heartbeat,
-    /// These leave work to the keyspace thread, and to other threads only by the size of the data.
+    /// Commands of applications. They leave work to the keyspace thread, and affect other threads only through the size of the data.
     Application,
     Other,
 }
@@ -39,10 +40,10 @@ impl Kind {
 
 #[derive(Default)]
 pub(super) struct Activity {
-    /// The commands that have been called, and the count of all calls less theirs.
+    /// The commands that have been called so far, and the total count of calls minus the calls of those commands.
     used: Vec<(usize, Kind)>,
     unexplained: u64,
-    /// A steady node keeps `settings` and stays near `sizes`. An idle one also keeps `traffic`.
+    /// A node is steady while `settings` are unchanged and `sizes` change little. It is idle if `traffic` is unchanged too.
     settings: [u64; 3],
     sizes: [u64; 2],
     traffic: [u64; 3],
@@ -84,7 +85,8 @@ impl Activity {
         });
     }
 
-    /// The calls of each [`Kind`] so far. The counters of all commands are read only if those in use do not explain the total.
+    /// The number of calls of each [`Kind`] so far. It reads only the counters of the commands in use, unless those do not add up to the
+    /// total.
     fn count_calls(&mut self, node: &Node) -> [u64; 3] {
         let count = |used: &[(usize, Kind)]| {
             let mut calls = [0; 3];

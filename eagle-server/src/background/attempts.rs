@@ -1,4 +1,4 @@
-//! Pauses between attempts that disturb clients or read all files.
+//! Exponential backoff for attempts that disturb clients or read all files.
 
 use std::time::{Duration, Instant};
 

@@ -36,7 +36,7 @@ impl Follower {
         })
     }
 
-    /// Call it periodically. It leaves a value from CONFIG SET alone.
+    /// Adjusts `maxmemory` to the current memory limit, unless CONFIG SET has changed it. Call it periodically.
     pub(super) fn follow(&mut self, node: &Node) {
         if self.checked_at.elapsed() < PERIOD {
             return;

@@ -1,4 +1,5 @@
-//! Keeps the access clocks across restarts and failovers: copies them to a file beside the pool, and from the primary.
+//! Preserves the access times of keys across restarts and failovers. They are saved to a file beside the pool, and a replica copies them
+//! from its primary.
 //!
 //! Both copies are only hints. The file is not synced, and no failure stops the server.
 
@@ -24,21 +25,22 @@ use tokio::time::{sleep, timeout};
 
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// The pauses between two copies. The least grows by a second for so many keys.
+/// The bounds of the pause between two copies. The lower bound grows by one second for each so many keys.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
 const KEYS_PER_S: u64 = 250_000;
 
-/// A copy is out of date when one part in this many of the data has been written since.
+/// A copy is out of date once 1/N of the data has been written since, where N is this number.
 const WRITTEN_SHARE: u64 = 4;
 
-/// The pause between two requests to the primary, and the time that it has for each.
+/// The pause between two requests to the primary, and the timeout of each request.
 const REQUEST_PAUSE: Duration = Duration::from_millis(20);
 const REQUEST_TIME: Duration = Duration::from_secs(10);
 
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// When to copy the clocks. Unless writes end it, each pause is twice the last, so that reads cause no steady work.
+/// Decides when to copy the access times. Each pause is twice as long as the last, unless writes end it. So a load of only reads causes no
+/// steady work.
 struct Schedule {
     copied_at: Instant,
     pause: Duration,
@@ -80,7 +82,7 @@ pub(super) fn file(node: &Node) -> Option<PathBuf> {
     std::path::absolute(pool.with_added_extension("clocks")).ok()
 }
 
-/// Restores the clocks. Then saves them from time to time, and when `stop` is set.
+/// Restores the access times from their file. Then saves them periodically, and once more when `stop` is set.
 pub(super) fn keep_file(node: &Node, stop: &AtomicBool) {
     let Some(path) = file(node) else {
         return;
@@ -128,7 +130,7 @@ fn restore(node: &Node, path: &Path) -> io::Result<()> {
 fn save(node: &Node, path: &Path) -> io::Result<()> {
     let draft = path.with_extension("clocks-new");
     let _ = fs::remove_file(&draft);
-    // The pool needs the room more.
+    // Do not save if disk space is short: the pool needs it more.
     let needed = 2 * node.keyspace.clock_bytes();
     if crate::opening::free_bytes(&node.config.load()).is_some_and(|free| free < needed) {
         return Err(ErrorKind::StorageFull.into());
@@ -141,14 +143,15 @@ fn save(node: &Node, path: &Path) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, file);
     let saved = node.keyspace.save_clocks(&mut out).and_then(|()| {
         out.flush()?;
-        // A rename over a file makes ext4 write the new one at once. This way, a file that is soon replaced never reaches the disk.
+        // Remove the old file first, because a rename over an existing file makes ext4 write the new one at once. This way, a file that is
+        // soon replaced never reaches the disk.
         let _ = fs::remove_file(path);
         fs::rename(&draft, path)
     });
     saved.inspect_err(|_| _ = fs::remove_file(&draft))
 }
 
-/// While the node is a replica, copies the clocks of its primary from time to time. Ends at shutdown.
+/// While the node is a replica, periodically copies the access times from its primary. Ends at shutdown.
 pub(super) async fn follow_primary(node: Arc<Node>) {
     let follow = async {
         let (ticks, mut schedule) = (Ticks::every(PERIOD), Schedule::new());
@@ -183,7 +186,7 @@ fn is_followed(node: &Node, link: &Link) -> bool {
 /// The primary does not know the request: it is Redis, Valkey or an older release.
 struct Refused;
 
-/// Copies the clocks of all keys, over a connection of its own. Any failure ends the copy.
+/// Copies the access times of all keys, over a separate connection. Any failure ends the copy.
 async fn copy(node: &Arc<Node>, link: &Link) -> Option<Refused> {
     let config = node.config.snapshot();
     let login = Login {
@@ -206,7 +209,7 @@ async fn copy(node: &Arc<Node>, link: &Link) -> Option<Refused> {
             return Some(Refused);
         }
         let node = is_followed(node, link).then(|| node.clone())?;
-        // Not on this thread, which serves the cluster bus.
+        // Run it on another thread, because this one serves the cluster bus.
         let take = move || try_undamaged(|| clocks::take(&node, cursor, &reply)).ok()?;
         cursor = offload(take).await.ok()??;
         sleep(REQUEST_PAUSE).await;

@@ -11,38 +11,40 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::park_timeout;
 use std::time::{Duration, Instant};
 
-/// The thread works for a turn, and then rests so many times as long as it has run: it takes a quarter of a core at most.
+/// The thread works for one turn, and then sleeps for a multiple of the time that it has run. So it takes at most a quarter of a core.
 const TURN: Duration = Duration::from_millis(10);
 const REST_FACTOR: u32 = 3;
 
-/// It does not rest while the data of a replica exceed `maxmemory` by one part in this many. Soon its writer would have to compress.
+/// The thread does not sleep while a replica's data exceed `maxmemory` by 1/N, where N is this number. Otherwise the thread that applies
+/// writes would soon have to compress.
 const URGENT_EXCESS_SHARE: u64 = 32;
 
-/// `undo` leaves one part in this many of `maxmemory` free, within these bounds: a step may expand a whole bucket of strings.
+/// `undo` leaves 1/N of `maxmemory` free, within the bounds below, because one step may expand a whole bucket of strings.
 const UNDO_MARGIN_SHARE: u64 = 8;
 const UNDO_MARGIN_BYTES: (u64, u64) = (512 << 10, 4 << 20);
 
-/// The time between two looks, and the same while compression is not used.
+/// The time between two checks for work, and the time between them while compression is not used.
 const PERIOD: Duration = Duration::from_millis(100);
 const UNUSED_PERIOD: Duration = Duration::from_secs(10);
 
-/// A walk begins when one part in this many of the data has been written or freed. Each walk that gains little doubles that amount.
+/// A walk begins when 1/N of the data has been written or freed, where N is this number. Each walk that saves little doubles that
+/// threshold.
 const TRAFFIC_SHARE: u64 = 8;
 const TRAFFIC_BYTES_MIN: u64 = 256 << 10;
 const DOUBLINGS_MAX: u32 = 4;
-/// Little is one part in this many of that traffic.
+/// A walk saves little if it saves less than 1/N of the bytes that were written or freed before it.
 const GAIN_SHARE: u64 = 16;
 
-/// After less traffic, it begins after a pause that keeps such walks to about a hundredth of a core.
+/// Below the threshold, a walk begins after a pause. The pause keeps such walks to about a hundredth of a core.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_PER_KEY_US: u64 = 20;
 
-/// Reads are counted for a period. The strings with many then stay plain for a while, up to one part in this many of the data.
+/// Reads are counted over this period. Strings with many reads then stay uncompressed for a while, up to a fixed share of the data.
 const READS_PERIOD: Duration = Duration::from_secs(1);
 const HOT_TIME: Duration = Duration::from_secs(60);
 const HOT_SHARE: u64 = 32;
 
-/// An LFU counter that takes some hundred uses.
+/// A key with at least this LFU counter is warm. Reaching it takes a few hundred uses.
 const WARM_COUNTER_MIN: u8 = 12;
 
 pub(super) fn run(node: &Node, stop: &AtomicBool) {
@@ -80,7 +82,7 @@ pub(super) fn run(node: &Node, stop: &AtomicBool) {
         let goes_on = job.walk(node, aim);
         let rested_at = Instant::now() + REST_FACTOR * processor_time().saturating_sub(started);
         if !goes_on {
-            // A small cache turns over within the pause of a quiet node.
+            // A small cache can replace all its keys within the long sleep of a quiet node.
             node.rest(
                 PERIOD,
                 job.doublings == 0 && job.ended_at.elapsed() < PAUSE_MIN,
@@ -95,7 +97,7 @@ pub(super) fn run(node: &Node, stop: &AtomicBool) {
     }
 }
 
-/// A change of the directive ends the rest, shortly before its value can be read.
+/// Sleeps while compression is not used. A change of the directive ends the sleep, shortly before the new value can be read.
 fn rest_unused(stop: &AtomicBool) {
     let started = Instant::now();
     park_timeout(UNUSED_PERIOD);
@@ -123,7 +125,7 @@ fn lacks_room_to_expand(node: &Node) -> bool {
 }
 
 fn must_wait(node: &Node) -> bool {
-    // Saved clocks belong to the places that the keys have now.
+    // Saved access times are stored by the keys' current places in the pool, so keys must not move until those times are restored.
     node.pressure.awaits_clocks.load(Relaxed)
         || node.loading.current().is_some()
         || node.is_damaged()
@@ -139,11 +141,11 @@ fn traffic(node: &Node) -> u64 {
 struct Job {
     compressor: Compressor,
     worker: Worker,
-    /// The aim of the last walk, the traffic at its start, and what it has added itself.
+    /// The aim of the last walk, the value of `traffic` at its start, and the traffic that the walk itself caused.
     aim: Option<Aim>,
     traffic: u64,
     own_traffic: u64,
-    /// The size of the data at its start, and the traffic that had led to it.
+    /// The size of the data at the start of the last walk, and the traffic that triggered that walk.
     data_bytes: u64,
     cause: u64,
     ended_at: Instant,
@@ -180,7 +182,7 @@ impl Job {
         if self.reads_at.elapsed() >= READS_PERIOD {
             self.reads_at = Instant::now();
             let (config, used) = (node.config.load(), node.data_bytes());
-            // Reads must not take the room of writes.
+            // Expanding hot strings for readers must not use memory that writes need.
             let room = match config.memory.maxmemory {
                 limit @ 1.. if !can_evict(node, &config) => limit.saturating_sub(used),
                 _ => u64::MAX,
@@ -246,7 +248,7 @@ impl Job {
                 self.end(node, &walked);
                 break false;
             }
-            // The new blobs need pages before the gaps of the old ones have been closed.
+            // The compressed blobs need new pages before defragmentation has reclaimed the space of the old blobs.
             let room = keyspace.soft_headroom();
             if room.free < room.margin() / 2 {
                 node.pressure.call();
@@ -272,7 +274,7 @@ impl Job {
             self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
         }
         self.own_traffic = walked.freed_bytes + walked.written_bytes;
-        // Under a density policy, only writes let a key cool.
+        // Under a density policy, keys age only through writes, so waiting does not make a warm key cold.
         let will_cool = walked.has_met_warm && !keyspace.density().is_on() && !keyspace.is_paging();
         self.has_work = walked.has_left_work || will_cool;
         self.ended_at = Instant::now();

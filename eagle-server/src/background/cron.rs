@@ -43,7 +43,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// The periodic work for clients, ten times a second until shutdown, a replica's copying of access clocks, and the
+/// Runs three tasks until shutdown: the periodic work for clients, ten times a second; a replica's copying of access times; and the
 /// failover from a failing disk.
 pub async fn clients(node: Arc<Node>, workers: Arc<Pool>) {
     tokio::join!(
@@ -362,8 +362,8 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
         let budget = period / DUTY;
         let mut busy = !node.cron_paused.load(Ordering::Relaxed);
         let mut evicts = false;
-        // Eviction must not wait, and work on an idle processor delays no other thread. In both cases the loop may use
-        // the whole period. It also goes on while requests wait for its turn to end.
+        // The loop may use the whole period in two cases: when eviction is needed, which must not wait, and when the processor is idle, so
+        // that no other thread is delayed. It also continues while requests wait for the slots that it has claimed.
         worker.begin_duties();
         while busy
             && progress::goes_on(stop)

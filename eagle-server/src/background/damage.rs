@@ -19,12 +19,12 @@ const RETRY: Duration = Duration::from_secs(10);
 /// While the pool is paged, the check takes one part in this many of the time: clients need the disk.
 const PAGED_DUTY: u32 = 20;
 
-/// The processor time that sealing and the repeated check may take in each `pool-checksum-period`. By default that is 0.5 % and
-/// 0.2 % of a core.
+/// The processor time that computing checksums and verifying them again may take in each `pool-checksum-period`. By default that is 0.5 %
+/// and 0.2 % of a core.
 const SEALING_TIME: Duration = Duration::from_millis(150);
 const RECHECK_TIME: Duration = Duration::from_millis(60);
 
-/// One part in this many of the time of a step counts even if the step only waits for the disk.
+/// At least 1/N of a step's elapsed time is charged, even if the step only waits for the disk. N is this number.
 const WAITING_SHARE: u32 = 4;
 
 /// Works until `stop` is set.
@@ -33,7 +33,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
     let (mut repair, mut pace, mut check_at) = (None, Pace::new(), Instant::now());
     let mut rounds = [SEALING_TIME, RECHECK_TIME].map(Rounds::new);
     let mut harmless_bytes = 0;
-    // Damage in a search index is harmless only once the pool knows where the parts of the indexes are.
+    // Locate the stored search indexes first. Only then can the pool recognise damage in them as harmless.
     let _ = try_undamaged(|| seals.are_kept().then(|| node.keyspace.index_parts()));
     while seals.are_kept() && progress::goes_on(stop) {
         node.halt.sit_out();
@@ -50,7 +50,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
         if seals.damage().is_none() {
             sealing.advance(period, &mut pace, |at| seals.rest_step(at));
         }
-        // A damaged pool still serves reads, and its disk may damage more.
+        // Keep checking a damaged pool: it still serves reads, and its disk may damage more blocks.
         if seals.unchecked_bytes() == 0 {
             rechecking.advance(period, &mut pace, |at| seals.recheck_step(at));
         }
@@ -78,11 +78,11 @@ fn log_harmless_damage(logged: &mut u64, bytes: u64) {
     }
 }
 
-/// Rounds of steps through the pool, with a pause of one period after each. They use the wake-ups that the thread has anyway.
+/// Runs rounds of steps through the pool, with a pause of one period after each round. The steps cause no extra wake-ups of the thread.
 struct Rounds {
     /// The time that the steps may take in one period.
     allowance: Duration,
-    /// The seconds that are left of it; negative after a long step.
+    /// The seconds that are left of the allowance; negative after a long step.
     credit: f64,
     credited_at: Instant,
     /// Where the next step begins, during a round.

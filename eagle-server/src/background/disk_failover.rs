@@ -10,7 +10,7 @@ use eagle_base::ticks::Ticks;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A failure must last so long. By then a replica has reported if its disk has failed too.
+/// The disk must fail for this long before a failover. That gives a replica time to report that its disk has failed too.
 const FAILURE_MIN: Duration = Duration::from_secs(3);
 
 /// Watches until shutdown.
@@ -38,13 +38,13 @@ pub(super) async fn run(node: Arc<Node>) {
             let owner = node.clone();
             let _ =
                 offload(move || step_down::yield_slots(&owner, "the disk takes no writes")).await;
-            // A success counts too, so that disks that fail in turn cause ever fewer failovers.
+            // Back off even after a success, so that disks that fail in turn cause fewer and fewer failovers.
             attempts.note_failure();
         }
     }
 }
 
-/// Redis, Valkey and earlier releases report nothing, and count as able.
+/// Whether some replica can write to its disk. Redis, Valkey and earlier releases do not report that, and are assumed to be able to.
 fn has_able_replica(node: &Node) -> bool {
     let replicas = crate::command::health::complete_copies(node);
     (replicas.iter()).any(|replica| replica.setup.lock().get(CAN_TAKE_OVER) != Some(0))

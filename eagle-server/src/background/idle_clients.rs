@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 /// Closes clients that have been idle for longer than `timeout`, except those that only listen (pub/sub and the
 /// like).
 pub(super) fn close_idle(node: &Node, clients: &[Arc<ClientInfo>], now_ms: u64) {
-    /// Beside a script that has run for so long, a client with a request is not idle.
+    /// While a script has been running for this long, a client with a pending request does not count as idle.
     const SLOW_SCRIPT: Duration = Duration::from_millis(100);
     let idle_max_ms = u64::from(node.config.load().clients.timeout) * 1000;
     if idle_max_ms == 0 {
@@ -32,7 +32,7 @@ pub(super) fn close_idle(node: &Node, clients: &[Arc<ClientInfo>], now_ms: u64) 
     }
 }
 
-/// The time since a command began, or since a look found that bytes had moved or that the client `awaits_reply`.
+/// How long a client has been idle: since its last command began, or since a check found that it had transferred bytes or `awaits_reply`.
 fn idle_ms(client: &ClientInfo, now_ms: u64, awaits_reply: bool) -> u64 {
     let bytes = client.bytes_in.value() + client.bytes_out.value();
     let (seen, seen_at_ms) = &mut *client.last_traffic.lock();

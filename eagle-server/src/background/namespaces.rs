@@ -1,4 +1,4 @@
-//! Counts the keys of the configured namespaces in short steps, so that their first DBSIZE or INFO need not.
+//! Counts the keys of the configured namespaces in the background, in short steps, so that the first DBSIZE or INFO need not count them.
 
 use crate::node::Node;
 use eagle_core::pmem::try_reading;
@@ -7,12 +7,12 @@ use eagle_core::store::Worker;
 /// Keys to count with one lock of their slot.
 const BUDGET: usize = 1024;
 
-/// The rounds of the keyspace thread between two looks at all namespaces.
+/// The number of rounds of the keyspace thread between two checks of all namespaces.
 const ROUNDS: u32 = 10;
 
 #[derive(Default)]
 pub(super) struct NamespaceCounter {
-    /// The databases and prefixes that are left of this look.
+    /// The databases and prefixes that the current check has yet to visit.
     due: Vec<(u8, String)>,
     rounds_left: u32,
 }

@@ -1,7 +1,7 @@
 //! Decides when a damaged pool is replaced, and from where.
 //!
-//! A damaged pool serves the keys that it can read, and takes no more writes. For a repair, the node restarts in the same process, with
-//! the same settings and users, and fills a new pool. If that fails, the next node serves the damaged pool again.
+//! A damaged pool serves the keys that it can read, and takes no more writes. For a repair, the node restarts within the same process, with
+//! the same settings and users, and fills a new pool. If that fails, the node restarts again and serves the damaged pool.
 //!
 //! ```text
 //!   a replica whose primary accepts it            synchronises in full
@@ -24,7 +24,7 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// The time between two looks for a copy.
+/// The time between two searches for a source of the repair.
 const PERIOD: Duration = Duration::from_millis(500);
 
 /// After its start, a primary of a cluster gives its replicas this long to connect. A failover is quicker than loading files.
@@ -38,7 +38,7 @@ const SPARE_BYTES: u64 = 8 << 20;
 
 pub(super) struct Repair {
     looked_at: Option<Instant>,
-    /// A request for a failover makes the cluster take this node for failed.
+    /// Backoff for failovers, because each request for one makes the cluster treat this node as failed.
     failovers: Attempts,
     replacements: Attempts,
 }
@@ -88,7 +88,7 @@ impl Repair {
         }
     }
 
-    /// `None` if it is too early to tell. An error is the obstacle.
+    /// Finds the source from which to fill the new pool. `None` if it is too early to tell. An error says what prevents the repair.
     fn find_origin(&mut self, node: &Node) -> Result<Option<Origin>, String> {
         if let Some(link) = node.following.link() {
             if link.leaves_cluster() {
@@ -97,7 +97,7 @@ impl Repair {
             if link.is_up() {
                 link.hang_up();
             }
-            // An answer counts only now: it may be outdated when another obstacle has gone.
+            // Use the primary's answer only once: it may be out of date by the time another obstacle has gone.
             let answer = match &mut *node.repair().probe.lock() {
                 Probe::Sent => return Ok(None),
                 Probe::Wanted => Probe::Wanted,
@@ -115,7 +115,7 @@ impl Repair {
             return match answer {
                 Probe::Accepted => Ok(Some(Origin::Primary)),
                 Probe::Refused(why) => Err(format!("the primary refuses to send its data: {why}")),
-                // It comes last, as it may make the primary begin a snapshot.
+                // Probe the primary last, because the probe may make it begin a snapshot.
                 Probe::Unwanted if self.replacements.is_due() => {
                     *node.repair().probe.lock() = Probe::Wanted;
                     Ok(None)
@@ -126,8 +126,8 @@ impl Repair {
         if node.following.is_recast() {
             return Ok(None);
         }
-        // Without FLUSHALL, a pool may only seem empty: after a kill its roots have no checksum.
-        // The pause lets the reply to FLUSHALL leave before its connection is closed.
+        // Require a FLUSHALL: otherwise the pool may only seem empty, because its roots have no checksum after a kill. The pause lets the
+        // reply to FLUSHALL be sent before its connection is closed.
         let flushed_at = *node.repair().flushed_at.lock();
         if let Some(flushed_at) = flushed_at.filter(|_| node.keyspace.is_empty()) {
             check_restart(node)?;
@@ -137,7 +137,7 @@ impl Repair {
             return Ok((flushed_at.elapsed() >= PERIOD).then_some(Origin::Flushed(catalogue)));
         }
         if self.failovers.is_due() && step_down::yield_slots(node, "the pool is damaged") {
-            // If the failover succeeds, the next look finds a replica.
+            // If the failover succeeds, the next check finds that this node is a replica.
             self.failovers.note_failure();
             return Ok(None);
         }
@@ -167,7 +167,7 @@ impl Repair {
     }
 }
 
-/// Fails if a new node could not start as this one did.
+/// Fails if the node could not restart with its current settings.
 fn check_restart(node: &Node) -> Result<(), String> {
     own_files::check_place(node)?;
     check_socket(&node.config.load().network.unixsocket)?;

@@ -253,7 +253,7 @@ impl Checkpoint {
         }
     }
 
-    /// Lets the parts be freed that only this checkpoint needs. After a crash, an index that lacks one is built again.
+    /// Allows freeing the parts that only this checkpoint needs. After a crash, an index that lacks one of its parts is rebuilt.
     pub fn give_up(&mut self) {
         self.indexes = Arc::default();
     }

@@ -129,7 +129,7 @@ impl Jobs<'_> {
         self.indexes.checkpoint.lock().parts()
     }
 
-    /// Has each index built again that has a damaged part.
+    /// Schedules a rebuild of each index that has a damaged part.
     pub(super) fn check(self, parts: Vec<(Life, IndexPart)>) {
         for (life, part) in parts
             .into_iter()
@@ -143,7 +143,7 @@ impl Jobs<'_> {
         }
     }
 
-    /// The same for the stored inputs of a merge. Its result would hide their damage.
+    /// Checks the stored inputs of a merge for damage, which the merged result would hide.
     pub(super) fn check_inputs(self, life: Life, merged: &Merged) {
         if let Some(live) = self.indexes.state(self.keyspace).indexes.living(life) {
             let stored = merged.inputs().filter_map(|it| live.stored.get(&it));

@@ -163,7 +163,7 @@ impl Memory {
         store()
     }
 
-    /// Counts the garbage again, and decides how the work goes on. The parts in the pool are counted only if it `has_freed` some.
+    /// Counts the garbage again, and decides how indexing continues. The parts in the pool are counted again only if `has_freed` is set.
     pub(super) fn recount(&self, keyspace: &Keyspace, state: &State, has_freed: bool) -> Verdict {
         let limit = self.limit();
         let deleted = state.indexes.sizes.deleted;

@@ -284,7 +284,7 @@ impl Indexes {
             .count()
     }
 
-    /// Begins the time of a temporary index again, for a command that does not read the index.
+    /// Resets the idle time of a temporary index. Call it for a command that uses the index without reading it.
     pub(crate) fn note_use(&self, keyspace: &Keyspace, db: u8, name: &[u8]) {
         if let Some(live) = self.published(keyspace).load().indexes.find(db, name) {
             live.note_use();

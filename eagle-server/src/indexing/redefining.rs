@@ -160,7 +160,7 @@ impl State {
         self.indexes.put(live);
     }
 
-    /// Has the index with this life built again.
+    /// Schedules a rebuild of the index that `life` identifies.
     pub fn discard(&mut self, keyspace: &Keyspace, life: Life) {
         Arc::make_mut(&mut self.saved).retain(|_, saved| saved.life != life);
         if let Some(live) = self.indexes.living(life) {

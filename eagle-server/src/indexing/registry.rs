@@ -53,7 +53,7 @@ impl Registry {
         self.by_id.get(&id).map(|(live, _)| live)
     }
 
-    /// The index with this life, unless it was dropped or begun again.
+    /// The index that `life` identifies, unless it has been dropped or is being rebuilt.
     pub fn living(&self, life: Life) -> Option<&Arc<Live>> {
         self.get(life.id).filter(|live| live.life == life)
     }

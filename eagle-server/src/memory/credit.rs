@@ -1,10 +1,10 @@
-//! The comparison of the density policies with LRU. They rank keys by density only while that saves misses, and otherwise by age.
+//! Compares the density policies with LRU. These policies rank keys by density only while that causes fewer misses, and otherwise by age.
 //!
-//! The *credit* counts the misses that density has saved lately, less those that it has caused. A credit fades within a quarter of a
-//! turnover, so a new working set is ranked by age. A debt stays until it is paid.
+//! The *credit* is the number of misses that density has recently avoided, minus those that it has caused. A positive credit decays within
+//! a quarter of a turnover, so a new working set is ranked by age. A negative credit does not decay.
 //!
-//! LRU would hold the bytes that were used last, whether or not density has evicted them. The age of the oldest of these is the
-//! [horizon](Density::horizon). It is estimated from the ages of the sampled keys and of the victims.
+//! LRU would hold the most recently used bytes, whether or not density has evicted them. The age of the oldest of these bytes is the
+//! [horizon](Density::horizon). It is estimated from the ages of the sampled keys and of the evicted keys.
 
 #[cfg(test)]
 mod simulation;
@@ -16,27 +16,28 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 const TICKS: usize = Density::TURNOVER_TICKS as usize;
 
-/// The share of a credit that is left after a tick, and the same for the weight of a sample.
+/// The factor by which a credit decays in each tick, and the factor for the weight of a sample.
 const CREDIT_FADING: f64 = 0.875;
 const SAMPLE_FADING: f64 = 0.5;
 
-/// A key that returns beyond the horizon was missed by both policies. It shows that old keys are worth keeping, and is the only source
-/// of credit while keys are ranked by age.
+/// The credit for an evicted key that returns beyond the horizon. Both policies would have missed it, but it shows that old keys are worth
+/// keeping. This is the only source of credit while keys are ranked by age.
 const LATE_RETURN_CREDIT: f64 = 0.5;
 
-/// A victim within the horizon costs this at once, because its return would be known too late.
+/// The cost of evicting a key within the horizon. It is charged at once, because the key's return would be known too late.
 const EARLY_VICTIM_COST: f64 = 1.0 / 32.0;
 
-/// A credit counts only above this, and above two returns: now and then a new key matches the ghost of another.
+/// A credit counts only above this amount per key, and above two returns, because a new key sometimes matches the ghost of another key.
 const NOISE_PER_KEY: f64 = 1.0 / 4096.0;
 
-/// A small cache may be full before the keyspace thread has given it ghosts. Then eviction does, with at most so many bytes.
+/// A small cache may fill up before the keyspace thread has allocated its ghosts. Eviction then allocates them, up to this many bytes.
 const FIRST_GHOST_BYTES_MAX: u64 = 1 << 20;
 
-/// Keys in constant use go last, unless all but one in this many of a round's samples are such keys. Then only new keys would go.
+/// Keys in constant use are evicted last, unless at most one in this many samples of a round is another kind of key. In that case the rule
+/// would evict only new keys.
 const HOT_REST_SHARE: u32 = 4;
 
-/// The account of a node.
+/// A node's credit, and the statistics behind it.
 pub(crate) struct Credit {
     is_positive: AtomicBool,
     are_most_hot: AtomicBool,
@@ -46,7 +47,7 @@ pub(crate) struct Credit {
     books: Box<Mutex<Books>>,
 }
 
-/// In cache lines of their own: each eviction writes here.
+/// Statistics of evicted keys. They have their own cache lines, because each eviction writes them.
 #[repr(align(128))]
 struct Victims {
     /// Their bytes, by the tick of their last use.
@@ -116,7 +117,7 @@ impl Credit {
         }
     }
 
-    /// Begins a round of samples, and settles the ticks that have passed.
+    /// Begins a round of samples, and updates the credit for the ticks that have passed.
     pub(crate) fn begin_round<'a>(
         &'a self,
         density: &'a Density,
@@ -140,7 +141,7 @@ impl Credit {
         }
     }
 
-    /// Counts a victim, and lets its time pass.
+    /// Counts an evicted key, and advances the tick by the key's size.
     pub(crate) fn note_victim(&self, density: &Density, clock: u32, bytes: u64) {
         let age = density.age(clock);
         if age < Density::TURNOVER_TICKS {
@@ -183,7 +184,7 @@ impl Credit {
         &self.victims.bytes[usize::from(tick).wrapping_sub(age) % TICKS]
     }
 
-    /// The least age up to which the present keys and the victims together would fill the cache.
+    /// The lowest age such that the current and the evicted keys up to that age would together fill the cache.
     fn horizon(&self, books: &Books) -> u32 {
         const FULL: f64 = 0.999;
         let sampled_bytes = books.sampled_bytes.iter().sum::<f64>().max(1.0);

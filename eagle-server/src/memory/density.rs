@@ -1,25 +1,28 @@
-//! The upkeep of the [density policies](eagle_core::store::Density): their tick, and the memory of their ghosts and of clients.
+//! Maintenance for the [density policies](eagle_core::store::Density): advances their tick, sizes their ghosts, and accounts for client
+//! buffers.
 
 use eagle_core::pmem::try_undamaged;
 use eagle_core::store::{Access, Among, DATABASES_MAX, Density, Keyspace};
 
-/// These policies sample so many times more keys: the large ones, which they look for, are few.
+/// The density policies sample this many times more keys than the others, because the large keys that they look for are rare.
 pub(crate) const SAMPLES_FACTOR: usize = 2;
 
 /// Keys from which the present tick is estimated.
 const TICK_SAMPLES: u64 = 64;
 
-/// So many ticks pass when the policy is turned on. Then the clocks of another policy look neither new nor in constant use.
+/// The tick advances by this much when the policy is turned on. So keys with access data from another policy look neither new nor in
+/// constant use.
 const SWITCH_TICKS: u16 = 2;
 
-/// The ghosts take so many bytes for each key, but about one part in this many of `maxmemory` at most.
+/// The ghosts take this many bytes for each key, but at most about the following share (1/N) of `maxmemory`.
 const GHOST_BYTES_PER_KEY: u64 = 4;
 const GHOST_SHARE: u64 = 64;
 
-/// Without `maxmemory`, a turnover is a growth by the size of the data, or by this.
+/// Without `maxmemory`, a turnover passes when the data double, or grow by this many bytes if that is more.
 const TURNOVER_BYTES_MIN: u64 = 16 << 20;
 
-/// Growth is measured only now and then. More ticks at once would make the keys old that were written just before.
+/// The most ticks that one measurement of growth may add. Growth is measured only periodically, so more ticks at once would make keys look
+/// old that were just written.
 const GROWTH_TICKS_MAX: u64 = 4;
 
 /// The memory for the ghosts of a full cache.
@@ -27,9 +30,10 @@ pub(super) fn ghost_bytes(keys: u64, maxmemory: u64) -> u64 {
     (GHOST_BYTES_PER_KEY * keys).min(maxmemory / GHOST_SHARE)
 }
 
-/// The bytes of client buffers for which no key is evicted. Slow readers of large replies would otherwise empty a small cache.
+/// The bytes of client buffers that cause no eviction. Without this allowance, slow readers of large replies would empty a small cache.
 ///
-/// The first sixteenth of `maxmemory` counts, and so does all beyond the room that the container of `preset cache` has to spare.
+/// Two parts of the buffers still cause eviction: the first sixteenth of `maxmemory`, and everything beyond the spare memory of the
+/// container under `preset cache`.
 pub(crate) fn uncounted_client_bytes(
     keyspace: &Keyspace,
     client_bytes: u64,
@@ -50,7 +54,7 @@ pub(crate) fn key_count(keyspace: &Keyspace) -> u64 {
     (0..DATABASES_MAX as u8).map(|db| keyspace.len(db)).sum()
 }
 
-/// Turns the policy on or off. The ticks go on from the newest keys, also if those have the clocks of another policy.
+/// Turns the policy on or off. The tick continues from that of the newest keys, even if their access data are from another policy.
 pub(crate) fn switch(keyspace: &Keyspace, is_on: bool) {
     let density = keyspace.density();
     if is_on
@@ -73,7 +77,7 @@ fn newest_tick(keyspace: &Keyspace) -> Option<u16> {
             ticks.push((entry.clock() >> 8) as u16)
         });
     }
-    // Ticks wrap. The newest is the one that makes the keys youngest.
+    // Ticks wrap around. So take as the newest tick the one that gives the keys the lowest total age.
     let ages = |now: &u16| -> u64 {
         ticks
             .iter()
@@ -83,7 +87,7 @@ fn newest_tick(keyspace: &Keyspace) -> Option<u16> {
     ticks.iter().copied().min_by_key(ages)
 }
 
-/// Lets ticks pass while the data grow, as evictions do in a full cache.
+/// Advances the tick while the data grow, as evictions do in a full cache.
 #[derive(Default)]
 pub(crate) struct Upkeep {
     /// Only growth beyond this counts: the data of a full cache shrink and grow again as strings are compressed.

@@ -18,10 +18,10 @@ const ROUND_SAMPLES_MAX: usize = 80;
 /// A round evicts at most one key in this many. Among few keys, those that are written meanwhile would be better victims.
 const ROUND_SHARE: u64 = 256;
 
-/// Under a density policy, a key is *fresh* for so many ticks after its last use: a sixteenth of a turnover at least.
+/// Under a density policy, a key is *fresh* for this many ticks after its last use. That is at least a sixteenth of a turnover.
 const FRESH_TICKS: u32 = 5;
 
-/// The search for a key that is not fresh ends after so many samples for each key, or after so many in all.
+/// The search for a key that is not fresh ends after this many samples for each key, or at the total limit below.
 const SEARCH_SAMPLES_PER_KEY: u64 = 8;
 const SEARCH_SAMPLES_MAX: u64 = 16 << 10;
 

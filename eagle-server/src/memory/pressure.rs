@@ -21,9 +21,9 @@ pub struct Pressure {
     idle_at: Mutex<Option<Instant>>,
     /// When the threads were last asked to release the pages that they keep for their next writes.
     recalled_at: Mutex<Option<Instant>>,
-    /// While eviction is behind: the least bytes of data since it fell behind. Otherwise 0.
+    /// While eviction is behind, the smallest size of the data since it fell behind. Otherwise 0.
     least_behind: AtomicU64,
-    /// The saved access clocks are not restored yet, so eviction waits.
+    /// The saved access times are not restored yet, so eviction waits.
     pub(crate) awaits_clocks: AtomicBool,
     /// Set to wake the keyspace thread before its period ends.
     is_called: Mutex<bool>,
@@ -70,7 +70,7 @@ impl Pressure {
         self.asked[0].fetch_max(bytes, Relaxed);
     }
 
-    /// Forgets the requests for free bytes, so that room which has been used is not made again. Waiting writes repeat theirs.
+    /// Clears the requests for free bytes, so that eviction does not serve a request twice. Writes that still wait repeat their requests.
     pub(crate) fn withdraw(&self) {
         self.asked.iter().for_each(|bytes| bytes.store(0, Relaxed));
     }
@@ -110,7 +110,7 @@ impl Pressure {
         self.least_behind.store(0, Relaxed);
     }
 
-    /// The least bytes of data since eviction fell behind; `None` if it is not behind.
+    /// The smallest size of the data since eviction fell behind; `None` if it is not behind.
     pub(crate) fn least_behind(&self) -> Option<u64> {
         Some(self.least_behind.load(Relaxed)).filter(|bytes| *bytes != 0)
     }

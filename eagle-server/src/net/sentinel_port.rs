@@ -1,4 +1,4 @@
-//! `cluster-sentinel-port`: its sockets, on a thread of its own. So the sentinel answers while the workers are busy, and its clients
+//! Serves the sockets of `cluster-sentinel-port` on a separate thread. So the sentinel answers while the workers are busy, and its clients
 //! cannot delay the cluster bus.
 
 use super::accept::listener::set_options;
@@ -25,13 +25,13 @@ use tokio::sync::broadcast;
 use tokio::task::{LocalSet, spawn_local};
 use tokio_util::sync::CancellationToken;
 
-/// The bounds of a request. Its words are names and passwords.
+/// The limits of a request. They are small, because its arguments are only names and passwords.
 const WORDS_MAX: usize = 128;
 const WORD_BYTES_MAX: usize = 1024;
 
 const READ_BYTES: usize = 4096;
 
-/// A subscriber that falls behind by more events is closed, and so asks for the primary again.
+/// A subscriber that falls behind by more than this many events is disconnected, and so asks for the primary again.
 const EVENTS_MAX: usize = 256;
 
 /// The bound port. It answers nobody yet.
@@ -129,7 +129,8 @@ impl Drop for Serving {
 async fn accept_all(listener: TcpListener, port: Rc<Port>) {
     loop {
         let Ok((socket, _)) = listener.accept().await else {
-            // The connection stays in the backlog, so do not spin on it. Health reports a lack of descriptors.
+            // Pause, because the connection stays in the listen backlog and accepting would fail again at once. Health reports a lack of
+            // descriptors.
             tokio::time::sleep(Duration::from_millis(10)).await;
             continue;
         };

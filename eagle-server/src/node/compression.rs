@@ -6,20 +6,22 @@ use eagle_core::store::{AtOnce, Compressor};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// A replica compresses as it writes if its data exceed `maxmemory` by one part in this many. Below that, its data differ from its
-/// primary's only because each thread walks at its own times.
+/// A replica compresses strings as it writes them if its data exceed `maxmemory` by 1/N, where N is this number. A smaller excess only
+/// means that the compressor threads of primary and replica run at different times.
 const REPLICATED_EXCESS_SHARE: u64 = 8;
 
-/// RESTORE and imports bring keys faster than any walk. They compress once the data take one part in this many of their room.
+/// RESTORE and slot imports can add keys faster than the compressor walks. So they compress strings themselves once the data take 1/N of
+/// the available room, where N is this number.
 const RESTORED_SHARE: u64 = 8;
 
-/// Until there is a dictionary, a RESTORE waits for the training after each so many bytes.
+/// Until there is a dictionary, RESTORE waits for a training each time that this many bytes have arrived.
 const TRAINING_STEP_BYTES: u64 = 256 << 10;
 
-/// The state of a node.
+/// A node's state for compressing strings as they are written.
 #[derive(Default)]
 pub(crate) struct InlineCompression {
-    /// The bytes of data above which writers compress the strings from a primary, and those of RESTORE and imports. 0 means never.
+    /// The data sizes above which strings are compressed as they are written: one for strings from a primary, and one for RESTORE and
+    /// imports. 0 means never.
     replicated_above: AtomicU64,
     restored_above: AtomicU64,
     restored_bytes: AtomicU64,
@@ -34,7 +36,7 @@ impl Node {
         self.has_more_data_than(&self.services().compression.replicated_above)
     }
 
-    /// The same for those of RESTORE and of an import.
+    /// Whether the strings of RESTORE and of a slot import are compressed as they are written.
     pub(crate) fn compresses_restored(&self) -> bool {
         self.has_more_data_than(&self.services().compression.restored_above)
     }
@@ -63,17 +65,18 @@ impl Node {
 
     /// Applies `string-compression`. Call it when a load has begun or ended, and periodically.
     ///
-    /// A load may bring more plain strings than fit, and no walk runs meanwhile. A paged pool is rarely walked.
+    /// Writers compress by themselves in two cases. A load may bring more uncompressed strings than fit, and no walk runs during it. And a
+    /// paged pool is rarely walked.
     pub(crate) fn follow_compression(&self) -> StringCompression {
         self.apply_compression(|| self.config.added().load().memory.string_compression)
     }
 
-    /// The same with a value that may not be in the configuration yet.
+    /// Applies a value of `string-compression` that may not be in the configuration yet.
     pub(crate) fn apply_compression(
         &self,
         mode: impl FnOnce() -> StringCompression,
     ) -> StringCompression {
-        /// Keeps a thread from storing a choice that is older than another's.
+        /// This lock keeps a thread from overwriting a newer choice with an older one.
         static CHOICE: Mutex<()> = Mutex::new(());
         let (_choice, mode) = (CHOICE.lock(), mode());
         self.keyspace.compress_at_once(match mode {

@@ -1,4 +1,4 @@
-//! Slots in a state that is normal for a moment, and a fault if it lasts.
+//! Tracks slots in a state that is normal for a moment, but a fault if it lasts.
 
 use eagle_base::config::Config;
 use eagle_cluster::SlotSet;
@@ -12,7 +12,7 @@ const LASTING_MIN: Duration = Duration::from_secs(10);
 pub(crate) struct LastingSlots(BTreeMap<u16, Instant>);
 
 impl LastingSlots {
-    /// These slots are in the state now, and no others.
+    /// Records that exactly these slots are in the state now.
     pub fn observe(&mut self, slots: &SlotSet) {
         self.0.retain(|slot, _| slots.contains(*slot));
         for slot in slots.iter() {
@@ -20,7 +20,7 @@ impl LastingSlots {
         }
     }
 
-    /// The slots that have been in the state for a node timeout, in which each node hears from each other.
+    /// The slots that have been in the state for a whole node timeout. In that time, every node hears from every other.
     pub fn lasting(&self, config: &Config) -> SlotSet {
         let timeout = Duration::from_millis(config.cluster.cluster_node_timeout);
         let (now, least) = (Instant::now(), timeout.max(LASTING_MIN));

@@ -13,7 +13,7 @@ pub(crate) struct LaterCounts {
     pub slow_commands: AtomicU64,
     pub slow_us: AtomicU64,
     pub slow_us_max: AtomicU64,
-    /// The peak of the used memory, and since when it has that value: Unix seconds.
+    /// The peak of used memory, and the time in Unix seconds at which it was reached.
     peak: Mutex<(u64, u64)>,
 }
 

@@ -231,7 +231,8 @@ impl Node {
         }
     }
 
-    /// The used bytes of the pool and of the access clocks, without the log ring, the arrays of further databases, and the garbage of search indexes.
+    /// The used bytes of the pool and of the access times. Not included are the replication backlog, the root arrays of all databases but
+    /// one, and the garbage of search indexes.
     #[inline]
     pub(crate) fn data_bytes(&self) -> u64 {
         let used = self.keyspace.counted_bytes() + self.keyspace.clock_bytes();

@@ -48,7 +48,7 @@ impl Node {
         std::thread::park_timeout(self.pause_for(period, is_needed));
     }
 
-    /// A lower level than before wakes all background threads.
+    /// Sets the level. A change to a busier level wakes all background threads.
     pub(crate) fn set_level(&self, level: Level) {
         let quiet = &self.services().quiet;
         if quiet.level.swap(level as u8, Relaxed) > level as u8 {

@@ -1,4 +1,4 @@
-//! The state of the replacement of a pool, before and after the restart of the node that it takes.
+//! The state of a pool's replacement. A replacement restarts the node, and this state covers the time before and after that restart.
 
 use super::Node;
 use eagle_persist::load::Marks;
@@ -15,7 +15,7 @@ pub(crate) enum Origin {
     /// The server's own files, which must have this digest.
     Files(u64),
     Primary,
-    /// FLUSHALL has left only the function libraries, with this catalogue.
+    /// FLUSHALL has removed all keys. Only the function libraries remain, which are in this catalogue.
     Flushed(Vec<u8>),
 }
 
@@ -49,13 +49,13 @@ pub(crate) struct Repair {
     is_replacing: AtomicBool,
     /// The pool has replaced a damaged one.
     pub is_done: AtomicBool,
-    /// The repairs in a row that earlier nodes of this process have failed in.
+    /// The number of consecutive repairs that have failed in this process.
     pub failures: AtomicU32,
     /// The path of the snapshot file when the node started.
     pub first_snapshot: OnceLock<PathBuf>,
-    /// The pool's path, if shortened append-only files have replaced a pool there that was not deleted before the start.
+    /// The pool's path, if shortened append-only files have replaced a pool there, and that old pool still existed at startup.
     pub beside_ahead: OnceLock<PathBuf>,
-    /// That pool, as last measured.
+    /// The path of that old pool, as of the last check.
     pub ahead: Mutex<Option<PathBuf>>,
     /// Why the damaged pool is not replaced now.
     pub obstacle: Mutex<Option<String>>,
@@ -64,7 +64,7 @@ pub(crate) struct Repair {
     pub probe: Mutex<Probe>,
     /// When FLUSHALL ran on the damaged pool.
     pub flushed_at: Mutex<Option<Instant>>,
-    /// Set when the node ends so that the next one replaces the pool.
+    /// Set when the node stops for a repair: the source from which the restarted node fills its new pool.
     pub next: Mutex<Option<Origin>>,
 }
 

@@ -1,4 +1,4 @@
-//! Whether the node has a log ring, its size, and the room for it in a full pool.
+//! Decides whether the node has a replication backlog (the log ring) and how large it is, and makes room for it in a full pool.
 
 use super::{Node, unix_ms};
 use eagle_base::config::topic::PoolLog;
@@ -6,7 +6,7 @@ use eagle_base::config::{Config, EvictionPolicy};
 use eagle_core::pmem::ring::KEPT_BYTES_MAX;
 
 impl Node {
-    /// Turns the log ring on or off, as the configuration and its readers need it. Call it without any slot locked.
+    /// Turns the replication backlog on or off, as the configuration and the backlog's readers need it. Call it without any slot locked.
     pub fn follow_ring(&self) {
         let (lacked_room, mut kept_bytes) = (self.history.lacks_room(), None);
         let wanted = || {
@@ -15,8 +15,9 @@ impl Node {
             kept_bytes = self.needs_ring(&config).then_some(self.ring_bytes(&config));
             kept_bytes
         };
-        // Room is made for the ring as for a write, but a cache is not emptied for it. The new ring needs room beside the old one,
-        // which is too much for a small gain. A volatile policy may be unable to free enough, and would evict for ever.
+        // Keys are evicted for the backlog as for a write, with limits. A cache is not emptied for it. A small increase is not worth the
+        // eviction, because the new backlog needs room beside the old one. And a volatile policy may be unable to free enough, and would
+        // evict for ever.
         let keyspace = &self.keyspace;
         let may_ask = |bytes: &u64| {
             (2 * keyspace.ring_state().kept_bytes..=keyspace.headroom().ceiling / 2).contains(bytes)
@@ -45,11 +46,11 @@ impl Node {
         match config.pool.pool_log {
             // A replica's offset is stored in the stream.
             _ if self.following.is_replica() => true,
-            // The append-only files are written from the ring.
+            // The append-only files are written from the backlog.
             _ if is_logged => true,
-            // So is an archive.
+            // An archive is written from the backlog too.
             _ if self.config.added().load().archive.archive_mode => true,
-            // And so are the changes of slots that move to another node.
+            // Slots that move to another node get their changes from the backlog.
             _ if self
                 .cluster
                 .as_ref()
@@ -70,7 +71,7 @@ impl Node {
         }
     }
 
-    /// The size that the log ring can have of the configured one. Logs once if that is less.
+    /// The configured size of the backlog, reduced to the largest possible size. A reduction is logged once.
     fn ring_bytes(&self, config: &Config) -> u64 {
         let (wanted, replication) = (config.kept_log_bytes(), &self.services().replication);
         if wanted > KEPT_BYTES_MAX && replication.note_oversized_backlog(wanted) {

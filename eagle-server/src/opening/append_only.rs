@@ -98,7 +98,7 @@ impl Files {
                 match lost_end::find(keyspace, place, manifest).map_err(unreadable)? {
                     None => return Ok(Some(Reason::Replaced)),
                     Some(LostEnd::Shortened) => return Ok(Some(Reason::Ahead)),
-                    // They stay until a new base is complete: after a power cut they would be the only copy.
+                    // Keep a copy of the files until a new base is complete: after a power cut, they would be the only copy of the data.
                     Some(LostEnd::Torn) => report_aside(
                         place.copy_aside(manifest),
                         "The append-only files are damaged: they break off amid a request. The pool has all their data",

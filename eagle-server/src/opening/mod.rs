@@ -58,11 +58,11 @@ pub struct Opened {
     pub source: Option<Source>,
     /// Set if the pool lies in shared memory.
     pub shm: Option<Arc<ShmPool>>,
-    /// Set if this is a new pool for which an old one waits.
+    /// Set if this is a new pool that replaces an old one.
     pub replacement: Option<Replacement>,
     /// The snapshot file had all writes of this pool when it was closed.
     pub is_saved: bool,
-    /// The pool's path, if a pool that was [ahead](Reason::Ahead) of its files waits or lies beside it.
+    /// The pool's path, if an old pool that was [ahead](Reason::Ahead) of its files is beside it, under a pending or a final name.
     pub beside_ahead: Option<PathBuf>,
 }
 
@@ -79,7 +79,7 @@ pub struct Snapshot {
     replaces_pool: bool,
 }
 
-/// Opens the pool and decides what to load. `repair`: the pool is damaged, and a new one is to be filled from there.
+/// Opens the pool and decides what to load. If `repair` is given, the pool is damaged, and a new one is filled from that source.
 pub fn open(settings: &Settings, repair: Option<Origin>) -> Result<Opened, String> {
     own_pool::take_over(&settings.config)?;
     // Renames must move the file, and not a symbolic link to it.
@@ -198,7 +198,7 @@ fn choose(
     })?;
     let is_new = report.created || report.quarantined.is_some();
     let mut source = None;
-    // Then the files are older than the damaged pool.
+    // Do not load the files if the data come from elsewhere: the files are then older than the damaged pool.
     let loads = !matches!(repair, Some(Origin::Primary | Origin::Flushed(_)));
     let mut files = match loads {
         true => append_only::look(settings)?,
@@ -220,7 +220,8 @@ fn choose(
     };
     let is_own = found.as_ref().map(|(print, marks)| is_own(print, marks));
     let marks = found.as_ref().map(|(_, marks)| marks);
-    // A new pool cannot recognise the server's own snapshot, so then only that of another program counts as foreign.
+    // A new pool cannot recognise the server's own snapshot. So with a new pool, a snapshot counts as foreign only if another program wrote
+    // it.
     let is_foreign = is_own == Some(false)
         && (!is_new || home.is_some() && marks.is_some_and(|marks| marks.pool.is_none()));
     if let Some(blank) = files.as_ref().filter(|_| is_foreign && keyspace.is_empty())
@@ -282,7 +283,7 @@ fn choose(
             }));
         }
     }
-    // A replacement follows the file once it is complete.
+    // A replacement pool records its snapshot file later, once it is complete.
     if is_followed && old.is_none() {
         lineage::follow(&keyspace, &path, marks)
             .map_err(|error| format!("Can't write the pool: {error}"))?;

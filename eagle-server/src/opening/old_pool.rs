@@ -1,4 +1,4 @@
-//! What a start, or a node that has ended, does about a pool whose replacement was not completed.
+//! Cleans up after a pool replacement that was not completed, at startup or after a node has stopped.
 
 use eagle_persist::old_pool::OldPool;
 use std::path::Path;

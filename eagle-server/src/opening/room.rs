@@ -1,4 +1,4 @@
-//! Room for a start, on a disk that also has an [unclean pool](crate::command::unclean_pool).
+//! Frees disk space for a start, on a disk that also has an [unclean pool](crate::command::unclean_pool).
 
 use super::{Opened, Source, append_only, place, shm};
 use crate::command::unclean_pool::{self, SPARE_BYTES};
@@ -45,7 +45,8 @@ fn writes_files(settings: &Config) -> bool {
     settings.persistence.appendonly || !settings.persistence.save.is_empty()
 }
 
-/// Whether the data are a cache, or the append-only files or else the snapshot match their checksums. It reads them.
+/// Whether the unclean pool is dispensable: the server is a cache, or its files match their checksums. It reads the append-only files, or
+/// else the snapshot.
 fn has_other_copy(settings: &Config, is_append_only: bool) -> bool {
     if unclean_pool::is_cache(settings) {
         return true;
@@ -59,7 +60,7 @@ fn has_other_copy(settings: &Config, is_append_only: bool) -> bool {
     writes_files(settings) && matches!(check(), Ok(Trailer::Matches))
 }
 
-/// Adds the files that were set aside to the error that ends the server, if its disk is full.
+/// If the disk is full, adds the names of the leftover files to the fatal `error`.
 pub(crate) fn name_leftovers(settings: &Config, error: String) -> String {
     let home = place::pool_file(settings).map(shm::behind_links);
     let is_full = place::free_bytes(settings).is_some_and(|free| free < SPARE_BYTES);

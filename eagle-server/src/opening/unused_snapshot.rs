@@ -1,4 +1,5 @@
-//! A snapshot file that an operator has put beside append-only files with data. It is not loaded, and the next snapshot would replace it.
+//! Preserves a snapshot file that an operator has put beside append-only files with data. Such a file is not loaded, and the next snapshot
+//! would overwrite it.
 
 use crate::command::leftovers;
 use eagle_base::config::Config;

@@ -1,6 +1,7 @@
-//! The part of a node's [position](eagle_base::position) that must outlast its data: the earlier terms, and the servers that it belongs with.
+//! The part of a node's [position](eagle_base::position) that must survive the loss of its data: the earlier terms, and the servers that
+//! the node is related to.
 //!
-//! A node stores it in `<dbfilename>.ancestry`, and a primary tells it to its replicas. Both texts are those of release 0.4.0.
+//! A node stores it in `<dbfilename>.ancestry`, and a primary sends it to its replicas. Both formats are those of release 0.4.0.
 
 use eagle_base::position::{Cause, Position};
 use std::fmt;
@@ -11,19 +12,20 @@ pub(crate) const CAPABILITY: &[u8] = b"eagledb-ancestry";
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Ancestry {
-    /// A random number that replicas take over from their primary. It relates two copies after one has lost all its terms.
+    /// A random number that replicas inherit from their primary. It shows that two copies are related, even after one has lost all its
+    /// terms.
     pub family: u128,
     /// A hash of the last primary's node ID, or outside a cluster of its address.
     pub primary: u128,
     /// The position when its last term began, or the primary's when the link came up.
     pub position: Position,
-    /// Only the file has the other fields. This one is the ID of the pool that it describes.
+    /// The ID of the pool that the file describes. This field and the following ones are only in the file, and are not sent to replicas.
     pub pool: u128,
     /// A hash of the ID of the last primary's shard, or 0.
     pub shard: u128,
     /// The pool was filled from files or began empty, and has not been linked to another node since.
     pub is_reloaded: bool,
-    /// The data had to be kept, and that has failed. Until it succeeds, no other data may replace them.
+    /// Saving a kept copy of the data was necessary, and has failed. Until it succeeds, no other data may replace them.
     pub must_keep: bool,
 }
 
@@ -42,7 +44,7 @@ impl Ancestry {
         })
     }
 
-    /// Later releases may add words.
+    /// Parses a primary's reply. Later releases may append fields.
     pub fn parse_reply(reply: &[u8]) -> Option<Ancestry> {
         let text = str::from_utf8(reply.strip_prefix(b"+OK ")?).ok()?;
         let mut words = text.split(' ');
@@ -59,7 +61,8 @@ impl Ancestry {
         format!("OK {family:x} {:x} {position} {primary:x}", self.origin())
     }
 
-    /// A replica of 0.4.0 compares its position with its primary's only when this number has changed. Only a failover leaves it as it is.
+    /// A number for replicas of 0.4.0, which compare their position with the primary's only when it has changed. Only a failover leaves it
+    /// unchanged.
     fn origin(&self) -> u128 {
         let mut ids = self.position.terms.iter().map(|(id, _)| id.as_str());
         let is_failover = |id| matches!(Cause::of(id), Some(Cause::Failover | Cause::Lossless));

@@ -26,7 +26,8 @@
 //! that is in use elsewhere. Under the old ID it would then write different bytes than replicas already have. With a
 //! new ID, a replica continues only if this pool has all of the replica's stream. So one ID never names two streams.
 //!
-//! Each ID is a term of the node's [`Position`]. The label has the last three, and the [ancestry](super::ancestry) the earlier ones.
+//! Each replication ID is a term of the node's [`Position`]. The backlog's label stores the last three IDs, and the
+//! [ancestry](super::ancestry) stores the earlier ones.
 
 use eagle_base::clock::unix_ms;
 use eagle_base::position::{Cause, Position, end_of_writes};
@@ -149,7 +150,8 @@ impl Identity {
 #[derive(Debug)]
 pub struct History {
     identity: Mutex<Identity>,
-    /// A position on this stream, with the earlier terms. On a replica it may be the primary's, and lie ahead. Locked after `identity`.
+    /// A position on this stream, including the earlier terms. On a replica it may be the primary's position, and so be ahead. Lock it
+    /// after `identity`.
     known: Mutex<Position>,
     /// Held while the ring is created or removed.
     keeping: Mutex<()>,
@@ -205,7 +207,7 @@ impl History {
     fn position_in(&self, keyspace: &Keyspace, identity: &Identity) -> Position {
         let (mut position, head) = (self.known.lock().clone(), keyspace.ring_head());
         let written = try_undamaged(|| end_of_writes(keyspace, head)).unwrap_or(head);
-        // The ring does not show the PINGs before its beginning, but the known position does.
+        // The backlog cannot show whether the requests before its start were only PINGs, but the known position can.
         position.written = match written <= position.end() {
             true => written.min(position.written),
             false => written,
@@ -231,7 +233,7 @@ impl History {
         position
     }
 
-    /// Takes the earlier terms from `history`, if it has one of this stream.
+    /// Adopts the earlier terms from `history`, if `history` shares a term with this stream.
     pub(crate) fn learn(&self, history: &Position) {
         let mut known = self.known.lock();
         *known = std::mem::take(&mut *known).with_history(history);
@@ -312,7 +314,7 @@ impl History {
         self.begin_term(keyspace, guard, Cause::Failover);
     }
 
-    /// The same, for this cause.
+    /// Begins a new term with this `cause`, under the caller's epoch pin.
     pub(crate) fn begin_term(&self, keyspace: &Keyspace, guard: &Guard, cause: Cause) {
         let mut identity = self.identity.lock();
         self.is_untold.store(false, Relaxed);
@@ -332,7 +334,7 @@ impl History {
         self.start_term(keyspace, Cause::Restart);
     }
 
-    /// The same, for this cause.
+    /// Begins a new term with this `cause`.
     pub(crate) fn start_term(&self, keyspace: &Keyspace, cause: Cause) {
         let guard = keyspace.pin();
         if keyspace.ring_is_on() {
@@ -378,7 +380,7 @@ impl History {
         self.resume_for(keyspace, from, cause, kept_bytes)
     }
 
-    /// The same. `cause` is that of the new term, unless the node follows a primary.
+    /// Resumes the stream. `cause` is the cause of the new term, which begins unless the node follows a primary.
     pub(crate) fn resume_for(
         &self,
         keyspace: &Keyspace,
@@ -415,7 +417,7 @@ impl History {
         let (guard, was_on) = (keyspace.pin(), keyspace.ring_is_on());
         keyspace.resize_ring(&guard, None)?;
         keyspace.set_ring_head(&guard, offset)?;
-        // Without room, the next call of `keep` makes a smaller ring.
+        // If there is no room, the next call of `keep` makes a smaller backlog.
         let _ = keyspace.resize_ring(&guard, was_on.then_some(kept_bytes));
         Ok(())
     }
@@ -435,7 +437,8 @@ impl History {
         self.keep_or_wait(keyspace, wanted, |_| false);
     }
 
-    /// The same. While `is_room_coming` for a ring of the wanted size, a smaller ring does not grow: it would use up that room.
+    /// Like `keep`. While `is_room_coming` says that room is being made for the wanted size, a smaller backlog does not grow, because it
+    /// would use up that room.
     pub(crate) fn keep_or_wait(
         &self,
         keyspace: &Keyspace,

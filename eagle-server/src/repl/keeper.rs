@@ -37,7 +37,7 @@ impl Replicas {
         *keeper = started.ok().map(|started| started.thread().clone());
     }
 
-    /// Stands in for the thread while it cannot be started. Call it periodically.
+    /// Does the work of the thread while the thread cannot be started. Call it periodically.
     pub(crate) fn keep_up_again(self: &Arc<Self>) {
         if self.follow() && self.keeper.lock().is_none() {
             self.relieve();

@@ -1,4 +1,4 @@
-//! A replica's report of its settings: `REPLCONF ACK offset SETUP name=number,...`. Other servers ignore the last two words.
+//! A replica's report of its settings: `REPLCONF ACK offset SETUP name=number,...`. Other servers ignore the last two arguments.
 
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

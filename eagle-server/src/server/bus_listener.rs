@@ -29,8 +29,8 @@ impl ClientsOf {
         }
     }
 
-    /// Adds one PING to the stream in each pause, so that no stale or empty replica has the final offset. Returns false while there is
-    /// no stream: writes have not moved the offset then.
+    /// Adds one PING to the stream in each pause, so that no stale or empty replica can already be at the final offset. Returns false while
+    /// there is no stream, because writes have then not advanced the offset.
     fn mark_pause(&self, node: &Node) -> bool {
         let is_primary = !node.following.is_replica() && !node.is_demoted();
         if is_primary
@@ -56,7 +56,7 @@ impl cluster::Listener for ClientsOf {
             return Default::default();
         };
         let link = node.following.link();
-        // The command FAILOVER has the same pause, and the bus has no part in that.
+        // The command FAILOVER uses the same kind of pause, but does not involve the bus, so exclude it.
         let is_paused = node.pause.is_asked_by(PausedBy::Failover, unix_ms())
             && node.failover.phase() == HandoverPhase::None;
         let mut turn = node.services().turns.failover.lock();
@@ -80,7 +80,7 @@ impl cluster::Listener for ClientsOf {
         // A copy that lacks a write of the primary must not replace the primary.
         let lacks_write = crate::repl::History::is_incomplete(&node.keyspace);
         let link = link.filter(|_| !lacks_write);
-        // A damaged replica is better than none, but any other goes first.
+        // A damaged replica is better than none, but any other replica is preferred.
         let is_flawed = lacks_write || node.is_damaged() && node.following.is_replica();
         let has_copy = !is_incomplete && !node.following.awaits_other_data();
         cluster::ReplicationView {

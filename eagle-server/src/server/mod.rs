@@ -156,7 +156,7 @@ struct Inheritance {
     config_file: Option<PathBuf>,
     acl: Arc<Acl>,
     signals: Option<Signals>,
-    /// The pool is damaged, and a new one is to be filled from here.
+    /// Set if the pool is damaged: the source from which to fill a new pool.
     repair: Option<Origin>,
     /// The repairs in a row that have failed.
     failures: u32,
@@ -343,7 +343,7 @@ fn run_node(
     let mut outcome = outcome.map(drop);
     let place = command::own_files::check_place(&node);
     if restarts && let Err(cause) = &place {
-        // The change has come after the decision to restart.
+        // The change happened after the decision to restart, so cancel the restart.
         (restarts, outcome) = (false, Err(format!("Can't restart: {cause}")));
     }
     let ended = take_down(node, running, restarts || unfinished.is_some());
@@ -378,8 +378,8 @@ fn run_node(
     }))
 }
 
-/// The repair for which `node` has ended. `digest` is that of its files, if they have all writes. A last write or a change of role may have
-/// come since the decision; then the next node opens the same pool.
+/// The source of the repair for which `node` has stopped. `digest` is the digest of its files, if they have all writes. Returns `None` if a
+/// last write or a change of role has made the decision invalid. The restarted node then opens the same pool.
 fn next_repair(node: &Node, digest: Option<u64>) -> Option<Origin> {
     match node.repair().next.lock().take()? {
         Origin::Files(_) => digest.map(Origin::Files),
@@ -396,8 +396,8 @@ fn note_failure(failures: u32, cause: &str) -> u32 {
 /// The settings, their file and the users.
 type Kept = (Live, Option<PathBuf>, Arc<Acl>);
 
-/// Completes the shutdown: closes the pool cleanly once nothing uses it. The inner result is that of closing. `stays`: a pool in shared
-/// memory is not written to its file.
+/// Completes the shutdown: closes the pool cleanly once nothing uses it. The inner result is the result of closing. With `stays`, a pool in
+/// shared memory is not written to its file.
 fn take_down(
     node: Arc<Node>,
     running: Option<cluster::start::Running>,

@@ -1,4 +1,4 @@
-//! The wait of a request for locks, over all of its attempts: its length, and the request's place in the queue.
+//! Tracks a request's wait for locks across all its attempts: the total time, and the request's place in the lock queue.
 
 use eagle_core::store::{Access, Turn};
 use std::time::Instant;
@@ -10,12 +10,13 @@ pub struct LockWait {
     put_off_at: Option<Instant>,
     /// The time waited until then, in nanoseconds.
     before_ns: u64,
-    /// Claims last for the rest of a pipeline. Otherwise each of its requests would wait for a round of slow commands.
+    /// The place in the lock queue. Its claims last for the rest of a pipeline. Otherwise each request of the pipeline would wait for a
+    /// round of slow commands.
     turn: Turn,
-    /// The slots that the requests of this turn have missed.
+    /// The slots that requests have failed to lock during this turn.
     missed: Vec<u16>,
     needs_all: bool,
-    /// The present attempt has missed its slots.
+    /// The current attempt has failed to lock its slots.
     has_missed: bool,
 }
 
@@ -39,7 +40,7 @@ impl LockWait {
         &self.turn
     }
 
-    /// Like [`LockWait::put_off`], for a request that keeps its turn. Returns that, and the slots to claim.
+    /// Like [`LockWait::put_off`], for a request that keeps its place in the queue. Returns that place, and the slots to claim.
     pub(crate) fn miss(&mut self, access: Access<'_>) -> (&mut Turn, Access<'_>) {
         self.put_off();
         self.has_missed = true;
@@ -58,7 +59,8 @@ impl LockWait {
         (self.missed, self.needs_all) = (Vec::new(), false);
     }
 
-    /// Call it before each wait. A client that waits for anything but slots, such as the end of a pause, must not hold up others.
+    /// Call it before each wait. A client that waits for anything other than slots, such as the end of a pause, leaves the lock queue, so
+    /// that it does not hold up others.
     #[inline]
     pub(crate) fn end_attempt(&mut self) {
         if !std::mem::take(&mut self.has_missed) {

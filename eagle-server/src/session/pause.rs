@@ -46,7 +46,7 @@ pub struct Pause {
 const HOLD: usize = 3;
 /// The place of the pause in which a starting node gets the shared users.
 const START: usize = 4;
-/// The place of the pause in which a promoted node completes its append-only files.
+/// The index of the pause during which a promoted node completes its append-only files.
 const BASE: usize = 5;
 
 /// The longest wait if no pause is in force: the client then waits only for slot locks.
@@ -93,7 +93,8 @@ impl Pause {
         self.pauses.lock()[BASE].is_some()
     }
 
-    /// `is_over` is called under the lock, so its result cannot end a later pause.
+    /// Ends the pause for the base if `is_over` returns true. `is_over` is called under the lock, so a stale result cannot end a later
+    /// pause.
     pub(crate) fn end_base_if(&self, is_over: impl FnOnce() -> bool) {
         let mut pauses = self.pauses.lock();
         if pauses[BASE].take_if(|_| is_over()).is_some() {

@@ -64,7 +64,7 @@ pub struct ClientInfo {
     db: AtomicU8,
     resp3: AtomicBool,
     last_active_ms: AtomicU64,
-    /// For `timeout`: the bytes in both directions at the last look, and the time of the last look that found the client active.
+    /// For `timeout`: the total bytes sent and received at the last check, and the time of the last check that found the client active.
     pub(crate) last_traffic: Mutex<(u64, u64)>,
     last_command: AtomicUsize,
     /// Commands queued in MULTI; -1 without MULTI.
@@ -89,7 +89,8 @@ pub struct ClientInfo {
     pub bytes_out: Counter,
     /// Completed commands; counted only if the emulated version shows this figure.
     pub commands: Counter,
-    /// The requests that have run. `commands` also has their calls, but is counted only in Valkey's dialect.
+    /// The number of requests that have run. `commands` also includes the calls of scripts and transactions, but is counted only in
+    /// Valkey's dialect.
     pub(crate) requests: Counter,
     pub blocked: AtomicBool,
     /// The client's shard channels stay subscribed when their slots move to other nodes (`cluster-routing proxy`).
@@ -278,7 +279,8 @@ impl ClientInfo {
         self.is_node.store(true, RELAXED);
     }
 
-    /// The node has `cluster-sentinel-port`, and hides its cluster until this client shows that it knows of it.
+    /// Whether the node hides its cluster from this client. A node with `cluster-sentinel-port` does so until the client shows that it
+    /// knows about the cluster.
     pub(crate) fn sees_single_server(&self) -> bool {
         self.sees_single_server.load(RELAXED)
     }

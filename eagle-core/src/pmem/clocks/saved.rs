@@ -1,4 +1,4 @@
-//! The cells as bytes, so that they outlast the process. `FORMAT.md` has the layout.
+//! Serializes the cells of access times, so that they survive a restart. `FORMAT.md` has the layout.
 
 use super::{CHUNK_PAGES, cell_count};
 use crate::pmem::Pool;
@@ -33,7 +33,7 @@ impl Pool {
         Ok(())
     }
 
-    /// Fills empty cells from such records, up to the first damaged one.
+    /// Fills empty cells from the records that `save_clocks` wrote. Stops at the first damaged record.
     pub(crate) fn restore_clocks(&self, from: &mut dyn BufRead) -> io::Result<()> {
         let (clocks, mut saved) = (&self.heap().clocks, Vec::new());
         while !from.fill_buf()?.is_empty() {
@@ -47,7 +47,8 @@ impl Pool {
             if crc32c::crc32c_append(of_head, saved.as_flattened()).to_le_bytes() != sum {
                 return Err(ErrorKind::InvalidData.into());
             }
-            // The page may be freed right after this check. Then its next slab frees the cells, and they are enough for runs.
+            // The page may be freed right after this check, which is harmless. If it becomes a slab, the slab frees the cells. If it
+            // becomes part of a run, it has enough cells.
             let changing = clocks.changing.lock();
             if self.block_bytes_in(page).map(cell_count) == Some(count) {
                 for (cell, saved) in clocks.cells_of(page, count, &changing).iter().zip(&saved) {
@@ -58,7 +59,7 @@ impl Pool {
         Ok(())
     }
 
-    /// The size of the blocks in a page, if it has any; that of a page for runs.
+    /// The size of the blocks in a page; `None` if it has no blocks. For a page with runs, the result is the page size.
     fn block_bytes_in(&self, page: u32) -> Option<u64> {
         let heap = self.heap();
         if page >= heap.mapped() {

@@ -8,8 +8,8 @@ use std::io;
 use std::ops::Range;
 
 impl Mapping {
-    /// Maps `len` accessible bytes, a multiple of the system's page size. Those beyond the end of the file are zeros. The file may be
-    /// open for reading only. Its pages are read when they are needed, and copied when they are changed.
+    /// Maps a private copy of `file` with `len` accessible bytes. `len` must be a multiple of the system's page size. Bytes beyond the end
+    /// of the file are zeros. The file may be open for reading only. Its pages are read on demand, and copied when they are changed.
     pub fn private_copy(file: File, len: u64) -> io::Result<Mapping> {
         let mut map = Mapping::anonymous(len)?;
         map.map(0, len)?;
@@ -29,8 +29,8 @@ impl Mapping {
         Ok(map)
     }
 
-    /// Reads a range of a private copy into memory. Returns an error where an access would be a SIGBUS. Does nothing for other
-    /// mappings.
+    /// Reads a range of a private copy into memory, so that a failing disk causes an error here instead of a SIGBUS later. Does nothing for
+    /// other mappings.
     pub fn load_original(&self, bytes: Range<u64>) -> io::Result<()> {
         let (at, pages) = (bytes.start, pages_around(bytes, self.page_bytes));
         let load = |_| self.populate(&pages, mm::Advice::LinuxPopulateRead);

@@ -1,4 +1,4 @@
-//! Damage that costs no data, and so does not make the pool a damaged one.
+//! Damage that loses no data. A pool with only such damage does not count as damaged.
 //!
 //! - A frame without an allocated block loses its seal, and is forgotten.
 //! - A frame within *expendable* bytes, which their owner can compute again, is spoiled. The owner asks for that, and frees them.
@@ -14,10 +14,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// No extent begins more pages before one of its frames.
+/// An extent that contains a frame begins at most this many pages before that frame.
 const EXTENT_PAGES_MAX: u32 = (Pool::BLOCK_BYTES_MAX as u64 / PAGE_BYTES) as u32 + 1;
 
-/// What a frame holds.
+/// The kind of content in a frame, which decides whether its damage matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Content {
     Nothing,
@@ -27,7 +27,7 @@ pub(super) enum Content {
 
 #[derive(Debug, Default)]
 pub struct Harmless {
-    /// The end of each range of expendable bytes, by its start.
+    /// The ranges of bytes that their owner can compute again. Maps the start of each range to its end.
     expendable: Mutex<BTreeMap<u64, u64>>,
     bytes: AtomicU64,
 }
@@ -38,7 +38,7 @@ impl Harmless {
         self.bytes.load(Relaxed)
     }
 
-    /// Counts a frame that had the state `before`, unless that was done.
+    /// Counts a damaged frame whose previous state was `before`. A frame that was already spoiled is not counted twice.
     pub(super) fn count(&self, before: FrameState) {
         if before != FrameState::Spoiled {
             self.bytes.fetch_add(FRAME_BYTES, Relaxed);
@@ -61,7 +61,7 @@ impl Harmless {
 }
 
 impl Sealer<'_> {
-    /// Like [`Sealer::check`], for expendable bytes. Returns whether any of their frames is spoiled.
+    /// Like [`Sealer::check`], for bytes that their owner can compute again. Returns whether any of their frames is damaged.
     pub fn check_expendable(&self, bytes: Range<u64>) -> Result<bool, Damaged> {
         let mut is_spoiled = false;
         for frame in frames_around(&bytes) {
@@ -73,7 +73,7 @@ impl Sealer<'_> {
         Ok(is_spoiled)
     }
 
-    /// For a frame that has a seal. No table may be locked.
+    /// Finds the kind of content in a frame that has a checksum. The caller must not hold the lock of any checksum table.
     pub(super) fn content_of(&self, frame: u64) -> Content {
         let bytes = frame * FRAME_BYTES..(frame + 1) * FRAME_BYTES;
         if self.seals.harmless.is_expendable(&bytes) {
@@ -91,7 +91,7 @@ impl Sealer<'_> {
         let Some(own) = geometry.page_of(Offset::from_raw(bytes.start)) else {
             return false;
         };
-        // The later pages of a run have no word of their own, so the nearest extent before the frame decides.
+        // Only the first page of a run has an entry in the page table. So search backwards for the nearest extent.
         for page in (own.saturating_sub(EXTENT_PAGES_MAX)..=own).rev() {
             let start = geometry.page(page).raw();
             let pages = match PageEntry::decode(self.medium.peek(geometry.page_entry(page))) {
@@ -114,14 +114,14 @@ impl Sealer<'_> {
         true
     }
 
-    /// Whether some bytes overlap neither the header nor an allocated block of the slab that begins at `slab`.
+    /// Whether `bytes` overlap neither the header nor an allocated block of the slab that begins at `slab`.
     fn is_unused_in(&self, slab: u64, class: u8, bytes: &Range<u64>) -> bool {
         let shape = &TABLE[usize::from(class)];
         let (data, size) = (slab + u64::from(shape.data), u64::from(shape.block_bytes));
         let is_free = |index: u64| {
             let at = Offset::from_raw(data + index * size);
             locate(self.medium, self.geometry(), at).is_some_and(|(_, block)| {
-                // A damaged bitmap proves nothing.
+                // The bitmap may be damaged too, and then cannot prove that the bytes are free.
                 let word = block.word.raw();
                 self.settle(word / FRAME_BYTES, Purpose::Search).is_ok()
                     && self.medium.peek(block.word) & block.bit == 0

@@ -44,16 +44,16 @@ fn areas(medium: &Medium, geometry: Geometry) -> [Range<u64>; 2] {
     [FRONTIER.raw()..LANES, table]
 }
 
-/// Corrects the roots and the page table of a private copy, if one flipped bit explains why they do not have the checksum `due`.
-/// Returns whether it does.
+/// Tries to correct one flipped bit in the roots or the page table of a private copy, so that they match the checksum `due`. Returns
+/// whether that succeeded.
 pub fn correct_roots(medium: &Medium, geometry: Geometry, due: u32) -> io::Result<bool> {
-    /// Of CRC-32C, with the lowest bit first.
+    /// The polynomial of CRC-32C, with the lowest bit first.
     const POLYNOMIAL: u32 = 0x82f6_3b78;
     let flip = |at: u64, bit: u64| {
         let word = Offset::from_raw(at & !7);
         medium.store(word, medium.peek(word) ^ 1 << (at % 8 * 8 + bit));
     };
-    // The frontier says how much the checksum covers, so its bits are tried one by one.
+    // The frontier determines how many bytes the checksum covers. So each of its bits needs a separate computation.
     for bit in 0..64 {
         let flip = || flip(FRONTIER.raw() + bit / 8, bit % 8);
         flip();
@@ -79,7 +79,7 @@ pub fn correct_roots(medium: &Medium, geometry: Geometry, due: u32) -> io::Resul
     Ok(false)
 }
 
-/// Repairs the lanes of a closed pool, whose logs are all empty. A damaged generation could make an old log valid again.
+/// Resets the undo logs of a closed pool, which are all empty. Otherwise a damaged generation number could make an old log valid again.
 pub fn renew_lanes(medium: &Medium, geometry: Geometry, generation: u64) {
     for lane in 0..geometry.lanes() {
         medium.store(geometry.lane(lane), generation);

@@ -1,8 +1,8 @@
 //! Seals: checksums of the frames that do not change, so that damage on the disk is noticed.
 //!
-//! A frame is sealed when it has [rested](resting), when paging takes it out of memory, and when the pool is closed. Its seal is
-//! checked before its first use, and removed before its first change. So a seal that exists is valid, also after kill -9. The seals are in
-//! [tables] in the heap, and each frame has a volatile [state](states):
+//! A frame gets a checksum (`seal` in the code) when it has [stayed unchanged](resting) for a while, when paging takes it out of memory,
+//! and when the pool is closed. The checksum is verified before the frame's first use, and removed before its first change. So every stored
+//! checksum is valid, also after kill -9. The checksums are in [tables] in the heap, and each frame has a [state](states) in memory:
 //!
 //! ```text
 //!                 its seal differs
@@ -23,9 +23,9 @@
 //!    grace period, a frame that is still sealing has no writer.
 //! 4. Frames that the allocator hands out, or whose storage it returns, lose their seals unchecked.
 //!
-//! Reads pay nothing once the [pass] has checked all frames. Until then, and while the pool is paged or damaged, they
-//! take the medium's slow path. The pass is repeated without that, to find frames that the system has read again from the disk.
-//! Some damage is [harmless].
+//! Once the background [pass] has verified all frames, checksums cost reads nothing. Until then, and while the pool is paged or damaged,
+//! reads take the medium's slow path. Later passes need no slow path. They find damage in frames that the system has read from the disk
+//! again. Some damage is [harmless].
 
 mod damage;
 mod harmless;
@@ -117,14 +117,14 @@ pub(super) struct Sealer<'m> {
     pub seals: &'m Seals,
 }
 
-/// Why a frame is compared with its seal.
+/// Why a frame's checksum is verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
-    /// Somebody needs its bytes.
+    /// The caller is about to read the frame.
     Read,
-    /// It is about to change, and loses its seal.
+    /// The caller is about to change the frame, which removes its checksum.
     Write,
-    /// Only to find damage.
+    /// A background check is looking for damage.
     Search,
 }
 
@@ -180,16 +180,16 @@ impl Sealer<'_> {
             .fold(Ok(()), Result::and)
     }
 
-    /// Compares a frame with its seal if that is due, and gives it the state that `purpose` needs.
+    /// Verifies a frame's checksum if necessary, and puts the frame into the state that `purpose` needs.
     #[cold]
     #[inline(never)]
     fn settle(&self, frame: u64, purpose: Purpose) -> Result<(), Damaged> {
         let (at, states) = (frame * FRAME_BYTES, &self.seals.states);
         match self.region_of(frame) {
             Some(region) => {
-                // Waits for the disk before the lock.
+                // Touch the frame first, so that no lock is held while the disk reads it.
                 std::hint::black_box(self.medium.peek(Offset::from_raw(at)));
-                // A reader needs the frame, whatever the allocator says: its block may just have been freed.
+                // A frame that is being read counts as data even if the allocator calls it free: its block may have been freed just now.
                 let known = (purpose == Purpose::Read).then_some(Content::Data);
                 if !self.try_settle(region, frame, purpose, known) {
                     self.try_settle(region, frame, purpose, Some(self.content_of(frame)));
@@ -203,8 +203,8 @@ impl Sealer<'_> {
         }
     }
 
-    /// Returns false, and changes nothing, if the frame differs from its seal and its `content` is not known. Finding that out takes
-    /// the locks of other tables. It cannot change meanwhile, because nobody writes to a frame that has a seal.
+    /// Returns false, and changes nothing, if the checksum does not match and `content` is `None`. The caller must then find the content,
+    /// which needs the locks of other tables. The content cannot change meanwhile, because nobody writes to a frame that has a checksum.
     fn try_settle(
         &self,
         region: u32,
@@ -216,7 +216,8 @@ impl Sealer<'_> {
         let mut state = self.state(frame);
         let is_due = match (state, purpose) {
             (FrameState::Unknown | FrameState::Spoiled, _) => true,
-            // The system may have read it again since. A change would hide its damage. Paging notices such reads by itself.
+            // Verify again before a write: the system may have read the frame from the disk since the last check, and the write would hide
+            // any damage. A paged pool notices such reads by itself.
             (FrameState::Checked, Purpose::Write) => self.medium.pager().is_none(),
             (FrameState::Checked, Purpose::Search) => true,
             _ => false,
@@ -248,7 +249,7 @@ impl Sealer<'_> {
         true
     }
 
-    /// The state of a frame that is not open, by its seal; `None` if it differs from that.
+    /// Verifies the checksum of a frame that is not open for writing, and returns its new state; `None` if the checksum does not match.
     fn compare(&self, table: &mut LockedTable<'_>, frame: u64) -> Option<FrameState> {
         let at = Offset::from_raw(frame * FRAME_BYTES);
         // SAFETY: only an open frame is written, and this one cannot be opened while its table is locked.
@@ -256,7 +257,7 @@ impl Sealer<'_> {
         match table.seal(frame) {
             0 if !table.is_broken() => {
                 if self.state(frame) == FrameState::Checked {
-                    // The table has lost the seal, so its own checksum does not hold any more.
+                    // An entry was removed from the table, so the table's own checksum is out of date.
                     table.note_change();
                 }
                 Some(FrameState::Open)
@@ -265,7 +266,7 @@ impl Sealer<'_> {
         }
     }
 
-    /// Notes that the file lacks some bytes, which count as damaged. No other thread may use the medium.
+    /// Marks bytes that are missing from the file as damaged. No other thread may be using the medium.
     pub fn note_missing(&self, bytes: Range<u64>) {
         let frames = frames_around(&bytes);
         self.note_damage(bytes.start, bytes.end - bytes.start);

@@ -3,7 +3,7 @@
 //! Without paging, a frame stays checked, and accesses behind the pass take the medium's fast path. With paging, the pass only
 //! looks for damage, seals the cold frames that lack a seal, and leaves no frame in memory that it has read.
 //!
-//! A repeated pass also compares the frames that are checked already. It does not slow down any access.
+//! A repeated pass also verifies the frames that were verified before. It does not slow down any access.
 
 use super::states::FrameState;
 use super::{Purpose, Sealer, bytes_of, frames_around, runs_of};
@@ -41,7 +41,7 @@ impl Sealer<'_> {
         self.geometry().page(frontier).raw()
     }
 
-    /// Up to `len` bytes of the heap from `at` on, and where the next step begins, if there is one.
+    /// The range of one step: up to `len` bytes of the heap from `at` on. Also returns the start of the next step, if there is one.
     pub(super) fn step_at(&self, at: u64, len: u64) -> (Range<u64>, Option<u64>) {
         let (start, end) = (at.max(self.geometry().heap()), self.used_end());
         let step = start..end.min(start.saturating_add(len));
@@ -68,7 +68,7 @@ impl Sealer<'_> {
         for (region, frames) in self.by_region(frames_around(&step)) {
             self.check_frames(region, frames, false)?;
         }
-        // Frames beyond the end get their seals in this process, and so count as checked.
+        // Frames beyond the end get their checksums from this process, so they count as verified.
         let at = next.unwrap_or(u64::MAX);
         self.medium.change_pass(|pass| {
             if *pass == before {
@@ -78,18 +78,18 @@ impl Sealer<'_> {
         Ok(self.medium.pass().at != u64::MAX)
     }
 
-    /// Makes the step of a repeated pass that begins at `at`. Returns where the next one begins, if there is one. The caller must
-    /// not be pinned.
+    /// Runs one step of a repeated pass, from `at` on. Returns the start of the next step, if there is one. The caller must not hold an
+    /// epoch pin.
     pub fn recheck_step(&self, at: u64) -> Option<u64> {
         let (step, next) = (self.seals.are_kept()).then(|| self.step_at(at, STEP_BYTES))?;
         for (region, frames) in self.by_region(frames_around(&step)) {
-            // The mapping counts the errors of the disk.
+            // The error can be ignored here, because the mapping counts disk errors.
             let _ = self.check_frames(region, frames, true);
         }
         next
     }
 
-    /// Has each sealed frame of a paged pool checked again before its next use.
+    /// Makes a paged pool verify each frame that has a checksum again before the frame's next use.
     pub fn forget_checks(&self) {
         if let Some(first) = self.seals.first_sealable() {
             self.note_absent(first..self.used_end());

@@ -1,19 +1,18 @@
-//! Sealing the frames that have rested: those that no writer has touched between two rounds through the heap.
+//! Computes checksums for unchanged frames: frames that no writer has touched between two rounds through the heap.
 //!
-//! A round makes each open frame sealing, which stores nothing in the pool. A writer makes it open again, by the medium's slow path.
-//! The next round seals the frames that are still sealing. So stores need no test of their own, and a frame that changes in each
-//! round is never read or sealed.
+//! A round changes the state of each open frame to `Sealing`, which stores nothing in the pool. A write to such a frame takes the medium's
+//! slow path, and sets it back to `Open`. The next round computes checksums for the frames that are still `Sealing`. So stores need no
+//! extra test, and a frame that changes in every round is never read for a checksum.
 
 use super::states::FrameState;
 use super::{Sealer, bytes_of, frames_around, runs_of};
 use std::ops::Range;
 
-/// The seals of a step lie in one frame of a table.
+/// With this size, all checksums of one step lie in one frame of a table.
 const STEP_BYTES: u64 = 4 << 20;
 
 impl Sealer<'_> {
-    /// Makes the step of a round that begins at `at`. Returns where the next one begins, if there is one. The caller must not be
-    /// pinned.
+    /// Runs one step of a round, from `at` on. Returns the start of the next step, if there is one. The caller must not hold an epoch pin.
     pub fn rest_step(&self, at: u64) -> Option<u64> {
         let (step, next) = self.may_seal().then(|| self.step_at(at, STEP_BYTES))?;
         for (region, frames) in self.by_region(frames_around(&step)) {
@@ -24,7 +23,7 @@ impl Sealer<'_> {
 
     fn seal_rested(&self, region: u32, frames: Range<u64>) {
         let (map, is_paged) = (self.medium.map(), self.medium.pager().is_some());
-        // The pass seals those frames of a paged pool that are only on the disk.
+        // Frames of a paged pool that are only on the disk get their checksums from the background pass instead.
         let may_lack_seal = |frame| match self.state(frame) {
             FrameState::Open | FrameState::Sealing => true,
             FrameState::Unknown => !is_paged,
@@ -39,7 +38,7 @@ impl Sealer<'_> {
         let mut grace = self.seals.sealing.lock();
         let is_sealing = |frame: &u64| self.state(*frame) == FrameState::Sealing;
         let mut rested = runs_of(frames.clone().filter(is_sealing));
-        // Reading a hole would only fill the memory with zeros.
+        // Skip holes in the file: reading them would only fill memory with zeros.
         rested.retain(|run| map.file_mapped().is_none() || map.has_data(&bytes_of(run)));
         rested.retain(|run| !is_paged || map.absent(bytes_of(run)).is_empty());
         self.end_after_grace(&mut grace, rested);

@@ -1,4 +1,5 @@
-//! Giving frames their seals: beside writers when they have rested or leave the memory, and all that have changed when the pool is closed.
+//! Computes the checksums of frames. While writers run, this covers frames that have stayed unchanged or are leaving memory. When the pool
+//! is closed, it covers all changed frames.
 
 use super::states::FrameState;
 use super::{Sealer, bytes_of, frames_around, runs_of, seal_of};
@@ -71,7 +72,7 @@ impl Sealer<'_> {
         self.end_after_grace(&mut grace, runs_of(begun));
     }
 
-    /// Waits for a grace period, and seals the frames of `runs` that are still sealing then.
+    /// Waits for a grace period. Then computes checksums for the frames of `runs` that are still in the state `Sealing`.
     pub(super) fn end_after_grace(&self, grace: &mut Grace, runs: Vec<Range<u64>>) {
         if !runs.is_empty() && grace.wait() {
             let mut buffer = Vec::new();

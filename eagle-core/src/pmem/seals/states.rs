@@ -14,9 +14,9 @@ const STEP: u64 = 1 << 16;
 pub enum FrameState {
     Unknown = 0,
     Damaged = 1,
-    /// It differs from its seal, but has only [expendable](super::harmless) bytes.
+    /// The checksum does not match, but the frame has only [expendable](super::harmless) bytes.
     Spoiled = 2,
-    /// It has a seal, which matched when it was last compared.
+    /// The frame has a checksum, which matched at the last check.
     Checked = 3,
     /// It has no seal, and gets one unless a writer comes first.
     Sealing = 4,

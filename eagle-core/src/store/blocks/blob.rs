@@ -343,7 +343,8 @@ impl Blob {
         }
     }
 
-    /// Puts the present access clock into `copy`, which has the bytes of this blob. It must be an entry: a member has other data there.
+    /// Writes the entry's current access time into `copy`, a copy of this blob's bytes. Call it only for a key's entry: the blob of a
+    /// member has other data in those bytes.
     pub(in crate::store) fn pass_clock(&self, reader: &Reader<'_>, copy: &mut [u8]) {
         copy[..3].copy_from_slice(&self.clock(reader).to_le_bytes()[..3]);
     }

@@ -40,9 +40,9 @@ pub(in crate::store) struct WriterState<'a> {
     pub(in crate::store) pending: Pending,
     /// Whether this is not the transaction's first change.
     pub(in crate::store) later: bool,
-    /// Whether its log may name the words of dictionaries, which no other transaction may store then.
+    /// Whether this transaction's undo log may cover the root words of dictionaries. If so, no other transaction may write those words.
     pub(in crate::store) has_dictionary_words: bool,
-    /// The bytes of the compressed strings that it has expanded to change them.
+    /// The bytes of the compressed strings that this transaction has expanded in order to change them.
     pub(in crate::store) expanded_bytes: u64,
 }
 

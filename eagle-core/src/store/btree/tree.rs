@@ -367,7 +367,7 @@ impl<O: Order> Tree<O> {
         Ok(removed)
     }
 
-    /// Takes out up to `most` entries behind the cursor, but only from one leaf, and passes them to `visit` in order.
+    /// Removes up to `most` entries after the cursor, all from one leaf, and passes them to `visit` in order.
     pub(crate) fn remove_in_leaf<M: WordsMut>(
         self,
         words: &mut M,

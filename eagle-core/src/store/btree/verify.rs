@@ -119,7 +119,7 @@ fn inner<O: Order, W: Words>(
     Some((sum, first?))
 }
 
-/// The entries of the tree with this root word, in order, without those below a damaged node.
+/// The entries of the tree with this root word, in order. Entries below a damaged node are skipped.
 pub(crate) fn readable_entries<W: Words>(words: &W, root: u64) -> Vec<LeafEntry> {
     let (mut entries, mut nodes) = (Vec::new(), vec![(root, LEVELS_MAX)]);
     while let Some((at, level_above)) = nodes.pop().filter(|_| root != 0) {

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::sync::OnceLock;
 use zstd::zstd_safe::{self, CCtx, CDict, DCtx, DDict};
 
-/// Longer strings stay plain: to read a part of a string, all of it is expanded.
+/// Longer strings are not compressed, because reading any part of a string expands all of it.
 pub(in crate::store) const PLAIN_BYTES_MAX: usize = 128 << 10;
 
 const LEVEL: i32 = 3;
@@ -13,7 +13,7 @@ const LEVEL: i32 = 3;
 /// The header of a frame with a window of 256 KiB, and without length, checksum or the name of a dictionary.
 const FRAME_HEADER: [u8; 6] = [0x28, 0xb5, 0x2f, 0xfd, 0, 8 << 3];
 
-/// A context for compressing takes up to a megabyte, so threads share a few.
+/// A compression context takes up to a megabyte, so all threads share a few of them.
 static CONTEXTS: Mutex<Vec<CCtx<'static>>> = Mutex::new(Vec::new());
 const CONTEXTS_MAX: usize = 4;
 
@@ -31,7 +31,7 @@ impl<'a> Compressed<'a> {
         self.0.first().copied().unwrap_or(0)
     }
 
-    /// The length of the string.
+    /// The length of the uncompressed string.
     pub(in crate::store) fn len(self) -> u64 {
         self.parts().map_or(0, |(len, _)| len)
     }
@@ -42,7 +42,7 @@ impl<'a> Compressed<'a> {
         (len <= PLAIN_BYTES_MAX as u64).then_some((len, rest))
     }
 
-    /// The string; `None` if the value is damaged.
+    /// The uncompressed string; `None` if the value is damaged.
     pub(in crate::store) fn expand(self, dictionary: Option<&Dictionary>) -> Option<Vec<u8>> {
         let (len, blocks) = self.parts()?;
         let frame = [&FRAME_HEADER, blocks].concat();
@@ -73,7 +73,7 @@ impl Dictionary {
         })
     }
 
-    /// A dictionary for strings like these; `None` if they are too few.
+    /// Trains a dictionary on `samples`; `None` if there are too few.
     pub(in crate::store) fn train(samples: &[&[u8]]) -> Option<Dictionary> {
         let lens = Vec::from_iter(samples.iter().map(|sample| sample.len()));
         let joined = samples.concat();
@@ -84,7 +84,7 @@ impl Dictionary {
     }
 }
 
-/// The value for the string `plain`, with the dictionary that has this number.
+/// Compresses `plain` with the dictionary that has this number, and returns the value to store.
 pub(in crate::store) fn compress(
     plain: &[u8],
     number: u8,
@@ -120,10 +120,10 @@ fn header_bytes(descriptor: u8) -> usize {
     5 + window + [0, 1, 2, 4][bits & 3] + [1 - window, 2, 4, 8][bits >> 6]
 }
 
-/// Whether a string is long enough, and does not look random in its middle.
+/// A quick test whether compression may pay: the string is long enough, and its middle does not look random.
 pub(in crate::store) fn may_shrink(plain: &[u8]) -> bool {
     const LOOKED_AT: usize = 64;
-    /// Random bytes have 57 different values among those, base64 has 41, and text about 25.
+    /// Among 64 bytes, random data have about 57 distinct values, base64 has 41, and text about 25.
     const DIFFERENT_MAX: u32 = 48;
     if !(LOOKED_AT..=PLAIN_BYTES_MAX).contains(&plain.len()) {
         return false;

@@ -6,8 +6,8 @@
 //!           0xdf + w, then an integer of w bytes; 0xe7 + w, then hundredths of w bytes; 0xf0, then an f64
 //! ```
 //!
-//! A set that was written before format 6 lacks the 0 in front, and each of its scores is an f64 without a tag. It keeps that
-//! form until it is packed again.
+//! A sorted set written before format 6 has no leading 0, and stores each score as an f64 without a tag. It keeps that form until it is
+//! packed again.
 //!
 //! As with hashes, a packed value is replaced whole, and damaged bytes cost members but never a panic.
 

@@ -1,13 +1,13 @@
 //! The expiry cycle of keys.
 //!
-//! The cycle makes *passes* over the slots in which a key [may be due](crate::store::keyspace::key_dues), and leaves the others alone. A pass goes on where
-//! it stopped, so a step can visit any slot:
+//! The expiry cycle makes *passes* only over the slots in which a key [may have expired](crate::store::keyspace::key_dues). A pass resumes
+//! where it stopped, so a step is free to choose any slot:
 //!
 //! 1. It stays in a slot while many keys there have expired.
 //! 2. Half of its budget goes round the slots, so that each has its turn.
 //! 3. The rest goes to slots that are drawn by their counts, so that no large slot waits for many small ones.
 //!
-//! Each removed key earns more work, until less than one key in [`LOOKS_PER_REMOVAL`] has expired.
+//! Each removed key adds to the budget. So the cycle goes on until fewer than one key in [`LOOKS_PER_REMOVAL`] has expired.
 
 use smallvec::SmallVec;
 
@@ -25,25 +25,25 @@ use crate::store::{Among, DATABASES_MAX, SLOTS};
 /// The budget counts buckets. A key with an expiry, whose blob is a cache miss, counts as this many.
 const KEY_COST: usize = 16;
 
-/// The share of a database is at least one part in this many of a step's budget.
+/// Each database gets at least 1/N of a step's budget, where N is this number.
 const SHARES_MAX: usize = 10;
 
-/// The cost of a visit to a slot that was drawn.
+/// The cost of visiting a slot that was chosen by sampling.
 const DRAW_COST: usize = 32 * KEY_COST;
 
-/// If more than one in so many keys has expired, the cycle stays in their slot.
+/// The cycle stays in a slot while more than one in this many of its keys has expired.
 const RICH_ONE_IN: usize = 4;
 
-/// The keys that the cycle may look at for each one that it removes. A paged pool must read them from the disk.
+/// How many keys the cycle may examine for each key that it removes. In a paged pool, examining a key may read the disk.
 const LOOKS_PER_REMOVAL: usize = 128;
 const PAGED_LOOKS_PER_REMOVAL: usize = RICH_ONE_IN;
 
-/// The most looks that can be saved up. They only even out chance.
+/// The limit for unused budget, in keys to examine. Saved budget only needs to smooth out random variation.
 const CREDIT_MAX: usize = 64 * LOOKS_PER_REMOVAL;
 
 impl Keyspace {
-    /// Removes expired keys. Looks at about `budget` keys with an expiry, or at a tenth of that in each database if there are many,
-    /// and only at slots in which a key may be due.
+    /// Removes expired keys. Examines about `budget` keys that have an expiry; with many databases, a tenth of `budget` in each. Skips the
+    /// slots in which no key can have expired yet.
     ///
     /// `commit` gets each view that has removed some ([`View::expired`]) before this becomes visible, with the slot
     /// locked, and returns whether it has committed the view. Returns the number of keys removed. The next call
@@ -119,7 +119,7 @@ impl<'s> Step<'s> {
         &mut self.cycle.of_database[usize::from(db)]
     }
 
-    /// Looks at about `keys` keys. Returns whether due slots are left.
+    /// Examines about `keys` keys of a database. Returns whether slots that may have expired keys remain.
     fn work_in(&mut self, db: u8, keys: usize) -> bool {
         let (guard, cost) = (self.keyspace.pin(), keys.saturating_mul(KEY_COST));
         let end = self.cost.saturating_add(cost);
@@ -140,7 +140,7 @@ impl<'s> Step<'s> {
         true
     }
 
-    /// Visits the slots in their order, until the cost reaches `end`. Returns whether it has come round.
+    /// Visits the slots in order, until the cost reaches `end`. Returns whether it has completed a round of all slots.
     fn take_turns(&mut self, guard: &Guard, db: u8, end: usize) -> bool {
         let (totals, from) = (self.keyspace.totals(db), self.passes(db).turn);
         let mut turn = from;
@@ -169,7 +169,7 @@ impl<'s> Step<'s> {
         turn >= from + SLOTS
     }
 
-    /// Draws a slot. Multiples of the golden ratio spread evenly, and need no random numbers.
+    /// Samples a slot. Multiples of the golden ratio spread evenly, so no random numbers are needed.
     fn draw(&mut self, guard: &Guard, db: u8) -> Option<u16> {
         const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
         let keyspace = self.keyspace;
@@ -188,7 +188,7 @@ impl<'s> Step<'s> {
             return;
         }
         let position = self.passes(db).positions.remove(&slot).unwrap_or_else(|| {
-            // If a writer has the slot, the slot stays due, and gets another pass.
+            // If a writer holds the slot's lock, the slot stays marked as due, and gets another pass.
             let slots = keyspace.slots();
             if let Some(_locked) = slots.at(slot).try_lock(&slots.stripes) {
                 dues.clear(slot);
@@ -208,8 +208,8 @@ impl<'s> Step<'s> {
         }
     }
 
-    /// The expired keys of a slot from `position` on, and the next position. Notes when the others are due. Reads without a lock, so the
-    /// keys must be looked up again.
+    /// Returns the expired keys of a slot from `position` on, and the next position. Also records when the other keys will expire. It reads
+    /// without a lock, so the caller must look the keys up again.
     fn read<'a>(
         &mut self,
         guard: &'a Guard,
@@ -246,14 +246,14 @@ impl<'s> Step<'s> {
                 break;
             }
         }
-        // A writer may have moved keys meanwhile, or may undo what was read.
+        // The read is not exact if a writer ran meanwhile: the writer may have moved keys, or may roll back.
         let is_exact = stamp.is_some_and(|stamp| keyspace.slots().validate(slot, stamp));
         let dues = keyspace.totals(db).key_dues();
         dues.lower(slot, if is_exact { due_ms } else { 0 });
         (expired, next)
     }
 
-    /// Removes those of the keys that are still expired. Returns whether those were all.
+    /// Removes each of `keys` that is still expired. Returns whether all of them were removed.
     fn remove(&mut self, guard: &Guard, (db, slot): (u8, u16), keys: &[&[u8]]) -> bool {
         let keyspace = self.keyspace;
         let Some(locks) = keyspace.try_lock_for_duty(self.worker, slot, SLOT_WAIT_MAX) else {

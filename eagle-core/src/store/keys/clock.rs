@@ -21,7 +21,7 @@ impl View<'_> {
         self.note_use(db, key, |_| clock);
     }
 
-    /// The same with the clock that `next` makes of the present one.
+    /// Updates the access time of one key. `next` computes the new value from the current one.
     #[doc(hidden)]
     #[inline]
     pub fn note_use(&self, db: u8, key: &[u8], next: impl FnMut(u32) -> u32) {
@@ -35,8 +35,9 @@ impl View<'_> {
         }
     }
 
-    /// Gives each of `keys` that exists the 24-bit access clock that `next` makes of its present one. That is no change of the
-    /// pool: it needs no lock, is not undone, and is forgotten at a restart unless the clocks are saved or a write has stored this one.
+    /// Updates the 24-bit access time of each of `keys` that exists. `next` computes the new value from the current one. The value is kept
+    /// outside the pool, so it needs no lock and is not rolled back. A restart loses it, unless the access times were saved or a write has
+    /// copied the value into the pool.
     #[inline]
     pub fn note_uses<'k>(
         &self,
@@ -72,14 +73,15 @@ impl View<'_> {
 }
 
 impl Keyspace {
-    /// Writes the clocks that are beside the pool.
+    /// Writes the access times that are kept outside the pool to `out`.
     #[doc(hidden)]
     pub fn save_clocks(&self, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(&self.clocks_head(self.density.tick()).to_le_bytes())?;
         self.pool().save_clocks(out)
     }
 
-    /// Reads saved clocks, and gives them to the keys that were not used since. Those of another pool or kind are ignored.
+    /// Restores saved access times, for the keys that have not been used since. Ignores data from another pool, or of another kind of
+    /// policy.
     #[doc(hidden)]
     pub fn restore_clocks(&self, from: &mut dyn BufRead) -> io::Result<()> {
         let mut head = [0; 8];
@@ -95,7 +97,7 @@ impl Keyspace {
         self.pool().restore_clocks(from)
     }
 
-    /// What the clocks hold: 0 for times, 1 for LFU and 2 for density.
+    /// What the access field of a key holds: 0 for times, 1 for LFU counters, and 2 for density counters.
     #[doc(hidden)]
     pub fn clock_kind(&self) -> u8 {
         match self.settings().fresh_clock() {

@@ -93,7 +93,7 @@ impl Change<'_, '_> {
         Ok(true)
     }
 
-    /// Keeps the dictionary of a string that gets another key.
+    /// Call it when a string moves to another key, so that the compressor does not remove the string's dictionary.
     fn note_placed(&self, blob: &Blob) {
         if let Some(string) = blob.compressed(&self.writer.reader()) {
             self.keyspace.compression.note_placed(string);

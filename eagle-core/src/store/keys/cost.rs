@@ -104,7 +104,7 @@ impl View<'_> {
         })
     }
 
-    /// Like [`View::value_bytes`], in bounded time: a long value is judged by its length alone.
+    /// Like [`View::value_bytes`], but in bounded time: the size of a long value is estimated from its length alone.
     #[doc(hidden)]
     pub fn rough_value_bytes(&self, db: u8, key: &[u8]) -> Option<u64> {
         const MEASURED_LEN_MAX: u64 = 1024;

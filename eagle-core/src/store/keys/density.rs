@@ -1,18 +1,20 @@
-//! The access clocks of the density policies, which evict the key with the fewest uses per byte and age.
+//! The access data (`clock`) of a key under the density policies. These policies evict the key with the fewest uses per byte and age.
 //!
 //! ```text
 //!   23..8 tick of the last use | 7 created in that tick | 6 overwritten in that tick | 5..0 uses
 //! ```
 //!
-//! This is the layout of LFU, with *ticks* in place of minutes. Ticks count work: 64 pass in a *turnover*, in which the cache evicts as
-//! many bytes as it holds. So the ranking is the same at any request rate. When ticks wrap, an unused key only gets a second life.
+//! This is the layout of LFU, with *ticks* in place of minutes. Ticks measure eviction, not time. A *turnover* is the period in which the
+//! cache evicts as many bytes as it holds, and it has 64 ticks. So the ranking is the same at any request rate. When the tick counter
+//! wraps, the only effect is that an unused key looks recent again.
 //!
-//! Reads let no time pass, so one tick may have all keys. The two flags keep what was just written from going first then.
+//! Reads do not advance the tick, so all keys may have the same tick. In that case, the two flags keep newly written keys from being
+//! evicted first.
 //!
-//! An evicted key leaves a *ghost*, four bytes with its clock. If the key comes back soon, it goes on counting from there.
+//! An evicted key leaves a *ghost*: four bytes with its access data. If the key is created again soon, its count of uses continues.
 //!
-//! The *horizon* is the age up to which LRU would keep a key. Reads and returns are counted on each side of it, so that the caller can
-//! compare the policy with LRU.
+//! The *horizon* is the age up to which LRU would keep a key. Reads, and returns of evicted keys, are counted separately below and above
+//! that age. With these counts, the caller can compare this policy with LRU.
 
 use crate::store::dash::hash::Hash;
 use crate::store::hashed_key::HashedKey;
@@ -23,26 +25,27 @@ use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering::R
 
 const TURNOVER_TICKS: u32 = Density::TURNOVER_TICKS;
 
-/// The uses of a key are halved after each such time without one.
+/// A key's count of uses is halved each time that it stays unused for this many ticks.
 const HALF_LIFE_TICKS: u32 = 4 * TURNOVER_TICKS;
 
-/// Younger keys go last, and the oldest of them first. They have had little time to be read, or to be compressed.
+/// Keys younger than this are evicted last, the oldest of them first. They have had little time to be read or compressed.
 const GRACE_TICKS: u32 = TURNOVER_TICKS / 4;
 
-/// Above this, the size of a key weighs only by its square root: a large value usually costs more to make again.
+/// Above this size, only the square root of a key's size counts, because a large value usually costs more to compute again.
 const LINEAR_BYTES_MAX: u64 = 16 << 10;
 
-/// A clock may be ahead by so much: the present tick is estimated after a crash.
+/// A key's tick may be ahead of the current tick by this much, because the current tick is only estimated after a crash.
 const AHEAD_TICKS_MAX: u32 = 16 * TURNOVER_TICKS;
 
 /// More uses do not improve the rank of a key.
 const USES_MAX: u32 = 31;
 
-/// Above `USES_MAX` the counter is logarithmic, for OBJECT FREQ. Its first step takes so many reads, and every second step doubles that.
+/// Above `USES_MAX`, the counter is logarithmic, and only serves OBJECT FREQ. Its first step takes this many reads, and the number doubles
+/// at every second step.
 const FIRST_STEP_READS: u32 = 128;
 const COUNTER_MAX: u32 = 63;
 
-/// The flags of a clock. At most one is set.
+/// The flags in a key's access data. At most one is set.
 const IS_CREATED: u32 = 1 << 7;
 const IS_OVERWRITTEN: u32 = 1 << 6;
 const FLAGS: u32 = IS_CREATED | IS_OVERWRITTEN;
@@ -53,14 +56,14 @@ const GHOST_TICK_SHIFT: u32 = 6;
 const GHOST_TICK_MASK: u32 = 0x3ff;
 const GHOST_IS_AWAY: u32 = 1 << 5;
 
-/// A key in constant use goes last, whatever its size: `USES_MAX` understates its uses.
+/// A key in constant use is evicted last, whatever its size, because its counter stops at `USES_MAX` and understates its uses.
 const HOT_USES_MIN: u32 = 8;
 const HOT_AGE_TICKS_MAX: u32 = 1;
 
-/// Of further reads in one tick, one in this many counts. A burst says little about later uses.
+/// Only one in this many repeated reads within a tick is counted, because a burst says little about later uses.
 const BURST_ONE_IN: u32 = 16;
 
-/// The counters that change often, in a cache line of their own: every read needs the tick.
+/// The counters that change often. They have their own cache line, so that they do not slow down reading the tick, which every read does.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 struct Counters {
@@ -71,7 +74,7 @@ struct Counters {
     late_returns: AtomicU32,
 }
 
-/// How keys were used again.
+/// Counts of keys that were used again, for the comparison with LRU.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
@@ -80,7 +83,7 @@ pub struct Reuses {
     pub late_reads: u32,
     /// Evicted keys that came back within the horizon: LRU would have kept them.
     pub early_returns: u32,
-    /// Those that came back later.
+    /// Evicted keys that came back beyond the horizon.
     pub late_returns: u32,
 }
 
@@ -92,7 +95,7 @@ pub struct Density {
     /// The ticks by which the horizon is shorter than a turnover.
     horizon_lack: AtomicU32,
     counters: Box<Counters>,
-    /// Indexed by the key's hash. A ghost replaces the one in its place.
+    /// A table indexed by the key's hash. On a collision, the new ghost replaces the old one.
     ghosts: ArcSwap<Vec<AtomicU32>>,
     ghost_bytes: AtomicU64,
 }
@@ -111,13 +114,13 @@ impl Density {
     #[doc(hidden)]
     pub const TURNOVER_TICKS: u32 = 64;
 
-    /// Whether the clocks that count uses are of this kind.
+    /// Whether keys have density counters, and not LFU counters.
     #[inline]
     pub fn is_on(&self) -> bool {
         self.is_on.load(Relaxed)
     }
 
-    /// Sets that.
+    /// Turns density counters on or off.
     pub fn switch(&self, is_on: bool) {
         self.is_on.store(is_on, Relaxed);
     }
@@ -133,7 +136,7 @@ impl Density {
         self.tick.store(tick, Relaxed);
     }
 
-    /// Lets `part` of a turnover of `whole` pass.
+    /// Advances the tick by the fraction `part / whole` of a turnover.
     pub fn advance(&self, part: u64, whole: u64) {
         let ticks = (u128::from(part.min(whole)) << 32) * u128::from(TURNOVER_TICKS)
             / u128::from(whole.max(1));
@@ -180,7 +183,7 @@ impl Density {
         }
     }
 
-    /// The uses of a key that still count. Above 31 the number is logarithmic.
+    /// A key's count of uses, reduced for its age. Above 31 the number is logarithmic.
     #[inline]
     pub fn uses(&self, clock: u32) -> u32 {
         u32::from(Density::counter(clock))
@@ -188,18 +191,18 @@ impl Density {
             .unwrap_or(0)
     }
 
-    /// The uses that a key had at its last use.
+    /// A key's count of uses as it was stored at its last use.
     #[doc(hidden)]
     #[inline]
     pub fn counter(clock: u32) -> u8 {
         match clock & FLAGS {
-            // The clock is from another policy.
+            // Both flags are set, so another policy wrote this value.
             FLAGS => 1,
             _ => (clock & COUNTER_MAX) as u8,
         }
     }
 
-    /// The flag of a clock, if that is of the present tick.
+    /// The flag in `clock`, if the key was last used in the current tick; otherwise no flag.
     #[inline]
     fn flag(clock: u32, age: u32) -> u32 {
         match clock & FLAGS {
@@ -213,7 +216,7 @@ impl Density {
         u32::from(self.tick()) << 8 | uses.min(COUNTER_MAX)
     }
 
-    /// The clock of a key that is read now.
+    /// The new access data of a key that is read now.
     #[inline]
     pub fn after_read(&self, clock: u32, random: impl FnOnce() -> u32) -> u32 {
         let (uses, age) = (self.uses(clock), self.age(clock));
@@ -227,7 +230,7 @@ impl Density {
         self.clock(uses + u32::from(counts)) | Density::flag(clock, age)
     }
 
-    /// The clock of a key that is written now. A second call in the same tick changes nothing.
+    /// The new access data of a key that is written now. A second call in the same tick changes nothing.
     #[inline]
     pub fn after_write(&self, clock: u32) -> u32 {
         let (uses, age) = (self.uses(clock), self.age(clock));
@@ -235,7 +238,7 @@ impl Density {
         self.clock(uses + u32::from(uses < USES_MAX && age > 0)) | flag
     }
 
-    /// The clock to store for one from a snapshot or from RESTORE, which know no ticks.
+    /// Converts access data from a snapshot or from RESTORE, which have no ticks, into the value to store.
     pub(in crate::store) fn adopt(&self, clock: u32) -> u32 {
         if self.is_on() {
             self.clock(clock & 0xff)
@@ -244,7 +247,7 @@ impl Density {
         }
     }
 
-    /// The clock of a key that is created now.
+    /// The access data of a key that is created now.
     #[doc(hidden)]
     pub fn after_creation(&self, key: &HashedKey<'_>) -> u32 {
         self.of_new_key(key.hash())
@@ -277,7 +280,7 @@ impl Density {
         USES_MAX.min((ghost & USES_MAX) + 1)
     }
 
-    /// The key with the highest score is evicted first. A key in constant use has 0.
+    /// A key's eviction score. The key with the highest score is evicted first. A key in constant use has the score 0.
     #[inline]
     pub fn score(&self, clock: u32, bytes: u64) -> u64 {
         let age = self.age(clock);
@@ -292,7 +295,7 @@ impl Density {
         Density::least_score_at(GRACE_TICKS) + weight * u64::from(per_byte)
     }
 
-    /// The same in the order of LRU, except for keys in constant use.
+    /// An eviction score in LRU order, except that keys in constant use go last.
     #[doc(hidden)]
     #[inline]
     pub fn score_by_age(&self, clock: u32) -> u64 {
@@ -302,22 +305,22 @@ impl Density {
         }
     }
 
-    /// The same without that exception. Of the keys of one tick, those that were only read go first and the created ones last, each
-    /// kind in the order of its uses. The clocks of LRU and LFU keep their order too.
+    /// An eviction score in strict LRU order. Among the keys of one tick, those that were only read are evicted first, and newly created
+    /// ones last. Within each group, the count of uses decides. Access data written by LRU or LFU keep their order too.
     #[doc(hidden)]
     #[inline]
     pub fn score_by_age_alone(&self, clock: u32) -> u64 {
         Density::least_score_at(self.age(clock)) + u64::from(!(clock as u8))
     }
 
-    /// All younger keys have a lower score of either kind, for an `age` up to a quarter of a turnover.
+    /// The lowest score of a key of this `age`: all younger keys score lower, by either scoring. Valid up to a quarter of a turnover.
     #[doc(hidden)]
     #[inline]
     pub fn least_score_at(age: u32) -> u64 {
         u64::from(age) << 8
     }
 
-    /// Leaves the ghost of a key.
+    /// Records the ghost of an evicted key.
     pub fn note_evicted(&self, key: &HashedKey<'_>, clock: u32) {
         let ghosts = self.ghosts.load();
         if let Some((place, tag)) = ghost_of(&ghosts, key.hash()) {
@@ -336,7 +339,7 @@ impl Density {
         self.ghost_bytes() / size_of::<AtomicU32>() as u64
     }
 
-    /// Gives the ghosts `bytes` of memory, within a factor of two. A change forgets them all.
+    /// Resizes the table of ghosts to `bytes`, unless it is already within a factor of two. Resizing forgets all ghosts.
     pub fn size_ghosts(&self, bytes: u64) {
         if !(bytes / 2..=2 * bytes).contains(&self.ghost_bytes()) {
             let ghosts = (0..bytes / size_of::<AtomicU32>() as u64).map(|_| AtomicU32::new(0));
@@ -351,7 +354,7 @@ impl Density {
     }
 }
 
-/// The place of a key's ghost, and the bits that tell it from others.
+/// The table entry for a key's ghost, and the tag that distinguishes the key from others with the same entry.
 fn ghost_of(ghosts: &[AtomicU32], hash: Hash) -> Option<(&AtomicU32, u32)> {
     let index = (u128::from(hash.position() >> 16) * ghosts.len() as u128) >> 32;
     let tag = u32::from(hash.position() as u16);

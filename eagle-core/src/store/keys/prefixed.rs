@@ -15,8 +15,8 @@ use crate::store::{Access, Keyspace, Worker, key_slot};
 const FEW: u32 = 128;
 
 impl Keyspace {
-    /// Walks about `budget` keys that [`View::count_prefixed`] would have to walk. Returns whether to call again: not at the end,
-    /// and not if the slot is busy.
+    /// Counts about `budget` keys in advance, so that [`View::count_prefixed`] has less to do. Returns true if the caller should call
+    /// again, and false if the count is complete or the slot is busy.
     #[doc(hidden)]
     pub fn count_prefixed_step(
         &self,
@@ -58,7 +58,8 @@ impl<'a> View<'a> {
         (own.keys, own.expires)
     }
 
-    /// Goes on counting the keys of the locked slot that lack `prefix`. Returns their counts so far, and the position of the rest.
+    /// Continues to count the keys of the locked slot that do not begin with `prefix`. Returns the counts so far, and the position at which
+    /// to resume.
     fn walk_outsiders(&self, db: u8, prefix: &[u8], budget: usize) -> (Counts, Option<u64>) {
         let (slot, keyspace) = (key_slot(prefix), self.keyspace());
         let (mut counts, rest) = match keyspace.prefix_counts.find(db, slot, prefix) {
@@ -68,7 +69,7 @@ impl<'a> View<'a> {
         let Some(start) = rest else {
             return (counts, None);
         };
-        // If the table has shrunk, the first bucket has keys of earlier steps.
+        // If the table has shrunk, the first bucket also has keys that earlier steps have counted.
         let is_new = |key: &[u8]| start == 0 || keyspace.hasher().hash(key).position() >= start;
         let rest = self.scan_slot(db, slot, start, budget, &mut |entry, _| {
             if !entry.key().starts_with(prefix) && is_new(entry.key()) {

@@ -1,4 +1,4 @@
-//! Compressing and expanding one string, and what threads note about that for the [compressor](crate::store::Compressor).
+//! Compresses and expands single strings, and records the facts that the [compressor](crate::store::Compressor) needs from other threads.
 
 use parking_lot::Mutex;
 use std::cell::Cell;
@@ -12,7 +12,7 @@ use crate::store::blocks::Reader;
 use crate::store::encoding::compressed::{self, Compressed, PLAIN_BYTES_MAX};
 use crate::store::root::{DICTIONARIES, VERSION_COMPRESSED};
 
-/// Reads are counted for so many keys, of at most this length.
+/// Reads are counted for at most this many keys, and only for key names up to this length.
 const READ_KEYS_MAX: usize = 1024;
 const READ_KEY_BYTES_MAX: usize = 1024;
 
@@ -22,11 +22,11 @@ const READ_KEY_BYTES_MAX: usize = 1024;
 pub enum AtOnce {
     /// None.
     Nothing,
-    /// Those that are set whole, and shrink.
+    /// Strings that are written whole, if they shrink.
     Shrinking,
-    /// Also those that are changed in part, and the writer trains dictionaries.
+    /// Also strings that are changed in part. The writer also trains dictionaries.
     Loaded,
-    /// Also those that grow: for tests.
+    /// All strings, even if they grow. For tests.
     All,
 }
 
@@ -36,7 +36,7 @@ pub enum AtOnce {
 pub struct CompressionCounts {
     /// Compressed strings.
     pub strings: u64,
-    /// The bytes by which they are shorter.
+    /// The bytes that compression saves.
     pub saved_bytes: u64,
     /// The dictionaries that the pool has now.
     pub dictionaries: u64,
@@ -46,7 +46,8 @@ pub struct CompressionCounts {
 pub(in crate::store) struct Compression {
     at_once: AtomicU8,
     pub(super) prepared: Prepared,
-    /// A bit for each number of a dictionary, and for 0: a walk may have missed a string with it.
+    /// One bit for each dictionary number, including 0. A set bit means that the current walk may have missed a string with that
+    /// dictionary.
     pub(in crate::store) missed: AtomicU16,
     pub(super) training: Box<Mutex<Training>>,
     /// A sample of the reads of compressed strings, by database and key.
@@ -62,7 +63,7 @@ impl Compression {
         self.at_once.load(Relaxed) == at_once as u8
     }
 
-    /// Notes that a string gets a place which a walk may have passed.
+    /// Records that a string is stored at a new place, which the current walk may already have passed.
     pub(in crate::store) fn note_placed(&self, string: Compressed<'_>) {
         let bit = 1 << string.number().min(DICTIONARIES);
         if self.missed.load(Relaxed) & bit == 0 {
@@ -70,12 +71,12 @@ impl Compression {
         }
     }
 
-    /// The same for whole databases.
+    /// Records that whole databases were swapped, so the current walk may have missed strings of any dictionary.
     pub(in crate::store) fn note_swapped(&self) {
         self.missed.store(u16::MAX, Relaxed);
     }
 
-    /// Counts one in 32 reads of a short string, and each of one from 31 KiB on.
+    /// Samples a read. One in 32 reads of a short string is counted, and every read of a string of 31 KiB or more.
     pub(in crate::store) fn note_read(&self, db: u8, key: &[u8], len: usize) {
         thread_local!(static DRAW: Cell<u32> = const { Cell::new(0) });
         DRAW.set(
@@ -113,7 +114,8 @@ impl Keyspace {
         }
     }
 
-    /// The compressed value for `plain`, if that is an eighth shorter than `stored_bytes`. The caller has locked the slot for it.
+    /// Compresses `plain`. Returns `None` unless the result is at least an eighth shorter than `stored_bytes`. The caller holds the lock of
+    /// the string's slot.
     pub(in crate::store) fn compress(
         &self,
         reader: &Reader<'_>,
@@ -139,7 +141,8 @@ impl Keyspace {
         Some(value)
     }
 
-    /// The bytes of a string; `None` if it is damaged. Without the slot's lock, the result counts only if the read is validated.
+    /// Expands a string; `None` if it is damaged. A caller that does not hold the slot's lock must validate the read before it uses the
+    /// result.
     pub(in crate::store) fn try_expand(
         &self,
         reader: &Reader<'_>,
@@ -148,7 +151,7 @@ impl Keyspace {
         self.with_dictionary(reader, string.number(), |with| string.expand(with))
     }
 
-    /// The same with the slot locked. Panics at damage that no checksum covers, as a reference out of the pool does.
+    /// Expands a string whose slot is locked. Panics at damage that no checksum has caught, as an invalid offset in the pool does.
     pub(in crate::store) fn expand(&self, reader: &Reader<'_>, string: Compressed<'_>) -> Vec<u8> {
         self.try_expand(reader, string)
             .expect("a compressed string is damaged")

@@ -1,6 +1,7 @@
 //! The dictionaries of compressed strings. `FORMAT.md` has their rules.
 //!
-//! Only the root area says which exist. A prepared copy on the heap counts while its tag is there, so a rollback need not tell it.
+//! Only the root area says which dictionaries exist. A prepared copy in process memory is valid only while its tag is in the root area, so
+//! a rollback need not invalidate the copy.
 
 use arc_swap::ArcSwapOption;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use crate::store::encoding::compressed::Dictionary;
 use crate::store::error::StoreError;
 use crate::store::root::{self, DICTIONARIES, STAGED};
 
-/// The block of a copy is a run, which shares no frame with another block.
+/// This size makes each copy's block a run, so it shares no checksummed frame with another block.
 pub(in crate::store) const COPY_BYTES: usize = Dictionary::BYTES_MAX + 4096;
 
 /// The prepared dictionaries, each with its tag.
@@ -27,7 +28,7 @@ impl Keyspace {
         (1..=DICTIONARIES).filter(exists).collect()
     }
 
-    /// The number of the dictionary that compresses, or 0.
+    /// The number of the dictionary that is used to compress new strings, or 0 for none.
     pub(in crate::store) fn current_dictionary(&self, reader: &Reader<'_>) -> u8 {
         reader.load(root::current_dictionary_at(self.root())) as u8
     }
@@ -55,7 +56,8 @@ impl Keyspace {
         work(Some(&known.1))
     }
 
-    /// Makes `bytes` the current dictionary, in a transaction of its own. The caller has locked any slot, which keeps removals out.
+    /// Makes `bytes` the current dictionary, in a separate transaction. The caller must hold the lock of at least one slot, so that no
+    /// dictionary is removed meanwhile.
     pub(in crate::store) fn add_dictionary(
         &self,
         reader: &Reader<'_>,
@@ -81,13 +83,13 @@ impl Keyspace {
         Ok(())
     }
 
-    /// Whether strings that are in no database may still be read.
+    /// Whether strings outside the databases may still be read, as by a running snapshot.
     pub(in crate::store) fn has_strings_aside(&self, reader: &Reader<'_>) -> bool {
         self.snapshot_is_on()
             || (0..DATABASES_MAX as u8).any(|db| self.array(reader, db | STAGED).is_some())
     }
 
-    /// Ends the use of dictionaries that no key needs, and frees them if it may. The writer has locked all slots.
+    /// Retires the dictionaries that no key needs, and frees them if that is safe. The writer holds the locks of all slots.
     pub(in crate::store) fn drop_dictionaries(
         &self,
         writer: &mut PoolWriter<'_, '_>,

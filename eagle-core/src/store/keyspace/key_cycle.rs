@@ -1,4 +1,4 @@
-//! Where the expiry cycle of keys goes on.
+//! The state that the expiry cycle of keys keeps between its steps.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ pub(in crate::store) struct KeyCycle {
     pub of_database: Vec<Passes>,
     /// The database that is first in the next step.
     pub first: usize,
-    /// The fraction that has placed the last draw.
+    /// The fraction that selected the last sampled slot.
     pub draw: u64,
-    /// The looks that removals have earned.
+    /// How many more keys may be examined. Each removed key adds to this budget.
     pub credit: usize,
 }
 

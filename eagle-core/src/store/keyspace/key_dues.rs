@@ -1,8 +1,8 @@
-//! For each slot, a time before which none of its keys expires. The times are volatile, and begin as zero.
+//! For each slot, a lower bound for the expiry times of its keys. The bounds are kept only in memory, and start at zero.
 //!
-//! A pass of the expiry cycle sets its slot's time to "never", and lowers it to each time that it finds. A writer lowers it before it gives
-//! a key an earlier time. Both the first step of the pass and the writer have the slot locked. So either the pass sees the writer's key, or
-//! the writer's time is kept.
+//! A pass of the expiry cycle first sets its slot's bound to "never", and then lowers it to each expiry time that it finds. A writer lowers
+//! the bound before it gives a key an earlier expiry. Both the first step of the pass and the writer hold the slot's lock. So either the
+//! pass sees the writer's key, or the writer's bound is kept.
 
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -44,7 +44,7 @@ impl KeyDues {
     /// Notes that a key of the slot expires at `at_ms`.
     #[inline]
     pub(in crate::store) fn lower(&self, slot: u16, at_ms: u64) {
-        // Writers mostly find an earlier time, and then leave the cache line shared.
+        // Read first: the bound is usually lower already, and then the cache line stays shared.
         if !self.is_due(slot, at_ms) {
             self.0[usize::from(slot)].fetch_min(seconds(at_ms), Relaxed);
         }

@@ -10,19 +10,20 @@ use crate::store::locks::turn::Turn;
 use crate::store::locks::{Access, Locks};
 
 impl Worker {
-    /// From now on, eviction and expiry with this worker claim the slots that keep them waiting. The thread must serve no clients.
+    /// Lets eviction and expiry on this worker claim the slots that they have to wait for. Call it only on a thread that serves no clients.
     #[doc(hidden)]
     pub fn begin_duties(&mut self) {
         self.duty = Some(Box::default());
     }
 
-    /// Whether requests wait for the duties, which should use that time. Ends the claims if the time is up.
+    /// Whether this worker still has claims on slots. Requests are then waiting, so eviction and expiry should go on at once. Releases the
+    /// claims if their time is up.
     #[doc(hidden)]
     pub fn keeps_turn(&mut self) -> bool {
         self.duty.as_mut().is_some_and(|duty| duty.goes_on())
     }
 
-    /// Ends the duties and their claims.
+    /// Ends the work of eviction and expiry, and releases their claims on slots.
     #[doc(hidden)]
     pub fn end_duties(&mut self) {
         self.duty = None;
@@ -69,7 +70,8 @@ impl Keyspace {
         self.slots.right_of_way_until(|| Instant::now() + wait_max)
     }
 
-    /// Like [`Keyspace::try_lock`], for a background job that tries again soon. Later requests cannot keep it out for ever.
+    /// Like [`Keyspace::try_lock`], for a background job that retries soon. The job keeps its place in the queue, so later requests cannot
+    /// starve it.
     #[doc(hidden)]
     pub fn try_lock_in_turn(
         &self,
@@ -109,14 +111,14 @@ impl Keyspace {
         self.slots.queue.has_claims()
     }
 
-    /// Whether a request must leave one of these slots to an earlier one. It must not wait for that while it has locks.
+    /// Whether an earlier request has claimed one of these slots, so that this request must wait. It must hold no locks while it waits.
     #[doc(hidden)]
     #[inline]
     pub fn must_yield(&self, turn: &Turn, access: Access<'_>) -> bool {
         self.has_claims() && self.slots.must_yield(turn, access)
     }
 
-    /// Notes that a request has yielded, or has `waited` for its slots in vain.
+    /// Records a failed attempt: the request has yielded to a claim, or has `waited` for its slots without getting them.
     #[doc(hidden)]
     pub fn miss_turn(&self, turn: &mut Turn, access: Access<'_>, waited: Duration) {
         self.slots.miss(turn, access, waited);

@@ -106,7 +106,7 @@ pub struct Keyspace {
     has_new_trash: [AtomicBool; TRASH_LISTS],
     /// Keys of databases flushed by this process that have not been freed yet.
     flushed_keys: AtomicU64,
-    /// The bytes of the databases' root arrays, except for one.
+    /// The total bytes of the databases' root arrays, minus one array.
     further_array_bytes: AtomicU64,
     workers: AtomicUsize,
     snapshots: RwLock<Vec<Arc<SnapshotRun>>>,

@@ -42,7 +42,7 @@ impl IndexPart {
         self.0.tag
     }
 
-    /// Whether its bytes differ from the pool's checksums. Then they must not be used.
+    /// Whether this part's bytes fail the pool's checksums. If so, they must not be used.
     pub fn is_damaged(&self) -> bool {
         self.0.bytes.is_spoiled()
     }

@@ -76,7 +76,7 @@ impl PrefixCounts {
         }
     }
 
-    /// Keeps the committed counts of the positions before `rest`. The caller has locked the slot, and changed nothing.
+    /// Caches the counts of committed keys at the positions before `rest`. The caller holds the slot's lock, and has changed nothing.
     pub fn keep(&self, db: u8, slot: u16, prefix: &[u8], outsiders: Counts, rest: Option<u64>) {
         let mut all = self.all.write();
         let known = all.entry((db, slot)).or_default();

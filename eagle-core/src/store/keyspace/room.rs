@@ -20,8 +20,8 @@ impl Keyspace {
         self.used_bytes().saturating_sub(self.uncounted_bytes())
     }
 
-    /// The used bytes that displace no key: [`Keyspace::uncounted_ring_bytes`], and the root arrays of all databases but one. No
-    /// eviction frees an array, so many databases would fill a small cache for good.
+    /// The used bytes that do not cause eviction: [`Keyspace::uncounted_ring_bytes`], and the root arrays of all databases but one.
+    /// Eviction cannot free a root array, so the arrays of many databases would otherwise fill a small cache permanently.
     #[doc(hidden)]
     #[inline]
     pub fn uncounted_bytes(&self) -> u64 {
@@ -46,15 +46,15 @@ impl Keyspace {
         self.pool.headroom()
     }
 
-    /// The same below the [soft ceiling](Keyspace::set_soft_ceiling).
+    /// The room below the [soft ceiling](Keyspace::set_soft_ceiling).
     #[doc(hidden)]
     #[inline]
     pub fn soft_headroom(&self) -> Headroom {
         self.pool.soft_headroom()
     }
 
-    /// Near `bytes` of pages, the pool fills all gaps and keeps few free pages, but no change fails; 0 turns that off. A pool that is
-    /// larger has its own size as the ceiling, so call it again as the pool shrinks.
+    /// Sets a soft limit for the bytes of pages; 0 removes it. Near the limit, the pool fills all gaps and keeps few free pages, but no
+    /// write fails. If the pool is already larger, its current size becomes the limit. So call this again as the pool shrinks.
     #[doc(hidden)]
     pub fn set_soft_ceiling(&self, bytes: u64) {
         self.pool.set_soft_ceiling(bytes);
@@ -79,13 +79,13 @@ impl Keyspace {
         self.pool.survey(arrays);
     }
 
-    /// The number of databases that have a root array. Notes their bytes.
+    /// Counts the databases that have a root array, and records the size of those arrays.
     pub(super) fn count_arrays(&self, guard: &Guard) -> u32 {
         let reader = self.reader(guard);
         let arrays = (0..DATABASES_MAX as u8).filter_map(|db| self.array(&reader, db));
         let arrays = arrays.count() as u32;
         let bytes = u64::from(arrays.saturating_sub(1)) * Pool::size_class(ARRAY_BYTES) as u64;
-        // A database never loses its array, so a lower count is an older one.
+        // A database never loses its array, so a lower count is out of date.
         self.further_array_bytes.fetch_max(bytes, Relaxed);
         arrays
     }

@@ -97,7 +97,7 @@ pub(in crate::store) struct SnapshotRun {
     arrays: [u64; DATABASES_MAX],
     /// By slot, read and written under the slot's lock. Slots outside the snapshot are done from the start.
     progress: Box<[AtomicU64]>,
-    /// By slot: it had no keys at the cut, and is done from the start. Empty if that was not looked for.
+    /// For each slot, whether it had no keys when the snapshot began, and so needs no work. Empty if that was not checked.
     was_empty: Box<[bool]>,
     saved: [Mutex<Saved>; SHARDS],
     /// The memory that the names of saved keys take.
@@ -134,7 +134,8 @@ impl SnapshotRun {
         }
     }
 
-    /// Finishes the slots that have no table in any database. The caller still has the locks of the cut, of all slots.
+    /// Marks the slots that have no table in any database as finished. The caller still holds the locks of all slots, which it took to
+    /// begin the snapshot.
     pub(in crate::store) fn finish_empty_slots(&mut self, reader: &Reader<'_>) {
         self.was_empty = vec![true; SLOTS].into();
         for array in self.arrays.into_iter().filter(|array| *array != 0) {
@@ -149,7 +150,7 @@ impl SnapshotRun {
         }
     }
 
-    /// Whether [`SnapshotRun::finish_empty_slots`] has finished a slot. It need not be locked.
+    /// Whether [`SnapshotRun::finish_empty_slots`] has marked a slot as finished. The caller need not lock the slot.
     pub(in crate::store) fn was_empty(&self, slot: u16) -> bool {
         self.was_empty.get(usize::from(slot)) == Some(&true)
     }

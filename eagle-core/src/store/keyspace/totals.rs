@@ -183,7 +183,7 @@ impl Totals {
         self.key_dues.get_or_init(KeyDues::new)
     }
 
-    /// Notes that a key of a slot is about to expire at `at_ms`. The caller has locked the key.
+    /// Records that a key of the slot is about to get the expiry time `at_ms`. The caller has locked the key.
     #[inline]
     pub(in crate::store) fn lower_key_due(&self, slot: u16, at_ms: u64) {
         if let Some(dues) = self.key_dues.get() {

@@ -1,18 +1,19 @@
-//! When a new dictionary is tried, and whether it is taken.
+//! Decides when to train a new dictionary, and whether to adopt it.
 //!
-//! The samples are strings that were compressed one after another. Each trial doubles the pause until the next, which counts bytes
-//! of such strings. The pause ends early if they shrink much less than at its start: then the data have changed their kind.
+//! The samples are consecutive strings that were compressed. After each training comes a pause, measured in bytes of compressed strings,
+//! and each pause is twice as long as the last. A pause ends early if strings shrink much less than at its start, because the kind of data
+//! has then changed.
 
 use super::Keyspace;
 use crate::store::blocks::Reader;
 use crate::store::encoding::compressed::{Dictionary, compress};
 
 const SAMPLES_BYTES: usize = 1 << 20;
-/// For the first dictionary if all strings are compressed, so that short tests have one.
+/// The sample size for the first dictionary when all strings are compressed. It is small, so that short tests get a dictionary.
 const FEW_SAMPLES_BYTES: usize = 16 << 10;
 const SAMPLE_BYTES_MAX: usize = 4096;
 
-/// One sample in so many judges the dictionary instead of training it.
+/// One in this many samples is held back from training, and is used to evaluate the dictionary.
 const JUDGES_ONE_IN: usize = 8;
 
 /// A pause consists of windows of so many bytes.
@@ -24,14 +25,14 @@ const PAUSE_WINDOWS_MAX: u32 = 512;
 pub(super) struct Training {
     samples: Vec<Vec<u8>>,
     is_ready: bool,
-    /// The bytes of the samples or of this window, and what the window's were compressed to.
+    /// The uncompressed bytes of the samples or of the current window, and the compressed bytes of the window.
     plain_bytes: usize,
     stored_bytes: usize,
     /// The percentage to which the first window of the pause has shrunk.
     usual_percent: Option<usize>,
     pause_windows: u32,
     windows_left: u32,
-    /// Samples from before a flush must not become a dictionary after it.
+    /// Counts flushes. Samples taken before a flush must not become a dictionary after it.
     flushes: u64,
 }
 
@@ -109,7 +110,7 @@ impl Keyspace {
         })
     }
 
-    /// Makes a dictionary the current one. The caller has locked any slot.
+    /// Makes a trained dictionary the current one. The caller must hold the lock of at least one slot.
     pub(in crate::store) fn adopt(&self, reader: &Reader<'_>, trained: &Trained) {
         let is_valid = self.compression.training.lock().flushes == trained.flushes;
         if is_valid && self.add_dictionary(reader, &trained.bytes).is_err() {

@@ -1,7 +1,7 @@
-//! The turn of eviction and expiry at slots that scripts keep locked.
+//! Lets eviction and expiry (the *duties*) get slots that scripts keep locked.
 //!
-//! These duties lock a slot for each key, or for a few. If they waited for a script each time, they would fall behind for ever. So once
-//! their waits add up to [`PATIENCE`], they claim the slots that they miss. They keep the claims until they have worked for
+//! The duties lock a slot for each key, or for a few keys. If they had to wait for a script each time, they would never catch up. So once
+//! their waits add up to [`PATIENCE`], they claim the slots that they failed to lock. They keep the claims until they have worked for
 //! [`WORK_MAX`].
 
 use std::time::{Duration, Instant};
@@ -15,16 +15,17 @@ use crate::sync::lock_queue::PATIENCE;
 /// Shorter waits, as for a plain write, do not count.
 const BRIEF_WAIT: Duration = Duration::from_micros(200);
 
-/// In processor time, since the scripts that still run compete for the processor. Redis's expiry cycle delays clients as long.
+/// How long the duties may work with claims. This is processor time, because running scripts compete for the processor. Redis's expiry
+/// cycle delays clients for as long.
 const WORK_MAX: Duration = Duration::from_millis(25);
 
-/// The same by the clock, for work that waits for the processor or the disk.
+/// The corresponding limit in elapsed time, for work that waits for the processor or the disk.
 const SLOW_WORK_MAX: Duration = Duration::from_millis(500);
 
 /// A duty gives up a slot that stays locked for so long.
 pub(in crate::store) const SLOT_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The most that all waits of a turn for slots may take. The clients of the claimed slots wait as long.
+/// The limit for the total time that one turn waits for slots. Clients of the claimed slots wait just as long.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
@@ -33,7 +34,8 @@ pub(in crate::store) struct DutyTurn {
     /// The slots to claim, ascending.
     missed: Vec<u16>,
     waited: Duration,
-    /// When the work with claims began, plus the waits for slots since then; and the thread's processor time at the beginning.
+    /// The instant at which the work with claims began, moved later by each wait for a slot; and the thread's processor time at that
+    /// beginning.
     works_since: Option<(Instant, Duration)>,
 }
 
@@ -91,7 +93,7 @@ impl Slots {
         }
     }
 
-    /// Adds a slot to the claims, for which the duty has waited `since` then.
+    /// Claims a slot that the duty has been waiting for from the instant `since`.
     fn claim_for_duty(&self, duty: &mut DutyTurn, slot: u16, since: Instant) {
         if let Err(at) = duty.missed.binary_search(&slot) {
             duty.missed.insert(at, slot);

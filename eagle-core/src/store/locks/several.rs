@@ -10,8 +10,8 @@
 //! - A thread that locks several slots first tries without. If it meets a locked slot while the right
 //!   of way is taken, it releases its slots and waits for the right of way.
 //!
-//! A circle is still possible, if the right of way is taken after that check. It ends with the other thread's attempt.
-//! A thread whose attempt fails releases its slots, and keeps its [turn](super::turn).
+//! A circular wait is still possible, if the right of way is taken after that check. It ends when the other thread's attempt times out. A
+//! thread whose attempt fails releases its slots, but keeps its [turn](super::turn).
 
 use parking_lot::ReentrantMutexGuard;
 use std::cell::LazyCell;

@@ -281,7 +281,7 @@ impl Slots {
         access: Access<'_>,
         wait_max: Duration,
     ) -> Option<Locks<'_>> {
-        // A thread that waits for one lock keeps its place there.
+        // A thread that needs only one lock waits at that lock, so it does not need the queue.
         match !matches!(access, Access::Slots([_])) && wait_max > PATIENCE {
             true => self.lock_queued(access, Instant::now().checked_add(wait_max)),
             false => self.attempt(access, wait_max),
@@ -340,8 +340,8 @@ impl Slots {
         self.lock_within(Access::Slots(&[key.slot()]), wait_max)
     }
 
-    /// Locks a slot for reading; `None` if a writer keeps it for longer than `wait_max`. A reader that may not wait also yields to claims,
-    /// as readers that overlap would keep a writer out for ever.
+    /// Locks a slot for reading; `None` if a writer holds it for longer than `wait_max`. With a `wait_max` of zero, the reader also yields
+    /// to claims. Otherwise overlapping readers could starve a writer.
     pub(in crate::store) fn read_within(&self, slot: u16, wait_max: Duration) -> Option<Locks<'_>> {
         if wait_max.is_zero() && self.queue.must_yield(None, &[slot], Instant::now) {
             return None;

@@ -1,7 +1,7 @@
 //! Waiting for slots in the [lock queue](crate::sync::lock_queue).
 //!
-//! Work that needs all slots first claims only those that are locked. So the other slots stay in use while a slow script runs. Once
-//! each of those has been free, the work claims all.
+//! Work that needs all slots first claims only the slots that are locked. So the other slots stay usable while a slow script runs. Once
+//! each of the claimed slots has been seen free, the work claims all slots.
 
 use std::time::{Duration, Instant};
 
@@ -10,20 +10,21 @@ use super::{Access, Locks};
 use crate::store::SLOTS;
 use crate::sync::lock_queue::{ALL, PATIENCE, Place};
 
-/// How long one attempt of a blocking thread takes once it has claimed its slots. It ends a circle of waiting threads.
+/// The timeout of one attempt by a blocking thread that has claimed its slots. The timeout breaks circular waits.
 const ATTEMPT_MAX: Duration = Duration::from_secs(1);
 
-/// The place of a request or a background job among those that wait for slots. Keep it from one attempt to the next, and no longer:
-/// it holds up later requests.
+/// The place of a request or background job in the queue for slots. Keep it between attempts, but drop it afterwards, because it holds up
+/// later requests.
 #[doc(hidden)]
 #[derive(Default)]
 pub struct Turn(Option<Box<Waiter>>);
 
 struct Waiter {
     place: Place,
-    /// An attempt has needed all slots. A script finds that out again in each attempt, after it has locked its own.
+    /// An earlier attempt needed all slots. This is remembered because a script discovers it only after locking its own slots, in each
+    /// attempt.
     needs_all: bool,
-    /// The slots that have been locked at each attempt since the first claim, if it needs all.
+    /// For work that needs all slots: the slots that were found locked in every attempt since the first claim.
     slow: Option<Vec<u16>>,
 }
 
@@ -88,7 +89,8 @@ impl Slots {
             .claim(if slow.is_empty() { ALL } else { slow }, now);
     }
 
-    /// One attempt of a thread that serves no clients meanwhile. It yields to no claim, which may be of one of those clients.
+    /// Makes one attempt to lock, on a thread that serves no clients while it waits. It ignores claims, because a claim may belong to one
+    /// of this thread's own clients.
     pub(in crate::store) fn lock_in_turn(
         &self,
         turn: &mut Turn,
@@ -106,7 +108,7 @@ impl Slots {
         locks
     }
 
-    /// Makes attempts until one succeeds, or until that time.
+    /// Makes attempts to lock until one succeeds, or until the deadline.
     pub(super) fn lock_queued(
         &self,
         access: Access<'_>,

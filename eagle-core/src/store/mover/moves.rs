@@ -79,7 +79,8 @@ impl Change<'_, '_> {
         self.move_any_blob(root_at, record, value, false, relink)
     }
 
-    /// The same for a member or an entry. Only an entry has a clock: a restored one beside a member is that of an earlier block.
+    /// Moves the blob of a member or of a key's entry. Only an entry has an access time. If a member's block has a restored access time,
+    /// that belongs to an earlier block at the same place.
     fn move_any_blob(
         &mut self,
         root_at: u64,

@@ -37,7 +37,7 @@ pub enum Lost {
     Unnamed { slot: u16, keys: u32 },
     /// All keys of a slot, if it had any.
     Slot(u16),
-    /// Some elements of this key: all but `kept`, of `all` if that number can be read.
+    /// Some elements of this key are lost. `kept` elements were readable, out of `all` if the total can be read.
     Elements {
         key: Vec<u8>,
         kept: u64,
@@ -60,7 +60,7 @@ impl Salvage {
         Ok(Salvage { keyspace, found })
     }
 
-    /// What is wrong with the file as a whole, such as that it is cut or not trusted.
+    /// The problems of the file as a whole, for example that it is truncated or untrusted.
     pub fn faults(&self) -> &[String] {
         &self.found.faults
     }
@@ -100,7 +100,8 @@ impl Salvage {
         })
     }
 
-    /// Like [`Salvage::keys`]. If a large collection is lost in that way, `take` is called again with its readable elements.
+    /// Like [`Salvage::keys`]. If damage makes a large collection unreadable, `take` is called again with the elements that can still be
+    /// read.
     pub fn keys_and_remains(
         &self,
         db: u8,
@@ -149,7 +150,7 @@ impl Salvage {
                 match attempt(|| remains::of(&reader, &blob)).flatten() {
                     Some((remains, all)) if give(Some(&remains)) => {
                         let kept = remains.len() as u64;
-                        // Only the order of a sorted set may have been damaged.
+                        // All elements may have survived, if only the order of a sorted set was damaged.
                         lost.extend((all != Some(kept)).then_some(Lost::Elements {
                             key,
                             kept,
@@ -181,7 +182,7 @@ impl Salvage {
 fn records(reader: &Reader<'_>, table: NodeRef, keys: u32) -> Vec<Record> {
     const END: u64 = 1 << POSITION_BITS;
     const STEPS_MAX: u64 = 1 << 22;
-    // Without checksums the number may be anything.
+    // Without checksums, a damaged count of keys may have any value.
     let steps = (4 * u64::from(keys)).next_power_of_two();
     let step = END / steps.clamp(256, STEPS_MAX);
     let (mut records, mut seen, mut position) = (Vec::new(), HashSet::new(), 0);

@@ -34,7 +34,7 @@ impl Remains<'_> {
     }
 }
 
-/// What is left of the value of an entry, and how many elements it had, if that is known. Unwinds if its header is damaged.
+/// The readable elements of an entry's value, and the original number of elements if it is known. Unwinds if the value's header is damaged.
 pub(super) fn of<'a>(reader: &Reader<'a>, blob: &Blob) -> Option<(Remains<'a>, Option<u64>)> {
     let header = blob.is_apart().then(|| blob.value_word(reader))?;
     // The headers of all three kinds of tables begin alike.

@@ -75,7 +75,7 @@ pub struct View<'a> {
     pub(super) read_wait_max: Option<Duration>,
     /// Lock-free readers are kept out until the caller drops what the commit returns.
     stays_closed: bool,
-    /// Strings are compressed as they are written, whatever the keyspace says.
+    /// Strings are compressed as they are written, regardless of the keyspace's setting.
     compresses: bool,
     /// Collects the slots read, if all reads must be of one instant.
     pub(super) seen: Option<&'a ReadSet>,
@@ -405,7 +405,7 @@ impl<'a> View<'a> {
         });
     }
 
-    /// Says whether the strings that this view writes from now on are compressed at once, if they shrink. It trains no dictionary.
+    /// Sets whether this view compresses strings as it writes them, if they shrink. The view trains no dictionary.
     #[doc(hidden)]
     #[inline]
     pub fn compress_strings(&mut self, compresses: bool) {

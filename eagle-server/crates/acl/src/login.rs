@@ -1,10 +1,10 @@
-//! Each user knows its clients, so that a change of the user need not look at all others.
+//! Each ACL user has a list of its clients, so that a change of the user need not scan all clients.
 
 use super::identity::Identity;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-/// Lists a client at its user, until it is dropped.
+/// Keeps a client in its user's list until this value is dropped.
 pub struct Login {
     user: Arc<Identity>,
     client: u64,

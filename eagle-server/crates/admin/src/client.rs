@@ -23,7 +23,7 @@ pub fn over(stream: BlockingStream) -> io::Result<Client> {
 
 /// Waits for the next reply. Unlike [`Client::receive`], it also takes a string of more than 512 MB, such as the DUMP of a large value.
 pub fn receive_any_size(client: &mut Client) -> io::Result<Reply> {
-    /// A longer string is collected here, which also saves the client a second copy of it.
+    /// A longer string is read by this function itself, which also avoids a second copy in the client.
     const SHORT_BYTES_MAX: u64 = 1 << 20;
     const HEAD_BYTES_MAX: usize = 32;
     let (head_bytes, len) = loop {

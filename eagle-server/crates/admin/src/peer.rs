@@ -239,7 +239,8 @@ impl<'a> Peer<'a> {
         Ok(self.section("keyspace")?.keys())
     }
 
-    /// Database 0, and the others that have keys. A proxy may omit lines of INFO, so the usual ones are also asked for their size.
+    /// Database 0, and every other database that has keys. A proxy may omit lines of INFO, so databases 1 to 15 are also asked for their
+    /// size.
     pub(crate) fn databases_to_scan(&mut self) -> Result<BTreeSet<u64>, Failure> {
         const USUAL: std::ops::Range<u64> = 1..16;
         let info = self.info()?;

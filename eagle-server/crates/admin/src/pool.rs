@@ -54,7 +54,7 @@ pub fn run(action: Action) -> ExitCode {
     }
 }
 
-/// Runs `tool` on the pool that `file` is, or stands for while the pool is in shared memory.
+/// Runs `tool` on the pool `file`. If `file` is only a marker for a pool in shared memory, runs it on that pool.
 fn on_pool<T>(
     file: &Path,
     tool: impl FnOnce(&Path, [u8; 16]) -> Result<T, store::OpenError>,
@@ -73,7 +73,7 @@ fn on_pool<T>(
     }
 }
 
-/// The faults that a tool has `found`, after a failure of the disk that only its note records.
+/// The faults in `found`, preceded by the disk failure that a failure note records, if there is such a note.
 fn faults_of(file: &Path, found: &[String]) -> Vec<String> {
     let noted = FailureNote::find(file).map(|_| {
         "its disk has failed to write some of it, its contents are not trusted".to_owned()
@@ -193,7 +193,7 @@ fn salvage(file: &Path, snapshot: &Path) -> ExitCode {
     if !pool.has_checksums() {
         println!("The pool has no checksums, so damaged values may be taken for sound ones.");
     }
-    // With its position, a standby would go on without the lost keys.
+    // Leave out a standby's position keys. With them, the standby would continue as if it still had the lost keys.
     let is_position = |key: &[u8]| key.starts_with(POSITION_PREFIX.as_bytes());
     match eagle_persist::salvage::write(&pool, snapshot, Format::whole(RDB_VERSION), is_position) {
         Ok(salvaged) => {
@@ -214,7 +214,7 @@ fn salvage(file: &Path, snapshot: &Path) -> ExitCode {
     }
 }
 
-/// Whether a check finds more than salvage has reported. Only its walk shows damaged roots in a killed pool.
+/// Whether a full check finds faults that the salvage has not reported. After a kill, only the full check can detect damaged roots.
 fn has_other_faults(pool: Salvage, file: &Path) -> bool {
     let reported = pool.faults().to_vec();
     drop(pool);

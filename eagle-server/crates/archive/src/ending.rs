@@ -1,14 +1,14 @@
 //! The last bytes of a track. They prove that a node continues the track, if the node has forgotten the track's replication ID.
 //!
-//! A node remembers three IDs, and takes a new one at each start. Its backlog outlasts the starts. A mark has the time at which it was
-//! written, so another stream does not have the same marks and writes at the same offsets.
+//! A node remembers only three replication IDs, and takes a new one at each start. Its backlog survives restarts. Each mark in the stream
+//! contains the time at which it was written, so no other stream has the same marks and writes at the same offsets.
 
 use crate::catalogue::Track;
 use crate::log::Log;
 use eagle_cluster::marks::Mark;
 use std::io;
 
-/// An ending has at least so many bytes if the track has them, and more until it has a mark.
+/// An ending has at least this many bytes, if the track is that long. It is extended until it contains a mark.
 const BYTES_MIN: usize = 4 << 10;
 const BYTES_MAX: usize = 2 << 20;
 const SEGMENTS_MAX: u64 = 64;
@@ -24,7 +24,7 @@ impl Log {
     pub fn ending(&mut self, track: &Track) -> io::Result<Option<Vec<u8>>> {
         let rewound = track.rewinds.last().map_or(0, |rewind| rewind.segment);
         let first = track.first_segment.max(rewound);
-        // Other tracks may have grown for long after this one.
+        // The last segment of this track may be far back, because other tracks may have kept growing.
         let (mut last, mut too_early) = (self.state.head, first);
         while too_early < last {
             let middle = too_early.midpoint(last);

@@ -7,7 +7,7 @@ struct Version {
     /// The mount directory, relative to the cgroup root.
     mount: &'static str,
     limits: &'static [&'static str],
-    /// The line of `memory.stat` with the least limit of all ancestors, which a container cannot see otherwise.
+    /// The field of `memory.stat` that has the lowest limit of all ancestor cgroups. A container has no other way to see that limit.
     inherited_limit: Option<&'static str>,
     /// The lines of `memory.stat` for memory that counts toward the limit and, unlike the page cache, cannot be
     /// reclaimed.

@@ -1,7 +1,7 @@
 //! A spare file for `nodes.conf`, so that a save needs neither free disk space nor a new descriptor.
 //!
-//! The spare stays open, and both files have their blocks reserved. If an ordinary save fails, the spare gets the content, and the two
-//! exchange their names. So the old file is the next spare. Until its first use, the spare has no name.
+//! The spare stays open, and disk blocks are reserved for both files. If an ordinary save fails, the content is written to the spare, and
+//! the two files exchange their names. So the old file becomes the next spare. Until its first use, the spare has no name.
 
 use rustix::fs::{self, AtFlags, CWD, FallocateFlags, Mode, OFlags, RenameFlags};
 use std::fs::File;
@@ -44,7 +44,7 @@ impl Spare {
         Ok(())
     }
 
-    /// Durably replaces `target`, which is open as `present`. Returns its content: `text`, and maybe empty lines.
+    /// Durably replaces the file `target`, which is open as `present`. Returns the new content: `text`, perhaps padded with empty lines.
     pub(super) fn replace(
         &mut self,
         target: &Path,

@@ -124,7 +124,8 @@ impl ConfigStore {
         ))
     }
 
-    /// Lets later saves outlast a lack of disk space or descriptors, if the file system can do that.
+    /// Adds a spare file, so that later saves work without free disk space or descriptors. Does nothing if the file system cannot support
+    /// it.
     pub(crate) fn with_spare(mut self) -> Self {
         self.spare = Spare::beside(&self.path).ok();
         self.reserve();
@@ -133,7 +134,7 @@ impl ConfigStore {
 
     fn reserve(&self) {
         if let Some(spare) = &self.spare {
-            // Without more room, the blocks that the files have may still be enough.
+            // Ignore a failure: the blocks that the files already have may be enough.
             let _ = spare.reserve(&self.locked);
         }
     }

@@ -1,9 +1,10 @@
-//! Keys that no move has taken to their slot's owner may be the only copy. They are *held* until the server has saved them.
+//! If a node loses a slot without a migration, its keys of that slot may be the only copy. They are *held*, which means not deleted, until
+//! the server has saved them.
 
 use crate::{Cluster, SlotSet};
 
 pub trait Keeper: Send + Sync {
-    /// Holds the keys of these slots. It is called with the cluster's lock, before `nodes.conf` records their loss.
+    /// Holds the keys of these slots. It is called under the cluster's lock, before `nodes.conf` records the loss of the slots.
     fn hold(&self, slots: &SlotSet);
     /// The slots whose keys must not be deleted yet.
     fn held(&self) -> SlotSet;
@@ -15,7 +16,7 @@ pub fn install(cluster: &Cluster, keeper: Box<dyn Keeper>) {
     let _ = cluster.leftovers().keeper.set(keeper);
 }
 
-/// Call it after the keeper has held keys on its own.
+/// Wakes the slot cleaner. Call it after the server has begun to hold keys on its own initiative.
 pub fn wake(cluster: &Cluster) {
     cluster.cleaner.clean(&SlotSet::new());
 }

@@ -85,7 +85,7 @@ pub trait Listener: Send + Sync {
     /// The topology has changed, so some slots may no longer be served here. Called without the lock.
     fn reshaped(&self, topology: &Topology);
 
-    /// Whether this replica receives its primary's stream. Otherwise it completes no manual failover.
+    /// Whether this replica is receiving its primary's stream. If not, it cannot complete a manual failover.
     fn is_linked(&self) -> bool {
         true
     }

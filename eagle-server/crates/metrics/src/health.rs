@@ -103,7 +103,7 @@ reasons! {
     Paused "paused" "clients are paused",
 }
 
-/// The one name under which release 0.4.0 reports the reasons of [`Reason::leaves_writes_out`]. INFO and the metrics still have it too.
+/// Release 0.4.0 reports all reasons of [`Reason::leaves_writes_out`] under this one name. INFO and the metrics still report this name too.
 pub const WRITES_LEFT_OUT: &str = "writes_left_out";
 
 impl Reason {

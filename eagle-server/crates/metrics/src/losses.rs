@@ -9,7 +9,7 @@ pub enum Loss {
     Everything,
 }
 
-/// The field of INFO health for each failure, and its words.
+/// For each kind of failure: its field in INFO health, and its name in messages.
 pub const FAILURES: [(&str, &str); 3] = [
     ("health_loss_by_crash", "A crash"),
     ("health_loss_by_power_cut", "A power cut of all machines"),
@@ -37,7 +37,7 @@ impl Loss {
         all.into_iter().find(|loss| loss.name() == name)
     }
 
-    /// A sentence without its full stop.
+    /// A sentence that says what `failure` would lose, without the full stop.
     pub fn by(self, failure: &str) -> String {
         let lost = match self {
             Loss::Nothing => "no acknowledged write",

@@ -21,7 +21,7 @@ impl Resident {
     }
 
     fn try_read() -> Option<Resident> {
-        /// The kernel makes the text again for each read from its start.
+        /// The file can stay open, because the kernel generates the text again for each read from offset 0.
         static FILE: OnceLock<File> = OnceLock::new();
         if FILE.get().is_none() {
             // If another thread was faster, its file will do.

@@ -1,12 +1,12 @@
-//! A pool that is being replaced. It waits under another name, and returns if its replacement is not completed.
+//! A pool that is being replaced. It is kept under another name, and is put back if the replacement is not completed.
 //!
 //! ```text
 //!   POOL --begin--> POOL.<reason>-pending-1 --release--> POOL.<reason>-N
 //!   POOL <--restore--/
 //! ```
 //!
-//! A new pool serves nobody before it has [noted its snapshot file](crate::lineage::follow). So after a crash, a pool without that note
-//! can be deleted, and a pool with it is complete.
+//! A new pool serves no client before it has [recorded its snapshot file](crate::lineage::follow). So after a crash, a pool without that
+//! record can be deleted, and a pool with it is complete.
 
 use crate::shm_pool::{self, Found, ShmPool};
 use eagle_base::whole_file::sync_folder;
@@ -43,7 +43,7 @@ pub struct OldPool {
 }
 
 impl OldPool {
-    /// Moves the closed pool of `home` out of the way. It is in `shm`, if that is given.
+    /// Renames the closed pool at `home` to its pending name. If `shm` is given, the pool is in that shared memory.
     pub fn begin(home: &Path, shm: Option<&ShmPool>, reason: Reason) -> io::Result<OldPool> {
         let pending = format!("{}-pending", reason.name());
         match shm {
@@ -55,7 +55,7 @@ impl OldPool {
         Ok(OldPool { home, reason })
     }
 
-    /// The pool that waits beside `home`, if there is one.
+    /// The pool with a pending name beside `home`, if there is one.
     pub fn find(home: &Path) -> Option<OldPool> {
         let of = |reason| OldPool {
             home: home.to_owned(),
@@ -84,8 +84,8 @@ impl OldPool {
         Err(ErrorKind::AlreadyExists.into())
     }
 
-    /// Deletes the new pool and puts the old one back, unless the new pool is complete. Then the old one is released, and its name
-    /// returned. No process may have either open.
+    /// If the new pool is incomplete, deletes it and puts the old pool back. If it is complete, gives the old pool its final name, and
+    /// returns that name. No process may have either pool open.
     pub fn restore(&self) -> io::Result<Option<PathBuf>> {
         shm_pool::tidy(&self.home)?;
         match shm_pool::find(&self.home)? {
@@ -99,7 +99,7 @@ impl OldPool {
             Found::Lost(lost) => fs::remove_file(lost.set_aside()?)?,
             Found::NoMarker if !self.home.try_exists()? => {}
             Found::NoMarker if is_complete(&self.home)? => return self.release().map(Some),
-            // Renaming takes the lock, which another server may hold.
+            // Rename before deleting: renaming takes the pool's lock, and so fails if another server holds it.
             Found::NoMarker => fs::remove_file(pmem::set_aside(&self.home, "partial")?)?,
         }
         pmem::rename(&self.path(), &self.home).map_err(io::Error::other)?;
@@ -115,7 +115,8 @@ pub fn find_released(home: &Path, reason: Reason) -> Option<PathBuf> {
     (1..=NUMBER_MAX).map(name).find(|path| path.exists())
 }
 
-/// True also for a file that cannot be read as a pool: nothing shows that it may be deleted.
+/// Whether the pool has recorded its snapshot file. Also true for a file that cannot be read as a pool, because nothing proves that it may
+/// be deleted.
 fn is_complete(pool: &Path) -> io::Result<bool> {
     let summary = Summary::read(pool)?;
     Ok(summary.is_none_or(|summary| summary.left != [0; 3]))

@@ -22,7 +22,7 @@ pub struct Salvaged {
     pub lost_definitions: Vec<u8>,
 }
 
-/// Writes the snapshot `path`, without the keys that `omits` selects. Until it is complete, it has another name.
+/// Writes the snapshot `path`, without the keys that `omits` selects. It writes a temporary file, and renames that when it is complete.
 pub fn write(
     pool: &Salvage,
     path: &Path,

@@ -308,8 +308,8 @@ fn walk<W: Write>(
             sink.make_room()?;
         }
         drop(snapshot);
-        // The system may have dropped a page and read it again since its last check. So all are checked after they were copied,
-        // unless paging has done that at their use.
+        // The system may have dropped a page and read it from the disk again since its last check. So all pages are verified after they
+        // were copied, unless paging has verified each one at its use.
         let is_checked = is_checked_on_use && keyspace.is_paging();
         let mut next = (form.parts.data && !is_checked).then_some(0);
         while let Some(at) = next.filter(|_| seals.damage().is_none()) {

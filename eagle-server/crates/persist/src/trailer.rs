@@ -16,7 +16,7 @@ pub enum Trailer {
     Absent,
 }
 
-/// `beat` is called for each piece, and can stop the reading by an error.
+/// Verifies the checksum of `file`. `beat` is called for each piece that is read, and can stop the check by returning an error.
 pub fn check(file: &File, mut beat: impl FnMut() -> io::Result<()>) -> io::Result<Trailer> {
     let mut stored = [0; 8];
     let Some(end) = file.metadata()?.len().checked_sub(stored.len() as u64) else {

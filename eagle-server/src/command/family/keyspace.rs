@@ -285,7 +285,7 @@ fn counts_as_lazy(cx: &Context<'_>, is_lazy: bool) -> bool {
 /// the file on disk does not keep what is gone either.
 fn after_flush(cx: &mut Context<'_>, is_lazy: bool, saves: bool) -> Outcome {
     if !cx.may_block || (is_lazy && !saves) {
-        // A snapshot amid the loading of files would have only a part of the data.
+        // Do not save while files are being loaded: the snapshot would have only part of the data.
         if saves && !cx.session.is_file {
             // One that is being written would be older, but the next change makes another.
             let _ = saving::in_background(&cx.thread.node);

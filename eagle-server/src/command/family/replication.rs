@@ -118,7 +118,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
         ));
     }
     if cx.config.pool.pool_log == PoolLog::No && !offer.snapshot_only {
-        // Other settings may need the ring.
+        // Other settings may still need the replication backlog.
         cx.node.follow_ring();
         if !cx.node.keyspace.ring_is_on() {
             tracing::warn!(
@@ -519,8 +519,9 @@ const SLAVEOF: Command = Command::new(
 .scope(Scope::All)
 .forwarded(Forwarding::Here);
 
-/// Whether this cluster node may follow a server outside its cluster, as `eagledb move` makes it do. The client must know of the cluster:
-/// a real sentinel that still watches this node does not, and would have it copy an outdated server after a failover.
+/// Whether this cluster node may replicate a server outside its cluster, as `eagledb move` needs. Only a client that knows about the
+/// cluster may ask for that. A real Sentinel that still watches this node does not know, and after a failover it would make the node copy
+/// an outdated server.
 fn may_move_service(cx: &Context<'_>) -> bool {
     cx.session.knows_cluster.get() && sentinel::keeps_all_slots(cx.node)
 }

@@ -76,7 +76,7 @@ pub(super) fn admit_here(
     };
     match passed {
         Err(Stop::Refuse(error)) => {
-            // A request that a pause has held learns nothing of the node's state before the pause ends.
+            // Check the pause first: a request that a pause has held must not get a reply about the node's state before the pause ends.
             let held = (session.held_by.take()).and_then(|_| pause(batch, session, request));
             Err(held.map_or_else(
                 || refuse_unless_elsewhere(batch, session, request, error),

@@ -119,7 +119,7 @@ pub(super) fn memory_within_limit(
     }
 }
 
-/// Beside a script that is busy, the request goes on to be refused.
+/// Whether the request must wait for eviction. While a script is busy it does not wait, because a later check refuses it.
 #[cold]
 fn waits_for_eviction(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> bool {
     let node = &batch.thread.node;

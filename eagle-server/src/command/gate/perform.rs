@@ -194,7 +194,8 @@ fn perform(
     if node.tap.is_open() {
         batch.counted = slot_usage::counted(batch, session, request, out.len());
     }
-    // Eviction may need to lock any slot. A section of another slot is left over if the last request of its run was refused.
+    // Close the open section if eviction is needed, because eviction may lock any slot. Also close a section of another slot, which is left
+    // open if the last request of its run was refused.
     if let Some(section) = &batch.section
         && (!has_room(node, &batch.config)
             || request

@@ -1,4 +1,4 @@
-//! The access clocks of keys, for LRU, LRM, LFU and density eviction, OBJECT IDLETIME and OBJECT FREQ.
+//! The access times and counters of keys, for LRU, LRM, LFU and density eviction, OBJECT IDLETIME and OBJECT FREQ.
 //!
 //! A key's clock is 24 bits of its blob. A write that replaces the blob sets it. Other uses are noted beside the pool,
 //! and only if `maxmemory-policy` needs them, since that takes time and memory.
@@ -104,7 +104,7 @@ impl Context<'_> {
         }
     }
 
-    /// Updates the LRU or density clock of the only key of a command that has just run.
+    /// After a command with exactly one key has run, updates that key's access time or density counter.
     #[inline(never)]
     pub(in crate::command) fn count_last_use(&self, request: &Request<'_>) {
         if let Some(key) = request.only_key() {

@@ -9,7 +9,7 @@ use eagle_budget::{Exceeded, Limits};
 const BYTES_MIN: u64 = 96 << 20;
 const BYTES_WITHOUT_MAXMEMORY: u64 = 4 << 30;
 
-/// The same for expanded strings: so many bytes, and one part in this many of `maxmemory`.
+/// The default budget for expanded strings, as a minimum in bytes and as a share (1/N) of `maxmemory`.
 const EXPANDED_BYTES_MIN: u64 = 16 << 20;
 const EXPANDED_SHARE: u64 = 8;
 
@@ -29,8 +29,8 @@ pub(in crate::command) fn limits(thread: &Thread, config: &Config) -> Limits {
     })
 }
 
-/// The most bytes of compressed strings that one transaction or script may expand. They stay plain, and keys are evicted for them. So
-/// by default they get less than a command, whose memory is free again when it ends.
+/// The most bytes of compressed strings that one transaction or script may expand. Expanded strings stay uncompressed, and other keys are
+/// evicted to make room. So the default is lower than the budget of a command, whose memory is freed when it ends.
 pub(in crate::command) fn expanded_bytes_max(thread: &Thread, config: &Config) -> u64 {
     let maxmemory = config.memory.maxmemory;
     if maxmemory == 0 || thread.with_added(|added| added.budget.command_max_memory) != 0 {

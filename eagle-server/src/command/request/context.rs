@@ -228,7 +228,8 @@ impl Context<'_> {
         self.is_clustered() && !self.session.info.sees_single_server()
     }
 
-    /// The role that a client is told of a node that is no replica. Load balancers send writes to each `master`.
+    /// The role that a node reports when it is not a replica. This matters because load balancers send writes to each node that reports
+    /// `master`.
     pub(crate) fn role_of_primary(&self) -> &'static str {
         let cluster = self.node.cluster.as_ref();
         let topology = cluster

@@ -133,7 +133,7 @@ pub const EXEC_ABORT: CommandError =
 pub const CLUSTER_DISABLED: CommandError =
     CommandError::new("ERR This instance has cluster support disabled");
 
-/// For a command of a subscriber that speaks RESP2.
+/// The error for a command that a RESP2 client may not send while it is subscribed.
 pub(crate) fn not_among_messages(full_name: &str) -> CommandError {
     CommandError::owned(format!(
         "ERR Can't execute '{full_name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this \

@@ -110,7 +110,7 @@ impl<'a> Batch<'a> {
         (self.config_version, self.config) = (version, self.thread.config());
     }
 
-    /// Call after a request that may have changed the configuration or taken long. The next one then has the present settings and time.
+    /// Reloads the batch's settings and time. Call it after a request that may have changed the configuration or taken long.
     #[inline(never)]
     pub(in crate::command) fn catch_up(&mut self) {
         self.follow_config();

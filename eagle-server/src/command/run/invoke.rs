@@ -235,7 +235,7 @@ fn call_within_budget(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
     })
 }
 
-/// The strings that a transaction or script has expanded count as the memory of one command. Nothing is evicted before it ends.
+/// Charges the strings that a transaction or script has expanded to one memory budget, because nothing is evicted before it ends.
 #[cold]
 fn charge_expansions(cx: &mut Context<'_>) -> Result<(), CommandError> {
     if !cx.may_abort() {
@@ -308,7 +308,8 @@ fn must_lock(cx: &Context<'_>, request: &Request<'_>) -> bool {
     request.only_key().is_none() && is_torn(cx, request) || cx.view.has_met() && has_keys()
 }
 
-/// KEYS reports an expired key as gone, but does not delete it. A read with an older time could find that key beside a later write.
+/// Whether a read saw an inconsistent state. For example, KEYS reports an expired key as gone without deleting it. A read with an older
+/// timestamp could then see that key together with a later write.
 #[inline(never)]
 fn is_torn(cx: &Context<'_>, request: &Request<'_>) -> bool {
     !cx.view.saw_one_instant()

@@ -1,7 +1,7 @@
 //! Slots that a script needs but has not declared.
 //!
-//! A script locks such a slot if it is free and unclaimed. If not, the script is normally undone and begins again with all slots.
-//! Two kinds of scripts wait for the slot instead:
+//! A script locks such a slot if the slot is free and unclaimed. Otherwise the script is normally rolled back, and runs again with all
+//! slots locked. Two kinds of scripts wait for the slot instead:
 //!
 //! - One inside a transaction of a cluster node, or one that cannot begin again.
 //! - A function of a library with variables, since changes of variables cannot be undone. Its request takes the
@@ -67,7 +67,7 @@ fn lock(cx: &mut Context<'_>, slot: Option<u16>, has_variables: bool) -> bool {
     if cx.view.try_extend(slot) {
         return true;
     }
-    // Slot by slot: under load there may be no moment at which all are free.
+    // Wait for one slot after another: under load, there may be no moment at which all are free.
     let mut slots = numbers(slot);
     if has_variables {
         let until = Instant::now() + WITH_VARIABLES_WAIT_MAX;

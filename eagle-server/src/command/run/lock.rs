@@ -245,8 +245,8 @@ fn may_share(node: &Node, request: &Request<'_>) -> bool {
     entry.has(Flags::WRITE) && !entry.has(Flags::BLOCKING) && !node.monitors.any()
 }
 
-/// A script that declares no keys still locks one slot, so that a thread that locks all slots waits for its end. Any slot will do. Other
-/// clients mostly get another one.
+/// The slot to lock for a script that declares no keys. It needs one, so that a thread that locks all slots waits for the script to end.
+/// Any slot will do; using the client ID gives most clients different slots.
 pub(super) fn stand_in_slot(client_id: u64) -> u16 {
     (client_id % SLOTS as u64) as u16
 }

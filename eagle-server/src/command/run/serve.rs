@@ -219,7 +219,7 @@ fn serve_unlocked(thread: &Rc<Thread>, ready: Vec<ReadyKey>) {
     let (keyspace, blocked) = (&thread.node.keyspace, &thread.node.blocked);
     let guard = keyspace.pin();
     let mut batch = Batch::new(thread, &guard);
-    // All posted keys share one turn, as any worker may try them next.
+    // All posted keys share one place in the lock queue, because any worker may try them next.
     let posted_turn = &thread.node.services().turns.posted_keys;
     let mut turn: Turn = std::mem::take(&mut posted_turn.lock());
     let (mut missed, mut wait_max) = (Vec::new(), turn::wait_max(thread, &turn));

@@ -1,8 +1,7 @@
-//! The turn of a request at its slots: whether it may try to lock them, and how long its thread may wait.
+//! Decides whether a request may try to lock its slots now, and how long its thread may wait for them.
 //!
-//! A request that does not get its slots is put off, and keeps its place in the keyspace's lock queue. There it soon claims the slots,
-//! and later requests yield. The place is lost if the request has to wait for anything else
-//! (`session/lock_wait.rs`).
+//! A request that does not get its slots is put off, and keeps its place in the keyspace's lock queue. After a short time it claims the
+//! slots, and later requests must yield to it. It loses its place if it has to wait for anything else (`session/lock_wait.rs`).
 
 use super::batch::Batch;
 use super::lock::{Plan, stand_in_slot};
@@ -15,14 +14,15 @@ use crate::session::Session;
 use eagle_core::store::{Access, Turn};
 use std::time::{Duration, Instant};
 
-/// After a thread has waited in vain, it rests for so many times as long as it would wait next. Clients that wait for a slot again and
-/// again must not delay the others of their thread each time.
+/// After a wait has timed out, the thread does not wait again for this multiple of its next wait. Otherwise clients that keep waiting for a
+/// slot would delay the thread's other clients each time.
 const REST_FACTOR: u32 = 5;
 
-/// How long a request with claims waits: for background work, which yields to no claim but holds a slot only briefly.
+/// How long a request with claims waits for its slots. Only background work can be in its way: that ignores claims, but holds a slot only
+/// briefly.
 const CLAIMANT_WAIT_MAX: Duration = Duration::from_millis(1);
 
-/// Unlike no wait at all, this lets a read lock a claimed slot.
+/// The shortest wait that is not zero. With a wait of zero, a read would not lock a claimed slot.
 const LEAST_WAIT: Duration = Duration::from_nanos(1);
 
 /// How long a request may wait for its slots while others are queued; `None` if it must yield.
@@ -35,7 +35,7 @@ pub(super) fn ask(
 ) -> Option<Duration> {
     let (node, turn) = (&*batch.thread.node, session.lock_wait.turn());
     let wait_max = wait_max(batch.thread, turn);
-    // A file may be replayed on the thread of the very request that has the claim.
+    // Requests from a file never yield: the file may be replayed on the thread of the request that has the claim.
     if !node.keyspace.has_claims() || session.is_file {
         return Some(wait_max);
     }
@@ -45,13 +45,13 @@ pub(super) fn ask(
     let must_yield = |access: Access<'_>| node.keyspace.must_yield(turn, access);
     let yields = !continues_run
         && match request.is(Traits::USES_VARIABLES) {
-            // It may go on to any slot, and cannot yield then.
+            // This request may lock any other slot later, and cannot yield at that point.
             true => must_yield(Access::All),
             false => with_slots(node, session.info.id, request, plan, must_yield),
         };
     match yields {
         false => Some(wait_max),
-        // Such a read delays nobody, unless it locks a large string.
+        // A lock-free read delays no other request, unless it has to lock a large string.
         true if plan.is_lock_free() && !section::goes_on(batch, slot_in_run, request) => {
             Some(Duration::ZERO)
         }
@@ -59,7 +59,7 @@ pub(super) fn ask(
     }
 }
 
-/// Queues a request that has yielded, or has `waited` in vain.
+/// Queues a request that has yielded to a claim, or has `waited` for its slots without getting them.
 #[cold]
 pub(super) fn miss(
     thread: &Thread,
@@ -93,12 +93,12 @@ pub(super) fn wait_max(thread: &Thread, turn: &Turn) -> Duration {
     }
 }
 
-/// Whether the thread does not wait for slots now.
+/// Whether the thread currently avoids waiting for slots, because a recent wait timed out.
 pub(in crate::command) fn is_resting(thread: &Thread) -> bool {
     thread.node.keyspace.has_lock_queue() && wait_max(thread, &Turn::default()) == LEAST_WAIT
 }
 
-/// Calls `work` with the slots that a request needs free.
+/// Calls `work` with the slots that must be free for a request to run.
 fn with_slots<T>(
     node: &Node,
     client_id: u64,

@@ -65,7 +65,7 @@ fn turn(node: &Arc<Node>, change: &Change<'_>) -> io::Result<()> {
     Ok(())
 }
 
-/// Turns the append-only file on, unless it is, and writes its first base in the background.
+/// Turns the append-only file on if it is off, and writes its first base in the background.
 pub(super) fn begin(node: &Arc<Node>, config: &Config) -> io::Result<()> {
     if node.append_log.begin_first() {
         tell_if_unnoted(aof::leave_late(&AofPlace::of(config)));
@@ -126,7 +126,7 @@ pub fn start(node: &Arc<Node>) -> Result<(), String> {
         .begin_rewrite()
         .expect("nobody else rewrites before the start");
     match rewrite_guard.run(&job(node, &config)) {
-        // It takes no writes, and its keys can still be read.
+        // Ignore the error: a damaged node takes no writes, and its keys can still be read.
         Err(_) if node.is_damaged() => return Ok(()),
         written => written.map_err(fail)?,
     }
@@ -176,7 +176,8 @@ fn lacks_base(node: &Node) -> bool {
         && !(log.is_file_missing() || log.is_failing() || node.is_damaged())
 }
 
-/// Call it at a promotion, with all slots locked. The base after a full synchronisation may not be complete yet.
+/// Pauses writes until the append-only files have a base, which may still be incomplete after a full synchronisation. Call it at a
+/// promotion, with all slots locked.
 pub(super) fn pause_until_base(node: &Node) {
     if lacks_base(node) {
         tracing::warn!("Writes wait until the append-only files are complete (appendfsync always)");

@@ -121,7 +121,7 @@ fn try_to_end(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bo
     } else if saves {
         save(node, scheduled, request);
     }
-    // A replica may have been elected while it saved.
+    // A replica may have been elected while this node was saving.
     if request.failover && !hands_over && shutdown.stands(scheduled) {
         step_down::hand_over(node, scheduled);
     }
@@ -143,7 +143,7 @@ fn resume_writes(node: &Node) {
     node.pause.end(PausedBy::Server);
 }
 
-/// Writes the last snapshot, and cancels the shutdown if the data are not safe without it.
+/// Writes the last snapshot. If that fails and the data are not safe without it, cancels the shutdown.
 fn save(node: &Node, scheduled: Scheduled, request: ShutdownRequest) {
     let shutdown = &node.shutdown;
     shutdown.save(scheduled, || {

@@ -4,8 +4,8 @@
 //! by `maxmemory-policy`, and deletes it; logged deletions share a commit. After the time that
 //! `maxmemory-eviction-tenacity` allows, the command runs, and the keyspace thread goes on in the background.
 //!
-//! A thread that serves clients also stops at a victim whose slot stays locked. The keyspace thread claims such slots. If the data
-//! grow all the same, writes wait (`holds_writes`).
+//! A thread that serves clients also stops evicting when the slot of the chosen key stays locked. The keyspace thread then claims such
+//! slots. If the data still grow, writes wait (`holds_writes`).
 
 pub(crate) mod clocks;
 
@@ -45,9 +45,9 @@ pub enum Room {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Attempt {
     Evicted,
-    /// It was gone already, or has been used.
+    /// The key was already gone, or has been used since it was sampled.
     Spared,
-    /// Its slot stays locked.
+    /// The key's slot could not be locked in time.
     Locked,
     NoCandidate,
 }
@@ -70,10 +70,10 @@ const FRUITLESS_MAX: usize = 1000;
 /// How long a thread that serves clients waits for the slot of a victim.
 const VICTIM_WAIT_MAX: Duration = Duration::from_millis(1);
 
-/// About what a key takes in its slot's table, and for its clock.
+/// The approximate bytes that a key takes in its slot's table and for its access time.
 const RECORD_BYTES: u64 = 20;
 
-/// While eviction is behind, the data may grow by one part in this many of `maxmemory`, or by the minimum.
+/// While eviction is behind, the data may grow by 1/N of `maxmemory`, where N is this number, but at least by the minimum.
 const GROWTH_SHARE: u64 = 16;
 const GROWTH_BYTES_MIN: u64 = 1 << 20;
 
@@ -120,7 +120,7 @@ impl Evictor<'_> {
         if memory.maxmemory_policy == EvictionPolicy::NoEviction || memory.import_mode {
             return self.free_deleted(bytes_max);
         }
-        // Until then, the most popular keys may look like the oldest.
+        // Do not evict until the access times are restored: before that, the most popular keys may look like the oldest.
         if self.node.pressure.awaits_clocks.load(Relaxed) {
             return self.fall_behind();
         }
@@ -180,7 +180,8 @@ impl Evictor<'_> {
         Room::Making
     }
 
-    /// After a start, slabs count as full until they are indexed. `None` if the count is exact, and the data still do not fit.
+    /// Makes the count of used bytes exact. After a start it is too high, because slabs count as full until they are indexed. Returns
+    /// `None` if the count is exact and the data still do not fit.
     fn count_exactly(&self, bytes_max: u64) -> Option<Room> {
         const SLABS: usize = 64;
         /// A writer waits no longer than this, as the keyspace thread indexes too.
@@ -355,7 +356,7 @@ impl Evictor<'_> {
             };
             (node.services().density_credit).begin_round(density, evictable)
         });
-        // These are measured with their slots locked.
+        // Large keys are measured later, with their slots locked.
         let mut large = Vec::new();
         for db in (first..databases).chain(0..first) {
             // Density gives each key the same chance. The other policies sample all databases alike, as Redis does.
@@ -442,9 +443,9 @@ fn remove(node: &Node, config: &Config, view: &mut View<'_>, victim: &Candidate)
     bytes.inspect(|_| (node.indexes()).note_eviction(&node.keyspace, db, key, memory.maxmemory))
 }
 
-/// For [`Room::Making`]: whether writes must wait, because the data grow faster than keys are evicted.
+/// In the state [`Room::Making`]: whether writes must wait, because the data grow faster than keys are evicted.
 ///
-/// What counts is the growth, not the excess: writes go on while eviction works down to a limit that was lowered.
+/// Only growth counts, not the excess over the limit. So writes continue while eviction works down to a limit that was lowered.
 #[cold]
 pub(in crate::command) fn holds_writes(node: &Node, config: &Config) -> bool {
     let memory = &config.memory;
@@ -479,7 +480,7 @@ fn is_random(policy: EvictionPolicy) -> bool {
     )
 }
 
-/// About the memory that a key takes. A value that is stored apart counts only if the view has locked its slot.
+/// Estimates the memory of a key. A value that is stored outside its entry is included only if the view has locked its slot.
 #[inline]
 fn rough_bytes(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> u64 {
     let is_measured = entry.is_apart() && view.may_write();

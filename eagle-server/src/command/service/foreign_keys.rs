@@ -1,7 +1,8 @@
-//! Keys in slots of other shards that no move accounts for. They may be the only copy.
+//! Keys that this node has in the slots of other shards, although no slot move explains them. They may be the only copy.
 //!
-//! While such keys stay here, health reports their slots as *stray*. Before they are deleted, they are written to a
-//! [kept copy](super::replication::kept_copy). Until that is complete, an empty marker file makes a restart hold them again.
+//! While such keys are here, health reports their slots as *stray*. Before the keys are deleted, they are written to a
+//! [kept copy](super::replication::kept_copy). Until that file is complete, an empty marker file tells a restarted server not to delete
+//! them yet.
 
 use super::moves::has_keys;
 use super::replication::ancestry::{beside_snapshot, is_pure_cache};
@@ -63,7 +64,7 @@ pub(crate) fn start(node: &Arc<Node>) {
         }
     }
     if topology.my_primary().is_some() && node.opened.0.created {
-        // The files may be older than a move whose target has lost the keys too.
+        // Hold the keys: the loaded files may predate a slot move, and the move's target may have lost the keys too.
         hold(node, &of_other_shards(&topology));
         keeper::wake(cluster);
     }
@@ -72,7 +73,7 @@ pub(crate) fn start(node: &Arc<Node>) {
     (state.stray, state.suspected) = (found.clone(), found);
 }
 
-/// Those of the slots that have keys, or all if a damaged pool cannot tell.
+/// The subset of `slots` that have keys. Returns all of `slots` if damage prevents the check.
 fn filled(node: &Node, slots: &SlotSet) -> SlotSet {
     let found = try_undamaged(|| {
         let has_keys = has_keys(&node.keyspace);
@@ -94,7 +95,8 @@ fn hold(node: &Node, slots: &SlotSet) {
     }
 }
 
-/// This primary becomes a replica. Its own shard has its stray keys too, unless they were loaded from files.
+/// Call it when this primary becomes a replica, so that its stray keys are saved. The rest of its shard has those keys too, unless they
+/// were loaded from files.
 pub(super) fn hold_strays(node: &Node, stays_in_shard: bool) {
     let Some(cluster) = &node.cluster else {
         return;
@@ -159,7 +161,7 @@ fn save(node: &Node) {
     let (Some(cluster), state) = (&node.cluster, &node.services().foreign_keys) else {
         return;
     };
-    // With the cluster's lock, the topology already shows the loss of each held slot.
+    // Read both under the cluster's lock, so that the topology already shows the loss of each held slot.
     let (held, topology) = cluster.look(|_| (state.lock().held.clone(), cluster.topology()));
     let foreign: SlotSet = held.iter().filter(|it| !topology.is_mine(*it)).collect();
     if try_undamaged(|| has_live_keys(node, &foreign)).unwrap_or(true) {
@@ -199,7 +201,7 @@ fn unhidden(node: &Node, topology: &Topology) -> SlotSet {
     filled(node, &of_other_shards(topology))
 }
 
-/// Leaves out the slots with copies of a move.
+/// The slots that belong to other shards, except those in which this node has copies from a slot move.
 fn of_other_shards(topology: &Topology) -> SlotSet {
     let is_foreign = |slot: &u16| topology.owner(*slot).is_some() && !topology.is_my_shards(*slot);
     let mut foreign: SlotSet = (0..SLOT_COUNT).filter(is_foreign).collect();
@@ -209,7 +211,7 @@ fn of_other_shards(topology: &Topology) -> SlotSet {
 
 /// Finds the stray slots. Call it once a second, and before an export, which may end this node's time as a primary.
 ///
-/// A slot counts from its second time, as its deletion may be under way.
+/// A slot is reported only when it is found twice in a row, because its keys may be in the middle of being deleted.
 pub(in crate::command) fn measure(node: &Node) {
     let Some(cluster) = (node.cluster.as_ref()).filter(|_| node.is_serving.load(Acquire)) else {
         return;
@@ -228,7 +230,7 @@ pub(in crate::command) fn measure(node: &Node) {
     if before.is_empty() && measured_in == now {
         return;
     }
-    // An import accounts for keys unless they were here before it, or before this process.
+    // A running import explains the keys, unless they were here before the import or before this process started.
     let is_suspect = |slot: &u16| !topology.is_open(*slot) || before.contains(*slot);
     let found: SlotSet = unhidden(node, &topology)
         .iter()
@@ -248,7 +250,8 @@ pub(in crate::command) fn note_transfer(node: &Node, key: &[u8], now_ms: u64) {
     }
 }
 
-/// The bus does not tell whether the other end still migrates a slot. So a migration counts as stalled when no more keys move.
+/// Finds stalled migrations. The bus does not tell whether the other end is still migrating a slot, so a migration counts as stalled when
+/// keys stop moving.
 fn measure_open_slots(node: &Node, cluster: &Cluster) {
     let (services, mut open) = (node.services(), cluster.look(|state| state.open_slots()));
     if node.following.is_replica() {
@@ -266,7 +269,7 @@ fn measure_open_slots(node: &Node, cluster: &Cluster) {
     state.imported = imported;
 }
 
-/// The report of the stalled migrations. Stray slots need another remedy.
+/// The report of the stalled migrations. It leaves out stray slots, which need another remedy.
 pub(super) fn stalled(node: &Node) -> Option<String> {
     let state = node.services().foreign_keys.lock();
     let mut slots = state.open.lasting(&node.config.load());

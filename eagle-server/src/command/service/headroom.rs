@@ -15,8 +15,8 @@
 //! Those who write do this in short steps before their commands, as they evict, and so does the keyspace thread. A
 //! write that finds the pool full all the same [waits](Evictor::meet) and is run again.
 //!
-//! A cache also has a *soft ceiling* a little above `maxmemory`, so that its gaps take little memory. Steps 1 to 3 keep pages free
-//! below it. If they cannot, the pool grows beyond it.
+//! A cache also has a *soft ceiling* a little above `maxmemory`, which limits the memory lost to fragmentation. Steps 1 to 3 keep free
+//! pages below that ceiling. If they cannot, the pool grows beyond it.
 
 use super::evict::{Attempt, Evictor, can_evict};
 use crate::memory::pressure::Demand;
@@ -71,14 +71,15 @@ pub fn target(node: &Node) -> u64 {
     margin.max(pressure.asked()).max(pressure.walk.lead())
 }
 
-/// The gaps of a cache may take one part in this many of `maxmemory`.
+/// Fragmentation in a cache may take 1/N of `maxmemory`, where N is this number.
 pub(crate) const GAPS_SHARE: u64 = 10;
 
-/// The bytes of pages that a cache should stay within. `None` if the node is no cache, or has indexes, whose blocks do not move.
+/// The bytes of pages that a cache should stay within. `None` if the node is not a cache, or if it has search indexes, whose blocks cannot
+/// be moved.
 pub(crate) fn soft_ceiling(node: &Node) -> Option<u64> {
-    /// Gaps may also take one part in this many of data that exceed `maxmemory`.
+    /// If the data exceed `maxmemory`, fragmentation may also take 1/N of the data, where N is this number.
     const GAPS_SHARE_ABOVE: u64 = 16;
-    /// Each size has slabs that are only begun.
+    /// An allowance for the partly filled slabs that each size class has.
     const BEGUN_BYTES_MIN: u64 = 16 << 20;
     let (keyspace, memory) = (&node.keyspace, &node.config.load().memory);
     let (limit, policy) = (memory.maxmemory, memory.maxmemory_policy);
@@ -93,7 +94,7 @@ pub(crate) fn soft_ceiling(node: &Node) -> Option<u64> {
     Some(with_gaps.saturating_add(begun + keyspace.uncounted_bytes()))
 }
 
-/// Tells the pool its soft ceiling. It has none while it is paged, or while a request finds it full.
+/// Sets the pool's soft ceiling. There is none while the pool is paged, or while a request is waiting for room.
 pub(crate) fn follow_soft_ceiling(node: &Node) {
     let applies = !node.keyspace.is_paging() && node.pressure.asked() == 0;
     let ceiling = soft_ceiling(node).filter(|_| applies);
@@ -104,7 +105,7 @@ pub(crate) fn follow_soft_ceiling(node: &Node) {
 pub fn demand(node: &Node, bytes: u64, before: Option<Demand>) -> Demand {
     /// Beyond its own size, a request may claim one part in this many of the pool.
     const SHARE_MAX: u64 = 4;
-    /// Of the room beside the log ring, about one part in this many stays in use without any key.
+    /// About 1/N of the room outside the replication backlog stays in use even without any key, where N is this number.
     const FIXED_SHARE: u64 = 32;
     let room = node.keyspace.headroom();
     let beside_ring = room.ceiling.saturating_sub(node.keyspace.ring_bytes());
@@ -114,7 +115,7 @@ pub fn demand(node: &Node, bytes: u64, before: Option<Demand>) -> Demand {
         return Demand {
             bytes: own.min(room.ceiling),
             since: Instant::now(),
-            // A cache is not emptied for a request that cannot fit.
+            // Do not evict the whole cache for a request that could never fit.
             is_last: bytes >= beside_ring - beside_ring / FIXED_SHARE,
         };
     };

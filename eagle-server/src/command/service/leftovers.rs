@@ -12,7 +12,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The path of the pool on its disk, behind symbolic links.
+/// The path of the pool on its disk, with symbolic links resolved.
 pub(crate) fn pool_home(node: &Node) -> Option<PathBuf> {
     match node.services().shm_pool.get() {
         Some(shm) => Some(shm.home().to_owned()),
@@ -46,7 +46,7 @@ pub(super) fn stored_bytes(path: &Path) -> u64 {
     }
 }
 
-/// Each with its disk space, the largest first. `home` is the path of the pool.
+/// The leftover files, each with its disk space, the largest first. `home` is the path of the pool.
 pub(crate) fn find(config: &Config, home: Option<&Path>) -> Vec<(PathBuf, u64)> {
     let place = AofPlace::of(config);
     let pools = home.map(|home| beside(home, &["unclean", "damaged", "replaced"]));
@@ -65,8 +65,8 @@ pub(crate) fn find(config: &Config, home: Option<&Path>) -> Vec<(PathBuf, u64)> 
     sized
 }
 
-/// Deletes the temporary files of snapshots that a crash has interrupted. Servers may share their directory, also from other
-/// containers, so a file must have been unchanged for a while. Files of Redis stay.
+/// Deletes the temporary files of snapshots that a crash has interrupted. It deletes only files that have been unchanged for a while,
+/// because other servers may share the directory, even from other containers. It never deletes files of Redis.
 fn remove_interrupted_snapshots(config: &Config) {
     const UNCHANGED: Duration = Duration::from_secs(600);
     let has_no_writer = |name: &str| {
@@ -91,7 +91,7 @@ fn remove_interrupted_snapshots(config: &Config) {
     }
 }
 
-/// Renews the node's list. This may wait for a disk.
+/// Refreshes the node's list of leftover files. This may wait for a disk.
 pub(super) fn measure(node: &Node) {
     let config = node.config.snapshot();
     // After a loss of the pool, even a part of a snapshot may have keys that no other file has.
@@ -113,7 +113,7 @@ pub(crate) fn unused_snapshot_advice(config: &Config, kept: &Path) -> String {
     )
 }
 
-/// The same for the first such file in the node's list, if there is one.
+/// The advice for the first unused snapshot in the node's list of leftover files, if there is one.
 pub(super) fn unused_snapshot(node: &Node, config: &Config) -> Option<String> {
     let start = format!("{}.unused-", config.persistence.dbfilename);
     let is_snapshot = |path: &Path| {

@@ -5,7 +5,8 @@
 //! | append-only | they reach the end of the pool's stream, and no write has bypassed that | the base's own; the pool has that of the incremental files |
 //! | snapshot | nothing was changed or loaded since it was written | its own |
 //!
-//! At a clean shutdown, the pool notes the [`digest`] of such files, so that the next start knows them even if it cannot open the pool.
+//! At a clean shutdown, the pool records the [`digest`] of such files. So the next start can recognise them even if it cannot open the
+//! pool.
 
 use super::pool_file::{self, Loss};
 use super::saving;
@@ -23,7 +24,7 @@ use std::io;
 use std::path::Path;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
-/// Release 0.3.0 has 0. Its notes must not match, because one could outlive later writes.
+/// Release 0.3.0 uses the seed 0. Its digests must not match ours, because one of them could have survived later writes.
 const DIGEST_SEED: u64 = 1;
 
 /// Why the files cannot replace the pool.
@@ -72,7 +73,7 @@ fn append_only_files(config: &Config) -> Option<(AofPlace, Manifest)> {
     Some((place, manifest))
 }
 
-/// Identifies the content that the files had when the node wrote or loaded them. It is never 0.
+/// A digest of the content that the files had when the node wrote or loaded them. It is never 0.
 pub(crate) fn digest(node: &Node) -> Option<u64> {
     let config = node.config.snapshot();
     if !config.persistence.appendonly {
@@ -83,7 +84,7 @@ pub(crate) fn digest(node: &Node) -> Option<u64> {
     append_only_digest(&place, &manifest, checksum)
 }
 
-/// Whether `digest` is that of the snapshot file, which is not read for this.
+/// Whether `digest` belongs to the snapshot file. The file's content is not verified.
 pub(crate) fn is_of_snapshot(config: &Config, digest: u64) -> bool {
     !config.persistence.appendonly && snapshot_digest(config) == Some(digest)
 }
@@ -95,13 +96,14 @@ pub(crate) fn note_snapshot(node: &Node, config: &Config, loads: u64) {
     node.services().files.set_snapshot(saved);
 }
 
-/// Notes where the start has looked for the pool and the files.
+/// Records the paths at which this start has looked for the pool and the files.
 pub(crate) fn note_place(node: &Node) {
     let file = saving::file(&node.config.load());
     node.repair().first_snapshot.get_or_init(|| file);
 }
 
-/// Fails if CONFIG SET has changed that place, or the pool has left it. A new node would then not find the pool, and create another.
+/// Fails if CONFIG SET has changed those paths, or if the pool was moved or removed. A restarted node would then not find the pool, and
+/// would create another.
 pub(crate) fn check_place(node: &Node) -> Result<(), String> {
     if let Some(loss @ (Loss::Renamed { .. } | Loss::Removed(_))) = pool_file::loss(node) {
         return Err(loss.to_string());

@@ -98,7 +98,7 @@ pub(crate) fn refusal(node: &Node) -> Option<CommandError> {
     })
 }
 
-/// The reply to a write, a search or PING while the pool is damaged. An index may have followed only a part of the keys.
+/// The error for a write, a search or PING while the pool is damaged. Searches are refused because an index may lack some keys.
 #[cold]
 pub(crate) fn refusal_for_damage(node: &Node) -> Option<CommandError> {
     let damaged = node.keyspace.seals().damage()?;

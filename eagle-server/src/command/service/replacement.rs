@@ -1,4 +1,4 @@
-//! Completes the replacement of a pool, or gives it up. Until then the [old pool](eagle_persist::old_pool) waits.
+//! Completes or abandons the replacement of a pool. Until then, the [old pool](eagle_persist::old_pool) is kept.
 
 use super::libraries::load_libraries;
 use super::{append_log, own_files, saving};
@@ -11,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// After so many connections without a snapshot, a replica goes back to its damaged pool.
+/// A replica goes back to its damaged pool after this many connections to its primary have brought no snapshot.
 const CONNECTIONS_MAX: u64 = 3;
 
 /// Call it when a start has loaded its files, if any. Completes the new pool, unless its data come from the primary.
@@ -29,7 +29,7 @@ pub(crate) fn after_loading(node: &Node) -> Result<(), String> {
     complete(node).map_err(|error| format!("Can't complete the new pool: {error}"))?;
     if matches!(origin, Some(Origin::Flushed(_))) && !node.config.load().persistence.save.is_empty()
     {
-        // The snapshot still has the flushed keys. An error is in the log and in the health report.
+        // Save again, because the snapshot still has the flushed keys. The log and the health report show any error.
         let _ = saving::now(node);
     }
     Ok(())
@@ -48,14 +48,14 @@ pub(in crate::command) fn after_synchronising(node: &Arc<Node>) -> io::Result<()
     Ok(())
 }
 
-/// Call it when so many connections in a row to the primary have ended without a snapshot.
+/// Call it when `count` connections in a row to the primary have ended without a snapshot.
 pub(in crate::command) fn after_failed_connections(node: &Node, count: u64) {
     if count >= CONNECTIONS_MAX && node.repair().with(|it| it.can_go_back) == Some(true) {
         give_up(node);
     }
 }
 
-/// Ends the node, so that the next one opens the old pool.
+/// Abandons the replacement: restarts the node, which then opens the old pool.
 pub(in crate::command) fn give_up(node: &Node) {
     node.shutdown.begin_restart();
 }
@@ -74,7 +74,7 @@ fn complete(node: &Node) -> io::Result<()> {
     let finish = |replacement: &Replacement| {
         let (path, found) = &replacement.snapshot;
         if let Some(Origin::Primary | Origin::Flushed(_)) = replacement.origin {
-            // Otherwise the next start would take the snapshot for one that an operator has put there.
+            // Record the snapshot in the pool. Otherwise the next start would assume that an operator has put it there.
             let fingerprint = found.as_ref().map(|(fingerprint, _)| *fingerprint);
             node.keyspace.set_origin(fingerprint.unwrap_or_default())?;
         }

@@ -93,7 +93,7 @@ pub(super) fn write(node: &Node, guard: SaveGuard<'_>, at_cut: impl FnOnce()) ->
     if node.is_replacing_pool() {
         return Err(io::Error::other("the pool does not have its data yet"));
     }
-    // Without a backlog a snapshot names no term, and counts as no later than the saved ones.
+    // Save the term first. A snapshot without a backlog names no term, and is assumed to be no later than the saved terms.
     ancestry::note_term(node);
     let started = Instant::now();
     let written = snapshot::write(
@@ -211,7 +211,7 @@ pub fn follow_save_points(node: &Arc<Node>) {
     if node.loading.current().is_some() || node.is_damaged() || node.is_replacing_pool() {
         return;
     }
-    // After a power cut, the old snapshot would be compared with those of the new shard.
+    // A change of shard needs a new snapshot. Otherwise, after a power cut, the old one would be compared with the copies of the new shard.
     let replication = &node.services().replication;
     if replication.take_change_of_shard() && !points.is_empty() && file(&config).exists() {
         if in_background(node).is_err() {
@@ -297,7 +297,7 @@ pub fn load(
     Ok(loaded)
 }
 
-/// Loads the snapshot file at `path` beside the present data, and drops it again. This shows whether the file could replace them.
+/// Tests whether the snapshot file at `path` could replace the data: loads it beside the current data, and then discards it.
 pub(in crate::command) fn try_loading(node: &Node, path: &Path) -> Result<(), String> {
     let options = Options {
         is_staged: true,
@@ -404,7 +404,7 @@ pub(in crate::command) fn file_failure(node: &Node, config: &Config) -> Option<C
     if persistence.stop_writes_on_bgsave_error
         && !persistence.save.is_empty()
         && node.saving.has_failed()
-        // Snapshots of a damaged pool always fail, and it has a refusal of its own.
+        // A damaged pool is left out: its snapshots always fail, and it refuses writes with its own error.
         && !node.is_damaged()
     {
         return Some(errors::SNAPSHOTS_FAIL);

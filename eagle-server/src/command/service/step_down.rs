@@ -34,7 +34,7 @@ pub(crate) fn can_write(node: &Node) -> bool {
         let figures = node.append_log.figures();
         figures.mode == Mode::First && figures.past.has_failed
     };
-    // A cache makes room, unless it has just failed to.
+    // A cache can evict keys to make room, so its disk counts as full only if that has just failed.
     let is_full = || {
         node.keyspace.lack() == Lack::Disk
             && node.keyspace.headroom().is_short()
@@ -93,7 +93,7 @@ pub(super) fn has_handed_over(node: &Node) -> bool {
     is_demoted && wait_until(ANSWER_MAX, || node.following.is_replica())
 }
 
-/// Hands over without ending. `cause` is for the log. Returns whether it has asked for a failover.
+/// Hands the slots over to a replica, without shutting down. `cause` is for the log. Returns whether it has asked for a failover.
 pub(crate) fn yield_slots(node: &Node, cause: &str) -> bool {
     if !has_slots(node) || node.replicas.is_empty() {
         return false;

@@ -1,8 +1,8 @@
-//! The pool that a power cut has left, `<pool>.unclean-N`. It is as large as the data, so only one is kept, and that one is deleted when
-//! its disk runs short of room.
+//! The pool that a power cut has left behind, `<pool>.unclean-N`. It is as large as the data, so only one is kept, and that one is deleted
+//! when its disk runs short of space.
 //!
-//! A pool for which the start has found no files may be the only copy. It is made read-only, which marks it for later starts too, and
-//! is never deleted for room.
+//! If the start has found no files to load, the unclean pool may be the only copy of the data. It is then made read-only, so that later
+//! starts know that too, and it is never deleted to free space.
 
 use super::leftovers::{self, stored_bytes};
 use crate::node::Node;
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Acquire;
 use std::time::SystemTime;
 
-/// The room that any server needs, for a new pool with its log ring and its reserve.
+/// The disk space that any server needs for a new pool, with its replication backlog and its reserve.
 pub(crate) const SPARE_BYTES: u64 = 32 << 20;
 
 /// A tenth of the disk is kept free, but no more than this. Below that, health warns.
@@ -31,7 +31,7 @@ fn used_at(pool: &Path) -> Option<SystemTime> {
     pool.metadata().ok()?.modified().ok()
 }
 
-/// Whether the server may evict any key. Its data have their source elsewhere.
+/// Whether the server may evict any key. If so, its data can be fetched again from elsewhere.
 pub(crate) fn is_cache(config: &Config) -> bool {
     let policy = config.memory.maxmemory_policy;
     config.memory.maxmemory != 0 && policy != EvictionPolicy::NoEviction && !policy.is_volatile()
@@ -87,7 +87,8 @@ fn delete(pool: &Path, reason: &str) -> bool {
     deleted.is_ok()
 }
 
-/// Deletes all but one unclean pool, once the data are loaded. The largest only copy stays, or else the last pool.
+/// Deletes all but one unclean pool, once the data are loaded. It keeps the largest of those marked as the only copy, or else the latest
+/// pool.
 pub(super) fn keep_one(node: &Node) {
     let Some(home) = leftovers::pool_home(node) else {
         return;

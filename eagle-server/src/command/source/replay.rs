@@ -55,7 +55,7 @@ pub fn load(node: &Arc<Node>, place: &AofPlace, manifest: &Manifest) -> Result<(
     load_to_end(node, place, manifest).map(drop)
 }
 
-/// Like [`load`], and returns how far the files have the stream.
+/// Like [`load`], and also returns where the replication stream in the files ends.
 pub(crate) fn load_to_end(
     node: &Arc<Node>,
     place: &AofPlace,
@@ -108,7 +108,7 @@ pub fn adopt(node: &Node, place: &AofPlace, manifest: &Manifest) -> io::Result<(
     )
 }
 
-/// Like [`adopt`]. The new history continues the offsets of the files, so that no outdated copy in the shard has a higher one.
+/// Like [`adopt`], but the new history continues from the files' offset. So no outdated copy in the shard has a higher offset.
 pub(crate) fn adopt_at(
     node: &Node,
     place: &AofPlace,
@@ -163,7 +163,7 @@ struct Replay<'l> {
     out: Writer,
     /// The name of the first write that has failed.
     failed: Option<String>,
-    /// As of the last complete request or transaction.
+    /// The end of the stream, as of the last complete request or transaction.
     end: FilesEnd,
     position: Position,
 }
@@ -320,7 +320,7 @@ impl Replay<'_> {
                         return Ok((whole, Some(Fault::Cut)));
                     }
                     Ok(false) => {
-                        // The offset 0 at the end says that a full synchronisation has followed. The data are still those before it.
+                        // A final offset of 0 means that a full synchronisation came next. The files still have the data from before it.
                         let reached = offset::reached(requests);
                         let reached = reached.filter(|at| *at != 0 || self.end.offset.is_none());
                         self.end.offset = reached.or(self.end.offset);

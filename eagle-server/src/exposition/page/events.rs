@@ -89,7 +89,7 @@ fn health(before: &Judgement, now: &Judgement) -> Vec<Event> {
     let is_marked = |reason| !UNMARKED.contains(&reason);
     let is_new =
         |found: &Finding| before.find(found.reason).map(|was| was.level) != Some(found.level);
-    // A finding that ends just as an equal or worse one begins may only have given way to that one.
+    // A finding that ends just as an equal or worse one begins may not be resolved: the new finding may only be hiding it.
     let has_given_way = |was: &Finding| {
         let hides = |found: &Finding| {
             was.reason == Reason::ShardWithoutReplica && HIDE_LOST_REPLICAS.contains(&found.reason)

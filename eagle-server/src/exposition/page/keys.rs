@@ -134,7 +134,7 @@ impl Survey {
         Some(())
     }
 
-    /// Ranks a key again, or takes it out if it is gone. `None` if its slot is held for long.
+    /// Measures and ranks a key again, or removes it from the ranking if it is gone. `None` if its slot stays locked for too long.
     fn measure(&mut self, node: &Node, db: u8, key: &[u8]) -> Option<()> {
         let (name, now) = (KeyName::new(db, key), Instant::now());
         let found = look(node, Access::LockFree, |view| {

@@ -25,10 +25,10 @@ const TICK: Duration = Duration::from_millis(100);
 /// For how long after a request of the page keys are still ranked.
 const VIEWED_S: u64 = 60;
 
-/// A server with fewer commands a second is idle: probes, monitoring and replicas send some too.
+/// A server with fewer commands per second counts as idle. The threshold allows for the commands of probes, monitoring and replicas.
 const BUSY_COMMANDS_PER_S: f32 = 10.0;
 
-/// How long the points of an idle server stay out of the file. After any change, the kernel may write the whole file to the disk.
+/// How long an idle server delays writing its points to the file. After any change, the kernel may write the whole file to the disk.
 const IDLE_WRITE_PERIOD: Duration = Duration::from_secs(3600);
 
 pub(in crate::exposition) struct Recorder {

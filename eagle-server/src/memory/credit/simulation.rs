@@ -1,4 +1,5 @@
-//! The laws of the density policies, for a cache of keys without values. Its clocks, ghosts, credit and candidates are the server's.
+//! Tests the properties of the density policies on a simulated cache of keys without values. It uses the server's own code for access data,
+//! ghosts, credit and candidates.
 
 use super::{Credit, Evictable};
 use crate::memory::density::{SAMPLES_FACTOR, ghost_bytes};

@@ -80,7 +80,7 @@ impl AsyncWrite for EncryptedStream {
         plain: &[u8],
     ) -> Poll<io::Result<usize>> {
         let (socket, records) = self.get_mut().parts();
-        // Records that stayed unsent would end the reading too.
+        // Drop the records if the client has closed the connection. Unsent records would stop the reading too.
         let write =
             |bytes: &[u8]| drop_if_closed(now(Pin::new(&mut *socket).poll_write(cx, bytes)), bytes);
         later(records.write(write, plain))

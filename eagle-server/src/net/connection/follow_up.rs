@@ -14,7 +14,8 @@ use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How long a client that has closed its sending side may leave its replies unread. The rest of its requests must not run much later.
+/// How long a client that has closed its sending side may leave its replies unread. The limit keeps its remaining requests from running
+/// much later.
 const UNREAD_MAX: Duration = Duration::from_secs(1);
 
 /// What the loop of a connection does after a turn.

@@ -145,8 +145,8 @@ impl Replies {
     /// Writes what can be written now; completes with the count of bytes, which is 0 if only empty replies have arrived. Never
     /// completes while there is nothing to write and no reply arrives.
     ///
-    /// If the client has closed the connection, the bytes are dropped. The requests that it has sent must still run, so only a read
-    /// ends the connection then.
+    /// If the client has closed the connection, the bytes are dropped without an error. Its remaining requests must still run, so only a
+    /// read ends the connection.
     pub fn poll_send<W: AsyncWrite + Unpin>(
         &mut self,
         writer: &mut W,

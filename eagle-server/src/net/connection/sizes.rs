@@ -10,7 +10,7 @@ use eagle_base::clock::unix_ms;
 use eagle_base::config::{Config, EvictionPolicy};
 use std::sync::atomic::Ordering;
 
-/// Clients take much memory from one part in this many of `maxmemory` on.
+/// The memory of clients counts as high from 1/N of `maxmemory` on, where N is this number.
 const MUCH_SHARE: u64 = 32;
 
 /// How many bytes of replies may wait for a client that has not logged in; as in Redis.
@@ -97,10 +97,11 @@ impl Connection {
         maxmemory != 0 && self.thread.node.clients.counted_memory() > maxmemory / MUCH_SHARE
     }
 
-    /// Whether the requests should wait until `unsent` bytes of replies are written, because a cache would evict keys for more.
+    /// Whether further requests should wait until `unsent` bytes of replies are written, because more replies would make a cache evict
+    /// keys.
     ///
-    /// They do not wait if they take more memory than the replies: the client may read nothing before it has sent them all. Nor do they
-    /// wait if a limit is set for clients, which closes those that read too little.
+    /// There are two exceptions. Requests that take more memory than the replies do not wait, because the client may not read before it has
+    /// sent them all. And requests do not wait if a memory limit is set for clients, because that limit closes slow readers.
     #[inline(never)]
     pub(super) fn must_spare_replies(&self, unsent: usize) -> bool {
         let (info, node) = (&self.session.info, &self.thread.node);
@@ -139,7 +140,8 @@ impl Connection {
         }
     }
 
-    /// Counts the replies that are not queued yet too. Other connections may build theirs before this one's task runs.
+    /// Adds the replies that are not queued yet to the client's memory. Other connections may build their replies before this connection's
+    /// task runs.
     #[cold]
     pub(super) fn count_unsent(&self) {
         let bytes = self.out.len() + self.replies.len();

@@ -11,8 +11,8 @@
 //! The worker keeps these lists here, and not on its stack, so that the [watchdog](crate::net::workers::watchdog) can give them to
 //! another worker while a slow command runs.
 //!
-//! The worker waits in its runtime, which has each socket, so one system call finds the ready ones. No other thread can poll a runtime.
-//! So the group has the sockets in an `epoll` of its own too, which is polled only while the worker is stalled.
+//! Each socket is registered with its worker's runtime, so one system call finds all ready sockets. But no other thread can poll that
+//! runtime. So the group also registers the sockets in its own `epoll`, which is polled only while the worker is stalled.
 //!
 //! Rules:
 //!
@@ -73,12 +73,12 @@ struct Lists {
 pub(in crate::net) struct Visit {
     pub(in crate::net) place: Arc<Place>,
     pub(in crate::net) cause: Cause,
-    /// When the watchdog first met this visit; `u64::MAX` until then. It is 0 for replies that a stalled worker has left unsent.
+    /// When the watchdog first saw this visit; `u64::MAX` until then. It is 0 for replies that a stalled worker has left unsent.
     met_ns: u64,
 }
 
 impl Visit {
-    /// Such replies must not wait for the next visit, which may stall too.
+    /// Whether a stalled worker has left replies unsent. They must be sent before the next visit, which may stall too.
     #[inline]
     pub(in crate::net) fn has_late_replies(&self) -> bool {
         self.met_ns == 0
@@ -113,7 +113,7 @@ struct PlaceState {
     connection: Option<Detached>,
     /// A thread has found the place empty.
     is_wanted: bool,
-    /// A visit that will read the socket is queued. A second one would give the client more turns than others.
+    /// A visit that will read the socket is already queued. A second one would give this client more turns than others.
     is_queued: bool,
     /// The group that has the socket, and the socket's registration with the group's runtime.
     group: Arc<Group>,
@@ -212,7 +212,7 @@ impl Place {
                 Arc::new(SocketWaker(self.clone())).wake();
             }
             Err(error) => {
-                // Any other error says that the group's worker has ended.
+                // An error without an OS code only means that the group's worker has ended.
                 if error.raw_os_error().is_some() {
                     tracing::warn!("Closing a client, as its socket cannot be watched: {error}");
                 }
@@ -229,7 +229,7 @@ impl Wake for Place {
     }
 }
 
-/// The runtime has this waker for the socket. It takes the event, and registers itself for the next one.
+/// The waker that the runtime calls for a socket. It consumes the event, and registers itself again for the next one.
 struct SocketWaker(Arc<Place>);
 
 impl Wake for SocketWaker {
@@ -308,7 +308,8 @@ impl Group {
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// Queues the visits of a stalled worker by their age. At the back, they would never get their turn while each worker stalls in turn.
+    /// Takes over the visits of a stalled worker, and queues them by age. At the back of the queue, they could starve while one worker
+    /// after another stalls.
     pub(in crate::net) fn take_over(&self, visits: Vec<Visit>, now_ns: u64) {
         if visits.is_empty() {
             return;

@@ -51,7 +51,7 @@ use tokio::sync::Semaphore;
 /// The most visits that join a round after its start. Other threads may keep queuing more.
 const LATE_VISITS_MAX: usize = EVENTS_MAX;
 
-/// After visits that have taken so long, no client gets a second one before the tasks and new connections have had their turn.
+/// Once a round of visits has taken this long, no client gets a second visit before the tasks and new connections have had their turn.
 const ROUND_NS_MAX: u64 = 5_000_000;
 
 /// How long a reply waits for those of other connections. If all replies of deep pipelines left at the end, the clients
@@ -78,7 +78,7 @@ pub(in crate::net) struct Reactor {
     pub(in crate::net) timeouts: Arc<Timeouts>,
     /// The thread's new TLS handshakes take turns, so that they do not hold up the reactor.
     pub(in crate::net) new_handshakes: HandshakeQueue,
-    /// The same for the handshakes that the server has answered. It has one permit.
+    /// Makes the handshakes that the server has already answered take turns too. It has one permit.
     pub(in crate::net) answered_handshakes: Semaphore,
 }
 

@@ -13,7 +13,8 @@ use rustix::time::{ClockId, clock_gettime};
 use std::cell::Cell;
 use std::sync::Arc;
 
-/// A worker that is busy for less than this share of a window does not ask the system how long it has run, or waited for a core.
+/// A worker that is busy for less than this share of a window skips asking the system for its processor time and its time waiting for a
+/// core.
 const BUSY_LITTLE: f32 = HINDERED;
 
 pub(in crate::net) struct Seat {

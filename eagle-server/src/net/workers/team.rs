@@ -69,7 +69,8 @@ impl Member {
         self.arrivals.lock().pop_front()
     }
 
-    /// A connection moves a second time only to an idle worker. Otherwise it could always move to one whose slow command has just begun.
+    /// Takes over the new connections of a stalled worker. A connection moves a second time only to an idle worker. Otherwise it could keep
+    /// moving to workers that have just begun a slow command.
     pub(in crate::net) fn take_over_arrivals(&self, stalled: &Member) {
         if self.is_stuck()
             || stalled.has_old_arrivals.load(Ordering::Relaxed) && !self.heartbeat.is_idle()
@@ -96,7 +97,7 @@ pub(in crate::net) struct Team {
     /// The round-robin counter that picks the worker for the next task.
     next: AtomicUsize,
     pub(in crate::net) spare: Spare,
-    /// Workers are likely to wait for the disk, so the watchdog looks by the clock.
+    /// Workers are likely to wait for the disk, so the watchdog checks them by elapsed time, and not only by processor time.
     pub(in crate::net) expects_waits: AtomicBool,
 }
 

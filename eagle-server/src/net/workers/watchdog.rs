@@ -1,7 +1,8 @@
 //! The thread that gives the work of a stalled worker to the others.
 //!
-//! It looks at the [heartbeats](crate::net::workers::heartbeat) whenever a worker has run for `RUN_PERIOD`, so an idle worker costs
-//! nothing. A worker that stalls in a wait, as for the disk, uses no processor time: the main thread's tick finds that one.
+//! The watchdog checks the [heartbeats](crate::net::workers::heartbeat) whenever a worker has used `RUN_PERIOD` of processor time, so an
+//! idle worker costs nothing. A worker that stalls in a wait, as for the disk, uses no processor time. The main thread's tick detects that
+//! case.
 //!
 //! While a worker is stalled, the watchdog waits for that worker's sockets in its place, and queues the ready connections for a free
 //! worker. The connections stay in their group, so nothing has to be undone when the slow command ends.
@@ -26,7 +27,7 @@ const RUN_PERIOD: Duration = Duration::from_millis(2);
 const LOOK: Duration = Duration::from_nanos(STALL_NS);
 const WAIT_MAX: Duration = Duration::from_millis(64);
 
-/// The bell's count ends the thread if it has reached this.
+/// The thread ends when the counter of its `eventfd` reaches this value.
 const STOP: u64 = 1 << 63;
 
 /// The watchdog's thread ends when this handle is dropped.

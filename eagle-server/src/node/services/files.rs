@@ -1,4 +1,4 @@
-//! The node's knowledge of the files in its directory, so that requests need not wait for the disk.
+//! Cached facts about the files in the node's directory, so that requests need not wait for the disk.
 
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;

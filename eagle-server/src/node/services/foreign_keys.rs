@@ -46,7 +46,7 @@ pub(crate) struct ForeignSlots {
     pub stray: SlotSet,
     /// The slots that are imported key by key, and have keys.
     pub imported: SlotSet,
-    /// The slots that are imported or migrated key by key, since the last key has moved.
+    /// The slots that are being imported or migrated key by key, timed from the last key that moved.
     pub open: LastingSlots,
     /// The topology's version at the last measurement, and whether the node was a replica.
     pub measured_in: Option<(u64, bool)>,

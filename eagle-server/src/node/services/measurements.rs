@@ -25,7 +25,7 @@ pub(crate) struct Forecast {
     pub blocked: Option<Finding>,
     pub harmful: Option<Finding>,
     pub has_synchronous_replica: bool,
-    /// A forecast does not hold after a change of the role.
+    /// The role for which the forecast was made. The forecast is invalid after a change of role.
     pub is_of_replica: bool,
 }
 
@@ -35,7 +35,7 @@ impl Measurements {
         self.worker_ids.lock()
     }
 
-    /// In so many of the last samples, a worker waited for the disk.
+    /// The number of recent samples in which a worker was waiting for the disk.
     pub fn disk_waits(&self) -> u32 {
         self.disk_waits.load(Relaxed)
     }

@@ -1,4 +1,4 @@
-//! The state of a node that the released [`Node`] has no field for, grouped by the part of the server that owns it.
+//! The node's state that cannot be a field of the released struct [`Node`]. It is grouped by the part of the server that owns it.
 //!
 //! New state goes into the group of its owner, as a private member with methods that hide its lock.
 
@@ -62,7 +62,7 @@ pub(crate) struct Services {
 #[derive(Default)]
 pub(crate) struct BusSecrets {
     pub proved: Secret,
-    /// The secret that it has proved before and still accepts, and the time of the switch.
+    /// The secret that the node proved before and still accepts, and the time of the switch.
     pub former: Option<(Secret, std::time::Instant)>,
 }
 
@@ -73,7 +73,7 @@ pub(crate) struct Turns {
     pub role: Mutex<Turn>,
     /// Waiting for the last writes before CLUSTER FAILOVER.
     pub failover: Mutex<Turn>,
-    /// The same for FAILOVER.
+    /// Waiting for the last writes before FAILOVER.
     pub handover: Mutex<Turn>,
     /// Serving blocked clients.
     pub posted_keys: Mutex<Turn>,
@@ -82,7 +82,7 @@ pub(crate) struct Turns {
 /// The replies to CLUSTER SLOTS since the last change of the cluster's state.
 #[derive(Default)]
 pub(crate) struct SlotsReplies {
-    /// The cluster's count of changes, for which they hold.
+    /// The cluster's count of changes at which these replies are valid.
     pub changes: u64,
     pub replies: Vec<(SlotsAudience, Bytes)>,
 }
@@ -96,7 +96,7 @@ pub(crate) struct SlotsAudience {
 }
 
 impl Node {
-    /// The rows of the dialect. Unlike the configuration's `manners`, this tells Redis 8.8 from 8.0.
+    /// The behaviours of the dialect. Unlike the configuration's `manners`, this distinguishes Redis 8.8 from 8.0.
     #[inline]
     pub(crate) fn dialect(&self) -> &'static Differences {
         Differences::served_by(&self.config)

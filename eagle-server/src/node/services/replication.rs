@@ -40,7 +40,7 @@ impl Replication {
         self.is_deposed.store(is_deposed, Relaxed);
     }
 
-    /// Records that this replica has the data of another shard than its snapshot does.
+    /// Records that this replica's data now belong to a different shard than its snapshot file.
     pub fn note_change_of_shard(&self) {
         self.has_changed_shard.store(true, Relaxed);
     }

@@ -26,7 +26,7 @@ impl Search {
         &self.cursors
     }
 
-    /// Lock slots before this lock, never after it.
+    /// The index definitions. Take slot locks before this lock, never after it.
     pub fn definitions(&self) -> &RwLock<Shared> {
         &self.definitions
     }

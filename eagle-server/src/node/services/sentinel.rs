@@ -6,19 +6,19 @@ use tokio::sync::broadcast;
 
 #[derive(Default)]
 pub(crate) struct SentinelClients {
-    /// The topology and the primary, as subscribers were last told.
+    /// The topology and the primary that were last announced to subscribers.
     pub view: Option<SentinelView>,
-    /// The same at the last look, even if the primary was down, with the other sentinels.
+    /// The topology and the primary at the last check, even if the primary was down, and the other sentinels at that time.
     pub health: Option<(SentinelView, Vec<NodeIndex>)>,
-    /// The way to the clients of `cluster-sentinel-port`.
+    /// The channel to the clients of `cluster-sentinel-port`.
     pub port: Option<broadcast::Sender<SentinelEvent>>,
-    /// The clients below this ID had connected before the last look.
+    /// Clients with a lower ID had connected before the last check.
     pub next_id: u64,
     /// The clients below this ID may have seen this node's former role.
     pub role_changed_at_id: u64,
-    /// They take this node for the primary.
+    /// The clients believe that this node is the primary.
     pub is_served_here: bool,
-    /// Some were refused, and must be closed.
+    /// Some clients were refused, and their connections must be closed.
     pub has_refused: bool,
 }
 

@@ -37,7 +37,8 @@ fn shown(line: &[u8]) -> String {
     line.escape_ascii().to_string()
 }
 
-/// Whether `masterauth` is the node's own password, as a preset makes it. That says nothing about the primary's password.
+/// Whether `masterauth` was derived from the node's own password, as a preset does. If so, it does not imply that the primary has a
+/// password.
 pub(crate) fn is_password_derived(settings: &Settings) -> bool {
     let config = &settings.config;
     settings.added.preset.preset != Preset::None
@@ -49,8 +50,8 @@ pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
     introduce(wire, own, false).map(drop)
 }
 
-/// Like [`greet`]. Returns the primary's description of its data, if it gives one. `is_password_optional`: the primary may have
-/// no password.
+/// Like [`greet`], and returns the primary's description of its data, if it gives one. With `is_password_optional`, a primary without a
+/// password is accepted.
 pub(crate) fn introduce(
     wire: &mut Wire,
     own: &Introduction<'_>,

@@ -15,9 +15,8 @@
 //!              values, each with its length in front; with its name before it unless the names are the same
 //! ```
 //!
-//! Bytes that are used never change: an entry is appended behind them, and only the words in front say that it is
-//! there. Trimming moves the head, behind which all entries count as deleted. Deleting an entry in the middle writes
-//! the node again.
+//! Bytes in use never change. A new entry is appended after them, and becomes visible when the header words are updated. Trimming moves the
+//! head, and all entries that it has passed count as deleted. Deleting an entry in the middle rewrites the node.
 //!
 //! Where a node ends shows (`XTRIM ~` removes whole nodes, `XINFO` counts them), and `stream-node-max-bytes` bounds a
 //! listpack. So each node knows how large Redis's listpack of it would be.

@@ -12,12 +12,12 @@ use crate::store::keyspace::compression::AtOnce;
 use crate::store::view::View;
 use crate::sync::loan;
 
-/// No command takes a longer text for a number.
+/// No command parses a longer text as a number.
 const NUMBER_BYTES_MAX: u64 = 8 << 10;
 
 impl<'a> View<'a> {
-    /// [`View::with_string`] for a string that was just found compressed. It is expanded within a new look-up, because only the
-    /// validation of that shows that its dictionary was not replaced.
+    /// [`View::with_string`] for a string that has turned out to be compressed. It looks the key up again and expands the string within
+    /// that read, because only validating the read proves that the dictionary was not replaced.
     #[inline(never)]
     pub(super) fn with_expanded<T>(
         &self,
@@ -35,7 +35,7 @@ impl<'a> View<'a> {
         })))
     }
 
-    /// `None` if the key has no sound compressed string.
+    /// Looks up and expands a compressed string; `None` if the key has none, or if it is damaged.
     fn expanded(&self, db: u8, key: &[u8]) -> Option<(Compressed<'a>, Vec<u8>)> {
         let (slot, keyspace) = (self.slot_of(key), self.keyspace());
         let (found, _) = self.read(slot, |reader| {
@@ -50,7 +50,7 @@ impl<'a> View<'a> {
 }
 
 impl Change<'_, '_> {
-    /// The value to store for `plain`, if writers compress such a string.
+    /// The compressed value to store for `plain`; `None` if such a string is not compressed when it is written.
     #[inline(never)]
     pub(super) fn compressed_at_once(&self, plain: &[u8], form: StringForm) -> Option<Vec<u8>> {
         let (keyspace, reader) = (self.keyspace, self.writer.reader());
@@ -75,7 +75,7 @@ pub(super) fn number_text<'a>(
     reader: &Reader<'a>,
     string: Compressed<'_>,
 ) -> Text<'a> {
-    // The copy lasts as long as the pin, which a script holds for all its commands.
+    // The copy is freed only when the epoch pin ends, and a script holds one pin for all its commands. So copy only what may be a number.
     let may_be_number = |text: &Vec<u8>| {
         let mut rest = text
             .iter()

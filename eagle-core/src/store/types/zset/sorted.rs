@@ -17,7 +17,7 @@ use crate::store::error::StoreError;
 /// Bytes of the header of a large sorted set.
 pub(in crate::store) const ZSET_HEADER_BYTES: usize = 40;
 
-/// A smaller set is mostly in the cache, and prefetching would only cost time.
+/// A smaller sorted set is mostly in the processor's cache, so prefetching would only cost time.
 const PREFETCHED_LEN_MIN: u64 = if cfg!(test) { 16 } else { 32_768 };
 
 /// The tree of a sorted set: by score, then by member.

@@ -239,7 +239,7 @@ struct Source<'a> {
     name: &'a str,
     peer: Peer<'a>,
     reading: Option<Reading>,
-    /// A new timeline has ended its track, while its stream has gone on.
+    /// A new timeline has ended this source's track, but its replication stream has continued.
     is_between_tracks: bool,
     surveys: u64,
     /// The end of its successor's track, and since when each survey has found the node serving and that end the same.
@@ -462,8 +462,8 @@ impl Source<'_> {
         Ok(())
     }
 
-    /// The primary's replication IDs. If it has forgotten the ID of its track, but its backlog has the track's last bytes, that ID is
-    /// added. `None` if that cannot be decided yet.
+    /// The primary's replication IDs. The track's ID is added if the primary has forgotten that ID but still has the track's last bytes in
+    /// its backlog. `None` if that cannot be decided yet.
     fn proven_histories(
         &mut self,
         primary: &Primary<'_>,

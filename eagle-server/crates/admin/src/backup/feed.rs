@@ -177,7 +177,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Stores a key in place of any other. `expires_at_ms` is 0 if it does not expire.
+    /// Stores a key, and replaces any existing value. `expires_at_ms` is 0 if the key does not expire.
     pub(crate) fn put(
         &mut self,
         db: u64,
@@ -200,7 +200,7 @@ impl<'a> Target<'a> {
         )
     }
 
-    /// Sends a write whose second word is a key of `db`.
+    /// Sends a write command whose first argument after the name is a key of `db`.
     pub(crate) fn write(&mut self, db: u64, words: &[&[u8]]) -> Result<(), Failure> {
         self.add(db, words, &[])
     }

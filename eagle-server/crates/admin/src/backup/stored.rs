@@ -157,7 +157,7 @@ impl Stored {
     }
 }
 
-/// `is complete`, or what is missing.
+/// The text `is complete`, or a description of the missing slots.
 pub fn wholeness(gaps: &SlotSet) -> String {
     match gaps.is_empty() {
         true => "is complete".to_owned(),

@@ -148,8 +148,8 @@ impl Backup {
         Ok((manifest, held))
     }
 
-    /// Begins the snapshots of several shards at one instant; `None` if that is not needed, not wanted or not possible. `sources` are
-    /// found again after each attempt that has failed.
+    /// Begins the snapshots of several shards at one instant; `None` if that is not needed, not wanted or not possible. After each failed
+    /// attempt, it looks up `sources` again.
     fn cut(&self, seed: &mut Peer<'_>, sources: &mut Sources) -> Result<Option<Cut>, Failure> {
         let hold_max = Duration::from_millis(self.hold_max.into());
         let mut attempts = 0;

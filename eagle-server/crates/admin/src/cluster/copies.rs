@@ -1,4 +1,4 @@
-//! The copies of each shard that does not serve, and the command that brings it back with the least loss.
+//! For each shard that is down, lists the copies of its data, and the command that brings it back with the least loss.
 
 use crate::overview::{Entry, Overview};
 use eagle_base::position::Order;
@@ -15,7 +15,7 @@ pub(super) fn lines(overview: &Overview, primary: &Entry) -> Vec<String> {
     let is_in_shard = |node: &&Entry| {
         node.line.id == primary.line.id || node.line.primary == Some(primary.line.id)
     };
-    // A former primary counts as one without slots until it is back.
+    // A former primary is listed as a primary without slots until it is back, so such a node may belong to this shard.
     let may_be_former = |node: &&Entry| {
         node.answer.is_err()
             && node.line.slots.is_empty()
@@ -51,7 +51,7 @@ pub(super) fn lines(overview: &Overview, primary: &Entry) -> Vec<String> {
         };
         lines.push(format!("  {:<22} {text}", node.name));
     }
-    // Redis, Valkey, earlier releases and a node that is loading may have a better copy than any that is shown.
+    // Redis, Valkey, earlier releases and loading nodes do not report their copy, which may be better than all that are shown.
     if (nodes.iter()).any(|node| node.answer.is_ok() && report_of(node).is_none()) {
         lines.push("Not all copies can be compared here. Start the primary; its log then names the best copy.".to_owned());
         return lines;

@@ -192,8 +192,8 @@ fn load(folder: &Path, lines: &[u8]) -> Result<(Startup, Added), String> {
     })
 }
 
-/// SIGINT if that only leaves out the failover. When all nodes stop, no replica can take over, and each primary would be marked as failed
-/// at the next start.
+/// Chooses SIGINT if its only difference is that it skips the failover. When all nodes stop, no replica can take over, and an attempted
+/// failover would leave each primary marked as failed at the next start.
 fn signal_for_all(startup: &Startup) -> Signal {
     let process = &startup.config.process;
     let mut request = process.shutdown_on_sigterm;

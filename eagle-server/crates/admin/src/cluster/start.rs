@@ -162,7 +162,7 @@ impl Start {
         Ok(())
     }
 
-    /// Warns if the nodes lack the password or the preset of an earlier start. An empty marker file records each.
+    /// Warns if an earlier start had a password or a preset, and this start has none. An empty marker file records each of the two.
     fn warn_of_lost_options(&self, settings: &Settings) -> Result<(), Failure> {
         for (is_set, name, earlier) in [
             (settings.has_login, "password", "a password or users"),
@@ -196,7 +196,7 @@ impl Start {
         Ok(Some(name.trim().to_owned()))
     }
 
-    /// The port of the first node's sentinel, if the sentinels have their own. A file keeps it for the next start.
+    /// The sentinel port of the first node, if sentinels have separate ports. A file remembers it for the next start.
     fn first_sentinel_port(&self, manifest: &Manifest) -> Result<Option<u16>, Failure> {
         let file = self.dir.join("sentinel-port");
         let failed = |error: io::Error| format!("{}: {error}", file.display());
@@ -350,7 +350,7 @@ fn wait_until_serving(
         (ports.iter()).try_for_each(|port| form::check_link(&mut settings.peer(*port)))
     });
     match linked {
-        // The primaries serve, so a slow replica must not stop them.
+        // The primaries already serve clients, so a slow replica is no reason to stop the cluster.
         Err(failure) if !failure.is_interrupted() => warn(&failure.to_string()),
         linked => linked?,
     }

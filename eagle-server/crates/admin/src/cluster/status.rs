@@ -48,7 +48,7 @@ impl Status {
         let (stopped, serving): (Vec<_>, Vec<_>) = (overview.nodes.iter())
             .filter(|node| !node.line.slots.is_empty())
             .partition(|node| is_down(node) || lacks_writes(node));
-        // The nodes themselves say ok while a lossless primary refuses requests.
+        // The nodes report `ok` even while a lossless primary refuses requests, so that case is checked here.
         let state = match stopped.iter().any(|primary| lacks_writes(primary)) {
             true => "fail",
             false => info.text("cluster_state"),
@@ -114,7 +114,7 @@ fn is_down(node: &Entry) -> bool {
         .is_err_and(|silence| !silence.is_denial)
 }
 
-/// Other primaries may refuse requests only because this one's slots are not served.
+/// Whether this primary itself is the cause of refusals. Other primaries may refuse requests only because its slots are not served.
 fn lacks_writes(primary: &Entry) -> bool {
     primary.answer.as_ref().is_ok_and(|answer| {
         let is_comparing = |found: &Finding| found.detail.contains("this primary has lost data");
@@ -299,7 +299,8 @@ fn changes(overview: &Overview) -> Vec<String> {
     lines
 }
 
-/// Whether the queried node assigns a slot to this one that no node claims. The answers are not of one instant, so moves excuse that.
+/// Whether the queried node lists `node` as the owner of a slot that no node claims. Slots that are moving are ignored, because the nodes
+/// did not answer at the same instant.
 fn disowns_slots(overview: &Overview, node: &Entry) -> bool {
     let mut unclaimed = node.line.slots.clone();
     for claimed in overview

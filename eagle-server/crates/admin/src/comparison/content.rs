@@ -1,7 +1,7 @@
-//! Reads all of a value with ordinary commands, page by page, into digests.
+//! Computes the digests of a value by reading all of it with ordinary commands, page by page.
 //!
-//! So it needs no DEBUG, a request does not keep a server busy for long, and memory does not grow with the value. Only JSON documents,
-//! filters, sketches and the types of other modules have no pages, and are read at once.
+//! So the comparison needs no DEBUG command, no request keeps a server busy for long, and memory use does not grow with the value. Only
+//! JSON documents, filters, sketches and the types of other modules cannot be paged, and are read at once.
 
 use super::digest::{Digest, add_json, bits_of, hash};
 use super::terms::{Method, Terms};
@@ -11,10 +11,10 @@ use eagle_core::resp::Reply;
 use eagle_rdb::module_value::AnyValue;
 use eagle_rdb::{Versions, dump};
 
-/// The size of a page. That of a string holds any HyperLogLog.
+/// The size of a page. A page of a string is large enough for any HyperLogLog.
 const PAGE_ELEMENTS: usize = 256;
 const PAGE_BYTES: usize = 64 << 10;
-/// EagleDB's consumer for the entries that XNACK has released. They have none in Redis.
+/// The consumer to which EagleDB assigns entries that XNACK has released. In Redis, such entries have no consumer.
 const RELEASED: &[u8] = b"__eagledb_released__";
 
 /// A part of a value that one round trip reads. Its fields say where the page begins.
@@ -43,7 +43,7 @@ pub(super) enum Part {
     Answer(&'static str),
     /// All fields of the DUMP payload.
     Payload,
-    /// Only its strings, which are the tables of a filter or a sketch.
+    /// Only the string fields of the DUMP payload, which are the tables of a filter or a sketch.
     Tables,
 }
 
@@ -54,14 +54,14 @@ pub(super) struct Content {
     pub field_expiry: Digest,
     /// A stream's consumer groups and last ID.
     pub groups: Digest,
-    /// Some of the value is not in the digests, as it may differ between two products.
+    /// Part of the value was left out of the digests, because two products may store it differently.
     pub is_partial: bool,
     /// The parts that are still to be read.
     pub parts: Vec<Part>,
 }
 
 impl Part {
-    /// Whether the reply has all of a value.
+    /// Whether one reply contains the whole value.
     pub fn is_unpaged(&self) -> bool {
         matches!(
             self,
@@ -70,7 +70,7 @@ impl Part {
     }
 
     pub fn requests(&self, key: &[u8], terms: &Terms) -> Vec<Request> {
-        // In a line, `#` is the key, `@` is `name`, and `%` is the size of a page.
+        // In these command templates, `#` stands for the key, `@` for `name`, and `%` for the page size.
         let named = |line: &str, name: &[u8]| -> Request {
             let word = |word| match word {
                 "#" => key.to_vec(),
@@ -121,7 +121,7 @@ impl Part {
 }
 
 impl Content {
-    /// Begins with a value of this TYPE.
+    /// Starts the digests for a value whose reply to TYPE is `kind`.
     pub fn of(kind: &str, terms: &Terms) -> Content {
         let start = || "0".to_owned();
         let mut is_partial = false;
@@ -146,7 +146,7 @@ impl Content {
             _ if terms.is_exact => vec![Part::Payload],
             "MBbloom--" | "bloomfltr" => vec![Part::Tables, Part::Answer("BF.CARD")],
             "CMSk-TYPE" => vec![Part::Tables, Part::Answer("CMS.INFO")],
-            // The modules place items at random, merge centroids when they read, or save in an order of their own.
+            // These contents cannot be compared: the modules place items at random, merge centroids on reads, or save in their own order.
             "MBbloomCF" | "TDIS-TYPE" => only(Part::Answer("EXISTS")),
             "TopK-TYPE" => only(Part::Answer("TOPK.INFO")),
             "trietype0" => only(Part::Answer("FT.SUGLEN")),
@@ -159,7 +159,7 @@ impl Content {
         }
     }
 
-    /// Goes on without a command that the server does not have. Returns false if there is no way.
+    /// Falls back to another way of reading `part`, because the server lacks its command. Returns false if there is no other way.
     pub fn do_without(&mut self, part: Part) -> bool {
         match part {
             Part::VectorNames(_) => self.parts.push(Part::AllVectorNames),
@@ -171,7 +171,7 @@ impl Content {
         true
     }
 
-    /// Adds the replies to the requests of a part, and notes the parts that follow from them.
+    /// Adds the replies for `part` to the digests, and queues the parts that must be read next.
     pub fn take(&mut self, part: Part, replies: &[Reply], terms: &Terms) {
         let reply = &replies[0];
         let items = items_of(reply);
@@ -202,7 +202,7 @@ impl Content {
                     match number_of(at) {
                         Some(at_ms) if at_ms <= terms.horizon_ms => continue,
                         Some(at_ms) => self.field_expiry.add(&[name, &at_ms.to_le_bytes()]),
-                        // It has expired since it was read.
+                        // The field has expired since it was read.
                         None if *at == Reply::Integer(-2) => continue,
                         None => {}
                     }
@@ -282,7 +282,7 @@ impl Content {
                 None
             }
         };
-        // The parts that a page has added come first, so they do not pile up.
+        // Parts that this page has added are read before the next page, so that they do not pile up.
         if let Some(next) = next {
             let has_added = matches!(self.parts.last(), Some(Part::FieldExpiries(_)));
             (self.parts).insert(self.parts.len() - usize::from(has_added), next);
@@ -321,7 +321,7 @@ impl Content {
             (self.groups).add_hash(hash_of_fields(group, &common, &["entries-read"], terms));
             let name = field_of(group, "name").map_or(&[][..], bytes_of);
             (self.parts).push(Part::Pending(name.to_vec(), "-".to_owned()));
-            // Redis does not replicate each consumer that has no entries.
+            // Redis does not always replicate a consumer that has no entries.
             if terms.has_same_bytes() {
                 self.parts.push(Part::Consumers(name.to_vec()));
             }
@@ -333,7 +333,7 @@ impl Content {
         for entry in entries {
             if let [id, consumer, _idle, deliveries] = items_of(entry) {
                 let consumer = Some(bytes_of(consumer)).filter(|name| *name != RELEASED);
-                // A consumer that reads its pending entries again raises their counts only at the primary.
+                // When a consumer reads its pending entries again, their delivery counts rise only on the primary.
                 let count = number_of(deliveries).filter(|_| terms.method != Method::Replication);
                 self.groups.add(&[
                     &group,
@@ -357,7 +357,7 @@ impl Content {
         }
     }
 
-    /// The fields of a module's value count, since only one server may compress them.
+    /// Hashes the decoded fields of a module's value, because one server may compress them and the other not.
     fn take_payload(&mut self, payload: &[u8], has_numbers: bool) {
         let Ok(AnyValue::Module(value)) = dump::read_any_unchecked(payload) else {
             let value = dump::open_of(Versions::Any, payload).unwrap_or(payload);
@@ -397,14 +397,14 @@ fn chain(before: u128, next: u128) -> u128 {
     hash(&[&before.to_le_bytes(), &next.to_le_bytes()])
 }
 
-/// The hash of some fields of a reply. Those in `exact` count only between two EagleDB.
+/// The hash of selected fields of a reply. The fields in `exact` are included only if both servers are EagleDB.
 fn hash_of_fields(reply: &Reply, common: &[&str], exact: &[&str], terms: &Terms) -> u128 {
     let names = common.iter().chain(exact.iter().filter(|_| terms.is_exact));
     let hashes = names.map(|name| field_of(reply, name).map_or(0, hash_of));
     hashes.fold(0, chain)
 }
 
-/// The cursor of a reply to HSCAN or SSCAN, unless the scan is complete, and its words.
+/// Splits a reply of HSCAN or SSCAN into its cursor (`None` if the scan is complete) and its elements.
 fn scanned(reply: &Reply) -> (Option<String>, &[Reply]) {
     match items_of(reply) {
         [cursor, words] => (
@@ -415,7 +415,7 @@ fn scanned(reply: &Reply) -> (Option<String>, &[Reply]) {
     }
 }
 
-/// The first word of the last item, if the page is full.
+/// The first element of the page's last item; `None` unless the page is full.
 fn last_of(page: &[Reply]) -> Option<&Reply> {
     items_of(page.last().filter(|_| page.len() >= PAGE_ELEMENTS)?).first()
 }

@@ -4,21 +4,21 @@
 
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-/// Two products may print or compute a number differently by so many units in its last place: about 1e-13 of it.
+/// Two products may print or compute a number differently by this many units in the last place, a relative error of about 1e-13.
 const ULPS_MAX: u128 = 512;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Digest {
-    /// Of all items, without their floating-point numbers.
+    /// The sum of the hashes of all items, without their floating-point numbers.
     items: u128,
-    /// Of these numbers, bit by bit.
+    /// The sum of the hashes of the floating-point numbers, in which every bit counts.
     floats: u128,
-    /// The weighted sum of their bits, which changes little if only last digits differ, and the sum of the weights.
+    /// The weighted sum of the numbers' bits, and the sum of the weights. The first changes little if only last digits differ.
     rough: u128,
     weights: u128,
 }
 
-/// The hash of an item that consists of these words.
+/// The hash of an item that consists of these byte strings.
 pub(super) fn hash(words: &[&[u8]]) -> u128 {
     words.iter().fold(1, |hash: u128, word| {
         xxh3_128_with_seed(word, hash as u64) ^ hash.rotate_left(64)
@@ -34,7 +34,7 @@ impl Digest {
         self.items = self.items.wrapping_add(hash);
     }
 
-    /// Adds a number at the place that `words` name.
+    /// Adds a number. `words` identify its place in the value.
     pub fn add_float(&mut self, words: &[&[u8]], number: f64) {
         let (place, bits) = (hash(words), bits_of(number));
         self.add_hash(place);
@@ -52,7 +52,7 @@ impl Digest {
     }
 }
 
-/// The bits of a number. Servers do not keep the sign of zero, or the bits of NaN.
+/// The bits of a number, with zero and NaN normalized: servers do not preserve the sign of zero, or the bits of NaN.
 pub(super) fn bits_of(number: f64) -> u64 {
     match number.is_nan() {
         true => f64::NAN.to_bits(),

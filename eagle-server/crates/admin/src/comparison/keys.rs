@@ -36,7 +36,7 @@ pub struct Findings {
     /// The keys that kept changing, and those that a server did not show.
     pub busy: SomeKeys,
     pub refused: SomeKeys,
-    /// The equal keys of which two products share only a part.
+    /// Keys that match, but of which only a part can be compared between two products.
     pub partial: SomeKeys,
     /// The first keys that differ, and how.
     pub differences: Vec<String>,
@@ -50,9 +50,9 @@ impl Findings {
     }
 }
 
-/// Keeps a copy that is no replica up to date.
+/// Keeps a copy up to date when it was not made by replication.
 pub trait Follower {
-    /// Copies all writes so far to these keys, unless they are deferred.
+    /// Copies all writes made so far to `keys`, except to keys that are deferred.
     fn catch_up(&mut self, keys: &[Vec<u8>]) -> Result<(), Failure>;
 
     /// Whether the copy of this key is left outdated for now, because the key keeps changing.
@@ -70,12 +70,12 @@ struct Comparison<'r, 'a, 'c> {
     terms: Terms,
     /// The keys that seemed to differ, perhaps because the replica was behind.
     suspects: Vec<Vec<u8>>,
-    /// Those with large values. They are watched at once.
+    /// The keys with large values that seem to differ. They are watched at once.
     large_suspects: Vec<Vec<u8>>,
     found: Findings,
 }
 
-/// Compares `new` with `old`. A copy that is no replica needs a `follower`. A replica and its primary are one server each.
+/// Compares `new` with `old`. If `new` is not a replica, pass a `follower`. If it is a replica, each side must be a single server.
 pub fn compare<'r, 'a>(
     old: Vec<Owner<'r, 'a>>,
     new: Vec<Owner<'r, 'a>>,
@@ -243,7 +243,7 @@ impl Comparison<'_, '_, '_> {
         let keys = std::slice::from_ref(&key);
         self.watchers[owner].try_call_all(db, &[request(&[&b"WATCH"[..], &key])])?;
         let (old, new) = self.read(keys)?.remove(0);
-        // WATCH may be forbidden, and misses some changes, such as those of consumer groups.
+        // Read the key again: WATCH may be forbidden, and it misses some changes, such as those of consumer groups.
         let is_stable = self.is_suspect(&old, &new) && !self.is_deferred(&key) && {
             let again = self.old.summaries(keys, &self.terms)?.remove(0);
             old.difference(&again, &self.terms).is_none() && old.has_failed == again.has_failed

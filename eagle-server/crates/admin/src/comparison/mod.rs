@@ -129,8 +129,8 @@ pub fn before_handover<'a>(old: &mut Peer<'a>, new: &mut Peer<'a>) -> Result<(),
     Ok(())
 }
 
-/// The same for a copy by DUMP and RESTORE. If its writers have stopped, it also fails unless each key was compared.
-/// Each side has a name, and its primaries.
+/// Compares a copy that was made by DUMP and RESTORE, and fails if it differs. If the writers have stopped, it also fails if any key could
+/// not be compared. Each side is given as its name and its primaries.
 pub fn of_scanned<'r, 'a>(
     (old_name, old): (&str, Vec<Owner<'r, 'a>>),
     (new_name, new): (&str, Vec<Owner<'r, 'a>>),
@@ -143,7 +143,7 @@ pub fn of_scanned<'r, 'a>(
     };
     let found = keys::compare(old, new, Extent::FirstKeys, method, Some(follower))?;
     demand_no_difference(&found, old_name, new_name)?;
-    // A refusal would come again in the end, when the writers wait.
+    // Fail early on a refusal: it would happen again in the last comparison, while the writers are stopped.
     if found.refused.count > 0 || have_writers_stopped && found.busy.count > 0 {
         warn_of_unread(&found);
         return fail("not all keys could be compared. --no-compare moves without that proof");

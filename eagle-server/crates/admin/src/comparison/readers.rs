@@ -62,7 +62,8 @@ impl<'r, 'a> Readers<'r, 'a> {
         owner.expect("the owners have all slots")
     }
 
-    /// Like [`scan`], at the reader with the index `at`. It leaves out keys of other slots, which no client can read there.
+    /// Like [`scan`], on the reader with the index `at`. It skips keys in slots that the server does not own, since no client can read them
+    /// there.
     pub fn scan(
         &mut self,
         at: usize,
@@ -89,7 +90,8 @@ impl<'r, 'a> Readers<'r, 'a> {
         Ok(missing.map(|(key, _)| key).collect())
     }
 
-    /// Gives `ask` each reader with its keys, for an answer to each key. Returns the answers in the order of `keys`.
+    /// Calls `ask` once for each reader, with the keys that the reader owns. `ask` returns one answer for each key. The result has the
+    /// answers in the order of `keys`.
     fn ask_owners<T>(
         &mut self,
         keys: &[Vec<u8>],

@@ -9,10 +9,10 @@ use crate::waiting;
 use eagle_base::clock::unix_ms;
 use eagle_core::resp::Reply;
 
-/// A pipeline has pages of so many values. A value without pages counts as several.
+/// One pipeline reads pages of at most this many values. A value that cannot be paged counts as several.
 const PAGES_MAX: usize = 256;
 const UNPAGED_COST: usize = 32;
-/// A value that takes more round trips is not read more often than necessary.
+/// A value that needs more round trips than this is large, and is read as rarely as possible.
 const SMALL_ROUNDS_MAX: usize = 8;
 
 /// One key at one server.
@@ -31,9 +31,9 @@ pub(super) struct Summary {
 
 #[derive(Clone, Copy)]
 struct Expiry {
-    /// By the server's clock, if it tells.
+    /// The expiry time by the server's clock, if the server reports it.
     at_ms: Option<u64>,
-    /// By this machine's clock, it is between these times.
+    /// The earliest and the latest possible expiry time, by this machine's clock.
     earliest_ms: u64,
     latest_ms: u64,
     is_soon: bool,

@@ -5,7 +5,7 @@ use crate::peer::Peer;
 use crate::release::Release;
 use eagle_base::clock::unix_ms;
 
-/// A key or field that expires sooner may be gone at one server, whose clock is ahead.
+/// A key or field that expires within this time may already be gone on the server whose clock is ahead.
 pub(super) const EXPIRY_MARGIN_MS: u64 = 5000;
 
 /// How the second server has got its data.
@@ -14,7 +14,7 @@ pub enum Method {
     Replication,
     /// By DUMP and RESTORE. Changes of consumer groups were not followed.
     Scan,
-    /// The same, and streams were copied again after the last write.
+    /// By DUMP and RESTORE, and streams were copied again after the last write.
     FinishedScan,
 }
 
@@ -25,10 +25,10 @@ pub(super) struct Terms {
     pub is_exact: bool,
     /// Both have PEXPIRETIME.
     pub has_expiry_times: bool,
-    /// The first server replicates times to live as they were given, so its replica's keys expire later by its lag.
+    /// The first server replicates relative times to live, so keys expire later on its replica, by the replication lag.
     pub may_expire_later: bool,
     pub has_field_expiry: bool,
-    /// Fields that expire up to this time of the first server are left out.
+    /// Fields that expire by this time, on the first server's clock, are not compared.
     pub horizon_ms: u64,
     /// How far that server's clock is ahead of this machine's. In a cluster, the fastest clock counts.
     clock_ahead_ms: i64,
@@ -69,7 +69,7 @@ impl Terms {
         self.horizon_ms = unix_ms().saturating_add_signed(self.clock_ahead_ms) + EXPIRY_MARGIN_MS;
     }
 
-    /// Whether the copy has the stored bytes of its source, and not the results of another product's computation.
+    /// Whether the copy has the same stored bytes as its source. It may not if another product has executed the writes again.
     pub fn has_same_bytes(&self) -> bool {
         self.is_exact || self.method != Method::Replication
     }

@@ -1,6 +1,6 @@
-//! One shard that answers clients of Sentinel (`cluster-sentinel-name`), as a side of the move of a single server.
+//! One side of a single-server move, when that side is a shard that serves Sentinel clients (`cluster-sentinel-name`).
 //!
-//! Its primary takes the place of that server: it follows the other side, or hands over to it, and stays the primary of its shard.
+//! The shard's primary acts as the single server. It replicates the other side or hands over to it, and remains the primary of its shard.
 
 use super::follow;
 use crate::address::Address;
@@ -9,7 +9,7 @@ use crate::outcome::{Failure, fail, say};
 use crate::peer::Peer;
 
 pub struct Service<'a> {
-    /// The nodes with data besides the primary, as far as they work.
+    /// The working replicas of the shard that hold data.
     pub replicas: Vec<Peer<'a>>,
 }
 
@@ -19,7 +19,7 @@ impl<'a> Service<'a> {
         Ok(name.is_some_and(|name| !name.is_empty()))
     }
 
-    /// The service of any of its nodes, and its primary.
+    /// Given any node of a service, returns the service and its primary.
     pub fn of(mut node: Peer<'a>) -> Result<(Service<'a>, Peer<'a>), Failure> {
         let (layout, access) = (Layout::of(&mut node)?, node.access);
         let [primary] = layout.primaries().collect::<Vec<_>>()[..] else {

@@ -34,10 +34,10 @@ pub struct Answer {
     pub(crate) known_witnesses: String,
     /// `cluster_lossless_state`. It is empty if lossless failover is off.
     pub(crate) lossless_state: String,
-    /// Its copy of its shard's data; `None` while it loads, and from other servers and earlier releases.
+    /// The state of this node's copy of its shard's data. `None` while it loads, and for other servers and earlier releases.
     pub(crate) copy: Option<Report>,
     pub(crate) findings: Vec<Finding>,
-    /// For each of [`FAILURES`]; `None` if the node does not tell.
+    /// The writes that each of [`FAILURES`] would lose; `None` if the node does not report that.
     pub(crate) losses: [Option<Loss>; 3],
     /// `None` if the node does not sample keys.
     pub(crate) hot_keys: Option<Vec<HotKey>>,
@@ -117,7 +117,8 @@ impl Answer {
         Ok(answer)
     }
 
-    /// The worst finding about the node itself. Each node repeats those about the whole cluster.
+    /// The level of the worst finding about this node itself. Findings about the whole cluster are left out, because every node repeats
+    /// them.
     pub fn own_level(&self) -> Level {
         let shared = [
             Reason::ClusterDown,
@@ -187,7 +188,7 @@ fn findings(health: &Info) -> Vec<Finding> {
         })
     };
     let mut findings = Vec::from_iter(health.fields().filter_map(finding).take(LISTED_MAX));
-    // A node of 0.4.0 has only the general name. Later ones have both.
+    // A node of 0.4.0 reports only the general name of this finding. Later releases report both the general and the exact name.
     let is_exact = |found: &Finding| {
         (Reason::ALL.iter()).any(|it| it.leaves_writes_out() && it.name() == found.reason)
     };

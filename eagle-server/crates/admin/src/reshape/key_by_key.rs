@@ -169,7 +169,8 @@ impl Mover<'_> {
         Ok(!lists.is_empty())
     }
 
-    /// Fails if the target has one of these keys with another value. That is the newer one if the source has lost writes.
+    /// Fails if the target already has one of `keys` with a different value. If the source has lost writes, the target's value is the newer
+    /// one.
     fn check_duplicates(&mut self, db: u64, keys: &Reply) -> Result<(), Failure> {
         let dump = |key: &[u8]| vec![b"DUMP".to_vec(), key.to_vec()];
         let requests = strings_of(keys).flat_map(|key| [request(&["ASKING"]), dump(key)]);
@@ -196,7 +197,7 @@ impl Mover<'_> {
         Ok(())
     }
 
-    /// With REPLACE: an interrupted MIGRATE leaves keys at both ends.
+    /// Builds the MIGRATE request. It has REPLACE, because an interrupted MIGRATE leaves keys at both ends.
     fn migrate(&self, db: u64, keys: &Reply) -> Request {
         let Address { host, port } = &self.destination;
         let (port, db) = (port.to_string(), db.to_string());

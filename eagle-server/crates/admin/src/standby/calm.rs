@@ -1,14 +1,14 @@
-//! The wait before a load while slots move key by key: each further move would need another load.
+//! Delays a reload of the standby while slots move key by key, because each further move would need another reload.
 
 use super::follower::Follower;
 use crate::archive::choice::Point;
 use std::time::{Duration, Instant};
 
-/// A load waits until no slot has moved key by key for so long,
+/// A reload waits until no slot has moved key by key for this long.
 const CALM_MS: u64 = 3000;
-/// but not until the standby is further behind than this,
+/// A reload does not wait if the standby is further behind than this.
 const BEHIND_MS_MAX: u64 = 600_000;
-/// and not if the archive's next instant is overdue by so much. The source or the archiver may be gone.
+/// A reload does not wait if the archive's next instant is overdue by this much, because the source or the archiver may be gone.
 const OVERDUE_MS_MAX: u64 = 10_000;
 
 /// The archive's latest instant, and the time at which the follower first saw it.
@@ -16,7 +16,8 @@ const OVERDUE_MS_MAX: u64 = 10_000;
 pub(super) struct Calm(Option<(Option<u64>, Instant)>);
 
 impl Calm {
-    /// Whether slots have moved key by key shortly before or after an instant, and the standby can wait for the end of that.
+    /// Whether to delay the reload: slots have moved key by key shortly before or after the instant `next`, and the standby can afford to
+    /// wait.
     pub(super) fn is_awaited(&mut self, follower: &Follower<'_>, next: Point) -> bool {
         let state = &follower.log.state;
         let current = &state.catalogue.current;

@@ -101,7 +101,7 @@ pub(super) struct Follower<'a> {
     pub owners: Vec<usize>,
     pub stage: Stage,
     pub repetitions: Trouble,
-    /// The archive and the timeline that this process has last seen at the standby. They count if all primaries have lost their data.
+    /// The archive and the timeline that this process last saw on the standby. They are used if all primaries have lost their data.
     pub remembered: Option<(String, u32)>,
     /// It doubles while rounds find nothing: a clock may have jumped by years.
     round_ms: u64,
@@ -234,7 +234,7 @@ impl<'a> Follower<'a> {
         let own = self
             .positions()
             .filter(|it| it.archive == self.log.state.archive);
-        // Where some primaries have lost their data, the others keep theirs until the archive has an instant that is no older.
+        // If only some primaries have lost their data, the others keep theirs until the archive has an instant that is at least as new.
         let kept = own.filter(|_| self.accepted().is_none()).map(|it| Point {
             timeline: it.timeline.max(1),
             instant_ms: it.instant_ms,
@@ -277,7 +277,8 @@ impl<'a> Follower<'a> {
         (earliest.unwrap_or(0), latest.unwrap_or(0))
     }
 
-    /// Why the positions cannot be continued. A reason to stop comes first: a load replaces the data of all primaries.
+    /// Why the standby cannot continue from its positions, if so. A reason to stop takes precedence over a reason to reload, because a
+    /// reload replaces the data of all primaries.
     pub fn obstacle(&self, state: &State) -> Option<Step> {
         let obstacles = self.targets.iter().filter_map(|target| {
             let position = &target.position;
@@ -323,7 +324,7 @@ impl<'a> Follower<'a> {
             return Ok(Step::Stop("Its data are of another archive.".to_owned()));
         }
         let point = match (self.obstacle(&state), self.point()) {
-            // One primary that has lost its data does not give up those of the others.
+            // The loss of one primary's data is no reason to discard the data of the others.
             (Some(step @ Step::Stop(_)), _) if self.accepted().is_none() => {
                 self.note_lead(&state)?;
                 return Ok(step);

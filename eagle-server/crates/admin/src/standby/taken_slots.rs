@@ -1,7 +1,7 @@
-//! Slots that a shard of the source has taken from a living one without a migration, as by CLUSTER DELSLOTS and ADDSLOTS.
+//! Detects slots that one shard of the source took from a running shard without a migration, for example by CLUSTER DELSLOTS and ADDSLOTS.
 //!
-//! The stream shows the same for a migration of an empty slot, so the archiver begins no timeline. Only the standby knows whether such
-//! slots had keys.
+//! In the replication stream, this looks like the migration of an empty slot, so the archiver begins no new timeline. Only the standby
+//! knows whether the slots had keys.
 
 use super::follower::{Follower, Target};
 use crate::archive::choice::Point;
@@ -13,12 +13,12 @@ use eagle_archive::catalogue::Track;
 use eagle_cluster::SlotSet;
 use eagle_core::store::key_slot;
 
-/// For so long after a migration to a shard, its new slots count as parts of that migration.
+/// For this long after a migration to a shard, the shard's new slots are attributed to that migration.
 const MIGRATION_MS: u64 = 10_000;
 
 impl Follower<'_> {
-    /// Call it before a load. Returns a reason to stop if the load would drop the keys of such slots. The positions remember that, also
-    /// after retention has ended the claims.
+    /// Call it before a reload. Returns a reason to stop if the reload would drop the keys of slots that were taken without a migration.
+    /// The positions record those slots, so they are still known after retention has deleted the archive's claims.
     pub fn guard_taken_slots(&mut self, next: Point) -> Result<Option<String>, Failure> {
         let Some(own) = self.point() else {
             return Ok(None);
@@ -74,7 +74,7 @@ fn taken_by(track: &Track, from_ms: u64, to_ms: u64) -> SlotSet {
     taken
 }
 
-/// Whether a primary has keys in these slots, besides its position. That is assumed if it may not be asked.
+/// Whether a primary has keys in `slots`, apart from its position key. Returns true if the query is not permitted.
 fn has_keys_in(peer: &mut Peer<'_>, target: &Target, slots: &SlotSet) -> Result<bool, Failure> {
     let (info, position) = (peer.info()?, target.applier.key.as_bytes());
     if info.is_cluster() {

@@ -1,7 +1,8 @@
 //! Decides how a primary's stream goes on in the archive. Only replication IDs, offsets and epochs count; no clock does.
 //!
-//! The primary is compared with the last track of its shard. If both have had one replication ID, their streams are the same up to the
-//! earlier of its two ends. If the primary has forgotten the track's IDs, the caller can prove them by the track's last bytes.
+//! The primary is compared with the last track of its shard. If they share a replication ID, their streams are equal up to the lower of
+//! their two end offsets for that ID. If the primary has forgotten the track's IDs, the caller can prove the match with the track's last
+//! bytes.
 //!
 //! | the primary | result |
 //! |---|---|
@@ -56,8 +57,8 @@ impl Recorder {
             })
     }
 
-    /// The track that a primary may continue, although it has restarted too often to remember any of the track's replication IDs.
-    /// With it come the track's bytes that are in no segment yet.
+    /// The track that a primary may be continuing, if it has restarted too often to remember any of the track's replication IDs. Also
+    /// returns the track's bytes that are not in a segment yet.
     pub fn forgotten_track(&self, primary: &Primary<'_>) -> Option<(&Track, &[u8])> {
         let last = self.last_track_of(primary)?;
         let [_, _, .., (_, oldest_end)] = primary.histories else {
@@ -78,7 +79,7 @@ impl Recorder {
         })
     }
 
-    /// `None` if the primary needs a new track.
+    /// Finds how the primary continues an existing track; `None` if it needs a new track.
     fn relate(&mut self, primary: &Primary<'_>, now_ms: u64) -> Option<Attachment> {
         let has_slots = !primary.slots.is_empty();
         let last = self.last_track_of(primary)?;

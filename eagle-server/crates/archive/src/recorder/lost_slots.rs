@@ -1,7 +1,7 @@
 //! Finds slots that have got a new owner without their keys, as when a dead shard is forgotten and another node takes its slots.
 //!
-//! A living shard marks in its own stream that it has given slots away. So only the last claim of a track that has ended needs an
-//! explanation, once there is an instant in which other tracks own its slots.
+//! A running shard records in its own stream that it has given slots away. So only a track that has ended is suspect. When other tracks own
+//! the slots of its last claim at some instant, one of these explanations must hold:
 //!
 //! | explanation | proof |
 //! |---|---|
@@ -13,7 +13,7 @@ use crate::catalogue::{ClaimAt, Fork, Timeline, Track, Untimed};
 use crate::timeline::{SILENCE_MS, common};
 use eagle_cluster::SlotSet;
 
-/// The last mark of a shard and the end of its last migration are at most so far apart, by the clocks of two nodes.
+/// The longest time between a shard's last mark and the end of its last migration. The two are measured by the clocks of different nodes.
 const HANDOVER_MS_MAX: u64 = 10_000;
 
 impl Recorder {
@@ -47,7 +47,8 @@ impl Recorder {
         }
     }
 
-    /// The cause, if a timeline that is about to list its first instant lacks a shard of the timeline that it continues.
+    /// If the new timeline lacks a shard of the previous timeline, describes that loss. Only checked before the new timeline lists its
+    /// first instant.
     fn lost_between_timelines(&self) -> Option<String> {
         if self.listed_ms > 0 {
             return None;
@@ -61,7 +62,7 @@ impl Recorder {
         tracks.find(|track| self.is_lost(track)).map(cause)
     }
 
-    /// Whether nothing explains where the keys of a track that has ended are now.
+    /// Whether the keys of a track that has ended are lost: no later track and no migration accounts for them.
     fn is_lost(&self, ended: &Track) -> bool {
         let mut slots = ended.last_claim().owned;
         let goes_on_in = |track: &Track| {
@@ -91,7 +92,7 @@ fn handed_over(ended: &Track, taker: &Track) -> SlotSet {
         awaited.union_with(&claim.arriving);
         awaited.union_with(&claim.importing);
     }
-    // An empty slot moves key by key faster than a mark shows.
+    // An empty slot can migrate key by key so quickly that no mark records the migration.
     match was_giving_away(ended) {
         true => owned,
         false => common(&owned, &awaited),

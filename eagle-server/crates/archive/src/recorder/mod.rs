@@ -405,7 +405,7 @@ impl Recorder {
         if !is_passed {
             return false;
         }
-        // The request for the snapshot may have waited through a failover. The stream behind it then begins after the rewind.
+        // The snapshot request may have been waiting during a failover. Then the stream that follows the snapshot begins after the rewind.
         let passed = track.rewinds.iter().filter(|it| it.offset < offset);
         snapshot.place.segment =
             (passed.map(|it| it.segment)).fold(snapshot.place.segment, u64::max);

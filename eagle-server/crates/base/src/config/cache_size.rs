@@ -1,4 +1,4 @@
-//! The `maxmemory` of `preset cache`: it fits the memory, and the file systems that hold the pool.
+//! Chooses the `maxmemory` of `preset cache`, so that the cache fits both into memory and into the file systems that hold the pool.
 
 use super::Config;
 use super::topic::{POOL_NAME, pool_beside};
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// The size on a full disk. 0 would mean no limit.
+/// The lowest result, used when the disk is full. It cannot be 0, which would mean no limit.
 const MAXMEMORY_MIN: u64 = 4 << 20;
 
 /// The size of a cache, and the resource that limits it.
@@ -17,28 +17,29 @@ const MAXMEMORY_MIN: u64 = 4 << 20;
 #[non_exhaustive]
 pub struct CacheSize {
     pub maxmemory: u64,
-    /// The resource, in words for a sentence.
+    /// The name of the limiting resource, for messages.
     pub resource: &'static str,
     pub resource_bytes: u64,
 }
 
 impl CacheSize {
-    /// The size at the first call for this pool, or less if the memory has been lowered since.
+    /// The size that the first call computed for this pool, or less if the memory limit has been lowered since.
     ///
-    /// The disk is measured only once. Its room changes all the time, and CONFIG REWRITE must recognise the default.
+    /// The disk is measured only once. Its free space changes all the time, but the default must stay stable for CONFIG REWRITE to
+    /// recognise it.
     pub fn of(config: &Config) -> CacheSize {
         static FIRST: Mutex<BTreeMap<PathBuf, CacheSize>> = Mutex::new(BTreeMap::new());
         let memory = CacheSize::within("memory", memory_bytes());
         let shared_name = config.pool.pool_path.strip_prefix("shm:");
         let name = match shared_name.unwrap_or(&config.pool.pool_path) {
-            // At the start, the default does not follow `dbfilename` yet.
+            // At startup, the default pool name has not been derived from `dbfilename` yet.
             name if name == POOL_NAME => pool_beside(&config.persistence.dbfilename),
             name => name.to_owned(),
         };
         let pool = Path::new(&config.process.dir).join(&name);
         let measure = || {
             let disk = room_for(&pool).filter(|_| !name.is_empty());
-            // The pool may be there already, so the free bytes say nothing.
+            // The pool may already be in shared memory, so the free space there would be misleading.
             let shared = shared_name.and_then(|_| statvfs("/dev/shm").ok());
             let shared = shared.map(|system| system.f_blocks.saturating_mul(system.f_frsize));
             let sizes = [
@@ -52,7 +53,8 @@ impl CacheSize {
         first.least(memory)
     }
 
-    /// By the rule of `docs/memory.md` that allows for indexes. On a disk, the rest is for gaps, the backlog and the other files.
+    /// The cache size that fits into `bytes`, by the sizing rule of `docs/memory.md` that allows for indexes. On a disk, the remainder is
+    /// for fragmentation, the backlog and the other files.
     fn within(resource: &'static str, bytes: u64) -> CacheSize {
         const BESIDES_BYTES: u64 = 128 << 20;
         let thrice = bytes
@@ -78,7 +80,8 @@ fn memory_bytes() -> u64 {
     cgroup::limit_bytes().map_or(machine, |limit| limit.min(machine))
 }
 
-/// The free bytes of a pool's disk, plus those that the pool has. `None` if no pool can be there, or the file system does not tell.
+/// The free bytes of the pool's disk, plus the bytes that the pool already occupies. `None` if no pool can be there, or if the file system
+/// does not report its space.
 fn room_for(pool: &Path) -> Option<u64> {
     const BLOCK_BYTES: u64 = 512;
     let (place, own_bytes) = match pool.metadata() {

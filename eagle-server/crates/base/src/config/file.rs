@@ -168,7 +168,7 @@ pub fn load_all(
         mut settings,
         ..
     } = loader;
-    // One default may imply another, as a cluster implies a bus secret, and that secret implies sharing.
+    // One default may imply another. For example, a cluster implies a bus secret, and that secret implies sharing.
     let mut given = Settings::default();
     while given != settings {
         given = settings.clone();

@@ -1,7 +1,7 @@
 //! The position of a copy of the data in its replication stream, and the one comparison of copies.
 //!
-//! A *term* is a part of the stream that one process has written as the primary. Its name is the replication ID. A position lists the
-//! terms that lead to the copy, each with its end:
+//! A *term* is a part of the replication stream that one process has written as the primary. It is named by its replication ID. A position
+//! lists the terms in the copy's history, each with its end offset:
 //!
 //! ```text
 //!   term a  |-----------------+------- 900     a:900          a primary that was replaced
@@ -21,7 +21,7 @@ use std::fmt;
 /// The name of the note in a snapshot.
 pub const NOTE: &str = "eagledb-extent";
 
-/// Earlier terms are forgotten.
+/// A position keeps at most this many terms, and forgets the oldest.
 const TERMS_MAX: usize = 64;
 
 /// The default is the position of a node without data.
@@ -29,7 +29,7 @@ const TERMS_MAX: usize = 64;
 pub struct Position {
     /// No write begins at this offset or later.
     pub written: u64,
-    /// The oldest first, each with the offset at which it ends in this copy.
+    /// The terms, oldest first. Each has the offset at which it ends in this copy.
     pub terms: Vec<(String, u64)>,
 }
 
@@ -61,7 +61,7 @@ impl Position {
             None => self.terms.push((id.to_owned(), offset)),
         }
         if self.terms.len() > TERMS_MAX {
-            // A server that restarts in a loop must not push out the terms that its replicas know.
+            // Drop empty terms that only record a restart. Otherwise a restart loop would push out the terms that the replicas know.
             let is_idle = |pair: &[(String, u64)]| {
                 pair[0].1 == pair[1].1 && Cause::of(&pair[1].0) == Some(Cause::Restart)
             };
@@ -80,7 +80,7 @@ impl Position {
         self
     }
 
-    /// Adds the earlier terms from a longer `history`. A pool or a file names only its last ones.
+    /// Prepends the earlier terms from a longer `history`. A pool or a file records only its last few terms.
     pub fn with_history(self, history: &Position) -> Position {
         let Some((own, shared)) = self.last_shared(history) else {
             return self;
@@ -92,7 +92,7 @@ impl Position {
         }
         let written = longer.written.min(self.written);
         longer.terms[shared].1 = self.terms[own].1;
-        // A replica takes its primary's ID while it still receives the end of the term before.
+        // A replica adopts its primary's new ID while it is still receiving the end of the previous term.
         if own + 1 < self.terms.len() {
             longer = longer.until(self.terms[own].1);
         }
@@ -111,7 +111,7 @@ impl Position {
         }
     }
 
-    /// Whether a shard should go on with this copy and not with the other. Of two that have diverged, the later term wins.
+    /// Whether a shard should prefer this copy to `other`. If the two have diverged, the copy with the later term wins.
     pub fn is_better_than(&self, other: &Position) -> bool {
         match self.compare(other) {
             Order::Diverged => (self.number(), self.written) > (other.number(), other.written),
@@ -119,8 +119,8 @@ impl Position {
         }
     }
 
-    /// Whether this copy of a primary may replace `other` without keeping it: it has all writes of `other`, or a failover or an
-    /// administrator has given up the rest. `None` if the two share no term.
+    /// Whether this primary's copy may overwrite `other` without saving it first. That is so if this copy has all writes of `other`, or if
+    /// a failover or an administrator has deliberately given up the missing writes. `None` if the two share no term.
     pub fn may_replace(&self, other: &Position) -> Option<bool> {
         let is_later_restore = |((id, _), number): (&(String, u64), u64)| {
             Cause::of(id) == Some(Cause::Restore) && number > other.number()
@@ -130,7 +130,7 @@ impl Position {
         }
         let (own, shared) = self.last_shared(other)?;
         let mut causes = self.causes_after(own);
-        // A primary that has restarted may let keys expire before it learns of its successor, and then take over from that node.
+        // A restarted primary may expire keys before it learns of its successor. Later it may take over from that successor again.
         if causes.iter().all(|cause| *cause == Some(Cause::Restart)) {
             let mut later = self.terms[own + 1..].iter().map(|(id, _)| Cause::of(id));
             let next = later.find(|cause| *cause != Some(Cause::Restart));
@@ -139,7 +139,7 @@ impl Position {
         let written = other.terms.iter().take(other.last_written() + 1);
         let is_of_one_primary = (written.skip(shared + 1))
             .all(|(id, _)| Cause::of(id).is_some_and(Cause::keeps_primary));
-        // If both copies went on under new primaries, this one may be the older branch, which a loss has brought back.
+        // If both copies continued under new primaries, this copy may be the older branch, which came back only because of a data loss.
         let has_later_loss = (self.terms[own + 1..].iter()).any(|(id, _)| is_loss(&Cause::of(id)));
         let gives_up = |cause: &Option<Cause>| match cause {
             Some(Cause::Lossless) => is_of_one_primary || !has_later_loss,
@@ -149,7 +149,7 @@ impl Position {
         Some(causes.is_empty() || !causes.iter().any(is_loss) && causes.iter().any(gives_up))
     }
 
-    /// Whether this copy has gone on after a loss at the point where it leaves `history`. `None` if the two share no term.
+    /// Whether this copy branches off from `history` with a term that began after a data loss. `None` if the two share no term.
     pub fn has_lost_since(&self, history: &Position) -> Option<bool> {
         let (own, _) = self.last_shared(history)?;
         Some(self.causes_after(own).iter().any(is_loss))
@@ -160,7 +160,7 @@ impl Position {
         (self.terms.get(self.last_written())).map(|(id, _)| id.as_str())
     }
 
-    /// The number of that term. Later terms have higher ones.
+    /// The number of the last term in which the copy was changed. Later terms have higher numbers.
     pub fn number(&self) -> u64 {
         self.numbers().nth(self.last_written()).unwrap_or(0)
     }
@@ -203,7 +203,7 @@ impl Position {
         (self.terms.windows(2).rposition(is_written)).map_or(0, |before| before + 1)
     }
 
-    /// A term of another server, or of an earlier release, counts as the next after the one before it.
+    /// The number of each term. A term of another server or an earlier release has no number, and gets that of the previous term plus one.
     fn numbers(&self) -> impl Iterator<Item = u64> {
         self.terms.iter().scan(0, |last, (id, _)| {
             *last = term::parse(id).map_or(*last + 1, |(number, _)| number);
@@ -211,13 +211,13 @@ impl Position {
         })
     }
 
-    /// The places of the last term that both have.
+    /// The indexes, in both positions, of the last term that they share.
     fn last_shared(&self, other: &Position) -> Option<(usize, usize)> {
         let mut own = self.terms.iter().enumerate().rev();
         own.find_map(|(own, (id, _))| Some((own, other.terms.iter().position(|(it, _)| it == id)?)))
     }
 
-    /// The causes of the terms that begin at the end of the term at `place`. All but the last are empty.
+    /// The causes of the terms that begin exactly where the term at index `place` ends. All of those terms but the last are empty.
     fn causes_after(&self, place: usize) -> Vec<Option<Cause>> {
         let fork = self.terms[place].1;
         let pairs = self.terms[place..].windows(2);

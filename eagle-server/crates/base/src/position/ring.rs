@@ -1,4 +1,4 @@
-//! Reads a position from the log ring.
+//! Reads a position from the replication backlog.
 
 use super::{Position, parse_id};
 use crate::propagation::label::{self, ID_BYTES};
@@ -10,11 +10,11 @@ const IDLE: [&[u8]; 2] = [
     b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n",
 ];
 
-/// The search for the last write passes so many of them: the PINGs of eleven days.
+/// The search for the last write skips at most this many idle requests, which is eleven days of PINGs.
 const IDLE_MAX: usize = 100_000;
 
 impl Position {
-    /// The position of the stream in the log ring up to `head`, with its present and its previous term.
+    /// The position of the replication backlog up to `head`, with its current and its previous term.
     pub fn of_ring(keyspace: &Keyspace, head: u64) -> Position {
         let label = keyspace.ring_label();
         let mut position = Position {
@@ -32,7 +32,8 @@ impl Position {
     }
 }
 
-/// `head` without the idle requests before it. If a write ends like one, the result still lies after the start of that write.
+/// The offset at which the last write before `head` ends, found by skipping idle requests backwards. If the last bytes of a write look like
+/// an idle request, the result is still after the start of that write.
 pub fn end_of_writes(keyspace: &Keyspace, head: u64) -> u64 {
     let start_of = |request: &[u8], end: u64| {
         let start = end.checked_sub(request.len() as u64)?;

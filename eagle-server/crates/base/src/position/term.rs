@@ -1,4 +1,5 @@
-//! The replication ID of a term says when and why the term began. So the pool, the files and other servers carry both without knowing.
+//! The replication ID of a term encodes when and why the term began. So the pool, the files and other servers pass both facts on, without
+//! needing to understand them.
 //!
 //! ```text
 //!   20 hex digits   random
@@ -17,7 +18,7 @@ const NUMBER_MAX: u64 = (1 << 44) - 1;
 pub enum Cause {
     /// The primary has started again with all its data.
     Restart,
-    /// The data may have changed outside the stream, as while there was no backlog.
+    /// The data may have changed without a record in the stream, for example while there was no backlog.
     Gap,
     /// A replica was promoted. As in Redis, that gives up the last writes of its primary.
     Failover,
@@ -35,7 +36,8 @@ impl Cause {
         parse(id).map(|(_, cause)| cause)
     }
 
-    /// Such a term has the number of the one before it. So a replaced primary does not get ahead by restarting.
+    /// Whether the same node stays the primary. Such a term keeps the number of the previous term, so a replaced primary cannot get ahead
+    /// by restarting.
     pub(super) fn keeps_primary(self) -> bool {
         matches!(self, Cause::Restart | Cause::Gap)
     }

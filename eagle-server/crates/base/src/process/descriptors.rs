@@ -1,7 +1,7 @@
-//! The one budget of file descriptors.
+//! Divides the process's file descriptors between clients, the cluster bus and files.
 //!
-//! Linux gives out the lowest free descriptor. So the highest ones stay free for the server's own needs, if a connection that gets one is
-//! closed at once:
+//! Linux always gives out the lowest free descriptor. A connection that gets a descriptor in a reserved range is closed at once. So the
+//! highest descriptors stay free for the server's own needs:
 //!
 //! ```text
 //!   0                                                          limit of open files

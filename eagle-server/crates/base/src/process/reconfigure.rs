@@ -67,7 +67,7 @@ pub fn worker_count(config: &Config) -> usize {
 /// File descriptors that the server needs besides those of its clients.
 pub fn own_descriptors(config: &Config) -> u64 {
     const OF_SERVER: u64 = 32;
-    // A worker holds seven all the time, and opens files now and then.
+    // A worker thread keeps seven descriptors open, and sometimes opens files too.
     const OF_WORKER: u64 = 10;
     OF_SERVER + OF_WORKER * worker_count(config) as u64
 }

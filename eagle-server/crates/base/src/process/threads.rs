@@ -1,7 +1,7 @@
 //! Starting threads, while the system may refuse them (`pids.max`, `RLIMIT_NPROC`).
 //!
-//! A duty with a thread of its own uses [`start`], and tries again later if that fails. Work that must not be lost uses [`offload`]: if no
-//! thread can be started, it waits for one of those that [`start_reserve`] has started.
+//! A background task with its own thread uses [`start`], and tries again later if that fails. Work that must not be lost uses [`offload`].
+//! If no thread can be started, that work waits for one of the threads that [`start_reserve`] has started.
 
 use crate::clock::unix_ms;
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -13,7 +13,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// With two, a shutdown does not wait for SAVE.
+/// Two reserve threads, so that a shutdown need not wait for a running SAVE.
 const RESERVE: usize = 2;
 
 /// The other threads end when they have been idle for so long.
@@ -21,7 +21,7 @@ const IDLE_MAX: Duration = Duration::from_secs(10);
 
 static REFUSED_AT_MS: AtomicU64 = AtomicU64::new(0);
 
-/// The callers bound the queue: each has a connection or a permit.
+/// The queue has no limit of its own. It is bounded because each caller has a connection or a permit.
 static POOL: Mutex<Pool> = Mutex::new(Pool {
     queue: VecDeque::new(),
     idle: 0,
@@ -57,7 +57,7 @@ pub fn start_reserve() -> io::Result<()> {
     (0..RESERVE).try_for_each(|_| start("reserve", serve_in_need).map(drop))
 }
 
-/// Runs `work` on another thread, even if the result is not awaited. The error is that of a panic.
+/// Runs `work` on another thread, even if the result is not awaited. The result is an error if `work` panics.
 pub fn offload<T, W>(work: W) -> impl Future<Output = thread::Result<T>> + use<T, W>
 where
     T: Send + 'static,

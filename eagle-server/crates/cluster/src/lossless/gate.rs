@@ -1,7 +1,7 @@
 //! The gate between the state machine and the threads that serve clients: a reply leaves only when the gate confirms it.
 //!
-//! A request takes a [`Ticket`] before it runs. Its reply is confirmed when all awaited replicas have the stream up to its end
-//! at that time, and the lease holds (rules 1 and 8). If the node stops being its shard's primary first, the ticket is void.
+//! A request takes a [`Ticket`] before it runs. Its reply is confirmed when all awaited replicas have received the stream up to where it
+//! ended at that time, and the lease is valid (rules 1 and 8). If the node stops being its shard's primary before that, the ticket is void.
 //!
 //! Requests read only atomics. The state machine and acknowledgements of replicas take a short lock.
 
@@ -132,7 +132,8 @@ impl Gate {
         self.is_primary.load(SeqCst)
     }
 
-    /// Whether this node has not compared its data yet. It then makes no writes of its own, which would count as a later term.
+    /// Whether this node has yet to compare its data with its replicas. Until then it must make no writes of its own, because they would
+    /// count as a later term.
     #[inline]
     pub fn may_lack_writes(&self) -> bool {
         self.may_lack_writes.load(Relaxed)

@@ -37,9 +37,10 @@ pub enum Message {
     Resign { shard: NodeId, is_chosen: bool },
     /// The answer to that.
     Standing { is_complete: bool },
-    /// To a replica that is no member, and has the best copy: no node is complete. It answers with its standing.
+    /// Sent to a replica that is not a member but has the best copy, when no node has all acknowledged writes. The replica answers with its
+    /// state.
     Incomplete,
-    /// To its replicas: the primary may lack writes, and asks for their positions.
+    /// Sent by a primary that may lack writes, to ask its replicas for their positions.
     Compare,
     /// The answer to that.
     Position(Report),
@@ -47,7 +48,7 @@ pub enum Message {
     Holds(bool, u64, u64),
     /// To one replica: the primary asks it to take over now.
     Succeed,
-    /// To each node, by a node that answers as a sentinel: its `cluster-sentinel-port`, as clients reach it, or 0.
+    /// Sent to each node by a node that acts as a sentinel: the port at which clients reach its `cluster-sentinel-port`, or 0.
     SentinelPort(u16),
 }
 

@@ -349,7 +349,7 @@ impl<'a> Wire<'a> {
             self.held = None;
             self.lane.fail(request, Fate::NotRun, UNCONFIRMED);
         }
-        // Only `held` makes the lane look at the fence again.
+        // The connection checks the fence again only while `held` is set.
         if !queue.is_empty() {
             self.held.get_or_insert((now, queue.len()));
         }

@@ -103,7 +103,7 @@ impl State {
         self.record_at(origin, changes, unix_ms())
     }
 
-    /// The same for changes that were made at `time_ms`, as in a file. Later changes of other nodes win over them.
+    /// Records changes that were made at `time_ms`, for example by editing a file. Later changes on other nodes override them.
     pub fn record_at(
         &mut self,
         origin: NodeId,

@@ -220,7 +220,8 @@ impl ClusterState {
             .filter(|node| !node.flags.contains(NodeFlags::NOFAILOVER) && !node.is_failed())
     }
 
-    /// How many rivals go first: those that can write, then those that have more data, then those with a smaller ID.
+    /// The number of sibling replicas that rank before this one. Replicas that can write rank first, then those with more data, then those
+    /// with a smaller ID.
     fn rank(&self, primary: NodeKey) -> usize {
         let at = |node: &Node, offset| (!node.cannot_write(), offset, std::cmp::Reverse(node.id));
         let mine = at(self.me(), self.replication.offset);
@@ -267,7 +268,8 @@ impl ClusterState {
         }
     }
 
-    /// Becomes the primary, and takes the slots of the failed one. `is_chosen`: that one or an administrator has asked for it.
+    /// Becomes the primary, and takes the slots of the failed primary. `is_chosen` says that the old primary or an administrator asked for
+    /// this.
     pub(super) fn become_primary_in_place_of(
         &mut self,
         primary: NodeKey,

@@ -7,9 +7,9 @@
 //!   has everything: starts an election at once; nodes vote although the primary is up
 //! ```
 //!
-//! The bus has offsets without their history, so a replica with other data may be at the primary's offset. Therefore the final offset
-//! is one that the replica did not have when it asked: the primary adds a PING to its stream when it pauses. The replica can reach that
-//! offset only through its link, whichever server it is.
+//! Bus messages have offsets but no replication IDs. So a replica with different data may happen to be at the primary's offset. To rule
+//! that out, the primary adds a PING to its stream when it pauses, so that the final offset is one that the replica did not have when it
+//! asked. The replica can reach that offset only through its replication link, whichever server it is.
 //!
 //! With FORCE the primary is not asked. With TAKEOVER no other node is asked.
 
@@ -41,7 +41,7 @@ pub(super) enum Manual {
     Yields {
         replica: NodeKey,
         until_ms: u64,
-        /// The replica's offset when it asked, if that was ahead of this node, and so of another history.
+        /// The replica's offset at its request, if that was ahead of this node's. Such an offset belongs to another replication history.
         foreign_offset: Option<u64>,
     },
     /// This replica will take over. `is_heir`: its primary has asked for that.
@@ -164,7 +164,7 @@ impl ClusterState {
     pub(super) fn note_paused(&mut self, sender: NodeKey, header: &Header) {
         let is_final = header.message_flags.contains(MessageFlags::PAUSED);
         let is_my_primary = self.me().primary == Some(sender);
-        // Redis and Valkey add no PING, and their offset stands still while they have no backlog.
+        // Redis and Valkey add no PING, and their offset does not advance while they have no backlog.
         let has_copy =
             self.is_linked && (header.offset != 0 || self.replication.data_age_ms.is_some());
         if let Manual::Takes { is_ready, .. } = &mut self.manual

@@ -80,13 +80,14 @@ pub(super) struct Node {
     pub failure_reports: Vec<FailureReport>,
     /// From the header of its last message; `None` if none has come since this process started.
     pub marks: Option<Marks>,
-    /// It votes without having slots, since the cluster has a witness or few shards.
+    /// The node votes although it has no slots, because the cluster has a witness or few shards.
     pub has_seat: bool,
     /// It has `cluster-replicas-vote`.
     pub wants_seat: bool,
     /// How many connections to it have ended or failed since it was last heard.
     pub refusals: u32,
-    /// No election needs its FAIL for long: it had a synchronous replica then, or the mark is from this node's last run.
+    /// The node's FAIL flag may be cleared early, because no election needs it for long. Either the node had a synchronous replica when it
+    /// failed, or the flag is from this process's previous run.
     pub fails_briefly: bool,
     pub outbound: Option<LinkId>,
     pub inbound: Option<LinkId>,

@@ -12,7 +12,8 @@ use crate::bus::{Body, Header, MessageFlags};
 impl ClusterState {
     /// Handles a replica's request for this node's vote. `force`: its primary need not have failed (manual failover).
     pub(super) fn on_auth_request(&mut self, candidate: NodeKey, header: &Header, force: bool) {
-        // A new node that has never heard the failed primary cannot know that it has a seat. The candidate counts only voters.
+        // A new node that has never heard from the failed primary cannot know whether it is a voting replica. So it votes anyway: the
+        // candidate counts only the votes of real voters.
         let may_have_seat = self.me().wants_seat && self.has_few_shards();
         if !self.me().is_voter() && !may_have_seat {
             return;

@@ -1,6 +1,6 @@
 //! The checksum of all incremental files, which the pool keeps in [its note](super::written).
 //!
-//! The [checksums in the files](super::sum) show damage. This one also shows that no write is missing, so that the files are fit to
+//! The [checksums in the files](super::sum) detect damage. This checksum also proves that no write is missing, so that the files may
 //! replace a damaged pool.
 //!
 //! ```text
@@ -27,7 +27,7 @@ pub struct Checksum {
 }
 
 impl Checksum {
-    /// Reads the incremental files, and of the last one at most `last_bytes`.
+    /// Computes the checksum of the incremental files. Reads at most `last_bytes` of the last file.
     pub fn read(place: &AofPlace, manifest: &Manifest, last_bytes: u64) -> io::Result<Checksum> {
         let mut checksum = Checksum::default();
         for (number, part) in (1..).zip(&manifest.increments) {
@@ -39,13 +39,13 @@ impl Checksum {
         Ok(checksum)
     }
 
-    /// After `bytes` were appended to the last file.
+    /// The checksum after `bytes` were appended to the last file.
     pub(super) fn with(self, bytes: &[u8]) -> Checksum {
         let last = crc32c::crc32c_append(self.last, bytes);
         Checksum { last, ..self }
     }
 
-    /// The same for all bytes of `input`.
+    /// The checksum after all bytes of `input` were appended to the last file.
     pub(super) fn with_read(mut self, mut input: impl Read) -> io::Result<Checksum> {
         let mut piece = Vec::new();
         while input.by_ref().take(PIECE_BYTES).read_to_end(&mut piece)? > 0 {
@@ -56,7 +56,7 @@ impl Checksum {
         Ok(self)
     }
 
-    /// After an empty file was added.
+    /// The checksum after a new, empty file was added.
     pub(super) fn with_next_file(self) -> Checksum {
         let earlier = crc32c::crc32c_append(self.earlier, &self.last.to_le_bytes());
         let is_first = self == Checksum::default();

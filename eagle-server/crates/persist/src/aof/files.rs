@@ -1,8 +1,8 @@
 //! Writing the append-only files: the last incremental file grows, and a rewrite changes the manifest.
 //!
-//! An incremental file holds the replication stream as it is in the log ring, byte for byte. It must begin with a
-//! SELECT. A primary's stream has a SELECT at that point. A replica's stream, copied from its primary, may not, so a
-//! SELECT is written first. Time stamps, [offsets](super::offset) and [sums](super::sum) are written between two records.
+//! An incremental file holds the replication stream, byte for byte as it is in the backlog. It must begin with a SELECT. A primary's stream
+//! has a SELECT at that point. A replica's stream, copied from its primary, may not, so a SELECT is written first. Time stamps,
+//! [offsets](super::offset) and [checksums](super::sum) are written between two records.
 
 use super::content::Checksum;
 use super::growing::GrowingFile;
@@ -168,8 +168,8 @@ impl Files {
         (self.place.clone(), self.manifest.clone())
     }
 
-    /// A file that another program has removed, replaced or changed since the last base. Also call it when the files are new, so
-    /// that a change before the next call is noticed.
+    /// Returns a file that another program has removed, replaced or changed since the last base, if there is one. Also call it right after
+    /// creating files, so that the next call can notice a change.
     pub fn unusable(&mut self) -> Option<PathBuf> {
         if self.is_temporary {
             return None;
@@ -182,7 +182,7 @@ impl Files {
         };
         self.watch.look(expected, self.file.file());
         if self.synced != self.bytes {
-            // NFS sets the time when it stores the bytes.
+            // NFS updates the modification time when it stores the bytes.
             self.forget_last_stamp();
         }
         let path = self.watch.unusable.as_ref()?.path.clone();
@@ -190,7 +190,8 @@ impl Files {
         Some(path)
     }
 
-    /// Notes the replication ID in the pool. Unusable files get one that no stream has, so that a start does not continue them.
+    /// Records the replication ID in the pool. For unusable files it records an ID that no stream has, so that a restart does not append to
+    /// them.
     fn note_history(&mut self) {
         let id = self.watch.unusable.as_ref().map_or(&*self.history, |_| "");
         self.ledger.rename(&self.keyspace, id);
@@ -202,7 +203,7 @@ impl Files {
         }
     }
 
-    /// Call it before a rewrite. It restores a removed folder, and keeps files that somebody else has put there.
+    /// Call it before a rewrite. It recreates a removed folder, and preserves files that another program has put there.
     pub fn prepare_rewrite(&mut self) -> io::Result<()> {
         self.unusable();
         let Some(unusable) = &mut self.watch.unusable else {
@@ -384,7 +385,7 @@ impl Files {
         Ok(())
     }
 
-    /// Keeps the present files, and those of a rewrite in progress, from replacing the pool.
+    /// Forgets the checksums, so that neither the current files nor those of a running rewrite can be used to replace the pool.
     pub fn drop_checksums(&mut self) {
         self.last_checksum = None;
         self.ledger.drop_checksum(&self.keyspace);
@@ -576,7 +577,7 @@ pub(super) fn remove_leftovers(place: &AofPlace) -> io::Result<()> {
     for entry in fs::read_dir(place.folder())? {
         let entry = entry?;
         if is_left(&entry.file_name()) {
-            // Writes follow the manifest, so this manifest has lost a line.
+            // Writes go only to files that the manifest lists. This unlisted file has writes, so the manifest has lost a line.
             if entry.file_name() == coming[0][1] && has_writes(&entry.path())? {
                 let copy = super::tail::keep(&entry.path(), 0)?;
                 tracing::warn!(

@@ -190,8 +190,8 @@ impl AppendLog {
         self.state.lock().mode != Mode::Off
     }
 
-    /// Call it before the commit of a write that the stream will lack, with a slot locked or during a load. Until the next rewrite, the files cannot
-    /// replace the pool.
+    /// Call it before committing a write that will not be in the replication stream, with a slot locked or during a load. Until the next
+    /// rewrite, the files cannot be used to replace the pool.
     pub fn note_unlogged_write(&self) {
         if !self.lacks_writes() {
             let mut files = self.files.lock();
@@ -313,7 +313,7 @@ impl AppendLog {
         if let Some(files) = self.files.lock().take() {
             files.give_up();
         }
-        // The errors were those of that file. The next writer knows nothing of them, and would never clear them.
+        // Clear the errors, which belong to the old file. The next writer does not know of them, and would never clear them.
         self.trouble.store(0, Relaxed);
     }
 

@@ -1,4 +1,4 @@
-//! The pool's own append-only files, with less in them than the pool has written.
+//! Detects append-only files that belong to the pool, but are shorter than the pool has recorded.
 
 use super::manifest::{AofPlace, Manifest};
 use super::read::{Fault, Requests};
@@ -9,9 +9,10 @@ use std::io;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LostEnd {
-    /// The last file breaks off within a request or a transaction. No program that edits or restores the files leaves them so.
+    /// The last file ends in the middle of a request or a transaction. A program that edits or restores the files would not leave them like
+    /// that.
     Torn,
-    /// It ends between two requests, as after an operator has removed the last ones, or has restored an earlier copy.
+    /// The last file ends between two requests. For example, an operator has removed the last requests, or has restored an earlier copy.
     Shortened,
 }
 
@@ -29,7 +30,7 @@ fn has_later_file(place: &AofPlace, manifest: &Manifest) -> bool {
     entries.any(|entry| entry.file_name().to_str().and_then(number) > last)
 }
 
-/// Reads the last file. `None` if these are other files, or if they may have a request that the pool lacks.
+/// Reads the last file to find how it ends. `None` if the files do not belong to the pool, or may have a request that the pool lacks.
 pub fn find(
     keyspace: &Keyspace,
     place: &AofPlace,

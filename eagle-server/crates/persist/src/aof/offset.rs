@@ -5,9 +5,10 @@
 //! #HISTORY:<replication ID>
 //! ```
 //!
-//! They stand at the beginning of each file, and where the process or the ID changes. The requests after them are the stream, byte for byte.
-//! So a node that has loaded its files knows their position, and can tell whether a replica has more. A base has its offset as
-//! a note. When a full synchronisation replaces the stream, the old files end with the offset 0, so that earlier releases do not compare it.
+//! These lines stand at the beginning of each file, and wherever the process or the ID changes. The requests after them are the replication
+//! stream, byte for byte. So a node that has loaded its files knows their position, and can tell whether a replica has more. A base file
+//! has its offset in a note. When a full synchronisation replaces the stream, the old files get a final offset of 0, so that earlier
+//! releases do not compare their offset.
 
 use super::AppendLog;
 use super::read::Requests;
@@ -35,7 +36,8 @@ pub(super) fn parse(text: &[u8]) -> Option<u64> {
     parse_digits(words.next()?).filter(|&offset| line(offset).as_bytes() == text)
 }
 
-/// The ID is valid until the next offset line, as earlier releases write only those.
+/// The offset line and the ID line. The ID is valid only until the next offset line, because earlier releases write offset lines without an
+/// ID.
 pub(super) fn lines(offset: u64, id: &str) -> String {
     format!("{}{HISTORY_MARK}{id}\r\n", line(offset))
 }
@@ -44,7 +46,7 @@ pub(super) fn parse_history(text: &[u8]) -> Option<&str> {
     parse_id(text.strip_prefix(HISTORY_MARK.as_bytes())?.trim_ascii_end())
 }
 
-/// Adds the requests that were read to `position`. Call it after each complete request or transaction, and at the end of a file.
+/// Advances `position` past the requests that were read. Call it after each complete request or transaction, and at the end of a file.
 #[doc(hidden)]
 pub fn extend<R>(position: &mut Position, requests: &mut Requests<R>, is_write: bool) {
     match (requests.offset, &requests.history) {
@@ -75,7 +77,7 @@ fn parse_digits(digits: &[u8]) -> Option<u64> {
     (offset <= OFFSET_MAX).then_some(offset)
 }
 
-/// Makes `log` write these lines.
+/// Makes `log` write offset lines.
 pub fn keep_in(log: &AppendLog) {
     log.state.lock().keeps_offsets = true;
     log.wake_writer();

@@ -26,7 +26,7 @@ const REMARK_BYTES_MAX: usize = 1024;
 /// How far to search for further requests after an argument that seems to extend beyond the end of the file.
 const FOLLOWERS_BYTES_MAX: usize = 1 << 20;
 
-/// How far to search for a checksum line that says that damaged bytes were on disk.
+/// How far to search for a later checksum line that proves that the damaged bytes had been synced.
 const SEARCH_BYTES_MAX: u64 = 64 << 20;
 
 /// Why there is no next request.
@@ -69,7 +69,7 @@ pub struct Requests<R> {
     pub(super) first_offset: Option<u64>,
     /// The replication ID for `offset`.
     pub(super) history: Option<String>,
-    /// An offset line has not continued the requests before it.
+    /// An offset line did not match the offset that the requests before it had reached.
     pub(super) has_jumped: bool,
 }
 
@@ -143,7 +143,7 @@ impl<R: Read> Requests<R> {
         // A `#` line has no zeros, so a line end after them belongs to something else.
         if rest[end] == 0 {
             let position = self.window_at + (self.at + end) as u64;
-            // A hole reaches the end of its sector.
+            // A hole from a power cut always extends to the end of its sector.
             let left = (SECTOR_BYTES - position % SECTOR_BYTES) as usize;
             let is_empty = rest[end..].iter().take(left).all(|byte| *byte == 0);
             return Err(match is_empty && !self.was_synced(position + 1)? {
@@ -237,8 +237,8 @@ impl<R: Read> Requests<R> {
         }
         let complete = complete_len(summed);
         let ends_early = complete < len && matches!(summed.get(complete), None | Some(b'#'));
-        // A failed write may have left its checksum line without the data, and an operator may have removed a FLUSHALL. A hole in
-        // less than a sector would have broken a request.
+        // Accept these cases: a failed write may have left its checksum line without the data, and an operator may have removed a FLUSHALL.
+        // In a write of less than a sector, a hole would have broken a request.
         if ends_early && (complete == 0 || sum.bytes < SECTOR_BYTES) {
             return Ok(());
         }
@@ -257,8 +257,8 @@ impl<R: Read> Requests<R> {
         Err(io::Error::new(io::ErrorKind::InvalidData, text).into())
     }
 
-    /// Diagnoses a file that ends before its last checksummed write does. No request of that write is returned. The
-    /// file may be truncated only if nothing but the end of the write is missing. Its first `complete` bytes are requests.
+    /// Diagnoses a file that ends in the middle of its last checksummed write. No request of that write is returned. The file may be
+    /// truncated only if the write is intact apart from its missing end. The first `complete` bytes of the write are complete requests.
     fn cut_write(&mut self, complete: usize) -> io::Result<Fault> {
         self.at += complete;
         self.scanner.scan(&self.window[self.at..]);
@@ -484,7 +484,7 @@ mod tests {
         // A later checksum line says that this part was on disk, so its damage does not come from a power cut.
         let damaged = [&torn[..whole], &later(whole)].concat();
         assert_eq!(read(&damaged), (vec![], 0, "checksum"));
-        // Nor does a power cut change a single bit.
+        // A single flipped bit does not come from a power cut either.
         let mut flipped = text.clone();
         flipped[1024] ^= 8;
         assert_eq!(read(&flipped), (vec![], 0, "checksum"));

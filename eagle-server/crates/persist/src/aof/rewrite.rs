@@ -26,7 +26,8 @@ use std::time::{Duration, Instant};
 
 /// After this many failures in a row, the next rewrite is delayed.
 const FAILURES_FREE: u64 = 3;
-/// The longest delay, in minutes. The unit is seconds while writes are refused, or reach no file, until a rewrite succeeds.
+/// The longest delay before a retry, in minutes. It counts in seconds instead while writes are refused or reach no file, until a rewrite
+/// succeeds.
 const DELAY_MAX: u64 = 60;
 
 /// The settings of a rewrite.

@@ -4,8 +4,8 @@
 //! #SUM:<bytes that follow>:<their hash>:<bytes of the file that were on disk by then>
 //! ```
 //!
-//! They show changed bytes, and sectors that a power cut has left as zeros. Releases up to 0.4.0 wrote none for less than a
-//! sector or more than 64 MiB.
+//! The checksums detect changed bytes, and sectors that a power cut has left as zeros. Releases up to 0.4.0 wrote no checksum for a write
+//! of less than a sector or more than 64 MiB.
 //!
 //! The last number distinguishes a power cut from other damage: a power cut cannot lose bytes that were already synced.
 

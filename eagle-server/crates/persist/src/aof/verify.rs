@@ -78,12 +78,13 @@ pub(super) struct Expected {
     pub place: AofPlace,
     pub manifest: Manifest,
     pub last_bytes: u64,
-    /// Of the incremental files.
+    /// The checksum of the incremental files.
     pub checksum: Option<Checksum>,
 }
 
 impl Expected {
-    /// Reads the files. A file that has gone is no difference, as a rewrite may have replaced it.
+    /// Reads the files, and returns whether they differ from the expected content. A missing file does not count, because a rewrite may
+    /// have replaced it.
     pub fn differs(&self) -> bool {
         let is_same =
             || {

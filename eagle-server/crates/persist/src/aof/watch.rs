@@ -1,6 +1,7 @@
 //! Notices append-only files that another program has removed, replaced or changed while the server writes them.
 //!
-//! Names, lengths and last bytes are compared at once. If only a time of modification is new, another thread reads the files.
+//! Names, lengths and last bytes are compared immediately. If only the modification time has changed, another thread reads and verifies the
+//! files.
 
 use super::manifest::{AofPlace, Manifest, ManifestError};
 use super::verify::Expected;
@@ -40,7 +41,7 @@ impl Stamp {
 /// A file that a start could not load, or that lacks writes.
 pub(super) struct Unusable {
     pub path: PathBuf,
-    /// The number of the last incremental file at that time. A base that replaces it repairs the files.
+    /// The number of the last incremental file when the problem was found. The problem is repaired once a new base replaces that file.
     last_seq: u64,
     /// The folder has content that this server has not written, which may be a backup.
     pub is_foreign: bool,
@@ -90,7 +91,7 @@ impl Watch {
         }
     }
 
-    /// A file that exists, and is not the one that was written.
+    /// Returns a file that exists but is not as this server wrote it, if there is one.
     fn changed(&mut self, files: &Expected, last: &File) -> Option<PathBuf> {
         let (place, manifest) = (&files.place, &files.manifest);
         let mut paths = Vec::from_iter(manifest.live().map(|part| place.path_of(&part.name)));
@@ -111,7 +112,7 @@ impl Watch {
         earlier.or_else(|| (!is_listed).then(|| place.manifest()))
     }
 
-    /// `written` is the length of the file, if this process still appends to it.
+    /// Whether another program has changed the file. `written` is its expected length, if this process still appends to it.
     fn has_changed(&mut self, path: &Path, written: Option<u64>) -> bool {
         let Ok(now) = Stamp::of(path) else {
             return false;

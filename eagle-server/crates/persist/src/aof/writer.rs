@@ -31,7 +31,7 @@ use std::task::Waker;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// The most to read from the ring at once. Usually that is everything.
+/// The most bytes to read from the replication backlog at once. Usually that covers all new writes.
 const CHUNK_BYTES: u64 = 16 << 20;
 /// With `appendfsync always`, the file is dropped from the page cache after this many bytes.
 const CACHED_BYTES: u64 = 4 << 20;
@@ -95,7 +95,7 @@ struct AofWriter<'l> {
     released: u64,
     syncing: Option<Syncing>,
     synced_at: Instant,
-    /// When the files were last looked for.
+    /// When the files were last checked for outside changes.
     checked_at: Instant,
     /// The second of the last time stamp.
     stamped_s: u64,
@@ -311,12 +311,12 @@ impl AofWriter<'_> {
             Err(_) => {}
         }
         if syncs_at_once && !self.lacks_offset {
-            // A file without the line looks as if the disk had lost all of it.
+            // Without this line, the file would look as if the disk had lost all its content.
             self.synced = None;
         }
     }
 
-    /// The offsets of a stream that was replaced say nothing about those of the new one.
+    /// Marks the offset in the files as invalid, because the stream was replaced and the new stream has unrelated offsets.
     fn void_offset(&self) {
         let mut held = self.log.files.lock();
         let files = held
@@ -393,7 +393,7 @@ impl AofWriter<'_> {
                     );
                     std::process::exit(1);
                 }
-                // Before the replies are released: a WAITAOF may follow at once.
+                // Record this before the replies are released, because a WAITAOF may follow at once.
                 note_on_disk(Some(position));
                 let before = self.synced.unwrap_or(0);
                 self.note_synced(&file, bytes, position);
@@ -451,7 +451,7 @@ impl AofWriter<'_> {
                     is_long: false,
                 });
             }
-            // Writing waits meanwhile.
+            // Sync on this thread instead, which delays further writes.
             Err(_) => match file.sync() {
                 Ok(()) => self.note_synced(&file, bytes, position),
                 Err(error) => self.note_sync_failed(&error),

@@ -123,7 +123,7 @@ fn measure(place: &AofPlace, part: &Part) -> io::Result<(u64, End)> {
     Ok((bytes, End::read(&file, bytes)?))
 }
 
-/// The same, but a missing file counts as empty: a new base must be able to replace it.
+/// Like `measure`, but a missing file counts as empty, so that a new base can still replace it.
 fn measure_if_present(place: &AofPlace, part: &Part) -> io::Result<(u64, End)> {
     match measure(place, part) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Default::default()),
@@ -184,8 +184,8 @@ pub fn standing(
     })
 }
 
-/// Whether the files are those of the pool's note, in their names and lengths, but end in other bytes. No program that writes or
-/// restores them does that; a disk does.
+/// Whether the files have the names and lengths that the pool has recorded, but different last bytes. That indicates disk corruption: no
+/// program that writes or restores the files has this effect.
 pub fn is_altered(keyspace: &Keyspace, place: &AofPlace, manifest: &Manifest) -> io::Result<bool> {
     let (Some(written), Some(last)) = (Written::of(keyspace), manifest.increments.last()) else {
         return Ok(false);
@@ -195,7 +195,7 @@ pub fn is_altered(keyspace: &Keyspace, place: &AofPlace, manifest: &Manifest) ->
     Ok(are_same && end.hash() != written.end)
 }
 
-/// The length of the last file, as the pool has noted it. `None` if these are other files.
+/// The length of the last file, as the pool has recorded it. `None` if the pool's record is about other files.
 pub(super) fn noted_bytes(
     keyspace: &Keyspace,
     place: &AofPlace,
@@ -206,8 +206,8 @@ pub(super) fn noted_bytes(
     Ok(written.map(|written| written.bytes))
 }
 
-/// The length of the last file and the checksum of the incremental files, as the pool has noted them. `None` if it has no checksum,
-/// or if these are other files.
+/// The length of the last file and the checksum of the incremental files, as the pool has recorded them. `None` if the record has no
+/// checksum, or is about other files.
 pub fn noted_content(
     keyspace: &Keyspace,
     place: &AofPlace,
@@ -218,7 +218,7 @@ pub fn noted_content(
     Some((written.bytes, written.checksum.filter(|_| are_same)?))
 }
 
-/// Adds the checksum to the note on files that the pool has just loaded.
+/// Computes the checksum of the files that were just loaded, and adds it to the pool's record of them.
 pub fn note_content(keyspace: &Keyspace, place: &AofPlace, manifest: &Manifest) -> io::Result<()> {
     if let Some(mut written) = Written::of(keyspace) {
         written.checksum = Some(Checksum::read(place, manifest, u64::MAX)?);
@@ -227,7 +227,7 @@ pub fn note_content(keyspace: &Keyspace, place: &AofPlace, manifest: &Manifest) 
     Ok(())
 }
 
-/// The noted checksum, with the bytes that a crash has kept out of the note.
+/// The recorded checksum, extended by the bytes that reached the file but not the pool's record before a crash.
 fn continued_checksum(
     keyspace: &Keyspace,
     place: &AofPlace,
@@ -316,8 +316,8 @@ pub struct Resume {
 }
 
 impl Resume {
-    /// Where to continue files of which the pool [has everything](Standing::Held). `histories` are the replication
-    /// IDs that the ring's stream continues, each with its last position. `None` if the files must be written again.
+    /// Where to resume appending to files whose writes [are all in the pool](Standing::Held). `histories` are the replication IDs that the
+    /// backlog continues, each with its last position. `None` if the files must be rewritten.
     pub fn of(
         keyspace: &Keyspace,
         place: &AofPlace,

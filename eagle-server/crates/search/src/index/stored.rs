@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Raise the version when the bytes change, or the documents that a value yields. Servers then build their indexes again.
+/// Raise the version when the stored format changes, or when a value would be indexed differently. Servers then rebuild their indexes.
 const HEADER: &[u8; 8] = b"EGLIDX02";
 /// Such an index is read as it is. None of its segments has only codes, or lacks a field.
 const FORMER_HEADER: &[u8; 8] = b"EGLIDX01";

@@ -1,4 +1,4 @@
-//! The versions of the tables that turn a text into terms. An index that was made with others is built again.
+//! The versions of the tables that turn a text into terms. An index that was built with other versions is rebuilt.
 
 use crate::schema::Schema;
 

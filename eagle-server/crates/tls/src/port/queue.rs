@@ -1,7 +1,7 @@
 //! The queue of a thread's new handshakes. The turn goes to the oldest and to the newest alternately.
 //!
-//! Under overload the oldest client is about to time out, so serving only that end completes no handshake. The newest has its whole
-//! timeout left. Yet nobody starves: a client with N others before it waits for at most 2N + 1 turns.
+//! Under overload, the oldest client is about to time out, so serving only the oldest would complete no handshake. The newest client has
+//! its whole timeout left. No client starves: with N others before it, it waits for at most 2N + 1 turns.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

@@ -87,8 +87,8 @@ fn arring(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     Ok(Flow::Done)
 }
 
-/// What a ring keeps if it must be laid out again for `size` places: if it shrinks, or grows after it has wrapped. These
-/// are its newest elements back to the first missing one, the oldest at index 0.
+/// The elements that a ring keeps when it must be laid out again for `size` places, because it shrinks, or grows after it has wrapped.
+/// These are its newest elements, back to the first gap. The oldest of them gets index 0.
 fn resized<'a>(array: &ArrayRef<'a>, size: u64) -> Option<Vec<ArrayElement<'a>>> {
     let (span, next) = (array.span(), array.next_index());
     if size == span || size > span && !(1..span).contains(&next) {

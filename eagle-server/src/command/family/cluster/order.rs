@@ -14,7 +14,7 @@ use std::time::Duration;
 const O_SLOTS: &str = "O(N) for N slots";
 const O_RANGE: &str = "O(N) for N slots in the ranges";
 
-/// The time between two looks whether the keys of lost slots are saved.
+/// The time between two checks whether the keys of lost slots have been saved.
 const KEEPING_LOOK_MS: u64 = 20;
 
 /// The row of a subcommand that changes something.
@@ -177,8 +177,8 @@ fn flushslots(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     reply_done(cx, done)
 }
 
-/// Changes the owner of some slots, while all slots are locked. Before that, it deletes keys left over from slots that
-/// other nodes have taken over. It waits for those that are being saved, and leaves those that cannot be.
+/// Changes the owner of some slots, while all slots are locked. First it deletes the keys that are left over from slots that other nodes
+/// have taken. It waits for leftover keys that are being saved, and does not delete those that cannot be saved.
 pub(super) fn take_slots(
     cx: &mut Context<'_>,
     change: impl FnOnce(&mut ClusterState, &View<'_>, u64) -> Result<(), AdminError>,

@@ -251,7 +251,7 @@ pub(super) fn replication(report: &mut Report, cx: &Context<'_>) {
         older_replica(report, cx, index, replica);
     }
     if cx.config.manners().info_has_valkey_fields {
-        // Only replicas with a second connection wait so.
+        // Always 0: only replicas that use a second connection can be in this state.
         report.field("replicas_waiting_psync", 0);
     }
     report.field("master_failover_state", cx.node.failover.phase().name());

@@ -1,4 +1,5 @@
-//! INFO health, which only EagleDB has: the judgement, the position of a cluster node, and two lines for each finding, the worst first.
+//! INFO health, which only EagleDB has. It shows the overall level, the position of a cluster node, and two lines for each finding, the
+//! worst first.
 
 use crate::command::request::context::Context;
 use crate::command::service::health::{examine, losses};
@@ -33,7 +34,7 @@ pub(super) fn health(report: &mut Report, cx: &Context<'_>) {
     for found in &judgement.findings {
         let name = found.reason.name();
         finding(report, name, found.reason.summary(), found);
-        // Clients take a line without an equals sign for plain text, so this one keeps its commas.
+        // Clients treat a line without an equals sign as plain text, so this line can keep its commas.
         let text = format!("{} {}", found.detail, advice(found.reason, found.level));
         report.field(&format!("advice_{name}"), text.replace('=', " "));
     }
@@ -50,7 +51,7 @@ fn finding(report: &mut Report, name: &str, summary: &str, found: &Finding) {
     );
 }
 
-/// Clients split a line at each comma and equals sign.
+/// Makes `text` safe as a field's value. Clients split a line at each comma and equals sign.
 fn as_value(text: &str) -> String {
     (text.replace(',', ";").replace('=', " ")).replace(char::is_control, "?")
 }

@@ -1,7 +1,8 @@
 //! Drops TEMPORARY indexes with their keys, when they have not been used for their time.
 //!
-//! In a cluster, the owner of an index's first slot decides: each query reaches it. A node that does not decide counts the index
-//! as used, so the time begins again after a failover or a slot move. A standby never decides: its source does.
+//! In a cluster, the owner of the index's first slot decides when the index expires, because each query reaches that node. The other nodes
+//! treat the index as in use, so the idle time starts again after a failover or a slot move. A standby never expires an index: its source
+//! does.
 
 use super::define::drop_with_keys_aside;
 use super::message::Search;

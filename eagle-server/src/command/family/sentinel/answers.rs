@@ -29,7 +29,7 @@ enum Role {
 }
 
 impl Asker<'_> {
-    /// `name` is that of the service, if the subcommand takes one.
+    /// Answers a subcommand. `name` is the name of the service, if the subcommand takes one.
     pub fn answer(
         &self,
         subcommand: &[u8],
@@ -68,8 +68,9 @@ impl Asker<'_> {
         Ok(())
     }
 
-    /// Null makes a client ask the next sentinel. Like Sentinel, a node with a majority names a dead primary until another is elected:
-    /// ioredis gives up for good if `+switch-master` comes while it is still asking.
+    /// Replies with the primary's address, or with null, which makes a client ask the next sentinel. Like Sentinel, a node that reaches a
+    /// majority keeps naming a dead primary until another is elected. The reason is ioredis, which gives up permanently if `+switch-master`
+    /// arrives while it is still asking.
     fn address(&self, service: Option<Service>, out: &mut Writer) {
         let Some(service) = service.filter(|service| !service.is_in_doubt()) else {
             return out.null_array();
@@ -80,8 +81,8 @@ impl Asker<'_> {
         out.bulk(port.to_string());
     }
 
-    /// Clients take this reply for the last word, so a node that doubts the primary gives an error. On a port of its own, a sentinel
-    /// with a majority describes a dead primary, as Sentinel does.
+    /// Describes the primary. Clients treat this reply as final, so a node that is unsure of the primary replies with an error. On
+    /// `cluster-sentinel-port`, a node that reaches a majority also describes a dead primary, as Sentinel does.
     fn primary(&self, service: &Service, out: &mut Writer) -> Result<(), CommandError> {
         let is_unknown = match has_port(self.node) {
             true => service.is_in_doubt(),

@@ -1,4 +1,4 @@
-//! SENTINEL: what clients ask of a sentinel, answered from the cluster's topology.
+//! The SENTINEL command. It answers the questions of Sentinel clients from the cluster's topology.
 
 mod answers;
 mod port;

@@ -1,6 +1,7 @@
 //! The commands of `cluster-sentinel-port`, without I/O.
 //!
-//! They share no table, user or channel with the other ports, and get no view of the keyspace. So no request here can reach data.
+//! This port shares no command table, user or channel with the other ports, and has no access to the keyspace. So no request here can reach
+//! data.
 
 use super::answers::{self, Asker};
 use super::{HELP, SENTINEL};
@@ -20,7 +21,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::pin::Pin;
 
-/// The channels and patterns of one client. A sentinel has a dozen channels.
+/// The limit for the channels and patterns of one client. A sentinel has only about a dozen channels.
 const SUBSCRIPTIONS_MAX: usize = 128;
 
 /// The state of one connection.
@@ -68,7 +69,7 @@ impl PortClient {
         self.subscriptions() > 0
     }
 
-    /// Runs a request, which has at least one word.
+    /// Runs a request, which must not be empty.
     pub fn run(
         &mut self,
         node: &Node,
@@ -238,7 +239,7 @@ impl PortClient {
                 check_name(name)?.clone_into(&mut self.name);
                 out.ok();
             }
-            // Libraries send these on each connection. Nothing here has keys, or lists clients.
+            // Client libraries send these on each connection. They can be ignored, because this port has no keys and does not list clients.
             (b"setinfo", [_, _])
             | (b"tracking" | b"capa", [_, ..])
             | (b"no-evict" | b"no-touch", [_]) => out.ok(),
@@ -314,7 +315,7 @@ impl PortClient {
         self.channels.len() + self.patterns.len()
     }
 
-    /// The channels or the patterns, by the name of a command.
+    /// The client's channels or its patterns, depending on the name of the command.
     fn topics(&mut self, command: &str) -> &mut BTreeSet<Vec<u8>> {
         match command.starts_with('p') {
             true => &mut self.patterns,

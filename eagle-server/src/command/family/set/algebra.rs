@@ -155,12 +155,12 @@ pub(super) fn operands<'v, 'a>(
     keys.iter().map(set).collect()
 }
 
-/// The same with each key only once.
+/// The operands, with repeated keys removed.
 pub(super) fn distinct_operands<'v, 'a>(
     cx: &'v Context<'a>,
     keys: &[&'v [u8]],
 ) -> Result<Vec<Option<SetRef<'v, 'a>>>, CommandError> {
-    /// Among so few keys, a search for repeated ones is faster than a hash set.
+    /// Up to this many keys, a linear search for duplicates is faster than a hash set.
     const SEARCHED_MAX: usize = 16;
     let (mut sets, mut seen, mut place) = (operands(cx, keys)?, HashSet::new(), 0);
     sets.retain(|_| {

@@ -48,7 +48,8 @@ impl<'a> Options<'a> {
             store: None,
         };
         let may_look_up = |option: &str, pattern: &[u8]| {
-            // A primary has already run the request, so its patterns are not checked again. A service for clients of Sentinel has all slots.
+            // The patterns are not checked if a primary has already run the request, or if this shard serves Sentinel clients and so has
+            // all slots.
             let has_slots = cx.is_clustered()
                 && cx.session.namespace().is_none()
                 && !cx.origin().has_run_before()

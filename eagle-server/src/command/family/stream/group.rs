@@ -91,7 +91,7 @@ fn entries_read(
     Ok(given.map(|given| given.min(added)))
 }
 
-/// Replicas in another dialect would keep the given count.
+/// Replicates the command with the lowered count, because a replica in another dialect would keep the count that the client gave.
 fn replicate_lowered(
     cx: &mut Context<'_>,
     argv: &[&[u8]],

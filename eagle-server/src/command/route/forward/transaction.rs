@@ -111,8 +111,8 @@ pub(in crate::command) fn queue(
 /// Whether a command without keys may be part of a transaction elsewhere.
 fn keyless(entry: &Entry, at: &str) -> Result<(), CommandError> {
     use Forwarding::{Anywhere, Owner, Split, Transaction, Wait};
-    // Of the commands about transactions only UNWATCH is queued. It does nothing there: EXEC forgets the watched keys.
-    // The last three kinds lack keys if their arguments are wrong. That fails at any node, and must not abort the transaction.
+    // UNWATCH is the only transaction command that is queued, and it has no effect there, because EXEC forgets the watched keys. Commands
+    // of the last three kinds have no keys if their arguments are wrong. They then fail on any node, which must not abort the transaction.
     if let Anywhere | Transaction | Owner | Split { .. } | Wait(_) = entry.command.forwarding() {
         return Ok(());
     }

@@ -1,8 +1,8 @@
-//! `REPLCONF clocks CURSOR`: a replica reads the access clocks of its primary, since reads are not in the replication stream.
+//! `REPLCONF clocks CURSOR`: a replica fetches the access times of its primary's keys, because reads are not in the replication stream.
 //!
-//! The reply is an array: the next cursor, the kind of the clocks, the present tick, and a string with the keys. Each key follows its
-//! clock in four bytes and its length in two, little-endian. A cursor is that of SCAN, with the database in the upper 32 bits. Zero begins
-//! and ends.
+//! The reply is an array of four items: the next cursor, the kind of access data, the current tick, and a string with the keys. For each
+//! key, the string has its access data (four bytes), its length (two bytes), both little-endian, and its name. A cursor is a SCAN cursor
+//! with the database in the upper 32 bits. The cursor 0 begins and ends the scan.
 
 use crate::command::notify::clock::{counts_uses, idle_s};
 use crate::command::request::args::parse_integer;
@@ -14,16 +14,16 @@ use crate::session::Observer;
 use eagle_core::resp::{Reply, ReplyLimits};
 use eagle_core::store::{Access, DATABASES_MAX, Density, PREFETCH_MAX};
 
-/// About so many keys are in a reply. Those with longer names are left out.
+/// A reply has about this many keys. Keys with names above the length limit are left out.
 const KEYS: usize = 512;
 const KEY_BYTES_MAX: usize = 1024;
 
-/// Whether eviction goes by clocks that reads change.
+/// Whether the eviction policy uses access times or counters that reads change.
 pub(crate) fn are_needed(node: &Node) -> bool {
     counts_uses(node.config.load().memory.maxmemory_policy)
 }
 
-/// Whether the node sends and takes clocks. That reads all keys, which a paged pool cannot afford.
+/// Whether the node exchanges access times with its primary or replicas. The exchange reads all keys, which is too slow for a paged pool.
 pub(crate) fn are_shared(node: &Node) -> bool {
     are_needed(node)
         && !node.monitors.is_on(Observer::Modifications)
@@ -42,7 +42,7 @@ pub(in crate::command) fn reply(cx: &mut Context<'_>, cursor: &[u8]) -> Outcome 
             "NOPERM REPLCONF clocks needs the permission for PSYNC",
         ));
     }
-    // A transaction has only the slots of its keys.
+    // Refuse it in a transaction, which has locked only the slots of its own keys.
     if !cx.may_block {
         return Err(CommandError::new(
             "ERR REPLCONF clocks is not allowed inside a transaction",
@@ -86,7 +86,7 @@ fn unpack(mut packed: &[u8]) -> Option<(Vec<&[u8]>, Vec<u32>)> {
     Some((keys, clocks))
 }
 
-/// Takes the clocks of the reply to `cursor`. Returns the next cursor, if the replica should go on.
+/// Applies the access times in the primary's reply to `cursor`. Returns the next cursor, if the replica should continue.
 pub(crate) fn take(node: &Node, cursor: u64, reply: &[u8]) -> Option<u64> {
     use Reply::{Array, Bulk, Integer};
     let (Array(items), _) = Reply::parse(reply, &ReplyLimits::default()).ok()?? else {

@@ -1,6 +1,7 @@
 //! A lack of processor time: the cgroup's quota is used up, or other programs keep the server from running.
 //!
-//! Both come from the kernel's counts. So neither a stopped process nor a slow disk counts, and a machine that is merely busy does not.
+//! Both conditions are read from the kernel's counters. So a stopped process, a slow disk or a machine that is merely busy causes no
+//! finding.
 
 use super::Case;
 use crate::node::Node;
@@ -11,7 +12,7 @@ use std::time::{Duration, Instant};
 /// The least time between two samples.
 const WINDOW: Duration = Duration::from_secs(3);
 
-/// The kernel counts no periods while a cgroup is idle, so a few say nothing.
+/// The kernel counts no periods while a cgroup is idle, so fewer throttled periods than this are not significant.
 const THROTTLED_MIN: u64 = 10;
 
 const THROTTLED: &str = "Its cgroup uses up its CPU quota in nearly every period.";
@@ -22,7 +23,7 @@ pub(super) fn starved(case: &Case<'_>) -> Option<Finding> {
     Some(Finding::warning(Reason::CpuStarved, detail))
 }
 
-/// The counts at one moment, as far as the kernel tells them.
+/// The kernel's counters at one moment, as far as they are available.
 pub(super) struct Sample {
     at: Instant,
     /// How long this thread has waited for a processor.
@@ -71,7 +72,7 @@ fn periods() -> Option<(u64, u64)> {
     let membership = read_to_string("/proc/self/cgroup").ok()?;
     membership.lines().find_map(|line| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        // Version 2 names no controller.
+        // A line of cgroup version 2 names no controller.
         let mount = controllers
             .split(',')
             .find(|name| ["", "cpu"].contains(name))?;

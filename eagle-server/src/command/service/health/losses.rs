@@ -29,7 +29,7 @@ fn by_crash(node: &Node, config: &Config) -> Loss {
     }
 }
 
-/// A cluster may elect a replica before this node is back with its data.
+/// The writes that a failover would lose: a cluster may elect a replica before this node is back with its data.
 fn by_failover(node: &Node) -> Loss {
     let may_lose = node.cluster.as_ref().is_some_and(|cluster| {
         let topology = cluster.topology();
@@ -67,7 +67,7 @@ fn beyond_present_files(node: &Node, config: &Config) -> Loss {
     }
 }
 
-/// By the settings alone.
+/// The writes that a power cut would lose, judged by the settings alone.
 pub(super) fn by_power_cut(node: &Node, config: &Config) -> Loss {
     match node.opened.0.medium {
         MediumKind::Dax => Loss::Nothing,

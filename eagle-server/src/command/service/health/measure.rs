@@ -160,7 +160,7 @@ fn few_inodes(stat: &StatVfs) -> Option<u64> {
     Some(stat.f_favail).filter(|free| *free < AMPLE && is_nearly_gone(*free, stat.f_files))
 }
 
-/// `None` if the file system does not tell its size, as ramfs and a tmpfs without a limit.
+/// The space of a file system; `None` if it reports no size, as ramfs and an unlimited tmpfs do.
 fn space(stat: &StatVfs) -> Option<DiskSpace> {
     (stat.f_blocks != 0).then(|| DiskSpace {
         free: stat.f_bavail.saturating_mul(stat.f_frsize),

@@ -53,7 +53,7 @@ pub(super) fn run(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) {
 
 /// Asks the source to pause and then to grant the slots, and begins to claim them. Their writers wait from then on.
 fn claim(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) -> Result<(), Failure> {
-    // Empty slots arrive without a write. Unless the stream shows their migration, a standby is loaded again.
+    // Empty slots arrive without any write. Mark the stream so that it shows their migration, or a standby would be reloaded.
     if node.config.added().load().archive.archive_mode {
         node.mark_idle_stream(MARK_WAIT_MAX);
     }

@@ -1,5 +1,5 @@
-//! Gives each new term its cause, and keeps the node's [ancestry](crate::repl::ancestry) up to date. Its file exists once the node has had a
-//! primary or an EagleDB replica.
+//! Determines the cause of each new term, and keeps the node's [ancestry](crate::repl::ancestry) up to date. The ancestry file exists once
+//! the node has had a primary or an EagleDB replica.
 
 use crate::command::service::saving;
 use crate::node::Node;
@@ -19,7 +19,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 const EXTENSION: &str = "ancestry";
 
-/// The path that the snapshot had at the start, with one more extension.
+/// The path that the snapshot file had at startup, with `extension` appended.
 pub(in crate::command) fn beside_snapshot(node: &Node, extension: &str) -> PathBuf {
     let first = node.repair().first_snapshot.get().cloned();
     let snapshot = first.unwrap_or_else(|| saving::file(&node.config.load()));
@@ -38,7 +38,7 @@ fn own(node: &Node) -> Ancestry {
     node.services().replication.ancestry().own.clone()
 }
 
-/// Reads the file. Call it before the node takes its role.
+/// Reads the ancestry file. Call it before the node takes its role.
 pub(crate) fn restore(node: &Node) {
     let path = beside_snapshot(node, EXTENSION);
     let text = std::fs::read_to_string(&path);
@@ -73,7 +73,7 @@ pub(super) fn cause_of_promotion(node: &Node) -> Cause {
     })
 }
 
-/// Begins the term of a new pool. Call it before any file is loaded. `is_restore`: an administrator has chosen the data.
+/// Begins the first term of a new pool. Call it before any file is loaded. `is_restore` says that an administrator has chosen the data.
 pub(crate) fn begin_new_pool(node: &Node, source: DataSource, is_restore: bool) {
     let has_all =
         || (node.cluster.as_ref()).is_some_and(|it| it.look(Rules::claims_complete_files));
@@ -101,7 +101,7 @@ pub(in crate::command) fn note_loaded(node: &Node, position: Position) -> Positi
     position
 }
 
-/// The position of the data at the start. The stream may be longer by now, by the keys that had expired.
+/// The position of the data at startup. The stream may be longer by now, because expired keys were deleted since.
 pub(crate) fn position_at_start(node: &Node, source: DataSource) -> Position {
     let loaded = node.services().start.loaded_position().cloned();
     let position = match source {
@@ -111,7 +111,7 @@ pub(crate) fn position_at_start(node: &Node, source: DataSource) -> Position {
     plain(node, position)
 }
 
-/// All nodes that never had data have one position, and so have all whose data name no term.
+/// Normalizes a position without terms. All nodes that never had data get one common position, and all other such nodes get another.
 fn plain(node: &Node, position: Position) -> Position {
     match (position.terms.is_empty(), node.keyspace.is_empty()) {
         (is_unnamed, true) if is_unnamed || position.written == 0 => Position::default(),
@@ -120,12 +120,13 @@ fn plain(node: &Node, position: Position) -> Position {
     }
 }
 
-/// Describes this node's copy, in any role. `None` while other data are being loaded, as the old ones may return.
+/// Describes this node's copy of the data, in any role. `None` while new data are being loaded, because the load may fail and leave the old
+/// data.
 pub(crate) fn report(node: &Node) -> Option<Report> {
     if node.loading.is_shown() && node.following.is_replica() {
         return None;
     }
-    // The completion of a new pool holds the lock of `repair` while it waits for the disk, so the cheap test comes first.
+    // Do the lock-free test first: completing a new pool holds the lock of `repair` while it waits for the disk.
     let can_go_back = (node.is_replacing_pool()).then(|| node.repair().with(|new| new.can_go_back));
     match can_go_back.flatten() {
         Some(can_go_back) => (!can_go_back).then_some(Report::UNREADABLE),
@@ -149,14 +150,14 @@ pub(crate) fn note_term(node: &Node) {
         node.history.at_last_term(&node.keyspace),
         own(node).position,
     );
-    // Files may be older than all saved terms. Those terms stay until this node serves such data, or has replaced them.
+    // The loaded files may be older than all saved terms. Keep those terms until this node serves the old data, or has replaced them.
     let serves = || !node.following.is_replica() && !node.may_lack_writes();
     if position == saved || position.has_lost_since(&saved).is_some() || serves() {
         change(node, |own| own.position = position);
     }
 }
 
-/// The node has deleted its data, and left its shard.
+/// Clears the ancestry. Call it when the node has deleted its data and left its shard.
 pub(super) fn forget(node: &Node) {
     (node.history).begin_after(&node.keyspace, Position::default(), Cause::Loss);
     let mut state = node.services().replication.ancestry();
@@ -177,7 +178,8 @@ pub(in crate::command) fn note_replica(node: &Node) {
     });
 }
 
-/// The data are kept, or need not be. A damaged pool is replaced after a restart, when only the file tells what was compared.
+/// Records that the data were saved in a kept copy, or need none. This goes into the file, because a damaged pool is replaced after a
+/// restart, and only the file then tells what was compared.
 pub(super) fn note_kept(node: &Node, primary: Option<&Ancestry>) {
     change(node, |own| {
         own.must_keep = false;
@@ -195,7 +197,7 @@ pub(super) fn is_not_kept(node: &Node) -> bool {
     node.following.is_replica() && own(node).must_keep && !is_pure_cache(&node.config.load())
 }
 
-/// The cluster gives this node another primary.
+/// Call it when the cluster gives this node another primary.
 pub(super) fn note_new_primary(node: &Node, was_replica: bool) {
     let is_deposed = !was_replica && node.is_serving.load(Relaxed);
     node.services().replication.set_deposed(is_deposed);
@@ -208,7 +210,7 @@ fn has_lost_slots(node: &Node) -> bool {
     is_deposed && jobs.is_some_and(|it| it.iter().all(|job| Some(job.peer) != primary_id(node)))
 }
 
-/// This node has the data of its primary now.
+/// Takes over the primary's ancestry. Call it once this node has the primary's data.
 pub(in crate::command) fn inherit(node: &Node, link: &Link, primary: Option<&Ancestry>) {
     node.services().replication.set_deposed(false);
     if let Some(primary) = primary {
@@ -253,7 +255,7 @@ fn primary_hash(node: &Node, link: &Link) -> u128 {
     }
 }
 
-/// The position by which this node's copy is compared. A pool that cannot be opened has an unknown one.
+/// The position that is used to compare this node's copy. It is unknown if the pool cannot be opened.
 pub(super) fn position(node: &Node) -> Position {
     let report = report(node).unwrap_or(Report::UNREADABLE);
     let cluster = node.cluster.as_ref();
@@ -263,13 +265,14 @@ pub(super) fn position(node: &Node) -> Position {
         .unwrap_or(report.position)
 }
 
-/// Whether the data at `position` have writes that the primary lacks, and that nobody has given up.
+/// Whether the data at `position` must be saved before they are replaced: they have writes that the primary lacks, and that no failover or
+/// administrator has given up.
 pub(super) fn must_keep(node: &Node, link: &Link, position: &Position, primary: &Ancestry) -> bool {
     let own = own(node);
     let may_replace = primary.position.may_replace(position).or_else(|| {
         // Data from before the saved terms are outdated, unless the primary has lost later ones.
         let has_lost = primary.position.has_lost_since(&own.position)?;
-        // Without a backlog a snapshot names no term, and may have writes of the last saved one.
+        // A snapshot that was written without a backlog names no term. It may have writes of the last saved term.
         let mut latest = own.position.clone();
         latest.written = latest.end() + 1;
         let may_be_later =

@@ -1,7 +1,7 @@
 //! A lossless node's claim, in `nodes.conf`, that its append-only files have every write that it has acknowledged.
 //!
-//! After a power cut, that claim makes the node complete. So it may begin late, but must end on the disk before the first write that
-//! the files could lack.
+//! After a power cut, lossless failover trusts this claim. So the claim may be made late, but its withdrawal must be on the disk before the
+//! first write that the files could lack.
 
 use crate::node::Node;
 use eagle_base::config::Fsync;
@@ -10,7 +10,7 @@ use eagle_cluster::lossless;
 /// The directives that can make a reply leave before its write is on the disk.
 pub(crate) const DIRECTIVES: &[&str] = &["appendonly", "appendfsync", "no-appendfsync-on-rewrite"];
 
-/// Makes the claim if it holds. Call it periodically.
+/// Makes the claim if it is true. Call it periodically.
 pub(crate) fn renew(node: &Node) {
     let Some(gate) = node.cluster.as_deref().map(lossless::gate) else {
         return;
@@ -18,9 +18,9 @@ pub(crate) fn renew(node: &Node) {
     let (log, mut earlier_end) = (&node.append_log, node.services().replication.fsynced_from());
     let waits =
         gate.is_on() && log.durable.is_awaited() && fsyncs_always(node) && !log.lacks_writes();
-    // Unlike `durable`, this has no position while the files are those of a stream that was replaced.
+    // Unlike `durable`, `on_disk` has no position while the files still belong to a stream that was replaced.
     let on_disk = log.on_disk.position().filter(|_| waits);
-    // Writes before `earlier_end` may have been acknowledged without a wait.
+    // Writes before `earlier_end` may have been acknowledged without waiting for an fsync.
     let has_all = earlier_end
         .zip(on_disk)
         .is_some_and(|(end, on_disk)| on_disk >= end);
@@ -28,7 +28,7 @@ pub(crate) fn renew(node: &Node) {
     gate.set_fsynced(has_all);
 }
 
-/// Ends the claim, durably. Call it when the data were replaced, before they are acknowledged.
+/// Withdraws the claim, and saves that. Call it after the data were replaced, and before the new data are acknowledged.
 pub(crate) fn withdraw(node: &Node) {
     let Some(cluster) = &node.cluster else {
         return;
@@ -38,7 +38,7 @@ pub(crate) fn withdraw(node: &Node) {
     node.append_log.doubt_on_disk();
     lossless::gate(cluster).set_fsynced(false);
     drop(earlier_end);
-    // Each action reads the gate first, and saves the changes.
+    // An empty action is enough: each action first reads the gate, and saves any change.
     cluster.act(|_, _| ());
 }
 

@@ -1,7 +1,7 @@
-//! Before a primary that has lost data replaces those of this node, they are kept in a snapshot file of their own.
+//! Saves this node's data in a separate snapshot file, a *kept copy*, before a primary that has lost data replaces them.
 //!
-//! This holds however that primary was chosen. Health reports each file until an administrator removes it. The name has the replication
-//! ID and the offset of the data, so the same data are kept only once.
+//! This happens regardless of how that primary was chosen. Health reports each file until an administrator removes it. The file's name
+//! contains the replication ID and the offset, so the same data are saved only once.
 
 use super::ancestry::{self, beside_snapshot};
 use crate::command::service::saving;
@@ -17,17 +17,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const KEPT: &str = "kept-";
-/// A copy of [some slots](crate::command::service::foreign_keys). Its keys leave the pool, so the number of such files needs no limit.
+/// The name part for a copy of [some slots](crate::command::service::foreign_keys). The number of such files needs no limit, because their
+/// keys are deleted from the pool.
 pub(in crate::command) const OF_SLOTS: &str = "kept-slots-";
 const DRAFT: &str = "keeping";
 
 /// The time between two attempts. Each may fill the disk for a moment.
 pub(in crate::command) const RETRY_PAUSE: Duration = Duration::from_secs(60);
 
-/// With so many files, the node waits for an administrator.
+/// When this many kept copies exist, the node writes no more, and waits for an administrator.
 const COPIES_MAX: usize = 4;
 
-/// The data are not kept, so they must not be replaced.
+/// The error when the data could not be saved. They must then not be replaced.
 pub(in crate::command) struct NotKept {
     /// If an administrator creates this file, the data count as kept.
     pub path: PathBuf,
@@ -46,7 +47,7 @@ pub(crate) fn find(node: &Node) {
     node.services().files.set_kept_copies(kept.collect());
 }
 
-/// Takes the files that an administrator has removed off the list.
+/// Drops the files that an administrator has removed from the list of kept copies.
 pub(in crate::command) fn forget_removed(node: &Node) {
     let listed = node.services().files.kept_copies();
     for path in listed {
@@ -61,7 +62,7 @@ fn path_for(node: &Node, own: &Position) -> PathBuf {
     beside_snapshot(node, &format!("{KEPT}{id:.12}-{}", own.written))
 }
 
-/// The file that this replica has failed to write, while it may have the only copy of some writes.
+/// The path of the kept copy that this replica has failed to write, while the replica may have the only copy of some writes.
 pub(in crate::command) fn unwritten(node: &Node) -> Option<PathBuf> {
     let is_due = ancestry::is_not_kept(node) && !node.keyspace.is_empty();
     is_due
@@ -69,7 +70,7 @@ pub(in crate::command) fn unwritten(node: &Node) -> Option<PathBuf> {
         .filter(|path| !path.exists())
 }
 
-/// Call it before the data of `primary` replace those of this node. It calls `beat` while it writes.
+/// Saves a kept copy if one is needed. Call it before the data of `primary` replace this node's data. It calls `beat` while it writes.
 pub(in crate::command) fn secure(
     node: &Node,
     link: &Link,

@@ -1,4 +1,4 @@
-//! Running work of the search on other threads, one for each core.
+//! Runs search work on separate threads, one for each core.
 
 use crate::command::request::errors::CommandError;
 use crate::node::Node;
@@ -15,7 +15,7 @@ static THREADS: LazyLock<Semaphore> = LazyLock::new(|| {
 pub(in crate::command) const FAILED: CommandError =
     CommandError::new("ERR The search has failed. The server's log has the reason");
 
-/// Runs `work` on a search thread. The work begins when the future has waited for its turn.
+/// Runs `work` on a search thread. The work begins only when the future is polled and a thread is free.
 pub(in crate::command) async fn run<T: Send + 'static>(
     node: &Arc<Node>,
     work: impl FnOnce(&Node) -> Result<T, CommandError> + Send + 'static,

@@ -1,4 +1,4 @@
-//! Makes clients follow the primary, by messages and by closing their connections.
+//! Makes Sentinel clients follow the primary, by publishing events and by closing their connections.
 
 use super::events::{self, CHANNELS_OF_ROLES};
 use super::{Service, has_port};
@@ -10,18 +10,18 @@ use eagle_cluster::{Entrance, NodeIndex, Topology};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A refused client stays connected for so long, or it would do nothing but reconnect until the election is over.
+/// A refused client stays connected for at least this long. Otherwise it would reconnect in a tight loop until the election is over.
 const STAY_MIN_MS: u64 = 1000;
 
 /// Tells the clients of changes. Called several times a second.
 pub(crate) fn follow(node: &Node) {
-    // A client with a higher ID may have come because another sentinel has named this node.
+    // Read the next client ID first. A later client may have connected because another sentinel has already named this node.
     let next_id = node.clients.upcoming_id();
     let Ok(now) = Service::of(node) else {
         return;
     };
     let (mut told, has_port) = (node.services().sentinel_clients.lock(), has_port(node));
-    // A client that comes back at once must find the new role.
+    // Wait until the role has changed, so that a client that reconnects at once finds the new role.
     if has_port && now.is_served_here() && node.following.is_recast() {
         return;
     }
@@ -32,7 +32,8 @@ pub(crate) fn follow(node: &Node) {
     } else {
         0
     });
-    // After the message: ioredis gives up for good if that comes while it asks for the primary.
+    // Close connections only after the event is published: ioredis gives up permanently if the event arrives while it is asking for the
+    // primary.
     let has_ended =
         std::mem::replace(&mut told.is_served_here, now.is_served_here()) && !now.is_served_here();
     if has_ended {
@@ -63,8 +64,9 @@ pub(crate) fn note_new_role(node: &Node) {
     }
 }
 
-/// A subscriber must follow the primary too, which alone has all keyspace events and counts its subscriptions. But on a shared port,
-/// one that listens to a sentinel's channels waits for the next `+switch-master`.
+/// Whether a client uses the data, and so must follow the primary. That includes subscribers, because only the primary has all keyspace
+/// events and counts subscriptions. The exception, on a shared port, is a subscriber of Sentinel's channels, which waits for the next
+/// `+switch-master`.
 fn uses_data(client: &ClientInfo, has_port: bool) -> bool {
     match client.kind() {
         ClientKind::Normal => true,
@@ -92,13 +94,13 @@ fn announce(node: &Node, told: &mut SentinelClients, now: &Service) -> bool {
     {
         events = events::of_health(node, (&service(before), &listed), now);
     }
-    // A client that hears of a primary asks for it at once, and must not be told that it is down.
+    // Announce a primary only while it is up: a client that hears of it asks for it at once, and must not be told that it is down.
     let before = (!now.is_down(now.primary)).then(|| told.view.replace(view()));
     let before = before.flatten().map(service);
     events.extend(before.iter().flat_map(|it| events::of_roles(it, now)));
     for event in events {
         match &told.port {
-            // It fails without subscribers.
+            // Sending fails if there are no subscribers, which is harmless.
             Some(port) => _ = port.send(event),
             None => publish(node, &event),
         }
@@ -106,7 +108,7 @@ fn announce(node: &Node, told: &mut SentinelClients, now: &Service) -> bool {
     before.is_some_and(|before| events::has_switched(&before, now))
 }
 
-/// Sends a message to the subscribers of a shared port. Its addresses depend on how each has connected.
+/// Sends an event to the subscribers on a shared port. The addresses in the event depend on how each subscriber has connected.
 fn publish(node: &Node, event: &SentinelEvent) {
     let text_for = |client: &ClientInfo| {
         (event.text_for)(Entrance {
@@ -132,7 +134,7 @@ fn publish(node: &Node, event: &SentinelEvent) {
     }
 }
 
-/// Makes a client ask for the primary again, after this node has refused its request for the state of the cluster.
+/// Makes a client ask for the primary again. Call it after this node has refused the client's request because of the cluster's state.
 pub(crate) fn send_away(node: &Node, client: &ClientInfo) {
     let is_on = !node
         .config
@@ -147,7 +149,8 @@ pub(crate) fn send_away(node: &Node, client: &ClientInfo) {
     }
 }
 
-/// The same after a write was refused at a replica. If that is news, the client is closed without the error, with the others.
+/// Call it when a replica has refused a write. If the clients have not been told of the new role yet, they are all closed, and this client
+/// does not get the error.
 pub(crate) fn refuse_write(node: &Node) {
     if node.services().sentinel_clients.lock().is_served_here {
         follow(node);

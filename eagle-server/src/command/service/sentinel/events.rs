@@ -1,4 +1,4 @@
-//! The messages that a sentinel publishes, as the differences between two versions of the service.
+//! The events that a sentinel publishes. They are computed from the differences between two versions of the service.
 
 use super::{Service, sighting};
 use crate::node::Node;

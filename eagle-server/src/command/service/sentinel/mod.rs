@@ -1,10 +1,11 @@
-//! One shard as clients of Redis Sentinel see it (`cluster-sentinel-name`).
+//! Presents one shard to clients of Redis Sentinel (`cluster-sentinel-name`).
 //!
-//! The bus elects the primary, and each node reports its own view of that. Such a client stays connected to the primary that it was
-//! told of, and asks again only after a message, or when the connection ends. So a node that cannot serve as the primary
-//! any more closes its clients' connections, and a node that is cut off from the majority names no primary.
+//! The cluster bus elects the primary, and each node reports its own view of the result. A Sentinel client stays connected to the primary
+//! that it was given. It asks again only after an event, or when its connection ends. So a node that can no longer serve as the primary
+//! closes its clients' connections, and a node that is cut off from the majority names no primary.
 //!
-//! With `cluster-sentinel-port`, the sentinel has that port, and the others present a single server. Without it, each port is both.
+//! With `cluster-sentinel-port`, the sentinel answers on that port, and the other ports look like a single server. Without it, each port
+//! does both jobs.
 
 mod clients;
 mod events;
@@ -60,7 +61,7 @@ impl Service {
         }
     }
 
-    /// Whether this node has reason to doubt that a node works. Without a majority it doubts the primary.
+    /// Whether this node considers the node `index` down. While it reaches no majority, it considers the primary down too.
     pub fn is_down(&self, index: NodeIndex) -> bool {
         self.is_silent(index) || index == self.primary && !self.topology.is_ok()
     }
@@ -99,7 +100,8 @@ impl Service {
         })
     }
 
-    /// The other nodes that a client of this node can use as sentinels. A port of its own has another password than the others.
+    /// The other nodes that a client of this node can use as sentinels. A separate sentinel port has a different password than a data port,
+    /// so the two kinds are not mixed.
     pub fn sentinels(&self, node: &Node) -> Vec<NodeIndex> {
         let has_port = has_port(node);
         let is_usable =
@@ -130,7 +132,7 @@ impl Service {
 
     /// The host and port of a node, as `client` is told.
     pub fn address(&self, index: NodeIndex, client: Entrance) -> (String, u16) {
-        // Unlike a cluster's client, this one has no rule for a missing host.
+        // Unlike a cluster client, a Sentinel client cannot handle an empty host.
         let (host, port) = self.topology.endpoint(index, client);
         let host = match (host, self.topology.node(index).ip.as_str(), client.local) {
             ("" | "?", "", Some(local)) => local.ip().to_string(),
@@ -157,7 +159,7 @@ pub(crate) fn has_port(node: &Node) -> bool {
     node.config.added().load().sentinel.cluster_sentinel_port != 0
 }
 
-/// Whether the node is the primary of a service, and so has all slots, and none of them is being moved.
+/// Whether this node is the primary of a Sentinel service, and so has all slots, with none of them being moved.
 pub(crate) fn keeps_all_slots(node: &Node) -> bool {
     let is_at_rest =
         |state: &ClusterState| state.moves().is_empty() && state.open_slots().is_empty();

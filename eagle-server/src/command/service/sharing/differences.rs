@@ -1,7 +1,7 @@
-//! Shared settings, and the default user, that CONFIG SET or a file has changed on single nodes.
+//! Tracks the shared settings, and the default user, where CONFIG SET or a file has changed them on individual nodes.
 //!
-//! Each node reports its own in its status. Once all running nodes report the same change, it becomes the shared value, so that nodes that
-//! join later get it too.
+//! Each node reports its own changes in its status. Once all running nodes report the same change, it becomes the shared value, so that
+//! nodes that join later get it too.
 
 use super::edits::{self, DEFAULT_USER, is_password};
 use super::peers;
@@ -29,7 +29,7 @@ pub(super) fn own_value(node: &Node, state: &State, key: &Key) -> Option<Vec<u8>
         .acl
         .rules_of(&key.1)
         .filter(|_| key.1 == DEFAULT_USER)?;
-    // Releases and dialects spell the same rules differently, so the others count only after an edit.
+    // Compare only the passwords. Releases and dialects spell the other rules differently, so those count only after an edit.
     let passwords = |rules: &[u8]| {
         let words = rules
             .split(|byte| *byte == b' ')
@@ -40,7 +40,7 @@ pub(super) fn own_value(node: &Node, state: &State, key: &Key) -> Option<Vec<u8>
     (is_edited || passwords(&own) != passwords(shared)).then_some(own)
 }
 
-/// The line of the status for such a value. The short digest tells different changes apart.
+/// The status line for a locally changed value. The short digest tells different changes apart.
 pub(super) fn describe(value: &[u8]) -> String {
     format!("{CHANGED_HERE} (digest {:06x})", xxh3_64(value) >> 40)
 }

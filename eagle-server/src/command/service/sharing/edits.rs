@@ -1,8 +1,8 @@
 //! Edits of this node's own files, which win over older shared values.
 //!
-//! The node stores a digest of each user and setting as its files last gave them. A start or ACL LOAD that finds another value has found
-//! an edit. An edited user is shared at once, as by ACL SETUSER or DELUSER. A setting or the password holds on this node alone, as after
-//! CONFIG SET: other nodes could not log in any more if it reached them before their own edit.
+//! The node stores a digest of each user and setting as its files last defined them. If a start or ACL LOAD finds a different value, the
+//! file was edited. An edited user is shared at once, as by ACL SETUSER or DELUSER. An edited setting or password applies only to this
+//! node, as after CONFIG SET. If it reached other nodes before their own files were edited, they could no longer log in.
 
 use super::values::is_on;
 use crate::node::{Node, unix_ms};
@@ -60,7 +60,7 @@ fn digests(node: &Node, kind: Kind) -> BTreeMap<Key, Bytes> {
         let of_user = |name: &[u8]| {
             let rules = node.acl.rules_of(name).unwrap_or_default();
             let mut words = Vec::from_iter(rules.split(|byte| *byte == b' '));
-            // `requirepass` has a digest of its own, so that its edit keeps the shared rules of the user.
+            // Leave the password out: `requirepass` has its own digest, so that editing it does not replace the user's shared rules.
             words.retain(|word| !(has_requirepass && name == DEFAULT_USER && is_password(word)));
             words.retain(|word| !word.ends_with(b"sanitize-payload"));
             words.sort_unstable();
@@ -174,7 +174,7 @@ pub(in crate::command) fn note_read(node: &Node, state: &mut State, kinds: &[Kin
     }
 }
 
-/// Call it when the values of these `kinds` have been written to the files. A shared value that is written there is no edit.
+/// Call it when the values of these `kinds` have been written to the files, so that shared values written there are not mistaken for edits.
 pub(in crate::command) fn note_written(node: &Node, kinds: &[Kind]) {
     let Some(cluster) = node.cluster.as_ref().filter(|_| is_on(node)) else {
         return;

@@ -1,4 +1,4 @@
-//! The nodes that must agree before a change at single nodes becomes one of the cluster.
+//! The nodes that must agree before a change on individual nodes becomes a change of the whole cluster.
 
 use eagle_cluster::{Cluster, NodeFlags, NodeId};
 

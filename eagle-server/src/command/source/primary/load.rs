@@ -106,8 +106,8 @@ pub(super) fn take_over(
     Ok(selected(&loaded))
 }
 
-/// Stages a long snapshot while clients are refused. Drops the present data only if there is no room for both datasets,
-/// and may be room for the new one.
+/// Loads a large snapshot into staging, while clients are refused. It deletes the current data first only if both datasets do not fit, but
+/// the new one alone may.
 fn stage_long_file(
     node: &Node,
     link: &Link,
@@ -143,7 +143,7 @@ fn stage_long_file(
 /// Whether a snapshot of `bytes` is likely to fit beside the present data.
 fn has_room_for_both(node: &Node, bytes: u64) -> bool {
     let expected = node.keyspace.used_bytes().max(bytes);
-    // A lack of memory would end the process and not only the load, so its margin is larger.
+    // The margin for memory is larger, because running out of memory would end the process, and not only the load.
     let has_memory = matches!(node.opened.0.medium, MediumKind::File | MediumKind::Dax)
         || available_bytes().is_none_or(|available| available > 2 * expected);
     has_memory && node.keyspace.headroom().free > expected + expected / 8

@@ -60,10 +60,10 @@ pub(super) fn agree(node: &Node, wire: &mut Wire) -> io::Result<Option<Term>> {
     Ok(term)
 }
 
-/// Call it before and after a full synchronisation, and with `deletes` before that deletes the old data (rule 7).
+/// Call it before and after a full synchronisation. Also call it with `deletes` set before the old data are deleted (rule 7).
 pub(super) fn note_full_sync(node: &Node, deletes: bool) {
     if let Some(cluster) = &node.cluster {
-        // A primary whose data an administrator replaces stays complete: its replicas will copy it.
+        // If an administrator replaces a primary's data, the primary still counts as having all writes, because its replicas will copy it.
         let deletes = deletes && !node.following.link().is_some_and(|it| it.leaves_cluster());
         fsync_claim::withdraw(node);
         cluster.act(|state, _| state.note_full_sync(deletes));

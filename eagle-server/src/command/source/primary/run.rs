@@ -39,7 +39,7 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
     let mut shortage = Shortage::default();
     let (mut refused_snapshots, mut attempts) = (0, 0);
     let mut failures = Failures::default();
-    // The primary's stream or snapshot would delete them.
+    // Wait until the held keys are saved, because the primary's stream or snapshot would delete them.
     while foreign_keys::are_held(node) && !is_over() {
         std::thread::sleep(LOOK);
     }
@@ -264,7 +264,8 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     link.set_obstacle(None);
     link.set_phase(LinkPhase::Connected);
     if let Some(cluster) = &node.cluster {
-        // Each action reads the link's phase. The node must save that it has this shard's data before it acknowledges a write.
+        // An empty action is enough: each action reads the link's phase. The node must save that it has this shard's data before it
+        // acknowledges a write.
         cluster.act(|_, _| ());
     }
     node.replicas.accounts.note_primary(wire.ends()?.0);
@@ -287,7 +288,8 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     ended
 }
 
-/// Keeps a copy of the data if the primary has lost some. If that fails, it ends the connection, and waits before the next one.
+/// Saves a copy of this node's data if the primary has lost some. If that fails, it closes the connection, and waits before the next
+/// attempt.
 fn keep_copy(node: &Node, wire: &mut Wire, primary: Option<&Ancestry>) -> io::Result<()> {
     let link = wire.link().clone();
     // The copy is completed even if the connection is lost meanwhile.
@@ -317,7 +319,8 @@ fn keep_copy(node: &Node, wire: &mut Wire, primary: Option<&Ancestry>) -> io::Re
     Err(io::Error::other("this replica keeps its data"))
 }
 
-/// A damaged pool takes neither a snapshot nor the stream. This tells its repair whether the primary could fill a new pool.
+/// Tells the repair of a damaged pool whether the primary could fill a new pool. The damaged pool itself accepts neither a snapshot nor the
+/// stream.
 fn report_primary(node: &Node, wire: &mut Wire) -> io::Result<()> {
     wire.send(&[&[b"PING"]])?;
     let pong = wire.line()?;
@@ -339,7 +342,7 @@ fn report_primary(node: &Node, wire: &mut Wire) -> io::Result<()> {
     Err(io::Error::other("the pool of this replica is damaged"))
 }
 
-/// Asks for the stream, and reads none of it. With this node's offset, that usually costs the primary no snapshot.
+/// Asks the primary for its stream, but reads none of it. The request has this node's offset, so the primary usually needs no snapshot.
 fn probe(node: &Node, wire: &mut Wire) -> io::Result<()> {
     let has = node.keyspace.ring_head();
     match ask(wire, Some((&node.history.known_as(has), has)), false)? {

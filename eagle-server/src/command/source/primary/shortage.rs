@@ -19,7 +19,7 @@ const REST_MAX: Duration = Duration::from_secs(60);
 pub(super) enum Course {
     /// The stream from this node's offset on, as always.
     GoOn,
-    /// The same, but the primary's keys would not fit even alone, so the present data do not go for a snapshot.
+    /// Try anyway, but never delete the current data to make room for a snapshot, because the primary's keys would not fit even alone.
     KeepData,
     /// A snapshot, for which the present data must go.
     StartOver,

@@ -83,7 +83,7 @@ impl<'a> Changes<'a> {
     pub fn check_complete(&mut self, old: &mut Peer<'_>) -> Result<(), Failure> {
         let now = sweeps(old)?;
         let before = std::mem::replace(&mut self.sweeps, now);
-        // CONFIG RESETSTAT sets the counts to 0. The comparison finds a call that it has hidden.
+        // CONFIG RESETSTAT sets the counts to 0, so ignore that value. If the reset has hidden a call, the comparison finds its effect.
         match (0..SWEEPING.len()).find(|at| ![0, before[*at]].contains(&self.sweeps[*at])) {
             Some(at) => self.swept(&SWEEPING[at].to_uppercase()),
             None => Ok(()),

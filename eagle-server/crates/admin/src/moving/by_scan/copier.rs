@@ -10,7 +10,7 @@ use crate::waiting;
 use std::sync::mpsc::{self, TryRecvError};
 use std::time::{Duration, Instant};
 
-/// While all keys are copied, so many changed ones of a primary may wait.
+/// During the initial copy, at most this many changed keys of one primary may wait to be copied again.
 const WAITING_KEYS_MAX: usize = 100_000;
 /// How often the clusters are asked for their primaries and slots.
 const SIDES_INTERVAL: Duration = Duration::from_secs(1);
@@ -20,7 +20,7 @@ pub(super) struct Copier<'s, 'a> {
     sides_checked_at: Instant,
     old: Vec<OldPrimary<'a>>,
     new: NewPrimaries<'a>,
-    /// From then on, a write fails the move.
+    /// Once this is set, any write to the old side fails the move.
     have_writers_stopped: bool,
 }
 
@@ -52,7 +52,7 @@ impl<'s, 'a> Copier<'s, 'a> {
         keys.and_then(|keys| self.check_sides().map(|()| keys))
     }
 
-    /// Returns the number of keys.
+    /// Copies all keys, and returns their number.
     pub fn copy_all(&mut self) -> Result<u64, Failure> {
         let (mut copied, mut total, mut progress) = (0, 0, Progress::begin());
         for old in &mut self.old {
@@ -77,7 +77,7 @@ impl<'s, 'a> Copier<'s, 'a> {
         Ok(copied)
     }
 
-    /// Reads the reports that are due, so that no server has to keep many.
+    /// Reads the change reports that are due, so that they do not pile up in the old servers.
     fn collect_reports(&mut self) -> Result<(), Failure> {
         for old in self.old.iter_mut().filter(|old| old.is_due()) {
             if old.collect()? > WAITING_KEYS_MAX {
@@ -87,7 +87,7 @@ impl<'s, 'a> Copier<'s, 'a> {
         self.check_sides_if_due()
     }
 
-    /// Catches up with the old primaries that are `wanted`, and tells whether a client has written to one since the last time.
+    /// Copies the changed keys of the old primaries that `wanted` selects. Tells whether a client has written to one since the last call.
     fn copy_changed(
         &mut self,
         wanted: impl Fn(&OldPrimary<'_>) -> bool,
@@ -131,7 +131,7 @@ impl<'s, 'a> Copier<'s, 'a> {
         }
     }
 
-    /// Follows until no client has written for `quiet`. Fails at a write after `deadline`.
+    /// Keeps copying changes until no client has written for the duration `quiet`. Fails if a write comes after `deadline`.
     pub fn follow_until_quiet(
         &mut self,
         quiet: Duration,
@@ -139,7 +139,7 @@ impl<'s, 'a> Copier<'s, 'a> {
     ) -> Result<(), Failure> {
         let mut written_at = Instant::now();
         loop {
-            // A round may take long, so only one that begins after the quiet time shows that it was quiet.
+            // A round may take long. So only a round that begins after the quiet period can prove that no write came in that period.
             let (is_last, is_late) = (
                 written_at.elapsed() >= quiet,
                 deadline.is_some_and(|deadline| Instant::now() > deadline),
@@ -171,9 +171,9 @@ impl<'s, 'a> Copier<'s, 'a> {
         (libraries.payload()).map_or(Ok(()), |payload| self.new.add_functions(&payload))
     }
 
-    /// The last check: no client has written, and the primaries and their slots are those of the start.
+    /// The final check: no client has written, and the primaries and their slots are the same as at the start.
     pub fn confirm(&mut self) -> Result<(), Failure> {
-        // An address may lead to another server by now, while the connections still reach the former one.
+        // Reconnect: an address may lead to another server by now, while the open connections still reach the former one.
         self.old.iter_mut().for_each(|old| old.peer.close());
         self.new.reconnect();
         self.copy_changed(|_| true)?;

@@ -1,20 +1,20 @@
 //! Defers the copy of large keys that keep changing. A key is copied whole, and its next change would make that copy useless.
 //!
-//! A large key is copied at once after its first change. After a later one it is *deferred*, until it has not changed for its *rest*.
-//! Each copy doubles the rest, so a key that changes at any fixed pace is copied only a few times.
+//! A large key is copied at once after its first change. After a later change it is *deferred*: it is copied only when it has stayed
+//! unchanged for a delay (`rests`). Each copy doubles the delay, so a key that changes at any fixed rate is copied only a few times.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-/// A smaller payload costs little more than the report of its change.
+/// Smaller keys are never deferred, because copying one costs little more than the report of its change.
 pub(super) const LARGE_BYTES: usize = 4 << 10;
 const FIRST_REST: Duration = Duration::from_secs(1);
-/// So many keys may be deferred, and so many more are remembered.
+/// At most this many keys are deferred, and the delays of as many more are remembered.
 const KEYS_MAX: usize = 10_000;
 
 #[derive(Default)]
 pub(super) struct HotKeys {
-    /// The rest of each large key that was copied after a change.
+    /// The delay of each large key that was copied after a change.
     rests: HashMap<Vec<u8>, Duration>,
     /// The deferred keys, each with the time of its last change.
     deferred: BTreeMap<Vec<u8>, Instant>,
@@ -32,7 +32,7 @@ impl HotKeys {
             .or_insert(FIRST_REST);
     }
 
-    /// The keys to copy now: those of `changed` that are not deferred, and the deferred ones that have rested.
+    /// The keys to copy now: the keys in `changed` that are not deferred, and the deferred keys whose delay has passed.
     pub fn due(&mut self, changed: Vec<Vec<u8>>, now: Instant) -> Vec<Vec<u8>> {
         let mut due = Vec::new();
         for key in changed {

@@ -12,12 +12,12 @@ pub(super) struct Libraries {
     found: BTreeMap<Vec<u8>, (Vec<u8>, String)>,
     /// By the name of a function in lower case: its library, and the first primary that has it.
     functions: BTreeMap<String, (String, String)>,
-    /// One for each primary that does not show its libraries.
+    /// One warning for each primary that does not show its libraries.
     pub warnings: Vec<String>,
 }
 
 impl Libraries {
-    /// Adds those of `old`. Fails if another primary has other code under the same name.
+    /// Adds the libraries of `old`. Fails if another primary has different code under the same name.
     pub fn add(&mut self, old: &mut Peer<'_>) -> Result<(), Failure> {
         let address = old.address.to_string();
         let payload = match old.try_call(&["FUNCTION", "DUMP"])? {

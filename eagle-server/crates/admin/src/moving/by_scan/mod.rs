@@ -7,8 +7,8 @@
 //! A key is read after its change was reported, so its last copy has its last value. Until the writers have stopped, the copies of
 //! two keys may be of different moments. The old side is only read. Each key goes from the old to the new owner of its slot.
 //!
-//! The reports only make the copy. The proof is the last comparison, during which no old primary counts a write, between two sides that
-//! have had the same primaries and slots all the time.
+//! The change reports only drive the copying; they do not prove that the copy is complete. The last comparison proves that. It counts only
+//! if no old primary has a write while it runs, and if both sides have kept the same primaries and slots throughout the move.
 
 mod changes;
 mod copier;

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 
 /// The default of `proto-max-bulk-len`, for a server that does not show its settings.
 const DEFAULT_WORD_BYTES_MAX: u64 = 512 << 20;
-/// The room in a query buffer for the other words of a request, and for the requests around it.
+/// The room to leave in a query buffer for the other arguments of a request, and for neighbouring requests.
 const QUERY_MARGIN_BYTES: u64 = 512 << 10;
 
 pub(super) struct NewPrimaries<'a> {
@@ -25,13 +25,13 @@ pub(super) struct NewPrimaries<'a> {
 
 struct NewPrimary<'a> {
     target: Target<'a>,
-    /// For questions: `target` may await replies, and selects other databases.
+    /// A second connection for queries, because `target` may have replies outstanding, and selects other databases.
     inspector: Peer<'a>,
     /// Its INFO at the start.
     first: Info,
     /// How far its clock is ahead of this machine's.
     clock_ahead_ms: i64,
-    /// The longest word of a request that it accepts.
+    /// The longest argument that this server accepts.
     word_bytes_max: u64,
 }
 
@@ -62,7 +62,7 @@ impl<'a> NewPrimaries<'a> {
         owner.expect("the primaries of a side have all slots")
     }
 
-    /// Stores a key in place of any other. `expires_at_ms` is by this machine's clock, and `encoded` is `value` with its type byte.
+    /// Stores a key, and replaces any existing value. `expires_at_ms` is by this machine's clock. `encoded` is `value` with its type byte.
     pub fn put(
         &mut self,
         db: u64,
@@ -114,7 +114,8 @@ impl<'a> NewPrimaries<'a> {
         (self.all.iter_mut()).try_for_each(|primary| primary.target.finish())
     }
 
-    /// Fails unless the owners of `slots` are the primaries of the start, and have evicted nothing. Returns their databases with keys.
+    /// Fails unless `slots` still belong to the same primaries as at the start, and those have evicted nothing. Returns the databases in
+    /// which they have keys.
     pub fn inspect(&mut self, slots: &SlotSet) -> Result<BTreeSet<u64>, Failure> {
         let mut databases = BTreeSet::new();
         for primary in &mut self.all {

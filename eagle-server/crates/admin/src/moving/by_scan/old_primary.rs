@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 const BATCH_KEYS: usize = 64;
 /// How often the reports are read while other work goes on.
 const REPORTS_INTERVAL: Duration = Duration::from_millis(200);
-/// After so many rounds with writes, and none with an event, the events count as off.
+/// Keyspace events are assumed to be off after this many rounds that had writes, if no event has arrived.
 const SILENT_ROUNDS_MAX: u64 = 3;
 
 pub(super) struct OldPrimary<'a> {
@@ -33,7 +33,7 @@ pub(super) struct OldPrimary<'a> {
     changes: Changes<'a>,
     collected_at: Instant,
     witness: Witness,
-    /// The rounds in which the server has counted writes; `None` if its reports are known to come.
+    /// The number of rounds in which the server has counted writes; `None` once its change reports are known to work.
     silent_rounds: Option<u64>,
     pub hot_keys: HotKeys,
     /// The streams, with their databases. No server reports all changes of consumer groups.
@@ -96,7 +96,7 @@ impl<'a> OldPrimary<'a> {
         self.collected_at.elapsed() >= REPORTS_INTERVAL
     }
 
-    /// Reads the reports. Returns how many keys wait.
+    /// Reads the change reports. Returns how many keys are waiting to be copied.
     pub fn collect(&mut self) -> Result<usize, Failure> {
         self.collected_at = Instant::now();
         self.changes.collect()
@@ -114,7 +114,7 @@ impl<'a> OldPrimary<'a> {
     /// Copies all writes that were acknowledged before this call, except to deferred keys. Tells whether a client has written since the
     /// last call. Expiry and eviction are no writes.
     pub fn copy_changed(&mut self, new: &mut NewPrimaries<'_>) -> Result<Option<Write>, Failure> {
-        // If all connections were lost, that of the reports is the one to name.
+        // If all connections were lost, report the loss of the connection for change reports.
         self.copy_reported(new)
             .or_else(|failure| self.collect().and(Err(failure)))
     }
@@ -122,7 +122,7 @@ impl<'a> OldPrimary<'a> {
     fn copy_reported(&mut self, new: &mut NewPrimaries<'_>) -> Result<Option<Write>, Failure> {
         waiting::go_on()?;
         new.finish()?;
-        // Each write that the server has counted by now is among the reports, unless it has none.
+        // Every write that the server has counted by now is in the change reports, unless that kind of write is not reported.
         let before = self.witness.count(&mut self.peer)?;
         let mut databases = new.inspect(&self.slots)?;
         self.collect()?;
@@ -165,7 +165,7 @@ impl<'a> OldPrimary<'a> {
         Ok(())
     }
 
-    /// Returns the keys with large values.
+    /// Copies the given keys, and returns those that have large values.
     pub fn copy<'k>(
         &mut self,
         db: u64,
@@ -211,8 +211,8 @@ impl<'a> OldPrimary<'a> {
         }
     }
 
-    /// Reads the replies to PTTL and DUMP of `key`, which were asked for at `asked_ms`. If the key has changed between the two, that is
-    /// reported. Returns the size of the payload.
+    /// Reads the replies to PTTL and DUMP for `key`, which were sent at `asked_ms`. Returns the size of the payload. If the key changed
+    /// between the two commands, a change report follows.
     fn copy_next(
         &mut self,
         db: u64,

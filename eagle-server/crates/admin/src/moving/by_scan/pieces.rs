@@ -7,16 +7,16 @@ use std::borrow::Cow;
 
 /// A request is sent once it has so many bytes.
 const PIECE_BYTES: usize = 64 << 10;
-/// About what the protocol adds to each word.
+/// The approximate bytes that the protocol adds to each argument.
 const WORD_OVERHEAD_BYTES: usize = 16;
 
-/// Takes a request whose second word is the key.
+/// Receives a request whose first argument after the name is the key.
 type Sink<'s> = &'s mut dyn FnMut(&[&[u8]]) -> Result<(), Failure>;
-/// The words of one element: a member, a score with its member, or a field with its value.
+/// The arguments for one element: a member, a score with its member, or a field with its value.
 type Element<'v> = (Cow<'v, [u8]>, Option<&'v [u8]>);
 type Elements<'v> = Box<dyn Iterator<Item = Element<'v>> + 'v>;
 
-/// Why `value` cannot be sent in pieces to a server that accepts words of `word_bytes_max`.
+/// Why `value` cannot be sent in pieces to a server whose limit for an argument is `word_bytes_max`; `None` if it can.
 pub(super) fn obstacle(value: &AnyValue<'_>, word_bytes_max: u64) -> Option<&'static str> {
     let Some((_, mut elements)) = elements_of(value) else {
         return Some("only lists, sets, sorted sets and hashes can be sent in pieces");
@@ -84,7 +84,7 @@ fn elements_of<'v>(value: &'v AnyValue<'v>) -> Option<(&'static str, Elements<'v
     let alone = |word: &'v Cow<'v, [u8]>| (Cow::Borrowed(&word[..]), None);
     let pair = |field: &'v [u8], text: &'v [u8]| (Cow::Borrowed(field), Some(text));
     let found: (&str, Elements<'v>) = match value {
-        // A string may fit although its payload does not.
+        // A string may be within the limit for an argument although its DUMP payload is not.
         Value::String(text) => ("SET", Box::new(std::iter::once(alone(text)))),
         Value::List(elements) => ("RPUSH", Box::new(elements.iter().map(alone))),
         Value::Set(members) => ("SADD", Box::new(members.iter().map(alone))),

@@ -1,4 +1,4 @@
-//! Watches the INFO of the primaries during a move by scan, for all that the reports of changed keys do not show.
+//! Watches the INFO of the primaries during a move by scan, to detect changes that the reports of changed keys do not show.
 
 use crate::moving::checks::{Known, flags_of};
 use crate::outcome::{Failure, counted, fail, warn};
@@ -28,9 +28,10 @@ pub(super) struct Counters {
 pub(super) struct Witness {
     /// The server's INFO at the start.
     old: Info,
-    /// As they were before the reports were last read.
+    /// The counters from just before the change reports were last read.
     last: Counters,
-    /// The calls one round earlier. The two counters are not read at one instant, so a call may show a round before its change.
+    /// The count of write calls one round earlier. Calls and changes are not read at the same instant, so a call may appear one round
+    /// before its change.
     earlier_calls: Option<u64>,
     /// Whether each command that the old server has counted may write.
     may_write: BTreeMap<String, bool>,
@@ -81,8 +82,8 @@ impl Witness {
         })
     }
 
-    /// Whether a client has written since the last call. `before` is from before the reports were read, and `after` from after that, if
-    /// there were any. Reports that no expiry or eviction explains are writes too, whatever the counter of changes says.
+    /// Whether a client has written since the last call. `before` was read before the change reports, and `after` after them, if there were
+    /// any. A report that no expiry or eviction explains counts as a write, even if the counter of changes has not moved.
     pub fn has_writes(&mut self, before: Counters, after: Option<Counters>) -> bool {
         let last = std::mem::replace(&mut self.last, before);
         let has_changed = before.changes > last.changes
@@ -93,7 +94,7 @@ impl Witness {
         has_changed && (calls.is_none() || calls != earlier_calls)
     }
 
-    /// A replica that was promoted without the old server's knowledge takes writes that no report shows.
+    /// Warns if the old server has lost a replica. If that replica was promoted, it may take writes that no change report shows.
     pub fn warn_of_lost_replicas(&self, old: &mut Peer<'_>) -> Result<(), Failure> {
         const REPLICAS: &str = "connected_slaves";
         if old.info()?.number(REPLICAS) < self.old.number(REPLICAS) {
@@ -106,7 +107,7 @@ impl Witness {
     }
 }
 
-/// The INFO of a new primary. Fails unless it has been the same primary since it gave `first`, and has evicted nothing.
+/// The INFO of a new primary. `first` is its INFO from the start. Fails if it has restarted, changed its role or evicted keys since then.
 pub(super) fn check_new(new: &mut Peer<'_>, first: &Info) -> Result<Info, Failure> {
     let info = same_primary(new, first)?;
     match (info.number("evicted_keys")).saturating_sub(first.number("evicted_keys")) {
@@ -119,10 +120,10 @@ pub(super) fn check_new(new: &mut Peer<'_>, first: &Info) -> Result<Info, Failur
     }
 }
 
-/// The server's INFO. Fails unless it is the process that gave `first`, and has been a primary since.
+/// The server's INFO. `first` is its INFO from the start. Fails unless it is still the same process, and has been a primary all the time.
 pub(super) fn same_primary(peer: &mut Peer<'_>, first: &Info) -> Result<Info, Failure> {
     let (info, address) = (peer.info()?, &peer.address);
-    // A promotion keeps the former replication ID here. A new backlog only clears it.
+    // A promotion stores the former replication ID in this field. A new backlog only clears the field.
     let former = info.text("master_replid2");
     let was_promoted = former != first.text("master_replid2") && former.contains(|it| it != '0');
     if info.text("run_id") != first.text("run_id") {

@@ -216,7 +216,7 @@ impl ClusterState {
             return;
         }
         let is_fit = latest.members.is_empty() || self.is_complete_in(&latest);
-        // A replica may hold more all the same: the shard has given no guarantee yet, or the disk has lost fsynced writes.
+        // A replica may still have more data: the shard may have given no guarantee yet, or the disk may have lost fsynced writes.
         let must_compare = self.lossless.comparison.lost_at.is_some();
         if is_fit && !must_compare || !self.is_lossless() {
             return self.begin_term(term, latest);
@@ -234,7 +234,8 @@ impl ClusterState {
         record.members.contains(&self.my_id()) && self.is_complete()
     }
 
-    /// The voters that have answered may all be new. That does not make the shard new (rule 4).
+    /// Whether the shard has a record that this attempt has not found. The voters that answered may all be new, which does not prove that
+    /// the shard is new (rule 4).
     fn misses_record(&self, attempt: &Attempt) -> bool {
         attempt.latest.is_none() && self.lacks_record() && !self.lossless.is_forced
     }
@@ -284,13 +285,14 @@ impl ClusterState {
         matches!(self.lossless.phase, Phase::Unfit(_))
     }
 
-    /// Whether the record that this unfit primary has found leaves a node out.
+    /// Whether this primary is unfit, and the shard's record that it found does not list the node `id` as a member.
     pub(super) fn is_outsider(&self, id: &NodeId) -> bool {
         matches!(&self.lossless.phase, Phase::Unfit(Unfit { latest, .. })
             if !latest.members.is_empty() && !latest.members.contains(id))
     }
 
-    /// The other members that are complete, or have not answered. Only they are awaited without a limit.
+    /// The other members that have all acknowledged writes, or have not answered yet. The primary waits without a time limit only for
+    /// these.
     fn possibly_complete(&self, unfit: &Unfit) -> BTreeSet<NodeId> {
         let mut members = unfit.latest.members.clone();
         members.retain(|id| {
@@ -308,7 +310,8 @@ impl ClusterState {
         };
         let (term, record) = (unfit.term, unfit.latest.clone());
         if self.is_complete_in(&record) {
-            // Its fsynced files have all acknowledged writes, unless the disk has lost their end. Only another member can show that.
+            // This node's fsynced files have all acknowledged writes, unless the disk has lost their end. Only a comparison with another
+            // member can show that.
             return match self.is_outdone_by(&record.members) {
                 Some(true) => self.lose_completeness(),
                 Some(false) => self.begin_term(term, record),
@@ -323,7 +326,7 @@ impl ClusterState {
             (members.iter()).partition(|id| unfit.standings.contains_key(id));
         let is_given_up = |id| self.lookup(id).is_none_or(|key| self.is_given_up(key));
         let mut fit = self.best_of(&complete, silent.iter().all(is_given_up));
-        // A primary that was replaced for only some of its slots is no replica, and tells no position.
+        // A primary that was replaced for only some of its slots does not become a replica, and so reports no position.
         let is_successor = |id: &&NodeId| {
             self.lookup(id)
                 .is_some_and(|key| self.node(key).serves_slots())
@@ -339,8 +342,8 @@ impl ClusterState {
             );
             self.log(LogLevel::Warning, text);
         }
-        // A member that has missed the record that names it does not stand for election. A primary that was replaced for only some
-        // of its slots would take a new record for the beginning of this node's term.
+        // Send the record again, because a member that missed the record that lists it does not stand for election. But not if there is a
+        // primary that was replaced for only some of its slots: it would mistake the new record for the start of this node's term.
         if let Some(id) = chosen.filter(|_| turn > 0 && !has_rival) {
             self.store_again(*id);
         }
@@ -354,7 +357,7 @@ impl ClusterState {
         }
     }
 
-    /// No member is complete, so acknowledged writes may be lost. The node with the best copy begins the record anew.
+    /// Call it when no member has all acknowledged writes, so that some may be lost. The node with the best copy starts a new record.
     fn go_on_with_best_copy(&mut self, term: Term, mut record: Record) {
         if self.awaits_answers() {
             return;
@@ -364,7 +367,7 @@ impl ClusterState {
             return self.yield_to(replica);
         }
         if record.term == term {
-            // This term has a record already, for a replica that has fallen silent.
+            // This term already has a record, made for a replica that has stopped answering.
             return self.leave_term();
         }
         record.members.clear();
@@ -374,7 +377,8 @@ impl ClusterState {
         self.begin_term(term, record);
     }
 
-    /// The voters elect only members. So the replica with the best copy becomes one, once it has saved that it is not complete.
+    /// Makes the replica with the best copy a member, because the voters elect only members. The replica must first have saved that it may
+    /// lack acknowledged writes.
     fn make_electable(&mut self, id: NodeId) {
         let (is_outsider, my_id) = (self.is_outsider(&id), self.my_id());
         let Phase::Unfit(unfit) = &mut self.lossless.phase else {
@@ -383,14 +387,14 @@ impl ClusterState {
         if is_outsider && unfit.standings.get(&id) != Some(&false) {
             return self.tell(id, &Message::Incomplete);
         }
-        // The keepers may lack the record of an earlier attempt.
+        // The quorum members may not have received the record of an earlier attempt.
         let record = &unfit.latest;
         if is_outsider || record.term.primary == Some(my_id) && !record.members.is_empty() {
             self.store_again(id);
         }
     }
 
-    /// Sends the latest record in this node's term to the keepers and to a replica, which it names from now on.
+    /// Adds the replica `id` to the latest record, and sends that record in this node's term to the quorum members and to the replica.
     fn store_again(&mut self, id: NodeId) {
         let Phase::Unfit(unfit) = &mut self.lossless.phase else {
             return;

@@ -1,9 +1,10 @@
 //! A primary that may lack writes serves only after it has compared its [position](eagle_base::position) with those of its replicas.
 //!
-//! If a replica has a better copy, the primary [asks it to take over](crate::state::succession). With lossless failover the shard's
-//! record decides first. This comparison then checks a member's fsynced files, or decides if no member is complete (`acquire.rs`).
+//! If a replica has a better copy, the primary [asks it to take over](crate::state::succession). With lossless failover, the shard's record
+//! decides first. The comparison then has two uses: it checks that a member's fsynced files are whole, and it decides if no member has all
+//! acknowledged writes (`acquire.rs`).
 //!
-//! An election does not see positions. So a replica that has lost data compares too, once it is elected.
+//! An election does not consider positions. So a replica that has lost data also compares, once it is elected.
 
 use super::{Marks, TICK_MS};
 use crate::NodeId;
@@ -18,25 +19,25 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A silent node is awaited for this many node timeouts, as it may be starting too.
 const SILENT_TIMEOUTS: u64 = 4;
 
-/// The wait for a node that has missed writes: it had failed, or the shard's record does not name it.
+/// The shorter wait for a node that is known to have missed writes: it was marked as failed, or the shard's record does not list it.
 const SHORT_WAIT_MS: u64 = 2000;
 
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
-    /// Saved: the position at which this node was found to lack writes, until it serves or has replaced its data. Writes that
-    /// reach it meanwhile are not guaranteed, and do not make its copy a better one.
+    /// The position at which this node was found to lack writes. It is saved, and kept until the node serves or has replaced its data.
+    /// Writes that reach the node meanwhile are not guaranteed, and do not improve the rank of its copy.
     pub lost_at: Option<Position>,
-    /// Saved: the shard whose data this replica has, from a change of its primary until it is linked. The new shard's ID may be
-    /// unknown at that change, and turn out to be the same.
+    /// The shard whose data this replica has. It is saved, and kept from a change of primary until the link to the new primary is up. At
+    /// the change, the new shard's ID may be unknown, and may later turn out to be the same.
     pub data_shard: Option<NodeId>,
-    /// Saved: the offset at which this primary took over, until all nodes of its shard follow it.
+    /// The offset at which this primary took over. It is saved, and kept until all nodes of the shard follow this primary.
     pub promoted_at: Option<u64>,
-    /// Saved if they say that a pool is unreadable.
+    /// The answers of the other nodes. An answer is saved if it says that a pool is unreadable.
     pub answers: BTreeMap<NodeId, Report>,
     pub own: Option<Report>,
     /// This replica's primary waits for an answer.
     is_asked: bool,
-    /// The nodes that tell a position. Earlier releases tell only an offset.
+    /// The nodes that report a full position. Earlier releases report only an offset.
     exact: BTreeSet<NodeId>,
     /// When the comparison began, and the nodes that had failed or were this node's replicas then.
     began_tick: u64,
@@ -47,7 +48,8 @@ pub(super) struct Comparison {
 }
 
 impl ClusterState {
-    /// Call it at the start, before any message has come. `has_kept`: the data are those of the last run.
+    /// Records the position of the loaded data. Call it at startup, before any message arrives. `has_kept` says that the data of the last
+    /// run survived.
     pub(super) fn note_position(&mut self, loaded: Loaded, has_kept: bool) {
         let position = loaded.position;
         let lost_at = match self.lossless.comparison.lost_at.take() {
@@ -56,7 +58,7 @@ impl ClusterState {
                 position.until(former.written)
             }
             Some(former) if loaded.source == DataSource::Pool && has_kept => former,
-            // While this node was comparing, such writes may have reached its files.
+            // Writes without a guarantee may have reached this node's files while it was comparing.
             Some(former) if (former.terms.last()).is_some_and(|it| position.terms.contains(it)) => {
                 former
             }
@@ -83,7 +85,7 @@ impl ClusterState {
         self.save(true);
     }
 
-    /// This primary gets no term by the shard's record, so it must compare even if it has lost nothing.
+    /// Starts a comparison although this primary has lost nothing, because the shard's record does not let it begin a term.
     pub(super) fn doubt_own_copy(&mut self) {
         let comparison = &self.lossless.comparison;
         if let Some(own) = (comparison.own.clone()).filter(|_| comparison.lost_at.is_none()) {
@@ -108,7 +110,7 @@ impl ClusterState {
         self.save(true);
     }
 
-    /// `must_compare`: nobody has shown that this replica has the best copy.
+    /// Records that this replica was promoted. `must_compare` says that it has not been shown to have the best copy.
     pub(super) fn note_promotion(&mut self, must_compare: bool) {
         let comparison = &mut self.lossless.comparison;
         let lost_at = comparison.lost_at.clone();
@@ -122,7 +124,7 @@ impl ClusterState {
 
     /// This primary's replicas, and the nodes that may have been in its shard at its promotion and do not follow it yet.
     fn other_copies(&self) -> impl Iterator<Item = NodeKey> {
-        // `nodes.conf` does not have the shards of other nodes.
+        // `nodes.conf` does not record which shard another node belongs to.
         let is_left_behind = |(key, node): &(&NodeKey, &Node)| {
             **key != self.myself
                 && !node.is_witness()
@@ -136,7 +138,7 @@ impl ClusterState {
         (self.me().replicas.iter().copied()).chain(others.map(|(key, _)| *key))
     }
 
-    /// Whether this primary must not serve yet. Lossless failover refuses by its own rules.
+    /// Whether this primary must refuse clients because it is still comparing its data. Lossless failover has its own rules for that.
     pub(in crate::state) fn compares_data(&self) -> bool {
         self.lossless.comparison.lost_at.is_some()
             && self.me().serves_slots()
@@ -156,7 +158,7 @@ impl ClusterState {
         self.lossless.comparison.is_asked |= self.me().primary == Some(sender) && knows_shard;
     }
 
-    /// Takes the server's description of this node's copy, and answers the primary if that has asked.
+    /// Stores the server's report on this node's copy, and sends it to the primary if the primary has asked.
     pub(super) fn take_own_report(&mut self, report: Option<Report>) {
         let own = report.map(|report| self.as_compared(report));
         let is_asked = std::mem::take(&mut self.lossless.comparison.is_asked);
@@ -190,7 +192,7 @@ impl ClusterState {
         }
     }
 
-    /// The answer of an earlier release. Later ones send it too, after their position.
+    /// Handles the answer in the format of earlier releases. Later releases send it too, after their position.
     pub(super) fn on_holds(&mut self, sender: NodeId, is_intact: bool, offset: u64, keys: u64) {
         if !self.lossless.comparison.exact.contains(&sender)
             && let Some(report) = self.report_of_offset(&sender, is_intact, offset, keys)
@@ -207,8 +209,8 @@ impl ClusterState {
         }
     }
 
-    /// Places a bare offset in this node's own history. If the node has not followed this primary, it may have writes that the shard
-    /// has abandoned, and counts only up to the promotion.
+    /// Builds a report from a bare offset, by placing the offset in this node's own history. A node that has not followed this primary may
+    /// have writes that the shard has abandoned. So its offset counts only up to this primary's promotion.
     fn report_of_offset(
         &self,
         id: &NodeId,
@@ -234,13 +236,13 @@ impl ClusterState {
         })
     }
 
-    /// `None` if the node is no replica of this primary, or has not answered.
+    /// The report of a replica; `None` if the node is not a replica of this primary, or has not answered.
     fn report_of(&self, key: NodeKey) -> Option<Report> {
         let (comparison, node) = (&self.lossless.comparison, self.node(key));
         let mut report = match node.marks.is_none() || node.takes_requests() {
             _ if node.primary != Some(self.myself) => return None,
             true => comparison.answers.get(&node.id)?.clone(),
-            // Other servers tell only the offset in their headers.
+            // Other servers report only an offset, in the headers of their bus messages.
             false => {
                 let has_data = node.offset != 0;
                 self.report_of_offset(&node.id, has_data, node.offset, has_data.into())?
@@ -250,20 +252,21 @@ impl ClusterState {
         Some(report)
     }
 
-    /// The answers that count. An unreadable pool counts while its node is silent: an administrator may have stopped it for a repair.
+    /// The answers to consider. A report of an unreadable pool stays valid while its node is silent, because an administrator may have
+    /// stopped the node for a repair.
     fn reports(&self) -> impl Iterator<Item = (NodeKey, Report)> {
         let replicas = self.me().replicas.iter();
         let reports = replicas.filter_map(|key| Some((*key, self.report_of(*key)?)));
         reports.filter(|(key, report)| report.is_unreadable() || !self.is_given_up(*key))
     }
 
-    /// The replica with the best copy, if that is better than this node's. An unreadable pool may be.
+    /// The replica with the best copy, if that copy is better than this node's. An unreadable pool may count as better.
     pub(super) fn better_replica(&self) -> Option<NodeKey> {
         let own = self.lossless.comparison.own.as_ref()?;
         let better =
             (self.reports()).filter(|(_, it)| it.is_unreadable() || it.is_better_than(own));
         let best = better.reduce(|best, next| {
-            // Of two equal copies, one may be damaged.
+            // Of two copies at the same position, prefer the one that is not damaged.
             let is_sounder =
                 next.1.is_intact && !best.1.is_intact && !best.1.is_better_than(&next.1);
             let wins = next.1.is_unreadable() || next.1.is_better_than(&best.1) || is_sounder;
@@ -276,7 +279,7 @@ impl ClusterState {
         best.map(|(key, _)| key)
     }
 
-    /// Whether the position of one of these nodes shows that it has a better copy. `None` while one may still say so.
+    /// Whether one of `nodes` has reported a better copy than this node's. `None` while such a report may still arrive.
     pub(super) fn is_outdone_by(&self, nodes: &BTreeSet<NodeId>) -> Option<bool> {
         let own = self.lossless.comparison.own.as_ref()?;
         let is_named = |key: &NodeKey| nodes.contains(&self.node(*key).id);
@@ -288,8 +291,8 @@ impl ClusterState {
         }
     }
 
-    /// Those of these complete members that may take over. One that has loaded its files may lack their end, so no other may have a
-    /// better copy. `has_all_standings`: no further member can turn out to be complete.
+    /// Which of `members`, all believed to have every acknowledged write, may take over. A member that has loaded its files may lack their
+    /// end, so it qualifies only if no other has a better copy. `has_all_standings` says that no further member can turn out to qualify.
     pub(super) fn best_of(&self, members: &[NodeId], has_all_standings: bool) -> Vec<NodeId> {
         let is_named = |(key, _): &(NodeKey, Report)| members.contains(&self.node(*key).id);
         let reports = Vec::from_iter(self.reports().filter(is_named));
@@ -318,11 +321,11 @@ impl ClusterState {
         };
         // The time for which this node was loading or paused does not count.
         let mut silent_ms = (self.ticks - comparison.began_tick) * TICK_MS;
-        // A node that does not become a replica never answers.
+        // A node that does not become a replica never answers, so only a replica's messages extend the wait.
         if node.primary == Some(self.myself) {
             silent_ms = silent_ms.min(self.now_ms.saturating_sub(node.data_received_ms));
         }
-        // A node that is cut off cannot tell who has failed.
+        // Give up waiting only while this node hears from others: a node that is cut off cannot tell who has failed.
         silent_ms > wait_ms && self.heard_ms() + self.config.node_timeout_ms >= self.now_ms
     }
 
@@ -375,7 +378,7 @@ impl ClusterState {
             self.log(LogLevel::Warning, text);
         }
         let better = self.better_replica();
-        // An intact copy is as good as that of any failover, so silent nodes get only a moment.
+        // An intact copy is as good as the result of any failover, so wait only briefly for silent nodes.
         let is_intact = (better.and_then(|key| self.report_of(key))).is_some_and(|it| it.is_intact);
         if self.awaits_answers() && !(is_intact && waited_ticks * TICK_MS > SHORT_WAIT_MS) {
             return;
@@ -388,7 +391,7 @@ impl ClusterState {
         self.end_comparison();
     }
 
-    /// Asks a replica with a better copy to take over. Call it in each tick until it has.
+    /// Asks a replica with a better copy to take over. Call it in each tick until the replica has done so.
     pub(super) fn yield_to(&mut self, replica: NodeKey) {
         let is_unreadable = (self.report_of(replica)).is_some_and(|it| it.is_unreadable());
         if self.lossless.comparison.heir.replace(replica) != Some(replica) {

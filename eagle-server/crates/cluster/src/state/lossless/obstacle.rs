@@ -14,7 +14,7 @@ impl ClusterState {
     pub(super) fn find_obstacle(&self) -> Option<Obstacle> {
         let me = self.me();
         if let Some(primary) = me.primary.map(|key| self.node(key)) {
-            // An EagleDB primary reports for itself.
+            // Skip EagleDB primaries, which report their own obstacles.
             let is_blocked = self.lossless.settings.replicas_vote
                 && primary.serves_slots()
                 && primary.is_foreign()
@@ -43,7 +43,8 @@ impl ClusterState {
                 return Some(Obstacle::ChangingKeepers);
             }
         }
-        // A shard within one zone is not meant to survive it. Without another zone's votes, this node would stop serving.
+        // A shard that lies within one zone is not expected to survive the loss of that zone. But this node would stop serving without the
+        // votes of another zone.
         let is_spread = heirs
             .iter()
             .any(|node| node.details.zone != me.details.zone);

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The most keepers of one shard. A larger cluster spreads its records over its voters.
 const KEEPERS_MAX: usize = 31;
 
-/// The fewest voters that have a majority without one of them.
+/// The smallest number of voters that still has a majority after one of them fails.
 const VOTERS_MIN: usize = 3;
 
 /// A node counts as crashed after this many failed connections in a row. They are a tick apart.
@@ -107,7 +107,7 @@ impl ClusterState {
         Marks(always | witness | replaceable | seat | linked | failure)
     }
 
-    /// The other nodes of the shard choose a successor by this mark.
+    /// Publishes whether this node's disk refuses writes. The other nodes of the shard consider that when they choose a successor.
     pub(super) fn show_write_failure(&mut self) {
         let cannot_write = self.lossless.progress.cannot_write;
         if std::mem::replace(&mut self.lossless.shows_write_failure, cannot_write) != cannot_write {
@@ -116,7 +116,8 @@ impl ClusterState {
         }
     }
 
-    /// Clients of Sentinel ask any node about a replica's link, and the next heartbeat may be half a node timeout away.
+    /// Publishes the state of this replica's link at once. Sentinel clients may ask any node about it, and the next heartbeat may be half a
+    /// node timeout away.
     pub(super) fn show_link(&mut self) {
         let is_linked = self.me().is_replica() && self.is_linked;
         if std::mem::replace(&mut self.lossless.shows_link, is_linked) != is_linked
@@ -127,7 +128,7 @@ impl ClusterState {
         }
     }
 
-    /// Clients of Sentinel learn the other sentinels from any of them.
+    /// Tells the other nodes this node's sentinel port, because Sentinel clients ask any one sentinel for the list of all.
     pub(super) fn tell_sentinel_port(&mut self) {
         const EVERY_TICKS: u64 = 10;
         let port = self.lossless.settings.sentinel_port;
@@ -191,8 +192,8 @@ impl ClusterState {
     /// In a cluster with a witness, every node votes that can. So the witness decides between two machines, wherever the
     /// primaries are.
     ///
-    /// With few shards, the nodes that want a seat vote too, if they are enough and each primary is among them. A primary that does not
-    /// count those seats would go on serving after they have replaced it.
+    /// Decides which replicas vote. With few shards, the nodes with `cluster-replicas-vote` vote too, if there are enough of them and every
+    /// primary has that setting. A primary that did not count their votes would go on serving after they had replaced it.
     pub(super) fn count_seats(&mut self) {
         let has_witness = self.nodes.values().any(Node::is_witness);
         let is_willing = |node: &Node| node.wants_seat && !node.in_handshake();
@@ -205,7 +206,7 @@ impl ClusterState {
         }
     }
 
-    /// Whether the primaries are too few to replace one of them.
+    /// Whether there are too few primaries to elect a replacement for one of them.
     pub(in crate::state) fn has_few_shards(&self) -> bool {
         let primaries = self.nodes.values().filter(|node| node.serves_slots());
         (1..VOTERS_MIN).contains(&primaries.take(VOTERS_MIN).count())

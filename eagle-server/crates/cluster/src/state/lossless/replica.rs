@@ -75,7 +75,8 @@ impl ClusterState {
         }
     }
 
-    /// No member is complete, so this replica is not either, although it has lost nothing. Its primary is about to make it a member.
+    /// Handles the news that no member has all acknowledged writes. This replica must then assume that it lacks some too, although it has
+    /// lost nothing. Its primary is about to make it a member.
     pub(super) fn on_incomplete(&mut self, sender: NodeKey) {
         if self.me().primary == Some(sender) {
             self.lose_completeness();
@@ -101,7 +102,7 @@ impl ClusterState {
         is_on.then(|| self.is_complete() && is_allowed())
     }
 
-    /// Whether this node has followed a term, so that its shard has a record, but has not received that record.
+    /// Whether this node knows that its shard has a record, because it has followed a term, but has not received that record.
     pub(super) fn lacks_record(&self) -> bool {
         self.lossless.is_on_in_shard && self.standing().is_some() && self.own_record().is_none()
     }
@@ -115,7 +116,8 @@ impl ClusterState {
             .max_by_key(|record| record.version())
     }
 
-    /// A replica that was dropped while it was down learns that from the keepers, when it stands for election.
+    /// Remembers a record from a quorum member. This is how a replica that was dropped while it was down learns of that, when it stands for
+    /// election.
     pub(super) fn note_record(&mut self, record: Option<&Record>) {
         let known = self.latest_record().map(Record::version);
         let is_news = |record: &&Record| self.me().is_replica() && Some(record.version()) > known;

@@ -179,8 +179,8 @@ impl ClusterState {
         self.moves.copies.doomed = (!doomed.is_empty()).then_some((doomed, round));
     }
 
-    /// This primary has lost slots to `claimant`. Keys of slots in a move are kept as copies; the other keys are
-    /// saved, and deleted.
+    /// Handles this primary's loss of slots to `claimant`. The keys of slots that were being moved are kept as copies. The other keys are
+    /// saved to a file, and then deleted.
     pub(super) fn note_lost(&mut self, mut lost: SlotSet, claimant: NodeKey) {
         let mut moving = self.moves.slots_in(Stage::Granted);
         moving.union_with(&self.moves.slots_in(Stage::Import));
@@ -214,14 +214,14 @@ impl ClusterState {
         }
     }
 
-    /// Call it before the slots are marked. A move has marked its slots already.
+    /// Records the slots whose keys no move has copied. Call it before marking the slots; the slots of a move are marked already.
     pub(super) fn note_unmoved(&mut self, slots: &SlotSet) {
         let mut unmoved = slots.clone();
         unmoved.subtract(self.copies());
         self.moves.unmoved.union_with(&unmoved);
     }
 
-    /// Call it before the deletion of these slots is requested.
+    /// Holds the keys that no move has copied, so that they are saved first. Call it before requesting the deletion of these slots.
     pub(super) fn hold_unmoved(&mut self, slots: &SlotSet) {
         let mut held = slots.clone();
         held.intersect_with(&self.moves.unmoved);
@@ -233,7 +233,7 @@ impl ClusterState {
         self.moves.to_hold.take()
     }
 
-    /// The variable of `nodes.conf`, if it is needed.
+    /// The entry for `unmoved` in `nodes.conf`; empty if there are no such slots.
     pub(in crate::state) fn unmoved_text(&self) -> String {
         match self.moves.unmoved.is_empty() {
             true => String::new(),

@@ -27,7 +27,7 @@ pub fn become_replica(node: &Arc<Node>, primary: PrimaryAddress, keeps_copy: boo
     take_link(node, link);
 }
 
-/// The same for REPLICAOF and FAILOVER. In a cluster, this node stays the primary of its shard.
+/// Becomes a replica because of REPLICAOF or FAILOVER. In a cluster, this node stays the primary of its shard.
 pub(crate) fn become_replica_by_order(node: &Arc<Node>, primary: PrimaryAddress) {
     let link = node.following.follow(primary, false);
     link.leaves_cluster.store(node.cluster.is_some(), Relaxed);
@@ -61,7 +61,7 @@ pub fn follow_cluster(node: &Arc<Node>) {
     let Some(mut turn) = node.services().turns.role.try_lock_for(SLOTS_WAIT_MAX) else {
         return;
     };
-    // Another thread may have taken the role meanwhile, and nobody would end a new turn.
+    // Another thread may have changed the role meanwhile. Do not queue for the locks then, because nobody would leave the queue again.
     if !node.following.is_recast() {
         return;
     }
@@ -142,7 +142,7 @@ pub fn start(node: &Node) {
             let was_replica = History::selected(&node.keyspace).is_some();
             node.following.follow_again(primary, was_replica);
         }
-        // The node has ended before it could act on its promotion.
+        // The node was promoted, but stopped before it could begin its term.
         None if History::selected(&node.keyspace).is_some() => {
             (node.history).start_term(&node.keyspace, ancestry::cause_of_promotion(node));
         }
@@ -153,7 +153,7 @@ pub fn start(node: &Node) {
 /// Starts a thread that follows `link`, once the previous one has ended.
 pub fn begin(node: &Arc<Node>, link: Arc<Link>) {
     node.following.keep_thread(|before| {
-        // If no thread can be started, a later one must still wait for the previous one.
+        // Shared, so that if this thread cannot be started, a later thread can still wait for the previous one.
         let before = Arc::new(Mutex::new(before));
         let (own, previous) = (node.clone(), before.clone());
         let started = threads::start("replica", move || {
@@ -191,7 +191,8 @@ pub(crate) fn begin_again(node: &Arc<Node>) {
 /// Stops following a primary: the data is this node's own from now on. The caller has locked all slots.
 pub fn become_primary(node: &Node, guard: &Guard) {
     if node.is_replacing_pool() {
-        // The old pool has data, and this one has none. The next node takes its role from the cluster.
+        // Abandon the replacement, because the old pool has data and this one has none. After the restart, the node gets its role from the
+        // cluster.
         return replacement::give_up(node);
     }
     node.following.stop();
