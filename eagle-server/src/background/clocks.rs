@@ -25,7 +25,7 @@ use tokio::time::{sleep, timeout};
 
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// The bounds of the pause between two copies. The lower bound grows by one second for each so many keys.
+/// The bounds of the pause between two copies. The lower bound grows by one second for each `KEYS_PER_S` keys.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
 const KEYS_PER_S: u64 = 250_000;

@@ -18,7 +18,7 @@ const SWITCH_TICKS: u16 = 2;
 const GHOST_BYTES_PER_KEY: u64 = 4;
 const GHOST_SHARE: u64 = 64;
 
-/// Without `maxmemory`, a turnover passes when the data double, or grow by this many bytes if that is more.
+/// Without `maxmemory`, a turnover passes when the data have grown by their own size, but by at least this many bytes.
 const TURNOVER_BYTES_MIN: u64 = 16 << 20;
 
 /// The most ticks that one measurement of growth may add. Growth is measured only periodically, so more ticks at once would make keys look

@@ -380,7 +380,7 @@ impl History {
         self.resume_for(keyspace, from, cause, kept_bytes)
     }
 
-    /// Resumes the stream. `cause` is the cause of the new term, which begins unless the node follows a primary.
+    /// Resumes the stream at `from`. With a `cause`, a new term begins there. Pass `None` if the node follows a primary.
     pub(crate) fn resume_for(
         &self,
         keyspace: &Keyspace,

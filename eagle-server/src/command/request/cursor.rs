@@ -15,7 +15,7 @@ const TAG_BITS: u32 = 15;
 const POSITION_BITS: u32 = 31;
 /// A position in a table has 48 bits. These lower ones are zero where a bucket begins, as a table has at most 2^28 buckets.
 const FINE_BITS: u32 = 48 - POSITION_BITS;
-/// The next three bits are unused by positions too. They count the restarts that are left.
+/// The next three bits are also zero where a bucket begins. They count the restarts that are left.
 const RESTARTS: u64 = 0b111;
 
 const _: () = assert!(1 << (TAG_BITS + POSITION_BITS) <= 10u64.pow(14));
