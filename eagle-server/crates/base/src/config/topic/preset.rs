@@ -1,4 +1,4 @@
-//! Presets: other defaults, for data that must not be lost and for a cache.
+//! Presets: other defaults, for data that you keep and for a cache.
 //!
 //! The values here are part of the released interface. Nodes of different releases must also derive the same bus secret.
 
@@ -13,7 +13,7 @@ choices! {
     pub enum Preset {
         /// The defaults of Redis.
         None = "none",
-        /// Data that must not be lost.
+        /// Data that you keep. A power cut can lose the last two seconds of writes.
         Durable = "durable",
         /// Data that may be evicted.
         Cache = "cache",
@@ -24,7 +24,7 @@ topic! {
     /// The choice of defaults.
     Presets at preset;
 
-    /// Other defaults, for data that must not be lost or for a cache. Any other directive overrides them.
+    /// Other defaults, for data that you keep or for a cache. Any other directive overrides them.
     preset: Preset = Preset::None, "preset", OneOf, IMMUTABLE, OWN;
 }
 
