@@ -26,6 +26,7 @@
 # has passed on the same inputs does not run again, unless the first argument is --again. Logs and times are in target/tests.
 #
 #   EAGLEDB_BIN           the binary under test; by default the workspace's own is built
+#   EAGLEDB_PRESET        none, durable or cache, for the tests that otherwise take these in turn
 #   EAGLEDB_TEST_THREADS  the largest number of jobs that run at the same time (default and limit: 20; for `one`, 10)
 #   EAGLEDB_OPENSSL       yes builds TLS and buckets, and runs their tests. no shares the build of `cargo quick`. The default is yes
 #                         for `all`, in a build directory that `all` has used, and with EAGLEDB_BIN
@@ -33,7 +34,7 @@ set -euo pipefail
 fail() { echo "$1" >&2 && exit 1; }
 # Before anything that needs Linux or its version of bash.
 "$(dirname "$0")/setup.sh" --check build
-[[ ${EAGLEDB_BIN:-} != */* ]] || EAGLEDB_BIN=$(realpath "$EAGLEDB_BIN")
+[[ ${EAGLEDB_BIN:-} != */* ]] || EAGLEDB_BIN=$(realpath --canonicalize-missing "$EAGLEDB_BIN")
 cd "$(dirname "$0")/.."
 given_binary=${EAGLEDB_BIN:-}
 target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
@@ -237,11 +238,11 @@ record() {
 }
 
 usage() {
-  sed -n '2,/^set/s/^# \?//p' tests/run.sh
-  exit "${1:-2}"
+  echo "${1:-These arguments are not valid: $arguments}. To list the valid ones: tests/run.sh help" >&2
+  exit 2
 }
 
-again=no
+again=no arguments=$*
 [[ ${1:-} != --again ]] || { again=yes && shift; }
 set=all
 repetition=()
@@ -253,7 +254,7 @@ case ${1:-quick} in
     ;;
   all) (($# == 1)) || usage ;;
   one) ;;
-  help | --help | -h) usage 0 ;;
+  help | --help | -h) sed -n '2,/^set/s/^# \?//p' tests/run.sh && exit ;;
   record)
     (($# == 1)) || usage
     record
@@ -285,7 +286,7 @@ export EAGLEDB_OPENSSL=${EAGLEDB_OPENSSL:-no}
 case $EAGLEDB_OPENSSL in
   yes) features=() && tests/setup.sh --check openssl ;;
   no) features=(--no-default-features --features testing) ;;
-  *) usage ;;
+  *) usage "EAGLEDB_OPENSSL must be yes or no" ;;
 esac
 mkdir -p "$report" "$target/debug"
 [[ ${1:-}-$EAGLEDB_OPENSSL != all-yes ]] || touch "$target/debug/has-openssl"

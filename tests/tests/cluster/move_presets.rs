@@ -124,6 +124,7 @@ fn a_cluster_is_not_handed_over_to_nodes_that_would_reject_its_clients() {
         "--copy-users",
         "min-replicas-to-write is 2",
         "another proto-max-bulk-len",
+        "of these users: mail.",
         "Nothing was changed",
     ] {
         assert!(said.contains(words), "{said}");
@@ -157,6 +158,14 @@ fn a_cluster_is_not_handed_over_to_nodes_that_would_reject_its_clients() {
             .expect_error()
             .starts_with("NOPERM")
     );
+
+    must(&mut signed_in(&new[0]), "ACL DELUSER late");
+    wait_until("the old node to follow", LONG, || {
+        signed_in(&old).info("master_link_status") == "up"
+    });
+    let back = move_line(&new[0], std::slice::from_ref(&old), "--check");
+    let said = start(&back).finish().text;
+    assert!(said.contains("of these users: late."), "{said}");
 }
 
 #[test]

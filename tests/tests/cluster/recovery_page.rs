@@ -166,6 +166,8 @@ fn a_password_changes_without_a_lockout() {
     reader.follow(&page.block("use the new password"));
     reader.follow(&page.block("remove the old password"));
     wait_accepted([false, true]);
+    let warned = "REDISCLI_AUTH=new-password redis-cli -p 7000 info health # until it says is no password of the user default";
+    reader.follow(&[warned.to_owned()]);
     reader.follow(&page.block("set requirepass everywhere"));
     wait_accepted([false, true]);
 }

@@ -12,6 +12,8 @@ use crate::outcome::{Failure, counted, fail, program, say};
 use crate::peer::Peer;
 use crate::release::Release;
 use crate::waiting::{self, wait_for};
+use std::collections::HashSet;
+use std::mem::Discriminant;
 
 /// The plan for moving one shard.
 struct Shard {
@@ -114,6 +116,7 @@ fn check_clients(
         for member in &shard.newcomers {
             let mut new = Peer::node(&member.address, &options.access);
             rejections.extend(clients::rejections(&mut old, &mut new, will_copy)?);
+            users::warn_of_further_logins(findings, &mut old, &mut new)?;
             rejections.extend(clients::lack_of_replicas(&mut new, replicas)?);
         }
     }
@@ -159,6 +162,14 @@ fn plan(options: &Move, seed: &mut Peer<'_>) -> Result<(Layout, Vec<Shard>, Mixi
             findings.check_pair(&mut old, &mut new)?;
         }
     }
+    let heirs = shards
+        .iter()
+        .map(|shard| product_of(&shard.newcomers[0], access));
+    if HashSet::<_>::from_iter(heirs.flatten()).len() > 1 {
+        let text =
+            "the new primaries would run different products. Check that --to names no old node.";
+        findings.warning(text.to_owned());
+    }
     let mixing = Mixing::plan(&all_nodes(&layout, &shards), access, &mut findings)?;
     check_clients(&layout, &shards, options, options.copy_users, &mut findings)?;
     findings.tell()?;
@@ -171,7 +182,7 @@ fn newcomers(
     layout: &Layout,
     findings: &mut Findings,
 ) -> Result<Vec<Member>, Failure> {
-    let mut newcomers: Vec<Member> = Vec::new();
+    let mut answers = Vec::new();
     for address in &options.to {
         let mut peer = Peer::new(address, &options.access);
         if !peer.info()?.is_cluster() {
@@ -183,17 +194,28 @@ fn newcomers(
         if peer.is_on("cluster-witness")? {
             findings.obstacle(format!("{address} is a witness, so it cannot be elected"));
         }
-        let own = Layout::of(&mut peer)?;
+        answers.push((
+            address,
+            Layout::of(&mut peer)?,
+            peer.section("keyspace")?.keys(),
+        ));
+    }
+    // After an interrupted or abandoned move, new nodes may know each other and replicate, although the cluster does not know them.
+    let named = Vec::from_iter(answers.iter().map(|(_, own, _)| own.myself().line.id));
+    let is_stranger =
+        |other: &Member| !named.contains(&other.line.id) && layout.find(other.line.id).is_none();
+    let mut newcomers: Vec<Member> = Vec::new();
+    for (address, own, keys) in answers {
         let mut member = own.myself().clone();
         member.address = address.clone();
         let id = member.line.id;
-        let is_stranger =
-            |other: &Member| other.line.id != id && layout.find(other.line.id).is_none();
-        let is_in_use = || !member.line.slots.is_empty() || own.members.iter().any(is_stranger);
+        let follows_cluster = (member.line.primary).is_some_and(|it| layout.find(it).is_some());
+        let is_in_use = !member.line.slots.is_empty()
+            || own.members.iter().any(is_stranger)
+            || keys > 0 && !follows_cluster;
         if newcomers.iter().any(|other| other.line.id == id) {
             findings.obstacle(format!("--to names the node {address} twice"));
-        } else if layout.find(id).is_none() && (is_in_use() || peer.section("keyspace")?.keys() > 0)
-        {
+        } else if layout.find(id).is_none() && is_in_use {
             findings.obstacle(format!(
                 "{address} has keys, slots or nodes of another cluster; start it with an empty directory. `backup` \
                  and `restore` copy from one cluster to another"
@@ -253,12 +275,12 @@ fn follow_all(
     options: &Move,
 ) -> Result<(), Failure> {
     let access = &options.access;
+    // Each shard gets its first node before any gets a second. Otherwise a spare replica would migrate to a shard that still has none.
+    let most = shards.iter().map(|shard| shard.followers().len()).max();
     let pairs = || {
-        shards.iter().flat_map(|shard| {
-            shard
-                .followers()
-                .iter()
-                .map(move |new| (&shard.primary, new))
+        (0..most.unwrap_or(0)).flat_map(|place| {
+            (shards.iter())
+                .filter_map(move |shard| Some((&shard.primary, shard.followers().get(place)?)))
         })
     };
     // Any node may become a replica now, including a primary that never had to authenticate to another node.
@@ -275,7 +297,11 @@ fn follow_all(
         versions::tell(node, &releases, true)?;
         versions::tell_modules(node, &infos, true)?;
     }
-    let joining = || pairs().filter(|(primary, new)| new.line.primary != Some(primary.line.id));
+    let joining = || {
+        pairs().filter(|(primary, new)| {
+            new.line.primary != Some(primary.line.id) || layout.find(new.line.id).is_none()
+        })
+    };
     for (primary, new) in joining() {
         let mut old = Peer::new(&primary.address, access);
         let mut new = Peer::new(&new.address, access);
@@ -289,6 +315,11 @@ fn follow_all(
         for (primary, new) in joining() {
             mixing.prepare(new, access)?;
             join(primary, new, access, &mut given_login)?;
+            // From now on the node can be elected, whether or not this command gets to the handover.
+            if options.copy_users {
+                let [mut old, mut new] = [primary, new].map(|it| Peer::node(&it.address, access));
+                users::copy(&mut old, &mut new)?;
+            }
         }
         for node in &mut nodes {
             if give_login(node)? {
@@ -410,6 +441,12 @@ fn wait_until_electable(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Fa
     })
 }
 
+/// `None` if the node does not answer.
+fn product_of(member: &Member, access: &Access) -> Option<Discriminant<Release>> {
+    let info = Peer::new(&member.address, access).info().ok()?;
+    Some(std::mem::discriminant(&Release::of(&info)))
+}
+
 fn tell_the_way_back(options: &Move, layout: &Layout, shards: &[Shard]) {
     let is_new = |member: &Member| {
         let mut newcomers = shards.iter().flat_map(|shard| &shard.newcomers);
@@ -423,10 +460,7 @@ fn tell_the_way_back(options: &Move, layout: &Layout, shards: &[Shard]) {
         .collect();
     // Replicas that run the product of the new primaries stay, as the operator's own after a move back. So does one that does not
     // answer. Between servers of one product, all that --to does not name are old.
-    let product = |member: &Member| {
-        let info = Peer::new(&member.address, &options.access).info().ok()?;
-        Some(std::mem::discriminant(&Release::of(&info)))
-    };
+    let product = |member: &Member| product_of(member, &options.access);
     let new_product = product(&shards[0].newcomers[0]);
     let is_other = |member: &&Member| product(member).is_some_and(|it| Some(it) != new_product);
     let of_other_product = Vec::from_iter(old.iter().copied().filter(is_other));

@@ -159,6 +159,7 @@ impl Single<'_> {
         if !self.options.copy_users {
             users::warn_of_missing(&mut findings, &mut self.old, &mut self.new)?;
         }
+        users::warn_of_further_logins(&mut findings, &mut self.old, &mut self.new)?;
         findings.tell().map(|()| stage)
     }
 

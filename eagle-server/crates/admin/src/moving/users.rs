@@ -158,6 +158,34 @@ pub fn rejections(
     Ok(found.into_iter().filter_map(describe).collect())
 }
 
+/// Warns of the users that can log in at `new`, or with a further password, but not at `old`. They may have been revoked since a move.
+pub fn warn_of_further_logins(
+    findings: &mut Findings,
+    old: &mut Peer<'_>,
+    new: &mut Peer<'_>,
+) -> Result<(), Failure> {
+    let (Some(before), Some(after)) = (users_of(old)?, users_of(new)?) else {
+        return Ok(());
+    };
+    let is_further = |(name, user): &(&Vec<u8>, &User)| {
+        let known = before.get(*name).filter(|known| known.has(b"on"));
+        let is_password = |word: &&[u8]| word.starts_with(b"#") || *word == b"nopass";
+        let accepts = |word| known.is_some_and(|known| known.has(b"nopass") || known.has(word));
+        user.has(b"on") && !user.root().filter(is_password).all(accepts)
+    };
+    let further = after.iter().filter(is_further);
+    let names = Vec::from_iter(further.map(|(name, _)| name.escape_ascii().to_string()));
+    if !names.is_empty() {
+        findings.warning(format!(
+            "{} accepts logins that {} refuses, of these users: {}. If you have revoked them, do so there too.",
+            new.address,
+            old.address,
+            names.join(", ")
+        ));
+    }
+    Ok(())
+}
+
 /// For a move after which the operator changes the clients anyway.
 pub fn warn_of_missing(
     findings: &mut Findings,

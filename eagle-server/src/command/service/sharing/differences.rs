@@ -100,6 +100,13 @@ pub(super) fn settle(node: &Node, cluster: &Cluster, state: &mut State) {
             listed(&others)
         ));
     }
+    if super::secret::is_of_former_password(node) {
+        sentences.push(
+            "This node's `requirepass` is no password of the user default any more, but the bus secret is derived from it. Set the \
+             present password on each node, by CONFIG SET and in its file."
+                .to_owned(),
+        );
+    }
     node.services()
         .measured
         .set_differences(sentences.join(" "));

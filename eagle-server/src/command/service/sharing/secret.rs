@@ -9,6 +9,7 @@
 //!
 //! The secret that the node proves is stored, so a restart with the new password continues in the first line.
 
+use super::edits::DEFAULT_USER;
 use super::peers;
 use crate::command::service::foreign_nodes;
 use crate::node::Node;
@@ -82,6 +83,19 @@ fn secret_of(settings: &Settings) -> &Secret {
 
 fn is_derived(settings: &Settings) -> bool {
     !secret_of(settings).is_empty() && secret_of(settings) == secret_of(&settings.implied())
+}
+
+/// Whether the bus secret is derived from a password that the user `default` no longer has. That password still opens the bus.
+pub(super) fn is_of_former_password(node: &Node) -> bool {
+    let rules = node.acl.rules_of(DEFAULT_USER).unwrap_or_default();
+    let is_enabled = rules.split(|byte| *byte == b' ').any(|word| word == b"on");
+    let password = node.config.load().security.requirepass.clone();
+    let is_refused = || {
+        node.acl
+            .authenticate(DEFAULT_USER, password.as_bytes())
+            .is_none()
+    };
+    is_enabled && is_refused() && is_derived(&node.config.settings())
 }
 
 fn file(settings: &Settings) -> PathBuf {
