@@ -295,7 +295,12 @@ mkdir -p "$report" "$target/debug"
 TMPDIR=$(mktemp -d "${TMPDIR:-/var/tmp}/eagledb.XXXX")
 export TMPDIR
 chmod 1777 "$TMPDIR"
-trap 'rm -rf --one-file-system "$TMPDIR"' EXIT
+# An interrupted test leaves the small disks that it has mounted.
+remove_temporary() {
+  awk -v below="$TMPDIR/" 'index($2, below) == 1 { print $2 }' /proc/self/mounts | tac | xargs --no-run-if-empty umount --lazy || true
+  rm -rf --one-file-system "$TMPDIR"
+}
+trap remove_temporary EXIT
 
 if [[ ${1:-} == one ]]; then
   use_reference

@@ -8,7 +8,7 @@ use super::{clients, modules, users, versions};
 use crate::access::Access;
 use crate::address::Address;
 use crate::layout::{AGREE_TIMEOUT, Layout, Member, wait_until_all_have_met};
-use crate::outcome::{Failure, counted, fail, program, say};
+use crate::outcome::{Failure, counted, fail, program, say, warn};
 use crate::peer::Peer;
 use crate::release::Release;
 use crate::waiting::{self, wait_for};
@@ -349,6 +349,21 @@ fn give_login(node: &mut Peer<'_>) -> Result<bool, Failure> {
         (Some(password), login @ Some(_)) if password.is_empty() => {
             Changed::default().give_login(node, login)?;
             Ok(true)
+        }
+        (Some(password), Some(login)) => {
+            let is_other = login
+                .password()
+                .is_some_and(|own| own.as_bytes() != password);
+            if is_other
+                && login.user.is_none()
+                && node.setting("masteruser")?.is_none_or(|it| it.is_empty())
+            {
+                warn(&format!(
+                    "the `masterauth` of {} is not the password of this command. If it is outdated, that node cannot replicate.",
+                    node.address
+                ));
+            }
+            Ok(false)
         }
         _ => Ok(false),
     }

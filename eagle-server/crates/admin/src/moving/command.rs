@@ -13,7 +13,7 @@ use std::path::PathBuf;
 ///
 /// The command checks both servers, makes the new server a replica of the old one, and asks before it hands over.
 /// Afterwards the old server replicates from the new one and refuses writes. To go back, swap --from and --to. You can
-/// interrupt the command at any time; it resumes when you run it again.
+/// interrupt the command at any time; it resumes when you run it again. With --by-scan it starts over, and needs --replace.
 ///
 /// For a cluster, --from is any of its nodes, and --to lists new, empty nodes with cluster-enabled: one for each
 /// primary, and more to be their replicas. Clients of a cluster are redirected; clients of a single server need the new

@@ -174,3 +174,28 @@ fn by_hand(old: &mut Peer<'_>, new: &mut Peer<'_>, new_at: &Address) -> Result<(
     promoted.and(unfenced)?;
     replicate(old, new_at)
 }
+
+/// Waits for a FAILOVER that a killed run of this command has begun, as the roles are not known until it ends.
+pub fn wait_for_earlier(old: &mut Peer<'_>) -> Result<(), Failure> {
+    let mut state = || {
+        Ok::<_, Failure>(
+            old.section("replication")?
+                .text("master_failover_state")
+                .to_owned(),
+        )
+    };
+    let is_running = |state: &str| !matches!(state, "" | "no-failover");
+    if !is_running(&state()?) {
+        return Ok(());
+    }
+    wait_for(
+        "an earlier FAILOVER to end",
+        2 * PAUSE_MAX,
+        || match state()? {
+            state if is_running(&state) => {
+                fail(format!("its state is {state}; FAILOVER ABORT cancels it"))
+            }
+            _ => Ok(()),
+        },
+    )
+}

@@ -59,8 +59,8 @@ pub fn run<'a>(
         sentinel: None,
         run_id: String::new(),
     };
-    let stage = single
-        .check()
+    let stage = handover::wait_for_earlier(&mut single.old)
+        .and_then(|()| single.check())
         .map_err(|failure| failure.and("Nothing was changed."))?;
     if stage == Stage::HandedOver {
         // An earlier run may have ended between the exchange of roles and its last step.

@@ -246,7 +246,8 @@ fn clients(case: &Case<'_>) -> Option<Finding> {
 }
 
 fn foreign_nodes(case: &Case<'_>) -> Option<Finding> {
-    let detail = "Until they have left, the bus requires no secret, and a failover can lose acknowledged writes.";
+    let detail = "Until they have left, the bus requires no secret, and a failover can lose acknowledged writes. Shared users and passwords do \
+                  not reach those nodes.";
     super::foreign_nodes::are_admitted(case.node)
         .then(|| Finding::warning(Reason::ForeignNodes, detail))
 }
