@@ -4,6 +4,7 @@ use eagledb_tests::inputs::input;
 use eagledb_tests::preset::Preset;
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::{Client, Launch, Reply, Server, tool, wait_until};
+use rustix::process::Signal;
 
 const PRESETS: [Preset; 2] = [Preset::Durable, Preset::Cache];
 
@@ -128,6 +129,35 @@ fn a_password_that_is_set_on_all_nodes_survives_a_restart_and_admits_new_nodes()
                 .contains("the peer has another cluster-bus-secret")
         });
     }
+}
+
+#[test]
+fn a_node_that_has_missed_the_change_joins_once_its_file_has_the_password() {
+    let mut nodes = shard(Preset::Cache);
+    nodes[2].kill9();
+    for node in &nodes[..2] {
+        call(node, "old", "CONFIG SET requirepass new").ok();
+    }
+    let secret = |node: &Server| std::fs::read(node.dir().join("nodes.conf.secret")).ok();
+    wait_until("the others to switch", LONG, || {
+        nodes[..2]
+            .iter()
+            .all(|node| secret(node) != secret(&nodes[2]))
+    });
+    // The node is one of its own seeds. The link to itself proves the old secret, and must not count.
+    nodes[..2].iter().for_each(|node| node.signal(Signal::STOP));
+    write_new_password(&nodes[2]);
+    nodes[2].start();
+    // The others accept the old secret for five seconds after their switch, and must be past that.
+    wait_until("the node to miss the others", LONG, || {
+        let mut client = login(&nodes[2], "default", "new").unwrap();
+        client.info_number("server", "uptime_in_seconds") > Some(6)
+            && call(&nodes[2], "new", "CLUSTER INFO")
+                .text()
+                .contains("cluster_state:fail")
+    });
+    nodes[..2].iter().for_each(|node| node.signal(Signal::CONT));
+    wait_well(&nodes, "new");
 }
 
 #[test]

@@ -85,6 +85,11 @@ impl Gate {
         }
     }
 
+    /// The nonce of this end, and that of the peer once it is known.
+    pub fn nonces(&self) -> (Value, Option<Value>) {
+        (self.nonce, self.peer_nonce)
+    }
+
     /// Takes a frame if it belongs to the exchange. Returns false for any other frame.
     pub fn take(&mut self, frame: &[u8]) -> bool {
         if frame.len() != HEADER_BYTES || frame[8..10] != VERSION || frame[12..14] != TYPE {

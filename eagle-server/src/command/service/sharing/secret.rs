@@ -34,6 +34,9 @@ const DIRECTIVES: &[&str] = &[
 /// After its own switch, a node accepts the old secret for at least this long. A peer that connects just then may still prove it.
 const OVERLAP: Duration = Duration::from_secs(5);
 
+/// After this many rejections of its old secret, a node concludes that the others have switched without it.
+const REJECTIONS_MAX: u64 = 10;
+
 /// Call it before the first link. It applies the secrets, now and whenever the configuration changes.
 pub(crate) fn start(node: &Arc<Node>) {
     node.config.on_apply_added(&["requirepass"], |change| {
@@ -194,11 +197,13 @@ pub(super) fn follow(node: &Node, cluster: &Cluster) {
     });
 }
 
-/// Whether the other nodes accept the configured secret: they report the same one, or all that this node hears prove it already.
+/// Whether the other nodes accept the configured secret: they report the same one, or none still proves the old one, and some
+/// prove the new one or reject the old one.
 fn is_accepted_by_all(cluster: &Cluster) -> bool {
     let [old_proofs, new_proofs] = secret::count_proofs(cluster);
     let running = peers::running(cluster);
     let state = sharing::lock(cluster);
     let all_agree = running.is_some_and(|ids| ids.iter().all(|id| state.passwords.agree_at(id)));
-    all_agree || old_proofs == 0 && new_proofs > 0
+    let has_missed_switch = new_proofs > 0 || secret::count_rejections(cluster) >= REJECTIONS_MAX;
+    all_agree || old_proofs == 0 && has_missed_switch
 }
