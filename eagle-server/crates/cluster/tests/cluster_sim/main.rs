@@ -135,7 +135,8 @@ fn after_any_outage_a_shard_returns_with_its_best_copy() {
 
 /// In the first two runs, a complete member has missed its record. In the third, a replaced primary lets keys expire before it takes over
 /// again. In the fourth, a replica has missed a failover, and follows a node that is a replica by now. In the fifth, a power cut
-/// brings back the files of a replaced primary.
+/// brings back the files of a replaced primary. In the sixth, a key expires just after a promotion. In the last, a promoted node
+/// loses power before it has new files.
 #[test]
 fn rare_outages_end_with_the_best_copy_too() {
     for seed in [
@@ -144,6 +145,8 @@ fn rare_outages_end_with_the_best_copy_too() {
         13_063_160_845,
         13_063_161_163,
         2_632_975_705,
+        22_564_308_622,
+        22_564_311_331,
     ] {
         outages::run(seed, &mut outages::Counts::new()).unwrap_or_else(|trace| panic!("{trace}"));
     }

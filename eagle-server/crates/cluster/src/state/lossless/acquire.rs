@@ -303,6 +303,14 @@ impl ClusterState {
         members
     }
 
+    /// Whether this primary waits for all replicas without a limit. With `appendfsync always` some node's files have each acknowledged
+    /// write. If no member's do, because a promoted node had no new files yet, only a former member can have them.
+    pub(super) fn must_hear_all(&self) -> bool {
+        matches!(&self.lossless.phase, Phase::Unfit(unfit) if self.lossless.progress.is_fsynced
+            && !self.is_complete_in(&unfit.latest)
+            && self.possibly_complete(unfit).is_empty())
+    }
+
     pub(super) fn tick_unfit(&mut self) {
         self.doubt_own_copy();
         let Phase::Unfit(unfit) = &self.lossless.phase else {

@@ -326,7 +326,9 @@ impl ClusterState {
             silent_ms = silent_ms.min(self.now_ms.saturating_sub(node.data_received_ms));
         }
         // Give up waiting only while this node hears from others: a node that is cut off cannot tell who has failed.
-        silent_ms > wait_ms && self.heard_ms() + self.config.node_timeout_ms >= self.now_ms
+        silent_ms > wait_ms
+            && self.heard_ms() + self.config.node_timeout_ms >= self.now_ms
+            && !self.must_hear_all()
     }
 
     /// Call it before this replica acknowledges any write of a new link.

@@ -4,7 +4,8 @@
 //! These laws must hold:
 //!
 //! 1. Once all nodes are back, the shard serves, and all its replicas follow.
-//! 2. A primary that may lack writes waits without a limit only for members of its record.
+//! 2. A primary that may lack writes waits without a limit only for members of its record, unless each write was fsynced and it lacks
+//!    some all the same.
 //! 3. It goes on with its own data only if no node that is there has a later acknowledged write.
 //! 4. No node gives up an acknowledged write without keeping a copy, unless an ordinary failover has lost that write.
 //! 5. A copy is kept only if it has a write that the shard lacks. With lossless failover, none is kept unless an acknowledged write is
@@ -250,7 +251,16 @@ impl Run {
     /// Law 2. The latest record that any node has stored names the members.
     fn check_waiting(&mut self) {
         let (hosts, now_ms) = (&self.world.hosts, self.world.now_ms);
+        let lacks_fsynced_files = |host| {
+            self.owns_slot(host)
+                && self
+                    .running(host)
+                    .is_some_and(|it| !it.claims_complete_files())
+        };
+        let may_wait =
+            self.files == Files::Always && (0..self.stores.len()).any(lacks_fsynced_files);
         let is_stalled = self.is_lossless
+            && !may_wait
             && !(0..self.stores.len()).any(|host| self.is_serving(host))
             && hosts.iter().all(|host| host.side == 0)
             && 2 * hosts.iter().filter(|host| host.is_running()).count() > hosts.len()
