@@ -295,8 +295,19 @@ mkdir -p "$report" "$target/debug"
 TMPDIR=$(mktemp -d "${TMPDIR:-/var/tmp}/eagledb.XXXX")
 export TMPDIR
 chmod 1777 "$TMPDIR"
-# An interrupted test leaves the small disks that it has mounted.
+# end_descendants PID
+end_descendants() {
+  local child children
+  children=$(cat /proc/"$1"/task/*/children 2>/dev/null) || true
+  for child in $children; do
+    end_descendants "$child"
+    kill -KILL "$child" 2>/dev/null || true
+  done
+}
+
+# An interrupted run leaves processes, and the small disks that its tests have mounted.
 remove_temporary() {
+  end_descendants $$
   awk -v below="$TMPDIR/" 'index($2, below) == 1 { print $2 }' /proc/self/mounts | tac | xargs --no-run-if-empty umount --lazy || true
   rm -rf --one-file-system "$TMPDIR"
 }

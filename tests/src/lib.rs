@@ -86,7 +86,10 @@ pub use writer::{Shape, Writer};
 /// If it is not a number.
 pub fn number_from_env(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
-    Some(text.parse().expect("a number"))
+    Some(
+        text.parse()
+            .unwrap_or_else(|_| panic!("{name} must be a number, not {text:?}")),
+    )
 }
 
 /// Whether `EAGLEDB_ALL=1` asks for all combinations, where a test by default takes those that show something new.
