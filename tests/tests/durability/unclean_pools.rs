@@ -67,6 +67,19 @@ fn one_is_kept_and_listed() {
 }
 
 #[test]
+fn a_pool_that_awaits_its_replacement_is_not_listed() {
+    let server = Launch::eagledb().start();
+    for name in ["damaged-pending-1", "replaced-ahead-pending-1", "damaged-1"] {
+        std::fs::write(server.dir().join(format!("eagle.pool.{name}")), "a pool").unwrap();
+    }
+    wait_until("the replaced pool to be listed", LONG, || {
+        health(&server).contains("eagle.pool.damaged-1,")
+    });
+    let health = health(&server);
+    assert!(!health.contains("-pending-"), "{health}");
+}
+
+#[test]
 fn a_start_takes_its_room() {
     let saving = Launch::eagledb().option("save", "3600 1");
     for (launch, keys, left_bytes) in [

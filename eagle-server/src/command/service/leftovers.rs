@@ -49,9 +49,16 @@ pub(super) fn stored_bytes(path: &Path) -> u64 {
 /// The leftover files, each with its disk space, the largest first. `home` is the path of the pool.
 pub(crate) fn find(config: &Config, home: Option<&Path>) -> Vec<(PathBuf, u64)> {
     let place = AofPlace::of(config);
-    let pools = home.map(|home| beside(home, &["unclean", "damaged", "replaced"]));
+    let mut pools = home.map_or_else(Vec::new, |home| {
+        beside(home, &["unclean", "damaged", "replaced"])
+    });
+    // A pool whose replacement is not complete may be the only copy of the data.
+    pools.retain(|pool| {
+        let extension = pool.extension().unwrap_or_default();
+        !extension.to_string_lossy().contains("-pending-")
+    });
     let paths = [
-        pools.unwrap_or_default(),
+        pools,
         beside(place.folder(), &["unused"]),
         beside(&saving::file(config), &["unused", "kept"]),
         files_in(place.folder(), |name| name.contains(".behind-")),
