@@ -14,7 +14,7 @@ pub struct Access {
     pub bytes: u64,
     pub db: u8,
     pub is_collection: bool,
-    /// Whether a miss counts. Those of litter and of a warm-up do not.
+    /// Whether a miss is counted. It is not counted during the warm-up, or for a key that is never read again.
     pub counts: bool,
     /// The key was written less than a twentieth of a turnover ago.
     pub is_fresh: bool,

@@ -158,7 +158,7 @@ fn observe(mut shape: Shape) -> Vec<String> {
     seen.push(shape.event(&mut subscriber, "+switch-master", "main"));
     seen.push(shape.event(&mut subscriber, "+slave", "slave"));
     for client in &mut clients {
-        // No event of the sentinels arrives there either.
+        // The failover closes these connections to the data nodes. They get no sentinel event before that.
         let end = client.receive_within(LONG).map_err(|error| error.kind());
         seen.push(format!("{end:?}"));
     }

@@ -23,7 +23,7 @@ use tempfile::TempDir;
 const PATIENCE: Duration = Duration::from_secs(120);
 /// A shortage lasts at least so long, and until health names it.
 const SHORTAGE: Duration = Duration::from_secs(4);
-/// A repeated command must not interrupt the attempt before it.
+/// The pause before a trial runs its stage `again` once more. An earlier repetition would interrupt the attempt before it.
 const REPEAT_PERIOD: Duration = Duration::from_secs(6);
 /// Trials mostly wait, as some findings last for 15 s.
 const TRIALS_AT_ONCE: usize = 8;

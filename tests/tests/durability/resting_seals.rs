@@ -74,7 +74,7 @@ fn the_check_goes_on_after_the_first_damage() {
     );
 }
 
-/// Only the copy can find the damage: the background check does not come by.
+/// The background check never reaches the page, so the code that makes the copy must find the damage itself.
 #[test]
 fn a_damaged_page_gets_into_no_copy() {
     let copy = |(how, memory): (&str, &str)| {

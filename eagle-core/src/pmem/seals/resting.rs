@@ -12,7 +12,8 @@ use std::ops::Range;
 const STEP_BYTES: u64 = 4 << 20;
 
 impl Sealer<'_> {
-    /// Runs one step of a round, from `at` on. Returns the start of the next step, if there is one. The caller must not hold an epoch pin.
+    /// Gives checksums to the unchanged frames in the `STEP_BYTES` from `at` on. Returns the start of the next step, if there is one.
+    /// The caller must not hold an epoch pin.
     pub fn rest_step(&self, at: u64) -> Option<u64> {
         let (step, next) = self.may_seal().then(|| self.step_at(at, STEP_BYTES))?;
         for (region, frames) in self.by_region(frames_around(&step)) {

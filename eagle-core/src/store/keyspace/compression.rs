@@ -151,7 +151,7 @@ impl Keyspace {
         self.with_dictionary(reader, string.number(), |with| string.expand(with))
     }
 
-    /// Expands a string whose slot is locked. Panics at damage that no checksum has caught, as an invalid offset in the pool does.
+    /// Expands a string whose slot is locked. Panics if the string is damaged, and no checksum has noticed that.
     pub(in crate::store) fn expand(&self, reader: &Reader<'_>, string: Compressed<'_>) -> Vec<u8> {
         self.try_expand(reader, string)
             .expect("a compressed string is damaged")

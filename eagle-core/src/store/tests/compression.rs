@@ -86,7 +86,7 @@ fn a_string_that_moves_behind_a_walk_keeps_its_dictionary() {
             compressor.step(&it.keyspace, &mut it.worker, Aim::Count, &|_| false)
         };
         for _ in 0..3 {
-            // These steps end early in the second database.
+            // After these steps, the compressor is near the start of the second database.
             (0..34).for_each(|_| assert!(step(&mut it).is_none()));
             shift(&mut it, 1, 0);
             while step(&mut it).is_none() {}

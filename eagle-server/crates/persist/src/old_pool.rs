@@ -92,7 +92,7 @@ impl OldPool {
             Found::Pool(shm) if is_complete(&shm.file())? => return self.release().map(Some),
             Found::Pool(shm) => {
                 fs::remove_file(shm.file())?;
-                // Without a pool, this only frees the shared memory.
+                // The pool's file is gone now, so `move_home` only frees the shared memory.
                 shm.move_home()?;
                 fs::remove_file(&self.home)?;
             }

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// A replica goes back to its damaged pool after this many connections to its primary have brought no snapshot.
 const CONNECTIONS_MAX: u64 = 3;
 
-/// Call it when a start has loaded its files, if any. Completes the new pool, unless its data come from the primary.
+/// Completes the new pool, unless its data come from the primary. Call it at startup after loading the files, also if there were none.
 pub(crate) fn after_loading(node: &Node) -> Result<(), String> {
     let Some(origin) = node.repair().with(|it| it.origin.clone()) else {
         return Ok(());

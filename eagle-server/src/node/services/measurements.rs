@@ -53,7 +53,7 @@ impl Measurements {
         *self.cpu_shortage.lock() = cause;
     }
 
-    /// When a connection or the health check last got no file descriptor.
+    /// The last time at which a connection or the health check got no file descriptor.
     pub fn descriptor_shortage(&self) -> &Refusals {
         &self.descriptor_shortage
     }
@@ -85,7 +85,7 @@ impl Measurements {
         self.compares_data.store(compares, Relaxed);
     }
 
-    /// The slots that their recorded owner does not claim.
+    /// The slots that this node assigns to a node which does not claim them.
     pub fn unclaimed_slots(&self) -> MutexGuard<'_, LastingSlots> {
         self.unclaimed_slots.lock()
     }

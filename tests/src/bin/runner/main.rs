@@ -113,7 +113,7 @@ impl Run {
         }
         self.report.add(job, start, &ended, &judged);
         match judged.verdict {
-            // A later run must not count the passes of a job that has also failed.
+            // A pass in a repetition is not recorded, because an earlier attempt may have failed.
             Verdict::Passed if self.is_repetition => {}
             Verdict::Passed => self.passed.add(&job.title, job.digest, &ended.output),
             _ => self.passed.remove(&job.title),

@@ -230,7 +230,7 @@ impl AofWriter<'_> {
             files.note_between();
         }
         self.note_offset(files, dies);
-        // A checksum line can only stand between two requests, so an incomplete one waits for its end.
+        // A checksum line can only stand between two requests, so an incomplete request stays in the buffer until its end arrives.
         let part = match ends_between || !files.is_between() {
             true => (self.pending.len(), ends_between),
             false => (sum::complete_len(&self.pending), true),

@@ -19,7 +19,7 @@ struct Tickets {
     waiting: BTreeMap<u64, oneshot::Sender<()>>,
 }
 
-/// A place in the queue, and later the turn.
+/// A handshake's place in the queue. Once the ticket is called, the handshake may run until it drops the ticket.
 pub(super) struct Ticket<'q> {
     queue: &'q HandshakeQueue,
     number: u64,

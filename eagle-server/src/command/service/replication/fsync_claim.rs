@@ -28,7 +28,8 @@ pub(crate) fn renew(node: &Node) {
     gate.set_fsynced(has_all);
 }
 
-/// Withdraws the claim, and saves that. Call it after the data were replaced, and before the new data are acknowledged.
+/// Stops claiming that all acknowledged writes are fsynced, and saves that state.
+/// Call it after the data were replaced, and before the new data are acknowledged.
 pub(crate) fn withdraw(node: &Node) {
     let Some(cluster) = &node.cluster else {
         return;
