@@ -71,7 +71,9 @@ pub fn main() -> ExitCode {
         Invocation::Run(mut sources) => {
             admin::end_with_parent();
             sources.defaults = std::env::var_os(DEFAULTS).unwrap_or_default().into_vec();
-            return run(&program, &sources);
+            // As in Redis, the process title has the program's path as it was given.
+            let path = args.first().map_or(program, |path| path.to_string_lossy());
+            return run(&path, &sources);
         }
     }
     ExitCode::SUCCESS
