@@ -272,11 +272,15 @@ pub(super) fn must_keep(node: &Node, link: &Link, position: &Position, primary: 
     let may_replace = primary.position.may_replace(position).or_else(|| {
         // Data from before the saved terms are outdated, unless the primary has lost later ones.
         let has_lost = primary.position.has_lost_since(&own.position)?;
-        // A snapshot that was written without a backlog names no term. It may have writes of the last saved term.
+        // A snapshot that was written without a backlog names no term. It may have writes of the last saved term. If the primary knows
+        // that term, `has_lost` covers those writes.
+        let is_known =
+            |(id, _): &(String, u64)| primary.position.terms.iter().any(|it| it.0 == *id);
         let mut latest = own.position.clone();
         latest.written = latest.end() + 1;
-        let may_be_later =
-            position.terms.is_empty() && primary.position.may_replace(&latest) == Some(false);
+        let may_be_later = position.terms.is_empty()
+            && !latest.terms.last().is_some_and(is_known)
+            && primary.position.may_replace(&latest) == Some(false);
         (position.number() <= own.position.number()).then_some(!has_lost && !may_be_later)
     });
     // Without a shared term, the primary has either lost its directory, or an administrator has named another server.
