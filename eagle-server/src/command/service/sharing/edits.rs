@@ -152,8 +152,13 @@ pub(in crate::command) fn note_read(node: &Node, state: &mut State, kinds: &[Kin
             .and_then(modified_ms)
             .filter(|ms| Some(*ms) > noted_ms);
         let time_ms = time_ms.map_or(now_ms, |ms| ms.min(now_ms));
+        // An edit is later than the value that it replaces, even if the coarse clock of the file system says otherwise.
+        let time_of = |state: &State, key: &Key| {
+            let replaced = state.own_files.get(key);
+            replaced.map_or(time_ms, |old| time_ms.max(old.version.time_ms + 1))
+        };
         let mut changes = Vec::new();
-        for key in note(node, state, kind, |_, _| time_ms) {
+        for key in note(node, state, kind, time_of) {
             let shared = state.catalogue().get(&key);
             if !shared.is_some_and(|shared| is_later(state, &key, shared.version)) {
                 continue;
