@@ -71,6 +71,13 @@ impl ClusterState {
                 "This replica is not synchronous, and may lack acknowledged writes. CLUSTER FAILOVER TAKEOVER accepts their loss",
             ));
         }
+        // A primary that has become a replica has no slots to take. The claim of its successor will arrive soon.
+        let successor = self.node(primary).primary.filter(|key| *key != self.myself);
+        if way == Takeover::Alone && successor.is_some_and(|key| !self.node(key).is_unreachable()) {
+            return Err(AdminError::Refused(
+                "My master has just been replaced, and I do not follow its successor yet. Try again",
+            ));
+        }
         let link = self.node(primary).outbound;
         self.manual = Manual::Takes {
             until_ms: now_ms + self.profile.manual_timeout_ms,
