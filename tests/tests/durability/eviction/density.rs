@@ -65,13 +65,12 @@ fn slow_readers_of_large_replies_evict_few_keys() {
     let request = format!("MGET {}\r\n", pages.join(" ")).repeat(4);
     let mut readers = Vec::new();
     while figure(client, "memory", "mem_clients_normal") < 16 << 20 {
-        let held = figure(client, "memory", "mem_clients_normal");
         let mut reader = TcpStream::connect(server.address()).unwrap();
         reader.write_all(request.as_bytes()).unwrap();
+        // Wait for the reply's first byte. The sum of the buffers need not rise, because the kernel may take most of a reply.
+        reader.set_read_timeout(Some(LONG)).unwrap();
+        assert_eq!(reader.peek(&mut [0]).unwrap(), 1);
         readers.push(reader);
-        wait_until("a reply to be held", LONG, || {
-            figure(client, "memory", "mem_clients_normal") > held + (1 << 20)
-        });
     }
     wait_until("eviction to end", LONG, || {
         client.call(&["SET", "k", "v"]).ok();
