@@ -133,20 +133,24 @@ fn after_any_outage_a_shard_returns_with_its_best_copy() {
     }
 }
 
-/// In the first two runs, a complete member has missed its record. In the third, a replaced primary lets keys expire before it takes over
-/// again. In the fourth, a replica has missed a failover, and follows a node that is a replica by now. In the fifth, a power cut
-/// brings back the files of a replaced primary. In the sixth, a key expires just after a promotion. In the last, a promoted node
-/// loses power before it has new files.
 #[test]
 fn rare_outages_end_with_the_best_copy_too() {
     for seed in [
+        // A complete member has missed the record that lists it.
         7_544_505_890,
         7_544_506_782,
+        // A replaced primary lets keys expire before it takes over again.
         13_063_160_845,
+        // A replica has missed a failover, and follows a node that has become a replica meanwhile.
         13_063_161_163,
+        // A power cut brings back the files of a replaced primary.
         2_632_975_705,
+        // A key expires just after a promotion.
         22_564_308_622,
+        // A promoted node loses power before it has written new files.
         22_564_311_331,
+        // A node crashes between its election and the start of its term.
+        24_206_378_427,
     ] {
         outages::run(seed, &mut outages::Counts::new()).unwrap_or_else(|trace| panic!("{trace}"));
     }
