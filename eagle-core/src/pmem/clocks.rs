@@ -1,11 +1,12 @@
 //! Access clocks beside the pool. A read notes its time here, so that it changes no page that the kernel would write to the disk.
 //!
-//! When a block is first used, its heap page gets one *cell* of four bytes for each block that can begin in the page. A cell holds the
-//! access time of its block. The block's offset alone locates the cell, so both can be prefetched together. From the allocation of a block
-//! until its first use, the cell is empty, and the access time inside the block applies.
+//! The first time that a block is used, its heap page gets an array of *cells*: one cell of four bytes for each block that can begin in the
+//! page. A cell holds the access time of its block. The address of the cell follows from the block's offset alone, so the block and its
+//! cell can be prefetched together. A cell is empty from the allocation of its block until the block's first use. During that time, the
+//! access time that is stored inside the block applies.
 //!
-//! Cells can be [`saved`] and restored, and a block may have been reused in between. So each cell has a *tag*: a hash of the access time
-//! inside its block. A cell whose tag does not match counts as empty.
+//! Cells can be [`saved`] and restored later. In between, a block may have been reused for another key. To detect that, each cell has a
+//! *tag*: a hash of the access time that is stored inside its block. A cell whose tag does not match counts as empty.
 
 mod saved;
 
@@ -26,7 +27,7 @@ const FILLED: u32 = 1 << 31;
 
 const CLOCK_MASK: u32 = (1 << 24) - 1;
 
-/// The tag (the upper byte of a cell) for a block that has the access time `stored` inside.
+/// Computes the tag, which is the upper byte of a cell. `stored` is the access time that is stored inside the cell's block.
 #[inline]
 fn tag(stored: u32) -> u32 {
     stored.wrapping_mul(0x9e37_79b1) & !CLOCK_MASK | FILLED
@@ -34,8 +35,8 @@ fn tag(stored: u32) -> u32 {
 
 const CELL_BYTES: u64 = size_of::<AtomicU32>() as u64;
 
-/// The number of cells of a page. The result is the same for each block of the page. It is at least 2, because a run of any length may
-/// begin in each half of a page.
+/// The number of access-time cells that a page needs if its blocks have `block_bytes` bytes. All blocks of one page give the same result.
+/// The result is at least 2, because a run (a large block) of any length may begin in each half of a page.
 fn cell_count(block_bytes: u64) -> u32 {
     PAGE_BYTES.div_ceil(block_bytes).max(2) as u32
 }
@@ -61,7 +62,7 @@ impl PageCells {
         (!first.is_null()).then(|| first.wrapping_add(index as usize).cast_const())
     }
 
-    /// All cells of this page. The guard proves that the caller holds [`Clocks::changing`].
+    /// Returns all access-time cells of this page. The guard argument proves that the caller holds the lock [`Clocks::changing`].
     fn all<'g>(&'g self, _changing: &'g MutexGuard<'_, ()>) -> &'g [AtomicU32] {
         let first = self.first.load(Ordering::Acquire);
         if first.is_null() {
@@ -96,7 +97,8 @@ pub struct Clocks {
     /// Made with the first cell: without an eviction policy that needs clocks, every function here ends at this test.
     chunks: OnceLock<Box<[Chunk]>>,
     bytes: AtomicU64,
-    /// Hold this lock to add or free cells, and to use the cells of a page that may have no allocated block.
+    /// A thread must hold this lock to add or free cells. It must also hold the lock to use the cells of a page that may have no allocated
+    /// block, because such cells could be freed at any time.
     changing: Mutex<()>,
 }
 
@@ -196,7 +198,8 @@ impl Clocks {
     pub unsafe fn free(&self, pages: Range<u32>) {
         let _changing = self.changing.lock();
         for cells in pages.filter_map(|page| self.page(page)) {
-            // SAFETY: without the lock, cells are used only for busy blocks.
+            // SAFETY: other threads use a cell only while they hold the lock, or while the cell's block is busy. We hold the lock, and the
+            // caller guarantees that no block in these pages is busy.
             let bytes = unsafe { cells.free() };
             self.bytes.fetch_sub(bytes, Ordering::Relaxed);
         }
@@ -215,8 +218,8 @@ impl Drop for Clocks {
 
 /// As for [`Pool::bytes`], the caller must be pinned since before it read the offset of the block from the pool.
 impl Pool {
-    /// The access time in a block's cell; `None` if none was recorded since the block's allocation. `stored` is the access time inside the
-    /// block.
+    /// Returns the access time that is recorded outside the pool for the block at `at`. Returns `None` if none was recorded since the block
+    /// was allocated. `stored` is the access time that is stored inside the block itself.
     #[inline]
     pub(crate) fn clock(&self, at: Offset, stored: u32) -> Option<u32> {
         // SAFETY: the pin keeps the block busy.
@@ -224,7 +227,8 @@ impl Pool {
         Some(cell ^ tag(stored)).filter(|clock| *clock <= CLOCK_MASK)
     }
 
-    /// Records an access time of 24 bits in a block's cell.
+    /// Records the 24-bit access time `clock` for the block at `at`, in the block's cell outside the pool. `stored` is the access time that
+    /// is stored inside the block itself.
     #[inline]
     pub(crate) fn set_clock(&self, at: Offset, stored: u32, clock: u32) {
         let clocks = &self.heap().clocks;

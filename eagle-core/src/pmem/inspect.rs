@@ -1,7 +1,8 @@
-//! Opening a pool for a tool. The file is opened for reading only, and recovery runs in a private copy.
+//! Opens a pool for an offline tool, such as the check or the salvage. The file is opened read-only, and crash recovery runs in a private
+//! copy in memory.
 //!
-//! The server refuses to start on a pool that is truncated, untrusted, or damaged in the areas before its heap. Here each such problem is
-//! only recorded as a *fault*, and the private copy is patched until the rest can be read.
+//! The server refuses to start on a pool that is truncated, untrusted, or damaged in the areas before its heap. This module only records
+//! each such problem as a *fault*. It then patches the private copy until the rest of the pool can be read.
 
 use super::{
     OpenError, Pool,
@@ -25,7 +26,7 @@ use std::{fs::File, io, os::unix::fs::FileExt, path::Path};
 #[derive(Debug, Default)]
 pub(crate) struct Inspection {
     pub faults: Vec<String>,
-    /// The root area may be wrong, so a database may be missing.
+    /// True if the root area of the pool may be damaged. In that case, a whole database may be missing.
     pub has_damaged_roots: bool,
 }
 
@@ -37,7 +38,8 @@ fn reading(error: io::Error) -> OpenError {
 }
 
 impl Pool {
-    /// Opens a private copy of a pool that no server has open. Drop it instead of closing it.
+    /// Opens a private in-memory copy of a pool file. No server may have the file open. When you are done, drop the returned pool instead
+    /// of closing it.
     pub(crate) fn inspect(path: &Path, boot_id: [u8; 16]) -> Result<(Pool, Inspection), OpenError> {
         let file = File::open(path).map_err(reading)?;
         lock_as(&file, path, FlockOperation::NonBlockingLockShared)?;
@@ -68,7 +70,8 @@ impl Pool {
 
         found.check_head(&medium, &superblock, copies)?;
         if found.has_damaged_roots || medium.peek(FRONTIER) > u64::from(pages) {
-            // This may overstate the frontier. That is harmless, because pages beyond the true frontier are marked as free.
+            // The stored frontier (the end of the pages in use) cannot be trusted, so assume that all pages are in use. A frontier that is
+            // too high is harmless, because the pages beyond the true frontier are marked as free.
             medium.store(FRONTIER, u64::from(pages));
             found.has_damaged_roots = true;
             found.fault("its roots or its page table are damaged");
@@ -99,7 +102,7 @@ impl Inspection {
         self.faults.push(fault.to_string());
     }
 
-    /// Compares the areas before the heap with the checksums of a closed pool.
+    /// Verifies the areas before the heap against the checksums that were stored when the pool was closed.
     fn check_head(
         &mut self,
         medium: &Medium,
@@ -131,7 +134,8 @@ impl Inspection {
         Ok(())
     }
 
-    /// Marks each page with an invalid entry in the page table as free. Values can be read without these entries.
+    /// Finds the invalid entries in the page table, and marks their pages as free. The values in those pages stay readable, because reading
+    /// a value does not need the page table.
     fn clear_invalid_pages(&mut self, medium: &Medium, geometry: Geometry, frontier: u32) {
         let mut cleared = 0;
         loop {

@@ -58,7 +58,7 @@ pub struct Mapping {
     base: *mut u8,
     reserved: usize,
     file: Option<File>,
-    /// The file of a [private copy](Mapping::private_copy), which is never written.
+    /// If this mapping is a [private copy](Mapping::private_copy) of a file, this field holds that file. The file is never written.
     original: Option<File>,
     errors: Box<WriteErrors>,
     /// Whether `sync_file_range` works for the file.

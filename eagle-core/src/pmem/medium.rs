@@ -182,7 +182,8 @@ impl Medium {
         *self.pass.lock()
     }
 
-    /// Changes the state of the checksum pass. Then decides again which accesses may skip the slow path.
+    /// Applies `change` to the state of the background pass that verifies checksums. Then recomputes which part of the pool can be accessed
+    /// on the fast path, without verifying a checksum first.
     pub(super) fn change_pass<T>(&self, change: impl FnOnce(&mut Pass) -> T) -> T {
         let pass = &mut *self.pass.lock();
         let result = change(pass);

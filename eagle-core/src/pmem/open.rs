@@ -246,7 +246,8 @@ fn open_file(
     // First, as a file that is not trusted may also be shorter than it should be.
     if let Some(refusal) = distrust_of(&superblock, &file, options.boot_id) {
         return Err(match copies {
-            // The unreadable copy may have recorded a clean close. So report damage: a pool that is merely untrusted would be set aside.
+            // The unreadable copy of the superblock may have recorded a clean close, so the data may be intact. Report the pool as damaged
+            // rather than as untrusted, because the server would set an untrusted pool aside.
             Copies::OneLost if !superblock.unstored => OpenError::Damaged(
                 "one copy of its superblock cannot be read, and the other does not say that it was closed".into(),
             ),
@@ -320,7 +321,7 @@ fn open_file(
     }
 }
 
-/// The reason why the pool's contents cannot be trusted, as an error; `None` if they can be trusted.
+/// Returns `None` if the pool's contents can be trusted. Otherwise returns the constructor of the error that gives the reason.
 pub(super) fn distrust_of(
     superblock: &Superblock,
     file: &File,
@@ -337,7 +338,7 @@ pub(super) fn distrust_of(
     }
 }
 
-/// Whether a superblock says that the pool is closed, although transactions have run since.
+/// Returns true if `superblock` is out of date: it says that the pool is closed, but transactions have run since it was written.
 pub(super) fn is_outdated(medium: &Medium, superblock: &Superblock) -> bool {
     let has_other_lanes = |found: HeadSums| found.lanes != superblock.head_sums.lanes;
     superblock.clean
@@ -417,7 +418,7 @@ fn assemble(
     }
     let recovered = found == Found::Existing && !superblock.clean;
     superblock.clean = false;
-    // The note describes the data at the time of the close, so it is not valid any more.
+    // Clear the closing note. It describes the data as they were when the pool was closed, and the data may change from here on.
     superblock.closing_note = 0;
     write_superblock(&medium, &mut superblock).map_err(io)?;
     recovery::recover(&medium, geometry, &logs);
@@ -485,8 +486,8 @@ fn new_superblock(options: &PoolOptions, geometry: Geometry, file: FileId) -> Su
     }
 }
 
-/// Writes one copy of the superblock, waits until it is on stable storage, and then writes the other. A pool that the system
-/// could not store completely is not marked as closed cleanly.
+/// Writes one copy of the superblock, waits until it is on stable storage, and then writes the other. If the operating system has failed to
+/// write some of the pool to the disk, the pool is not marked as closed cleanly.
 pub(super) fn write_superblock(medium: &Medium, superblock: &mut Superblock) -> io::Result<()> {
     superblock.unstored = medium.map().sync_error().is_some();
     superblock.clean &= !superblock.unstored;
@@ -494,12 +495,14 @@ pub(super) fn write_superblock(medium: &Medium, superblock: &mut Superblock) -> 
     let bytes = superblock.encode();
     let sync = || medium.map().sync(0, 2 * SUPERBLOCK_BYTES);
     if let Err(error) = write_copy(medium, superblock.home(), &bytes) {
-        // The next update must not overwrite the only good copy.
+        // The write has failed, so only the other copy is still good. Restore the sequence number, so that the next update does not begin
+        // by overwriting that good copy.
         superblock.sequence -= 1;
         return sync().and(Err(error));
     }
     sync()?;
-    // The update is already durable. The second copy is not synced, so the next update overwrites that copy first.
+    // An error can be ignored here, because the first copy has already made the update durable. The second copy is not synced, so it is the
+    // copy that the next update overwrites first.
     let _ = write_copy(medium, superblock.mirror(), &bytes);
     Ok(())
 }
@@ -523,7 +526,7 @@ pub(super) fn lock(file: &File, path: &Path) -> Result<(), OpenError> {
     lock_as(file, path, FlockOperation::NonBlockingLockExclusive)
 }
 
-/// Like [`lock`], with a choice of the kind of lock.
+/// Like [`lock`], but `kind` says which kind of lock to take, such as shared or exclusive.
 pub(super) fn lock_as(file: &File, path: &Path, kind: FlockOperation) -> Result<(), OpenError> {
     let failed = |error| OpenError::Io {
         doing: "locking the pool",

@@ -15,7 +15,8 @@ pub(crate) struct LastingBytes {
 }
 
 impl LastingBytes {
-    /// Whether these bytes have damage that affects no other data. Unwinds if the damage affects other data too.
+    /// Returns true if these bytes are damaged, and the damage affects no other data. If the damage affects other data too, this function
+    /// does not return: it unwinds the stack.
     pub(crate) fn is_spoiled(&self) -> bool {
         let (medium, at) = (&self.shared.heap.medium, self.at.raw());
         let end = at.saturating_add(self.len as u64);
@@ -24,7 +25,7 @@ impl LastingBytes {
         checked.map_err(Damaged::unwind).unwrap_or(true)
     }
 
-    /// The bytes, even if they are [spoiled](LastingBytes::is_spoiled).
+    /// Returns the bytes, even if they are [damaged](LastingBytes::is_spoiled).
     pub(crate) fn get(&self) -> &[u8] {
         let medium = &self.shared.heap.medium;
         if !self.is_checked.load(Relaxed) {

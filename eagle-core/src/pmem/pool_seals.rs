@@ -90,8 +90,9 @@ impl PoolSeals<'_> {
         self.pool.medium().sealer().recheck_step(at)
     }
 
-    /// Computes checksums for the blocks at `at` that have not changed since the previous round of steps. The offsets and the rule about
-    /// pins are as for [`PoolSeals::recheck_step`].
+    /// Adds checksums to the blocks in one range of the pool, which begins at `at`. Only blocks that have not changed since the previous
+    /// round through the pool get a checksum. Start with `at` = 0. Returns the offset for the next step, or `None` at the end. The caller
+    /// must not hold an epoch pin.
     pub fn rest_step(&self, at: u64) -> Option<u64> {
         self.pool.medium().sealer().rest_step(at)
     }
@@ -106,7 +107,8 @@ impl PoolSeals<'_> {
         is_paged
     }
 
-    /// The number of damaged bytes found in free space and in stored search indexes. They do not count as [`PoolSeals::damage`].
+    /// The number of damaged bytes found in free space and in stored search indexes. Such damage loses no data, so it does not count as
+    /// [`PoolSeals::damage`].
     pub fn harmless_bytes(&self) -> u64 {
         self.pool.medium().sealer().seals.harmless.bytes()
     }

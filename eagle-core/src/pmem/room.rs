@@ -43,7 +43,7 @@ pub struct Gauge {
     /// Frames: the ceiling in the upper half, the free ones in the lower.
     frames: AtomicU64,
     lacks_disk: AtomicBool,
-    /// A soft limit for the bytes of the pages in use; 0 means none. Exceeding it makes no allocation fail.
+    /// A soft limit for the total size of the pages in use, in bytes; 0 means no limit. An allocation does not fail because of this limit.
     soft_ceiling: AtomicU64,
 }
 
@@ -64,7 +64,8 @@ impl Gauge {
         }
     }
 
-    /// The room below the soft ceiling, or below the hard limit if that is lower.
+    /// Returns how much room is left below the soft limit (`soft_ceiling`). If there is no soft limit, or the hard limit is lower, returns
+    /// the room below the hard limit.
     #[inline]
     pub fn soft_headroom(&self) -> Headroom {
         let (room, ceiling) = (self.headroom(), self.soft_ceiling.load(Relaxed));
@@ -75,7 +76,8 @@ impl Gauge {
         Headroom { ceiling, free }
     }
 
-    /// Sets the soft ceiling; 0 removes it. While more than `bytes` are in use, the ceiling falls only as fast as the usage does.
+    /// Sets the soft limit to `bytes`; 0 removes the limit. If more than `bytes` are in use, the limit does not drop to `bytes` at once.
+    /// Each call then lowers it only to about the current usage.
     pub fn set_soft_ceiling(&self, bytes: u64) {
         let (room, before) = (self.headroom(), self.soft_headroom());
         let used = room.ceiling - room.free;

@@ -1,4 +1,5 @@
-//! The superblock: a pool's identity, geometry, and whether it was closed cleanly; in two equal, checksummed copies.
+//! The superblock holds a pool's identity and geometry, and records whether the pool was closed cleanly. The file has two equal copies of
+//! the superblock, each with a checksum.
 //!
 //! ```text
 //! 0    [u8; 8]   magic
@@ -39,7 +40,7 @@ const FLAG_CLEAN: u32 = 1;
 const FLAG_UNSTORED: u32 = 2;
 const FLAG_BITMAPS_APART: u32 = 4;
 
-/// The condition of the two copies in a file.
+/// The condition in which the two copies of the superblock were found in a pool file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Copies {
     Intact,
@@ -147,7 +148,8 @@ impl Superblock {
         bytes
     }
 
-    /// The offset of the second copy. It is written after the copy at [`Superblock::home`] is on stable storage.
+    /// The offset of the second copy of the superblock. That copy is written only after the first copy, at [`Superblock::home`], is on
+    /// stable storage.
     pub fn mirror(&self) -> u64 {
         SUPERBLOCK_BYTES - self.home()
     }
@@ -157,7 +159,7 @@ impl Superblock {
         Superblock::examine(pages).map(|(superblock, _)| superblock)
     }
 
-    /// Like [`Superblock::choose`], and tells the condition of the two copies.
+    /// Like [`Superblock::choose`], but also reports whether the two copies were intact.
     pub fn examine(pages: &[u8]) -> Result<(Superblock, Copies), OpenError> {
         let mut condition = Copies::Intact;
         let copies = [0, SUPERBLOCK_BYTES as usize].map(|start| {
@@ -173,9 +175,10 @@ impl Superblock {
         let mut best = Superblock::newest(copies)?;
         if let Some(lost) = lost {
             condition = Copies::OneLost;
-            // The unreadable copy may have been newer, and may have cleared the note.
+            // Ignore the closing note of the valid copy. The unreadable copy may have been newer, and its note may have been cleared.
             best.closing_note = 0;
-            // The next update must not overwrite the only valid copy first.
+            // Adjust the sequence number, so that the next update writes the unreadable copy first. Otherwise a crash during that update
+            // could destroy the only valid copy.
             best.sequence += u64::from(best.home() == lost as u64 * SUPERBLOCK_BYTES);
         }
         Ok((best, condition))

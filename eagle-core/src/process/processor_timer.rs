@@ -6,20 +6,22 @@ use std::ptr::null_mut;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Sends [`ProcessorTimer::SIGNAL`] until it is dropped.
+/// A timer that sends [`ProcessorTimer::SIGNAL`] periodically, until the timer is dropped.
 pub struct ProcessorTimer(libc::timer_t);
 
 // SAFETY: the field is an ID, which is valid in all threads of the process.
 unsafe impl Send for ProcessorTimer {}
-// SAFETY: no method takes a shared reference.
+// SAFETY: no method takes `&self`, so a thread can do nothing with a shared reference to the timer.
 unsafe impl Sync for ProcessorTimer {}
 
 impl ProcessorTimer {
-    /// A thread ignores this signal unless it [takes](super::Signals::take) it, and debuggers do not stop for it.
+    /// The signal that the timer sends. SIGURG is used because a thread ignores it unless the thread [takes](super::Signals::take) it, and
+    /// because debuggers do not stop for it.
     pub const SIGNAL: i32 = libc::SIGURG;
 
-    /// Signals the thread with the ID `receiver` whenever `watched` has run for `period`. The kernel checks that only at its ticks,
-    /// 100 to 1,000 times a second. Each timer counts against the user's limit of pending signals.
+    /// Starts a timer that signals the thread with the ID `receiver` each time that the thread `watched` has used another `period` of
+    /// processor time. The kernel checks the timer only at its ticks, 100 to 1,000 times a second. Each timer counts against the user's
+    /// limit of pending signals.
     pub fn start(watched: &JoinHandle<()>, period: Duration, receiver: i32) -> io::Result<Self> {
         let period = libc::timespec {
             tv_sec: period.as_secs() as _,

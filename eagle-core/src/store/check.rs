@@ -99,8 +99,8 @@ impl Checker<'_> {
         }
     }
 
-    /// Checks that the entry at `at` can be expanded, if it is compressed. Do not call it for deleted values, whose dictionaries may be
-    /// gone.
+    /// If the entry at `at` holds a compressed string, checks that the string can be decompressed. Do not call this for a deleted value,
+    /// because its dictionary may have been removed.
     fn compressed_string(&mut self, keyspace: &Keyspace, at: u64) {
         if let Some(string) = Blob::read(&self.reader, at).compressed(&self.reader) {
             self.needs_layout(root::VERSION_COMPRESSED, at);
@@ -332,7 +332,8 @@ pub fn check(path: &Path, boot_id: [u8; 16]) -> Result<CheckReport, OpenError> {
         ));
     } else if !found.has_damaged_roots {
         let keyspace = Keyspace::inspected(pool, &found)?;
-        // A reference that leads out of the pool panics here as it would in a command: report it as a fault.
+        // Following a reference that points outside the pool causes a panic, here as in a command. Catch the panic, and report it as a
+        // fault.
         let walked = catch_unwind(AssertUnwindSafe(|| {
             keyspace.count();
             keyspace.check()

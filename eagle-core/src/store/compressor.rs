@@ -1,11 +1,12 @@
-//! The compressor walks all keys. It compresses the cold strings, counts what is saved, and removes unused dictionaries.
+//! The compressor is a background job that walks over all keys. It compresses the cold (rarely used) strings, counts the bytes that
+//! compression saves, and removes unused dictionaries.
 //!
-//! It reads without locks, and locks a slot only to rewrite one string. Like defragmentation, it changes no value, so it sends no
-//! notification.
+//! The compressor reads without locks, and locks a slot only to rewrite one string. Like defragmentation, it changes no value that a client
+//! can see, so it sends no notification.
 //!
-//! Removing a dictionary takes two walks. If the first walk finds no string that uses the dictionary, the second walk is a *proof*. A proof
-//! begins and ends with all slots locked. In between, a writer that stores a string where the walk may already have passed records the
-//! string's dictionary as used.
+//! Removing a dictionary takes two walks. If the first walk finds no string that uses the dictionary, a second walk must confirm that. The
+//! code calls the second walk a *proof*. All slots are locked at the beginning and at the end of a proof. In between, a writer may store a
+//! string at a place that the walk has already passed. Such a writer marks the string's dictionary as used.
 
 use std::collections::HashSet;
 use std::sync::atomic::Ordering::Relaxed;
@@ -25,17 +26,18 @@ use super::{DATABASES_MAX, SLOTS, key_slot};
 
 const LOCK_WAIT_MAX: Duration = Duration::from_millis(2);
 
-/// A step ends after this many buckets and keys, or when it has rewritten this many bytes.
+/// A step ends when it has examined `STEP_LOOKS` buckets and keys, or when it has rewritten `STEP_BYTES` bytes.
 const STEP_LOOKS: usize = 512;
 const STEP_BYTES: u64 = 64 << 10;
 
-/// A string with at least this many sampled reads is hot.
+/// A compressed string counts as hot (often read) if at least this many of its reads were sampled.
 const HOT_READS_MIN: u32 = 4;
 
-/// While a snapshot runs, entries longer than this are not rewritten. The snapshot decides by an entry's size whether to copy it in pieces.
+/// While a snapshot runs, the compressor does not rewrite entries that are longer than this. The reason is that the snapshot uses the size
+/// of an entry to decide whether to copy it in pieces, and a rewrite changes the size.
 const BESIDE_SNAPSHOT_BYTES_MAX: usize = 15 << 10;
 
-/// What a walk does with strings.
+/// The goal of a walk over all keys: what the walk does with the strings that it finds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Aim {
@@ -44,32 +46,32 @@ pub enum Aim {
     Count,
     /// Compress the cold strings.
     Compress,
-    /// Expand all strings, and then return the pool to its earlier layout version.
+    /// Decompress all strings. Then set the pool's layout version back to the version without compression.
     Expand,
 }
 
-/// The result of a complete walk.
+/// The result of one complete walk of the compressor over all keys.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Walked {
-    /// The bytes of the blobs that the walk has freed.
+    /// The total size in bytes of the old blobs that the walk has replaced and freed.
     pub freed_bytes: u64,
-    /// The bytes of the blobs that the walk has written.
+    /// The total size in bytes of the new blobs that the walk has written.
     pub written_bytes: u64,
-    /// The walk left some strings uncompressed because they are in use.
+    /// True if the walk left some strings uncompressed because they were used recently.
     pub has_met_warm: bool,
-    /// Work remains for another walk, even if no key changes.
+    /// True if another walk is needed, even if no key changes in the meantime.
     pub has_left_work: bool,
 }
 
-/// The state of the walks. A keyspace has at most one.
+/// The state of the compressor's walks over all keys. A keyspace has at most one `Compressor`.
 #[derive(Default)]
 pub struct Compressor {
     walk: Option<Walk>,
-    /// How many strings used each dictionary at the end of the last walk.
+    /// For each dictionary, the number of strings that used it, as counted by the last complete walk.
     users: Option<Users>,
     refused: Refused,
-    /// The hashes of the keys that were expanded because they are read often, and their total size.
+    /// The hashes of the keys whose strings were decompressed because they are read often. `hot_bytes` is the total size of these strings.
     hot: HashSet<u64>,
     hot_bytes: u64,
 }
@@ -83,8 +85,8 @@ struct Walk {
     slot: u16,
     position: u64,
     is_proof: bool,
-    /// The current dictionary at the start of the walk, and a dictionary that is being retired. The strings of the retired dictionary are
-    /// compressed again, so that its number can be reused.
+    /// `current` is the dictionary that was used for new strings when the walk began. `leaving` is a dictionary that is being retired: the
+    /// walk compresses its strings again without it, so that its number can be reused.
     current: u8,
     leaving: Option<u8>,
     users: Users,
@@ -98,8 +100,8 @@ impl Compressor {
         self.walk.is_some()
     }
 
-    /// Begins or continues a walk. Returns the result when the walk is complete. `is_warm` tells from a key's access time whether it is in
-    /// use.
+    /// Runs one step of a walk over all keys, and begins a new walk if none is in progress. Returns the result when the walk is complete.
+    /// `is_warm` gets a key's access time, and returns true if the key was used so recently that it should stay uncompressed.
     pub fn step(
         &mut self,
         keyspace: &Keyspace,
@@ -147,7 +149,7 @@ impl Compressor {
         None
     }
 
-    /// Trains a new dictionary if one is due, and adopts it if it is better.
+    /// Trains a new dictionary if it is time for that. The new dictionary becomes the current one if it compresses better.
     pub fn train(keyspace: &Keyspace) {
         if let Some(trained) = keyspace.train() {
             match (0..64).find_map(|slot| keyspace.try_lock(Access::Slots(&[slot]), LOCK_WAIT_MAX))
@@ -158,8 +160,8 @@ impl Compressor {
         }
     }
 
-    /// Expands the strings that were read often since the last call, until the hot strings total `bytes_max`. Walks do not compress them
-    /// again.
+    /// Decompresses the strings that were read often since the last call, and marks them as hot. Stops when the total size of all hot
+    /// strings reaches `bytes_max`. Later walks do not compress a hot string again.
     pub fn expand_hot(&mut self, keyspace: &Keyspace, worker: &mut Worker, bytes_max: u64) {
         let reads = std::mem::take(&mut *keyspace.compression.reads.lock());
         for ((db, key), count) in reads {
@@ -173,7 +175,7 @@ impl Compressor {
         }
     }
 
-    /// Lets walks compress the hot strings again. Returns whether there were any.
+    /// Forgets which strings are hot (often read), so that later walks may compress them again. Returns true if there were any.
     pub fn forget_hot(&mut self) -> bool {
         self.hot = HashSet::new();
         std::mem::take(&mut self.hot_bytes) > 0
@@ -257,7 +259,8 @@ impl Compressor {
 }
 
 impl Walk {
-    /// The records of the next bucket; `None` while a writer is changing the bucket's slot.
+    /// Returns the records of the next hash table bucket in the walk. Returns `None` if a writer is changing the slot that the bucket
+    /// belongs to.
     fn next_bucket<'a>(&mut self, view: &View<'a>) -> Option<Vec<Record>> {
         let keyspace = view.keyspace();
         if keyspace.array(&view.reader(), self.db).is_none()
@@ -291,7 +294,8 @@ impl Walk {
         self.saved_bytes += string.len().saturating_sub(string.0.len() as u64);
     }
 
-    /// Ends a proof, and removes the dictionaries that it has shown to be unused. If that is not possible now, a later proof tries again.
+    /// Removes the dictionaries that no string uses, at the end of the walk that has confirmed this (the proof). If they cannot be removed
+    /// now, a later proof tries again.
     fn remove_unused(&self, keyspace: &Keyspace, worker: &mut Worker) -> Option<()> {
         let guard = keyspace.pin();
         let mut view = keyspace.try_view(worker, &guard, Access::All, 0, 10 * LOCK_WAIT_MAX)?;
@@ -316,8 +320,8 @@ impl Walk {
     }
 }
 
-/// The numbers of the dictionaries that can be removed, given the counts in `users`. A final 0 means that the layout version can be lowered
-/// too.
+/// Returns the numbers of the dictionaries that can be removed. `users` has the number of strings that use each dictionary. If the list
+/// ends with 0, no compressed string is left at all, so the pool's layout version can be lowered too.
 fn unused(keyspace: &Keyspace, reader: &Reader<'_>, aim: Aim, users: &Users) -> Vec<u8> {
     let kept =
         (aim == Aim::Compress && !keyspace.is_empty()).then(|| keyspace.current_dictionary(reader));
@@ -329,7 +333,7 @@ fn unused(keyspace: &Keyspace, reader: &Reader<'_>, aim: Aim, users: &Users) -> 
     numbers
 }
 
-/// The string of an entry, if it has a form that can be compressed.
+/// Returns the uncompressed string of an entry, if its encoding and its size allow compression.
 fn plain_of<'a>(reader: &Reader<'a>, blob: &Blob) -> Option<&'a [u8]> {
     let is_raw = (blob.code(), blob.encoding()) == (TypeCode::String, Encoding::Raw);
     (is_raw && blob.len() < 2 * PLAIN_BYTES_MAX as u64).then(|| blob.value(reader))
@@ -402,7 +406,8 @@ fn recode(
     written.map_or(Recoded::NotNow, Recoded::To)
 }
 
-/// Remembers the blobs that did not shrink, so that later walks skip them. It keeps one bit for each hash.
+/// Remembers the blobs that did not shrink when they were compressed, so that later walks skip them. It is a bitmap indexed by a hash of
+/// the blob, so a few other blobs are skipped by mistake.
 #[derive(Default)]
 struct Refused {
     bits: Vec<u8>,
@@ -413,7 +418,8 @@ struct Refused {
 impl Refused {
     const BYTES: usize = 1 << 20;
 
-    /// Clears the bits if the dictionary has changed, or if they are so full that an eighth of all other blobs would be skipped by mistake.
+    /// Clears the bitmap if the current dictionary has changed. Also clears it if so many bits are set that about one in eight other blobs
+    /// would be skipped by mistake.
     fn renew(&mut self, dictionary: u8) {
         if dictionary != self.dictionary || self.count > Refused::BYTES {
             *self = Refused {

@@ -171,11 +171,12 @@ impl Encoding {
     /// [`Encoding::Quicklist`] for both.
     pub(super) const TAGGED_LIST: Encoding = Encoding::Intset;
 
-    /// The encodings that mark compressed strings in the pool. Callers see [`Encoding::Raw`] and [`Encoding::Embstr`] instead.
+    /// In the pool, these two encodings mark a string as compressed. Callers never see them: they get [`Encoding::Raw`] and
+    /// [`Encoding::Embstr`] instead.
     pub(super) const COMPRESSED_RAW: Encoding = Encoding::Listpack;
     pub(super) const COMPRESSED_EMBSTR: Encoding = Encoding::Intset;
 
-    /// The representation of this `raw` or `embstr` string once it is compressed.
+    /// Returns the encoding that is stored in the pool for a compressed string whose original encoding is `self` (`raw` or `embstr`).
     pub(super) fn compressed(self) -> Encoding {
         match self {
             Encoding::Embstr => Encoding::COMPRESSED_EMBSTR,
@@ -355,7 +356,7 @@ impl<'a> Text<'a> {
 pub enum StringValue<'a> {
     /// One piece.
     Text(Text<'a>),
-    /// A copy of a string that is stored in chunks, or compressed.
+    /// A contiguous copy of a string that the pool stores in chunks or in compressed form.
     Joined(Vec<u8>),
 }
 
@@ -486,7 +487,7 @@ impl<'a> KeyInfo<'a> {
         self.clock.read()
     }
 
-    /// Whether the value has blocks besides the entry.
+    /// Returns true if the value is stored in blocks of its own, outside the key's entry.
     #[doc(hidden)]
     #[inline]
     pub fn is_apart(&self) -> bool {

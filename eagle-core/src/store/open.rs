@@ -167,7 +167,8 @@ impl Keyspace {
             medium: report.medium,
             path: options.path.clone(),
         };
-        // A refused pool is closed again with the same data, so its note still holds.
+        // If the next line refuses the pool, the pool is closed again with unchanged data. Its closing note is then still true, so keep the
+        // note until the keyspace has opened.
         pool.seals().set_closing_note(closing_note);
         let keyspace = Keyspace::on(pool)?;
         keyspace.seals().set_closing_note(0);

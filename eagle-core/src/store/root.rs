@@ -43,10 +43,10 @@ pub(super) const VERSION_SEARCH: u64 = 7;
 /// The version of a pool that has had a table of definitions or of aliases.
 pub(super) const VERSION_NAMED_INDEXES: u64 = 8;
 
-/// The version of a pool that may have compressed strings.
+/// The layout version of a pool that may contain compressed strings.
 pub(super) const VERSION_COMPRESSED: u64 = 9;
 
-/// Dictionaries have the numbers from 1 to this.
+/// The maximum number of compression dictionaries. They are numbered from 1 to this value.
 pub(super) const DICTIONARIES: u8 = 8;
 
 /// Subtypes of extended types are below this number, and not zero.
@@ -112,12 +112,13 @@ pub(super) fn catalogue_at(root: u64) -> u64 {
     root + CATALOGUE_AT
 }
 
-/// Byte offset of the number of the current dictionary.
+/// Byte offset of the word that holds the number of the current compression dictionary.
 pub(super) fn current_dictionary_at(root: u64) -> u64 {
     root + DICTIONARIES_AT
 }
 
-/// Byte offsets of a dictionary's tag, and of the words that name its two copies.
+/// Returns the byte offsets of three words for the dictionary `number`: its tag (a hash and the length), and the pointers to its two
+/// copies.
 pub(super) fn dictionary_at(root: u64, number: u8) -> [u64; 3] {
     assert!((1..=DICTIONARIES).contains(&number));
     [8, 16, 24].map(|word| root + DICTIONARIES_AT + 24 * u64::from(number - 1) + word)

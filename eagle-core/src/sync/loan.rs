@@ -38,8 +38,8 @@ pub(crate) fn digits(guard: &Guard, number: i64) -> &[u8] {
 /// Keeps `bytes` alive until the epoch pin `guard` ends.
 pub(crate) fn bytes(guard: &Guard, bytes: Vec<u8>) -> &[u8] {
     let bytes = Box::into_raw(bytes.into_boxed_slice());
-    // SAFETY: The pointer is from `Box::into_raw`, and nothing writes through it. The function runs after the end of the caller's
-    // pin, which the result does not outlive. Any thread may free plain bytes.
+    // SAFETY: The pointer is from `Box::into_raw`, and nothing writes through it. The deferred closure frees the bytes only after the
+    // caller's pin has ended, and the returned slice does not outlive that pin. Any thread may free plain bytes.
     unsafe {
         guard.defer_unchecked(move || drop(Box::from_raw(bytes)));
         &*bytes

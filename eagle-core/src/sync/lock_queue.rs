@@ -1,7 +1,7 @@
 //! The queue of requests that failed to get their locks. It makes slot locks fair.
 //!
-//! A thread must not wait long for a lock, as it has other clients. So a request that fails keeps a [`Place`] between its attempts.
-//! Places are grouped in *rounds*:
+//! A thread must not wait long for a lock, because it has other clients to serve. So a request that fails to get its locks is tried again
+//! later, and keeps a [`Place`] in the queue between its attempts. Places are grouped in *rounds*:
 //!
 //! ```text
 //!   first miss          joins the open round, and holds up nobody
@@ -10,12 +10,12 @@
 //! ```
 //!
 //! A request must not lock a slot that an earlier round has claimed. So once a request has claimed its slots, only a bounded number of
-//! requests can overtake it: each member of its own or an earlier round once, and on each thread one request that had already passed the
-//! check.
+//! requests can overtake it. Each member of its own round or of an earlier round can overtake it once. On each thread, one more request can
+//! overtake it, if that request had already checked for claims.
 //!
-//! The order is deliberately not first come, first served. A strict order would pass a hot slot from thread to thread for as long as any
-//! request waits, and at a hot slot some request always waits. For the same reason, time spent waiting for an earlier round does not count
-//! towards `PATIENCE`.
+//! The order is deliberately not first come, first served. With a strict order, a hot slot would be handed from thread to thread for as
+//! long as any request waits for it. That would never end, because some request is always waiting for a hot slot. For the same reason, time
+//! spent waiting for an earlier round does not count towards `PATIENCE`.
 //!
 //! Claims cannot cause a deadlock. They only decide the order; mutual exclusion comes from the locks. The oldest round yields to nobody,
 //! and nobody waits for a claim while holding a lock.
@@ -26,24 +26,26 @@ use std::time::{Duration, Instant};
 
 use super::primitive::{AtomicU64, Mutex, MutexGuard, Ordering::Relaxed};
 
-/// How long a request competes with later requests before it gets priority over them.
+/// A waiting request competes for its slots on equal terms with later requests for this long. After that, it gets priority over them.
 pub(crate) const PATIENCE: Duration = Duration::from_millis(10);
 
-/// The claims of a round are ignored while none of its members has made an attempt for this long, because their threads may be stuck.
+/// If no request of a round has tried to lock its slots for this long, the round's claims are ignored, because the threads of those
+/// requests may be stuck.
 const LEASE: Duration = Duration::from_secs(5);
 
-/// Stands for all slots. Any other list of slots is ascending.
+/// A special list that means "all slots". Every other list of slots is in ascending order.
 pub(crate) const ALL: &[u16] = &[u16::MAX];
 
 const HINTS: usize = if cfg!(loom) { 2 } else { 256 };
 
-/// The queue is aligned to a cache line, because every request reads `places`.
+/// The queue of requests that wait for slot locks. It is aligned to a cache line, because every request reads `places`.
 #[repr(align(64))]
 pub(crate) struct LockQueue {
     places: AtomicU64,
-    /// The number of places that have claims.
+    /// The number of waiting requests that have claimed slots.
     claimants: AtomicU64,
-    /// Counts of claims, indexed by the slot number modulo `HINTS`. With these, most requests need not lock `rounds`.
+    /// The number of claims on each group of slots. The index is the slot number modulo `HINTS`. If the counts for its slots are zero, a
+    /// request does not need to lock `rounds`, and that is the usual case.
     hints: [AtomicU64; HINTS],
     claims_of_all: AtomicU64,
     rounds: Mutex<Rounds>,
@@ -57,7 +59,7 @@ struct Rounds {
 }
 
 struct Round {
-    /// The number of members that claim each slot.
+    /// For each claimed slot, the number of requests in this round that claim it.
     claims: BTreeMap<u16, usize>,
     tried_at: Instant,
 }
@@ -92,7 +94,8 @@ impl LockQueue {
         self.claimants.load(Relaxed) != 0
     }
 
-    /// Whether a round before that of `place` claims one of `slots`. A request without a place comes after all rounds.
+    /// Returns true if the request must wait, because a request of an earlier round has claimed one of `slots`. `place` is the request's
+    /// place in the queue. If it has no place yet, all rounds count as earlier.
     pub(crate) fn must_yield(
         &self,
         place: Option<&Place>,
@@ -106,7 +109,7 @@ impl LockQueue {
             && self.rounds().claim_before(round, slots, now())
     }
 
-    /// Joins the open round, for a request that began to wait at `since`.
+    /// Gives a request a place in the queue, in the round that is still open. `since` is the time at which the request began to wait.
     pub(crate) fn join(self: &Arc<Self>, since: Instant) -> Place {
         self.places.fetch_add(1, Relaxed);
         Place {
@@ -129,11 +132,11 @@ impl LockQueue {
     }
 }
 
-/// The place of one request. Dropping it ends its claims.
+/// The place of one waiting request in the lock queue. Dropping the place releases the request's claims on slots.
 pub(crate) struct Place {
     queue: Arc<LockQueue>,
     round: u64,
-    /// The instant from which no earlier round has blocked this request.
+    /// The time since which this request has waited without being blocked by an earlier round. `PATIENCE` is measured from this time.
     first_since: Option<Instant>,
     claimed: Vec<u16>,
 }
@@ -157,7 +160,8 @@ impl Place {
         &self.claimed
     }
 
-    /// Replaces the claims of this place, and renews the lease of its round.
+    /// Claims `slots` for this request, in place of the slots that it claimed before. Also records the time of the attempt, so that the
+    /// claims of its round stay valid for another `LEASE`.
     pub(crate) fn claim(&mut self, slots: &[u16], now: Instant) {
         if slots.is_empty() {
             return;

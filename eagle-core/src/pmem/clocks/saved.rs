@@ -1,4 +1,4 @@
-//! Serializes the cells of access times, so that they survive a restart. `FORMAT.md` has the layout.
+//! Saves and restores the access times that are kept outside the pool, so that they survive a restart. `FORMAT.md` describes the layout.
 
 use super::{CHUNK_PAGES, cell_count};
 use crate::pmem::Pool;
@@ -8,7 +8,7 @@ use std::io::{self, BufRead, ErrorKind, Write};
 use std::sync::atomic::Ordering::Relaxed;
 
 impl Pool {
-    /// Writes a record for each page that has cells. Reads nothing of the pool.
+    /// Writes the access times to `out`, as one record for each page that has any. This function does not read the pool itself.
     pub(crate) fn save_clocks(&self, out: &mut dyn Write) -> io::Result<()> {
         let clocks = &self.heap().clocks;
         let chunks = clocks.chunks.get().into_iter().flatten();
@@ -33,7 +33,8 @@ impl Pool {
         Ok(())
     }
 
-    /// Fills empty cells from the records that `save_clocks` wrote. Stops at the first damaged record.
+    /// Restores access times from the records that `save_clocks` wrote. A block that already has a recorded access time keeps it. Stops at
+    /// the first damaged record.
     pub(crate) fn restore_clocks(&self, from: &mut dyn BufRead) -> io::Result<()> {
         let (clocks, mut saved) = (&self.heap().clocks, Vec::new());
         while !from.fill_buf()?.is_empty() {
@@ -47,8 +48,8 @@ impl Pool {
             if crc32c::crc32c_append(of_head, saved.as_flattened()).to_le_bytes() != sum {
                 return Err(ErrorKind::InvalidData.into());
             }
-            // The page may be freed right after this check, which is harmless. If it becomes a slab, the slab frees the cells. If it
-            // becomes part of a run, it has enough cells.
+            // Another thread may free the page right after the check below, but that is harmless. If the page is reused as a slab, the new
+            // slab frees the page's cells. If the page is reused as part of a run, the page already has enough cells.
             let changing = clocks.changing.lock();
             if self.block_bytes_in(page).map(cell_count) == Some(count) {
                 for (cell, saved) in clocks.cells_of(page, count, &changing).iter().zip(&saved) {

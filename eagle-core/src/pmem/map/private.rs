@@ -1,4 +1,4 @@
-//! A private copy of a file: anonymous memory that begins with the file's bytes. No store reaches the file.
+//! A private copy of a file: anonymous memory that initially holds the file's bytes. Writes to this memory never reach the file.
 
 use super::{Mapping, pages_around};
 use rustix::io::Errno;

@@ -1,7 +1,8 @@
-//! Damage that loses no data. A pool with only such damage does not count as damaged.
+//! Handles damage that loses no data. A pool that has only such damage does not count as damaged. There are two cases:
 //!
-//! - A frame without an allocated block loses its seal, and is forgotten.
-//! - A frame within *expendable* bytes, which their owner can compute again, is spoiled. The owner asks for that, and frees them.
+//! - The damaged frame contains no allocated block. Its checksum is removed, and nothing else happens.
+//! - The damaged frame lies within *expendable* bytes, which their owner can compute again. The frame gets the state `Spoiled`. The owner
+//!   checks for that state, and then frees the bytes.
 
 use super::states::FrameState;
 use super::{Purpose, Sealer, frames_around};
@@ -14,10 +15,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// An extent that contains a frame begins at most this many pages before that frame.
+/// The maximum length of an extent, in pages. So the extent that contains a given frame begins at most this many pages before the frame.
 const EXTENT_PAGES_MAX: u32 = (Pool::BLOCK_BYTES_MAX as u64 / PAGE_BYTES) as u32 + 1;
 
-/// The kind of content in a frame, which decides whether its damage matters.
+/// The kind of content that a frame holds. This decides whether damage in the frame loses data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Content {
     Nothing,
@@ -33,12 +34,13 @@ pub struct Harmless {
 }
 
 impl Harmless {
-    /// Bytes of all harmless damage that was found.
+    /// The total size in bytes of the harmless damage that has been found.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Relaxed)
     }
 
-    /// Counts a damaged frame whose previous state was `before`. A frame that was already spoiled is not counted twice.
+    /// Adds one damaged frame to the total of harmless damage. `before` is the frame's previous state. If that state is `Spoiled`, the
+    /// frame has been counted already, and is not counted again.
     pub(super) fn count(&self, before: FrameState) {
         if before != FrameState::Spoiled {
             self.bytes.fetch_add(FRAME_BYTES, Relaxed);
@@ -85,13 +87,14 @@ impl Sealer<'_> {
         }
     }
 
-    /// Whether the page table and the bitmaps show that the frame with these bytes is free.
+    /// Returns true if the page table and the allocation bitmaps show that the frame at the range `bytes` is free.
     fn is_unused(&self, bytes: &Range<u64>) -> bool {
         let geometry = self.geometry();
         let Some(own) = geometry.page_of(Offset::from_raw(bytes.start)) else {
             return false;
         };
-        // Only the first page of a run has an entry in the page table. So search backwards for the nearest extent.
+        // Search backwards for the nearest extent that begins before the frame. This is needed because only the first page of a run has an
+        // entry in the page table.
         for page in (own.saturating_sub(EXTENT_PAGES_MAX)..=own).rev() {
             let start = geometry.page(page).raw();
             let pages = match PageEntry::decode(self.medium.peek(geometry.page_entry(page))) {
@@ -121,7 +124,7 @@ impl Sealer<'_> {
         let is_free = |index: u64| {
             let at = Offset::from_raw(data + index * size);
             locate(self.medium, self.geometry(), at).is_some_and(|(_, block)| {
-                // The bitmap may be damaged too, and then cannot prove that the bytes are free.
+                // Verify the checksum of the allocation bitmap first. A damaged bitmap cannot prove that the block is free.
                 let word = block.word.raw();
                 self.settle(word / FRAME_BYTES, Purpose::Search).is_ok()
                     && self.medium.peek(block.word) & block.bit == 0

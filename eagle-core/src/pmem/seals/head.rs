@@ -36,7 +36,7 @@ impl HeadSums {
     }
 }
 
-/// The bytes that [`HeadSums::roots`] covers.
+/// The two byte ranges that the checksum [`HeadSums::roots`] covers: the roots, and the used part of the page table.
 fn areas(medium: &Medium, geometry: Geometry) -> [Range<u64>; 2] {
     let frontier = medium.peek(FRONTIER);
     let words = frontier.saturating_add(WORDS_AHEAD).min(geometry.pages());
@@ -53,7 +53,8 @@ pub fn correct_roots(medium: &Medium, geometry: Geometry, due: u32) -> io::Resul
         let word = Offset::from_raw(at & !7);
         medium.store(word, medium.peek(word) ^ 1 << (at % 8 * 8 + bit));
     };
-    // The frontier determines how many bytes the checksum covers. So each of its bits needs a separate computation.
+    // First try each bit of the frontier word. The frontier determines how many bytes the checksum covers, so the checksum must be computed
+    // anew for each of these bits.
     for bit in 0..64 {
         let flip = || flip(FRONTIER.raw() + bit / 8, bit % 8);
         flip();
@@ -65,7 +66,8 @@ pub fn correct_roots(medium: &Medium, geometry: Geometry, due: u32) -> io::Resul
         }
         flip();
     }
-    // The change that a flipped bit makes to a CRC depends only on the bit's distance from the end.
+    // Then try all other bits, from the last to the first. This needs no further checksum computation: the change that a flipped bit makes
+    // to a CRC depends only on the bit's distance from the end.
     let (difference, mut change) = (HeadSums::of(medium, geometry)?.roots ^ due, 1);
     for at in areas(medium, geometry).into_iter().flatten().rev() {
         for bit in (0..8).rev() {
@@ -79,7 +81,8 @@ pub fn correct_roots(medium: &Medium, geometry: Geometry, due: u32) -> io::Resul
     Ok(false)
 }
 
-/// Resets the undo logs of a closed pool, which are all empty. Otherwise a damaged generation number could make an old log valid again.
+/// Resets the undo logs (`lanes`) of a closed pool, by storing `generation` in each. In a closed pool, all undo logs are empty. Without the
+/// reset, a damaged generation number could make old log entries look valid again.
 pub fn renew_lanes(medium: &Medium, geometry: Geometry, generation: u64) {
     for lane in 0..geometry.lanes() {
         medium.store(geometry.lane(lane), generation);

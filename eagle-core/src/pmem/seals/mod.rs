@@ -23,9 +23,9 @@
 //!    grace period, a frame that is still sealing has no writer.
 //! 4. Frames that the allocator hands out, or whose storage it returns, lose their seals unchecked.
 //!
-//! Once the background [pass] has verified all frames, checksums cost reads nothing. Until then, and while the pool is paged or damaged,
-//! reads take the medium's slow path. Later passes need no slow path. They find damage in frames that the system has read from the disk
-//! again. Some damage is [harmless].
+//! Once the background [pass] has verified all frames, checksums add no cost to reads. Until then, reads take the medium's slow path. They
+//! also take it while the pool is paged or damaged. The background pass is repeated later, to find damage in frames that the operating
+//! system has read from the disk again. These later passes do not need the slow path. Some damage is [harmless].
 
 mod damage;
 mod harmless;
@@ -117,7 +117,7 @@ pub(super) struct Sealer<'m> {
     pub seals: &'m Seals,
 }
 
-/// Why a frame's checksum is verified.
+/// The reason why a frame's checksum is being verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
     /// The caller is about to read the frame.
@@ -189,7 +189,8 @@ impl Sealer<'_> {
             Some(region) => {
                 // Touch the frame first, so that no lock is held while the disk reads it.
                 std::hint::black_box(self.medium.peek(Offset::from_raw(at)));
-                // A frame that is being read counts as data even if the allocator calls it free: its block may have been freed just now.
+                // If the frame is being read, treat its content as data, even if the allocator says that it is free. The block that is
+                // being read may have been freed just now.
                 let known = (purpose == Purpose::Read).then_some(Content::Data);
                 if !self.try_settle(region, frame, purpose, known) {
                     self.try_settle(region, frame, purpose, Some(self.content_of(frame)));
@@ -203,8 +204,10 @@ impl Sealer<'_> {
         }
     }
 
-    /// Returns false, and changes nothing, if the checksum does not match and `content` is `None`. The caller must then find the content,
-    /// which needs the locks of other tables. The content cannot change meanwhile, because nobody writes to a frame that has a checksum.
+    /// Does the work of `settle` under the lock of the frame's checksum table. Returns false, and changes nothing, if the checksum does not
+    /// match and `content` is `None`. The caller must then find out what the frame contains, and call again. That cannot be done here,
+    /// because it needs the locks of other tables. The content cannot change between the two calls, because nobody writes to a frame that
+    /// has a checksum.
     fn try_settle(
         &self,
         region: u32,
@@ -216,8 +219,8 @@ impl Sealer<'_> {
         let mut state = self.state(frame);
         let is_due = match (state, purpose) {
             (FrameState::Unknown | FrameState::Spoiled, _) => true,
-            // Verify again before a write: the system may have read the frame from the disk since the last check, and the write would hide
-            // any damage. A paged pool notices such reads by itself.
+            // Verify the checksum again before a write. The operating system may have read the frame from the disk since the last check,
+            // and the write would hide any damage from that read. A paged pool does not need this, because it notices such reads by itself.
             (FrameState::Checked, Purpose::Write) => self.medium.pager().is_none(),
             (FrameState::Checked, Purpose::Search) => true,
             _ => false,
@@ -252,12 +255,14 @@ impl Sealer<'_> {
     /// Verifies the checksum of a frame that is not open for writing, and returns its new state; `None` if the checksum does not match.
     fn compare(&self, table: &mut LockedTable<'_>, frame: u64) -> Option<FrameState> {
         let at = Offset::from_raw(frame * FRAME_BYTES);
-        // SAFETY: only an open frame is written, and this one cannot be opened while its table is locked.
+        // SAFETY: a frame is written only in the state `Open`. This frame is not in that state, and cannot enter it while its checksum
+        // table is locked.
         let bytes = unsafe { self.medium.slice_unchecked(at, FRAME_BYTES as usize) };
         match table.seal(frame) {
             0 if !table.is_broken() => {
                 if self.state(frame) == FrameState::Checked {
-                    // An entry was removed from the table, so the table's own checksum is out of date.
+                    // This frame had a checksum, but its entry in the table is gone. So the table has changed, and the checksum of the
+                    // table itself is out of date.
                     table.note_change();
                 }
                 Some(FrameState::Open)

@@ -3,7 +3,7 @@
 //! Without paging, a frame stays checked, and accesses behind the pass take the medium's fast path. With paging, the pass only
 //! looks for damage, seals the cold frames that lack a seal, and leaves no frame in memory that it has read.
 //!
-//! A repeated pass also verifies the frames that were verified before. It does not slow down any access.
+//! When the pass is repeated, it also verifies the frames that an earlier pass has verified. A repeated pass does not slow down any access.
 
 use super::states::FrameState;
 use super::{Purpose, Sealer, bytes_of, frames_around, runs_of};
@@ -41,7 +41,8 @@ impl Sealer<'_> {
         self.geometry().page(frontier).raw()
     }
 
-    /// The range of one step: up to `len` bytes of the heap from `at` on. Also returns the start of the next step, if there is one.
+    /// Returns the byte range that one step covers: up to `len` bytes of the heap, starting at `at`. Also returns the start of the next
+    /// step, if there is one.
     pub(super) fn step_at(&self, at: u64, len: u64) -> (Range<u64>, Option<u64>) {
         let (start, end) = (at.max(self.geometry().heap()), self.used_end());
         let step = start..end.min(start.saturating_add(len));
@@ -68,7 +69,8 @@ impl Sealer<'_> {
         for (region, frames) in self.by_region(frames_around(&step)) {
             self.check_frames(region, frames, false)?;
         }
-        // Frames beyond the end get their checksums from this process, so they count as verified.
+        // After the last step, mark all offsets as verified. Any frame beyond the current end of the heap gets its checksum from this
+        // process, so it needs no verification.
         let at = next.unwrap_or(u64::MAX);
         self.medium.change_pass(|pass| {
             if *pass == before {
@@ -78,8 +80,8 @@ impl Sealer<'_> {
         Ok(self.medium.pass().at != u64::MAX)
     }
 
-    /// Runs one step of a repeated pass, from `at` on. Returns the start of the next step, if there is one. The caller must not hold an
-    /// epoch pin.
+    /// Runs one step of a repeated pass: verifies the checksums of the `STEP_BYTES` that start at `at`. Returns the start of the next step,
+    /// if there is one. The caller must not hold an epoch pin.
     pub fn recheck_step(&self, at: u64) -> Option<u64> {
         let (step, next) = (self.seals.are_kept()).then(|| self.step_at(at, STEP_BYTES))?;
         for (region, frames) in self.by_region(frames_around(&step)) {
@@ -89,7 +91,7 @@ impl Sealer<'_> {
         next
     }
 
-    /// Makes a paged pool verify each frame that has a checksum again before the frame's next use.
+    /// Makes a paged pool forget which frames it has verified. Each frame that has a checksum is then verified again before its next use.
     pub fn forget_checks(&self) {
         if let Some(first) = self.seals.first_sealable() {
             self.note_absent(first..self.used_end());

@@ -1,14 +1,15 @@
 //! Computes checksums for unchanged frames: frames that no writer has touched between two rounds through the heap.
 //!
-//! A round changes the state of each open frame to `Sealing`, which stores nothing in the pool. A write to such a frame takes the medium's
-//! slow path, and sets it back to `Open`. The next round computes checksums for the frames that are still `Sealing`. So stores need no
-//! extra test, and a frame that changes in every round is never read for a checksum.
+//! Each round changes the state of every frame from `Open` to `Sealing`, which means "waiting for a checksum". This change stores nothing
+//! in the pool. A write to such a frame takes the medium's slow path, which sets the state back to `Open`. The next round computes
+//! checksums for the frames that are still `Sealing`. With this scheme, a write needs no extra test. Also, no time is spent on the checksum
+//! of a frame that changes in every round.
 
 use super::states::FrameState;
 use super::{Sealer, bytes_of, frames_around, runs_of};
 use std::ops::Range;
 
-/// With this size, all checksums of one step lie in one frame of a table.
+/// The number of heap bytes that one step covers. With this size, all checksums of one step lie in a single frame of a checksum table.
 const STEP_BYTES: u64 = 4 << 20;
 
 impl Sealer<'_> {
@@ -24,7 +25,8 @@ impl Sealer<'_> {
 
     fn seal_rested(&self, region: u32, frames: Range<u64>) {
         let (map, is_paged) = (self.medium.map(), self.medium.pager().is_some());
-        // Frames of a paged pool that are only on the disk get their checksums from the background pass instead.
+        // Selects the frames that may have no checksum yet. In a paged pool, skip the frames that are only on the disk: the background pass
+        // computes their checksums.
         let may_lack_seal = |frame| match self.state(frame) {
             FrameState::Open | FrameState::Sealing => true,
             FrameState::Unknown => !is_paged,

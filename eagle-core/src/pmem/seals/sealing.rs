@@ -1,5 +1,5 @@
-//! Computes the checksums of frames. While writers run, this covers frames that have stayed unchanged or are leaving memory. When the pool
-//! is closed, it covers all changed frames.
+//! Computes the checksums of frames. While the pool is in use, a frame gets a checksum when it has stayed unchanged for a while, or when it
+//! is about to leave memory. When the pool is closed, all changed frames get a checksum.
 
 use super::states::FrameState;
 use super::{Sealer, bytes_of, frames_around, runs_of, seal_of};
@@ -72,7 +72,8 @@ impl Sealer<'_> {
         self.end_after_grace(&mut grace, runs_of(begun));
     }
 
-    /// Waits for a grace period. Then computes checksums for the frames of `runs` that are still in the state `Sealing`.
+    /// Waits for a grace period, so that writes in progress have ended. Then computes checksums for the frames of `runs` that are still in
+    /// the state `Sealing`, which means that no writer has touched them.
     pub(super) fn end_after_grace(&self, grace: &mut Grace, runs: Vec<Range<u64>>) {
         if !runs.is_empty() && grace.wait() {
             let mut buffer = Vec::new();

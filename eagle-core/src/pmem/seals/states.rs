@@ -14,7 +14,8 @@ const STEP: u64 = 1 << 16;
 pub enum FrameState {
     Unknown = 0,
     Damaged = 1,
-    /// The checksum does not match, but the frame has only [expendable](super::harmless) bytes.
+    /// The checksum does not match, but no data is lost: the frame holds only [expendable](super::harmless) bytes, which can be computed
+    /// again.
     Spoiled = 2,
     /// The frame has a checksum, which matched at the last check.
     Checked = 3,

@@ -202,7 +202,7 @@ impl Blob {
         reader.bytes(self.key_at + self.key_len as u64, self.value_len)
     }
 
-    /// The value of an entry, if it is a compressed string.
+    /// Returns the value of this entry if that value is a compressed string, and `None` otherwise.
     #[inline]
     pub(in crate::store) fn compressed<'a>(&self, reader: &Reader<'a>) -> Option<Compressed<'a>> {
         let is_one = self.code() == TypeCode::String
@@ -343,8 +343,8 @@ impl Blob {
         }
     }
 
-    /// Writes the entry's current access time into `copy`, a copy of this blob's bytes. Call it only for a key's entry: the blob of a
-    /// member has other data in those bytes.
+    /// Writes the entry's current access time into `copy`, which is a copy of this blob's bytes. Call this only for the entry of a key. The
+    /// blob of a collection's member stores other data in the bytes that would be overwritten.
     pub(in crate::store) fn pass_clock(&self, reader: &Reader<'_>, copy: &mut [u8]) {
         copy[..3].copy_from_slice(&self.clock(reader).to_le_bytes()[..3]);
     }

@@ -40,9 +40,10 @@ pub(in crate::store) struct WriterState<'a> {
     pub(in crate::store) pending: Pending,
     /// Whether this is not the transaction's first change.
     pub(in crate::store) later: bool,
-    /// Whether this transaction's undo log may cover the root words of dictionaries. If so, no other transaction may write those words.
+    /// True if this transaction may have changed the words in the root area that describe the compression dictionaries. No other
+    /// transaction may then write those words, because this transaction's undo log may cover them.
     pub(in crate::store) has_dictionary_words: bool,
-    /// The bytes of the compressed strings that this transaction has expanded in order to change them.
+    /// The total size in bytes of the compressed strings that this transaction has decompressed in order to change them.
     pub(in crate::store) expanded_bytes: u64,
 }
 

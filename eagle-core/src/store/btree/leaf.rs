@@ -128,7 +128,7 @@ impl Leaf {
         self.store_line(words, &old)
     }
 
-    /// Takes `count` entries out, from number `index` on.
+    /// Removes `count` entries from the leaf, starting with the entry at `index`.
     pub(super) fn remove<M: WordsMut>(
         &mut self,
         words: &mut M,

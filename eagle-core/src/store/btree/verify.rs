@@ -1,4 +1,4 @@
-//! Checking a tree's invariants, for the offline check and for tests, and reading what is left of a damaged tree.
+//! Checks the invariants of a tree, for the offline check and for tests. Also reads the entries that are still readable in a damaged tree.
 
 use super::inner::Inner;
 use super::layout::{Head, INNER_MAX, LEAF_MAX, LEVELS_MAX, inner_words, leaf_words};

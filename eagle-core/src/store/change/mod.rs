@@ -55,7 +55,7 @@ pub(super) struct Change<'v, 'a> {
     pub(super) row: &'v Cell<&'a [HashedKey<'a>]>,
     pub(super) trash: &'v mut Option<(usize, MutexGuard<'a, ()>)>,
     pub(super) trash_list: usize,
-    /// The view compresses strings as it writes them.
+    /// True if the view that makes this change compresses strings as it writes them.
     pub(super) compresses: bool,
 }
 
@@ -208,7 +208,8 @@ impl<'a> Change<'_, 'a> {
         Ok(())
     }
 
-    /// Tells the expiry cycle of a key's new time, if that is earlier than its old one.
+    /// Tells the expiry cycle that the key at `place` will expire at `at_ms`. Does nothing if the key already had an expiry time that is
+    /// not later than `at_ms`.
     #[inline]
     fn note_due(&self, place: &Place<'_>, at_ms: Option<u64>) {
         if let Some(at_ms) = at_ms

@@ -1,19 +1,20 @@
-//! A compressed string: the number of its dictionary, its length, and the blocks of a zstd frame.
+//! The format of a compressed string. It consists of the number of its dictionary, its uncompressed length, and the blocks of a zstd frame.
 
 use parking_lot::Mutex;
 use std::cell::RefCell;
 use std::sync::OnceLock;
 use zstd::zstd_safe::{self, CCtx, CDict, DCtx, DDict};
 
-/// Longer strings are not compressed, because reading any part of a string expands all of it.
+/// Strings longer than this are not compressed, because reading any part of a compressed string requires decompressing all of it.
 pub(in crate::store) const PLAIN_BYTES_MAX: usize = 128 << 10;
 
 const LEVEL: i32 = 3;
 
-/// The header of a frame with a window of 256 KiB, and without length, checksum or the name of a dictionary.
+/// The zstd frame header that is put in front of the stored blocks to decompress them. It declares a window of 256 KiB, and has no content
+/// length, no checksum and no dictionary ID.
 const FRAME_HEADER: [u8; 6] = [0x28, 0xb5, 0x2f, 0xfd, 0, 8 << 3];
 
-/// A compression context takes up to a megabyte, so all threads share a few of them.
+/// The idle zstd compression contexts. All threads share a few contexts, because each takes up to a megabyte.
 static CONTEXTS: Mutex<Vec<CCtx<'static>>> = Mutex::new(Vec::new());
 const CONTEXTS_MAX: usize = 4;
 
@@ -21,12 +22,12 @@ thread_local! {
     static EXPANDER: RefCell<DCtx<'static>> = RefCell::new(DCtx::create());
 }
 
-/// The value of a blob with a compressed string.
+/// The stored bytes of a compressed string, as they are in the value of its blob.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::store) struct Compressed<'a>(pub(in crate::store) &'a [u8]);
 
 impl<'a> Compressed<'a> {
-    /// The number of the dictionary; 0 for none.
+    /// The number of the dictionary with which this string was compressed, or 0 if none was used.
     pub(in crate::store) fn number(self) -> u8 {
         self.0.first().copied().unwrap_or(0)
     }
@@ -55,7 +56,7 @@ impl<'a> Compressed<'a> {
     }
 }
 
-/// A dictionary, prepared for use.
+/// A zstd dictionary, together with the forms that zstd has prepared from it for compression and decompression.
 pub(in crate::store) struct Dictionary {
     pub(in crate::store) bytes: Vec<u8>,
     expanding: DDict<'static>,
@@ -84,7 +85,7 @@ impl Dictionary {
     }
 }
 
-/// Compresses `plain` with the dictionary that has this number, and returns the value to store.
+/// Compresses `plain` with `dictionary`, and returns the bytes to store. `number` is the number of that dictionary.
 pub(in crate::store) fn compress(
     plain: &[u8],
     number: u8,
@@ -113,17 +114,20 @@ pub(in crate::store) fn compress(
     Some(value)
 }
 
-/// The length of a frame's header: magic, this descriptor, window, the dictionary's name, and the content's length.
+/// Returns the length of a zstd frame header, given its descriptor byte. The header consists of the magic number, the descriptor, the
+/// window size, the dictionary ID and the content length.
 fn header_bytes(descriptor: u8) -> usize {
     let bits = usize::from(descriptor);
     let window = 1 - (bits >> 5 & 1);
     5 + window + [0, 1, 2, 4][bits & 3] + [1 - window, 2, 4, 8][bits >> 6]
 }
 
-/// A quick test whether compression may pay: the string is long enough, and its middle does not look random.
+/// A quick test of whether compression is worth trying. Returns true if the length of the string is within the limits, and the bytes in its
+/// middle do not look random.
 pub(in crate::store) fn may_shrink(plain: &[u8]) -> bool {
     const LOOKED_AT: usize = 64;
-    /// Among 64 bytes, random data have about 57 distinct values, base64 has 41, and text about 25.
+    /// The sample looks random if it has more distinct byte values than this. In 64 bytes, random data have about 57 distinct values,
+    /// base64 has 41, and text about 25.
     const DIFFERENT_MAX: u32 = 48;
     if !(LOOKED_AT..=PLAIN_BYTES_MAX).contains(&plain.len()) {
         return false;

@@ -1,13 +1,15 @@
 //! The expiry cycle of keys.
 //!
-//! The expiry cycle makes *passes* only over the slots in which a key [may have expired](crate::store::keyspace::key_dues). A pass resumes
-//! where it stopped, so a step is free to choose any slot:
+//! The expiry cycle scans only the slots in which a key [may have expired](crate::store::keyspace::key_dues). One scan of a slot is called
+//! a *pass*. An interrupted pass resumes where it stopped, so each step of the cycle is free to choose any slot. A step chooses as follows:
 //!
-//! 1. It stays in a slot while many keys there have expired.
-//! 2. Half of its budget goes round the slots, so that each has its turn.
-//! 3. The rest goes to slots that are drawn by their counts, so that no large slot waits for many small ones.
+//! 1. It stays in the same slot as long as many of that slot's keys have expired.
+//! 2. It spends half of its budget on visiting the slots in order, so that every slot is visited eventually.
+//! 3. It spends the rest on sampled slots. A slot with more expiring keys is sampled more often, so that a large slot does not have to wait
+//!    for many small ones.
 //!
-//! Each removed key adds to the budget. So the cycle goes on until fewer than one key in [`LOOKS_PER_REMOVAL`] has expired.
+//! Each removed key adds to the budget. So the cycle keeps running until fewer than one in [`LOOKS_PER_REMOVAL`] of the keys that it
+//! examines has expired.
 
 use smallvec::SmallVec;
 
@@ -25,25 +27,28 @@ use crate::store::{Among, DATABASES_MAX, SLOTS};
 /// The budget counts buckets. A key with an expiry, whose blob is a cache miss, counts as this many.
 const KEY_COST: usize = 16;
 
-/// Each database gets at least 1/N of a step's budget, where N is this number.
+/// A step's budget is divided into at most this many shares. So each database gets at least a tenth of the budget, however many databases
+/// there are.
 const SHARES_MAX: usize = 10;
 
-/// The cost of visiting a slot that was chosen by sampling.
+/// The amount that is charged to a step's budget for visiting a slot that was chosen by sampling.
 const DRAW_COST: usize = 32 * KEY_COST;
 
-/// The cycle stays in a slot while more than one in this many of its keys has expired.
+/// The cycle stays in the same slot as long as the fraction of expired keys in that slot is above 1 / `RICH_ONE_IN`.
 const RICH_ONE_IN: usize = 4;
 
-/// How many keys the cycle may examine for each key that it removes. In a paged pool, examining a key may read the disk.
+/// For each key that the expiry cycle removes, it may examine this many more keys. A paged pool has a lower number, because examining a key
+/// there may need a disk read.
 const LOOKS_PER_REMOVAL: usize = 128;
 const PAGED_LOOKS_PER_REMOVAL: usize = RICH_ONE_IN;
 
-/// The limit for unused budget, in keys to examine. Saved budget only needs to smooth out random variation.
+/// The cycle can save up unused budget for later steps, but only for examining this many keys. The limit can be low, because saved budget
+/// only has to smooth out random variation.
 const CREDIT_MAX: usize = 64 * LOOKS_PER_REMOVAL;
 
 impl Keyspace {
-    /// Removes expired keys. Examines about `budget` keys that have an expiry; with many databases, a tenth of `budget` in each. Skips the
-    /// slots in which no key can have expired yet.
+    /// Removes expired keys. One call examines about `budget` keys that have an expiry time. If there are many databases, it examines a
+    /// tenth of `budget` in each of them. It skips the slots in which no key can have expired yet.
     ///
     /// `commit` gets each view that has removed some ([`View::expired`]) before this becomes visible, with the slot
     /// locked, and returns whether it has committed the view. Returns the number of keys removed. The next call
@@ -94,7 +99,7 @@ impl Keyspace {
         removed
     }
 
-    /// Whether the last steps of [`Keyspace::expire_step`] have found so many expired keys that the next one should follow at once.
+    /// Returns true if the caller should call [`Keyspace::expire_step`] again at once, because the last calls have found many expired keys.
     pub fn has_expired_keys(&self) -> bool {
         self.key_cycle.lock().credit > 0
     }
@@ -108,9 +113,9 @@ struct Step<'s> {
     now_ms: u64,
     commit: &'s mut dyn FnMut(View<'_>) -> bool,
     removed: usize,
-    /// The work so far, in buckets.
+    /// The work that this step has done so far. The unit is the cost of reading one hash table bucket.
     cost: usize,
-    /// A slot could not be locked in time. Its keys are left for the next pass.
+    /// True if the step could not lock a slot in time. The expired keys of that slot are left for the next pass.
     is_locked_out: bool,
 }
 
@@ -119,7 +124,8 @@ impl<'s> Step<'s> {
         &mut self.cycle.of_database[usize::from(db)]
     }
 
-    /// Examines about `keys` keys of a database. Returns whether slots that may have expired keys remain.
+    /// Examines about `keys` keys of the database `db`, and removes the expired ones. Returns true if some slots may still have expired
+    /// keys.
     fn work_in(&mut self, db: u8, keys: usize) -> bool {
         let (guard, cost) = (self.keyspace.pin(), keys.saturating_mul(KEY_COST));
         let end = self.cost.saturating_add(cost);
@@ -140,7 +146,7 @@ impl<'s> Step<'s> {
         true
     }
 
-    /// Visits the slots in order, until the cost reaches `end`. Returns whether it has completed a round of all slots.
+    /// Visits the slots in order, until `self.cost` reaches `end`. Returns true if it has gone through all slots.
     fn take_turns(&mut self, guard: &Guard, db: u8, end: usize) -> bool {
         let (totals, from) = (self.keyspace.totals(db), self.passes(db).turn);
         let mut turn = from;
@@ -169,7 +175,8 @@ impl<'s> Step<'s> {
         turn >= from + SLOTS
     }
 
-    /// Samples a slot. Multiples of the golden ratio spread evenly, so no random numbers are needed.
+    /// Picks a slot by sampling: the more keys with an expiry time a slot has, the more often it is picked. No random numbers are needed,
+    /// because the multiples of the golden ratio are spread evenly.
     fn draw(&mut self, guard: &Guard, db: u8) -> Option<u16> {
         const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
         let keyspace = self.keyspace;
@@ -178,7 +185,8 @@ impl<'s> Step<'s> {
         keyspace.slot_of_nth(&keyspace.reader(guard), db, Among::Volatile, nth as u64)
     }
 
-    /// Begins or continues the pass over a slot, if it needs one, until the cost reaches `end`.
+    /// Scans a slot for expired keys and removes them, until `self.cost` reaches `end`. Continues an earlier scan of the slot if there is
+    /// one. Does nothing if no key of the slot can have expired.
     #[inline]
     fn visit(&mut self, guard: &Guard, db: u8, slot: u16, end: usize) {
         let (keyspace, dues) = (self.keyspace, self.keyspace.totals(db).key_dues());
@@ -188,7 +196,8 @@ impl<'s> Step<'s> {
             return;
         }
         let position = self.passes(db).positions.remove(&slot).unwrap_or_else(|| {
-            // If a writer holds the slot's lock, the slot stays marked as due, and gets another pass.
+            // A new pass begins, so reset the slot's earliest expiry time. This needs the slot's lock. If a writer holds the lock, the slot
+            // stays marked as due, and so gets another pass later.
             let slots = keyspace.slots();
             if let Some(_locked) = slots.at(slot).try_lock(&slots.stripes) {
                 dues.clear(slot);
@@ -208,8 +217,8 @@ impl<'s> Step<'s> {
         }
     }
 
-    /// Returns the expired keys of a slot from `position` on, and the next position. Also records when the other keys will expire. It reads
-    /// without a lock, so the caller must look the keys up again.
+    /// Scans a slot from `position` on. Returns the expired keys that it finds, and the position at which to continue. Also records the
+    /// earliest expiry time of the other keys. The scan takes no lock, so the caller must look the keys up again before it removes them.
     fn read<'a>(
         &mut self,
         guard: &'a Guard,
@@ -246,7 +255,8 @@ impl<'s> Step<'s> {
                 break;
             }
         }
-        // The read is not exact if a writer ran meanwhile: the writer may have moved keys, or may roll back.
+        // If a writer changed the slot during the scan, the scan may be wrong: the writer may have moved keys, or may roll back. In that
+        // case, mark the slot as due at once, so that it is scanned again.
         let is_exact = stamp.is_some_and(|stamp| keyspace.slots().validate(slot, stamp));
         let dues = keyspace.totals(db).key_dues();
         dues.lower(slot, if is_exact { due_ms } else { 0 });

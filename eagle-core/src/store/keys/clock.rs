@@ -35,9 +35,9 @@ impl View<'_> {
         }
     }
 
-    /// Updates the 24-bit access time of each of `keys` that exists. `next` computes the new value from the current one. The value is kept
-    /// outside the pool, so it needs no lock and is not rolled back. A restart loses it, unless the access times were saved or a write has
-    /// copied the value into the pool.
+    /// Updates the 24-bit access time of each of `keys` that exists. `next` computes the new value from the current one. The access time is
+    /// kept outside the pool, so an update needs no lock and is not rolled back. A restart loses the update, unless the access times were
+    /// saved or a write has copied the value into the pool.
     #[inline]
     pub fn note_uses<'k>(
         &self,
@@ -80,8 +80,8 @@ impl Keyspace {
         self.pool().save_clocks(out)
     }
 
-    /// Restores saved access times, for the keys that have not been used since. Ignores data from another pool, or of another kind of
-    /// policy.
+    /// Restores the access times that `save_clocks` wrote, except for keys that have been used since. Ignores the data if they were saved
+    /// for another pool, or under another kind of eviction policy.
     #[doc(hidden)]
     pub fn restore_clocks(&self, from: &mut dyn BufRead) -> io::Result<()> {
         let mut head = [0; 8];
@@ -97,7 +97,8 @@ impl Keyspace {
         self.pool().restore_clocks(from)
     }
 
-    /// What the access field of a key holds: 0 for times, 1 for LFU counters, and 2 for density counters.
+    /// Returns a code for the kind of access data that keys hold under the current eviction policy: 0 for access times, 1 for LFU counters,
+    /// and 2 for density counters.
     #[doc(hidden)]
     pub fn clock_kind(&self) -> u8 {
         match self.settings().fresh_clock() {

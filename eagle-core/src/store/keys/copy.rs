@@ -93,7 +93,8 @@ impl Change<'_, '_> {
         Ok(true)
     }
 
-    /// Call it when a string moves to another key, so that the compressor does not remove the string's dictionary.
+    /// If `blob` holds a compressed string, marks the string's dictionary as used. Call this when a string moves to another key. Otherwise
+    /// the compressor's walk could miss the string, and remove its dictionary.
     fn note_placed(&self, blob: &Blob) {
         if let Some(string) = blob.compressed(&self.writer.reader()) {
             self.keyspace.compression.note_placed(string);

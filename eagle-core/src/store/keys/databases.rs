@@ -44,7 +44,8 @@ impl View<'_> {
         })
     }
 
-    /// Removes the keys and search indexes of all databases, and the dictionaries, in constant time. Needs [`Access::All`](crate::store::Access::All).
+    /// Removes the keys and search indexes of all databases, and the compression dictionaries. Takes constant time. The view must have been
+    /// opened with [`Access::All`](crate::store::Access::All).
     pub fn flush_all(&mut self) -> Result<(), StoreError> {
         let savepoint = self.savepoint();
         let flushed = (0..DATABASES_MAX as u8).try_for_each(|db| self.flush_db(db));

@@ -1,20 +1,23 @@
-//! The access data (`clock`) of a key under the density policies. These policies evict the key with the fewest uses per byte and age.
+//! The access data that each key has under the density eviction policies. The code calls these 24 bits a `clock`. The density policies
+//! evict the key that has the fewest uses in relation to its size and its age.
 //!
 //! ```text
 //!   23..8 tick of the last use | 7 created in that tick | 6 overwritten in that tick | 5..0 uses
 //! ```
 //!
-//! This is the layout of LFU, with *ticks* in place of minutes. Ticks measure eviction, not time. A *turnover* is the period in which the
-//! cache evicts as many bytes as it holds, and it has 64 ticks. So the ranking is the same at any request rate. When the tick counter
-//! wraps, the only effect is that an unused key looks recent again.
+//! This is the layout of LFU, except that age is counted in *ticks* instead of minutes. Ticks advance with eviction, not with time. A
+//! *turnover* is the period in which the cache evicts as many bytes as it holds, and one turnover has 64 ticks. So keys are ranked in the
+//! same way at any request rate. When the tick counter wraps around, the only effect is that a long unused key looks recent again.
 //!
-//! Reads do not advance the tick, so all keys may have the same tick. In that case, the two flags keep newly written keys from being
-//! evicted first.
+//! Reads do not advance the tick, so all keys may have the same tick. In that case, the flags "created" and "overwritten" keep newly
+//! written keys from being evicted first.
 //!
-//! An evicted key leaves a *ghost*: four bytes with its access data. If the key is created again soon, its count of uses continues.
+//! For each evicted key, four bytes with its access data are kept in memory. This record is called a *ghost*. If the key is soon created
+//! again, it continues with its old count of uses.
 //!
-//! The *horizon* is the age up to which LRU would keep a key. Reads, and returns of evicted keys, are counted separately below and above
-//! that age. With these counts, the caller can compare this policy with LRU.
+//! The *horizon* is the age up to which plain LRU would keep a key. This module counts the reads of keys that are older than the horizon.
+//! It also counts the evicted keys that are created again, separately for ages below and above the horizon. With these counts, the caller
+//! can compare this policy with LRU.
 
 use crate::store::dash::hash::Hash;
 use crate::store::hashed_key::HashedKey;
@@ -28,74 +31,82 @@ const TURNOVER_TICKS: u32 = Density::TURNOVER_TICKS;
 /// A key's count of uses is halved each time that it stays unused for this many ticks.
 const HALF_LIFE_TICKS: u32 = 4 * TURNOVER_TICKS;
 
-/// Keys younger than this are evicted last, the oldest of them first. They have had little time to be read or compressed.
+/// Keys that were used fewer than this many ticks ago are evicted last, and among them the oldest first. They get this protection because
+/// they have had little time to be read or compressed.
 const GRACE_TICKS: u32 = TURNOVER_TICKS / 4;
 
-/// Above this size, only the square root of a key's size counts, because a large value usually costs more to compute again.
+/// Up to this size, a key's eviction score grows in proportion to its size. Above it, the score grows only with the square root of the
+/// size, because a large value usually costs the application more to compute again.
 const LINEAR_BYTES_MAX: u64 = 16 << 10;
 
-/// A key's tick may be ahead of the current tick by this much, because the current tick is only estimated after a crash.
+/// The tick that is stored in a key may be ahead of the current tick by up to this much. Such a key counts as just used. This can happen
+/// because the current tick is only estimated after a crash.
 const AHEAD_TICKS_MAX: u32 = 16 * TURNOVER_TICKS;
 
-/// More uses do not improve the rank of a key.
+/// The highest count of uses that affects eviction. Further uses do not protect a key any better.
 const USES_MAX: u32 = 31;
 
-/// Above `USES_MAX`, the counter is logarithmic, and only serves OBJECT FREQ. Its first step takes this many reads, and the number doubles
-/// at every second step.
+/// Above `USES_MAX`, the counter of uses is logarithmic, and only OBJECT FREQ needs it. The first increment above `USES_MAX` takes this
+/// many reads on average. The number of reads doubles after every second increment.
 const FIRST_STEP_READS: u32 = 128;
 const COUNTER_MAX: u32 = 63;
 
-/// The flags in a key's access data. At most one is set.
+/// These two flags in a key's access data say that the key was created, or overwritten, in the tick of its last use. At most one is set.
 const IS_CREATED: u32 = 1 << 7;
 const IS_OVERWRITTEN: u32 = 1 << 6;
 const FLAGS: u32 = IS_CREATED | IS_OVERWRITTEN;
 
-/// A ghost: `31..16 bits of the key's hash | 15..6 tick of the last use | 5 its return is not counted yet | 4..0 uses`.
+/// The bit layout of a ghost, which is the record of an evicted key. Bits 31..16 hold a part of the key's hash, and bits 15..6 the tick of
+/// its last use. Bit 5 is set until the key's return has been counted. Bits 4..0 hold its count of uses.
 const GHOST_TAG_SHIFT: u32 = 16;
 const GHOST_TICK_SHIFT: u32 = 6;
 const GHOST_TICK_MASK: u32 = 0x3ff;
 const GHOST_IS_AWAY: u32 = 1 << 5;
 
-/// A key in constant use is evicted last, whatever its size, because its counter stops at `USES_MAX` and understates its uses.
+/// A key is in constant use if it has at least `HOT_USES_MIN` uses, and was last used at most `HOT_AGE_TICKS_MAX` ticks ago. Such a key is
+/// evicted last, whatever its size. The reason is that the count of uses stops at `USES_MAX`, so it may be far too low for this key.
 const HOT_USES_MIN: u32 = 8;
 const HOT_AGE_TICKS_MAX: u32 = 1;
 
-/// Only one in this many repeated reads within a tick is counted, because a burst says little about later uses.
+/// If a key is read again within the same tick, only one in this many reads increases its count of uses. A burst of reads says little about
+/// whether the key will be used later.
 const BURST_ONE_IN: u32 = 16;
 
-/// The counters that change often. They have their own cache line, so that they do not slow down reading the tick, which every read does.
+/// The counters that change often. They have their own cache line, because every read of a key loads the current tick, and writes to a
+/// shared cache line would slow that down.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 struct Counters {
-    /// The part of a tick that has passed.
+    /// The fraction of the current tick that has already passed, in units of 2^-32.
     fraction: AtomicU32,
     late_reads: AtomicU32,
     early_returns: AtomicU32,
     late_returns: AtomicU32,
 }
 
-/// Counts of keys that were used again, for the comparison with LRU.
+/// Counts of keys that were used again. They show whether the density policy does better than LRU. The *horizon* is the age up to which LRU
+/// would keep a key.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Reuses {
-    /// Reads of keys beyond the horizon: LRU would have missed them.
+    /// The number of reads of keys that were older than the horizon. Under LRU, these reads would have been misses.
     pub late_reads: u32,
-    /// Evicted keys that came back within the horizon: LRU would have kept them.
+    /// The number of evicted keys that were created again at an age within the horizon. LRU would not have evicted these keys.
     pub early_returns: u32,
-    /// Evicted keys that came back beyond the horizon.
+    /// The number of evicted keys that were created again at an age beyond the horizon. LRU would have evicted these keys too.
     pub late_returns: u32,
 }
 
-/// The present tick, and the ghosts.
+/// The shared state of the density eviction policies: the current tick, and the records of recently evicted keys (the ghosts).
 #[derive(Debug, Default)]
 pub struct Density {
     is_on: AtomicBool,
     tick: AtomicU16,
-    /// The ticks by which the horizon is shorter than a turnover.
+    /// The length of a turnover minus the horizon, in ticks. The horizon is the age up to which LRU would keep a key.
     horizon_lack: AtomicU32,
     counters: Box<Counters>,
-    /// A table indexed by the key's hash. On a collision, the new ghost replaces the old one.
+    /// The records of recently evicted keys, indexed by the key's hash. On a collision, the new record replaces the old one.
     ghosts: ArcSwap<Vec<AtomicU32>>,
     ghost_bytes: AtomicU64,
 }
@@ -110,11 +121,11 @@ impl Keyspace {
 }
 
 impl Density {
-    /// The ticks of a turnover.
+    /// The number of ticks in a turnover, which is the period in which the cache evicts as many bytes as it holds.
     #[doc(hidden)]
     pub const TURNOVER_TICKS: u32 = 64;
 
-    /// Whether keys have density counters, and not LFU counters.
+    /// Returns true if the access data of keys hold density counters, and false if they hold plain LFU counters.
     #[inline]
     pub fn is_on(&self) -> bool {
         self.is_on.load(Relaxed)
@@ -125,18 +136,18 @@ impl Density {
         self.is_on.store(is_on, Relaxed);
     }
 
-    /// The present tick.
+    /// The current tick. Ticks are the unit of a key's age. They advance with eviction, not with time.
     #[inline]
     pub fn tick(&self) -> u16 {
         self.tick.load(Relaxed)
     }
 
-    /// Sets the present tick.
+    /// Sets the current tick.
     pub fn set_tick(&self, tick: u16) {
         self.tick.store(tick, Relaxed);
     }
 
-    /// Advances the tick by the fraction `part / whole` of a turnover.
+    /// Advances the tick by the fraction `part / whole` of a turnover. For example, a `part` that is half of `whole` adds 32 ticks.
     pub fn advance(&self, part: u64, whole: u64) {
         let ticks = (u128::from(part.min(whole)) << 32) * u128::from(TURNOVER_TICKS)
             / u128::from(whole.max(1));
@@ -147,21 +158,21 @@ impl Density {
         }
     }
 
-    /// The age up to which LRU would keep a key, at most a turnover.
+    /// The age in ticks up to which plain LRU would keep a key. It is at most `TURNOVER_TICKS`.
     #[doc(hidden)]
     #[inline]
     pub fn horizon(&self) -> u32 {
         TURNOVER_TICKS - self.horizon_lack.load(Relaxed)
     }
 
-    /// Sets the horizon.
+    /// Sets the horizon: the age in ticks up to which plain LRU would keep a key.
     #[doc(hidden)]
     pub fn set_horizon(&self, ticks: u32) {
         let lack = TURNOVER_TICKS.saturating_sub(ticks);
         self.horizon_lack.store(lack, Relaxed);
     }
 
-    /// The counts since the last call.
+    /// Returns the counts of reused keys since the last call, and resets them to zero.
     #[doc(hidden)]
     pub fn take_reuses(&self) -> Reuses {
         Reuses {
@@ -171,7 +182,7 @@ impl Density {
         }
     }
 
-    /// The ticks since the last use of a key.
+    /// Returns the number of ticks since the last use of a key. `clock` is the key's access data.
     #[doc(hidden)]
     #[inline]
     pub fn age(&self, clock: u32) -> u32 {
@@ -183,7 +194,8 @@ impl Density {
         }
     }
 
-    /// A key's count of uses, reduced for its age. Above 31 the number is logarithmic.
+    /// Returns a key's count of uses, halved once for every `HALF_LIFE_TICKS` since its last use. `clock` is the key's access data. Above
+    /// 31, the count is logarithmic.
     #[inline]
     pub fn uses(&self, clock: u32) -> u32 {
         u32::from(Density::counter(clock))
@@ -196,13 +208,14 @@ impl Density {
     #[inline]
     pub fn counter(clock: u32) -> u8 {
         match clock & FLAGS {
-            // Both flags are set, so another policy wrote this value.
+            // The density policies never set both flags, so another eviction policy wrote this value. Count it as one use.
             FLAGS => 1,
             _ => (clock & COUNTER_MAX) as u8,
         }
     }
 
-    /// The flag in `clock`, if the key was last used in the current tick; otherwise no flag.
+    /// Returns the flag `IS_CREATED` or `IS_OVERWRITTEN` from the access data `clock`, if the key was last used in the current tick (`age`
+    /// is 0). Otherwise returns 0.
     #[inline]
     fn flag(clock: u32, age: u32) -> u32 {
         match clock & FLAGS {
@@ -216,7 +229,7 @@ impl Density {
         u32::from(self.tick()) << 8 | uses.min(COUNTER_MAX)
     }
 
-    /// The new access data of a key that is read now.
+    /// Returns the access data to store for a key that is being read. `clock` is the key's old access data.
     #[inline]
     pub fn after_read(&self, clock: u32, random: impl FnOnce() -> u32) -> u32 {
         let (uses, age) = (self.uses(clock), self.age(clock));
@@ -230,7 +243,8 @@ impl Density {
         self.clock(uses + u32::from(counts)) | Density::flag(clock, age)
     }
 
-    /// The new access data of a key that is written now. A second call in the same tick changes nothing.
+    /// Returns the access data to store for a key that is being written. `clock` is the key's old access data. A second call in the same
+    /// tick changes nothing.
     #[inline]
     pub fn after_write(&self, clock: u32) -> u32 {
         let (uses, age) = (self.uses(clock), self.age(clock));
@@ -238,7 +252,8 @@ impl Density {
         self.clock(uses + u32::from(uses < USES_MAX && age > 0)) | flag
     }
 
-    /// Converts access data from a snapshot or from RESTORE, which have no ticks, into the value to store.
+    /// Converts access data from a snapshot or from RESTORE into the value to store. Such data contain no tick, so the key gets the current
+    /// tick.
     pub(in crate::store) fn adopt(&self, clock: u32) -> u32 {
         if self.is_on() {
             self.clock(clock & 0xff)
@@ -253,7 +268,7 @@ impl Density {
         self.of_new_key(key.hash())
     }
 
-    /// A command may call this several times for one key.
+    /// Returns the access data for a new key with this hash. It is safe for a command to call this several times for the same key.
     #[inline(never)]
     pub(in crate::store) fn of_new_key(&self, hash: Hash) -> u32 {
         self.clock(self.uses_of_new_key(hash)) | IS_CREATED
@@ -295,7 +310,7 @@ impl Density {
         Density::least_score_at(GRACE_TICKS) + weight * u64::from(per_byte)
     }
 
-    /// An eviction score in LRU order, except that keys in constant use go last.
+    /// Returns an eviction score that ranks keys as LRU does, except that keys in constant use are evicted last.
     #[doc(hidden)]
     #[inline]
     pub fn score_by_age(&self, clock: u32) -> u64 {
@@ -305,22 +320,24 @@ impl Density {
         }
     }
 
-    /// An eviction score in strict LRU order. Among the keys of one tick, those that were only read are evicted first, and newly created
-    /// ones last. Within each group, the count of uses decides. Access data written by LRU or LFU keep their order too.
+    /// Returns an eviction score that ranks keys strictly as LRU does. Keys that were last used in the same tick are evicted in this order:
+    /// first the keys that were only read, then the overwritten keys, and last the newly created keys. Within each group, keys with fewer
+    /// uses go first. Access data that were written under LRU or LFU keep their order too.
     #[doc(hidden)]
     #[inline]
     pub fn score_by_age_alone(&self, clock: u32) -> u64 {
         Density::least_score_at(self.age(clock)) + u64::from(!(clock as u8))
     }
 
-    /// The lowest score of a key of this `age`: all younger keys score lower, by either scoring. Valid up to a quarter of a turnover.
+    /// Returns the lowest eviction score that a key of this `age` can have. Every younger key has a lower score, both from `score` and from
+    /// `score_by_age`. This holds only for an `age` of up to a quarter of a turnover.
     #[doc(hidden)]
     #[inline]
     pub fn least_score_at(age: u32) -> u64 {
         u64::from(age) << 8
     }
 
-    /// Records the ghost of an evicted key.
+    /// Remembers the access data `clock` of a key that was evicted, in case the key is soon created again. This record is the key's ghost.
     pub fn note_evicted(&self, key: &HashedKey<'_>, clock: u32) {
         let ghosts = self.ghosts.load();
         if let Some((place, tag)) = ghost_of(&ghosts, key.hash()) {
@@ -333,13 +350,14 @@ impl Density {
         }
     }
 
-    /// How many ghosts there is room for.
+    /// The number of evicted keys that the table of ghosts can remember.
     #[doc(hidden)]
     pub fn ghost_count(&self) -> u64 {
         self.ghost_bytes() / size_of::<AtomicU32>() as u64
     }
 
-    /// Resizes the table of ghosts to `bytes`, unless it is already within a factor of two. Resizing forgets all ghosts.
+    /// Resizes the table that remembers evicted keys (the ghosts) to `bytes`, unless its size is already within a factor of two of that.
+    /// Resizing empties the table.
     pub fn size_ghosts(&self, bytes: u64) {
         if !(bytes / 2..=2 * bytes).contains(&self.ghost_bytes()) {
             let ghosts = (0..bytes / size_of::<AtomicU32>() as u64).map(|_| AtomicU32::new(0));
@@ -354,7 +372,8 @@ impl Density {
     }
 }
 
-/// The table entry for a key's ghost, and the tag that distinguishes the key from others with the same entry.
+/// Returns the table entry for the ghost of the key with this hash. Also returns the key's tag, which distinguishes it from other keys that
+/// map to the same entry.
 fn ghost_of(ghosts: &[AtomicU32], hash: Hash) -> Option<(&AtomicU32, u32)> {
     let index = (u128::from(hash.position() >> 16) * ghosts.len() as u128) >> 32;
     let tag = u32::from(hash.position() as u16);

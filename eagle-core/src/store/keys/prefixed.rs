@@ -69,7 +69,8 @@ impl<'a> View<'a> {
         let Some(start) = rest else {
             return (counts, None);
         };
-        // If the table has shrunk, the first bucket also has keys that earlier steps have counted.
+        // Skip the keys before `start`. If the table has shrunk since the last step, the first bucket also contains keys that earlier steps
+        // have counted.
         let is_new = |key: &[u8]| start == 0 || keyspace.hasher().hash(key).position() >= start;
         let rest = self.scan_slot(db, slot, start, budget, &mut |entry, _| {
             if !entry.key().starts_with(prefix) && is_new(entry.key()) {

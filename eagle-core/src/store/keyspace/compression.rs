@@ -1,4 +1,5 @@
-//! Compresses and expands single strings, and records the facts that the [compressor](crate::store::Compressor) needs from other threads.
+//! Compresses and decompresses single strings. Also records what the background [compressor](crate::store::Compressor) must know about the
+//! work of other threads, such as which compressed strings they read.
 
 use parking_lot::Mutex;
 use std::cell::Cell;
@@ -12,33 +13,35 @@ use crate::store::blocks::Reader;
 use crate::store::encoding::compressed::{self, Compressed, PLAIN_BYTES_MAX};
 use crate::store::root::{DICTIONARIES, VERSION_COMPRESSED};
 
-/// Reads are counted for at most this many keys, and only for key names up to this length.
+/// Limits for the sample of reads of compressed strings. It holds at most `READ_KEYS_MAX` keys, and no key whose name is longer than
+/// `READ_KEY_BYTES_MAX`.
 const READ_KEYS_MAX: usize = 1024;
 const READ_KEY_BYTES_MAX: usize = 1024;
 
-/// Which strings are compressed as they are written.
+/// Selects which strings are compressed at the moment when they are written, rather than later by the background compressor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AtOnce {
-    /// None.
+    /// No string is compressed when it is written.
     Nothing,
-    /// Strings that are written whole, if they shrink.
+    /// A string is compressed if it is written as a whole, as by SET, and if compression makes it smaller.
     Shrinking,
-    /// Also strings that are changed in part. The writer also trains dictionaries.
+    /// Like `Shrinking`, but a string is also compressed if only a part of it is changed. In this mode, the writing thread also trains
+    /// dictionaries.
     Loaded,
-    /// All strings, even if they grow. For tests.
+    /// Every string is compressed, even if that makes it larger. This mode is for tests.
     All,
 }
 
-/// What the last walk has counted.
+/// Statistics about compression. Most were counted by the compressor's last walk over all keys.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct CompressionCounts {
-    /// Compressed strings.
+    /// The number of compressed strings.
     pub strings: u64,
     /// The bytes that compression saves.
     pub saved_bytes: u64,
-    /// The dictionaries that the pool has now.
+    /// The number of dictionaries that the pool has at present.
     pub dictionaries: u64,
 }
 
@@ -46,8 +49,8 @@ pub struct CompressionCounts {
 pub(in crate::store) struct Compression {
     at_once: AtomicU8,
     pub(super) prepared: Prepared,
-    /// One bit for each dictionary number, including 0. A set bit means that the current walk may have missed a string with that
-    /// dictionary.
+    /// One bit for each dictionary number, and bit 0 for "no dictionary". A set bit means that the compressor's current walk may have
+    /// missed a string that uses this dictionary.
     pub(in crate::store) missed: AtomicU16,
     pub(super) training: Box<Mutex<Training>>,
     /// A sample of the reads of compressed strings, by database and key.
@@ -63,7 +66,8 @@ impl Compression {
         self.at_once.load(Relaxed) == at_once as u8
     }
 
-    /// Records that a string is stored at a new place, which the current walk may already have passed.
+    /// Records that a compressed string was stored at a new place. The compressor's current walk may already have passed that place, so the
+    /// string's dictionary must count as used.
     pub(in crate::store) fn note_placed(&self, string: Compressed<'_>) {
         let bit = 1 << string.number().min(DICTIONARIES);
         if self.missed.load(Relaxed) & bit == 0 {
@@ -71,12 +75,14 @@ impl Compression {
         }
     }
 
-    /// Records that whole databases were swapped, so the current walk may have missed strings of any dictionary.
+    /// Records that whole databases were swapped. The compressor's current walk may then miss any string, so every dictionary must count as
+    /// used.
     pub(in crate::store) fn note_swapped(&self) {
         self.missed.store(u16::MAX, Relaxed);
     }
 
-    /// Samples a read. One in 32 reads of a short string is counted, and every read of a string of 31 KiB or more.
+    /// Adds a read of a compressed string to the sample, with a probability that grows with the length `len`. It is 1 in 32 for a short
+    /// string, and every read is taken for a string of 31 KiB or more.
     pub(in crate::store) fn note_read(&self, db: u8, key: &[u8], len: usize) {
         thread_local!(static DRAW: Cell<u32> = const { Cell::new(0) });
         DRAW.set(
@@ -98,13 +104,13 @@ impl Compression {
 }
 
 impl Keyspace {
-    /// Says which strings writers compress from now on.
+    /// Sets which strings are compressed at the moment when they are written.
     #[doc(hidden)]
     pub fn compress_at_once(&self, at_once: AtOnce) {
         self.compression.at_once.store(at_once as u8, Relaxed);
     }
 
-    /// The figures of compression.
+    /// Returns the statistics about compression.
     #[doc(hidden)]
     pub fn compression_counts(&self) -> CompressionCounts {
         let dictionaries = self.dictionaries(&self.reader(&self.pin())).len() as u64;
@@ -141,8 +147,8 @@ impl Keyspace {
         Some(value)
     }
 
-    /// Expands a string; `None` if it is damaged. A caller that does not hold the slot's lock must validate the read before it uses the
-    /// result.
+    /// Decompresses a string. Returns `None` if the string is damaged. If the caller does not hold the lock of the string's slot, it must
+    /// check afterwards that the slot has not changed, before it uses the result.
     pub(in crate::store) fn try_expand(
         &self,
         reader: &Reader<'_>,
@@ -151,7 +157,8 @@ impl Keyspace {
         self.with_dictionary(reader, string.number(), |with| string.expand(with))
     }
 
-    /// Expands a string whose slot is locked. Panics if the string is damaged, and no checksum has noticed that.
+    /// Decompresses a string. The caller holds the lock of the string's slot. Panics if the string is damaged and no checksum has detected
+    /// the damage.
     pub(in crate::store) fn expand(&self, reader: &Reader<'_>, string: Compressed<'_>) -> Vec<u8> {
         self.try_expand(reader, string)
             .expect("a compressed string is damaged")

@@ -1,7 +1,8 @@
-//! The dictionaries of compressed strings. `FORMAT.md` has their rules.
+//! The zstd dictionaries that compressed strings use. `FORMAT.md` describes how they are stored.
 //!
-//! Only the root area says which dictionaries exist. A prepared copy in process memory is valid only while its tag is in the root area, so
-//! a rollback need not invalidate the copy.
+//! The pool's root area is the only record of which dictionaries exist. The process also caches each dictionary in the form that zstd has
+//! prepared for use. A cached dictionary is valid only while its tag (a hash and the length) is in the root area. So a rollback does not
+//! have to invalidate the cache.
 
 use arc_swap::ArcSwapOption;
 use std::sync::Arc;
@@ -15,10 +16,11 @@ use crate::store::encoding::compressed::Dictionary;
 use crate::store::error::StoreError;
 use crate::store::root::{self, DICTIONARIES, STAGED};
 
-/// This size makes each copy's block a run, so it shares no checksummed frame with another block.
+/// The size of the block for one copy of a dictionary. A block of this size is allocated as a run of whole frames, so it shares no
+/// checksummed frame with another block.
 pub(in crate::store) const COPY_BYTES: usize = Dictionary::BYTES_MAX + 4096;
 
-/// The prepared dictionaries, each with its tag.
+/// A cache of the dictionaries in the form that zstd has prepared for use. Each is paired with the tag that identifies its content.
 pub(super) type Prepared = [ArcSwapOption<(u64, Dictionary)>; DICTIONARIES as usize];
 
 impl Keyspace {
@@ -33,7 +35,8 @@ impl Keyspace {
         reader.load(root::current_dictionary_at(self.root())) as u8
     }
 
-    /// Calls `work` with a dictionary, or with none for the number 0. Returns `None` if the pool has no such dictionary.
+    /// Calls `work` with the dictionary that has this `number`, or with `None` if `number` is 0. Returns `None` if the pool has no
+    /// dictionary with this number.
     pub(super) fn with_dictionary<T>(
         &self,
         reader: &Reader<'_>,
@@ -83,13 +86,15 @@ impl Keyspace {
         Ok(())
     }
 
-    /// Whether strings outside the databases may still be read, as by a running snapshot.
+    /// Returns true if strings that are in no database may still be read. This is the case while a snapshot runs, and while a dataset is
+    /// being loaded into staged databases.
     pub(in crate::store) fn has_strings_aside(&self, reader: &Reader<'_>) -> bool {
         self.snapshot_is_on()
             || (0..DATABASES_MAX as u8).any(|db| self.array(reader, db | STAGED).is_some())
     }
 
-    /// Retires the dictionaries that no key needs, and frees them if that is safe. The writer holds the locks of all slots.
+    /// Stops using the dictionaries with these `numbers`, which no key needs any more. Also frees them, unless that is unsafe, as during a
+    /// snapshot. The writer must hold the locks of all slots.
     pub(in crate::store) fn drop_dictionaries(
         &self,
         writer: &mut PoolWriter<'_, '_>,
@@ -115,7 +120,7 @@ impl Keyspace {
     }
 }
 
-/// The bytes of the copy at `at`, if they match the tag.
+/// Returns the bytes of the dictionary copy at `at`. Returns `None` if there is no such copy, or if its hash does not match `tag`.
 pub(in crate::store) fn sound_copy<'a>(reader: &Reader<'a>, tag: u64, at: u64) -> Option<&'a [u8]> {
     let len = usize::from(tag as u16).min(Dictionary::BYTES_MAX);
     let bytes = (at != 0).then(|| reader.bytes(at, len))?;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub(in crate::store) struct KeyCycle {
     pub of_database: Vec<Passes>,
-    /// The database that is first in the next step.
+    /// The database with which the next step begins.
     pub first: usize,
-    /// The fraction that selected the last sampled slot.
+    /// The fraction (in units of 2^-64) that selected the last sampled slot. The next sample is derived from it.
     pub draw: u64,
     /// How many more keys may be examined. Each removed key adds to this budget.
     pub credit: usize,
@@ -15,10 +15,10 @@ pub(in crate::store) struct KeyCycle {
 
 #[derive(Default)]
 pub(in crate::store) struct Passes {
-    /// The next position in each slot whose pass has begun.
+    /// For each slot whose scan has begun but not ended, the position at which the scan continues.
     pub positions: BTreeMap<u16, u64>,
-    /// The slot whose turn is next.
+    /// The slot that comes next when the cycle visits all slots in order.
     pub turn: usize,
-    /// A slot in which many keys have expired.
+    /// A slot in which many keys had expired. The next step continues in this slot.
     pub rich: Option<u16>,
 }

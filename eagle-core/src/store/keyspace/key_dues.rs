@@ -1,8 +1,8 @@
-//! For each slot, a lower bound for the expiry times of its keys. The bounds are kept only in memory, and start at zero.
+//! Keeps a lower bound for each slot: no key of the slot expires before that time. The bounds are kept only in memory, and start at zero.
 //!
-//! A pass of the expiry cycle first sets its slot's bound to "never", and then lowers it to each expiry time that it finds. A writer lowers
-//! the bound before it gives a key an earlier expiry. Both the first step of the pass and the writer hold the slot's lock. So either the
-//! pass sees the writer's key, or the writer's bound is kept.
+//! When the expiry cycle begins to scan a slot, it sets the slot's bound to "never". It then lowers the bound to each expiry time that it
+//! finds. A writer lowers the bound before it gives a key an earlier expiry time. The reset to "never" and the writer both hold the slot's
+//! lock, so one of them comes first. If the writer comes first, the scan sees its key. Otherwise the writer's bound stays in place.
 
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -11,7 +11,7 @@ use crate::store::SLOTS;
 
 const NEVER: u32 = u32::MAX;
 
-/// Unix seconds, rounded down.
+/// For each slot, the earliest time at which one of its keys may expire. The times are Unix seconds, rounded down.
 pub(in crate::store) struct KeyDues(Box<[AtomicU32]>);
 
 fn seconds(unix_ms: u64) -> u32 {
@@ -36,7 +36,7 @@ impl KeyDues {
         slots.find(|slot| self.is_due(*slot, now_ms))
     }
 
-    /// Sets the time to "never". The caller has locked the slot exclusively.
+    /// Sets the slot's earliest expiry time to "never". The caller must have locked the slot exclusively.
     pub(in crate::store) fn clear(&self, slot: u16) {
         self.0[usize::from(slot)].store(NEVER, Relaxed);
     }
@@ -44,13 +44,14 @@ impl KeyDues {
     /// Notes that a key of the slot expires at `at_ms`.
     #[inline]
     pub(in crate::store) fn lower(&self, slot: u16, at_ms: u64) {
-        // Read first: the bound is usually lower already, and then the cache line stays shared.
+        // Read the bound before writing it. Usually it is low enough already, and without a write the processor cores can keep sharing the
+        // cache line.
         if !self.is_due(slot, at_ms) {
             self.0[usize::from(slot)].fetch_min(seconds(at_ms), Relaxed);
         }
     }
 
-    /// Has the cycle look at all slots again.
+    /// Marks every slot as possibly having expired keys, so that the expiry cycle scans all slots again.
     pub(in crate::store) fn reset(&self) {
         self.0.iter().for_each(|due| due.store(0, Relaxed));
     }

@@ -23,8 +23,8 @@ impl Keyspace {
         self.pool().load_u64(self.pool().root(), Ordering::Acquire) >= root::VERSION_COMPRESSED
     }
 
-    /// Returns the pool to the layout version without compressed strings. The caller has locked all slots, and knows that no such string is
-    /// left.
+    /// Sets the pool's layout version back to the version without compressed strings. The caller must have locked all slots, and must know
+    /// that no compressed string is left.
     pub(in crate::store) fn lower_layout(&self, guard: &Guard) -> Result<(), OutOfSpace> {
         self.publish_alone(guard, self.root(), |old| match old {
             root::VERSION_COMPRESSED => root::VERSION_NAMED_INDEXES,

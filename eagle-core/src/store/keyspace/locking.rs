@@ -10,14 +10,15 @@ use crate::store::locks::turn::Turn;
 use crate::store::locks::{Access, Locks};
 
 impl Worker {
-    /// Lets eviction and expiry on this worker claim the slots that they have to wait for. Call it only on a thread that serves no clients.
+    /// Allows eviction and expiry (the *duties*) on this worker to claim the slots that they have to wait for. Later requests for a claimed
+    /// slot must then wait. Call this only on a thread that serves no clients.
     #[doc(hidden)]
     pub fn begin_duties(&mut self) {
         self.duty = Some(Box::default());
     }
 
-    /// Whether this worker still has claims on slots. Requests are then waiting, so eviction and expiry should go on at once. Releases the
-    /// claims if their time is up.
+    /// Returns true if this worker still has claims on slots. Requests may be waiting for those slots, so the caller should continue
+    /// eviction and expiry without a pause. If the claims have been held for too long, releases them and returns false.
     #[doc(hidden)]
     pub fn keeps_turn(&mut self) -> bool {
         self.duty.as_mut().is_some_and(|duty| duty.goes_on())
@@ -97,28 +98,30 @@ impl Keyspace {
         }
     }
 
-    /// Whether any request or job waits for its turn.
+    /// Returns true if any request or background job is waiting in the queue for slot locks.
     #[doc(hidden)]
     #[inline]
     pub fn has_lock_queue(&self) -> bool {
         !self.slots.queue.is_empty()
     }
 
-    /// Whether any request [must yield](Keyspace::must_yield).
+    /// Returns true if any waiting request has claimed slots, so that later requests for those slots [must yield](Keyspace::must_yield).
     #[doc(hidden)]
     #[inline]
     pub fn has_claims(&self) -> bool {
         self.slots.queue.has_claims()
     }
 
-    /// Whether an earlier request has claimed one of these slots, so that this request must wait. It must hold no locks while it waits.
+    /// Returns true if this request must wait, because an earlier request has claimed one of the slots in `access`. The request must hold
+    /// no locks while it waits.
     #[doc(hidden)]
     #[inline]
     pub fn must_yield(&self, turn: &Turn, access: Access<'_>) -> bool {
         self.has_claims() && self.slots.must_yield(turn, access)
     }
 
-    /// Records a failed attempt: the request has yielded to a claim, or has `waited` for its slots without getting them.
+    /// Records that a request has failed to lock its slots. Either it gave way to an earlier request's claim, or it has waited for the
+    /// duration `waited` without getting the locks.
     #[doc(hidden)]
     pub fn miss_turn(&self, turn: &mut Turn, access: Access<'_>, waited: Duration) {
         self.slots.miss(turn, access, waited);

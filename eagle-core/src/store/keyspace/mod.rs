@@ -106,7 +106,7 @@ pub struct Keyspace {
     has_new_trash: [AtomicBool; TRASH_LISTS],
     /// Keys of databases flushed by this process that have not been freed yet.
     flushed_keys: AtomicU64,
-    /// The total bytes of the databases' root arrays, minus one array.
+    /// The total size in bytes of the root arrays of all databases except one. These bytes do not cause eviction.
     further_array_bytes: AtomicU64,
     workers: AtomicUsize,
     snapshots: RwLock<Vec<Arc<SnapshotRun>>>,
@@ -122,7 +122,8 @@ pub struct Keyspace {
 pub struct Worker {
     pub(super) lane: Lane,
     pub(super) trash_list: usize,
-    /// Set while the thread does [background duties](Worker::begin_duties).
+    /// The claims on slots that eviction and expiry hold. It is `Some` only while the thread does these
+    /// [background duties](Worker::begin_duties).
     duty: Option<Box<DutyTurn>>,
 }
 

@@ -42,7 +42,7 @@ impl IndexPart {
         self.0.tag
     }
 
-    /// Whether this part's bytes fail the pool's checksums. If so, they must not be used.
+    /// Returns true if the bytes of this index part do not match the pool's checksums. In that case, the part must not be used.
     pub fn is_damaged(&self) -> bool {
         self.0.bytes.is_spoiled()
     }

@@ -3,7 +3,8 @@
 //! A slot has counts of its own, and mostly nearly all of its keys have the prefix. So only the other keys are counted here: the
 //! *outsiders*. One walk finds their number, and commits keep it up to date. The slot's lock orders both.
 //!
-//! The walk may go in steps. Until it ends, the counts cover only the positions that it has passed.
+//! The walk over a slot's keys may be split into steps. Until the last step, the counts cover only the hash positions that the walk has
+//! passed.
 
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ const PREFIXES_PER_SLOT_MAX: usize = 16;
 /// The keys of one slot and database that do not have the prefix.
 pub(in crate::store) struct Outsiders {
     pub prefix: Box<[u8]>,
-    /// The position from which keys are not counted yet; `None` if all are.
+    /// The hash position at which counting must continue. It is `None` if all keys of the slot have been counted.
     pub rest: Option<u64>,
     counts: AtomicU64,
 }
@@ -68,7 +69,8 @@ impl PrefixCounts {
         })
     }
 
-    /// Whether a walk would add to the counts that are kept.
+    /// Returns true if a walk over the slot's keys is worthwhile: the cached counts for `prefix` are incomplete, or there are none yet and
+    /// the cache has room for them.
     pub fn needs_walk(&self, db: u8, slot: u16, prefix: &[u8]) -> bool {
         match self.find(db, slot, prefix) {
             Some(known) => known.rest.is_some(),
@@ -76,7 +78,8 @@ impl PrefixCounts {
         }
     }
 
-    /// Caches the counts of committed keys at the positions before `rest`. The caller holds the slot's lock, and has changed nothing.
+    /// Caches `outsiders`: the counts of the slot's keys that do not begin with `prefix`. The counts cover the committed keys at the hash
+    /// positions before `rest`. The caller must hold the slot's lock, and must have no uncommitted changes.
     pub fn keep(&self, db: u8, slot: u16, prefix: &[u8], outsiders: Counts, rest: Option<u64>) {
         let mut all = self.all.write();
         let known = all.entry((db, slot)).or_default();

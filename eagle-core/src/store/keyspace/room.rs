@@ -13,15 +13,16 @@ impl Keyspace {
         self.pool.allocated_bytes()
     }
 
-    /// [`Keyspace::used_bytes`] without [`Keyspace::uncounted_bytes`].
+    /// The bytes that count towards eviction: [`Keyspace::used_bytes`] minus [`Keyspace::uncounted_bytes`].
     #[doc(hidden)]
     #[inline]
     pub fn counted_bytes(&self) -> u64 {
         self.used_bytes().saturating_sub(self.uncounted_bytes())
     }
 
-    /// The used bytes that do not cause eviction: [`Keyspace::uncounted_ring_bytes`], and the root arrays of all databases but one.
-    /// Eviction cannot free a root array, so the arrays of many databases would otherwise fill a small cache permanently.
+    /// The used bytes that do not count towards eviction. They are a part of the replication backlog ([`Keyspace::uncounted_ring_bytes`]),
+    /// and the root arrays of all databases except one. Eviction cannot free a root array. So if the arrays counted, those of many
+    /// databases could fill a small cache permanently.
     #[doc(hidden)]
     #[inline]
     pub fn uncounted_bytes(&self) -> u64 {
@@ -46,15 +47,16 @@ impl Keyspace {
         self.pool.headroom()
     }
 
-    /// The room below the [soft ceiling](Keyspace::set_soft_ceiling).
+    /// Returns how much room is left below the [soft limit](Keyspace::set_soft_ceiling) for the pool's size.
     #[doc(hidden)]
     #[inline]
     pub fn soft_headroom(&self) -> Headroom {
         self.pool.soft_headroom()
     }
 
-    /// Sets a soft limit for the bytes of pages; 0 removes it. Near the limit, the pool fills all gaps and keeps few free pages, but no
-    /// write fails. If the pool is already larger, its current size becomes the limit. So call this again as the pool shrinks.
+    /// Sets a soft limit for the total size of the pool's pages; 0 removes the limit. Near the limit, the pool fills all gaps in its pages
+    /// and keeps few free pages, but no write fails. If the pool is already larger than `bytes`, its current size becomes the limit. So
+    /// call this function again as the pool shrinks.
     #[doc(hidden)]
     pub fn set_soft_ceiling(&self, bytes: u64) {
         self.pool.set_soft_ceiling(bytes);
@@ -85,7 +87,7 @@ impl Keyspace {
         let arrays = (0..DATABASES_MAX as u8).filter_map(|db| self.array(&reader, db));
         let arrays = arrays.count() as u32;
         let bytes = u64::from(arrays.saturating_sub(1)) * Pool::size_class(ARRAY_BYTES) as u64;
-        // A database never loses its array, so a lower count is out of date.
+        // Keep the maximum. A database never loses its root array, so a lower value can only come from a count that is out of date.
         self.further_array_bytes.fetch_max(bytes, Relaxed);
         arrays
     }

@@ -97,7 +97,8 @@ pub(in crate::store) struct SnapshotRun {
     arrays: [u64; DATABASES_MAX],
     /// By slot, read and written under the slot's lock. Slots outside the snapshot are done from the start.
     progress: Box<[AtomicU64]>,
-    /// For each slot, whether it had no keys when the snapshot began, and so needs no work. Empty if that was not checked.
+    /// For each slot, true if the slot had no keys when the snapshot began, so that the snapshot can skip it. The list is empty if the
+    /// snapshot did not check for empty slots.
     was_empty: Box<[bool]>,
     saved: [Mutex<Saved>; SHARDS],
     /// The memory that the names of saved keys take.

@@ -28,7 +28,7 @@ pub(in crate::store) struct Totals {
     group_expires: [AtomicU64; GROUPS],
     /// Unix milliseconds before which no field of a hash in the group expires.
     group_fields_due: [AtomicU64; GROUPS],
-    /// Made when the expiry cycle first needs them.
+    /// The earliest possible expiry time for each slot. The table is allocated when the expiry cycle first needs it.
     key_dues: OnceLock<KeyDues>,
     /// A bit for each slot that may have keys.
     filled: [AtomicU64; SLOTS / 64],
@@ -191,7 +191,7 @@ impl Totals {
         }
     }
 
-    /// Has the expiry cycles look at all slots again.
+    /// Makes the expiry cycles of keys and of hash fields scan all slots again.
     pub(in crate::store) fn forget_dues(&self) {
         self.key_dues.get().inspect(|dues| dues.reset());
         for group in 0..GROUPS {

@@ -1,22 +1,23 @@
 //! Decides when to train a new dictionary, and whether to adopt it.
 //!
-//! The samples are consecutive strings that were compressed. After each training comes a pause, measured in bytes of compressed strings,
-//! and each pause is twice as long as the last. A pause ends early if strings shrink much less than at its start, because the kind of data
-//! has then changed.
+//! A dictionary is trained on samples, which are consecutive strings that were compressed. After each training, sampling pauses. The length
+//! of a pause is measured in bytes of compressed strings, and each pause is twice as long as the previous one. A pause ends early if
+//! strings shrink much less than they did at its start, because this means that the kind of data has changed.
 
 use super::Keyspace;
 use crate::store::blocks::Reader;
 use crate::store::encoding::compressed::{Dictionary, compress};
 
 const SAMPLES_BYTES: usize = 1 << 20;
-/// The sample size for the first dictionary when all strings are compressed. It is small, so that short tests get a dictionary.
+/// The total size of the samples for the first dictionary, in the test mode that compresses all strings. It is small, so that short tests
+/// get a dictionary.
 const FEW_SAMPLES_BYTES: usize = 16 << 10;
 const SAMPLE_BYTES_MAX: usize = 4096;
 
 /// One in this many samples is held back from training, and is used to evaluate the dictionary.
 const JUDGES_ONE_IN: usize = 8;
 
-/// A pause consists of windows of so many bytes.
+/// A pause between two trainings is divided into windows. One window ends when this many bytes have been compressed.
 const WINDOW_BYTES: usize = 2 << 20;
 const FIRST_PAUSE_WINDOWS: u32 = 16;
 const PAUSE_WINDOWS_MAX: u32 = 512;
@@ -25,19 +26,21 @@ const PAUSE_WINDOWS_MAX: u32 = 512;
 pub(super) struct Training {
     samples: Vec<Vec<u8>>,
     is_ready: bool,
-    /// The uncompressed bytes of the samples or of the current window, and the compressed bytes of the window.
+    /// `plain_bytes` is the uncompressed size of the samples so far or, during a pause, of the strings in the current window.
+    /// `stored_bytes` is the compressed size of the strings in the current window.
     plain_bytes: usize,
     stored_bytes: usize,
-    /// The percentage to which the first window of the pause has shrunk.
+    /// The compressed size of the strings in the first window of the pause, as a percentage of their uncompressed size.
     usual_percent: Option<usize>,
     pause_windows: u32,
     windows_left: u32,
-    /// Counts flushes. Samples taken before a flush must not become a dictionary after it.
+    /// The number of flushes (such as FLUSHALL) so far. It is used to discard a dictionary whose samples were taken before a flush.
     flushes: u64,
 }
 
 impl Training {
-    /// Notes that `plain` has shrunk to `stored_bytes`.
+    /// Records that the string `plain` was compressed to `stored_bytes` bytes. Keeps the start of the string as a sample, if samples are
+    /// needed.
     pub(super) fn note(&mut self, plain: &[u8], stored_bytes: usize, needs_few: bool) {
         let sample = &plain[..plain.len().min(SAMPLE_BYTES_MAX)];
         if self.is_ready || sample.is_empty() {
@@ -68,7 +71,7 @@ impl Training {
         }
     }
 
-    /// Takes the samples, if they are complete, and begins a pause.
+    /// If enough samples have been collected, returns them and begins a pause in sampling. Otherwise returns `None`.
     fn take(&mut self) -> Option<Training> {
         let pause_windows = (2 * self.pause_windows).clamp(FIRST_PAUSE_WINDOWS, PAUSE_WINDOWS_MAX);
         let next = Training {
@@ -88,7 +91,8 @@ pub(in crate::store) struct Trained {
 }
 
 impl Keyspace {
-    /// Trains a dictionary if that is due, which takes about a tenth of a second. Returns it if it saves a tenth more than the current one.
+    /// Trains a dictionary if enough samples are ready. Training takes about a tenth of a second. Returns the new dictionary only if it
+    /// saves a tenth more than the current dictionary does.
     pub(in crate::store) fn train(&self) -> Option<Trained> {
         let Training {
             samples, flushes, ..

@@ -26,7 +26,8 @@ impl Keyspace {
         let has_new = &self.has_new_trash[worker.trash_list];
         // In a paged pool, the worker could have to wait for the disk.
         if has_new.load(Relaxed) && has_new.swap(false, Relaxed) && !self.is_paging() {
-            // Damage in a deleted value must not fail the client's request. The pool reports the damage separately.
+            // Ignore damage that is found while a deleted value is freed, because it must not fail the client's request. The pool reports
+            // the damage separately.
             let _ = crate::pmem::try_undamaged(|| self.reap(worker, BLOCKS_MAX));
         }
     }

@@ -1,8 +1,9 @@
-//! Lets eviction and expiry (the *duties*) get slots that scripts keep locked.
+//! Lets eviction and expiry get the locks of slots that scripts keep locked most of the time. The code calls eviction and expiry the
+//! *duties*.
 //!
 //! The duties lock a slot for each key, or for a few keys. If they had to wait for a script each time, they would never catch up. So once
-//! their waits add up to [`PATIENCE`], they claim the slots that they failed to lock. They keep the claims until they have worked for
-//! [`WORK_MAX`].
+//! their waits add up to [`PATIENCE`], they claim the slots that they failed to lock, which makes later requests for those slots wait. They
+//! keep the claims until they have worked for [`WORK_MAX`].
 
 use std::time::{Duration, Instant};
 
@@ -12,35 +13,36 @@ use super::{Access, Held, Locks};
 use crate::process::usage::own_thread_time;
 use crate::sync::lock_queue::PATIENCE;
 
-/// Shorter waits, as for a plain write, do not count.
+/// A wait for a slot that is shorter than this, such as the wait for a plain write, does not count towards claiming the slot.
 const BRIEF_WAIT: Duration = Duration::from_micros(200);
 
-/// How long the duties may work with claims. This is processor time, because running scripts compete for the processor. Redis's expiry
-/// cycle delays clients for as long.
+/// The longest time that eviction and expiry may work while they have claims on slots. It is measured in processor time, because running
+/// scripts compete with them for the processor. The expiry cycle of Redis delays clients for the same time.
 const WORK_MAX: Duration = Duration::from_millis(25);
 
-/// The corresponding limit in elapsed time, for work that waits for the processor or the disk.
+/// The same limit as `WORK_MAX`, but in elapsed time. It ends work that mostly waits for the processor or the disk.
 const SLOW_WORK_MAX: Duration = Duration::from_millis(500);
 
-/// A duty gives up a slot that stays locked for so long.
+/// Eviction and expiry stop waiting for a slot if it stays locked for this long.
 pub(in crate::store) const SLOT_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The limit for the total time that one turn waits for slots. Clients of the claimed slots wait just as long.
+/// The limit for the total time that eviction and expiry wait for slots before they release their claims. The clients of the claimed slots
+/// have to wait during that time too.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(in crate::store) struct DutyTurn {
     turn: Turn,
-    /// The slots to claim, ascending.
+    /// The slots that could not be locked and are to be claimed, in ascending order.
     missed: Vec<u16>,
     waited: Duration,
-    /// The instant at which the work with claims began, moved later by each wait for a slot; and the thread's processor time at that
-    /// beginning.
+    /// Used to measure how long the thread has worked with claims. The `Instant` is the start of that work; each wait for a slot moves it
+    /// later, so that waiting does not count. The `Duration` is the thread's processor time at the start.
     works_since: Option<(Instant, Duration)>,
 }
 
 impl DutyTurn {
-    /// Ends the turn if its time is up. Returns whether it still has claims.
+    /// Releases the claims on slots if the time for working with them is used up. Returns true if there are still claims.
     pub(in crate::store) fn goes_on(&mut self) -> bool {
         let Some((at, worked)) = self.works_since else {
             return false;
@@ -64,7 +66,7 @@ impl DutyTurn {
 }
 
 impl Slots {
-    /// Locks a slot for a duty; `None` if that takes too long, which ends the turn.
+    /// Locks a slot for eviction or expiry. If that takes too long, releases all claims of `duty` and returns `None`.
     pub(in crate::store) fn lock_for_duty(
         &self,
         duty: &mut DutyTurn,
@@ -93,7 +95,8 @@ impl Slots {
         }
     }
 
-    /// Claims a slot that the duty has been waiting for from the instant `since`.
+    /// Claims `slot` for eviction or expiry, so that later requests for the slot must wait. `since` is the time at which the wait for the
+    /// slot began.
     fn claim_for_duty(&self, duty: &mut DutyTurn, slot: u16, since: Instant) {
         if let Err(at) = duty.missed.binary_search(&slot) {
             duty.missed.insert(at, slot);

@@ -6,12 +6,13 @@
 //!
 //! Others must not keep that thread from a slot while they wait for one of its slots:
 //!
-//! - A thread that locks all slots has the right of way while it collects them.
-//! - A thread that locks several slots first tries without. If it meets a locked slot while the right
-//!   of way is taken, it releases its slots and waits for the right of way.
+//! - A thread that locks all slots has the right of way while it collects the locks.
+//! - A thread that locks several slots first tries without the right of way. If it finds a slot locked while another thread has the right
+//!   of way, it releases its slots and waits until it gets the right of way itself.
 //!
-//! A circular wait is still possible, if the right of way is taken after that check. It ends when the other thread's attempt times out. A
-//! thread whose attempt fails releases its slots, but keeps its [turn](super::turn).
+//! A circular wait is still possible, if a thread takes the right of way just after another thread has checked for it. The wait ends when
+//! the attempt of that other thread times out. A thread whose attempt fails releases its slots, but keeps its
+//! [place in the queue](super::turn).
 
 use parking_lot::ReentrantMutexGuard;
 use std::cell::LazyCell;

@@ -281,14 +281,15 @@ impl Slots {
         access: Access<'_>,
         wait_max: Duration,
     ) -> Option<Locks<'_>> {
-        // A thread that needs only one lock waits at that lock, so it does not need the queue.
+        // Use the lock queue only for a long wait for several slots. A thread that needs only one slot can simply wait for that slot's
+        // lock.
         match !matches!(access, Access::Slots([_])) && wait_max > PATIENCE {
             true => self.lock_queued(access, Instant::now().checked_add(wait_max)),
             false => self.attempt(access, wait_max),
         }
     }
 
-    /// Takes all of the locks within `wait_max`, or none.
+    /// Tries once to lock all slots of `access` within `wait_max`. If that fails, returns `None` and holds no lock.
     #[inline]
     pub(super) fn attempt(&self, access: Access<'_>, wait_max: Duration) -> Option<Locks<'_>> {
         let held = match access {
@@ -340,8 +341,8 @@ impl Slots {
         self.lock_within(Access::Slots(&[key.slot()]), wait_max)
     }
 
-    /// Locks a slot for reading; `None` if a writer holds it for longer than `wait_max`. With a `wait_max` of zero, the reader also yields
-    /// to claims. Otherwise overlapping readers could starve a writer.
+    /// Locks a slot for reading. Returns `None` if a writer holds the lock for longer than `wait_max`. If `wait_max` is zero, also returns
+    /// `None` if a waiting request has claimed the slot. Without that rule, overlapping readers could starve a writer.
     pub(in crate::store) fn read_within(&self, slot: u16, wait_max: Duration) -> Option<Locks<'_>> {
         if wait_max.is_zero() && self.queue.must_yield(None, &[slot], Instant::now) {
             return None;

@@ -1,7 +1,7 @@
-//! Waiting for slots in the [lock queue](crate::sync::lock_queue).
+//! Lets a request or a background job wait for its slots in the [lock queue](crate::sync::lock_queue).
 //!
-//! Work that needs all slots first claims only the slots that are locked. So the other slots stay usable while a slow script runs. Once
-//! each of the claimed slots has been seen free, the work claims all slots.
+//! A request or job that needs all slots claims them in two stages. At first, it claims only the slots that are locked, so that the other
+//! slots stay usable while a slow script runs. Once it has seen each of those slots unlocked, it claims all slots.
 
 use std::time::{Duration, Instant};
 
@@ -10,26 +10,27 @@ use super::{Access, Locks};
 use crate::store::SLOTS;
 use crate::sync::lock_queue::{ALL, PATIENCE, Place};
 
-/// The timeout of one attempt by a blocking thread that has claimed its slots. The timeout breaks circular waits.
+/// A thread that has claimed its slots, and blocks until it gets them, gives up each attempt after this time and starts again. The timeout
+/// breaks circular waits.
 const ATTEMPT_MAX: Duration = Duration::from_secs(1);
 
-/// The place of a request or background job in the queue for slots. Keep it between attempts, but drop it afterwards, because it holds up
-/// later requests.
+/// The place of a request or background job in the queue for slot locks. Keep it between the attempts to lock. Drop it after the last
+/// attempt, because it can make later requests wait.
 #[doc(hidden)]
 #[derive(Default)]
 pub struct Turn(Option<Box<Waiter>>);
 
 struct Waiter {
     place: Place,
-    /// An earlier attempt needed all slots. This is remembered because a script discovers it only after locking its own slots, in each
-    /// attempt.
+    /// True if an earlier attempt needed all slots. This must be remembered for scripts: in each attempt, a script first locks its own
+    /// slots, and only then finds out that it needs all of them.
     needs_all: bool,
-    /// For work that needs all slots: the slots that were found locked in every attempt since the first claim.
+    /// The slots that were found locked in every attempt since the first claim. Only a request or job that needs all slots uses this list.
     slow: Option<Vec<u16>>,
 }
 
 impl Turn {
-    /// Whether later requests wait for this one.
+    /// Returns true if this request has claimed slots, so that later requests for those slots must wait.
     pub fn has_claims(&self) -> bool {
         (self.0.as_ref()).is_some_and(|waiter| !waiter.place.claimed().is_empty())
     }
@@ -89,8 +90,8 @@ impl Slots {
             .claim(if slow.is_empty() { ALL } else { slow }, now);
     }
 
-    /// Makes one attempt to lock, on a thread that serves no clients while it waits. It ignores claims, because a claim may belong to one
-    /// of this thread's own clients.
+    /// Makes one attempt to lock the slots of `access`. The calling thread serves no clients while it waits. The attempt ignores the claims
+    /// of other requests, because such a request may come from one of this thread's own clients.
     pub(in crate::store) fn lock_in_turn(
         &self,
         turn: &mut Turn,
@@ -108,7 +109,8 @@ impl Slots {
         locks
     }
 
-    /// Makes attempts to lock until one succeeds, or until the deadline.
+    /// Tries again and again to lock the slots of `access`, and keeps a place in the lock queue meanwhile. Returns `None` if the deadline
+    /// `until` passes first.
     pub(super) fn lock_queued(
         &self,
         access: Access<'_>,

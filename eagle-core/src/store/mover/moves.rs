@@ -67,8 +67,8 @@ impl Change<'_, '_> {
         self.writer.free(segment.at())
     }
 
-    /// Moves the blob of a member in the table at `root_at`. `value` replaces its value if given; `relink` changes
-    /// other references to the blob.
+    /// Moves the blob of a collection's member to a new block. The member is in the table at `root_at`. If `value` is given, it replaces
+    /// the blob's value. The callback `relink` must update any other references to the blob.
     pub(in crate::store) fn move_blob(
         &mut self,
         root_at: u64,
@@ -79,8 +79,8 @@ impl Change<'_, '_> {
         self.move_any_blob(root_at, record, value, false, relink)
     }
 
-    /// Moves the blob of a member or of a key's entry. Only an entry has an access time. If a member's block has a restored access time,
-    /// that belongs to an earlier block at the same place.
+    /// Moves the blob of a key's entry (`is_entry`) or of a collection's member. Only an entry has an access time to carry over. A member's
+    /// block may seem to have one after access times were restored, but that time belongs to an earlier block at the same offset.
     fn move_any_blob(
         &mut self,
         root_at: u64,

@@ -37,13 +37,14 @@ pub enum Lost {
     Unnamed { slot: u16, keys: u32 },
     /// All keys of a slot, if it had any.
     Slot(u16),
-    /// Some elements of this key are lost. `kept` elements were readable, out of `all` if the total can be read.
+    /// Some elements of this key are lost. `kept` is the number of elements that could be read. `all` is the original number, if it is
+    /// known.
     Elements {
         key: Vec<u8>,
         kept: u64,
         all: Option<u64>,
     },
-    /// All keys of the database, if it had any.
+    /// All keys of the database are lost, if it had any.
     Database,
 }
 
@@ -65,7 +66,8 @@ impl Salvage {
         &self.found.faults
     }
 
-    /// Whether the roots are damaged. Then databases, functions and definitions may be missing without a trace.
+    /// Returns true if the pool's root area is damaged. Databases, functions and definitions may then be missing, without being reported as
+    /// lost.
     pub fn has_damaged_roots(&self) -> bool {
         self.found.has_damaged_roots
     }
@@ -150,7 +152,8 @@ impl Salvage {
                 match attempt(|| remains::of(&reader, &blob)).flatten() {
                     Some((remains, all)) if give(Some(&remains)) => {
                         let kept = remains.len() as u64;
-                        // All elements may have survived, if only the order of a sorted set was damaged.
+                        // Report a loss only if elements may be missing. All of them may have survived, for example if only the tree that
+                        // orders a sorted set was damaged.
                         lost.extend((all != Some(kept)).then_some(Lost::Elements {
                             key,
                             kept,
@@ -170,7 +173,7 @@ impl Salvage {
         lost
     }
 
-    /// Lets a server open the file again.
+    /// Closes the pool file, so that a server can open it again.
     pub fn close(self) -> std::io::Result<()> {
         drop(self);
         Ok(())
@@ -182,7 +185,7 @@ impl Salvage {
 fn records(reader: &Reader<'_>, table: NodeRef, keys: u32) -> Vec<Record> {
     const END: u64 = 1 << POSITION_BITS;
     const STEPS_MAX: u64 = 1 << 22;
-    // Without checksums, a damaged count of keys may have any value.
+    // The number of steps is limited below, because in a pool without checksums a damaged count of keys may have any value.
     let steps = (4 * u64::from(keys)).next_power_of_two();
     let step = END / steps.clamp(256, STEPS_MAX);
     let (mut records, mut seen, mut position) = (Vec::new(), HashSet::new(), 0);

@@ -1,4 +1,4 @@
-//! The readable elements of a large hash, set, sorted set or list that is damaged.
+//! Recovers the elements that are still readable in a large hash, set, sorted set or list that is damaged.
 
 use super::{attempt, records};
 use crate::store::blocks::{Blob, Reader};
@@ -11,15 +11,15 @@ use crate::store::types::list::chunk::Chunk;
 use crate::store::types::list::{End, Large};
 use crate::store::types::zset::sorted::Member;
 
-/// What is left of a collection: at least one element.
+/// The elements that could be read from a damaged collection. There is at least one.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Remains<'a> {
     Hash(Vec<HashField<'a>>),
     Set(Vec<&'a [u8]>),
-    /// In no order.
+    /// The members and their scores, in no particular order.
     Zset(Vec<(&'a [u8], f64)>),
-    /// In their order.
+    /// The elements, in the order of the list.
     List(Vec<Text<'a>>),
 }
 
@@ -37,7 +37,7 @@ impl Remains<'_> {
 /// The readable elements of an entry's value, and the original number of elements if it is known. Unwinds if the value's header is damaged.
 pub(super) fn of<'a>(reader: &Reader<'a>, blob: &Blob) -> Option<(Remains<'a>, Option<u64>)> {
     let header = blob.is_apart().then(|| blob.value_word(reader))?;
-    // The headers of all three kinds of tables begin alike.
+    // The headers of a hash, a set and a sorted set all begin with the same fields, so `MemberTable` can read each of them.
     let table = MemberTable::at(header);
     let remains = match blob.code() {
         TypeCode::Hash => Remains::Hash(members(reader, table, |record| {

@@ -162,7 +162,8 @@ impl Keyspace {
         let reader = self.reader(&guard);
         let arrays = std::array::from_fn(|db| self.array(&reader, db as u8).unwrap_or(0));
         let mut run = SnapshotRun::new(sink.clone(), arrays, slots.as_deref());
-        // With few keys, the walk would spend most of its time on empty slots, while a FLUSHALL may be waiting for it.
+        // If there are few keys, mark the empty slots as finished right away. Otherwise the snapshot would spend most of its time on empty
+        // slots, and a FLUSHALL might have to wait for that.
         let keys: u64 = (0..DATABASES_MAX as u8).map(|db| self.len(db)).sum();
         if slots.is_none() && keys < SLOTS as u64 && !self.is_paging() {
             run.finish_empty_slots(&reader);

@@ -100,7 +100,7 @@ pub(super) fn of(id: ValueType) -> &'static Type {
     find(id).unwrap_or_else(|| panic!("the pool is damaged: a value has the type {id:?}"))
 }
 
-/// Whether the length of a type's values counts bytes, and not elements.
+/// Returns true if the length of a value of this type is a number of bytes. For all other types, it is a number of elements.
 pub(super) fn has_len_in_bytes(id: ValueType) -> bool {
     use sketch::{BLOOM, COUNT_MIN, CUCKOO, T_DIGEST, TOP_K, VALKEY_BLOOM};
     [

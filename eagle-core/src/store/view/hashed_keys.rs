@@ -45,7 +45,8 @@ impl<'a> View<'a> {
         self.notes.main_key.take();
     }
 
-    /// Runs `work` while the view of `owner` [knows](View::know_briefly) `key`. The key is forgotten even if `work` unwinds.
+    /// Runs `work`, and lets the view of `owner` [remember](View::know_briefly) the slot and the hash of `key` during that call. The view
+    /// forgets the key afterwards, even if `work` panics.
     #[doc(hidden)]
     #[inline]
     pub fn knowing<O, T>(

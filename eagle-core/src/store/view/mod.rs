@@ -75,7 +75,7 @@ pub struct View<'a> {
     pub(super) read_wait_max: Option<Duration>,
     /// Lock-free readers are kept out until the caller drops what the commit returns.
     stays_closed: bool,
-    /// Strings are compressed as they are written, regardless of the keyspace's setting.
+    /// If true, this view compresses strings as it writes them, regardless of the keyspace's setting.
     compresses: bool,
     /// Collects the slots read, if all reads must be of one instant.
     pub(super) seen: Option<&'a ReadSet>,
@@ -405,14 +405,15 @@ impl<'a> View<'a> {
         });
     }
 
-    /// Sets whether this view compresses strings as it writes them, if they shrink. The view trains no dictionary.
+    /// Turns compression on or off for the strings that this view writes. A string is stored compressed only if that makes it smaller. The
+    /// view never trains a dictionary.
     #[doc(hidden)]
     #[inline]
     pub fn compress_strings(&mut self, compresses: bool) {
         self.compresses = compresses;
     }
 
-    /// The bytes of the compressed strings that this transaction has expanded to change them.
+    /// The total size in bytes of the compressed strings that this transaction has decompressed in order to change them.
     #[doc(hidden)]
     #[inline]
     pub fn expanded_bytes(&self) -> u64 {

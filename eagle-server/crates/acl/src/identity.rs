@@ -18,7 +18,8 @@ pub struct Identity {
     is_open: AtomicBool,
     /// The user was deleted. Connections that still hold it may do nothing.
     is_gone: AtomicBool,
-    /// The number of logins by client id. The default user has no list, as every new connection would have to lock it.
+    /// For each client that is logged in as this user, its client id and the number of its `Login` values. The default user has no such
+    /// list, because every new connection would have to lock it.
     pub(super) logins: Option<Mutex<BTreeMap<u64, u32>>>,
 }
 

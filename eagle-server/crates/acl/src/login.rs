@@ -1,4 +1,5 @@
-//! Each ACL user has a list of its clients, so that a change of the user need not scan all clients.
+//! Each ACL user has a list of the clients that are logged in as that user. So when a user is changed, the server does not have to scan all
+//! clients.
 
 use super::identity::Identity;
 use std::collections::btree_map::Entry;
@@ -22,7 +23,8 @@ impl Login {
         &self.user
     }
 
-    /// The ids of a user's clients, in order. `None` for the default user.
+    /// Returns the ids of the clients that are logged in as `user`, in ascending order. Returns `None` for the default user, which has no
+    /// list.
     pub fn clients_of(user: &Identity) -> Option<Vec<u64>> {
         Some(user.logins.as_ref()?.lock().keys().copied().collect())
     }

@@ -21,9 +21,10 @@ pub fn over(stream: BlockingStream) -> io::Result<Client> {
     Client::over(stream, waiting::is_interrupted)
 }
 
-/// Waits for the next reply. Unlike [`Client::receive`], it also takes a string of more than 512 MB, such as the DUMP of a large value.
+/// Waits for the next reply. Unlike [`Client::receive`], it also accepts a string of more than 512 MB, such as the DUMP of a large value.
 pub fn receive_any_size(client: &mut Client) -> io::Result<Reply> {
-    /// A longer string is read by this function itself, which also avoids a second copy in the client.
+    /// A string that is longer than this is read by the code below, and not by `Client::receive`. This also avoids a second copy of the
+    /// string in the client's buffer.
     const SHORT_BYTES_MAX: u64 = 1 << 20;
     const HEAD_BYTES_MAX: usize = 32;
     let (head_bytes, len) = loop {

@@ -15,8 +15,9 @@
 //!              values, each with its length in front; with its name before it unless the names are the same
 //! ```
 //!
-//! Bytes in use never change. A new entry is appended after them, and becomes visible when the header words are updated. Trimming moves the
-//! head, and all entries that it has passed count as deleted. Deleting an entry in the middle rewrites the node.
+//! The bytes that a node already uses are never changed. A new entry is appended after them, and becomes visible when the node's header is
+//! updated. Trimming only moves the head forward, and all entries before the head count as deleted. Deleting an entry in the middle
+//! rewrites the node.
 //!
 //! Where a node ends shows (`XTRIM ~` removes whole nodes, `XINFO` counts them), and `stream-node-max-bytes` bounds a
 //! listpack. So each node knows how large Redis's listpack of it would be.

@@ -1,4 +1,4 @@
-//! Reading compressed strings, and compressing a string as it is written.
+//! Reads compressed strings, and compresses a string at the moment when it is written.
 
 use super::StringShape;
 use super::read::{Expansion, StringRead};
@@ -12,12 +12,13 @@ use crate::store::keyspace::compression::AtOnce;
 use crate::store::view::View;
 use crate::sync::loan;
 
-/// No command parses a longer text as a number.
+/// No command accepts a text that is longer than this as a number.
 const NUMBER_BYTES_MAX: u64 = 8 << 10;
 
 impl<'a> View<'a> {
-    /// [`View::with_string`] for a string that has turned out to be compressed. It looks the key up again and expands the string within
-    /// that read, because only validating the read proves that the dictionary was not replaced.
+    /// Does the work of [`View::with_string`] for a string that has turned out to be compressed. It looks the key up again, and
+    /// decompresses the string as part of that lock-free read. This is needed because the dictionary could be replaced meanwhile, and only
+    /// the validation at the end of the read detects that.
     #[inline(never)]
     pub(super) fn with_expanded<T>(
         &self,
@@ -35,7 +36,8 @@ impl<'a> View<'a> {
         })))
     }
 
-    /// Looks up and expands a compressed string; `None` if the key has none, or if it is damaged.
+    /// Looks up `key`, and returns its string in both compressed and decompressed form. Returns `None` if the key holds no compressed
+    /// string, or if the string is damaged.
     fn expanded(&self, db: u8, key: &[u8]) -> Option<(Compressed<'a>, Vec<u8>)> {
         let (slot, keyspace) = (self.slot_of(key), self.keyspace());
         let (found, _) = self.read(slot, |reader| {
@@ -50,7 +52,8 @@ impl<'a> View<'a> {
 }
 
 impl Change<'_, '_> {
-    /// The compressed value to store for `plain`; `None` if such a string is not compressed when it is written.
+    /// Compresses the string `plain`, which is about to be written, and returns the bytes to store. Returns `None` if the string is to be
+    /// stored uncompressed.
     #[inline(never)]
     pub(super) fn compressed_at_once(&self, plain: &[u8], form: StringForm) -> Option<Vec<u8>> {
         let (keyspace, reader) = (self.keyspace, self.writer.reader());
@@ -68,14 +71,16 @@ impl Change<'_, '_> {
     }
 }
 
-/// The text of a string in a locked slot, to be read as a number.
+/// Decompresses a string that the caller wants to parse as a number. Returns an empty text if the string cannot be a number. The caller
+/// holds the lock of the string's slot.
 #[cold]
 pub(super) fn number_text<'a>(
     keyspace: &Keyspace,
     reader: &Reader<'a>,
     string: Compressed<'_>,
 ) -> Text<'a> {
-    // The copy is freed only when the epoch pin ends, and a script holds one pin for all its commands. So copy only what may be a number.
+    // Keep the decompressed copy only if it may be a number. A kept copy is freed only when the epoch pin ends, and a script holds one pin
+    // for all its commands. So a script could otherwise pile up many copies.
     let may_be_number = |text: &Vec<u8>| {
         let mut rest = text
             .iter()

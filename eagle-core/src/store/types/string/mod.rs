@@ -32,7 +32,7 @@ const INT_TEXT_MAX: usize = 20;
 /// The longest string that is called `embstr`.
 const EMBSTR_MAX: usize = 44;
 
-/// A string in any form.
+/// A stored string in any of its forms: in one piece, in chunks (`Large`), or compressed.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::store) enum StringShape<'a> {
     Text(Text<'a>),

@@ -20,11 +20,11 @@ pub struct StringRead<'r, 'a> {
     pub(super) expansion: Expansion<'r>,
 }
 
-/// Where the bytes of a compressed string come from.
+/// Tells a reader how to get the decompressed bytes of a compressed string.
 #[derive(Clone, Copy)]
 pub(super) enum Expansion<'r> {
     Done(&'r [u8]),
-    /// Each read expands the string. Its slot is locked.
+    /// The string is not decompressed yet, so each read must decompress it. The string's slot is locked.
     Later(&'r Keyspace),
 }
 

@@ -164,8 +164,8 @@ impl<'a> View<'a> {
         Ok(shape.map(|shape| read(&StringRead::new(self.keyspace(), reader, shape))))
     }
 
-    /// The string of an entry that this view has found with its slot locked, and has not changed since. Returns `None`
-    /// for another type, and for a string that is in chunks or compressed.
+    /// Returns the string value of `entry`. This view must have found the entry while it held the slot's lock, and must not have changed
+    /// the entry since. Returns `None` if the value is not a string, or if the string is stored in chunks or compressed.
     pub fn text_of(&self, entry: &KeyInfo<'_>) -> Option<Text<'a>> {
         let reader = self.reader();
         match StringShape::read(&reader, &Blob::read(&reader, entry.blob_at)) {

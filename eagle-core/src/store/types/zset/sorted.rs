@@ -17,7 +17,8 @@ use crate::store::error::StoreError;
 /// Bytes of the header of a large sorted set.
 pub(in crate::store) const ZSET_HEADER_BYTES: usize = 40;
 
-/// A smaller sorted set is mostly in the processor's cache, so prefetching would only cost time.
+/// Prefetching is used only for sorted sets with at least this many members. A smaller set is mostly in the processor's cache already, so
+/// prefetching would only cost time.
 const PREFETCHED_LEN_MIN: u64 = if cfg!(test) { 16 } else { 32_768 };
 
 /// The tree of a sorted set: by score, then by member.
@@ -232,7 +233,8 @@ impl Sorted {
         writer.free(found.record.blob())
     }
 
-    /// Removes `count` members from rank `first` on, a leaf of the tree at a time. At least one member must remain.
+    /// Removes `count` members, starting at the rank `first`. It works on one leaf of the tree at a time. At least one member must remain
+    /// in the set.
     pub(super) fn remove_ranks(
         self,
         writer: &mut PoolWriter<'_, '_>,

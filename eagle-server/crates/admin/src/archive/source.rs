@@ -462,8 +462,9 @@ impl Source<'_> {
         Ok(())
     }
 
-    /// The primary's replication IDs. The track's ID is added if the primary has forgotten that ID but still has the track's last bytes in
-    /// its backlog. `None` if that cannot be decided yet.
+    /// Returns the replication IDs that the primary knows. The primary may have forgotten the ID of the stream that the archive has
+    /// recorded from it (the track). That ID is added to the result if the primary's backlog still contains the track's last bytes. Returns
+    /// `None` if this cannot be decided yet.
     fn proven_histories(
         &mut self,
         primary: &Primary<'_>,
@@ -484,7 +485,7 @@ impl Source<'_> {
                 Err(error) if is_loss(&error) => None,
                 ending => ending?,
             },
-            // The rest is in a segment that is being stored.
+            // The last bytes of the recorded stream are in a segment that is still being stored, so the comparison has to wait.
             None if state.head + 1 < self.archiver.recorder.lock().next_segment() => {
                 return Ok(None);
             }

@@ -148,8 +148,8 @@ impl Backup {
         Ok((manifest, held))
     }
 
-    /// Begins the snapshots of several shards at one instant; `None` if that is not needed, not wanted or not possible. After each failed
-    /// attempt, it looks up `sources` again.
+    /// Makes the snapshots of all shards begin at the same instant. Returns `None` if there is only one shard, if the user has turned this
+    /// off, or if it is not possible. After each failed attempt, the function looks up `sources` again.
     fn cut(&self, seed: &mut Peer<'_>, sources: &mut Sources) -> Result<Option<Cut>, Failure> {
         let hold_max = Duration::from_millis(self.hold_max.into());
         let mut attempts = 0;

@@ -10,12 +10,13 @@ fn report_of(node: &Entry) -> Option<&Report> {
     node.answer.as_ref().ok()?.copy.as_ref()
 }
 
-/// The lines for the shard of a `primary` that does not serve.
+/// Returns the lines of the report for one shard whose `primary` is not serving requests.
 pub(super) fn lines(overview: &Overview, primary: &Entry) -> Vec<String> {
     let is_in_shard = |node: &&Entry| {
         node.line.id == primary.line.id || node.line.primary == Some(primary.line.id)
     };
-    // A former primary is listed as a primary without slots until it is back, so such a node may belong to this shard.
+    // A primary that was replaced while it was down is listed as a primary without slots until it is back. So any such node may belong to
+    // this shard.
     let may_be_former = |node: &&Entry| {
         node.answer.is_err()
             && node.line.slots.is_empty()
@@ -51,7 +52,8 @@ pub(super) fn lines(overview: &Overview, primary: &Entry) -> Vec<String> {
         };
         lines.push(format!("  {:<22} {text}", node.name));
     }
-    // Redis, Valkey, earlier releases and loading nodes do not report their copy, which may be better than all that are shown.
+    // Some nodes do not report the state of their copy of the data: Redis, Valkey, earlier EagleDB releases, and nodes that are still
+    // loading. Such a node may have a better copy than all those listed, so give no recommendation.
     if (nodes.iter()).any(|node| node.answer.is_ok() && report_of(node).is_none()) {
         lines.push("Not all copies can be compared here. Start the primary; its log then names the best copy.".to_owned());
         return lines;

@@ -10,7 +10,8 @@ use crate::waiting::wait_for;
 
 pub const SLOTS: u16 = 16384;
 
-/// The first of these nodes that shows that an earlier run has completed `form`.
+/// Checks whether an earlier run has completed `form`. Returns the port of the first node that knows an owner for every slot, or `None` if
+/// there is no such node.
 pub fn formed_node(settings: &Settings, ports: &[u16]) -> Result<Option<u16>, Failure> {
     for port in ports {
         let info = settings.peer(*port).cluster_info()?;

@@ -37,11 +37,11 @@ pub struct Settings {
     /// The nodes have a password, or users.
     pub has_login: bool,
     pub has_preset: bool,
-    /// The signal with which all nodes are stopped together.
+    /// The signal that is sent to the nodes when the whole cluster is stopped.
     pub signal_for_all: Signal,
     /// The offset from a node's client port to its metrics port.
     pub metrics_offset: Option<i32>,
-    /// The same for the port of its sentinel.
+    /// The offset from a node's client port to its sentinel port.
     pub sentinel_offset: Option<i32>,
     pub witness_port: Option<u16>,
     /// Configuration lines shared by all nodes.
@@ -192,8 +192,9 @@ fn load(folder: &Path, lines: &[u8]) -> Result<(Startup, Added), String> {
     })
 }
 
-/// Chooses SIGINT if its only difference is that it skips the failover. When all nodes stop, no replica can take over, and an attempted
-/// failover would leave each primary marked as failed at the next start.
+/// Chooses the signal for stopping the whole cluster. It is SIGINT if the nodes treat SIGINT like SIGTERM except that they skip the
+/// failover, and SIGTERM otherwise. A failover is useless when all nodes stop, because no replica can take over. Attempting one would leave
+/// each primary marked as failed at the next start.
 fn signal_for_all(startup: &Startup) -> Signal {
     let process = &startup.config.process;
     let mut request = process.shutdown_on_sigterm;

@@ -132,12 +132,13 @@ impl Start {
                 members(manifest)
             ));
         }
-        // A node that has lost its directory knows nothing of the cluster.
+        // Prefer a node that is known to belong to the formed cluster. The first node may have lost its directory, and then knows nothing
+        // about the cluster.
         let port = formed_node.unwrap_or(ports[0]);
         let state = match deaths.len() {
             0 => match wait_until_serving(supervisor, settings, manifest, &ports) {
                 Ok(()) => "The cluster is ready: cluster_state:ok".to_owned(),
-                // A repair needs running nodes.
+                // The cluster was formed earlier, but is not ready. Keep its nodes running, because the operator needs them to repair it.
                 Err(failure) if is_formed && !failure.is_interrupted() => {
                     supervisor.look_after_nodes()?;
                     warn(&failure.to_string());
@@ -162,7 +163,8 @@ impl Start {
         Ok(())
     }
 
-    /// Warns if an earlier start had a password or a preset, and this start has none. An empty marker file records each of the two.
+    /// Warns if an earlier start had a password or a preset, and this start has none. The empty files `had-password` and `had-preset`
+    /// record what earlier starts had.
     fn warn_of_lost_options(&self, settings: &Settings) -> Result<(), Failure> {
         for (is_set, name, earlier) in [
             (settings.has_login, "password", "a password or users"),
@@ -196,7 +198,8 @@ impl Start {
         Ok(Some(name.trim().to_owned()))
     }
 
-    /// The sentinel port of the first node, if sentinels have separate ports. A file remembers it for the next start.
+    /// Returns the sentinel port of the first node, or `None` if the sentinels have no separate ports. The port is saved in a file, so that
+    /// the next start uses it too.
     fn first_sentinel_port(&self, manifest: &Manifest) -> Result<Option<u16>, Failure> {
         let file = self.dir.join("sentinel-port");
         let failed = |error: io::Error| format!("{}: {error}", file.display());

@@ -48,7 +48,8 @@ impl Status {
         let (stopped, serving): (Vec<_>, Vec<_>) = (overview.nodes.iter())
             .filter(|node| !node.line.slots.is_empty())
             .partition(|node| is_down(node) || lacks_writes(node));
-        // The nodes report `ok` even while a lossless primary refuses requests, so that case is checked here.
+        // Report `fail` if a lossless primary refuses requests. This needs its own check, because the nodes still report `cluster_state:ok`
+        // then.
         let state = match stopped.iter().any(|primary| lacks_writes(primary)) {
             true => "fail",
             false => info.text("cluster_state"),
@@ -114,7 +115,8 @@ fn is_down(node: &Entry) -> bool {
         .is_err_and(|silence| !silence.is_denial)
 }
 
-/// Whether this primary itself is the cause of refusals. Other primaries may refuse requests only because its slots are not served.
+/// Returns true if this primary refuses requests because of its own state. Other primaries may refuse requests too, but only because the
+/// slots of this primary are not served.
 fn lacks_writes(primary: &Entry) -> bool {
     primary.answer.as_ref().is_ok_and(|answer| {
         let is_comparing = |found: &Finding| found.detail.contains("this primary has lost data");
@@ -227,7 +229,8 @@ fn lossless(overview: &Overview) -> Vec<String> {
             .then(|| format!("Lossless failover {text} {}. {effect}", listed(&names)))
     };
     let mut lines: Vec<String> = exceptions.into_iter().filter_map(line).collect();
-    // A replica that was down does not know that its primary has dropped it.
+    // Warn if a primary does not answer. Its replicas may wrongly report that they are synchronous: a replica that was down does not know
+    // that the primary has stopped waiting for it.
     if (overview.nodes.iter()).any(|node| node.answer.is_err() && !node.line.slots.is_empty()) {
         lines.push(
             "Lossless failover replaces a silent primary only by a replica that was synchronous until then. If none is elected, \
@@ -299,8 +302,8 @@ fn changes(overview: &Overview) -> Vec<String> {
     lines
 }
 
-/// Whether the queried node lists `node` as the owner of a slot that no node claims. Slots that are moving are ignored, because the nodes
-/// did not answer at the same instant.
+/// Returns true if the queried node lists `node` as the owner of a slot, but no node reports that slot as its own. Returns false while any
+/// slot is migrating, because the nodes did not answer at the same instant.
 fn disowns_slots(overview: &Overview, node: &Entry) -> bool {
     let mut unclaimed = node.line.slots.clone();
     for claimed in overview

@@ -1,7 +1,8 @@
 //! Computes the digests of a value by reading all of it with ordinary commands, page by page.
 //!
-//! So the comparison needs no DEBUG command, no request keeps a server busy for long, and memory use does not grow with the value. Only
-//! JSON documents, filters, sketches and the types of other modules cannot be paged, and are read at once.
+//! This has three advantages: the comparison needs no DEBUG command, no request keeps a server busy for long, and memory use does not grow
+//! with the value. Only JSON documents, filters, sketches and the types of other modules cannot be read in pages. Each of those is read
+//! with one request.
 
 use super::digest::{Digest, add_json, bits_of, hash};
 use super::terms::{Method, Terms};
@@ -11,20 +12,21 @@ use eagle_core::resp::Reply;
 use eagle_rdb::module_value::AnyValue;
 use eagle_rdb::{Versions, dump};
 
-/// The size of a page. A page of a string is large enough for any HyperLogLog.
+/// One request reads at most `PAGE_ELEMENTS` elements of a collection, or `PAGE_BYTES` bytes of a string. `PAGE_BYTES` is large enough to
+/// read any HyperLogLog in one request.
 const PAGE_ELEMENTS: usize = 256;
 const PAGE_BYTES: usize = 64 << 10;
-/// The consumer to which EagleDB assigns entries that XNACK has released. In Redis, such entries have no consumer.
+/// The name of the consumer to which EagleDB assigns the pending entries that XNACK has released. In Redis, such entries have no consumer.
 const RELEASED: &[u8] = b"__eagledb_released__";
 
-/// A part of a value that one round trip reads. Its fields say where the page begins.
+/// A part of a value that is read in one round trip, usually one page. The fields of a variant say where that page begins.
 pub(super) enum Part {
     Bytes(usize),
     Elements(usize),
     Members(String),
     Scores(usize),
     Fields(String),
-    /// The names of some fields, each with the hash of its pair.
+    /// The expiry times of some hash fields. Each item is a field's name, and the hash of the field's name and value.
     FieldExpiries(Vec<(Vec<u8>, u128)>),
     Entries(String),
     Stream,
@@ -35,11 +37,11 @@ pub(super) enum Part {
     Samples(u64),
     Series,
     VectorNames(Vec<u8>),
-    /// For Redis before 8.4, which has no VRANGE.
+    /// All element names of a vector set at once. This is for Redis before 8.4, which has no VRANGE.
     AllVectorNames,
     Vectors(Vec<Vec<u8>>),
     Json,
-    /// The reply to this command.
+    /// The reply to the command with this name, called with the key as its argument.
     Answer(&'static str),
     /// All fields of the DUMP payload.
     Payload,
@@ -47,14 +49,14 @@ pub(super) enum Part {
     Tables,
 }
 
-/// The digests of a value at one server.
+/// The digests of one key's value on one server, and the progress of reading that value.
 #[derive(Default)]
 pub(super) struct Content {
     pub value: Digest,
     pub field_expiry: Digest,
-    /// A stream's consumer groups and last ID.
+    /// The digest of a stream's consumer groups and last ID.
     pub groups: Digest,
-    /// Part of the value was left out of the digests, because two products may store it differently.
+    /// True if a part of the value was left out of the digests, because two different server products may store that part differently.
     pub is_partial: bool,
     /// The parts that are still to be read.
     pub parts: Vec<Part>,
@@ -121,7 +123,7 @@ impl Part {
 }
 
 impl Content {
-    /// Starts the digests for a value whose reply to TYPE is `kind`.
+    /// Creates empty digests for a value, and lists the first parts to read. `kind` is the server's reply to TYPE for the key.
     pub fn of(kind: &str, terms: &Terms) -> Content {
         let start = || "0".to_owned();
         let mut is_partial = false;
@@ -146,7 +148,8 @@ impl Content {
             _ if terms.is_exact => vec![Part::Payload],
             "MBbloom--" | "bloomfltr" => vec![Part::Tables, Part::Answer("BF.CARD")],
             "CMSk-TYPE" => vec![Part::Tables, Part::Answer("CMS.INFO")],
-            // These contents cannot be compared: the modules place items at random, merge centroids on reads, or save in their own order.
+            // The contents of the following types cannot be compared, because equal commands can give different bytes. The modules place
+            // items at random, merge centroids on reads, or save items in their own order.
             "MBbloomCF" | "TDIS-TYPE" => only(Part::Answer("EXISTS")),
             "TopK-TYPE" => only(Part::Answer("TOPK.INFO")),
             "trietype0" => only(Part::Answer("FT.SUGLEN")),
@@ -159,7 +162,8 @@ impl Content {
         }
     }
 
-    /// Falls back to another way of reading `part`, because the server lacks its command. Returns false if there is no other way.
+    /// Chooses another way to read `part`, after the server has said that it does not know the command for it. Returns false if there is no
+    /// other way.
     pub fn do_without(&mut self, part: Part) -> bool {
         match part {
             Part::VectorNames(_) => self.parts.push(Part::AllVectorNames),
@@ -202,7 +206,7 @@ impl Content {
                     match number_of(at) {
                         Some(at_ms) if at_ms <= terms.horizon_ms => continue,
                         Some(at_ms) => self.field_expiry.add(&[name, &at_ms.to_le_bytes()]),
-                        // The field has expired since it was read.
+                        // The reply -2 means that the field no longer exists: it has expired since its value was read.
                         None if *at == Reply::Integer(-2) => continue,
                         None => {}
                     }
@@ -269,7 +273,7 @@ impl Content {
                 None
             }
             Part::Answer("TOPK.INFO") => {
-                // Its last field is a number that the products print differently.
+                // Leave out the last field of TOPK.INFO. It is a number that different server products print differently.
                 (items.iter().take(6)).for_each(|item| self.value.add_hash(hash_of(item)));
                 None
             }
@@ -282,7 +286,8 @@ impl Content {
                 None
             }
         };
-        // Parts that this page has added are read before the next page, so that they do not pile up.
+        // Queue the next page. If this page has added a part for field expiry times, that part must be read first, so that such parts do
+        // not pile up.
         if let Some(next) = next {
             let has_added = matches!(self.parts.last(), Some(Part::FieldExpiries(_)));
             (self.parts).insert(self.parts.len() - usize::from(has_added), next);
@@ -291,7 +296,8 @@ impl Content {
 
     fn take_bytes(&mut self, from: usize, bytes: &[u8]) -> Option<Part> {
         let is_last = bytes.len() < PAGE_BYTES;
-        // Equal HyperLogLogs may differ in their encoding and their cached count.
+        // Hash a HyperLogLog by its registers. Two equal HyperLogLogs may differ in their bytes, because of the encoding and the cached
+        // count.
         let log = HyperLogLog::new(bytes).filter(|_| from == 0 && is_last);
         match log.and_then(|log| log.registers().ok()) {
             Some(registers) => self.value.add(&[b"registers", &registers[..]]),
@@ -321,7 +327,8 @@ impl Content {
             (self.groups).add_hash(hash_of_fields(group, &common, &["entries-read"], terms));
             let name = field_of(group, "name").map_or(&[][..], bytes_of);
             (self.parts).push(Part::Pending(name.to_vec(), "-".to_owned()));
-            // Redis does not always replicate a consumer that has no entries.
+            // Compare the consumers only if both sides should be exactly equal. Redis does not always replicate a consumer that has no
+            // entries.
             if terms.has_same_bytes() {
                 self.parts.push(Part::Consumers(name.to_vec()));
             }
@@ -333,7 +340,8 @@ impl Content {
         for entry in entries {
             if let [id, consumer, _idle, deliveries] = items_of(entry) {
                 let consumer = Some(bytes_of(consumer)).filter(|name| *name != RELEASED);
-                // When a consumer reads its pending entries again, their delivery counts rise only on the primary.
+                // Do not compare delivery counts between a primary and its replica. When a consumer reads its pending entries again, the
+                // counts rise only on the primary.
                 let count = number_of(deliveries).filter(|_| terms.method != Method::Replication);
                 self.groups.add(&[
                     &group,
@@ -346,7 +354,8 @@ impl Content {
         id_after(entries).map(|id| Part::Pending(group, id))
     }
 
-    /// The replies are the element's attributes, and perhaps its quantization, its bytes and its scales.
+    /// Adds one element of a vector set to the digest. The first reply has the element's attributes. The second reply, if there is one, has
+    /// its quantization, its bytes and its scales.
     fn take_vector(&mut self, (name, replies): (&Vec<u8>, &[Reply])) {
         self.value.add(&[name, bytes_of(&replies[0])]);
         if let Some([form, bytes, scales @ ..]) = replies.get(1).map(items_of) {
@@ -357,7 +366,8 @@ impl Content {
         }
     }
 
-    /// Hashes the decoded fields of a module's value, because one server may compress them and the other not.
+    /// Adds a DUMP payload to the digest. For the value of a module, it hashes the decoded fields rather than the raw bytes, because one
+    /// server may compress the fields while the other does not.
     fn take_payload(&mut self, payload: &[u8], has_numbers: bool) {
         let Ok(AnyValue::Module(value)) = dump::read_any_unchecked(payload) else {
             let value = dump::open_of(Versions::Any, payload).unwrap_or(payload);
@@ -384,7 +394,7 @@ fn float_of(reply: &Reply) -> f64 {
     text_of(reply).parse().unwrap_or(f64::NAN)
 }
 
-/// The hash of a reply with all that it contains.
+/// The hash of a reply, including all its nested elements.
 fn hash_of(reply: &Reply) -> u128 {
     match reply {
         Reply::Bulk(bytes) | Reply::Simple(bytes) => hash(&[bytes]),
@@ -397,7 +407,8 @@ fn chain(before: u128, next: u128) -> u128 {
     hash(&[&before.to_le_bytes(), &next.to_le_bytes()])
 }
 
-/// The hash of selected fields of a reply. The fields in `exact` are included only if both servers are EagleDB.
+/// Hashes some named fields of a reply. The fields in `common` are always included. The fields in `exact` are included only if both servers
+/// are EagleDB.
 fn hash_of_fields(reply: &Reply, common: &[&str], exact: &[&str], terms: &Terms) -> u128 {
     let names = common.iter().chain(exact.iter().filter(|_| terms.is_exact));
     let hashes = names.map(|name| field_of(reply, name).map_or(0, hash_of));
@@ -415,12 +426,14 @@ fn scanned(reply: &Reply) -> (Option<String>, &[Reply]) {
     }
 }
 
-/// The first element of the page's last item; `None` unless the page is full.
+/// Returns the first element of the last item in `page`, such as the ID of the last stream entry. Returns `None` if the page is not full,
+/// which means that no page follows.
 fn last_of(page: &[Reply]) -> Option<&Reply> {
     items_of(page.last().filter(|_| page.len() >= PAGE_ELEMENTS)?).first()
 }
 
-/// The stream ID at which the next page begins. Redis before 6.2 has no exclusive ranges.
+/// Returns the stream ID at which the next page begins: the last ID of this page plus one. The ID is computed here because Redis before 6.2
+/// has no exclusive ranges.
 fn id_after(page: &[Reply]) -> Option<String> {
     let id = text_of(last_of(page)?);
     let (ms, sequence) = id.split_once('-')?;

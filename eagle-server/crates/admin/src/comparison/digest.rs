@@ -1,19 +1,22 @@
-//! The digest of a value, which does not depend on the order or the pages in which the value is read.
+//! The digest of a value. The digest does not depend on the order in which the items are read, or on how they are split into pages.
 //!
-//! It is the sum of the hashes of all items. An item of an ordered value includes its position.
+//! The digest is the sum of the hashes of all items. If the order of the items matters, as in a list, each item is hashed together with its
+//! position.
 
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-/// Two products may print or compute a number differently by this many units in the last place, a relative error of about 1e-13.
+/// The tolerance for floating-point numbers, in units in the last place (ULPs). It is a relative error of about 1e-13. Two different server
+/// products may print or compute a number differently by this much.
 const ULPS_MAX: u128 = 512;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Digest {
     /// The sum of the hashes of all items, without their floating-point numbers.
     items: u128,
-    /// The sum of the hashes of the floating-point numbers, in which every bit counts.
+    /// The sum of the hashes of the floating-point numbers. This sum changes if any bit of any number differs.
     floats: u128,
-    /// The weighted sum of the numbers' bits, and the sum of the weights. The first changes little if only last digits differ.
+    /// `rough` is a weighted sum of the bit patterns of the floating-point numbers, and `weights` is the sum of the weights. `rough`
+    /// changes only a little if the numbers differ only in their last digits, so it allows a comparison with a tolerance.
     rough: u128,
     weights: u128,
 }
@@ -34,7 +37,7 @@ impl Digest {
         self.items = self.items.wrapping_add(hash);
     }
 
-    /// Adds a number. `words` identify its place in the value.
+    /// Adds a floating-point number to the digest. The byte strings in `words` identify the number's place in the value.
     pub fn add_float(&mut self, words: &[&[u8]], number: f64) {
         let (place, bits) = (hash(words), bits_of(number));
         self.add_hash(place);
@@ -45,14 +48,16 @@ impl Digest {
         self.weights += weight;
     }
 
-    /// Unless `is_exact`, the last digits of floating-point numbers may differ.
+    /// Returns true if the two digests stand for equal values. If `is_exact` is false, floating-point numbers may differ in their last
+    /// digits.
     pub fn matches(&self, other: &Digest, is_exact: bool) -> bool {
         let is_close = self.rough.abs_diff(other.rough) <= self.weights * ULPS_MAX;
         self.items == other.items && (self.floats == other.floats || is_close && !is_exact)
     }
 }
 
-/// The bits of a number, with zero and NaN normalized: servers do not preserve the sign of zero, or the bits of NaN.
+/// Returns the bits of a number, with one fixed pattern for zero and one for NaN. This is needed because servers do not preserve the sign
+/// of zero or the bits of a NaN.
 pub(super) fn bits_of(number: f64) -> u64 {
     match number.is_nan() {
         true => f64::NAN.to_bits(),
@@ -60,9 +65,10 @@ pub(super) fn bits_of(number: f64) -> u64 {
     }
 }
 
-/// Adds a JSON text. The order of an object's members, white space and the spelling of strings and numbers do not count.
+/// Adds a JSON text to the digest. The digest does not depend on the order of an object's members, on white space, or on how a string or a
+/// number is spelled.
 pub(super) fn add_json(digest: &mut Digest, mut text: &[u8]) {
-    /// An array or an object that has begun, with the hash of its path.
+    /// An array or an object whose closing bracket has not been read yet. `path` is the hash of its path in the document.
     enum Open {
         Array { path: u128, index: u64 },
         Object { path: u128, name: Option<u128> },

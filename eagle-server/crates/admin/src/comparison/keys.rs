@@ -36,7 +36,7 @@ pub struct Findings {
     /// The keys that kept changing, and those that a server did not show.
     pub busy: SomeKeys,
     pub refused: SomeKeys,
-    /// Keys that match, but of which only a part can be compared between two products.
+    /// Keys in which no difference was found, but which could be compared only in part, because the two servers are different products.
     pub partial: SomeKeys,
     /// The first keys that differ, and how.
     pub differences: Vec<String>,
@@ -50,9 +50,9 @@ impl Findings {
     }
 }
 
-/// Keeps a copy up to date when it was not made by replication.
+/// Keeps a copy of the data up to date during a comparison. It is needed if the copy was not made by replication.
 pub trait Follower {
-    /// Copies all writes made so far to `keys`, except to keys that are deferred.
+    /// Brings the copies of `keys` up to date with all writes made so far. It skips the keys for which `is_deferred` returns true.
     fn catch_up(&mut self, keys: &[Vec<u8>]) -> Result<(), Failure>;
 
     /// Whether the copy of this key is left outdated for now, because the key keeps changing.
@@ -63,14 +63,15 @@ struct Comparison<'r, 'a, 'c> {
     follower: Option<&'c mut dyn Follower>,
     old: Readers<'r, 'a>,
     new: Readers<'r, 'a>,
-    /// A second connection to each old server.
+    /// A second connection to each server of the `old` side. It is used to WATCH a key while the key is compared again.
     watchers: Vec<Peer<'a>>,
     db: u64,
     extent: Extent,
     terms: Terms,
     /// The keys that seemed to differ, perhaps because the replica was behind.
     suspects: Vec<Vec<u8>>,
-    /// The keys with large values that seem to differ. They are watched at once.
+    /// The keys with large values that seem to differ. Their next comparison already runs under WATCH, so that they are read as rarely as
+    /// possible.
     large_suspects: Vec<Vec<u8>>,
     found: Findings,
 }
@@ -212,7 +213,7 @@ impl Comparison<'_, '_, '_> {
         old.has_failed || new.has_failed || old.difference(new, &self.terms).is_some()
     }
 
-    /// Counts a key in which no difference was seen.
+    /// Counts a key in which no difference was found: as equal if both servers could read it, and otherwise as refused.
     fn count(&mut self, key: &[u8], old: &Summary, new: &Summary) {
         if [old, new].iter().any(|it| it.is_refused || it.has_failed) {
             return self.found.refused.add(key);
@@ -243,7 +244,8 @@ impl Comparison<'_, '_, '_> {
         let keys = std::slice::from_ref(&key);
         self.watchers[owner].try_call_all(db, &[request(&[&b"WATCH"[..], &key])])?;
         let (old, new) = self.read(keys)?.remove(0);
-        // Read the key again: WATCH may be forbidden, and it misses some changes, such as those of consumer groups.
+        // If the key still seems to differ, read it again from the old server, to see whether it has changed. WATCH alone is not enough: it
+        // may be forbidden, and it misses some changes, such as changes to consumer groups.
         let is_stable = self.is_suspect(&old, &new) && !self.is_deferred(&key) && {
             let again = self.old.summaries(keys, &self.terms)?.remove(0);
             old.difference(&again, &self.terms).is_none() && old.has_failed == again.has_failed

@@ -143,7 +143,8 @@ pub fn of_scanned<'r, 'a>(
     };
     let found = keys::compare(old, new, Extent::FirstKeys, method, Some(follower))?;
     demand_no_difference(&found, old_name, new_name)?;
-    // Fail early on a refusal: it would happen again in the last comparison, while the writers are stopped.
+    // Fail if a server has refused to read a key, even in an early comparison. The server would refuse again in the final comparison, and a
+    // failure there costs more, because the writers are stopped by then.
     if found.refused.count > 0 || have_writers_stopped && found.busy.count > 0 {
         warn_of_unread(&found);
         return fail("not all keys could be compared. --no-compare moves without that proof");
@@ -152,7 +153,7 @@ pub fn of_scanned<'r, 'a>(
     Ok(())
 }
 
-/// Whether a key that is being migrated is shown to be equal at both ends.
+/// Returns true if a comparison shows that a key that is being migrated has the same content on `source` and on `target`.
 pub(crate) fn is_migrated<'a>(
     source: &mut Peer<'a>,
     target: &mut Peer<'a>,

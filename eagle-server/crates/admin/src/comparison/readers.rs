@@ -10,14 +10,14 @@ use eagle_core::store::key_slot;
 
 pub(super) const BATCH_KEYS: usize = 250;
 
-/// A server, and the slots whose keys are read there.
+/// One server, together with the slots whose keys are read from that server.
 pub struct Owner<'r, 'a> {
     pub peer: &'r mut Peer<'a>,
     pub slots: SlotSet,
 }
 
 impl<'r, 'a> Owner<'r, 'a> {
-    /// A side that is one server.
+    /// Describes a side of the comparison that consists of a single server, which owns all slots.
     pub(super) fn only(peer: &'r mut Peer<'a>) -> Vec<Owner<'r, 'a>> {
         let slots = SlotSet::full();
         vec![Owner { peer, slots }]
@@ -26,12 +26,12 @@ impl<'r, 'a> Owner<'r, 'a> {
 
 pub(super) struct Readers<'r, 'a> {
     pub all: Vec<Reader<'r, 'a>>,
-    /// The slots of each reader.
+    /// For each reader in `all`, the slots that its server owns.
     slots: Vec<SlotSet>,
 }
 
 impl<'r, 'a> Readers<'r, 'a> {
-    /// The owners together must have all slots.
+    /// Creates a reader for each owner. Together, the owners must cover all slots.
     pub fn new(owners: Vec<Owner<'r, 'a>>) -> Result<Readers<'r, 'a>, Failure> {
         let (mut all, mut slots) = (Vec::new(), Vec::new());
         for owner in owners {
@@ -55,7 +55,7 @@ impl<'r, 'a> Readers<'r, 'a> {
         self.all.iter_mut().for_each(|reader| reader.db = db);
     }
 
-    /// The index of the reader for `key`.
+    /// Returns the index of the reader whose server owns the slot of `key`.
     pub fn owner(&self, key: &[u8]) -> usize {
         let slot = key_slot(key);
         let owner = self.slots.iter().position(|slots| slots.contains(slot));
@@ -80,7 +80,7 @@ impl<'r, 'a> Readers<'r, 'a> {
         self.ask_owners(keys, |reader, keys| reader.summaries(keys, terms))
     }
 
-    /// Those of `keys` that do not exist.
+    /// Returns the keys in `keys` that do not exist on this side.
     pub fn missing(&mut self, keys: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>, Failure> {
         let counts = self.ask_owners(&keys, |reader, keys| {
             reader.ask(keys.iter().map(|key| request(&[&b"EXISTS"[..], key])))
@@ -115,7 +115,7 @@ impl<'r, 'a> Readers<'r, 'a> {
     }
 }
 
-/// The keys at `cursor`, which is advanced; `None` after the last batch.
+/// Runs one SCAN from `cursor`, advances the cursor, and returns the keys. Returns `None` if the scan was already complete.
 pub fn scan(
     reader: &mut Reader<'_, '_>,
     cursor: &mut Option<String>,

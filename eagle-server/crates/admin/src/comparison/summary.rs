@@ -1,4 +1,5 @@
-//! Reads keys at one server into summaries, and tells how two summaries differ.
+//! Reads keys from one server, and reduces each to a summary: its type, its expiry time and the digests of its value. Also describes how
+//! two summaries differ.
 
 use super::content::{Content, Part};
 use super::digest::Digest;
@@ -9,18 +10,18 @@ use crate::waiting;
 use eagle_base::clock::unix_ms;
 use eagle_core::resp::Reply;
 
-/// One pipeline reads pages of at most this many values. A value that cannot be paged counts as several.
+/// One pipeline reads a page from each of at most `PAGES_MAX` values. A value that cannot be read in pages counts as `UNPAGED_COST` values.
 const PAGES_MAX: usize = 256;
 const UNPAGED_COST: usize = 32;
-/// A value that needs more round trips than this is large, and is read as rarely as possible.
+/// A value counts as large if reading it takes more than this many round trips. The comparison reads a large value as rarely as possible.
 const SMALL_ROUNDS_MAX: usize = 8;
 
-/// One key at one server.
+/// The result of reading one key from one server.
 #[derive(Default)]
 pub(super) struct Summary {
-    /// The server does not allow a request, or does not know it.
+    /// True if the server has refused a request for this key, because the command is forbidden or unknown.
     pub is_refused: bool,
-    /// A request had another error, perhaps because the key had changed.
+    /// True if a request for this key has failed with any other error, perhaps because the key changed while it was being read.
     pub has_failed: bool,
     /// The reply to TYPE; `None` if there was none.
     kind: Option<String>,
@@ -77,7 +78,7 @@ impl Summary {
         })
     }
 
-    /// Whether the key is gone, or it or all its fields are about to expire.
+    /// Returns true if the key no longer exists or is about to expire. Also returns true for a hash whose fields are all about to expire.
     fn is_ending(&self) -> bool {
         match self.kind.as_deref() {
             Some("none") => true,
@@ -129,7 +130,7 @@ pub struct Reader<'r, 'a> {
     pub db: u64,
     /// The requests that prepare a connection. Each pipeline has them, as it may use a new connection.
     preamble: Vec<Request>,
-    /// The keys are in a slot that the node imports, so each request needs ASKING.
+    /// True if the keys are in a slot that the node is importing. Each request must then be preceded by ASKING.
     pub(super) is_importing: bool,
 }
 
