@@ -96,7 +96,7 @@ impl Running {
         });
     }
 
-    /// Whether it has printed these words, after those that were waited for.
+    /// Returns whether the command has printed `words`. Only the output after the last text that the test waited for is searched.
     pub fn has_said(&self, words: &str) -> bool {
         self.said()[self.passed..].contains(words)
     }
@@ -107,7 +107,7 @@ impl Running {
         writeln!(input, "{line}").expect("it reads");
     }
 
-    /// The same for a command that may have ended.
+    /// Sends a line to the command's standard input. It is not an error if the command has already exited.
     pub fn answer_unless_ended(&mut self, line: &str) {
         let _ = writeln!(self.child.stdin.as_mut().expect("piped"), "{line}");
     }

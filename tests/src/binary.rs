@@ -46,7 +46,7 @@ pub fn require(program: impl AsRef<OsStr>) {
     }
 }
 
-/// Skips the rest of the test in a build without TLS and buckets.
+/// Skips the rest of the test if the server was built without OpenSSL. Such a build supports neither TLS nor S3 buckets.
 pub fn require_openssl() {
     if cfg!(not(feature = "openssl")) {
         skip_rest("the build lacks OpenSSL; EAGLEDB_OPENSSL=yes adds it");

@@ -1,4 +1,5 @@
-//! Loads of a cache, and the exact LRU with which a policy is compared. A key is read, and written if it is missing.
+//! Workloads for a cache, and an exact LRU cache to compare an eviction policy with. Each access reads a key, and writes the key if it is
+//! missing.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -9,34 +10,35 @@ const SMALL_BYTES: u64 = 300;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Access {
-    /// It is unique among all databases.
+    /// The number of the key. No two keys have the same number, even in different databases.
     pub key: u64,
     pub bytes: u64,
     pub db: u8,
     pub is_collection: bool,
     /// Whether a miss is counted. It is not counted during the warm-up, or for a key that is never read again.
     pub counts: bool,
-    /// The key was written less than a twentieth of a turnover ago.
+    /// Whether the key is new: since it was written, less than a twentieth of the cache's size has been written.
     pub is_fresh: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Load {
-    /// Keys of many sizes, of which a few are read often and most rarely.
+    /// Keys of many sizes. A few of them are read often, and most are read rarely.
     Popular,
-    /// The same with scans of twice the cache.
+    /// Like `Popular`, but interrupted by scans that read twice as much data as the cache holds.
     Scans,
-    /// New values in a small database, each read once soon and once later, amid small keys that nobody reads.
+    /// New values are written to a small database. Each is read once soon afterwards, and once later. In between, small keys are written
+    /// that are never read.
     Sessions,
-    /// The same amid small popular keys.
+    /// Like `Sessions`, but the accesses in between go to small popular keys.
     SessionsAmidPopular,
-    /// Collections that are read in turn, amid litter.
+    /// Collections are read one after another. In between, keys are written that are never read.
     Collections,
-    /// Passes over large pages, in a cache that is full of small keys that were popular.
+    /// Large pages are read in repeated passes. At first, the cache is full of small keys that used to be popular.
     Pages,
-    /// Small new values, in a cache that is full of a few large ones.
+    /// Small new values are written to a cache that is full of a few large values.
     SmallAfterLarge,
-    /// One working set after another, each of which fits.
+    /// The application moves from one working set to the next. Each working set fits into the cache.
     Shifts,
 }
 
@@ -48,7 +50,7 @@ struct Script {
 }
 
 impl Script {
-    /// An access to a key that was not used before.
+    /// Returns an access to a new key with a value of `bytes` bytes.
     fn new_key(&mut self, bytes: u64) -> Access {
         self.last_key += 1;
         Access {
@@ -61,7 +63,7 @@ impl Script {
         }
     }
 
-    /// New keys that fill `percent` of the cache. `bytes` gives their sizes.
+    /// Returns enough new keys to fill `percent` percent of the cache. The function `bytes` gives the size of each key.
     fn new_keys(&mut self, percent: u64, bytes: impl Fn(&mut StdRng) -> u64) -> Vec<Access> {
         let (mut keys, mut left) = (Vec::new(), self.cache_bytes * percent / 100);
         while let size = bytes(&mut self.random)
@@ -73,7 +75,7 @@ impl Script {
         keys
     }
 
-    /// Writes keys that nobody reads, `per_mille` of the cache.
+    /// Writes keys of `bytes` bytes that are never read. Together they fill `per_mille` thousandths of the cache.
     fn litter(&mut self, per_mille: u64, bytes: u64) {
         for _ in 0..self.cache_bytes * per_mille / 1000 / bytes {
             let access = self.new_key(bytes);
@@ -84,7 +86,7 @@ impl Script {
         }
     }
 
-    /// Reads keys by Zipf's law.
+    /// Adds `count` reads of `keys`. The keys are chosen with a Zipf distribution, so the first keys are read most often.
     fn popular(&mut self, keys: &[Access], count: usize) {
         for _ in 0..count {
             let rank = (keys.len() as f64).powf(self.random.random()) as usize;
@@ -98,7 +100,8 @@ impl Script {
         }
     }
 
-    /// `between` must write less than 3 % of the cache.
+    /// Adds the accesses of the session workloads, and calls `between` to add other accesses between them. Each call of `between` must
+    /// write less than 3 % of the cache's size.
     fn sessions(&mut self, between: impl Fn(&mut Script)) {
         let mut sessions = Vec::new();
         for _ in 0..150 {
@@ -119,7 +122,7 @@ impl Script {
     }
 }
 
-/// A size up to `max`, log-uniformly.
+/// Returns a random size between `SMALL_BYTES` and `max`, with a log-uniform distribution.
 fn drawn_bytes(random: &mut StdRng, max: u64) -> u64 {
     (SMALL_BYTES as f64 * (max as f64 / SMALL_BYTES as f64).powf(random.random())) as u64
 }
@@ -136,7 +139,7 @@ impl Load {
         Load::Shifts,
     ];
 
-    /// The accesses for a cache of this size. No value is larger than a hundredth of it.
+    /// Generates the accesses of this workload for a cache of `cache_bytes` bytes. No value is larger than a hundredth of the cache.
     pub fn accesses(self, cache_bytes: u64, seed: u64) -> Vec<Access> {
         let mut script = Script {
             accesses: Vec::new(),
@@ -146,7 +149,7 @@ impl Load {
         };
         let (large, small_keys) = (cache_bytes / 100, (cache_bytes / SMALL_BYTES) as usize);
         let drawn = |random: &mut StdRng| drawn_bytes(random, large);
-        // The cache is full from the start.
+        // First fill the cache with keys that are never read, so that the workload starts with a full cache.
         script.litter(1200, SMALL_BYTES);
         match self {
             Load::Popular | Load::Scans => {
@@ -208,7 +211,7 @@ impl Load {
     }
 }
 
-/// A cache that always evicts the key with the oldest use.
+/// An exact LRU cache: it always evicts the key that was used least recently.
 pub struct Lru {
     free_bytes: i64,
     now: u64,
@@ -226,7 +229,7 @@ impl Lru {
         }
     }
 
-    /// Returns whether the key was missing. Then it is written.
+    /// Reads a key, and inserts it if it is missing. Returns whether it was missing.
     pub fn misses(&mut self, access: &Access) -> bool {
         self.now += 1;
         self.by_use.insert(self.now, *access);

@@ -54,14 +54,14 @@ impl PoolImage {
         bytes.map_or(0, |bytes| u64::from_le_bytes(*bytes))
     }
 
-    /// Where the page table and the heap begin. See "Areas" in FORMAT.md.
+    /// Returns the offsets at which the page table and the heap begin. See "Areas" in FORMAT.md.
     pub fn areas(&self) -> (u64, u64) {
         let table = (16384 + 8192 * self.word(80)).next_multiple_of(PAGE_BYTES);
         let heap = (table + 8 * self.word(72)).next_multiple_of(PAGE_BYTES);
         (table, heap)
     }
 
-    /// The offsets of the frames of the heap that are not all zeros and have a checksum. See "Seals" in FORMAT.md.
+    /// Returns the offset of each frame of the heap that has a checksum and is not all zeros. See "Seals" in FORMAT.md.
     pub fn sealed_frames(&self) -> Vec<u64> {
         const FRONTIER_AT: u64 = 8192;
         const REGION_FRAMES: u64 = PAGE_BYTES / 4;
@@ -89,7 +89,8 @@ impl PoolImage {
     }
 }
 
-/// Waits until a copy of `text` has a checksum, and all others too. Returns where the last one is.
+/// Waits until the server's pool contains `text`, and every occurrence of it is covered by a checksum. Returns the offset of the last
+/// occurrence.
 pub fn wait_sealed(server: &Server, text: &str) -> u64 {
     let mut places = Vec::new();
     wait_until("a checksum", LONG, || {
@@ -120,9 +121,10 @@ pub fn flip(path: &Path, at: u64) {
     file.write_all_at(&[byte[0] ^ 8], at).expect("writable");
 }
 
-/// Makes a pool look as if the machine had been restarted since: another boot's ID stands in its superblocks. What a real restart loses of the pages is not lost here, so a test can only see what a start decides.
+/// Makes a pool look as if the machine had rebooted, by writing a different boot ID into its superblocks. Unlike a real reboot, this loses
+/// no pages. So a test can only check what the server decides at its next start.
 pub fn reboot(pool: &Path) {
-    /// See "superblock" in FORMAT.md.
+    /// The offsets of the two copies of the superblock. See "superblock" in FORMAT.md.
     const COPIES: [u64; 2] = [0, 4096];
     const BOOT_ID_AT: usize = 56;
     const CHECKSUM_AT: usize = 248;
@@ -142,7 +144,7 @@ pub fn reboot(pool: &Path) {
     }
 }
 
-/// Overwrites the frame that has the byte at `at` with zeros.
+/// Fills the frame that contains the offset `at` with zeros.
 pub fn zero_frame(path: &Path, at: u64) {
     let file = File::options().write(true).open(path);
     let (file, zeros) = (file.expect("the file exists"), [0; FRAME_BYTES as usize]);

@@ -1,21 +1,21 @@
 //! Tells the runner which files a test depends on. A test that has passed runs again only if its own program or one of these
 //! inputs has changed.
 //!
-//! A test finds the checkout only through this module, so it cannot read a file that the runner does not know of.
+//! A test can find the checkout only through this module. So it cannot read a file without telling the runner.
 
 use std::path::{Component, Path, PathBuf};
 
-/// Begins a line of a test's output that names one input.
+/// A test declares an input by printing a line that begins with this prefix.
 pub const MARK: &str = "[input]";
-/// Stands for the server under test.
+/// The name of the input that means the server under test.
 pub const SERVER: &str = "<server>";
-/// Stands for all files of the checkout.
+/// The name of the input that means all files of the checkout.
 pub const CHECKOUT: &str = ".";
 
-/// The full path of a file or a folder of the checkout. The test now depends on it. Markdown files count only if they are named
-/// themselves.
+/// Returns the full path of a file or a folder of the checkout, and declares that the test depends on it. A folder does not include its
+/// Markdown files: a test must declare each of those separately.
 pub fn input(path: impl AsRef<Path>) -> PathBuf {
-    // The runner compares paths as git prints them, without `..`.
+    // Remove each `..` from the path, because the runner compares it with the paths that git prints.
     let mut plain = PathBuf::new();
     for part in path.as_ref().components() {
         match part {
@@ -27,7 +27,7 @@ pub fn input(path: impl AsRef<Path>) -> PathBuf {
     root().join(plain)
 }
 
-/// The root of the checkout. The test now depends on every file, so prefer [`input`].
+/// Returns the root of the checkout, and declares that the test depends on every file. Prefer [`input`], which causes fewer reruns.
 pub fn checkout() -> PathBuf {
     declare(CHECKOUT);
     root()
@@ -37,7 +37,8 @@ pub(crate) fn declare(input: &str) {
     println!("{MARK} {input}");
 }
 
-/// Tests run in the folder of their package. A path from the compiler would be wrong in a build that has moved to another checkout.
+/// Finds the root of the checkout from the working directory, which is the folder of the test's package. A path that is fixed at compile
+/// time would be wrong if the build is reused in another checkout.
 pub(crate) fn root() -> PathBuf {
     let here = std::env::current_dir().expect("the working directory exists");
     let root = here

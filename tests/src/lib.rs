@@ -97,7 +97,7 @@ pub fn wants_all() -> bool {
     number_from_env("EAGLEDB_ALL").is_some_and(|value| value != 0)
 }
 
-/// The extent of a generated test: `short` by default, and `full` with `EAGLEDB_ALL=1`, as in `tests/nightly.sh`.
+/// Chooses the size of a generated test. Returns `short` by default, and `full` if `EAGLEDB_ALL=1` is set, as it is in `tests/nightly.sh`.
 pub fn short_or_full<T>(short: T, full: T) -> T {
     if wants_all() { full } else { short }
 }

@@ -66,6 +66,6 @@ pub fn python() -> PathBuf {
 
 /// The path of a script in `tests/cases/clients`.
 pub fn script(name: &str) -> PathBuf {
-    // The scripts import each other.
+    // Declare the whole folder as an input, because the scripts import each other.
     input("tests/cases/clients").join(name)
 }

@@ -7,7 +7,7 @@ use crate::port::Port;
 use crate::replicas::LONG;
 use crate::{Client, Launch, Server, wait_for, wait_until};
 
-/// How many rounds the keyspace thread has begun.
+/// Returns how many rounds the server's keyspace thread has begun, according to `INFO jobs`.
 pub fn keyspace_rounds(client: &mut Client) -> u64 {
     let jobs = client.call(&["INFO", "jobs"]).text();
     let (_, rest) = jobs.split_once("job_keyspace:steps=").expect("the job");

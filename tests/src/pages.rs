@@ -37,12 +37,12 @@ pub enum Mark {
 }
 
 impl Page {
-    /// The full path. The test now depends on the page.
+    /// Returns the full path of the page, and declares the page as an input of the test.
     pub fn path(&self) -> PathBuf {
         input(Path::new("eagle-server/docs").join(self.0))
     }
 
-    /// The text.
+    /// Reads the Markdown text of the page.
     pub fn text(&self) -> String {
         fs::read_to_string(self.path()).expect("the page is there")
     }
@@ -102,8 +102,8 @@ impl Mark {
     }
 }
 
-/// A user who follows a page with other ports and folders, and answers every question with yes. The servers that the page starts
-/// get the test's [preset].
+/// Simulates a user who runs the commands of a manual page and answers every question with yes. The page's ports and folders are replaced
+/// by those of the test. The servers that the commands start get the test's [preset].
 pub struct Reader {
     dir: TempDir,
     /// Ports and folders in the page, each with its replacement.

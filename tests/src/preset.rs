@@ -1,10 +1,12 @@
 //! The preset under which a test runs: none, `durable` or `cache`.
 //!
-//! Most tests only start their servers with [`eagledb`]. A test that has rounds, or wishes about its preset, first asks a [`Rotation`].
+//! Most tests simply start their servers with [`eagledb`], which chooses a preset. A test uses a [`Rotation`] first if it has several
+//! rounds, or if it needs to prefer or exclude a preset.
 //!
-//! The choice depends on the test's name, its round and `EAGLEDB_PRESET_SEED`; three consecutive seeds give a test all presets.
-//! `EAGLEDB_PRESET` forces one. The rotation avoids the combinations in `tests/cases/preset-faults`. If such a one is forced, the test
-//! runs in a child process, where it must fail with the listed words, and then goes on without a preset.
+//! The choice depends on the test's name, its round and `EAGLEDB_PRESET_SEED`. Three consecutive seeds give a test all three presets. Set
+//! `EAGLEDB_PRESET` to force one preset. The file `tests/cases/preset-faults` lists pairs of a test and a preset that are known to fail,
+//! and these pairs are normally avoided. If such a pair is forced, the test first runs in a child process, where it must fail with the
+//! listed message. Then it runs without a preset.
 
 use std::cell::Cell;
 use std::io::Write;
@@ -14,26 +16,27 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{Launch, number_from_env, skip};
 
-/// Begins the line that names a test's preset.
+/// The prefix of the output line that says which preset a test uses.
 pub const MARK: &str = "[preset]";
-/// Begins the line that names a test which has failed as listed.
+/// The prefix of the output line that reports a known failure from `tests/cases/preset-faults`.
 pub const FAULT_MARK: &str = "[known fault]";
 
 const FAULTS: &str = include_str!("../cases/preset-faults");
-/// If this variable is set, a listed combination fails like any other test.
+/// If this environment variable is set, the known failures in `tests/cases/preset-faults` are reported as ordinary test failures.
 const SHOW_FAULTS: &str = "EAGLEDB_PRESET_SHOW_FAULTS";
 
 thread_local! {
-    /// The last choice of the test on this thread.
+    /// The preset that the test on this thread has chosen most recently.
     static CHOSEN: Cell<Option<Preset>> = const { Cell::new(None) };
 }
 
-/// The server under test, with the test's preset. Other threads than the test's own use [`Preset::launch`].
+/// Prepares a launch of the server under test, with the test's preset. Call it only on the test's own thread. Other threads must use
+/// [`Preset::launch`].
 pub fn eagledb() -> Launch {
     chosen().launch()
 }
 
-/// The preset that the test has chosen last. The first call chooses, if no [`Rotation`] has.
+/// Returns the preset that the test has chosen most recently. If no [`Rotation`] has chosen one yet, this call chooses it.
 pub fn chosen() -> Preset {
     CHOSEN.get().unwrap_or_else(|| Rotation::of_test().choose())
 }
@@ -57,10 +60,10 @@ impl Preset {
         }
     }
 
-    /// The server under test, with this preset. Any option that the test adds wins over it.
+    /// Prepares a launch of the server under test, with this preset. An option that the test adds overrides the preset's value.
     pub fn launch(self) -> Launch {
         match self {
-            // Redis and early releases lack the directive.
+            // Pass no `preset` option at all, because Redis and early releases of EagleDB do not know that directive.
             Preset::None => Launch::eagledb(),
             _ => (Launch::eagledb().with_default_snapshots()).option("preset", self.name()),
         }
@@ -77,17 +80,18 @@ impl Preset {
 pub struct Rotation {
     test: String,
     presets: Vec<Preset>,
-    /// The preset of round 0 with the default seed. Without it the test's name decides.
+    /// The preset to use in round 0 with the default seed. If it is `None`, that preset is derived from the test's name.
     first: Option<Preset>,
     forced: Option<Preset>,
 }
 
 impl Rotation {
-    /// All presets but those with a known fault. Call it on the test's own thread, which has its name.
+    /// Creates a rotation over all presets, except those with which this test is known to fail. Call it on the test's own thread, because
+    /// it takes the test's name from the thread.
     ///
     /// # Panics
     ///
-    /// If `EAGLEDB_PRESET` forces a known fault, and the test does not fail as listed.
+    /// Panics if `EAGLEDB_PRESET` forces a preset with which the test is known to fail, and the test does not fail in the listed way.
     pub fn of_test() -> Rotation {
         let thread = std::thread::current();
         let test = thread.name().expect("this is the test's own thread");
@@ -111,7 +115,7 @@ impl Rotation {
         rotation
     }
 
-    /// Begins with this preset, unless there is another seed.
+    /// Makes `preset` the choice for round 0. This holds for the default seed: another seed shifts the rotation.
     pub fn first(self, preset: Preset) -> Rotation {
         Rotation {
             first: Some(preset),
@@ -119,7 +123,7 @@ impl Rotation {
         }
     }
 
-    /// Leaves out a preset that makes no sense for the test. If it is forced, the test runs without a preset.
+    /// Excludes a preset that makes no sense for this test. If `EAGLEDB_PRESET` forces that preset, the test runs without a preset.
     pub fn without(mut self, preset: Preset, reason: &str) -> Rotation {
         assert_ne!(preset, Preset::None, "each test runs without a preset");
         if self.forced == Some(preset) {
@@ -129,12 +133,12 @@ impl Rotation {
         self
     }
 
-    /// Chooses for a test without rounds.
+    /// Chooses the preset for a test that has only one round.
     pub fn choose(&self) -> Preset {
         self.choose_for(0)
     }
 
-    /// Chooses for a round.
+    /// Chooses the preset for the round with this number.
     pub fn choose_for(&self, round: u64) -> Preset {
         let seed = number_from_env("EAGLEDB_PRESET_SEED").unwrap_or(0);
         let preset = self.after(seed.wrapping_add(round));
@@ -155,12 +159,12 @@ impl Rotation {
     }
 }
 
-/// A line of `tests/cases/preset-faults`.
+/// A known failure of one test under one preset. It is one line of `tests/cases/preset-faults`.
 #[derive(Debug)]
 pub struct Fault {
     pub test: &'static str,
     preset: Preset,
-    /// A part of the output of the failed test.
+    /// A text that the output of the failed test must contain.
     words: &'static str,
     description: &'static str,
 }
@@ -181,7 +185,7 @@ impl Fault {
         })
     }
 
-    /// Runs the test in a child process, where it must fail as listed.
+    /// Runs the test in a child process, and checks that it fails with the listed message.
     fn confirm(&self) {
         let output = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "--"])
@@ -194,7 +198,7 @@ impl Fault {
         let (test, preset) = (self.test, self.preset.name());
         match self.judge(output.status.success(), &text) {
             Ok(said) => {
-                // The test runner hides the output of `eprintln!` if the test passes.
+                // Write to standard error directly, because the test harness hides the output of `eprintln!` when a test passes.
                 let line = format!("{FAULT_MARK} {test} with `preset {preset}`: {said}\n");
                 let _ = std::io::stderr().write_all(line.as_bytes());
             }

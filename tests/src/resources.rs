@@ -1,4 +1,4 @@
-//! Taking threads, descriptors or processor time from a running server, and giving them back.
+//! Helpers that make a running server short of threads, file descriptors or processor time, and that end the shortage again.
 
 use std::fs;
 use std::path::Path;
@@ -9,14 +9,14 @@ use tempfile::TempDir;
 use crate::replicas::LONG;
 use crate::{Launch, Server, skip, tool};
 
-/// Runs a program as a user that the limit of tasks applies to. Root is exempt from it.
+/// Returns a command prefix that runs a program as a user to whom the limit on threads applies. The limit does not apply to root.
 fn as_limited_user() -> Vec<&'static str> {
     let line = "setpriv --reuid=65534 --regid=65534 --clear-groups --inh-caps=+dac_override --ambient-caps=+dac_override \
                 --pdeathsig=KILL --";
     Vec::from_iter(if geteuid().is_root() { line } else { "env" }.split(' '))
 }
 
-/// A server for [`allow_threads`] and [`allow_descriptors`].
+/// Prepares the launch of a server that [`allow_threads`] and [`allow_descriptors`] can restrict.
 pub fn limitable() -> Launch {
     let launch = Launch::eagledb().option("repl-diskless-sync-delay", "0");
     launch.under(&as_limited_user())
@@ -42,27 +42,28 @@ pub fn allow_descriptors(server: &Server, is_allowed: bool) {
     set_limit(server, "nofile", if is_allowed { usual } else { Some(3) });
 }
 
-/// A cgroup of the test's own. Drop it after its server.
+/// A cgroup that belongs to this test. Drop the server that runs in the cgroup before you drop the cgroup.
 pub struct ControlGroup(TempDir);
 
 impl ControlGroup {
-    /// A group for [`ControlGroup::allow_time`].
+    /// Creates a cgroup whose processor time [`ControlGroup::allow_time`] can limit.
     pub fn create() -> Option<ControlGroup> {
         ControlGroup::of("cpu", |group| group.set_quota(None))
     }
 
-    /// A group with a limit of memory, as a container has.
+    /// Creates a cgroup with a memory limit of `bytes`, like that of a container.
     pub fn with_memory(bytes: u64) -> Option<ControlGroup> {
         ControlGroup::of("memory", |group| group.set_memory(bytes))
     }
 
-    /// Changes the limit of memory in place. Returns whether the kernel has taken it.
+    /// Changes the memory limit of the existing cgroup. Returns whether the kernel has accepted the new limit.
     pub fn set_memory(&self, bytes: u64) -> bool {
         let limit = &bytes.to_string();
         self.set("memory.max", limit) || self.set("memory.limit_in_bytes", limit)
     }
 
-    /// That needs root; otherwise the test is skipped with a message.
+    /// Creates a cgroup for `controller`, and calls `limit` to configure it. This needs root. Without root it returns `None`, and the test
+    /// is skipped with a message.
     fn of(controller: &str, limit: impl Fn(&ControlGroup) -> bool) -> Option<ControlGroup> {
         let roots = [controller, ""].map(|below| Path::new("/sys/fs/cgroup").join(below));
         let root = roots.iter().find(|root| root.join("cgroup.procs").exists());
@@ -76,7 +77,7 @@ impl ControlGroup {
         group
     }
 
-    /// Has a server start in this group.
+    /// Changes `launch` so that the server starts inside this cgroup.
     pub fn contain(&self, launch: Launch) -> Launch {
         let members = self.0.path().join("cgroup.procs").display().to_string();
         launch.under(&["sh", "-c", "echo $$ >\"$0\" && exec \"$@\"", &members])
@@ -86,7 +87,7 @@ impl ControlGroup {
         fs::write(self.0.path().join(name), value).is_ok()
     }
 
-    /// Gives the server all the processor time that it wants, or 3 % of a core.
+    /// Moves the server into this cgroup. If `is_allowed`, the server gets unlimited processor time. Otherwise it gets 3 % of a core.
     pub fn allow_time(&self, server: &Server, is_allowed: bool) {
         let pid = server.pid().as_raw_pid().to_string();
         fs::write(self.0.path().join("cgroup.procs"), pid).expect("the server runs");
@@ -101,7 +102,7 @@ impl ControlGroup {
 
 impl Drop for ControlGroup {
     fn drop(&mut self) {
-        // `TempDir` would begin with the files, which cannot be removed.
+        // Remove the directory directly. `TempDir` would first try to delete the files in it, and the files of a cgroup cannot be deleted.
         let _ = fs::remove_dir(self.0.path());
     }
 }

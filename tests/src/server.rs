@@ -143,7 +143,7 @@ impl Launch {
         self
     }
 
-    /// Takes back the `--save ""` with which a launch begins.
+    /// Removes the option `--save ""` that every launch has at first, so that the server uses its default save points.
     pub(crate) fn with_default_snapshots(mut self) -> Launch {
         if let Some(at) = self.options.iter().position(|word| word == "--save") {
             self.options.drain(at..at + 2);
@@ -417,7 +417,7 @@ impl Server {
         Some(status)
     }
 
-    /// Sets the program for later starts.
+    /// Sets the executable that is run the next time this server starts, and on all later starts.
     pub fn set_program(&mut self, program: &Path) {
         self.launch.program = Some(program.to_owned());
     }

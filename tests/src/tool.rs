@@ -58,7 +58,8 @@ pub fn run<S: AsRef<OsStr>>(
     limit: Duration,
 ) -> Finished {
     binary::require(&program);
-    // timeout(1) leaves the process group, so Ctrl-C would not reach the tool. It passes this signal on instead.
+    // timeout(1) leaves the process group, so Ctrl-C would not reach the tool. With `--pdeathsig`, timeout gets SIGTERM when the test dies,
+    // and passes that signal on to the tool.
     let mut child = Command::new("setpriv")
         .args(["--pdeathsig", "TERM", "--", "timeout", "--kill-after=5"])
         .arg(limit.as_secs().to_string())

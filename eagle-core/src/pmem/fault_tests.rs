@@ -383,7 +383,7 @@ fn a_torn_superblock_leaves_the_other() {
     let closed = superblocks(&path);
     drop(opens_with(&path, 3));
     let opened = superblocks(&path);
-    // The copies are written one after the other, so only one can be torn.
+    // The two copies of the superblock are written one after the other, so a crash can tear only one of them.
     let words = SUPERBLOCK_BYTES as usize / 8;
     let mut taken_for_closed = 0;
     for (from, to) in [(&closed, &opened), (&opened, &closed)] {
@@ -404,7 +404,7 @@ fn a_torn_superblock_leaves_the_other() {
                 let (pool, report) = Pool::open(&options(&path)).unwrap();
                 assert_eq!(blocks(&pool).len(), 3);
                 let is_whole = part.len() == changed.len();
-                // Of two valid copies, the one that opened the pool has the higher sequence.
+                // If both copies are valid, the copy that was written when the pool was opened has the higher sequence number.
                 if part.is_empty() || is_whole {
                     assert_eq!(report.recovered, is_whole || from == &opened);
                 }

@@ -641,7 +641,7 @@ pub(super) const KNOWN: &[Known] = &[
         references: ALL,
         part: Part::Served,
         requests: BLOCKING,
-        // The error is about the destination of BLMOVE.
+        // The WRONGTYPE error in this list comes from the destination key of BLMOVE.
         ours: &["[*]", "\"*\"", WRONG_TYPE],
         theirs: &["+waits"],
         condition: |case| {

@@ -97,7 +97,8 @@ impl Settings {
         Some(settings)
     }
 
-    /// These settings, with the preset's values in place of the defaults that matter to the clients and the rules.
+    /// Returns these settings with the preset's values in place of the defaults. Only the defaults that affect the test's clients and
+    /// checks are replaced.
     pub(super) fn under(mut self, preset: Preset) -> Settings {
         let defaults = match preset {
             Preset::None => "",
@@ -224,7 +225,7 @@ mod tests {
     fn few_draws_cover_all_pairs_and_each_can_be_repeated_by_its_text() {
         let mut coverage = Coverage::default();
         let mut rng = SmallRng::seed_from_u64(1);
-        // The four dialects and four numbers of threads alone need 16.
+        // At least 16 draws are needed, just to combine each of the four dialects with each of the four thread counts.
         for _ in 0..26 {
             let settings = coverage.draw(&mut rng);
             assert_eq!(Settings::parse(&settings.to_string()), Some(settings));

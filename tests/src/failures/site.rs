@@ -39,7 +39,7 @@ pub struct Site {
     pub addresses: Addresses,
     pub network: Network,
     pub preset: Preset,
-    /// Those in effect: the given ones, and those of the preset.
+    /// The settings that are in effect: the settings that the test gave, plus the defaults of the preset.
     pub settings: Settings,
     pub work: Work,
 }
@@ -156,7 +156,8 @@ impl Site {
         site
     }
 
-    /// Only the given `settings` are written to the files, so that the preset itself sets the others.
+    /// Forms the cluster. Only the given `settings` are written to the configuration files, so that all other values come from the preset
+    /// itself.
     fn form(&mut self, settings: Settings) {
         let seeds = self.addresses.nodes[..NODES]
             .iter()

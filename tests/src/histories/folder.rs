@@ -153,7 +153,8 @@ pub(super) fn clear(dir: &Path) {
     }
 }
 
-/// Deletes the copies that a replica has kept of its data, as an administrator would. With four of them, it follows no further loss.
+/// Deletes the copies of its old data that a replica has saved, as an administrator would. A replica that already has four such copies
+/// refuses the next synchronisation that would lose data.
 pub(super) fn remove_kept_copies(dir: &Path) {
     for entry in fs::read_dir(dir).expect("a folder") {
         let entry = entry.expect("a name");

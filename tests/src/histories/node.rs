@@ -72,8 +72,8 @@ impl Node {
         true
     }
 
-    /// Waits until the append-only files, if there are any, have all that the server has. After a synchronisation they begin
-    /// again.
+    /// If the server has append-only files, waits until they contain all its data. That takes a while after a full synchronisation, because
+    /// the files are then written again.
     pub fn wait_logged(&self) {
         if !self.contents.is_logged {
             return;

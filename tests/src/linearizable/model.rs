@@ -287,7 +287,7 @@ impl Model {
         expiries.any(|expiry| expiry.last < now)
     }
 
-    /// Removes those keys.
+    /// Removes the keys that must have expired by the time `now`.
     pub(super) fn remove_overdue(&mut self, now: Nanos) {
         self.keys
             .retain(|_, entry| entry.expiry.is_none_or(|expiry| expiry.last >= now));

@@ -106,7 +106,7 @@ enum Step {
     End(usize),
     /// A key expires.
     Expire(String),
-    /// The next blocked client is served, between these moments.
+    /// A step that serves the next blocked client. It happens between the two given times.
     Serve([Nanos; 2]),
 }
 
@@ -149,7 +149,8 @@ pub(super) struct State {
     /// The client whose packet is running, and how many of its requests have run. Until the next one, only the expiry
     /// of a key may happen.
     packet: Option<(usize, usize)>,
-    /// While blocked clients are being served: the start and end of the operation that serves them. Then too, keys may only expire.
+    /// Set while blocked clients are being served. It has the start and end times of the operation that unblocked them. During that time,
+    /// the only other possible change is that keys expire.
     serving: Option<[Nanos; 2]>,
     model: Model,
 }
@@ -170,7 +171,7 @@ impl State {
         // An operation that started after this moment cannot come before it.
         let now = open.iter().map(|(_, op)| op.end).min();
         let now = now.unwrap_or(Nanos::MAX);
-        // A key that none of them may find must expire first.
+        // If each open operation started after some key was due to expire, that key must expire before any of the operations can run.
         let must_expire = open.iter().all(|(_, op)| self.model.is_overdue(op.start));
         open.retain(|(_, op)| op.start <= now && !must_expire);
         (now, open)
@@ -182,7 +183,8 @@ impl State {
             let (_, open) = self.open(history);
             let mut idle = open.into_iter().filter(|(_, op)| op.is_idle());
             let passed = idle.find(|(_, op)| match op.action.is_read() {
-                // Only `after` checks that it does not depend on such a key.
+                // This operation started after a key was due to expire. Do not pass it here, because only `after` checks that its result
+                // does not depend on that key.
                 _ if self.model.is_overdue(op.start) => false,
                 true => self.model.run_all(op, &history.heard),
                 // It may still change something here, and then this is not its place.
@@ -203,7 +205,8 @@ impl State {
         (self.done.clone(), hasher.finish())
     }
 
-    /// The state after a step; `None` if that contradicts a reply, or depends on a key that had expired when its request was sent.
+    /// Returns the state after `step`. Returns `None` if the step contradicts a recorded reply, or if its result depends on a key that had
+    /// already expired when the request was sent.
     fn after(&self, step: &Step, history: &History) -> Option<State> {
         let next = self.take(step, history)?;
         let sent = match *step {
@@ -222,7 +225,7 @@ impl State {
         (expired(self).take(step, history)? == expired(&next)).then_some(next)
     }
 
-    /// The state after a step, whatever the time is.
+    /// Returns the state after `step`. Unlike `after`, it does not check when the request was sent.
     fn take(&self, step: &Step, history: &History) -> Option<State> {
         match step {
             Step::Run(client) => {

@@ -1,4 +1,4 @@
-//! The status page in a real browser.
+//! Tests that load the status page in a real browser.
 
 use eagledb_tests::port::Port;
 use eagledb_tests::replicas::LONG;
@@ -6,7 +6,7 @@ use eagledb_tests::sketches::must;
 use eagledb_tests::{Cluster, Launch, binary, tool, wait_for};
 use tempfile::TempDir;
 
-/// The page's elements, after its script has run.
+/// Loads the status page in the browser, and returns its HTML after the page's script has run.
 fn rendered(port: u16) -> String {
     let profile = TempDir::new().unwrap();
     let line = format!(
@@ -15,7 +15,7 @@ fn rendered(port: u16) -> String {
     );
     let folder = format!("--user-data-dir={}", profile.path().display());
     let mut words: Vec<&str> = line.split(' ').chain([&*folder]).collect();
-    // Chromium does not start as root without this.
+    // Chromium refuses to start as root without `--no-sandbox`.
     words.extend(
         rustix::process::geteuid()
             .is_root()

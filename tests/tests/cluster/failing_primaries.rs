@@ -1,4 +1,4 @@
-//! With a preset, a primary that fails or ends keeps its clients waiting only for the handover.
+//! Tests of a primary with a preset that fails or shuts down. Its clients must wait only until a replica has taken over.
 
 use crate::lossless::served;
 use crate::lost_data::{cluster, served_by_any};
@@ -11,7 +11,7 @@ use rand::distr::{Alphanumeric, SampleString};
 use rand::rngs::SmallRng;
 use rustix::process::Signal;
 
-/// A primary and two replicas that have the key `kept`.
+/// Starts a primary and two replicas that all have the key `kept`.
 fn shard(launch: Launch) -> Vec<Server> {
     let nodes = cluster(launch, 1, 2);
     wait_ready(&nodes);
@@ -75,7 +75,7 @@ fn a_primary_whose_disk_is_full_hands_over() {
         });
         wait_ready(&nodes);
         disk.fill();
-        // A cache would compress any other value to nearly nothing.
+        // Use a random value, because `preset cache` would compress a repetitive value to almost nothing.
         let value = Alphanumeric.sample_string(&mut SmallRng::seed_from_u64(1), 100_000);
         let mut client = nodes[0].client();
         let mut count = 0;
@@ -98,7 +98,7 @@ fn a_primary_whose_disk_is_full_hands_over() {
 fn a_primary_hands_over_only_when_a_replica_can_write() {
     let nodes = shard(Preset::Durable.launch());
     nodes.iter().rev().for_each(break_snapshots);
-    // A handover would come after three seconds.
+    // Wait long enough to see a wrong handover: it would happen after three seconds.
     let uptime = || {
         nodes[0]
             .client()
@@ -121,7 +121,7 @@ fn a_primary_hands_over_before_its_last_snapshot() {
     for preset in [Preset::Durable, Preset::Cache] {
         let mut nodes = shard(preset.launch().option("save", "3600 1"));
         let mut client = nodes[0].client();
-        // The snapshot lasts until the shutdown is cancelled.
+        // Make the final snapshot so slow that it is still running when the test cancels the shutdown.
         client
             .call(&["CONFIG", "SET", "rdb-key-save-delay", "600000000"])
             .ok();
@@ -130,7 +130,7 @@ fn a_primary_hands_over_before_its_last_snapshot() {
             nodes[0].log().contains("Saving the final RDB")
         });
         assert!(!is_primary(&nodes[0]));
-        // A client of the old primary is not kept waiting either.
+        // A client that is still connected to the old primary must also get a reply while the snapshot is running.
         let reply = client.call(&["SET", "other", "1"]);
         assert!(reply.error().is_none() || reply.expect_error().starts_with("MOVED"));
         assert_eq!(served_by_any(&nodes[1..], &["INCR", "kept"]).int(), 2);
@@ -139,7 +139,7 @@ fn a_primary_hands_over_before_its_last_snapshot() {
             .call(&["CONFIG", "SET", "rdb-key-save-delay", "0"])
             .ok();
 
-        // Now to the end. The node that stops has all data in its snapshot.
+        // Now let a shutdown of the current primary run to its end. The snapshot of that node must contain all data.
         nodes.sort_by_cached_key(|node| !is_primary(node));
         wait_ready(&nodes);
         nodes[0].client().call(&["SET", "last", "write"]).ok();

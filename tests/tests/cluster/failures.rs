@@ -18,7 +18,7 @@ const WRITES_MIN: usize = 50;
 const SEED: u64 = 1;
 /// The rounds of each cluster with drawn settings.
 const ROUNDS: usize = 5;
-/// The rounds with fixed settings, after which the preset changes.
+/// In the test with fixed settings, the preset changes after this many rounds.
 const ROUNDS_PER_PRESET: usize = 3;
 
 /// Redis and Valkey can run this test too, with `EAGLEDB_PRESET=none`.
@@ -29,7 +29,7 @@ fn with_fixed_settings() {
     let settings = given_settings().unwrap_or_default();
     let mut running: Option<Site> = None;
     for pass in 0.. {
-        // In each pass, a kind meets another preset.
+        // Each pass shifts the presets by one, so that each kind of fault is tested with a different preset in the next pass.
         for (turn, kinds) in (pass..).zip(Kind::FAULTS.chunks(ROUNDS_PER_PRESET)) {
             let preset = presets.choose_for(turn);
             running.take_if(|site| site.preset != preset);

@@ -1,7 +1,8 @@
-//! The law that health predicts: while it is ok, any one node may be killed, and the clients then work and have their data.
+//! Tests this promise: while `INFO health` reports ok, any one node may be killed, and the clients still work and find their data.
 //!
-//! The nodes get settings that differ. Health must name each harmful difference, also when a restart has undone its repair by CONFIG SET,
-//! and no other. `EAGLEDB_FORECAST_SECONDS` asks for a long run, and `EAGLEDB_FORECAST_SEED` is the first seed.
+//! The test gives the nodes different settings. Health must report each harmful difference, and must not report a harmless one. It must
+//! report a difference again if CONFIG SET has repaired it and a restart has undone that repair. `EAGLEDB_FORECAST_SECONDS` sets the
+//! duration of a long run, and `EAGLEDB_FORECAST_SEED` sets the first seed.
 
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::sketches::must;
@@ -16,7 +17,7 @@ const KEYS: usize = 100;
 const COMMON: &str = "requirepass the-password\nmasterauth the-password\nappendonly yes\ncluster-replicas-vote yes\n\
                       user app on >secret ~* +@all\ncluster-routing proxy\n";
 
-/// Differences that do no harm.
+/// Configuration lines in which one node may differ from the others without harm. Health must not report them.
 const HARMLESS: [&str; 6] = [
     "",
     "cluster-lossless yes",
@@ -26,7 +27,8 @@ const HARMLESS: [&str; 6] = [
     "masteruser app\nmasterauth secret",
 ];
 
-/// A line that replaces the common one of its directive, the words of its finding, and the command that repairs it until a restart.
+/// Settings in which a node must not differ from the others. Each entry has the differing configuration line, a text that the health
+/// finding must contain, and the command that repairs the setting until the next restart.
 const HARMFUL: [(&str, &str, &str); 8] = [
     (
         "maxmemory 2mb",
@@ -97,7 +99,8 @@ fn wait_named(nodes: &[Server], words: &str) {
     wait_health(nodes, words, |health| health.contains(words));
 }
 
-/// A busy machine may be short of processor time or have a slow disk.
+/// Waits until no node has a health finding. Findings about processor time and the disk are ignored, because a busy test machine causes
+/// them.
 #[track_caller]
 fn wait_ok(nodes: &[Server]) {
     let is_of_machine = |line: &str| line.contains("cpu_starved") || line.contains("finding_disk_");
@@ -156,7 +159,7 @@ fn with_role(nodes: &[Server], role: &str) -> Vec<usize> {
     (0..nodes.len()).filter(has_it).collect()
 }
 
-/// As an application that knows nothing of clusters, and retries while a failover runs.
+/// Sends a request like an application that does not know about clusters. It retries while a failover is in progress.
 fn ask(node: &Server, request: &[&str]) -> Reply {
     wait_for("the cluster to serve", LONG, || {
         let mut client = node.client();

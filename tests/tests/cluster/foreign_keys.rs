@@ -1,4 +1,5 @@
-//! Keys in slots of other shards are reported, and saved before they are deleted, unless a move accounts for them.
+//! Tests of keys that a node has in slots of other shards. The node must report such keys, and save them before it deletes them, unless a
+//! slot migration explains them.
 
 use crate::kept_copies::{has_kept, health, is_reported, kept, refusal};
 use crate::lossless::served;
@@ -9,14 +10,14 @@ use eagledb_tests::tool::Finished;
 use eagledb_tests::{Cluster, Launch, Server, admin, wait_until};
 use std::fs;
 
-/// The slot of `bar`.
+/// The hash slot of the key `bar`.
 const SLOT: u16 = 5061;
 
 fn send(node: &Server, line: &str) {
     served(node, &Vec::from_iter(line.split(' ')));
 }
 
-/// Three primaries. The first one has `bar`, and `b` in another slot.
+/// Starts three primaries. The first primary has the key `bar`, and the key `b` in a different slot.
 fn filled() -> Cluster {
     let cluster = Cluster::create(vec![Launch::eagledb(); 3]).without_failures();
     send(&cluster.nodes[0], "MSET bar precious");
@@ -24,7 +25,7 @@ fn filled() -> Cluster {
     cluster
 }
 
-/// The second node takes the slot without its keys.
+/// Makes the second node take over the slot of `bar`, without migrating the slot's keys.
 fn claim(cluster: &Cluster) {
     for (action, node) in [("IMPORTING", 0), ("NODE", 1)] {
         let id = cluster.id(node);
@@ -83,14 +84,14 @@ fn keys_that_cannot_be_saved_outlast_commands_and_a_kill() {
     send(loser, "CLUSTER SETSLOT 0 STABLE");
     assert!(call(&mut loser.client(), "CLUSTER RESET").error().is_some());
     loser.kill9();
-    // A disk without free inodes has no marker.
+    // Delete the marker file, to simulate a disk without free inodes, on which the server could not have created it.
     fs::remove_file(loser.dir().join("dump.rdb.holding")).unwrap();
     fs::remove_dir(draft).unwrap();
     loser.start();
     wait_kept(loser);
 }
 
-/// Adds a replica of the first node.
+/// Starts the cluster of `filled`, and adds a replica of its first node.
 fn with_replica(launch: Launch) -> Cluster {
     let mut cluster = filled();
     for node in &cluster.nodes {
@@ -157,7 +158,8 @@ fn the_status_names_slots_that_their_nodes_disagree_about() {
     assert!(status().contains("does not claim all slots"));
 }
 
-/// The slot has moved key by key, and a power cut has left its keys only in the source's snapshot.
+/// Returns a cluster in which the slot was migrated key by key, and then the power was cut. The slot's keys survive only in the snapshot of
+/// the source node.
 fn with_stray_keys() -> Cluster {
     let mut cluster = filled();
     send(&cluster.nodes[0], "SAVE");
@@ -204,7 +206,7 @@ fn rebalance(cluster: &Cluster) -> Finished {
     admin::run(&["cluster", "rebalance", "--port", &port, "--yes"])
 }
 
-/// Sends CLUSTER SETSLOT to one node, with the ID of another.
+/// Sends `CLUSTER SETSLOT` with `action` to the node `node`. The last argument is the ID of the node `other`.
 fn set_slot(cluster: &Cluster, node: usize, action: &str, other: usize) {
     send(
         &cluster.nodes[node],
@@ -238,7 +240,7 @@ fn stray_keys_are_merged_only_when_their_owner_migrates_the_slot() {
 fn moved_keys_in_the_snapshot_of_a_present_or_future_replica_are_kept() {
     for (older, newer) in [(3, 0), (0, 3)] {
         let mut cluster = with_replica(Launch::eagledb());
-        // Offset 0 would count as none in the comparison.
+        // Write a key to raise the replication offset. When the nodes compare their copies, offset 0 counts as no offset at all.
         send(&cluster.nodes[0], "SET b replicated");
         send(&cluster.nodes[older], "SAVE");
         cluster.move_slot(SLOT, 0, 1);
@@ -263,7 +265,8 @@ fn wait_finding(node: &Server, text: &str) {
     wait_until(text, LONG, || health(node).contains(text));
 }
 
-/// The first node has migrated `bar` to the second, after a snapshot. The slot is still open.
+/// Returns a cluster in the middle of a migration. The first node has saved a snapshot, and has then migrated `bar` to the second node. The
+/// slot's migration is not finished.
 fn amid_migration() -> Cluster {
     let cluster = filled();
     send(&cluster.nodes[0], "SAVE");

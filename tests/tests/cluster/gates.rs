@@ -262,7 +262,8 @@ fn a_stale_replica_serves_no_read() {
     }
 }
 
-/// The reply to a write that a pause holds through FAILOVER, and for some seconds after it. The pause ends after `last`.
+/// Sends a write while clients are paused, runs FAILOVER, and keeps the pause for a few more seconds. The pause ends after the command
+/// `last`. Returns the reply to the write.
 fn write_paused_through_failover(launch: Launch, last: &str) -> Reply {
     let launch = launch.option("repl-diskless-sync-delay", "0");
     let [old, new] = [(); 2].map(|()| launch.clone().start());
@@ -278,7 +279,8 @@ fn write_paused_through_failover(launch: Launch, last: &str) -> Reply {
         old.client().info("master_failover_state") == "no-failover"
     });
     assert_eq!(old.client().info("role"), "slave");
-    // After two seconds, the server wakes an idle connection to release its buffer.
+    // Wait until the paused writer has been idle for more than two seconds. At that point the server wakes the connection to release its
+    // buffer.
     wait_until("the writer to have been idle", LONG, || {
         let clients = call(&old, "CLIENT LIST").text();
         let mut writers = clients.lines().filter(|line| line.contains(" flags=b "));

@@ -1,4 +1,5 @@
-//! Whichever node wins after a power cut, the writes that only another one has are kept in a file, and reported.
+//! Tests of replication after a power cut. Whichever node becomes the primary, the writes that only another node has must be saved in a
+//! file, and reported.
 
 use crate::lossless::{PRIMARY, REPLICA, served};
 use crate::lost_data::{cluster, cut_power, fsyncing, value, wait_logged, write};
@@ -18,7 +19,7 @@ fn launch() -> Launch {
     Launch::eagledb().option("repl-diskless-sync-delay", "0")
 }
 
-/// A primary and its replica outside a cluster, in which `bar` is `first`.
+/// Starts a primary and its replica without cluster mode. On both, the key `bar` has the value `first`.
 fn pair(primary: Launch, replica: Launch) -> [Server; 2] {
     let primary = primary.start();
     let address = format!("replicaof 127.0.0.1 {}\n", primary.port());
@@ -57,7 +58,8 @@ pub fn has_kept(node: &Server, text: &str) -> bool {
     kept(node).into_iter().any(has_text) && is_reported(node)
 }
 
-/// Waits until the replica refuses to synchronise. Returns the file that would make it go on.
+/// Waits until the replica reports that it refuses to synchronise. The report tells the operator to create an empty file to allow the
+/// synchronisation. Returns the path of that file.
 pub fn refusal(node: &Server) -> String {
     wait_for("the refusal", LONG, || {
         let report = health(node);
@@ -203,7 +205,7 @@ fn a_replica_keeps_its_copy_from_a_new_sibling_of_an_emptied_primary() {
     assert!(has_kept(&replica, "first"));
 }
 
-/// A shard whose primary has lost its pool and `files` while the replica is down, and serves again.
+/// Returns a shard whose primary lost its pool and `files` while the replica was down. The primary has restarted, and serves again.
 fn serving_after_a_loss(files: &[&str]) -> Vec<Server> {
     let mut nodes = cluster(launch(), 1, 1);
     write(&nodes[PRIMARY], "first");
@@ -331,7 +333,7 @@ fn the_fifth_copy_waits_until_one_is_removed() {
         write(&primary, &format!("round {count}"));
         assert_eq!(kept(&replica).len(), count);
         cut_power(&mut primary);
-        // Only the address shows that it is the same server.
+        // Remove the primary's record of its history. Then the replica can recognise the primary only by its address.
         let _ = fs::remove_file(primary.dir().join("dump.rdb.ancestry"));
         primary.start();
     }
@@ -404,7 +406,8 @@ fn no_copy_is_kept_after_a_power_cut_with_equal_data() {
             let mut client = nodes[PRIMARY].client();
             client.call(&["SET", "bar", "equal"]).ok();
             client.call(&["SAVE"]).ok();
-            // The request for an acknowledgement makes the replica's offset the higher one.
+            // WAIT and WAITAOF send a request for an acknowledgement through the replication stream. So the replica ends up with a higher
+            // offset than the primary's files.
             match has_log {
                 true => client.call(&["WAITAOF", "1", "1", "0"]),
                 false => client.call(&["WAIT", "1", "0"]),
@@ -461,7 +464,7 @@ fn files_with_abandoned_writes_do_not_replace_later_ones_in_silence() {
         nodes[PRIMARY].kill9();
         nodes[REPLICA].start();
         served(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
-        // It completes no new base.
+        // Slow down snapshots, so that this node never finishes a new base for its append-only files.
         nodes[PRIMARY].set_option("rdb-key-save-delay", "100000000");
         nodes[PRIMARY].start();
         write(&nodes[REPLICA], "latest");
@@ -474,7 +477,7 @@ fn files_with_abandoned_writes_do_not_replace_later_ones_in_silence() {
     }
 }
 
-/// Waits until a write has reached all nodes. Returns the place of the primary.
+/// Waits until a write has reached all nodes. Returns the index of the primary in `nodes`.
 fn wait_settled(nodes: &[Server]) -> usize {
     let replicas = nodes.len() as i64 - 1;
     wait_for("all nodes to follow one", LONG, || {
@@ -499,7 +502,7 @@ struct Shard {
 }
 
 impl Shard {
-    /// Each write reaches all nodes, since an ordinary failover may lose any other.
+    /// Writes `key`, and waits until all nodes have it. A failover that is not lossless may lose a write that has not reached all nodes.
     fn write(&mut self, key: &str) {
         let mut client = self.nodes[wait_settled(&self.nodes)].client();
         let value = "-".repeat(self.rng.random_range(1..2000));
@@ -517,7 +520,7 @@ impl Shard {
         }
     }
 
-    /// Returns whether each node has lost power.
+    /// Applies a few random failures to the nodes. Returns, for each node, whether it has lost power.
     fn disturb(&mut self) -> [bool; 3] {
         let (mut is_cut, mut order) = ([false; 3], [0, 1, 2]);
         for _ in 0..self.rng.random_range(2..=5) {
@@ -552,7 +555,7 @@ impl Shard {
                 println!("node {place}: {step}");
             }
         }
-        // The nodes that are still down may return only after another one has gone on without them.
+        // In half of the runs, force a running node to take over before the stopped nodes come back.
         let running = Vec::from_iter(order.into_iter().filter(|it| self.nodes[*it].is_running()));
         if self.rng.random_bool(0.5)
             && let Some(last) = running.iter().max_by_key(|it| is_cut[**it])
@@ -577,7 +580,8 @@ impl Shard {
         is_cut
     }
 
-    /// Each key that any node still had is served, or kept and reported.
+    /// Checks that no key is lost silently. Each key that survived on any node must either be served, or be in a saved copy that health
+    /// reports.
     fn check(&mut self, is_cut: [bool; 3]) {
         let primary = &self.nodes[wait_settled(&self.nodes)];
         self.keys.retain(|key| {
@@ -594,7 +598,7 @@ impl Shard {
     }
 }
 
-/// `EAGLEDB_CUTS_SECONDS` makes it a long run, and `EAGLEDB_CUTS_SEED` is the first seed.
+/// Set `EAGLEDB_CUTS_SECONDS` to run this test for longer, and `EAGLEDB_CUTS_SEED` to choose its first seed.
 #[test]
 fn random_failures_of_a_shard_lose_no_key_in_silence() {
     for seed in Seeds::new("EAGLEDB_CUTS_SECONDS", "EAGLEDB_CUTS_SEED", 1, 2) {

@@ -56,7 +56,7 @@ fn options_in(block: &[String]) -> Vec<&str> {
     words.take_while(|word| *word != "#").collect()
 }
 
-/// The options, followed by the test's preset for the nodes.
+/// Returns `options`, followed by the arguments that give the nodes the test's preset.
 fn with_preset<'a>(options: &[&'a str]) -> Vec<&'a str> {
     [options, &["--", "--preset", preset::chosen().name()]].concat()
 }
@@ -155,7 +155,7 @@ fn a_cluster_that_has_lost_a_directory_keeps_running_for_its_repair() {
     let port = base.to_string();
     LocalCluster::start(dir.path(), base, &["--base-port", &port]).stop_by(Signal::INT);
     fs::remove_dir_all(dir.path().join(&port)).unwrap();
-    // The advice must name a node that knows the cluster.
+    // The advice that the command prints must name a node that still knows the cluster.
     let local = LocalCluster::start(dir.path(), base + 1, &[]);
     let mut client = Client::connect(base + 1).unwrap();
     assert_eq!(client.cluster_info("cluster_known_nodes"), "3");

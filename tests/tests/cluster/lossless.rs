@@ -74,7 +74,7 @@ pub fn has_full_record(node: &Server) -> bool {
     has_record(node, 2)
 }
 
-/// The same with so many members.
+/// Returns whether the node's `nodes.conf` has a record of lossless failover with `members` members and three voters.
 pub fn has_record(node: &Server, members: usize) -> bool {
     let dir = node.client().call(&["CONFIG", "GET", "dir"]).items()[1].text();
     let file = std::fs::read_to_string(format!("{dir}/nodes.conf")).unwrap();
@@ -119,7 +119,8 @@ fn exempt(node: &Server) -> Client {
     client
 }
 
-/// Each order begins the election again, so the votes need time before the next one.
+/// Repeats the failover command until the replica is elected. Each command restarts the election, so the function leaves time for the votes
+/// between two commands.
 fn force_election(replica: &Server) {
     let (mut client, mut due_at) = (replica.client(), Instant::now());
     wait_until("the replica to be elected", LONG, || {
@@ -177,7 +178,7 @@ fn replies_that_show_a_write_wait_for_the_replica_and_others_do_not() {
     assert_eq!(blocked.receive().unwrap().items()[1].text(), "element");
 }
 
-/// The replica has ended, and the primary is still writing its last snapshot.
+/// Returns a shard that is shutting down. The replica has already exited, and the primary is still writing its final snapshot.
 fn shard_amid_its_shutdown() -> Vec<Server> {
     let mut nodes = shard_with_witness("yes");
     served(&nodes[PRIMARY], &["SET", "key", "kept"]);
@@ -269,7 +270,7 @@ fn with_a_witness_one_shard_fails_over_without_the_node_timeout_and_back_by_comm
     let mut next_attempt = Instant::now();
     wait_until("the primary to be back", LONG, || {
         let mut client = nodes[PRIMARY].client();
-        // Each request starts the failover again, so the last one must have timed out.
+        // Each CLUSTER FAILOVER restarts the failover. So send the next one only after the previous attempt has timed out.
         if Instant::now() >= next_attempt && client.call(&["CLUSTER", "FAILOVER"]).error().is_none()
         {
             next_attempt = Instant::now() + Duration::from_secs(5);
@@ -444,7 +445,7 @@ fn a_replica_that_has_deleted_its_data_for_a_full_synchronisation_is_not_elected
     });
     served(&nodes[PRIMARY], &["SET", "key", "value"]).ok();
     let mut primary = nodes[PRIMARY].client();
-    // So there is no room for two datasets.
+    // Write so much data that the replica has no room for its old dataset and the new one together.
     write_all(&mut primary, "wide", string::<1_000_000>, 24_000_000);
     primary
         .call(&["DEBUG", "POPULATE", "1000", "more", "100"])

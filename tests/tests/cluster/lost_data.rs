@@ -36,7 +36,7 @@ pub fn cluster(launch: Launch, shards: usize, replicas: usize) -> Vec<Server> {
 /// The first reply of any node that is neither a redirection nor a refusal.
 pub fn served_by_any(nodes: &[Server], command: &[&str]) -> Reply {
     wait_for("a node to serve", LONG, || {
-        // A node that repairs its pool does not listen for a moment.
+        // Skip nodes that refuse the connection: a node that repairs its pool stops listening for a moment.
         let clients = nodes.iter().flat_map(|node| Client::connect(node.port()));
         let mut replies = clients.flat_map(|mut client| client.try_call(command));
         replies.find(|reply| reply.error().is_none())
@@ -100,7 +100,8 @@ pub fn fsyncing(launch: Launch) -> Launch {
         .option("appendfsync", "always")
 }
 
-/// The primary's disk loses fsynced bytes: a part of the last write, all of it, or the whole file.
+/// Checks that the nodes compare their copies when the primary's disk has lost bytes that were already fsynced. The three cases lose a part
+/// of the last write, all of the last write, and the whole file.
 fn assert_fsynced_files_are_compared(shard: impl Fn() -> Vec<Server>) {
     for (kept_share, is_replica_cut_too) in [(0.5, false), (0.0, true), (-1e3, false)] {
         let mut nodes = shard();
@@ -176,7 +177,7 @@ fn a_lossless_primary_goes_on_with_intact_fsynced_files() {
         claims_fsynced_files(&nodes[PRIMARY])
     });
     nodes[..2].iter_mut().for_each(cut_power);
-    // The replica has nothing left.
+    // Delete the replica's append-only files, so that it has no data at all after the power cut.
     std::fs::remove_dir_all(nodes[REPLICA].dir().join("appendonlydir")).unwrap();
     nodes[..2].iter_mut().for_each(Server::start);
     assert_eq!(value(&nodes), "kept");
@@ -184,7 +185,8 @@ fn a_lossless_primary_goes_on_with_intact_fsynced_files() {
     assert!(!nodes[PRIMARY].log().contains("may be lost"));
 }
 
-/// A shard whose replica is stopped, and has a flipped bit in a value that is neither `bar` nor at the end of the backlog.
+/// Returns a shard whose replica is stopped. One bit is flipped in the replica's pool, in a value other than `bar`. The bit is not at the
+/// end of the replication backlog either.
 fn with_damaged_replica() -> Vec<Server> {
     let mut nodes = cluster(Launch::eagledb(), 1, 1);
     let padding = "-".repeat(100_000);
@@ -222,7 +224,8 @@ fn a_node_never_claims_files_that_lack_an_acknowledged_write() {
     for number in 0..100 {
         served(primary, &["SET", &number.to_string(), "v"]);
     }
-    // The synchronisation outlasts several looks at the files, and no new base is completed after it.
+    // Slow down the primary, so that the replica checks its files several times during the synchronisation. Slow down the replica, so that
+    // it never finishes a new base for its append-only files afterwards.
     set(primary, "rdb-key-save-delay", "25000");
     set(replica, "rdb-key-save-delay", "100000000");
     wait_claim(replica);
@@ -283,7 +286,7 @@ fn a_deposed_primary_does_not_win_by_writes_that_its_successor_never_had() {
         replicas(&nodes[REPLICA]) == 1
     });
     nodes[1..].iter_mut().for_each(cut_power);
-    // The successor still waits for its other replica when the deposed primary answers.
+    // Start only the old primary and its successor. The successor is then still waiting for its other replica when the old primary answers.
     nodes[..2].iter_mut().for_each(Server::start);
     wait_until("the deposed primary to follow", LONG, || {
         replicas(&nodes[REPLICA]) == 2
@@ -313,7 +316,7 @@ fn nor_does_it_after_a_second_failover() {
             write(&nodes[heir], "new");
         }
     }
-    // Only the snapshot from before the second failover is left.
+    // Cut the power. The only data that survive are in the snapshot from before the second failover.
     nodes[1..].iter_mut().for_each(cut_power);
     nodes[2].start();
     nodes[PRIMARY].start();
@@ -636,7 +639,8 @@ fn an_elected_replica_waits_for_the_other_through_a_second_power_cut() {
         served(&nodes[place], &["SAVE"]);
     }
     nodes.iter_mut().for_each(cut_power);
-    // Without lossless failover, only a replica that starts from its pool stands for election.
+    // Start and kill the replica once, so that it has a pool. Without lossless failover, a replica takes part in an election only if it has
+    // started from its pool.
     nodes[1].set_option("cluster-replica-validity-factor", "0");
     nodes[1].start();
     nodes[1].kill9();
@@ -683,7 +687,7 @@ fn no_stale_copy_replaces_a_pool_that_cannot_be_opened() {
         }
         nodes[PRIMARY].log().contains("cannot open its pool")
     });
-    // As the log advises.
+    // Follow the advice in the primary's log, and stop the replica. Then restart the primary.
     assert!(nodes[REPLICA].stop().success());
     nodes[PRIMARY].kill9();
     nodes[PRIMARY].start();

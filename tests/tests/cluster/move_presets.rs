@@ -1,4 +1,5 @@
-//! `eagledb move` brings a cluster of Redis to nodes that have only a preset and a password, and locks no client out.
+//! Tests `eagledb move` from a Redis cluster to nodes that are configured with only a preset and a password. Every client must still be
+//! able to log in afterwards.
 
 use eagledb_tests::admin::Running;
 use eagledb_tests::preset::Preset;

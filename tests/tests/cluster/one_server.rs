@@ -108,7 +108,7 @@ fn a_readonly_scan_outlasts_a_migration_to_its_replica() {
         }
     };
     assert_eq!(scan(&mut clients[1..], &["HSCAN", "foo"], migrate), 1000);
-    // A scan that alternates between a primary and its replica ends.
+    // A scan must also finish if its calls alternate between a primary and its replica.
     scan(&mut clients, &["HSCAN", "foo"], drop);
 }
 

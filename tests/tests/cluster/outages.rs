@@ -1,4 +1,5 @@
-//! With `preset durable`, a shard returns from any outage by itself, with its best copy. `cluster_sim/outages` has the same laws.
+//! Tests that a shard with `preset durable` recovers from any outage without help, and continues with its best copy of the data. The
+//! simulation in `cluster_sim/outages` checks the same rules.
 
 use crate::kept_copies::{health, kept};
 use crate::lossless::{served, state};
@@ -16,7 +17,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-/// A formed cluster. The nodes of the shard that has the key `bar` come first, and its primary before them.
+/// A running cluster. In `nodes`, the primary of the key `bar` comes first, then its replicas, and then the nodes of other shards.
 struct Site {
     nodes: Vec<Server>,
     copies: usize,
@@ -49,7 +50,7 @@ impl Site {
         Site::form(Preset::Durable.launch(), 3, 1)
     }
 
-    /// Waits until the shard serves with all its copies, and each node is healthy or has kept a copy.
+    /// Waits until the shard serves with all its replicas. Each node must be healthy, or report that it has saved a copy of its old data.
     fn come_to_rest(&mut self) {
         let is_sound = |node: &Server| {
             matches!(&*state(node), "serving" | "synchronous")
@@ -68,7 +69,7 @@ impl Site {
         (self.nodes).sort_by_cached_key(|node| (node.port() != primary, !follows(node)));
     }
 
-    /// Writes at whichever node serves, and waits until its files have the write.
+    /// Sets `bar` to `value` at the node that currently serves the key, and waits until the write is in that node's files.
     fn write(&self, value: &str) {
         served_by_any(&self.nodes, &["SET", "bar", value]);
         let mut primary = self.nodes.iter().filter(|node| node.is_running());
@@ -85,13 +86,13 @@ impl Site {
     }
 }
 
-/// A busy test machine is no fault of the node.
+/// Returns whether the node has no health finding. It ignores `cpu_starved` and `disk_slow`, which a busy test machine can cause.
 fn is_healthy(node: &Server) -> bool {
     let is_of_machine = |line: &str| line.contains("_cpu_starved:") || line.contains("_disk_slow:");
     (health(node).lines()).all(|line| !line.starts_with("finding_") || is_of_machine(line))
 }
 
-/// The reply, unless it is an error or takes long.
+/// Sends a command on a new connection. Returns `None` if the command fails or its reply takes too long.
 fn call(port: u16, command: &[&str]) -> Option<Reply> {
     let mut client = Client::connect(port).ok()?;
     client.send(command).ok()?;
@@ -99,7 +100,7 @@ fn call(port: u16, command: &[&str]) -> Option<Reply> {
     reply.error().is_none().then_some(reply)
 }
 
-/// The machine loses power, and with it the end of the append-only file after `synced` bytes.
+/// Simulates a power cut of the node's machine. If `synced` is given, the append-only file loses everything after that many bytes.
 fn cut_power(node: &mut Server, synced: Option<u64>) {
     node.kill9();
     reboot(&node.dir().join("eagle.pool"));
@@ -190,7 +191,7 @@ fn a_primary_that_was_cut_off_after_restarts_keeps_no_copy() {
         site.come_to_rest();
     }
     site.write("acknowledged");
-    // The primary runs a write that no replica gets.
+    // Kill one replica and suspend the other nodes, so that the primary's next write reaches no replica.
     site.nodes[1].kill9();
     site.nodes[2..]
         .iter()
@@ -221,7 +222,8 @@ fn a_replica_with_fsynced_files_does_not_wait_long_for_the_primary_that_it_repla
     site.nodes[..2]
         .iter_mut()
         .for_each(|it| cut_power(it, None));
-    // Four of these timeouts are longer than this test waits. The other nodes report the failure.
+    // With this node timeout, a replica that waited four timeouts for its old primary would fail the test. The other nodes keep their short
+    // timeout, and report the primary's failure.
     site.nodes[1].set_option("cluster-node-timeout", "20000");
     site.nodes[1].start();
     assert_eq!(served(&site.nodes[1], &["GET", "bar"]).text(), "fsynced");
@@ -258,7 +260,7 @@ fn outage(site: &mut Site, rng: &mut SmallRng, is_always: bool) {
         for place in &order {
             let node = &mut site.nodes[*place];
             let synced = last_file(node).metadata().map_or(0, |file| file.len());
-            // The time between two mishaps is the input of this test.
+            // This sleep does not wait for a condition. The random time between two failures is part of the test case.
             std::thread::sleep(Duration::from_millis(
                 [5, 100, 700, 2500][rng.random_range(0..4)],
             ));
@@ -320,7 +322,7 @@ fn outage(site: &mut Site, rng: &mut SmallRng, is_always: bool) {
     site.come_to_rest();
 }
 
-/// Ends the writer when an assertion fails.
+/// A guard that stops the writer thread when it is dropped, so that the test also ends when an assertion fails.
 struct Ending<'a>(&'a AtomicBool);
 
 impl Drop for Ending<'_> {
@@ -339,7 +341,8 @@ fn launch_for(seed: u64) -> (Launch, bool) {
     )
 }
 
-/// `EAGLEDB_OUTAGES_SECONDS` makes it a long run, and `EAGLEDB_OUTAGES_SEED` is the first seed.
+/// Runs random outages on a cluster of this shape. Set `EAGLEDB_OUTAGES_SECONDS` for a longer run, and `EAGLEDB_OUTAGES_SEED` to choose the
+/// first seed.
 fn random_outages(shards: usize, replicas: usize) {
     for seed in Seeds::new("EAGLEDB_OUTAGES_SECONDS", "EAGLEDB_OUTAGES_SEED", 0, 2) {
         let (launch, is_always) = launch_for(seed);
@@ -382,7 +385,7 @@ fn the_status_names_the_member_that_a_primary_with_the_best_copy_must_forget() {
     assert_eq!(served(&site.nodes[0], &["GET", "bar"]).text(), "kept");
 }
 
-/// The nodes of the shard are upgraded one by one. After each, the whole shard has an outage.
+/// Upgrades the nodes of the shard one by one. After each node's upgrade, the whole shard has an outage.
 #[test]
 #[ignore = "needs the binary of a release: tests/lab/upgrade/run.sh"]
 fn a_cluster_of_a_release_loses_no_write_to_outages_during_its_upgrade() {

@@ -1,4 +1,5 @@
-//! With a preset, an administrator changes passwords and users as in Redis: by commands or in files, one node at a time.
+//! Tests that an administrator can change passwords and users under a preset in the same way as in Redis: by commands or in the
+//! configuration files, one node at a time.
 
 use eagledb_tests::inputs::input;
 use eagledb_tests::preset::Preset;
@@ -144,11 +145,12 @@ fn a_node_that_has_missed_the_change_joins_once_its_file_has_the_password() {
             .iter()
             .all(|node| secret(node) != secret(&nodes[2]))
     });
-    // The node is one of its own seeds. The link to itself proves the old secret, and must not count.
+    // Suspend the other nodes, so that this node can reach only itself. It is in its own list of seed addresses, and it accepts its own old
+    // bus secret. That link must not count as proof that the cluster still uses the old secret.
     nodes[..2].iter().for_each(|node| node.signal(Signal::STOP));
     write_new_password(&nodes[2]);
     nodes[2].start();
-    // The others accept the old secret for five seconds after their switch, and must be past that.
+    // Wait for more than five seconds. For that long after they change the bus secret, the other nodes still accept the old secret.
     wait_until("the node to miss the others", LONG, || {
         let mut client = login(&nodes[2], "default", "new").unwrap();
         client.info_number("server", "uptime_in_seconds") > Some(6)
@@ -200,7 +202,8 @@ fn a_user_that_is_removed_from_a_file_stays_removed() {
         }
         call(&nodes[1], "old", "CONFIG REWRITE").ok();
         wait_logins(&nodes, "stayer", "first", true);
-        // The file has an outdated password for this user, which nobody edits.
+        // Change the password of `stayer` by a command. The file keeps the old password of this user, and the edit below does not touch
+        // that line.
         call(&nodes[0], "old", "ACL SETUSER stayer resetpass >second").ok();
         wait_logins(&nodes, "stayer", "second", true);
         edit(&nodes[1], |line| {
@@ -236,7 +239,7 @@ fn a_new_password_in_the_files_wins_over_the_shared_default_user() {
         };
         let (added, restarted) = nodes.split_last().unwrap();
         assert!(restarted.iter().all(is_refused));
-        // A new node asks for the shared values only after it has joined.
+        // Wait for the change, because a new node asks for the shared users and settings only after it has joined.
         wait_until("the new node to get the user", LONG, || is_refused(added));
     }
 }

@@ -1,4 +1,4 @@
-//! A planned failover promotes only a replica that has the primary's data, whatever its offset.
+//! Tests that a planned failover promotes a replica only if it has the primary's data. An equal replication offset is not enough.
 
 use eagledb_tests::damage::{PoolImage, flip_text, wait_sealed};
 use eagledb_tests::filling::{call, for_each};
@@ -8,7 +8,7 @@ use eagledb_tests::{Client, Launch, Server, wait_until};
 
 use crate::lossless::{NEVER_MS, PRIMARY, REPLICA, served, shard_of, wait_synchronous};
 
-/// A primary with all slots and 100 keys. Only writes move its offset.
+/// Starts a primary with all slots and 100 keys. Its replication offset changes only when a client writes.
 fn start_primary(launch: Launch) -> Server {
     let primary = launch
         .cluster_node(NEVER_MS)
@@ -21,7 +21,8 @@ fn start_primary(launch: Launch) -> Server {
     primary
 }
 
-/// The replica's link has another address than its node, as behind address translation.
+/// Starts a replica of `primary`. The replica announces a different address for replication than for the cluster bus, as it would behind
+/// NAT.
 fn start_replica(launch: Launch, primary: &Server) -> Server {
     let launch = launch.option("replica-announce-ip", "127.0.0.9");
     let replica = launch.cluster_node(NEVER_MS).start();
@@ -38,7 +39,7 @@ fn start_replica(launch: Launch, primary: &Server) -> Server {
     replica
 }
 
-/// Moves the offset, and waits until the replica has it.
+/// Writes a key to advance the primary's offset, and waits until the replica has reached that offset.
 fn catch_up(primary: &Server, replica: &Server) {
     wait_linked(replica);
     call(&mut primary.client(), "SET last write").ok();
@@ -48,7 +49,7 @@ fn catch_up(primary: &Server, replica: &Server) {
     });
 }
 
-/// Ends the link, and lets each further login of the replica fail.
+/// Closes the replica's link to its primary, and gives the replica a wrong password, so that it cannot reconnect.
 fn cut_off(replica: &Server) {
     call(&mut replica.client(), "CONFIG SET masterauth wrong").ok();
     call(&mut replica.client(), "CLIENT KILL TYPE master");
@@ -83,7 +84,7 @@ fn assert_needs_link(primary: &Server, replica: &Server, request: &[&str]) {
     assert_eq!(call(&mut replica.client(), "DBSIZE").int(), keys);
 }
 
-/// The replica is at the offset of the primary, but lacks writes.
+/// Returns a primary and a replica that have the same replication offset, although the replica lacks some of the primary's writes.
 fn stale_pair(primary: Launch, replica: Launch) -> (Server, Server) {
     let primary = start_primary(primary);
     let replica = start_replica(replica, &primary);
@@ -151,7 +152,8 @@ fn a_primary_that_ends_chooses_no_replica_that_is_ahead_in_another_history() {
     old_pool.write(&pool);
     primary.start();
     served(&primary, &["SET", "later", "1"]).ok();
-    // The primary would prefer the other replica.
+    // Add an up-to-date replica with `cluster-replica-no-failover yes`. That setting would normally make the primary prefer the other
+    // replica.
     let launch = Launch::eagledb().option("cluster-replica-no-failover", "yes");
     let heir = start_replica(launch, &primary);
     catch_up(&primary, &heir);

@@ -1,4 +1,4 @@
-//! `preset`: its defaults, and the promises of servers that have little else.
+//! Tests of the directive `preset`: the defaults that it sets, and the guarantees of servers that have almost no other configuration.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
@@ -22,7 +22,7 @@ fn logged_in(server: &Server) -> Client {
     client
 }
 
-/// `expected` has `name=value` for each directive.
+/// Checks the server's configuration. `expected` has one `name=value` for each directive to check.
 #[track_caller]
 fn assert_settings(server: &Server, expected: &str) {
     for (name, value) in expected
@@ -34,7 +34,7 @@ fn assert_settings(server: &Server, expected: &str) {
     }
 }
 
-/// These values are released.
+/// The values in this test have been released, so users depend on them.
 #[test]
 fn a_preset_changes_only_defaults() {
     for (file, expected) in [
@@ -203,7 +203,7 @@ fn a_cache_runs_full_in_its_container() {
         .start();
     assert_settings(&server, "maxmemory=268435456 pool-log-size=4194304");
     let mut client = server.client();
-    // The values differ, and compression saves only about a sixth of them.
+    // Use random text, so that the values differ and compression saves only about a sixth of their size.
     let noise = String::from_iter((0..2 << 20).map(|_| rand::random_range('('..'~')));
     for (bytes, megabytes) in [(1000, 450), (17_000, 300)] {
         let batch = (1 << 20) / bytes;
@@ -225,7 +225,7 @@ fn a_cache_runs_full_in_its_container() {
     assert!(number(&mut client, "evicted_keys") > 100_000);
 }
 
-/// Each node has a client on its own host, so one goes on writing to a primary that is cut off.
+/// Each node has a client on the same simulated host. So during a partition, one client keeps writing to the isolated primary.
 #[test]
 fn three_durable_nodes_lose_no_write_by_a_kill_a_partition_or_a_power_cut() {
     let mut network = Network::named("preset-", 3);
@@ -291,7 +291,7 @@ fn three_durable_nodes_lose_no_write_by_a_kill_a_partition_or_a_power_cut() {
                         &["SADD", "writes", &format!("{host}:{}", count.load(SeqCst))],
                     );
                     count.fetch_add(usize::from(reply.is_some()), SeqCst);
-                    // It only limits the load.
+                    // This sleep only limits the rate of writes. It does not wait for a condition.
                     std::thread::sleep(Duration::from_millis(10));
                 }
             });
@@ -302,7 +302,7 @@ fn three_durable_nodes_lose_no_write_by_a_kill_a_partition_or_a_power_cut() {
                 let primary = settled_primary();
                 nodes[primary].kill9();
                 if is_power_cut {
-                    // It returns at once, without its pool and its last writes.
+                    // Simulate a power cut: the primary restarts at once, but has lost its pool and its last writes.
                     reboot(&nodes[primary].dir().join("eagle.pool"));
                     drop_last_writes(&nodes[primary]);
                 } else {

@@ -18,7 +18,8 @@ fn users(client: &mut Client) -> Vec<String> {
     users.map(str::to_owned).collect()
 }
 
-/// When the login changes, connections must be made again, including those of clients that watch keys.
+/// When the login for forwarding changes, the node must open its connections to other nodes again. That includes the connections for
+/// clients that watch keys.
 #[test]
 fn a_corrected_login_is_used_at_once() {
     let cluster = Cluster::forwarding();

@@ -1,4 +1,5 @@
-//! Runs the procedures of `recovery.md`, `passwords.md` and `latency.md` as written there, except that ports and folders are replaced.
+//! Runs the procedures in `recovery.md`, `passwords.md` and `latency.md` exactly as the pages give them. Only ports and folders are
+//! replaced.
 
 use crate::lossless::{served, state};
 use eagledb_tests::damage::{flip_text, reboot};
@@ -15,7 +16,8 @@ fn node() -> Launch {
     launch.option("repl-diskless-sync-delay", "0")
 }
 
-/// A reader for whom the servers have the ports of the page, and the first one has its directory.
+/// Returns a `Reader` that replaces the page's `ports` with the ports of `servers`, and the page's data directory with that of the first
+/// server.
 fn reader_of(ports: &[&'static str], servers: &[Server]) -> Reader {
     let mut reader = Reader::new(&[], &[]);
     for (port, server) in ports.iter().zip(servers) {

@@ -1,4 +1,5 @@
-//! `cluster-sentinel-port`: a sentinel on one port and a single server on the other, beside real sentinels.
+//! Tests of `cluster-sentinel-port`, with which a node acts as a sentinel on one port and as a standalone server on the other. The tests
+//! compare it with real sentinels.
 
 use crate::sentinel_view::{call, field, named_port};
 use eagledb_tests::admin::{self, Running};
@@ -10,9 +11,9 @@ use rustix::process::Signal;
 
 /// A primary, a replica and three sentinels, of EagleDB or of Redis.
 struct Shape {
-    /// The primary, the replica, and then the witness or the real sentinels.
+    /// The primary, the replica, and then the other processes: the witness for EagleDB, or the sentinels for Redis.
     servers: Vec<Server>,
-    /// The last sentinel belongs to the last server.
+    /// The ports of the three sentinels. The last port belongs to the last entry of `servers`.
     sentinels: Vec<u16>,
     _ports: Vec<Port>,
 }
@@ -61,7 +62,8 @@ impl Shape {
         .settled(0)
     }
 
-    /// Waits until all sentinels know each other, name this server, and see that the other one follows it.
+    /// Waits until all sentinels know each other, report the server with the index `primary` as the primary, and see the other data server
+    /// as its replica.
     fn settled(self, primary: usize) -> Shape {
         let is_settled = |port: &u16| {
             let mut sentinel = Client::connect(*port).unwrap();
@@ -81,12 +83,12 @@ impl Shape {
         self
     }
 
-    /// The sentinel that no test stops.
+    /// Connects to the last sentinel, which the tests never stop.
     fn sentinel(&self) -> Client {
         Client::connect(self.sentinels[2]).unwrap()
     }
 
-    /// The names of the fields of the first node in a list, once that node has `flags`.
+    /// Sends `SENTINEL question` until the first node in the reply has `flags`. Returns the names of that node's fields.
     fn fields(&self, question: &str, flags: &str) -> String {
         wait_for(flags, LONG, || {
             let list = call(&mut self.sentinel(), &format!("SENTINEL {question}"));
@@ -96,13 +98,14 @@ impl Shape {
         })
     }
 
-    /// The next message on `channel` that begins with `word`, with the servers' ports replaced by their positions.
+    /// Returns the next message on `channel` that begins with `word`. In the message, each server's port is replaced by its index, so that
+    /// runs can be compared.
     fn event(&self, subscriber: &mut Client, channel: &str, word: &str) -> String {
         loop {
             let message = subscriber.receive_within(LONG).expect(channel);
             let [name, text] = [2, 3].map(|at| message.items()[at].text());
             if name == channel && text.starts_with(word) {
-                // The count of votes is a matter of chance.
+                // Cut off the number of votes, because it differs from run to run.
                 let text = text.split(" #").next().unwrap().to_owned();
                 let replace = |text: String, at: usize| {
                     text.replace(&self.servers[at].port().to_string(), &format!("port{at}"))
@@ -131,7 +134,8 @@ impl Shape {
     }
 }
 
-/// All that a client can see of a planned failover, of a dead primary that no replica may replace, and of its replacement.
+/// Records everything that a client can see in three situations: a planned failover, a dead primary that no replica is allowed to replace,
+/// and the later replacement of that primary.
 fn observe(mut shape: Shape) -> Vec<String> {
     let mut seen = vec![
         shape.fields("MASTERS", "master"),
@@ -158,7 +162,7 @@ fn observe(mut shape: Shape) -> Vec<String> {
     seen.push(shape.event(&mut subscriber, "+switch-master", "main"));
     seen.push(shape.event(&mut subscriber, "+slave", "slave"));
     for client in &mut clients {
-        // The failover closes these connections to the data nodes. They get no sentinel event before that.
+        // The clients of the data nodes must see only that the failover closes their connections. They must not receive any sentinel event.
         let end = client.receive_within(LONG).map_err(|error| error.kind());
         seen.push(format!("{end:?}"));
     }
@@ -234,7 +238,7 @@ fn the_port_replies_as_a_real_sentinel_with_and_without_a_password() {
             "NOGOODSLAVE"
         };
         assert!(refusal.starts_with(code), "{refusal}");
-        // Neither password opens the other port.
+        // The sentinel's password must not work on the data port, and the data port's password must not work on the sentinel port.
         assert!(call(&mut own.client(), "AUTH secret").error().is_some());
         assert!(call(&mut sentinel, "AUTH of-the-data").error().is_some());
         sentinel.send(&["PING", &"x".repeat(2000)]).unwrap();
@@ -289,7 +293,7 @@ fn the_data_port_presents_a_single_server_except_to_tools() {
     assert_eq!(ports, shape.sentinels[..2]);
 
     let (mut client, mut subscriber) = (primary.client(), shape.sentinel());
-    // The pattern leaves out the sentinel's own events, which may come at any time.
+    // Subscribe to a pattern that does not match the sentinel's own events, because those can arrive at any time.
     call(&mut subscriber, "PSUBSCRIBE n*");
     call(&mut client, "PUBLISH news private");
     for line in ["SELECT 31", "SET b 2", "SWAPDB 0 31"] {
@@ -306,7 +310,7 @@ fn the_data_port_presents_a_single_server_except_to_tools() {
     let backup = folder.path().join("backup");
     admin::run(&["backup", "--port", &port, backup.to_str().unwrap()]).success();
 
-    // The swap is in the append-only files too.
+    // Check that SWAPDB has also reached the append-only files: delete the pools, so that the servers must load those files.
     call(&mut client, "WAITAOF 1 1 0");
     for server in &mut shape.servers[..2] {
         server.kill9();

@@ -201,7 +201,7 @@ fn a_node_without_a_majority_names_no_primary_and_sends_its_clients_away() {
     });
 }
 
-/// The names of the fields of the first node in a list, once that node has `flags`.
+/// Sends `question` to the sentinel until the first node in the reply has `flags`. Returns the names of that node's fields.
 fn field_names(sentinel: &Server, question: &str, flags: &str) -> Vec<String> {
     wait_for(flags, LONG, || {
         let list = call(&mut sentinel.client(), question);
@@ -221,7 +221,7 @@ fn descriptions_have_the_fields_of_a_real_sentinel_in_its_order() {
             .start()
     });
     follow(&replica, &primary);
-    // The quorum is out of reach, so that no failover begins.
+    // Set a quorum of 3, which this single sentinel cannot reach, so that no failover begins.
     let config = format!(
         "sentinel monitor main 127.0.0.1 {} 3\nsentinel down-after-milliseconds main 2000\n",
         primary.port()

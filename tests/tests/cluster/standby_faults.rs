@@ -1,7 +1,9 @@
-//! The law of a standby's load with a second fault. Afterwards the standby has each acknowledged key, or gives an error for it. If the
-//! source has lost keys, the standby keeps them and health says so, until its operator accepts the loss. The archive keeps them too.
+//! Tests a fault that happens while a standby is being loaded from the archive. Afterwards, the standby must have each acknowledged key, or
+//! return an error for it. If the source has lost keys, the standby must keep them, and health must report that, until the operator accepts
+//! the loss. The archive must keep those keys too.
 //!
-//! Each seed is one fault at one step. `EAGLEDB_FAULT_SECONDS` runs more of them, and `EAGLEDB_FAULT_SEED` is the first.
+//! Each seed selects one fault and the step at which it happens. Set `EAGLEDB_FAULT_SECONDS` to run more seeds, and `EAGLEDB_FAULT_SEED` to
+//! choose the first seed.
 
 use eagledb_tests::admin::{self, Running};
 use eagledb_tests::archives::{
@@ -17,7 +19,7 @@ use tempfile::TempDir;
 use crate::archive::{node, one_shard, two_shards};
 
 const KEYS: usize = 20;
-/// The cases spend most of their time waiting.
+/// How many cases run in parallel. They spend most of their time waiting.
 const AT_ONCE: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -26,14 +28,14 @@ enum Fault {
     StandbyKilled,
     StandbyRebooted,
     StandbyFailsOver,
-    /// The follower has no room to rebuild the data.
+    /// The follower's work directory disappears, so the follower has no place to rebuild the data.
     WorkDirGone,
     ArchiveDamaged,
     SourceRebooted,
     BothRebooted,
-    /// A shard dies, and a new node gets its slots, as the manual says.
+    /// A shard of the source dies, and its slots are given to a new node, as the manual describes.
     ShardReplaced,
-    /// The other shard gets them.
+    /// A shard of the source dies, and its slots are given to the other shard.
     ShardAbsorbed,
 }
 
@@ -54,19 +56,19 @@ const FAULTS: [Fault; 10] = [
 enum Step {
     Waiting,
     Rebuilding,
-    /// The old keys are deleted, and the new ones are not there yet.
+    /// The standby's old keys have been deleted, and the new keys have not been loaded yet.
     Replacing,
 }
 
-/// A source of two shards without pools, with [`KEYS`] keys, and its standby.
+/// A source cluster and its standby. The source has two shards without pools, which hold [`KEYS`] keys.
 struct Sites {
     follower: Running,
     archiver: Option<Running>,
     source: Cluster,
     second: Cluster,
-    /// An instant that has all keys.
+    /// A time at which all keys had been written to the source.
     written_ms: u64,
-    /// An instant that only a load reaches.
+    /// A time that the standby can reach only by a full load from the archive.
     moved_ms: u64,
     archive: TempDir,
     work: TempDir,
@@ -82,7 +84,8 @@ fn restart(server: &mut Server) {
     server.start();
 }
 
-/// The number of keys that a server has, and of those that it reads as missing or with another value.
+/// Reads all test keys from `server`. Returns two counts: the keys that have the right value, and the keys that are missing or have a wrong
+/// value.
 fn count_keys(server: &Server) -> (usize, usize) {
     let reads = Vec::from_iter((0..KEYS).map(|key| vec!["GET".to_owned(), key.to_string()]));
     let replies = server.client().pipeline(&reads);
@@ -136,7 +139,7 @@ impl Sites {
         self.follower = start_follower(self.standby(), text(self.archive.path()), &options);
     }
 
-    /// Makes a load necessary, and stops the follower at a step of it.
+    /// Forces the follower to do a full load, and suspends the follower when that load reaches `step`.
     fn hold_at(&mut self, step: Step) {
         self.follower.signal(Signal::STOP);
         let slot = must(&mut self.source.nodes[0].client(), "CLUSTER KEYSLOT 3").int();
@@ -180,7 +183,7 @@ impl Sites {
         self.source.wait_agreed();
     }
 
-    /// Waits for the follower's words on a load that has failed, unless the load was complete before the fault.
+    /// Waits until the follower prints `words` to report a failed load. It also returns if the load had finished before the fault.
     fn wait_failed_load(&self, words: &str) {
         wait_until(words, LONG, || {
             self.follower.has_said(words)
@@ -189,7 +192,7 @@ impl Sites {
         assert_eq!(count_keys(self.standby()).1, 0);
     }
 
-    /// Lets the follower meet a fault, and ends the fault if it is a passing one.
+    /// Causes `fault`, and lets the follower run into it. If the fault is temporary, this function also ends it.
     fn strike(&mut self, fault: Fault) {
         match fault {
             Fault::FollowerKilled => self.restart_follower(),
@@ -233,7 +236,7 @@ impl Sites {
         self.follower.signal(Signal::CONT);
     }
 
-    /// Waits until the standby has reached this moment, or has stopped. Returns whether it has stopped.
+    /// Waits until the standby has caught up with the time of this call, or has stopped following. Returns whether it has stopped.
     fn settle(&self, may_lack_keys: bool) -> bool {
         let (asked_ms, mut is_stopped) = (now_ms(), false);
         wait_until("the standby to catch up or stop", 2 * LONG, || {
@@ -248,7 +251,8 @@ impl Sites {
         is_stopped
     }
 
-    /// The standby stays stopped with all keys, until its operator gives them up. The archive has them then too.
+    /// Checks that the standby stays stopped and keeps all keys, until the operator accepts their loss. Even after that, the archive must
+    /// still have the keys.
     fn check_stop(&mut self) {
         self.restart_follower();
         self.follower.wait_said("has STOPPED");
@@ -351,7 +355,7 @@ fn a_standby_keeps_the_keys_of_slots_that_a_living_shard_has_lost() {
         "CLUSTER DELSLOTSRANGE 0 3999",
         "CLUSTER ADDSLOTSRANGE 0 3999",
     ];
-    // Gossip may give the slots back to the first shard between two lines.
+    // Repeat the commands until they succeed, because gossip may give the slots back to the first shard between two of them.
     wait_until("the second shard to take the slots", LONG, || {
         let replies = second.pipeline(&lines.map(|line| Vec::from_iter(line.split(' '))));
         replies[2].error().is_none()

@@ -11,7 +11,8 @@ const PORTS: [&str; 10] = [
 
 #[test]
 fn one_server_becomes_a_grown_cluster() {
-    // The page names this preset. Any other is given on the command line, which wins.
+    // Start with `durable`, the preset that the tutorial uses. If the test gets another preset, it passes that on the command line, which
+    // overrides the file.
     Rotation::of_test().first(Preset::Durable).choose();
     let reader = Reader::new(&PORTS, &[]);
     reader.run(&PAGE.block("tutorial configuration").join("\n"));

@@ -1,10 +1,10 @@
-//! An administrator's year: all routine work on a cluster with a preset, in a drawn order, while clients write.
+//! Simulates a year of an administrator's work: all routine tasks on a cluster with a preset, in random order, while clients write.
 //!
-//! The administrator knows Redis, and works as there wherever Redis has a way. After each step no write is lost, exactly the intended logins
-//! work, health is ok, and no file is left over.
+//! The simulated administrator knows Redis, and does each task as in Redis if Redis has a way to do it. After each step, the test checks
+//! that no write is lost, that exactly the intended logins work, that health is ok, and that no unneeded file is left.
 //!
-//! By default each of the four clusters takes a quarter of the steps, and with `EAGLEDB_ALL=1` all of them. `EAGLEDB_YEAR_SEED` draws
-//! another order.
+//! By default, each of the four clusters runs a quarter of the steps. With `EAGLEDB_ALL=1`, each runs all steps. Set `EAGLEDB_YEAR_SEED` to
+//! get another order.
 
 use eagledb_tests::ledger::Ledger;
 use eagledb_tests::preset::Preset;
@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// An added shard gets so many slots, from slot 0 on.
+/// The number of slots that are moved to a newly added shard, starting with slot 0.
 const MOVED_SLOTS: u16 = 8;
 
 #[derive(Clone, Copy, Debug)]
@@ -95,7 +95,7 @@ fn live_a_year(preset: Preset, shards: usize, quarter: usize) {
     if !wants_all() {
         steps = steps.chunks(STEPS.len() / 4).nth(quarter).unwrap().to_vec();
     }
-    // Other steps may come between the two changes of the shards.
+    // `Reshape` must run twice: once to add a shard, and once to remove it. The shuffle may put other steps between the two.
     if steps.iter().any(|step| matches!(step, Step::Reshape)) {
         steps.push(Step::Reshape);
     }
@@ -111,14 +111,14 @@ fn live_a_year(preset: Preset, shards: usize, quarter: usize) {
     }
 }
 
-/// What the applications are configured with.
+/// The connection settings that the simulated applications use.
 #[derive(Clone, Default)]
 struct Contact {
     password: String,
     ports: Vec<u16>,
 }
 
-/// The cluster, and what its administrator intends.
+/// The running cluster, together with the users and settings that the administrator expects it to have.
 struct Site {
     preset: Preset,
     rng: SmallRng,
@@ -127,9 +127,9 @@ struct Site {
     nodes_per_shard: usize,
     has_added_shard: bool,
     contact: Arc<Mutex<Contact>>,
-    /// The password of each user, also of `default`.
+    /// The current password of each user, including the user `default`.
     users: BTreeMap<String, String>,
-    /// Each user and password that has ever worked.
+    /// Every pair of user name and password that has been valid at some time during the test.
     logins: Vec<(String, String)>,
     maxmemory: Option<u64>,
 }
@@ -153,7 +153,7 @@ fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     (info.lines()).find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
 }
 
-/// Waits until `fault` finds none, and otherwise fails with the last one.
+/// Calls `fault` until it returns `None`. If the time runs out first, the test fails with the last message that `fault` returned.
 #[track_caller]
 fn wait_without(mut fault: impl FnMut() -> Option<String>) {
     let deadline = Instant::now() + 2 * LONG;
@@ -165,7 +165,7 @@ fn wait_without(mut fault: impl FnMut() -> Option<String>) {
     }
 }
 
-/// The files in a node's directory that it has no use for.
+/// Returns the names of the files in the node's directory that the node does not need.
 fn leftovers(node: &Server) -> Vec<String> {
     const USED: &str = "redis.conf server.log eagle.pool eagle.pool.clocks dump.rdb dump.rdb.ancestry appendonlydir \
                         appendonly.aof.manifest nodes.conf nodes.conf.shared nodes.conf.edits nodes.conf.secret";
@@ -180,7 +180,7 @@ fn leftovers(node: &Server) -> Vec<String> {
         .collect()
 }
 
-// Reaching the nodes.
+// Methods that start nodes and send commands to them.
 impl Site {
     fn create(preset: Preset, shards: usize, rng: SmallRng) -> Site {
         let mut site = Site {
@@ -209,7 +209,7 @@ impl Site {
     }
 
     fn start_writers(&self) -> Ledger {
-        /// Stands for any node.
+        /// A placeholder for a port. A writer that is given this port connects to a random node.
         const SEED: u16 = 0;
         let names = || (0..).map(|number| format!("list:{number}"));
         let moving = names().filter(|key| key_slot(key.as_bytes()) < MOVED_SLOTS);
@@ -234,7 +234,7 @@ impl Site {
         &self.users["default"]
     }
 
-    /// Intends a new password for a user, and returns it.
+    /// Generates a new password for the user `name`, records it as the expected one, and returns it. The nodes are not changed.
     fn give_password(&mut self, name: &str) -> String {
         let password = format!("word-{}", self.logins.len());
         self.users.insert(name.to_owned(), password.clone());
@@ -258,14 +258,15 @@ impl Site {
             .start()
     }
 
-    /// An empty node whose file has all that the administrator intends.
+    /// Starts an empty node whose configuration file has all the users and settings that the cluster should have.
     fn start_node(&self) -> Server {
         let users = self.users.iter().filter(|(name, _)| *name != "default");
         let lines = users.map(|(name, password)| format!("user {}\n", user_rules(name, password)));
         self.start(self.launch(), &String::from_iter(lines))
     }
 
-    /// With so long a node timeout, news of other nodes would otherwise take seconds.
+    /// Prepares the launch of a node. It sets a short ping interval: with the long node timeout of this test, gossip would otherwise take
+    /// seconds.
     fn launch(&self) -> Launch {
         self.preset.launch().option("cluster-ping-interval", "1000")
     }
@@ -307,7 +308,7 @@ impl Site {
         self.call(node, "CLUSTER MYID").text()
     }
 
-    /// The ID of the node's primary, or its own if it is one.
+    /// Returns the ID of the primary of the node's shard. For a primary, that is its own ID.
     fn shard(&self, node: &Server) -> String {
         let nodes = self.call(node, "CLUSTER NODES").text();
         let own = words(nodes.lines().find(|line| line.contains("myself")).unwrap());
@@ -326,15 +327,16 @@ impl Site {
     }
 }
 
-// The checks.
+// Methods that check the state of the cluster.
 impl Site {
-    /// Why the cluster is not at rest: its nodes disagree, or a replica could not take over.
+    /// Returns why the cluster is not stable yet: its nodes disagree, or a replica is not ready to take over. Returns `None` if it is
+    /// stable.
     fn unrest(&self) -> Option<String> {
         let mut views = BTreeSet::new();
         for node in &self.nodes {
             let mut client = self.client(node);
             let mut ask = |line| client.call(&words(line));
-            // A node that loads its data refuses most commands.
+            // Accept an error as the text, because a node refuses most commands while it loads its data.
             let text = |reply: Reply| reply.error().unwrap_or_else(|| reply.text());
             let info = text(ask("CLUSTER INFO")) + &text(ask("INFO replication"));
             let allows =
@@ -368,7 +370,7 @@ impl Site {
         wait_without(|| self.unrest());
     }
 
-    /// What is wrong with a node of EagleDB once the cluster is at rest.
+    /// Returns a description of what is wrong with an EagleDB node, or `None`. Call it once the cluster is stable.
     fn fault(&self, node: &Server) -> Option<String> {
         const OF_MACHINE: [&str; 3] = ["finding_cpu", "finding_disk", "finding_pool_nearly"];
         let health = self.call(node, "INFO health").text();
@@ -426,7 +428,7 @@ impl Site {
     }
 }
 
-// The steps.
+// Methods that perform the administrator's tasks.
 impl Site {
     fn take(&mut self, step: Step, ledger: &mut Ledger) {
         match step {
@@ -465,12 +467,13 @@ impl Site {
         }
     }
 
-    /// The running nodes get it by CONFIG SET. `way` says how their files get it.
+    /// Changes the password of the user `default`. The running nodes get it by CONFIG SET. `way` says how it gets into their configuration
+    /// files.
     fn change_password(&mut self, way: Way) {
         let clients = Vec::from_iter(self.nodes.iter().map(|node| self.client(node)));
         let password = self.give_password("default");
         let mut line = format!("CONFIG SET requirepass {password}");
-        // Redis needs this, and a preset does not.
+        // In some runs, also set `masterauth`. An administrator must do that in Redis. With a preset it is optional.
         if self.rng.random() {
             line += &format!(" masterauth {password}");
         }
@@ -478,7 +481,7 @@ impl Site {
             client.call(&words(&line)).ok();
             match way {
                 Way::Command => client.call(&["CONFIG", "REWRITE"]).ok(),
-                // CONFIG REWRITE has written the old password into the line of the user too.
+                // Replace the line `user default` too, because an earlier CONFIG REWRITE has written the old password into it.
                 Way::File => edit(
                     node,
                     &["requirepass ", "user default "],
@@ -529,7 +532,7 @@ impl Site {
         order.into_iter().for_each(|index| self.restart(index));
     }
 
-    /// Adds a replica of `primary`, or an empty primary. Returns its ID.
+    /// Adds a node to the cluster, and returns its ID. The node is a replica of `primary`, or a primary without slots if that is `None`.
     fn add_node(&mut self, primary: Option<&str>) -> String {
         let (node, seed) = (self.start_node(), &self.nodes[0]);
         let role = primary.map(|id| format!("--cluster-slave --cluster-master-id {id}"));
@@ -554,7 +557,7 @@ impl Site {
         self.add_node(Some(&self.shard(&self.nodes[index])));
         if self.is_primary(&self.nodes[index]) {
             let heir = self.nodes.last().unwrap();
-            // A failover that takes more than five seconds is given up, and the administrator repeats it.
+            // The server gives up a manual failover after five seconds. So repeat the command until it succeeds, as an administrator would.
             let mut sent_at: Option<Instant> = None;
             wait_until("the failover", 2 * LONG, || {
                 if sent_at.is_none_or(|at| at.elapsed() > Duration::from_secs(12)) {
@@ -605,7 +608,7 @@ impl Site {
         let (path, port) = (folder.path().display(), self.nodes[0].port());
         self.eagledb(&format!("backup -p {port} {path}/nightly"));
         admin::run(&words(&format!("backup --check {path}/nightly"))).success();
-        // The applications stop, so that the next backup has all their writes.
+        // Pause the writing clients, so that the next backup contains all their writes.
         ledger.pause();
         let primaries = Vec::from_iter(self.nodes.iter().filter(|node| self.is_primary(node)));
         for node in &primaries {

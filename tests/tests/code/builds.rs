@@ -1,4 +1,4 @@
-//! Builds can be shared: by the README's two commands, and by checkouts.
+//! Checks that compiled code can be reused: between the two build commands of the README, and between different checkouts.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -6,7 +6,7 @@ use std::process::Command;
 use eagledb_tests::code::sources::sources;
 use eagledb_tests::inputs::checkout;
 
-/// The crates of a build, each with its features.
+/// Returns the crates that cargo builds with `options`, each with its enabled features.
 fn crates(options: &str) -> BTreeSet<String> {
     let output = Command::new(env!("CARGO"))
         .args("tree --locked --prefix none --no-default-features --format {p}:{f}".split(' '))
@@ -31,7 +31,8 @@ fn the_quick_server_and_the_tests_have_the_same_features() {
     assert!(!of_tests.iter().any(|line| line.starts_with("openssl-sys ")));
 }
 
-/// Such a path would hide an input from the runner. It would also be wrong in a build that `.ci/build_cache.py` has restored.
+/// No program may have the path of its checkout compiled in. With such a path, a test could read a file without declaring it to the runner.
+/// The path would also be wrong in a build that `.ci/build_cache.py` has restored.
 #[test]
 fn no_program_has_the_path_of_its_checkout() {
     let variable = ["CARGO_MANIFEST", "DIR"].join("_");

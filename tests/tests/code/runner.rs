@@ -1,4 +1,4 @@
-//! The runner of `tests/run.sh` as a whole, on made-up scripts.
+//! End-to-end tests of the runner that `tests/run.sh` uses. The jobs are small scripts that the tests write.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,12 +26,12 @@ impl Folder {
         fs::read_to_string(self.path(name)).unwrap_or_default()
     }
 
-    /// Runs each text as a job. It finds this folder in `$here`.
+    /// Starts the runner with one job for each text in `scripts`. A script finds the path of this folder in `$here`.
     fn run(&self, scripts: &[&str]) -> Finished {
         self.run_for(std::process::id(), scripts)
     }
 
-    /// The same, for as long as the process `owner` runs.
+    /// Like `run`, but the runner ends as soon as the process with the ID `owner` ends.
     fn run_for(&self, owner: u32, scripts: &[&str]) -> Finished {
         let here = self.0.path().to_str().unwrap();
         let mut jobs = String::new();
@@ -43,7 +43,7 @@ impl Folder {
             .unwrap();
             jobs += &format!("redis\tsh {here}/{number}\n");
         }
-        // This program is in `deps`, below the folder of the runner.
+        // Find the runner's executable. This test program is in the folder `deps`, and the runner is in the folder above it.
         let program = std::env::current_exe().unwrap();
         let runner = program.ancestors().nth(2).unwrap().join("runner");
         let chdir = format!("--chdir={}", checkout().display());
@@ -102,7 +102,7 @@ fn a_second_run_repeats_the_failed_and_the_skipped_jobs() {
     for _ in 0..2 {
         folder.run(&scripts).failure();
     }
-    // Passed, failed, skipped, unchanged and left out.
+    // Each run writes one line. The columns count the passed, failed, skipped, unchanged and left-out jobs.
     assert_eq!(folder.read("counts"), "1 2 1 0 0\n0 2 1 1 0\n");
     assert!(folder.read("failures").contains("\n    the cause"));
 }

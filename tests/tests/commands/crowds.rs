@@ -1,8 +1,9 @@
 //! The work of a command or a background job does not grow with the keys and clients that it has nothing to do with.
 //!
-//! Two servers run the lines of `tests/cases/growth`: one has 1,000 other keys and 100 idle clients, the other 20,000 and 10,000.
-//! The keys are spread over the slots, or all in the namespace of the commands. Steps are counted: see `eagledb_tests::steps`.
-//! Without `EAGLEDB_ALL=1`, each of the two crowds gets another eighth of the lines.
+//! Checks that a command does not get slower on a server with more keys and clients. Two servers run the commands in `tests/cases/growth`.
+//! One has 1,000 unrelated keys and 100 idle clients, and the other has 20,000 keys and 10,000 clients. The keys are either spread over the
+//! slots, or all in the namespace that the commands use. The tests count steps instead of time: see `eagledb_tests::steps`. Without
+//! `EAGLEDB_ALL=1`, each of the two layouts of keys is tested with a different eighth of the commands.
 
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -254,7 +255,7 @@ fn the_first_dbsize_of_a_namespace_ignores_its_size() {
         let (mut admin, mut client) = (crowd.counted.server.client(), crowd.client());
         call(&mut admin, "SET {one}outside v").ok();
         let keys = call(&mut admin, "DBSIZE").int() - 1;
-        // As a restart does, this drops the counts.
+        // SWAPDB makes the server forget its key counts per namespace, as a restart does. The second SWAPDB swaps the databases back.
         for_each(&mut admin, 0..2, "SWAPDB 0 1");
         call(&mut admin, "CONFIG SET user-namespaces one").ok();
         call(&mut admin, "DEBUG PAUSE-CRON 0").ok();

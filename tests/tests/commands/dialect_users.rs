@@ -1,4 +1,5 @@
-//! ACL as Redis 8.0 and Valkey 9.1 have it, and its faults in 7.0 that they fixed. The expected texts are theirs.
+//! Tests of ACL as Redis 8.0 and Valkey 9.1 implement it, including the bugs of Redis 7.0 that they fixed. The expected replies come from
+//! those servers.
 
 use eagledb_tests::{Client, Launch, Reply, Server, wait_until};
 use std::time::Duration;

@@ -23,7 +23,8 @@ const STEPS: usize = 400;
 /// Mismatches shown at once.
 const SHOWN_MAX: usize = 12;
 
-/// The sequences beside Redis 7.0 and beside a later server. Without `EAGLEDB_ALL=1`, a comparison takes half of them.
+/// How many command sequences are compared with Redis 7.0, and how many with a later server. Without `EAGLEDB_ALL=1`, only half of them
+/// run.
 const SEQUENCES: u64 = 40;
 const LATER_SEQUENCES: u64 = 16;
 
@@ -171,7 +172,8 @@ fn compare_with(reference: Reference, sequences: u64) {
     end(pair);
 }
 
-/// Some generated commands crash Redis 8.0, or hang Redis 8.8. That says nothing about EagleDB, and must not end a long run.
+/// Calls `run`, and returns `None` if the reference server failed during it. Some generated commands crash Redis 8.0 or hang Redis 8.8.
+/// That is not a fault of EagleDB, so it must not end a long run.
 fn unless_reference_crashes<T>(pair: &Pair, seed: u64, run: impl FnOnce() -> T) -> Option<T> {
     let panic = match catch_unwind(AssertUnwindSafe(run)) {
         Ok(outcome) => return Some(outcome),

@@ -1,4 +1,5 @@
-//! The time by which a request sees keys expire, beside slow requests. `linearizable_faults` has the same cases for the model.
+//! Tests which time a request uses to decide whether a key has expired, while slow requests are running. `linearizable_faults` tests the
+//! same cases against the model.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -18,7 +19,7 @@ fn launch() -> Launch {
         .on_all_threads()
 }
 
-/// The documented difference from Redis, in which the other client would wait for the script.
+/// This is a documented difference from Redis. In Redis, the second client would have to wait until the script has ended.
 #[test]
 fn a_slow_script_finds_a_key_after_requests_that_were_sent_past_its_expiry() {
     let clock = Clock::ahead(0);
@@ -39,7 +40,7 @@ fn a_slow_script_finds_a_key_after_requests_that_were_sent_past_its_expiry() {
     assert_eq!(call(&mut fast, "GET {a}result"), Reply::NilBulk);
     call(&mut fast, "SET undeclared late").ok();
     call(&mut fast, "PUBLISH news fast").int();
-    // A client that learns of the expiry comes after the script.
+    // This request would see that the key has expired, so it must run after the script.
     fast.send(&["MGET", "{a}lease", "{a}result"]).unwrap();
     fast.flush().unwrap();
 
@@ -68,7 +69,7 @@ fn the_rest_of_a_pipeline_does_not_keep_the_time_of_a_slow_script() {
             let mut replies = client.pipeline(&[&[set], slow, &[get]].concat());
             assert_eq!(replies.pop(), Some(Reply::NilBulk));
 
-            // A new key gets its whole lifetime.
+            // A key that is set after the slow script must get its full TTL, counted from the time of the SET.
             let set = [
                 vec!["SET", "key", "v", "EX", "1000"],
                 vec!["PEXPIRETIME", "key"],
@@ -82,7 +83,7 @@ fn the_rest_of_a_pipeline_does_not_keep_the_time_of_a_slow_script() {
     }
 }
 
-/// KEYS does not delete the key, so a read that has begun earlier could still find it.
+/// KEYS hides an expired key, but does not delete it. So a read that began before the expiry could wrongly still find the key.
 #[test]
 fn a_long_read_does_not_find_a_key_beside_a_write_that_followed_its_expiry() {
     let server = launch().start();
@@ -102,7 +103,7 @@ fn a_long_read_does_not_find_a_key_beside_a_write_that_followed_its_expiry() {
                 call(&mut writer, "SET {a}lease held PX 20").ok();
                 while !call(&mut writer, "KEYS {a}*").items().is_empty() {}
                 call(&mut writer, "SET after 1").ok();
-                // A read in progress must find both keys as they are now.
+                // Wait for the read that is in progress. It must see the current state of both keys.
                 let before = reads.load(Relaxed);
                 wait_until("a read", LONG, || reads.load(Relaxed) != before);
             }

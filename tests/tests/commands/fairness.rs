@@ -1,7 +1,7 @@
-//! The law of fairness: no request or change of role is overtaken by more than a fixed number of later requests.
+//! Tests fairness: only a fixed number of later requests may overtake a request or a change of role.
 //!
-//! Six clients repeat slow requests without a pause, and the test counts their replies. Those requests compute, so a busy machine slows
-//! them as much as the request under test.
+//! Six clients repeat slow requests without a pause. The test counts how many replies they get while the request under test waits. The slow
+//! requests use the processor, so a busy machine slows them as much as the request under test.
 
 use std::io::{self, Write};
 use std::net::{Shutdown, TcpStream};
@@ -16,7 +16,8 @@ use eagledb_tests::{Client, Cluster, Launch, Reply, Server, wait_until};
 const LONG: Duration = Duration::from_secs(120);
 const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
-/// The queue lets each client pass a few times. The rest allows for the way to the server and back.
+/// How many replies the busy clients may get while the request under test waits. The lock queue lets each client overtake a few times. The
+/// rest of the allowance covers the time that the request and its reply spend in transit.
 const OVERTAKEN_MAX: usize = 30 * KEYS.len();
 
 /// Lua code that takes about 20 ms.
@@ -30,7 +31,7 @@ fn launch() -> Launch {
         .option("busy-reply-threshold", "600000")
 }
 
-/// A pipeline, with `;` between its requests. A script is `{in braces}`.
+/// Parses `line` as a pipeline. A `;` separates the requests, and text `{in braces}` is one argument, such as a script.
 fn requests(line: &str) -> Vec<Vec<&str>> {
     fn words(request: &str) -> Vec<&str> {
         let parts = request.split(['{', '}']).enumerate();
@@ -59,7 +60,7 @@ struct Crowd {
 }
 
 impl Crowd {
-    /// Runs `test` while each client repeats `line`, with its own key for `$`.
+    /// Runs `test` while each busy client repeats the requests in `line`. Each client replaces `$` with its own key.
     fn beside(server: &Server, line: &str, test: impl FnOnce(&Crowd)) {
         struct Ending<'a>(&'a Crowd);
         impl Drop for Ending<'_> {
@@ -119,7 +120,7 @@ impl Crowd {
     }
 }
 
-/// One request for each way to lock.
+/// One sample request for each way in which the server takes locks.
 const WAYS: [&str; 12] = [
     "SET a 1",
     "GET a",
@@ -175,7 +176,7 @@ fn beside_scripts_on_the_same_thread() {
     each_way_gets_its_turn(launch, &writing_script("1 $"));
 }
 
-/// No lock is involved: the clients move from one stalled worker to the next.
+/// This test involves no lock. It checks that a client is served although the clients are moved from one stalled worker thread to the next.
 #[test]
 fn a_client_gets_a_worker_while_all_are_stalled() {
     let server = launch().option("worker-threads", "2").start();
@@ -193,7 +194,7 @@ fn a_pipeline_waits_only_once_for_each_slot() {
     let server = launch().on_all_threads().start();
     let mut client = server.client();
     let line = KEYS.map(|key| format!("INCR {key}")).join(";");
-    // Scripts so slow that a request is queued, even on a fast machine.
+    // Make the scripts twice as slow as usual, so that the pipeline has to join the lock queue even on a fast machine.
     let slow = format!("EVAL {{{WORK} {WORK}}} 1 $");
     Crowd::beside(&server, &slow, |crowd| {
         crowd.lets_run(&mut client, &vec![line; 100].join(";"))
@@ -255,7 +256,8 @@ fn expiry_gets_its_turn() {
     let server = launch().on_all_threads().start();
     let mut client = server.client();
     call(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0").ok();
-    // Among keys that stay, each lock finds only a few to remove.
+    // Mix the expiring keys with many keys that stay. Then active expiry removes only a few keys each time it locks a slot, and needs the
+    // lock many times.
     for key in KEYS {
         for_each(&mut client, 0..500, &format!("SET {{{key}}}# v PX 1"));
         for_each(&mut client, 500..2500, &format!("SET {{{key}}}# v EX 9999"));
@@ -284,18 +286,18 @@ fn a_pipeline_runs_to_its_end_after_its_client_has_closed() {
         &mut server.client(),
         "SET count 0; SETRANGE large 1000000 x",
     );
-    // It waits for slots.
+    // Case 1: the client closes its connection while its pipeline waits for the locks of slots.
     Crowd::beside(&server, &format!("EVAL {{{WORK} {WORK}}} 1 $"), |_| {
         let writes = KEYS.map(|key| format!("INCR count\r\nINCR {key}\r\n"));
         drop(send(writes.concat()));
         wait_count("6");
     });
-    // It waits for the client to read.
+    // Case 2: the client closes its sending side while the server waits for it to read large replies.
     let mut socket = send("GET large\r\n".repeat(60) + "INCR count\r\n");
     socket.shutdown(Shutdown::Write).unwrap();
     io::copy(&mut socket, &mut io::sink()).unwrap();
     wait_count("7");
-    // It never reads.
+    // Case 3: the client never reads its replies.
     let socket = send("CLIENT SETNAME deaf\r\n".to_owned() + &"GET large\r\n".repeat(60));
     let is_listed = || {
         call(&mut server.client(), "CLIENT LIST")
@@ -326,7 +328,7 @@ fn a_replica_applies_writes_and_changes_its_role() {
         crowd.lets_run(&mut client, "REPLICAOF NO ONE");
         follow(&first, &second);
         wait_online(&second);
-        // It would otherwise wait up to a second for an acknowledgement.
+        // Use FORCE with a short timeout. Otherwise FAILOVER would wait up to a second for the replica's acknowledgement.
         crowd.lets_run(
             &mut client,
             &format!("FAILOVER TO 127.0.0.1 {} FORCE TIMEOUT 1", first.port()),
@@ -359,7 +361,7 @@ fn a_cluster_node_takes_over_and_hands_over() {
         });
         wait_linked(first);
         run(&mut first.client(), "CLUSTER FAILOVER");
-        // Nothing is counted, as the election waits for the disk.
+        // Do not count the overtaking requests here, because the election also waits for the disk.
         wait_until("the handover", LONG, || is_primary(&mut first.client()));
     });
 }
@@ -406,13 +408,14 @@ fn a_script_in_a_transaction_takes_about_the_steps_that_it_takes_alone() {
         counted.steps() - before
     };
     let script = "EVAL {return redis.call('INCR', KEYS[1])} 1 a";
-    // Creates the interpreter.
+    // Run the script once before measuring, because the first script creates the Lua interpreter.
     steps(script);
     let (alone, inside) = (steps(script), steps(&format!("MULTI; {script}; EXEC")));
     assert!(inside < 4 * alone, "{alone} and {inside} steps");
 }
 
-/// The transactions meet at keys that they have not declared, and begin again.
+/// The scripts of these transactions access the same keys without declaring them. So the transactions conflict, and the server must restart
+/// them.
 #[test]
 fn transactions_with_scripts_run_exactly_once() {
     let server = launch().on_all_threads().start();

@@ -9,8 +9,8 @@
 //!   EAGLEDB_GROWTH_SIZE=2000 tests/run.sh one growth:: --nocapture
 //! ```
 //!
-//! `EAGLEDB_GROWTH` selects the cases that contain this text. With that or with `EAGLEDB_ALL=1`, each is repeated in both ways.
-//! Otherwise the steps of only one case in eight are counted, and the memory of one in two.
+//! Set `EAGLEDB_GROWTH` to a text to run only the cases that contain it. With that variable or with `EAGLEDB_ALL=1`, each case is repeated
+//! in both ways. Otherwise the steps are counted for only one case in eight, and the memory for one case in two.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -145,7 +145,7 @@ fn steepness(counted: &Counted, way: Way, case: &Case, few: usize) -> Option<Str
     (growth > GROWTH_MAX).then_some(line)
 }
 
-/// The cases asked for. By default these are one in `one_in`.
+/// Returns the cases that the environment variables select. By default, it returns one of every `one_in` cases.
 fn picked_cases(one_in: usize) -> Vec<Case> {
     let picked = std::env::var("EAGLEDB_GROWTH").unwrap_or_default();
     let mut cases = cases().0;
@@ -268,7 +268,7 @@ fn every_command_has_a_case() {
     assert!(missing.is_empty(), "tests/cases/growth lacks {missing:?}");
 }
 
-/// A search of each repetition for each member would take far longer than a client waits.
+/// The command names the same key many times. If it looked up each member once for each repetition of the key, the client would time out.
 #[test]
 fn an_intersection_reads_a_repeated_key_once() {
     const COUNT: usize = 100_000;

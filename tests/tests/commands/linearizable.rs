@@ -2,10 +2,10 @@
 //! packets, blocking commands, expiry and channels, with few keys. `eagledb_tests::linearizable` describes the
 //! method.
 //!
-//! `EAGLEDB_LINEAR_SECONDS` asks for a long run of each server, `EAGLEDB_LINEAR_SEED` is the first seed. The
-//! seed determines the commands of a round, but not their exact timing, so it may take several rounds with a seed to
-//! repeat its failure. `EAGLEDB_LINEAR_WITHOUT` excludes kinds of operations, such as "packets expiry": see
-//! `Plan::new`. A history without an order is saved in `target/tmp`.
+//! `EAGLEDB_LINEAR_SECONDS` sets the duration of a long run for each server, and `EAGLEDB_LINEAR_SEED` sets the first seed. The seed
+//! determines the commands of a round, but not their exact timing. So you may need several rounds with the same seed to reproduce a
+//! failure. `EAGLEDB_LINEAR_WITHOUT` excludes kinds of operations, such as "packets expiry": see `Plan::new`. A history that is not
+//! linearizable is saved in `target/tmp`.
 
 use eagledb_tests::linearizable::{History, Plan, Verdict, explain, furthest, record, smallest};
 use eagledb_tests::replicas::LONG;

@@ -208,7 +208,8 @@ fn an_expired_key_that_comes_back() {
     faulty(&[set, "2, 40, 41: GET k -> v"]);
 }
 
-/// A slow request finds a key, and takes effect after the key's time. `expiry_order` has the server do that.
+/// The checker must allow that a slow request finds a key, and takes effect only after the key's expiry time. The tests in `expiry_order`
+/// show that the real server does this.
 #[test]
 fn only_a_request_that_was_sent_in_time_finds_an_expired_key() {
     let set = "0, 0, 1: SET k v PX 10 -> OK";
@@ -221,9 +222,9 @@ fn only_a_request_that_was_sent_in_time_finds_an_expired_key() {
         let [in_time, late] = [5, 20].map(|start| format!("1, {start}, 50: {slow}"));
         let earlier = &format!("2, 30, 31: {earlier}");
         right(&[set, &in_time, earlier]);
-        // A client that has been blocked all the time excuses no other.
+        // The late request is still wrong if another client has been blocked since before the key expired.
         faulty(&[set, &late, earlier, "3, 0, 60: wait|BLPOP l 0 -> nil"]);
-        // Meanwhile nobody else finds the key, and nobody learns that it is gone.
+        // Between the expiry and the slow request, no other request may find the key, or see that it is gone.
         for other in [
             "GET k -> v",
             "GET k -> nil",
@@ -278,7 +279,7 @@ fn an_element_that_is_lost_in_an_expired_key() {
         "2, 35, 40: LMOVE a b LEFT RIGHT -> y",
         "2, 45, 46: LLEN b -> :0",
     ]);
-    // For a client that a push serves, the time of the push counts.
+    // When a push unblocks a client, the time of the push decides which keys have expired for that client.
     faulty(&[
         set,
         "1, 2, 40: wait|BLMOVE a b LEFT RIGHT 0 -> y",

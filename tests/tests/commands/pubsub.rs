@@ -433,7 +433,7 @@ fn shard_channels_live_and_leave_with_their_slots() {
 #[test]
 fn nodes_that_publish_to_each_other_wait_for_nobody() {
     const MESSAGES: usize = 5000;
-    // A link that is silent for half the node timeout is made again, and loses its messages.
+    // Turn failure detection off. Otherwise a bus link that is silent for half the node timeout would reconnect, and lose its messages.
     let cluster = Cluster::of(&[Kind::EagleDb; 3]).without_failures();
     let listen = |node: &Server| {
         let mut client = node.client();

@@ -1,5 +1,5 @@
-//! No ordinary setting makes the server read each request, or send each reply, by a system call of its own. A request that arrives alone
-//! takes no more calls than in Valkey.
+//! Counts the system calls of the server. With any ordinary setting, the server must read pipelined requests and send their replies in
+//! batches, not with one call each. A request that arrives alone must not need more calls than in Valkey.
 
 use eagledb_tests::replicas::{LONG, follow, wait_linked, wait_online};
 use eagledb_tests::{Certificates, Client, Launch, Server, skip, wait_until};
@@ -19,14 +19,14 @@ const CALLS: &str = "sendto,sendmsg,writev,io_uring_enter,epoll_ctl,recvfrom,rec
 const CACHE: [&str; 2] = ["GET app:key", "SET app:key value EX 100"];
 const QUEUE: [&str; 2] = ["BRPOP app:jobs 1000", "LPUSH app:jobs job"];
 
-/// A server whose calls are recorded.
+/// A server whose system calls are recorded in a file.
 struct Traced {
     server: Server,
     trace: NamedTempFile,
 }
 
 impl Traced {
-    /// Records the calls for sockets of a server with one worker.
+    /// Starts a server with one worker thread, and records its system calls on sockets.
     fn start(launch: Launch) -> Traced {
         Traced::recording(CALLS, launch.option("worker-threads", "1"))
     }
@@ -80,7 +80,8 @@ impl Traced {
         }
     }
 
-    /// Waits until most of some lone requests take at most `calls_max` calls, all of one thread. Periodic work falls between the others.
+    /// Sends `request` several times without pipelining. Waits until most of these requests need at most `calls_max` system calls, all made
+    /// by one thread. Some requests need more, because the server's periodic work happens at the same time.
     #[track_caller]
     fn wait_for_lone(&self, request: &[&str], calls_max: usize) {
         const REQUESTS: usize = 20;
@@ -91,7 +92,7 @@ impl Traced {
                 assert_eq!(client.call(request).error(), None);
                 assert!(!client.has_reply_within(Duration::from_millis(4)).unwrap());
             }
-            // Some machines cannot read the clock without a call.
+            // Ignore calls that only read the clock. Most machines read it without a system call, but some cannot.
             let mut calls = self.calls().split_off(before);
             calls.retain(|call| !call.contains("clock_gettime") || call.contains("CPUTIME"));
             let is_read = |call: &String| call.contains("recvfrom") && call.contains(request[1]);
@@ -162,7 +163,7 @@ fn sockets_are_served_in_batches_under_each_ordinary_setting() {
     encrypted.assert_batched("TLS");
 }
 
-/// The calls wait, read and reply. A write also goes to the replica.
+/// The three system calls wait for the request, read it, and send the reply. For a write, the server also sends the command to the replica.
 #[test]
 fn a_lone_request_wakes_one_thread_for_three_calls() {
     let launch = Launch::eagledb()

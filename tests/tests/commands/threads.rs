@@ -107,7 +107,8 @@ fn a_script_that_never_ends_holds_up_no_other_client() {
     }
 }
 
-/// The main thread's tick finds such a stall, as it finds a worker that waits for the disk.
+/// Without timer signals, the main thread's periodic check must detect a stalled worker. It detects a worker that waits for the disk in the
+/// same way.
 #[test]
 fn a_stall_is_found_without_the_timers_of_workers() {
     let server = launch().under(&["prlimit", "--sigpending=0"]).start();

@@ -443,7 +443,8 @@ fn in_a_storm_neither_the_newest_handshakes_nor_the_oldest_wait_for_all_others()
     wait_until("all to be clients", PATIENCE, || {
         number(&mut control, "connected_clients") > COUNT as u64
     });
-    // These handshakes fail in their first turn, so the log has the order of the turns.
+    // Send plain text, so that each handshake fails the first time the server works on it. The log then shows the order in which the server
+    // took the handshakes.
     server.signal(Signal::STOP);
     for mut socket in &sockets {
         socket.write_all(b"PING\r\n").unwrap();

@@ -1,4 +1,4 @@
-//! A build without OpenSSL refuses TLS and buckets by name, and never serves in plain text instead.
+//! Tests that a build without OpenSSL refuses TLS and S3 buckets with a clear message, and never falls back to plain text.
 
 use eagledb_tests::port::Port;
 use eagledb_tests::server::run_to_exit;
@@ -27,7 +27,7 @@ fn tls_and_buckets_are_refused_by_name() {
     assert!(matches!(reply, Reply::Error(_)), "{reply:?}");
 
     let (port, folder) = (server.port().to_string(), dir.path().join("cluster"));
-    // No request may leave this machine, even if the refusal is missing.
+    // Point S3 at a local port, so that no request leaves this machine even if the server fails to refuse the bucket.
     let endpoint = [format!("AWS_ENDPOINT_URL=http://127.0.0.1:{second}")];
     for line in [
         &[

@@ -10,8 +10,9 @@ use eagledb_tests::{Client, Launch, Reply, Server, check_deadline};
 
 const MIB: u64 = 1 << 20;
 
-/// Memory that may stay in use besides the data: free pages kept by the pool for its next writes, and a few clients
-/// and their threads. That is about 16 MB. Gaps of up to 16 MB start no defragmentation, and stay if one has ended amid the deletions.
+/// How much memory may stay in use besides the data. About 16 MB are free pages that the pool keeps for its next writes, plus a few clients
+/// and their threads. Another 16 MB may be fragmentation: that amount is too small to start a defragmentation, and it remains if a
+/// defragmentation ended in the middle of the deletions.
 const KEPT_BYTES: u64 = 36 * MIB;
 
 /// Bytes counted for `maxmemory`, resident bytes, and bytes that the pool occupies on disk.

@@ -212,7 +212,7 @@ fn files_that_are_removed_or_changed_are_written_again() {
         file.write_all_at(b"a backup", at)
     }
     type Fault = fn(&Path) -> std::io::Result<()>;
-    // Each with the file that must be kept.
+    // Each entry has a function that damages the append-only files, and the name of a file that the server must keep afterwards, if any.
     let faults: [(Fault, Option<&str>); 8] = [
         (|folder| fs::remove_dir_all(folder), None),
         (|folder| fs::remove_file(folder.join(MANIFEST)), None),
@@ -239,7 +239,7 @@ fn files_that_are_removed_or_changed_are_written_again() {
         let mut server = logged("always").start();
         let mut client = server.client();
         client.call(&["INCR", "count"]).int();
-        // A running snapshot holds the rewrite back.
+        // Start a very slow snapshot. While it runs, the server cannot begin the rewrite that would repair the append-only files.
         set_key_delay(&mut client, "600000000");
         client.call(&["BGSAVE"]);
         fault(&server.dir().join("appendonlydir")).unwrap();
@@ -272,7 +272,8 @@ fn a_new_time_of_modification_is_no_damage() {
     client.call(&["SET", "key", "value"]).ok();
     let rewrites = client.info("aof_rewrites");
     let mut last_touch = None;
-    // The writer checks the files once a second, which for an idle server is each second step at least.
+    // The writer thread checks the files once a second. On an idle server, at least every second step of that thread includes a check, so
+    // the test counts the steps.
     let steps = |client: &mut Client| -> u64 {
         let jobs = client.call(&["INFO", "jobs"]).text();
         let (_, rest) = jobs.split_once("job_append:steps=").unwrap();
@@ -311,7 +312,7 @@ fn a_restart_does_not_continue_a_file_that_was_changed_in_place() {
     server.client().call(&["SET", "key", &"-".repeat(500)]).ok();
     let path = server.dir().join("appendonlydir/appendonly.aof.1.incr.aof");
     let file = fs::File::options().write(true).open(path).unwrap();
-    // The automatic rewrite must not end before the kill.
+    // Slow down snapshots, so that the automatic rewrite cannot finish before the server is killed.
     set_key_delay(&mut server.client(), "600000000");
     wait_until("the finding", PATIENCE, || {
         file.write_all_at(b"x", 250).unwrap();

@@ -362,7 +362,7 @@ fn a_new_installation_loads_the_snapshot_of_redis() {
             fs::write(server.dir().join("dump.rdb"), dump("REDIS0009", ONE_KEY)).unwrap();
             server.start();
             assert_eq!(server.client().call(&["GET", "brought"]).text(), "v");
-            // The files that the server writes have the key too.
+            // Check that the key has also reached the server's own files: delete the pool, and restart from those files.
             server.kill9();
             fs::remove_file(server.dir().join("eagle.pool")).unwrap();
             server.start();

@@ -15,7 +15,7 @@ fn a_replica_loses_the_members_that_its_primary_has_popped() {
         &["SPOP", "set"],
         &["SPOP", "set", "3"],
         &["EVAL", script, "1", "set"],
-        // So many that the set is built again from the rest.
+        // Pop so many members that the server builds a new set from the remaining ones.
         &["SPOP", "set", "950"],
     ];
     let members = (0..1000).map(|number| format!("member {number}"));

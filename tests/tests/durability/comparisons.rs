@@ -1,4 +1,5 @@
-//! `eagledb compare` sees each difference in each type, and none between a primary and its intact replica.
+//! Tests that `eagledb compare` finds every kind of difference in every data type, and finds no difference between a primary and its intact
+//! replica.
 
 use eagledb_tests::admin;
 use eagledb_tests::replicas::{LONG, fill, follow, generate, number};
@@ -7,8 +8,9 @@ use eagledb_tests::sketches::{self, must, numbers};
 use eagledb_tests::tool::Finished;
 use eagledb_tests::{Client, Launch, Peer, Server, preset, wait_until};
 
-/// The writes that make a value, and a change that keeps its type and, where it can, its size. `#` is the key. A line with `%` is sent
-/// 600 times, with a number there, which is more than two pages.
+/// A test case has two parts: the commands that create a value, and a command that changes it. The change keeps the type, and if possible
+/// the size. In the commands, `#` stands for the key. A command with `%` is sent 600 times, with a different number in place of `%`, so
+/// that the value needs more than two pages.
 type Case = (&'static str, &'static str);
 
 const STREAM: &str =
@@ -83,7 +85,7 @@ fn write(client: &mut Client, key: &str, lines: &str) {
     }
 }
 
-/// A primary and its replica, which forbid DEBUG.
+/// Starts a primary and its replica. Both forbid the DEBUG command.
 fn pair(primary: Launch, replica: Launch) -> [Server; 2] {
     let [primary, replica] = [primary, replica].map(|launch| {
         let launch = launch.option("repl-diskless-sync-delay", "0");
@@ -102,7 +104,7 @@ fn assert_each_difference_is_seen(primary: Launch, cases: &[&[Case]]) {
     let cases = || (0..).map(|at| format!("key{at}")).zip(cases.concat());
     let mut client = primary.client();
     cases().for_each(|(key, (lines, _))| write(&mut client, &key, lines));
-    // Only the primary caches the count.
+    // PFCOUNT caches its result inside the value, but only on the primary. The comparison must not report that as a difference.
     write(&mut client, "counted", "PFADD # %");
     client.call(&["PFCOUNT", "counted"]).int();
     let said = compare(&primary).success();

@@ -1,4 +1,4 @@
-//! `string-compression`: what it saves, and that nothing else shows it.
+//! Tests of `string-compression`: it must save memory, and must have no other effect that a client can see.
 
 use std::fs;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -12,7 +12,8 @@ use eagledb_tests::replicas::{LONG, assert_same, digest, follow, generate, numbe
 use eagledb_tests::server::check_pool;
 use eagledb_tests::{Client, Cluster, Launch, Server, admin, preset, wait_until};
 
-/// Offsets in the pool: of the layout version, and of the word that names the first copy of the first dictionary.
+/// Two offsets in the pool file. `LAYOUT_AT` has the layout version. `COPY_AT` has the word that points to the first copy of the first
+/// dictionary.
 const LAYOUT_AT: usize = 12288;
 const COPY_AT: usize = LAYOUT_AT + 1680;
 
@@ -20,14 +21,15 @@ fn launch(mode: &str) -> Launch {
     Launch::eagledb().option("string-compression", mode)
 }
 
-/// About 500 bytes of JSON, whose names depend on `kind`.
+/// Returns about 500 bytes of JSON. The field names depend on `kind`, and the values on `number`.
 fn record(kind: u64, number: u64) -> String {
     let mix = |seed: u64| seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let field = |at| format!("\"{:x}\":{}", mix(100 * kind + at), mix(number * at) >> 50);
     format!("{{{}}}", Vec::from_iter((1..=20).map(field)).join(","))
 }
 
-/// `len` bytes for tests whose data must exceed the memory: `part` repeated, or if their servers compress, `part` and noise.
+/// Returns a value of `len` bytes, for tests whose data must be larger than the memory. Normally the value is `part` repeated. If the
+/// test's servers compress strings, it is `part` plus random text.
 pub(super) fn filler(part: &str, number: usize, len: usize) -> String {
     static NOISE: LazyLock<String> = LazyLock::new(|| {
         let hash = |at: u32| BuildHasherDefault::<DefaultHasher>::default().hash_one(at);
@@ -124,7 +126,7 @@ fn a_load_and_a_replica_take_twice_maxmemory_of_plain_strings() {
             .option("maxmemory-policy", "allkeys-lru")
     };
     let replica = bounded().start();
-    // Only writers compress then.
+    // Pause the replica's background work, so that strings are compressed only at the moment when they are written.
     call(&mut replica.client(), "DEBUG PAUSE-CRON 1").ok();
     follow(&replica, &primary);
     assert!(number(&mut replica.client(), "used_memory") < LIMIT);
@@ -192,7 +194,7 @@ fn restore(client: &mut Client, key: &str, value: &str) {
         .ok();
 }
 
-/// A cache of 4 MB with 100 compressed strings, which have 10 MB.
+/// Starts a cache with `maxmemory 4mb` that holds 100 compressed strings. Uncompressed, the strings have 10 MB in total.
 fn with_large_strings() -> (Server, Client) {
     let launch = launch("all").option("maxmemory", "4mb");
     let server = launch.option("maxmemory-policy", "allkeys-lru").start();

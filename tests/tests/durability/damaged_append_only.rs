@@ -248,7 +248,8 @@ fn a_tail_that_is_cut_off_is_kept_beside_the_file() {
     }
 }
 
-/// Wherever the pool's own file ends, either the pool is served, or health reports the loss until the old pool is deleted.
+/// Cuts off the end of the append-only file that belongs to the pool. Wherever the cut is, the server must either serve the pool, or report
+/// the loss in health until the old pool is deleted.
 #[test]
 fn a_file_that_has_lost_its_end_takes_no_key_without_a_finding() {
     let launch = (Launch::eagledb().option("appendonly", "yes")).option("save", "3600 1");
@@ -279,12 +280,12 @@ fn a_file_that_has_lost_its_end_takes_no_key_without_a_finding() {
         if lost != all {
             assert_eq!(keys(&mut server), "abc", "{lost}");
             assert!(server.log().contains("they were set aside as"));
-            // The new files have the keys too.
+            // Check that the new append-only files have all keys: delete the pool, and start from the files.
             fs::remove_file(server.dir().join("eagle.pool")).unwrap();
             assert_eq!(keys(&mut server), "abc", "{lost}");
             continue;
         }
-        // Operators undo a FLUSHALL in this way.
+        // Here the server must follow the shortened file, because operators undo a FLUSHALL by cutting it off the end of the file.
         server.start();
         assert!(is_reported(&server));
         server.kill9();
@@ -314,7 +315,7 @@ fn a_file_that_breaks_off_stays_until_a_new_base_is_complete() {
     let path = server.dir().join(FOLDER).join("appendonly.aof.1.incr.aof");
     let bytes = fs::read(&path).unwrap();
     fs::write(&path, &bytes[..bytes.len() - 1]).unwrap();
-    // A folder in its place makes the new incremental file fail.
+    // Create a folder with the name of the new incremental file, so that the server cannot create that file.
     let blocker = server.dir().join(FOLDER).join("temp-appendonly.aof.incr");
     fs::create_dir(&blocker).unwrap();
     let (dir, port) = (
@@ -366,7 +367,7 @@ fn a_changed_byte_is_refused_in_any_write() {
     wait_until("the rewrite", LONG, || {
         folder.join(LAST).exists() && client.info("aof_rewrite_in_progress") == "0"
     });
-    // The writer reads less than this from the log ring at once.
+    // This value is longer than the part of the replication backlog that the file writer reads at once.
     let long = "-".repeat(17 << 20) + "far behind";
     client.call(&["SET", "long", &long]).ok();
     client.call(&["SET", "balance", "100 euros"]).ok();

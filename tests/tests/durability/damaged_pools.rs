@@ -1,4 +1,5 @@
-//! A server whose pool is damaged: what it still serves, what it keeps from spreading, and how it repairs itself.
+//! Tests of a server whose pool is damaged: which requests it still serves, how it keeps the damage out of copies, and how it repairs
+//! itself.
 
 use std::collections::BTreeSet;
 use std::fs;

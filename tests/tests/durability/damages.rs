@@ -1,6 +1,7 @@
-//! A law over seeded damages of a stopped pool that has all types and a search index: a flipped bit, a zeroed frame, a frame of an
-//! older copy, or a cut file. No reply is wrong, no snapshot is bad, and salvage accounts for every key. The same holds for the rested
-//! frames of a server that runs or is killed, from the time at which it finds the damage.
+//! Applies random damage to the pool of a stopped server. The pool has all data types and a search index. The damage is a flipped bit, a
+//! frame filled with zeros, a frame from an older copy, or a truncated file. Afterwards no reply may be wrong, no snapshot may be corrupt,
+//! and salvage must account for every key. The same is tested for a server that is running or was killed, with damage in frames that
+//! already have checksums. For such a server, the rules hold from the time at which it finds the damage.
 //!
 //! `EAGLEDB_DAMAGES=1000` sets their number, and `EAGLEDB_DAMAGE_SEED` the first seed.
 
@@ -226,7 +227,7 @@ fn examine(server: &Server, original: &Original, case: &str) -> bool {
     is_damaged
 }
 
-/// Examines a running server, and names what its damage has done.
+/// Checks a running server whose pool was damaged. Returns a label for the effect that the damage had.
 fn outcome_of(server: &Server, original: &Original, case: &str) -> &'static str {
     if examine(server, original, case) {
         "found while serving"
@@ -248,7 +249,7 @@ fn examine_salvage(server: &mut Server, pool: &Path, original: &Original, case: 
     let paths = [pool, &snapshot].map(|path| path.to_str().unwrap());
     let salvage = admin::run(&["pool", "salvage", paths[0], paths[1]]).in_time();
     if salvage.code != 0 {
-        // The file ends before its heap.
+        // Salvage may fail only if the file was truncated before the start of the heap, so that it has no data at all.
         let is_empty = std::fs::metadata(pool).unwrap().len() < original.image.areas().1;
         assert!(is_empty, "{case}: {salvage:?}");
         return;
@@ -310,7 +311,8 @@ fn no_damage_gives_a_wrong_reply_or_a_bad_copy() {
         *outcomes.entry(outcome).or_default() += 1;
         image.write(&pool);
         let check = admin::run(&["pool", "check", pool.to_str().unwrap()]).in_time();
-        // The check also reports what a server repairs: a superblock, and an index.
+        // Compare the exit code of `pool check` with the outcome. The check also reports damage that a server repairs by itself: in a
+        // superblock, or in a search index.
         if outcome != "harmless" && !check.text.contains("superblock") {
             let code = i32::from(outcome != "unused bytes");
             assert_eq!(check.code, code, "{case}: {outcome}, {check:?}");
@@ -324,8 +326,8 @@ fn no_damage_gives_a_wrong_reply_or_a_bad_copy() {
     assert!(served >= count / 4, "{outcomes:?}");
 }
 
-/// Starts a server on the original pool, and waits until all frames that `original` has sealed are sealed again. The server itself has
-/// made these checksums: a start without checksums has removed the others.
+/// Starts a server on the original pool, and waits until every frame that has a checksum in `original` has one again. A first start with
+/// `pool-checksums no` removes the old checksums, so the new ones come from the running server.
 fn rested(original: &Original) -> Server {
     let mut server = launch().option("pool-checksums", "no").settle();
     let pool = server.dir().join("eagle.pool");

@@ -229,7 +229,8 @@ impl Run<'_> {
                     .into_iter()
                     .partition(|name| ours.get(name) == expected.1.get(name));
                 if !wrong.is_empty() {
-                    // In a long run, some keys expire between any two readings.
+                    // Read the primary again, and keep only the keys that still differ. In a long run, some keys expire between any two
+                    // readings.
                     expected = (contents::read(primary), contents::read(&copies[0]));
                     wrong.retain(|name| ours.get(name) != expected.0.get(name));
                 }

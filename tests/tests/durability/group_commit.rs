@@ -164,7 +164,8 @@ fn a_full_cache_in_a_namespace_stays_exact_with_forwarding_and_lossless_failover
     let mut clients = [&primary, &replica].map(|node| {
         let mut client = node.server.client();
         client.call(&words("CONFIG SET cluster-routing proxy")).ok();
-        // In a namespace, a cluster that is still down would close the connection.
+        // Wait until the cluster is up before entering the namespace. While the cluster is down, the node closes the connections of clients
+        // in a namespace.
         wait_until("the shard to serve", LONG, || {
             client.call(&words("SET {shop}:count 0")).error().is_none()
         });

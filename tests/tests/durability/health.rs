@@ -146,7 +146,7 @@ fn an_append_only_file_on_a_full_disk_is_critical() {
 fn a_failed_rewrite_is_a_finding_only_while_the_files_need_one() {
     let watched = Watched::start(Launch::eagledb().option("appendonly", "yes"));
     let mut client = watched.server.client();
-    // A folder has the name of the rewrite's file.
+    // Make the rewrite fail: create a folder with the name of its temporary file.
     let name = format!(
         "temp-rewriteaof-bg-{}.aof",
         watched.server.pid().as_raw_nonzero()

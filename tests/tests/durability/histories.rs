@@ -6,7 +6,8 @@
 use eagledb_tests::Seeds;
 use eagledb_tests::histories::{self, World};
 
-/// How often each kind of step is taken before all servers begin again: in the short run, and in a long one.
+/// How many times each kind of step runs before the test starts again with new servers. The first value is for the short run, and the
+/// second for a long run.
 const ROUNDS: usize = 1;
 const ROUNDS_LONG: usize = 5;
 

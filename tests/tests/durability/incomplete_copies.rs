@@ -217,7 +217,7 @@ fn a_move_names_what_differs_and_what_a_restart_loses() {
             .option("requirepass", "secret")
             .option("maxmemory", "1gb"),
     );
-    // A preset would give it a `maxmemory` and a `masterauth`.
+    // Clear `maxmemory` and `masterauth` explicitly, because a preset would set both on the new server.
     let new = preset::eagledb()
         .option("maxmemory", "0")
         .option("masterauth", "")

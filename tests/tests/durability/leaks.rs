@@ -1,6 +1,7 @@
 //! After many cycles of anything that can be made and ended, a server's heap, threads and descriptors are as before.
 //!
-//! With `EAGLEDB_ALL=1` a round has 1,000 cycles, or 20 if they wait for a background job. Otherwise it has 80, or 2.
+//! With `EAGLEDB_ALL=1`, a round has 1,000 cycles, or 20 if each cycle waits for a background job. Without that variable, a round has 80
+//! cycles, or 2 if they wait.
 
 use std::time::Duration;
 
@@ -79,8 +80,9 @@ fn resources(server: &Server) -> [usize; 3] {
     [heap, count("task"), count("fd")]
 }
 
-/// The resources after each round, unless the total growth of `ROUNDS` rounds in a row was small. The heap is measured as resident
-/// memory, which grows in steps until all threads have filled their caches.
+/// Repeats `cycle` in rounds, and looks for a leak. Returns `None` if the resources in use grew only a little during `ROUNDS` consecutive
+/// rounds. Otherwise returns a text with the resources after each round. The heap is measured as resident memory, which grows in steps
+/// until all threads have filled their caches.
 fn leak(cycle: &str) -> Option<String> {
     const SLACK: [usize; 3] = [128 << 10, 2, 4];
     let servers = [(); 2].map(|()| {

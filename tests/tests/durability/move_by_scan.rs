@@ -231,7 +231,7 @@ fn a_large_key_that_keeps_changing_is_copied_only_a_few_times() {
     let figures = client.call(&["INFO", "commandstats"]).text();
     let (_, calls) = figures.split_once("cmdstat_dump:calls=").unwrap();
     let dumps: u64 = calls.split(',').next().unwrap().parse().unwrap();
-    // Each key once, and the stream twice. A changed key is looked for in both databases.
+    // The move may DUMP each key once, and the changing stream twice. It looks for a changed key in both databases.
     assert!(dumps <= 5008 + 2 * 6, "{dumps}");
 }
 
@@ -259,7 +259,7 @@ fn a_value_that_is_too_large_for_restore_moves_in_pieces_or_is_named() {
         "ZADD zset -inf low",
         "EXPIRE list 9999",
         "HEXPIRE timed 9999 FIELDS 2 7 299",
-        // Only its payload is beyond the limit.
+        // This string is within the size limit, but its DUMP payload is above the limit.
         "SETRANGE string 1048575 x",
     ] {
         call(&mut client, line);
@@ -322,7 +322,7 @@ fn expiry_and_snapshots_are_no_writes() {
             scope.spawn(|| {
                 let (old, new) = (launch.start(), ours.clone().start());
                 let mut client = old.client();
-                // Something expires every 100 ms, for longer than the command waits for quiet.
+                // Make a key and a hash field expire every 100 ms. That goes on for longer than `eagledb move` waits for writes to stop.
                 for ms in (100..60_000).step_by(100) {
                     call(&mut client, &format!("SET {ms} v PX {ms}"));
                     call(&mut client, &format!("HSETEX hash PX {ms} FIELDS 1 {ms} v"));
@@ -361,7 +361,8 @@ fn a_reset_of_the_statistics_is_no_flush_and_hides_no_swap() {
     }
 }
 
-/// A proxy on a port of its own. The `number`th connection goes to `port_of(number)`, and INFO shows no databases through it.
+/// Starts a proxy, and returns its port. The proxy forwards connection number `number` to the port `port_of(number)`. It hides the
+/// databases in replies to INFO.
 pub fn proxy(port_of: impl Fn(usize) -> u16 + Send + 'static) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();

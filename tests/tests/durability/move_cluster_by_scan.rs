@@ -1,4 +1,5 @@
-//! `eagledb move --by-scan` from and to clusters. The source forbids replication and CONFIG, as managed services do.
+//! Tests `eagledb move --by-scan` with clusters as the source and as the target. The source forbids replication and CONFIG, as managed
+//! services do.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ fn redis() -> Launch {
     (Launch::redis().config_file(user)).option("repl-diskless-sync-delay", "0")
 }
 
-/// Three shards of Redis with some keys, and four empty ones of EagleDB, which forward commands.
+/// Starts two clusters: three Redis shards with some keys, and four empty EagleDB shards that forward commands.
 fn clusters() -> (Cluster, Cluster) {
     let old = Cluster::create(vec![redis(); 3]).without_failures();
     let mut client = old.client();
@@ -39,11 +40,11 @@ fn until_asked(from: &Server, to: &Server, more: &str) -> Running {
     running
 }
 
-/// The digest of each key of these primaries.
+/// Returns the `DEBUG DIGEST-VALUE` of every key on these primaries, by the key's name.
 fn digests(primaries: &[Server]) -> BTreeMap<String, String> {
     let mut all = BTreeMap::new();
     for mut client in primaries.iter().map(Server::client) {
-        // From now on, a forwarding node lists only its own keys.
+        // After a client has sent CLUSTER INFO, a forwarding node treats it as a cluster client. KEYS then lists only the node's own keys.
         client.call(&["CLUSTER", "INFO"]);
         for key in must(&mut client, "KEYS *").items() {
             let digest = client.call(&["DEBUG", "DIGEST-VALUE", &key.text()]);
@@ -96,7 +97,7 @@ fn a_failover_or_a_moved_slot_ends_the_move_with_that_cause() {
         must(&mut client, "CLUSTER FAILOVER TAKEOVER");
         wait_until("the failover", LONG, || client.info("role") == "master");
     };
-    // It has no key, so no key goes astray.
+    // Choose a slot that has no keys, so that moving it cannot misplace a key.
     let slot = key_slot(b"bar");
     let named = format!("slot {slot} ");
     let changes: [(&dyn Fn(), &str, &str); 3] = [

@@ -1,7 +1,8 @@
-//! The law of a move with a fault: `eagledb move` succeeds only if the new server has each acknowledged write, and it never harms the
-//! old server.
+//! Tests `eagledb move` with a fault in the middle. The command may report success only if the new server has every acknowledged write. It
+//! must never harm the old server.
 //!
-//! Each seed is one fault at one step of one method. `EAGLEDB_FAULT_SECONDS` runs more of them, and `EAGLEDB_FAULT_SEED` is the first.
+//! Each seed selects one fault, one method of moving, and the step at which the fault happens. Set `EAGLEDB_FAULT_SECONDS` to run more
+//! seeds, and `EAGLEDB_FAULT_SEED` to choose the first seed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use rustix::process::Signal;
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     None,
-    /// The command is killed, and run again.
+    /// `eagledb move` is killed, and then started again.
     CommandKilled,
     SourceRebooted,
     SourceFailsOver,
@@ -25,9 +26,10 @@ enum Fault {
     TargetFull,
     TargetEvicts,
     TargetDamaged,
-    /// A writer goes on after the answer, and leaves no trace between two of its turns.
+    /// A client keeps writing after the operator has confirmed that all writers have stopped. Each of its rounds undoes its own changes, so
+    /// the data look unchanged.
     QueueGoesOn,
-    /// Another goes on at a source that reports no changes.
+    /// A client keeps writing after the operator's confirmation, and the source sends no keyspace notifications.
     EventsOff,
 }
 
@@ -45,7 +47,7 @@ const FAULTS: [Fault; 11] = [
     Fault::EventsOff,
 ];
 
-/// The words with which the command begins each step. The last step waits for the answer.
+/// The text that `eagledb move` prints at the start of each step. The last step is a question that waits for the operator's answer.
 const BY_SCAN: [&str; 3] = ["To  ", "Copied", "Have all writers stopped?"];
 const BY_REPLICA: [&str; 3] = ["To  ", "replicates from", "Hand over now?"];
 
@@ -60,7 +62,7 @@ impl Written {
         }
     }
 
-    /// Returns false if the server refuses.
+    /// Sets `key`, and records the value if the server acknowledges the write. Returns false if the server refuses it.
     fn set(&mut self, client: &mut Client, key: &str, value: &str) -> bool {
         let reply = client.try_call(&["SET", key, value]);
         let is_acknowledged = reply.is_ok_and(|reply| reply.error().is_none());
@@ -122,7 +124,7 @@ fn run(preset: Preset, fault: Fault, is_by_scan: bool, step: usize) {
         Fault::SourceFailsOver => {
             let heir = heir.as_ref().unwrap();
             must(&mut heir.client(), "REPLICAOF NO ONE");
-            // The former primary does not get the writes of its successor.
+            // Give the former primary a wrong password, so that it cannot replicate the writes of its successor.
             must(&mut old.client(), "CONFIG SET masterauth wrong");
             must(
                 &mut old.client(),
@@ -167,7 +169,7 @@ fn run(preset: Preset, fault: Fault, is_by_scan: bool, step: usize) {
     }
 }
 
-/// Writes for longer than the command waits for quiet, or until the server refuses.
+/// Keeps writing for longer than `eagledb move` waits for writes to stop. It ends early if the server refuses a write.
 fn write_on(fault: Fault, client: &mut Client, written: &mut Written) {
     const TURN: [&[&str]; 4] = [
         &["MULTI"],
@@ -193,13 +195,14 @@ fn a_move_with_a_fault_has_each_write_or_fails() {
     const CASES: u64 = 2 * FAULTS.len() as u64;
     let mut seeds = Seeds::new("EAGLEDB_FAULT_SECONDS", "EAGLEDB_FAULT_SEED", 0, CASES);
     let presets = Rotation::of_test();
-    // The cases spend most of their time waiting.
+    // Run six cases in parallel, because they spend most of their time waiting.
     while let batch @ [_, ..] = &Vec::from_iter(seeds.by_ref().take(6))[..] {
         std::thread::scope(|scope| {
             for &seed in batch {
                 let fault = FAULTS[seed as usize % FAULTS.len()];
                 let is_by_scan = seed % CASES < CASES / 2;
-                // The first seeds of a scan strike at the question, where the command surely is at that step.
+                // For a move by scan, the first seeds cause the fault at step 2, the question. The command waits there, so the fault is
+                // certain to hit that step.
                 let step = (2 + seed / CASES + if is_by_scan { 0 } else { seed }) as usize % 3;
                 if is_by_scan || fault != Fault::EventsOff {
                     let preset = presets.choose_for(seed);

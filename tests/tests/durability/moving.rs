@@ -54,7 +54,8 @@ fn by_file() {
         );
         fs::write(&config, text).unwrap();
         reader.replace("/etc/redis/redis.conf", config.display());
-        // The page asks for a dialect whose files the old server reads, which that of a preset is not.
+        // The manual asks for a dialect whose files the old server can read. A preset's default dialect is too new for that, so set
+        // `redis-7.0`.
         if preset::chosen() != Preset::None {
             let line = format!("eagledb {} --dialect redis-7.0", config.display());
             reader.replace("eagledb /etc/redis/redis.conf", line);
@@ -114,7 +115,7 @@ fn by_slot() {
         &["7003", "7004"],
         &["/var/lib/eagledb", "/var/lib/eagledb-2"],
     );
-    // The manual asks for this in a cluster with nodes of Redis.
+    // The manual says to turn lossless failover off while the cluster still has Redis nodes.
     if preset::chosen() == Preset::Durable {
         reader.replace("--daemonize", "--cluster-lossless no --daemonize");
     }
@@ -171,7 +172,7 @@ fn with_one_command() {
 fn a_cluster_with_one_command_while_clients_write() {
     Rotation::of_test().first(Preset::Durable).choose();
     let at_once = |launch: Launch| {
-        // A spare replica must stay in its shard.
+        // Turn replica migration off, so that a spare replica stays in its shard.
         let launch = launch.option("cluster-allow-replica-migration", "no");
         launch.option("repl-diskless-sync-delay", "0")
     };
@@ -206,7 +207,8 @@ fn a_cluster_with_one_command_while_clients_write() {
         ];
         for (block, primaries, replicas) in moves {
             let said = reader.follow(&block);
-            // The replica of Redis leaves with its product, and stays after the move back.
+            // The extra replica runs Redis. The move to EagleDB must remove it together with the other Redis nodes, and the move back to
+            // Redis must keep it.
             let is_leaving = replicas[0].port() == old[0].port();
             let id = cluster.id(own_replica);
             let is_removed = said

@@ -361,7 +361,8 @@ fn a_client_that_sends_slowly_or_waits_for_a_script_is_not_idle() {
         .option("busy-reply-threshold", "0")
         .option("loglevel", "verbose")
         .start();
-    // An idle client that has come after the other shows that its time is up too.
+    // To know that the timeout has passed for the client under test, connect an idle client after it, and wait until the server closes the
+    // idle one.
     let closed = || server.log().matches("Closing idle client").count();
     let known_client = || {
         let mut client = server.client();

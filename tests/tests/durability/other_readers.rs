@@ -210,7 +210,8 @@ fn join(primary: &Server, options: &str) -> (Vec<u8>, BufReader<TcpStream>) {
     (snapshot, link)
 }
 
-/// Skips other requests, and padding, which reads as empty arrays.
+/// Reads the replication stream up to the next command called `name`, and returns that command. It skips other commands, and padding, which
+/// is parsed as empty arrays.
 fn next_request(stream: &mut BufReader<TcpStream>, name: &str) -> Reply {
     let deadline = Instant::now() + LONG;
     loop {
@@ -251,7 +252,8 @@ fn a_replica_gets_the_version_that_its_handshake_shows() {
         assert!(snapshot.starts_with(signature), "{options}");
         let key = snapshot.windows(6).find(|key| key.ends_with(b"\x04hash"));
         assert_eq!(key.unwrap()[0], kind, "{options}");
-        // A replica that lacks the expiry is barred from promotion.
+        // Type 16 is a hash without the expiry times of its fields. A replica that gets this type must also get a CONFIG command that
+        // prevents its promotion.
         if kind == 16 {
             next_request(&mut stream, "CONFIG");
         }

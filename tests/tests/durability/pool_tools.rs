@@ -1,5 +1,5 @@
-//! `pool check`, `pool salvage` and `pool log` never write to a pool, and read what is left of any. Damage of one superblock loses
-//! no pool.
+//! Tests that `pool check`, `pool salvage` and `pool log` never write to a pool, and read whatever is left of a damaged pool. Also tests
+//! that a pool survives damage to one of its two superblocks.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -16,7 +16,7 @@ use eagledb_tests::tool::Finished;
 
 const ROOT_AT: u64 = 12288;
 
-/// A server with 300 keys that writes no snapshot, and its pool.
+/// Starts a server with 300 keys that writes no snapshots. Returns the server and the path of its pool.
 fn filled() -> (Server, PathBuf) {
     let launch = Launch::eagledb().option("save", "");
     let launch = launch.option("pool-log-size", "64kb");
@@ -26,7 +26,7 @@ fn filled() -> (Server, PathBuf) {
     (server, pool)
 }
 
-/// Runs a tool, and checks that the pool is as before.
+/// Runs the subcommand `pool name` on `pool`, and checks that it has not changed the pool.
 #[track_caller]
 fn tool(name: &str, pool: &Path, more: &[&str]) -> Finished {
     let state = || {
@@ -174,7 +174,7 @@ fn damage_of_one_superblock_loses_no_key() {
     let (mut server, pool) = filled();
     for is_killed in [false, true] {
         for damage in [flip, zero_frame] {
-            // The version and the sequence, in each copy.
+            // These are the offsets of the version and of the sequence number, in each of the two copies of the superblock.
             for at in [8, 16, 4096 + 8, 4096 + 16] {
                 if is_killed {
                     server.kill9();
@@ -195,7 +195,8 @@ fn salvage_keeps_the_readable_elements_of_large_collections() {
     const LEN: usize = 5000;
     let mut server = Launch::eagledb().start();
     let (pool, mut client) = (server.pool_path().unwrap(), server.client());
-    // How a key is written and read, and the words of each element in that reply.
+    // Each entry has a key, the command that writes one element, the command that reads all elements, and the number of reply items per
+    // element.
     let keys = [
         ("hash", "HSET hash hash:#: #", "HGETALL hash", 2),
         ("set", "SADD set set:#:", "SMEMBERS set", 1),

@@ -1,4 +1,5 @@
-//! Data are replaced only by a copy that is shown to be complete. Otherwise the server keeps what it has, and says so.
+//! Tests that a server replaces its data only with a copy that is proven to be complete. Without such a copy, the server must keep its
+//! data, and report that.
 
 use std::fs;
 use std::net::TcpListener;
@@ -23,7 +24,7 @@ fn write(server: &Server) {
     for_each(&mut client, 0..100, "SET {a}# #");
 }
 
-/// Stops the server, and damages the balance in its pool.
+/// Stops the server, and flips a bit of the key `balance` in its pool.
 fn damage(server: &mut Server) {
     assert!(server.stop().success());
     flip_text(&pool_of(server), &format!("balance{BALANCE}"));
@@ -254,11 +255,11 @@ fn a_start_settles_a_replacement_that_was_interrupted_between_its_renames() {
     let pending = server.dir().join("eagle.pool.damaged-pending-1");
     write(&server);
     assert!(server.stop().success());
-    // Before the new pool was created.
+    // Case 1: the server crashed after it had renamed the old pool, but before it created the new pool.
     fs::rename(pool_of(&server), &pending).unwrap();
     server.start();
     assert_eq!(call(&mut server.client(), "DBSIZE").int(), 101);
-    // After it was complete.
+    // Case 2: the server crashed after the new pool was complete, while the renamed old pool still existed.
     server.kill9();
     fs::write(&pending, "the old pool").unwrap();
     server.start();
@@ -321,7 +322,7 @@ fn a_sentinel_replaces_a_damaged_primary() {
     damage(&mut primary);
     primary.start();
     wait_info(&primary, "pool_damaged");
-    // The replica is in the INFO that the sentinel reads first.
+    // Wait until the replica is online, so that it is listed in the first INFO reply that the sentinel reads.
     wait_info(&primary, "state=online");
     let config = format!(
         "sentinel monitor data 127.0.0.1 {} 1\nsentinel down-after-milliseconds data 2000\nsentinel failover-timeout data 5000",
@@ -396,7 +397,7 @@ fn a_damaged_primary_asks_again_for_a_failover() {
     let nodes = &mut cluster.without_failures().nodes;
     write(&nodes[2]);
     wait_info(&nodes[2], "state=online");
-    // Without these voters, the first request leads to nothing.
+    // Kill the other primaries, so that the first failover request gets no votes and fails.
     nodes[..2].iter_mut().for_each(Server::kill9);
     damage(&mut nodes[2]);
     nodes[2].start();
@@ -583,7 +584,8 @@ fn a_damaged_pool_that_seems_empty_after_a_kill_stays_until_flushall() {
     damage(&mut server);
     server.start();
     wait_info(&server, "no file has all writes");
-    // This obstacle lasts until the kill.
+    // While `dbfilename` differs from its value at startup, the server cannot replace its pool. The change is not saved, so it lasts only
+    // until the server is killed.
     call(&mut server.client(), "CONFIG SET dbfilename other.rdb").ok();
     call(&mut server.client(), "FLUSHALL").ok();
     server.kill9();

@@ -1,5 +1,5 @@
-//! The threads of a node at which little changes sleep, and wake for new work. Their wake-ups are counted against those of the
-//! main thread, which ticks ten times a second.
+//! Tests that the threads of an almost idle node sleep, and wake up when there is new work. The tests compare each thread's wake-ups with
+//! those of the main thread, which wakes ten times a second.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -96,7 +96,8 @@ fn a_cluster_node_becomes_quiet_and_wakes_for_requests() {
     });
 }
 
-/// A worker that waits for the disk uses no processor time, so its timer does not wake the watchdog.
+/// A worker that waits for the disk uses no processor time, so its processor-time timer never wakes the watchdog. With paging, the watchdog
+/// must therefore wake up periodically.
 #[test]
 fn the_watchdog_of_a_paged_server_looks_by_the_clock_unless_that_is_idle() {
     let launch = Launch::eagledb().option("worker-threads", "2");

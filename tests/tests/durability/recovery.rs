@@ -1,8 +1,10 @@
-//! The law of recovery: a node lacks descriptors, threads, disk space or processor time for a while, during a background duty or a
-//! change of roles. Meanwhile its health names the shortage. Afterwards everything works without a restart.
+//! Tests recovery from a shortage. For a while, a node lacks file descriptors, threads, disk space or processor time. That happens during a
+//! *duty*, which is a background task or a change of roles. During the shortage, health must report it. Afterwards everything must work
+//! without a restart.
 //!
-//! `tests/cases/duties` has the duties. The shortage comes before a duty begins, or in its middle. Without `EAGLEDB_ALL=1`, each node of
-//! a duty meets one shortage at one of these moments. `EAGLEDB_DUTY` selects duties by a part of their names.
+//! The duties are listed in `tests/cases/duties`. A shortage starts either before a duty or in the middle of it. Without `EAGLEDB_ALL=1`,
+//! each node of a duty gets only one shortage, at one of these two moments. Set `EAGLEDB_DUTY` to run only the duties whose names contain
+//! that text.
 
 use std::sync::Mutex;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -21,11 +23,12 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 const PATIENCE: Duration = Duration::from_secs(120);
-/// A shortage lasts at least so long, and until health names it.
+/// The minimum duration of a shortage. It lasts longer if health has not reported it yet.
 const SHORTAGE: Duration = Duration::from_secs(4);
-/// The pause before a trial runs its stage `again` once more. An earlier repetition would interrupt the attempt before it.
+/// How long a trial waits before it repeats the commands of the duty's stage called `again`. With a shorter pause, the repeated commands
+/// would interrupt the previous attempt.
 const REPEAT_PERIOD: Duration = Duration::from_secs(6);
-/// Trials mostly wait, as some findings last for 15 s.
+/// How many trials run in parallel. They spend most of their time waiting, because some health findings take 15 s to clear.
 const TRIALS_AT_ONCE: usize = 8;
 const DOCUMENTS: usize = 200;
 
@@ -59,7 +62,7 @@ struct Case<'a> {
 }
 
 impl Case<'_> {
-    /// Whether a primary may close its connections when it is replaced.
+    /// Returns whether, in this duty, a primary may close its client connections when it is replaced.
     fn closes_connections(&self) -> bool {
         self.site == "sentinel" || self.name.contains("lossless")
     }
@@ -67,18 +70,19 @@ impl Case<'_> {
 
 struct Trial<'a> {
     case: Case<'a>,
-    /// The archiver and the follower.
+    /// The helper programs that run during the trial: the archiver, and the follower of a standby.
     programs: Vec<Running>,
     archive: TempDir,
     nodes: Vec<Server>,
-    /// They have connected before the shortage.
+    /// One client for each node. The clients connect before the shortage begins.
     clients: Vec<Client>,
-    /// One for each node, in memory: the syncs of so many nodes would stall a real disk.
+    /// One disk for each node. The disks are in memory, because the fsyncs of so many nodes would stall a real disk.
     disks: Vec<Disk>,
     cpu: Option<ControlGroup>,
 }
 
-/// Waits until `check` passes, and fails with its last complaint. It polls slowly, as many trials run at once.
+/// Waits until `check` returns `Ok`. On a timeout, the test fails with the last error of `check`. It polls slowly, because many trials run
+/// in parallel.
 #[track_caller]
 fn wait_ok<T>(mut check: impl FnMut() -> Result<T, String>) -> T {
     let began = Instant::now();
@@ -92,7 +96,8 @@ fn wait_ok<T>(mut check: impl FnMut() -> Result<T, String>) -> T {
     }
 }
 
-/// Repeats a request until the result is called, which returns how often the reply was a number.
+/// Sends a request repeatedly in the background, and returns a function that stops this. That function returns how many replies were
+/// integers.
 fn repeat(
     server: &Server,
     pause: Duration,
@@ -115,7 +120,7 @@ fn repeat(
     }
 }
 
-/// Starts the nodes of a site. The last one is a replica of the first.
+/// Starts the nodes of the setup named `site`. The last node is a replica of the first node.
 fn start_site(site: &str, launch: impl Fn(usize) -> Launch) -> Vec<Server> {
     match site {
         "cluster" => {
@@ -148,7 +153,7 @@ fn start_site(site: &str, launch: impl Fn(usize) -> Launch) -> Vec<Server> {
 
 impl<'a> Trial<'a> {
     fn start(case: Case<'a>) -> Option<Trial<'a>> {
-        // Nodes that are slowed down by many starts may give up meeting each other.
+        // Start only one trial at a time. If many start together, the nodes can become so slow that their cluster handshakes time out.
         static STARTING: Mutex<()> = Mutex::new(());
         let starting = STARTING.lock();
         let disks = (0..4).map(|_| Disk::mount("64m"));
@@ -190,7 +195,7 @@ impl<'a> Trial<'a> {
         Vec::from_iter(lines.filter_map(|line| line.strip_prefix(name)?.strip_prefix(' ')))
     }
 
-    /// Runs a line of a duty once.
+    /// Runs one line of a duty from `tests/cases/duties`, without retrying.
     fn attempt(&mut self, line: &str) -> Result<(), String> {
         let (node, rest) = line.split_once(' ').unwrap();
         let Ok(node) = node.parse::<usize>() else {
@@ -236,7 +241,8 @@ impl<'a> Trial<'a> {
         self.stage(name).iter().for_each(|line| self.wait(line));
     }
 
-    /// Runs a stage whose commands may be refused.
+    /// Runs each line of the stage `name` once. If the server refuses a command, this function returns an error instead of failing the
+    /// test.
     fn attempt_stage(&mut self, name: &str) -> Result<(), String> {
         self.stage(name)
             .iter()
@@ -262,14 +268,15 @@ impl<'a> Trial<'a> {
             ..
         } = self.case;
         self.allow(false);
-        // An idle server does not lack processor time.
+        // To test a shortage of processor time, keep the server busy with a script. An idle server would not notice the shortage.
         let start_load = |node: &Server| {
             let script = &["EVAL_RO", "for i = 1, 1e6 do end", "0"];
             (shortage == Shortage::Cpu).then(|| repeat(node, Duration::ZERO, script))
         };
         let mut _load = start_load(&self.nodes[victim]);
         let is_named = format!("{victim} INFO health => {}", shortage.finding());
-        // A replaced primary closes its connections there, and cannot accept new ones.
+        // In the sentinel setup, a replaced primary closes its client connections. Without free descriptors it cannot accept new ones, so
+        // the test could no longer read its health.
         let gets_unreachable = self.case.site == "sentinel" && shortage == Shortage::Descriptors;
         if gets_unreachable && !is_in_middle {
             self.wait(&is_named);
@@ -291,7 +298,7 @@ impl<'a> Trial<'a> {
                 _load = start_load(&self.nodes[victim]);
             }
             if named.is_err() && shortage == Shortage::Threads {
-                // The duty has needed no thread.
+                // The duty did not need a new thread, so health has nothing to report. Send BGSAVE, which needs one.
                 call(&mut self.clients[victim], "BGSAVE");
             }
             named
@@ -301,7 +308,8 @@ impl<'a> Trial<'a> {
 
     fn run(mut self) {
         self.wait_stage("prepare");
-        // A replica that is a primary for a while loses its own writes.
+        // In the duties that test synchronisation, write only to the first node. The replica is a primary for a while, and loses the writes
+        // that it accepts during that time.
         let written = if self.case.name.contains("synchronisation") {
             &self.nodes[..1]
         } else {
@@ -330,7 +338,7 @@ impl<'a> Trial<'a> {
         self.check_duties();
     }
 
-    /// Writes are accepted, synced, indexed, expired and replicated, and none is lost.
+    /// Checks that the nodes accept, fsync, index, expire and replicate writes again, and that no acknowledged write is lost.
     fn check_data(&mut self, acknowledged: u64) {
         self.clients = self.nodes.iter().map(Server::client).collect();
         let last = self.nodes.len() - 1;
@@ -373,7 +381,7 @@ impl<'a> Trial<'a> {
         );
     }
 
-    /// The victim writes its files, becomes well, and shuts down.
+    /// Checks that the node which had the shortage can write its files, becomes healthy, and shuts down cleanly.
     fn check_duties(&mut self) {
         let victim = self.case.victim;
         for line in [
@@ -381,7 +389,7 @@ impl<'a> Trial<'a> {
             "INFO persistence => rdb_bgsave_in_progress:0",
             "BGREWRITEAOF",
             "INFO persistence => aof_rewrite_in_progress:0",
-            // This clears `replica_lost`.
+            // CONFIG RESETSTAT clears the health finding `replica_lost`.
             "CONFIG RESETSTAT",
         ] {
             self.wait(&format!("{victim} {line}"));
@@ -429,7 +437,8 @@ fn cases(duties: &str, shortage: Shortage) -> Vec<Case<'_>> {
 }
 
 fn recovers_from(shortage: Shortage) {
-    // A skip must have the name of the test's own thread.
+    // Try to create a disk and a cgroup here, before any trial starts. If that fails, the test is skipped, and a skip must be reported from
+    // the test's own thread, which has the test's name.
     if Disk::mount("64k").is_none() || shortage == Shortage::Cpu && ControlGroup::create().is_none()
     {
         return;

@@ -17,7 +17,7 @@ fn all_but(commits: &[&str]) -> Vec<Recording> {
 fn start(recording: &Recording, appendonly: &str, files: &[&str]) -> Server {
     println!("opening {}", recording.name);
     let mut server = preset::eagledb().settle();
-    // "no" is the default, which a preset may change.
+    // Do not set `appendonly no` explicitly. It is the default, and a preset must be able to change it.
     if appendonly != "no" {
         server.set_option("appendonly", appendonly);
     }
@@ -152,7 +152,8 @@ fn a_released_cache_keeps_its_dictionary_clocks_and_timeline() {
         wait_until("the access clocks to be read", LONG, || {
             client.call(&["OBJECT", "FREQ", "popular"]).int() > 3
         });
-        // The page shows only the last day, so look for the release's last mark in the file.
+        // The status page shows only the last day. So search the timeline file itself for "Shut down", the last event that the old release
+        // recorded.
         wait_mark(port.number(), "Started");
         let timeline = fs::read(server.dir().join("eagle.pool.timeline")).unwrap();
         assert!(String::from_utf8_lossy(&timeline).contains("Shut down"));

@@ -1,6 +1,7 @@
-//! A server that is never stopped has checksums, and damage that costs no key stops nothing.
+//! Tests that a server which is never stopped still gives its data checksums, and that it keeps serving if damage affects no key.
 //!
-//! A write to the file stands for a page that the kernel has dropped, and has read again with damage.
+//! The tests damage the pool by writing to its file. That simulates a page that the kernel has dropped from memory, and has then read back
+//! with damage.
 
 use std::fs;
 use std::time::Duration;
@@ -20,7 +21,7 @@ fn set_period(server: &Server, seconds: u32) {
     call(&mut server.client(), &line).ok();
 }
 
-/// A server whose balance has got a checksum, and the place of the balance.
+/// Starts a server, and waits until the value of the key `balance` has a checksum. Returns the server and the value's offset in the pool.
 fn rested(launch: Launch) -> (Server, u64) {
     let server = launch.start();
     set_period(&server, 1);
@@ -136,7 +137,8 @@ fn a_write_to_a_damaged_page_does_not_hide_its_damage() {
     set_period(&server, 3600);
     let pool = server.pool_path().unwrap();
     flip(&pool, at);
-    // The balance is the first block of its slab, so its frame has the bit that says it is in use.
+    // Deleting `balance` writes to the damaged frame. The value is the first block of its slab, so the same frame also has the bit that
+    // marks the block as used.
     let _ = server.client().try_call(&["DEL", "balance"]);
     let mut client = server.client();
     assert_eq!(number(&mut client, "pool_damaged_bytes"), FRAME_BYTES);
@@ -152,7 +154,8 @@ fn kills_amid_sealing_raise_no_alarm() {
     for round in 0..3 {
         let mut client = server.client();
         for_each(&mut client, 0..2000, &format!("HSET hash:# field{round} #"));
-        // These writes go on while the others rest, and reach some of their frames.
+        // Keep writing while the server adds checksums to the unchanged data. Some of these writes hit the frames that are getting
+        // checksums.
         let (text, mut next) = (format!("rests-{round}-").repeat(900), 0);
         client.call(&["SET", "rests", &text]).ok();
         std::thread::scope(|scope| {
@@ -175,7 +178,7 @@ fn kills_amid_sealing_raise_no_alarm() {
 fn damage_in_free_space_stops_nothing() {
     let mut server = Launch::eagledb().start();
     let (pool, mut client) = (server.pool_path().unwrap(), server.client());
-    // The slab stays, because of the first key.
+    // Write three values, and delete two of them. The key `first` remains, so their slab stays allocated and has free blocks.
     let [first, second, third] = ["first", "other", "third"].map(|text| text.repeat(1800));
     let request = ["MSET", "first", &first, "other", &second, "third", &third];
     client.call(&request).ok();
@@ -202,7 +205,8 @@ fn a_damaged_index_is_built_again_and_stops_nothing() {
         let mut server = Launch::eagledb().start();
         let (pool, mut client) = (server.pool_path().unwrap(), server.client());
         call(&mut client, "FT.CREATE i SCHEMA tag TAG").ok();
-        // One commit gives the index one part, which no merge frees.
+        // Write all documents in one script, so that they are committed together. The index then has a single part, which no merge will
+        // free.
         let fill = "for n = 0, 999 do redis.call('HSET', 'k' .. n, 'tag', 'NEEDLE' .. n .. ('X'):rep(100)) end return 1";
         client.call(&["EVAL", fill, "0"]).int();
         let query = format!(
@@ -211,7 +215,7 @@ fn a_damaged_index_is_built_again_and_stops_nothing() {
         );
         assert_eq!(call(&mut client, &query).items()[0].int(), 1);
         assert!(server.stop().success());
-        // Only the index has the tags in lower case.
+        // Search the pool for the tags in lower case. Only the index stores them that way: the hashes have them in upper case.
         let places = PoolImage::read(&pool).places_of(&"x".repeat(100));
         let damage = || flip(&pool, places[places.len() / 2]);
         if !is_running {

@@ -88,7 +88,7 @@ fn a_cache_takes_values_of_changing_sizes_and_so_does_its_replica() {
         ])
         .ok();
     change_values(&primary);
-    // Otherwise the comparison's own requests may evict keys between the two digests.
+    // Remove the memory limit before comparing. Otherwise the requests of the comparison could evict keys between the two digests.
     let mut client = primary.client();
     client.call(&["CONFIG", "SET", "maxmemory", "0"]).ok();
     assert_same(&primary, &replica);
@@ -117,7 +117,7 @@ fn a_cache_on_a_disk_smaller_than_maxmemory_takes_values_of_changing_sizes() {
     );
 }
 
-/// Waits until some rounds of the keyspace thread have evicted nothing.
+/// Waits until eviction has ended: the keyspace thread has run several rounds without evicting a key.
 fn wait_settled(client: &mut Client) {
     wait_until("eviction to end", LONG, || {
         let (evicted, first) = (number(client, "evicted_keys"), keyspace_rounds(client));
@@ -126,7 +126,7 @@ fn wait_settled(client: &mut Client) {
     });
 }
 
-/// Fills a cache, and gives it a larger backlog. Returns the bytes of data that this has cost.
+/// Fills a cache, and then enlarges its replication backlog. Returns how many bytes of data the cache has evicted to make room.
 fn evicted_for_backlog(launch: Launch, pool_bytes: usize, backlog_bytes: usize) -> usize {
     let launch = launch.option("pool-log-size", "1mb");
     let server = launch.option("pool-log", "yes").start();
@@ -271,7 +271,7 @@ fn a_value_larger_than_the_pool_is_refused_and_evicts_nothing() {
     let server = launch.option("pool-log", "yes").start();
     let mut client = server.client();
     let keys = write_all(&mut client, "key", string::<1000>, MIB);
-    // The second would fit without the backlog.
+    // The first value is as large as the pool. The second would fit if the replication backlog did not take a part of the pool.
     for bytes in [POOL_BYTES, POOL_BYTES - 6 * MIB] {
         let refusal = client
             .call(&["SET", "huge", &"x".repeat(bytes)])

@@ -1,7 +1,7 @@
-//! The law of repairs: a second fault at any step loses nothing.
+//! Tests that the repair of a damaged pool loses no data, even if a second fault happens at any step of the repair.
 //!
-//! Throughout, each acknowledged key is right or gives an error, also on the other server. No intact copy gets worse. Once the fault is
-//! gone, the repair succeeds. `EAGLEDB_ALL` tries every combination.
+//! At all times, reading an acknowledged key must give the right value or an error, on both the damaged server and the other server. No
+//! intact copy may be harmed. Once the second fault is gone, the repair must succeed. Set `EAGLEDB_ALL` to try every combination.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -17,7 +17,7 @@ use tempfile::TempDir;
 const KEYS: usize = 200;
 const BALANCE: &str = "the-balance-is-100";
 
-/// The copy that can repair the pool.
+/// The kind of copy from which the server can repair its pool.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Source {
     Snapshot,
@@ -28,7 +28,7 @@ enum Source {
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Damage {
     Bit,
-    /// The pool cannot be opened.
+    /// The pool's file is truncated, so the server cannot open it.
     Cut,
 }
 
@@ -78,7 +78,8 @@ fn cases() -> Vec<Case> {
         .flat_map(|damage| [BeforeStart, Filling, Complete].map(|step| (damage, step)))
     {
         for fault in [Kill, Reboot, FullDisk, DamagedCopy, Failover] {
-            // The test cannot take shared memory away, or fill it.
+            // Skip reboots and full disks for a pool in shared memory, because the test can neither remove nor fill the machine's shared
+            // memory.
             let is_possible =
                 |place: &Place| *place != SharedMemory || ![Reboot, FullDisk].contains(&fault);
             let places = [File, Link, SharedMemory].into_iter().filter(is_possible);
@@ -94,7 +95,8 @@ fn acknowledged() -> impl Iterator<Item = (String, String)> {
     wide.chain([("balance".to_owned(), BALANCE.to_owned())])
 }
 
-/// Fails if a reply is wrong. Returns how many are right.
+/// Reads the acknowledged keys from `server`, and returns how many have the right value. An error reply is allowed, but a wrong value fails
+/// the test.
 #[track_caller]
 fn count_right(server: &Server) -> usize {
     let Ok(mut client) = Client::connect(server.port()) else {
@@ -130,12 +132,12 @@ struct Trial {
     source: Source,
     /// The server with the damaged pool.
     server: Server,
-    /// Its primary, or its replica if files are the source.
+    /// The second server. It is the primary of `server`. If the repair uses files, it is the replica of `server` instead.
     other: Server,
-    /// The folder of the files, and the one of the pool.
+    /// `dir` is the folder of the snapshot and the append-only files. `pool_dir` is the folder of the pool.
     dir: PathBuf,
     pool_dir: PathBuf,
-    /// What the fault has changed.
+    /// The file and the offset at which the second fault has flipped a bit, if it has.
     flipped: Option<(PathBuf, u64)>,
     primary_pool: Option<PoolImage>,
 }
@@ -161,7 +163,7 @@ impl Trial {
         };
         let mut server = launch.start();
         if source == Source::Primary {
-            // A repairing replica must not serve this snapshot.
+            // Save a snapshot with an outdated value. The replica must not serve that value while it repairs itself.
             call(&mut server.client(), "SET balance old").ok();
             call(&mut server.client(), "SAVE").ok();
             server.set_option("replicaof", &format!("127.0.0.1 {}", other.port()));
@@ -173,13 +175,13 @@ impl Trial {
         follow(replica, primary);
         let mut client = primary.client();
         for (key, value) in acknowledged() {
-            // So the balance is a short write of its own to the append-only file.
+            // Wait for the earlier writes to be fsynced, so that `balance` goes to the append-only file in a short write of its own.
             if key == "balance" && source == Source::AppendOnly {
                 call(&mut client, "WAITAOF 1 0 0").items();
             }
             client.call(&["SET", &key, &value]).ok();
         }
-        // A start compares the end of the append-only file, so the balance must not be there.
+        // Write another key last. At startup the server checks the end of the append-only file, and `balance` must not be in that part.
         call(&mut client, &format!("SET last {}", "x".repeat(100))).ok();
         assert_same(primary, replica);
         assert!(server.stop().success());
@@ -229,7 +231,7 @@ impl Trial {
                 let pools =
                     names.filter(|it| it.file_name().to_string_lossy().starts_with("eagle.pool"));
                 for pool in pools.filter(|_| fault == Fault::Reboot) {
-                    // A pool that was being created has no superblock yet.
+                    // Skip a file that ends in `.new`: it is a pool that was still being created, and has no superblock yet.
                     if pool.path().extension().is_none_or(|end| end != "new") {
                         reboot(&pool.path());
                     }
@@ -258,7 +260,7 @@ impl Trial {
                 try_call(&self.server, "REPLICAOF NO ONE");
             }
             Fault::Failover => {
-                // The replica may be loading a snapshot of the repaired server.
+                // Retry the command, because the replica may still be loading a snapshot from the repaired server.
                 wait_until("the promotion", LONG, || {
                     try_call(&self.other, "REPLICAOF NO ONE").is_some()
                 });
@@ -275,7 +277,7 @@ impl Trial {
             count_right(&self.other);
             let right = count_right(&self.server);
             let info = try_call(&self.server, "INFO everything").unwrap_or_default();
-            // There is no older pool to go back to.
+            // If the pool was truncated, the server has no older pool to go back to. So it may keep waiting for its primary.
             let waits = damage == Damage::Cut && info.contains("master_link_status:down");
             let keeps = info.contains("The pool is not replaced") && right > KEYS - 5;
             !self.is_running() || waits || keeps || self.is_repaired()
@@ -301,7 +303,7 @@ impl Trial {
         }
     }
 
-    /// The files alone must still give all keys.
+    /// Checks that a server which loads only the files, without the pool, still gets all keys.
     fn check_files(&self) {
         let appendonly = if self.source == Source::AppendOnly {
             "yes"
@@ -359,13 +361,13 @@ fn run(source: Source, (damage, step, fault, place): Case) {
     if !trial.is_running() {
         trial.server.spawn();
     }
-    // After a power cut, any replica serves its last snapshot until it has synchronised.
+    // In this case old values are allowed for a while. After a power cut, every replica serves its last snapshot until it has synchronised.
     if (source, step, fault) == (Source::Primary, Step::Complete, Fault::Reboot) {
         trial.server.wait_ready();
         assert_same(&trial.other, &trial.server);
     }
     trial.watch(damage);
-    // A clean end keeps the proof that the snapshot has all writes.
+    // Shut the server down cleanly. That preserves its record that the snapshot contains all writes.
     if trial.is_running() {
         let _ = try_call(&trial.server, "SHUTDOWN NOSAVE");
         trial.server.wait_exit();

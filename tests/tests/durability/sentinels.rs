@@ -81,7 +81,8 @@ fn named_port(sentinel: &Server) -> u16 {
     address.items()[1].text().parse().unwrap()
 }
 
-/// A sentinel connects again at the end of a failover, and `move` finds it by its subscription.
+/// Waits until the sentinel has subscribed at `primary`. A sentinel reconnects at the end of a failover, and `eagledb move` finds sentinels
+/// by their subscriptions.
 fn wait_watches(sentinel: &Server, primary: &Server) {
     wait_until("the sentinel to subscribe", LONG, || {
         let state = call(sentinel, "INFO sentinel").text();
@@ -345,7 +346,7 @@ fn move_goes_into_a_shard_without_sentinels_and_back_without_losing_a_write() {
             assert_eq!([&redis, &other, &nodes[1]].map(priority), ["0", "0", "100"]);
             wait_follows(&other, &nodes[0]);
             reads.extend(write_all_types(&nodes[0], "1"));
-            // A real sentinel cannot make the primary copy another server.
+            // The primary must refuse REPLICAOF. So a real sentinel cannot turn it into a replica of another server.
             let order = format!("REPLICAOF 127.0.0.1 {}", other.port());
             assert!(
                 call(&nodes[0], &order)
@@ -353,7 +354,7 @@ fn move_goes_into_a_shard_without_sentinels_and_back_without_losing_a_write() {
                     .contains("not allowed")
             );
 
-            // The old sentinel follows a failover of the shard.
+            // Check that the old Redis sentinel notices a failover inside the new shard. First it must know the shard's replica.
             wait_until("the sentinel to know the replica", LONG, || {
                 let known = call(&sentinel, "SENTINEL REPLICAS data");
                 let is_ready = |fields: &Reply| {
@@ -381,7 +382,7 @@ fn move_goes_into_a_shard_without_sentinels_and_back_without_losing_a_write() {
             );
             reads.extend(write_all_types(&redis, "3"));
             servers.iter().for_each(|server| wait_has(server, &reads));
-            // Otherwise the restarted node would be killed with the thread that has started it.
+            // Kill the restarted node now. Otherwise it would be killed unexpectedly when the thread that started it ends.
             nodes[0].kill9();
         });
         let moved = moves.join();

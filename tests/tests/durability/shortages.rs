@@ -1,5 +1,5 @@
-//! While threads or descriptors are lacking, health says so and the duties that protect data go on. Afterwards everything works without a
-//! restart.
+//! Tests of a server that is short of threads or file descriptors. Health must report the shortage, and the background work that protects
+//! data must continue. Afterwards everything must work without a restart.
 
 use eagledb_tests::cluster::Cluster;
 use eagledb_tests::disk::Disk;
@@ -63,7 +63,8 @@ fn replication_that_begins_without_new_threads_goes_on_later() {
     wait_linked(&replica);
     assert_same(&primary, &replica);
 
-    // The thread that keeps a slow replica's stream ends with the last replica.
+    // Disconnect the only replica. That ends the thread that buffers the replication stream for slow replicas, so the server will have to
+    // start it again.
     let mut client = primary.client();
     replica.signal(Signal::STOP);
     call(&mut client, "CLIENT KILL TYPE replica").int();
@@ -120,7 +121,7 @@ fn a_node_that_is_full_of_clients_saves_and_sees_a_failover() {
     wait_finding(client, "maxclients_near");
     snapshot_in_background(client);
     cluster.nodes[2].kill9();
-    // Clients take each descriptor that the failed node's links leave.
+    // Keep connecting clients, so that they take every file descriptor that is freed when the links to the failed node close.
     let mut later = Vec::new();
     wait_until("the failover", LONG, || {
         later.extend(fill(&cluster.nodes[0]));
@@ -132,7 +133,7 @@ fn a_node_that_is_full_of_clients_saves_and_sees_a_failover() {
     assert!(number(client, "rejected_connections") > 0);
 }
 
-/// No client is refused here: the connections to the owner take the descriptors.
+/// In this test no client is refused. The file descriptors are used up by the node's own connections to the slot's owner.
 #[test]
 fn health_names_the_descriptors_that_forwarded_commands_lack() {
     let limited = Launch::eagledb()
@@ -228,7 +229,7 @@ fn gaps_in_the_pages_do_not_count_as_data_after_a_restart() {
         server.set_option("maxmemory", &(used + used / 8).to_string());
         server.set_option("maxmemory-policy", policy);
         server.spawn();
-        // The first write waits in the socket until the server is ready.
+        // Send the first write as soon as the port is open. It waits in the socket until the server is ready.
         let mut client = wait_for("the port", LONG, || Client::connect(server.port()).ok());
         call(&mut client, "SET first 1").ok();
         wait_until("the memory to be counted", LONG, || {

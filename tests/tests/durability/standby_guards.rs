@@ -287,7 +287,8 @@ fn a_standby_goes_on_after_unseen_restarts_of_its_source_unless_that_has_other_d
         second.client().call(&["GET", "starts"]).bytes() == Some(b"4")
     });
 
-    // Its stream gets as long as the archived one, but has other bytes.
+    // Restart the source without its data. Its new replication stream will be as long as the archived stream, but will have different
+    // content.
     let pool = source.pool_path().unwrap();
     source.kill9();
     std::fs::remove_file(pool).unwrap();

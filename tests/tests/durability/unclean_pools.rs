@@ -1,4 +1,5 @@
-//! The pools that power cuts leave do not fill the disk, and the only copy of data stays.
+//! Tests of the old pools that a server sets aside after power cuts. They must not fill the disk, but a pool that is the only copy of the
+//! data must stay.
 
 use std::path::Path;
 
@@ -10,7 +11,7 @@ use eagledb_tests::{Launch, Server, wait_until};
 
 const KEYS: i64 = 400;
 
-/// Writes 40 MB that snapshots and compression make much smaller.
+/// Writes 40 MB of repetitive values. They are much smaller in a snapshot, or when compressed.
 fn fill(server: &Server, prefix: &str) {
     let (mut client, value) = (server.client(), "v".repeat(100_000));
     for key in 0..KEYS {
@@ -112,7 +113,7 @@ fn writes_take_its_room() {
     cut_power(&mut server, &disk.path("pool"));
     server.start();
     assert_eq!(unclean(disk.dir()), ["pool.unclean-1"]);
-    // In one step, or this would also take the room that the server makes.
+    // Fill the disk with a single call. A gradual fill would also take the space that the server frees in response.
     let filling = std::fs::File::create(disk.path("filling")).unwrap();
     let free = rustix::fs::fstatvfs(&filling).unwrap();
     let bytes = free.f_bavail * free.f_frsize - (15 << 20);

@@ -62,7 +62,7 @@ pub fn unless_reclaimed(test: impl Fn() + Copy + UnwindSafe) {
             |line: &&str| line.starts_with("pgsteal_file") || line.starts_with("drop_pagecache");
         counters.lines().filter(is_relevant).collect::<String>()
     };
-    // DAMON reclaims idle pages, and no counter of the machine shows them.
+    // Check whether the kernel's DAMON is running. It reclaims idle pages, and those do not appear in the machine's reclaim counters.
     let has_damon = std::fs::read_to_string("/sys/kernel/mm/damon/admin/kdamonds/0/state")
         .is_ok_and(|state| state.trim() == "on");
     for _ in 0..3 {
@@ -232,7 +232,8 @@ fn a_failure_is_noticed_without_paging_and_the_pages_are_locked() {
     });
 }
 
-/// Read-ahead brings such pages too. They are not locked, as the server has not mapped them.
+/// The kernel's read-ahead can also load pages of the pool after a write error. Those pages are not locked in memory, because the server
+/// has not mapped them yet.
 #[test]
 fn a_locked_pool_survives_the_reclaim_of_pages_that_were_read_after_the_failure() {
     const READ_AND_RECLAIM: &str = "

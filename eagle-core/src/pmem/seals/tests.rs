@@ -350,7 +350,7 @@ fn a_crash_at_any_point_raises_no_alarm() {
     assert!(images > 200, "{images}");
 }
 
-/// Checks that no crash after the point `start` leaves damage. Returns the number of crashes.
+/// Simulates crashes after the point `start`, and checks that none of them leaves damage. Returns the number of crashes.
 fn crash_everywhere(sim: &Sim, start: usize, at_each_store: bool) -> usize {
     let (mut replay, mut images) = (sim.replay(), 0);
     while replay.point() < start && replay.step() {}
@@ -374,7 +374,7 @@ fn crash_everywhere(sim: &Sim, start: usize, at_each_store: bool) -> usize {
     images
 }
 
-/// Makes one round of steps.
+/// Runs one round: calls `step` with the offset that the previous call returned, from 0 on, until it returns `None`.
 fn round(step: impl Fn(u64) -> Option<u64>) {
     let mut next = Some(0);
     while let Some(at) = next {
@@ -387,7 +387,7 @@ fn state_of(pool: &Pool, number: usize) -> FrameState {
     pool.medium().sealer().state(frame)
 }
 
-/// Makes rounds until a block is sealed. The pins of other tests may hold up a round.
+/// Runs rounds of checksumming until block `number` has a checksum. One round may not be enough, because other tests can hold epoch pins.
 fn rest(pool: &Pool, number: usize) {
     while state_of(pool, number) != FrameState::Checked {
         round(|at| pool.seals().rest_step(at));
@@ -402,7 +402,7 @@ fn a_crash_amid_sealing_of_rested_frames_raises_no_alarm() {
     (0..2).for_each(|number| replace(&pool, number, 1));
     let start = sim.points();
     for word in 2..5 {
-        // Neither of these is flushed: a hint, and the content of a block that is never committed.
+        // Make two changes that are never flushed: store a hint, and write to a block whose transaction is never committed.
         pool.store_hint_u64(block(&pool, 1).plus(512), word);
         let (guard, mut lane) = (pin(), pool.lane());
         let mut tx = pool.begin(&mut lane, &guard);
@@ -460,7 +460,7 @@ fn damage_in_free_space_is_counted_and_forgotten() {
     let pool = place.open();
     replace(&pool, 2, 2);
     pool.close().unwrap();
-    // A freed run, and the free blocks of a slab.
+    // Damage two kinds of free space: a run of pages that was freed, and the free blocks of a slab.
     place.flip(blocks[2].raw() + 5000);
     place.flip(blocks[1].raw() + 3 * FRAME_BYTES);
     for harmless in [2 * FRAME_BYTES, 0] {
@@ -475,7 +475,7 @@ fn damage_in_free_space_is_counted_and_forgotten() {
 fn a_damaged_bitmap_does_not_excuse_the_damage_of_a_block() {
     let place = Place::filled();
     let pool = place.open();
-    // Only the first block of a slab lies within the frame of the bitmap.
+    // Replace block 1 until it is the first block of a slab. Only that block shares a frame with the slab's bitmap.
     while block(&pool, 1).raw() % PAGE_BYTES < SIZES[1] as u64 {
         replace(&pool, 1, 2);
     }
@@ -531,7 +531,8 @@ fn opening_takes_the_closing_note_back() {
     assert_eq!(closing_note(&place.path), 0);
 }
 
-/// Release 0.3.0 writes one copy when it opens a pool, and the other when it closes it.
+/// Release 0.3.0 writes only one copy of the superblock when it opens a pool, and the other copy when it closes the pool. So one copy can
+/// be outdated.
 #[test]
 fn a_superblock_that_may_be_outdated_is_not_believed() {
     let place = Place::filled();

@@ -1,4 +1,4 @@
-//! Compressed strings, and the life of their dictionaries.
+//! Tests of compressed strings, and of when their dictionaries are kept and freed.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ fn dictionaries(keyspace: &Keyspace) -> u64 {
     keyspace.compression_counts().dictionaries
 }
 
-/// Writes a string with a new dictionary.
+/// Adds a new dictionary, and writes a string that is compressed with it.
 fn put(it: &mut Fixture, db: u8, key: &[u8], number: u8) {
     it.keyspace.compress_at_once(AtOnce::Shrinking);
     add_dictionary(&it.keyspace, number);

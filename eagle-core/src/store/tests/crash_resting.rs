@@ -1,4 +1,5 @@
-//! Crashes of a keyspace whose frames are sealed between any two changes. No crash leaves a seal that does not match.
+//! Crash tests in which unchanged frames get checksums between any two writes to the keyspace. After a crash, every checksum must match its
+//! frame.
 
 use super::super::End;
 use super::crash::{NOW_MS, add, hash, members, points, push, set, zadd};

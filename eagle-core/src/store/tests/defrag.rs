@@ -150,7 +150,7 @@ fn nothing_is_told_of_it_and_readers_go_on() {
 fn a_crash_in_the_middle() {
     let sim = Sim::new(32 << 20, 4);
     let (keyspace, mut worker) = open(&sim);
-    // The strings must fill several slabs.
+    // Turn compression off, so that the strings are large enough to fill several slabs.
     keyspace.compress_at_once(crate::store::AtOnce::Nothing);
     let mut model = Model::default();
     let mut run = |op: Op, worker: &mut _| {

@@ -73,7 +73,7 @@ proptest! {
                 Ok(writer.alloc_words(&header)?.to_le_bytes().to_vec())
             });
         }
-        // The entry is written again for an expiry and for another name, and must keep its form.
+        // Setting a TTL and copying the key both rewrite the entry. The list must keep its encoding when that happens.
         f.run(|view| view.set_ttl(0, b"k", Some(5000))).unwrap();
         f.run(|view| view.copy(0, b"k", 1, b"copy")).unwrap();
         prop_assert_eq!(elements(&f.all(), 1, b"copy"), Vec::from(model.clone()));
@@ -112,7 +112,7 @@ fn numbers_that_a_sorted_set_has_as_text_are_not_added_twice() {
         let added = f.run(|view| view.zset_add(0, b"k", members, AddRule::default()));
         added.unwrap().added
     };
-    // One member is spliced into the old form, and several have the set packed again.
+    // Adding one member edits the old encoding in place. Adding several members at once encodes the whole sorted set again.
     assert_eq!(add(&[(b"1234567", 3.0)]), 0);
     assert_eq!(add(&[(b"999999", 2.5)]), 1);
     assert_eq!(add(&[(b"7654321", 2.5), (b"a", -1.0)]), 1);

@@ -38,7 +38,7 @@ fn keys_expire_in_small_commits() {
     f.check();
 }
 
-/// Runs the cycle as the server does in so many of its periods. Returns the number of steps.
+/// Runs active expiry as the server would during `periods` periods. Returns the number of steps that it took.
 fn expire(f: &mut Fixture, now_ms: u64, periods: usize) -> usize {
     let mut steps = 0;
     for _ in 0..periods {
@@ -54,7 +54,7 @@ fn expire(f: &mut Fixture, now_ms: u64, periods: usize) -> usize {
     steps
 }
 
-/// Of the keys that `name` gives, those that are brief expire first.
+/// Checks active expiry on keys whose names come from `name`. The keys for which `is_brief` is true expire before the others.
 fn check_mix(name: fn(u32) -> String, is_brief: fn(u32) -> bool) {
     const KEYS: u32 = 40_000;
     let mut f = Fixture::new();
@@ -74,7 +74,7 @@ fn check_mix(name: fn(u32) -> String, is_brief: fn(u32) -> bool) {
     f.check();
 }
 
-/// The other keys expire within the same second, so the times of the slots do not help.
+/// All keys expire within the same second. So the time at which each slot is due does not help to find the keys that expire first.
 #[test]
 fn under_a_hundredth_of_the_keys_stay_expired_in_any_mix() {
     let tagged = |number| format!("{{{}}}{number}", number % 2);
@@ -99,7 +99,7 @@ fn the_cycle_goes_straight_to_a_key_that_is_due() {
         });
     };
     (0..2).for_each(|db| set(&mut f, db, b"shortened", 9000));
-    // These steps learn when the slots are due.
+    // Run active expiry for a while, so that it learns when the next key of each slot expires.
     expire(&mut f, 500, 250);
     set(&mut f, 0, b"new", 600);
     set(&mut f, 1, b"new", 600);

@@ -611,7 +611,8 @@ pub(in crate::store) fn open(sim: &Sim) -> (Keyspace, Worker) {
     (keyspace, worker)
 }
 
-/// Makes small values take the forms of large ones. With `EAGLEDB_COMPRESSED`, all strings are compressed.
+/// Lowers the size thresholds, so that small values get the encodings of large values. If `EAGLEDB_COMPRESSED` is set, it also makes the
+/// keyspace compress all strings.
 pub(in crate::store) fn lower_thresholds(keyspace: &Keyspace) {
     if std::env::var_os("EAGLEDB_COMPRESSED").is_some() {
         keyspace.compress_at_once(crate::store::AtOnce::All);

@@ -12,8 +12,8 @@
 //! - *harmless* if it is in [`HARMLESS`], with the reason;
 //! - missed otherwise, and then this test fails.
 //!
-//! It also fails for an entry of that list that is noticed or not reached any more. `EAGLEDB_MUTATION_ONLY=string/edit.rs,reaper.rs`
-//! looks at the steps of some files only. Without that and without `EAGLEDB_ALL=1`, one mutant in four is tried.
+//! The test also fails if an entry of `HARMLESS` is noticed, or is no longer reached. To mutate only some files, name them, as in
+//! `EAGLEDB_MUTATION_ONLY=string/edit.rs,reaper.rs`. If neither that variable nor `EAGLEDB_ALL=1` is set, only one mutant in four is tried.
 //!
 //! Memory that is free on a fresh medium is zero, which hides that zeros were not written. So before the work all free
 //! words of the lines that it is going to store to are made [`POISON`], as if they had been in use before.
@@ -279,7 +279,8 @@ pub(super) fn quietly<T>(run: impl FnOnce() -> T) -> Option<T> {
 
 /// A line of the source, for the reader of a failure, and for the lists.
 fn source_line((file, line, _): Place) -> String {
-    // Tests run in the folder of their package. The file is no input of its own, as it is compiled into this program.
+    // The path is relative to the package's folder, in which tests run. The file need not be declared as an input of the test, because it
+    // is compiled into this test program.
     let text = std::fs::read_to_string(format!("../{file}")).unwrap_or_default();
     let line = text.lines().nth(line as usize - 1).unwrap_or_default();
     line.trim().to_owned()

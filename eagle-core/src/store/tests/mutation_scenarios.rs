@@ -238,7 +238,7 @@ pub(super) fn scenarios() -> Vec<Scenario> {
             &[zadd(1, member..member + 1, salt)],
         );
     }
-    // With few, the length is the only word of the header that changes.
+    // The second range removes only a few members. In that case, the length is the only word of the header that changes.
     for ranks in [20..110, 20..23] {
         one(
             "ranks go",

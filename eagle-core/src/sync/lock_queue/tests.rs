@@ -1,8 +1,8 @@
-//! The lock queue with a clock that counts steps, and under loom.
+//! Tests of the lock queue. Some use a simulated clock that advances in steps, and some run under loom.
 
 use super::*;
 
-/// The place of a request that has waited in vain for `slots`.
+/// Returns the queue entry of a request that has already waited for `slots` for the time `PATIENCE`, without getting them.
 fn after_patience(queue: &Arc<LockQueue>, slots: &[u16], now: Instant) -> Place {
     let mut place = queue.join(now - PATIENCE);
     if place.miss(slots, now) {
@@ -25,9 +25,9 @@ mod steps {
     #[derive(Default)]
     struct Client {
         place: Option<Place>,
-        /// The steps for which it still holds its slots.
+        /// For how many more steps this client holds the locks of its slots.
         steps_left: u32,
-        /// The requests that have taken one of its slots after its claim.
+        /// How many other requests have locked one of this client's slots since the client claimed them.
         overtaken: usize,
     }
 
@@ -41,14 +41,15 @@ mod steps {
     }
 
     proptest! {
-        /// Each client repeats one request without a pause, and asks again in the very step in which it releases its slots.
+        /// Each simulated client repeats one request without a pause. It asks for its slots again in the same step in which it releases
+        /// them.
         #[test]
         fn each_request_is_served_in_time_and_a_claim_is_overtaken_once_by_each_client(
             requests in prop::collection::vec((slots(), 1..8u32), 2..10),
         ) {
             let (queue, start) = (LockQueue::new(), Instant::now());
             let mut clients: Vec<Client> = requests.iter().map(|_| Client::default()).collect();
-            // A round serves each client once. A request waits for at most two rounds before its own.
+            // In one round, each client is served once. A request may wait for two full rounds, and must be served in the third.
             let wait_max = 3 * requests.iter().map(|(_, steps)| steps + 2).sum::<u32>();
             let mut served_at = vec![0; clients.len()];
             for step in 0..400 {
@@ -111,7 +112,7 @@ mod models {
     use super::*;
     use loom::thread;
 
-    /// Each slot counts the requests that have locked it.
+    /// In this model, each slot is a mutex around a counter. The counter says how many requests have locked the slot.
     #[test]
     fn after_a_claim_each_thread_overtakes_at_most_once() {
         loom::model(|| {

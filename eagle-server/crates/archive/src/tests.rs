@@ -249,7 +249,7 @@ fn a_request_for_a_snapshot_may_wait_through_a_failover() {
     bench.append(track, "@900 2:0-16383 d @1000");
     assert!(bench.snapshot_asked_in(asked_in, track, "B", 1100));
     bench.append(track, "e @1200");
-    // The model's snapshots have no keys.
+    // The result has only the appended command, because the snapshots of this test model contain no keys.
     assert_eq!(bench.at(1200).unwrap(), "e");
 }
 
@@ -470,7 +470,7 @@ fn slots_that_an_ended_track_has_not_given_away_begin_a_timeline() {
     for (ending, taking, is_lost) in [
         ("@200", "@5000 3:0-16383", true),
         ("@200 1: @300", "@5000 3:0-16383", false),
-        // It has become a replica before it could mark the end of a migration.
+        // In this case, the source node became a replica before it could record the end of a slot migration.
         ("@100 1:0-9 @200", "@300 3:0-16383 @5000", false),
         ("@100 1:0-9 @200", "@300 2:10-16383 @50000 3:0-16383", true),
     ] {

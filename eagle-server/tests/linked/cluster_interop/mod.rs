@@ -73,7 +73,7 @@ fn a_node_joins_serves_and_judges_among_real_peers() {
 
     // A message published there arrives here.
     host.until("the published message arrives", |host| {
-        // What is published while a link is made again is lost.
+        // Publish on every attempt, because a message is lost if it is published while a bus link reconnects.
         a.run(&["publish", "news", "hello"]);
         host.effects.iter().any(|effect| {
             matches!(effect, Effect::Publish { channel, message, sharded: false } if channel == "news" && message == "hello")

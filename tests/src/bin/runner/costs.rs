@@ -1,12 +1,14 @@
-//! The recorded times of the jobs. The queue starts the longest first, and admits each by its share of a core.
+//! The recorded running times of the jobs. The queue uses them to start the longest jobs first, and to estimate how much of a core each job
+//! needs.
 
 use std::collections::HashMap;
 use std::fmt;
 
-/// `tests/run.sh record` writes it.
+/// The file with the recorded times. `tests/run.sh record` writes it.
 const PATH: &str = "tests/cases/times";
 
-/// A job that is not listed is short or new. Most short ones start a server, and then wait for little.
+/// The cost that is assumed for a job without a recorded time. Such a job is short or new. Most short jobs start a server, and then spend
+/// little time waiting.
 const UNLISTED: Cost = Cost {
     wall_s: 1.0,
     cpu_s: 0.5,
@@ -25,14 +27,15 @@ impl Cost {
     }
 }
 
-/// The beginning of a line in the list, and in the report of a run.
+/// Formats the elapsed seconds and the processor seconds. Each line of the file of times, and of a run's report, begins with these two
+/// columns.
 impl fmt::Display for Cost {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{:7.1} {:7.1}", self.wall_s, self.cpu_s)
     }
 }
 
-/// By the title of the job.
+/// The recorded cost of each job. The key is the job's title.
 pub struct Costs(HashMap<String, Cost>);
 
 impl Costs {

@@ -1,4 +1,4 @@
-//! The digests of the inputs that a job can name: the server, and the files and folders of the checkout.
+//! Computes digests of the inputs that a job can depend on: the server, and the files and folders of the checkout.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,16 +8,17 @@ use std::process::Command;
 use eagledb_tests::inputs::{CHECKOUT, SERVER};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-/// The state of all inputs at the start of a run.
+/// The digests of all inputs, taken at the start of a run.
 pub struct Digests {
     settings: String,
     server: Vec<u128>,
-    /// Each file that git does not ignore, by its path from the root.
+    /// The digest of each file that git does not ignore. The key is the file's path from the root of the checkout.
     files: BTreeMap<PathBuf, u128>,
 }
 
 impl Digests {
-    /// Without git it knows no files. `tests/run.sh` then gives each run new settings.
+    /// Computes the digests of the checkout's files, which it lists with git. Without git the list is empty. In that case `tests/run.sh`
+    /// passes different `settings` to each run, so that no earlier result is reused.
     pub fn of_checkout(settings: &str, server_files: &[PathBuf]) -> Digests {
         let listed = Command::new("git")
             .args([
@@ -31,7 +32,7 @@ impl Digests {
         let listed = listed.map(|output| output.stdout).unwrap_or_default();
         let listed = String::from_utf8_lossy(&listed);
         let files = listed.split_terminator('\0').filter_map(|path| {
-            // git also lists a file that has been removed.
+            // Skip a file that cannot be read: git also lists files that have been deleted from the working tree.
             Some((path.into(), xxh3_128(&fs::read(path).ok()?)))
         });
         let server = server_files.iter().map(|path| of_file(path));
@@ -46,7 +47,7 @@ impl Digests {
         }
     }
 
-    /// One digest of the settings, of a job's own program, and of its inputs.
+    /// Returns one digest that covers the settings, the job's own program, and all the job's inputs.
     pub fn of_job<'a>(&self, program: u128, inputs: impl Iterator<Item = &'a str>) -> u128 {
         let mut digest = Xxh3::new();
         digest.update(self.settings.as_bytes());

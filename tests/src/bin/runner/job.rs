@@ -14,34 +14,34 @@ use crate::supervisor;
 
 /// A job that hangs is ended after this time, and fails.
 const SECONDS_MAX: u64 = 1800;
-/// The same with all cases, of which `extremes` has about 70 times as many. Also for jobs with low priority, which may have to wait
-/// for all others.
+/// The longer time limit. It applies when all cases are run, because `extremes` then has about 70 times as many cases. It also applies to
+/// jobs with low priority, which may have to wait for all other jobs.
 const LONG_SECONDS_MAX: u64 = 10800;
 
-/// The exit code of a script that has failed only by timeouts.
+/// A script exits with this code if all its failures were timeouts.
 const TIMED_OUT: i32 = 75;
-/// The exit code of a script that lacks a tool.
+/// A script exits with this code if it was skipped because a tool is not installed.
 const SKIPPED: i32 = 77;
-/// Begins a line of a script that the end of the run repeats.
+/// If a script prints a line with this prefix, the runner prints that line again in the summary at the end of the run.
 const NOTE_MARK: &str = "[note] ";
-/// How many of a failed script's last lines the end of the run repeats.
+/// The summary at the end of the run shows at most this many of the last output lines of a failed script.
 const SCRIPT_LINES_MAX: usize = 20;
 
 #[derive(Clone)]
 pub struct Job {
     pub phase: String,
-    /// The program and the name of a test, or the command of a script.
+    /// For a Rust test, the title is its program and its name. For a script, it is the command line.
     pub title: String,
     pub kind: Kind,
     /// The program and its arguments.
     pub words: Vec<OsString>,
     /// The working directory.
     pub folder: PathBuf,
-    /// The digest of a test's program. A script names its own files as inputs.
+    /// The digest of the test program, if the job is a Rust test. A script declares its own files as inputs instead.
     pub digest: u128,
     pub priority: Priority,
     pub cost: Cost,
-    /// Whether it runs once more after a timeout.
+    /// Whether the job is run a second time if it fails by a timeout.
     pub is_repeatable: bool,
 }
 
@@ -49,31 +49,31 @@ pub struct Job {
 pub enum Kind {
     /// A Rust test with this name.
     Test(String),
-    /// A command that reports by its exit code. `TEST_LANE` gives it a number that no other running job has.
+    /// A command whose exit code gives its result. It finds a number in the variable `TEST_LANE` that no other running job has.
     Script,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Priority {
-    /// For jobs that a slow machine could fail.
+    /// The priority of jobs that have deadlines, and so could fail if they got too little processor time.
     Normal,
-    /// For jobs that only compute. They get the processor time that the others leave.
+    /// The priority of jobs that only compute. They get the processor time that the other jobs do not use.
     Low,
 }
 
-/// One run of one job.
+/// The exit status, the output and the cost of a job that has ended.
 pub struct Ended {
     pub status: ExitStatus,
     /// Standard output and standard error together.
     pub output: String,
-    /// Includes all servers and tools that the job has started.
+    /// The time that the job took. The processor time includes all servers and tools that the job started.
     pub cost: Cost,
 }
 
-/// The result of a run.
+/// The runner's verdict on a job that has ended, with the texts to report.
 pub struct Judged {
     pub verdict: Verdict,
-    /// Lines for the end of the run, such as the reasons of skips.
+    /// Lines to print in the summary at the end of the run, such as the reason why a test was skipped.
     pub notes: Vec<String>,
     /// The cause of a failure. Each line begins with a line break.
     pub summary: String,
@@ -81,7 +81,7 @@ pub struct Judged {
 
 impl Job {
     pub fn run(&self, lane: usize) -> Ended {
-        // Not a pipe: nobody would read it while the job runs.
+        // The output goes to a file. A pipe could fill up, because the runner does not read the output while the job runs.
         let log = tempfile::NamedTempFile::new().expect("the temporary directory is writable");
         let to_log = || {
             log.as_file()
@@ -124,7 +124,7 @@ impl Job {
 }
 
 impl Ended {
-    /// The output without the lines that name inputs.
+    /// Returns the lines of the job's output, except the lines that declare the job's inputs.
     pub fn lines(&self) -> impl Iterator<Item = &str> {
         let lines = self.output.lines();
         lines.filter(|line| !line.starts_with(inputs::MARK))

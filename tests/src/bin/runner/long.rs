@@ -1,10 +1,11 @@
-//! The list of long tests, which decides the quick set. The list's head describes its lines.
+//! Reads the list of long tests, which decides which tests a quick run includes. The comment at the top of the list describes its format.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const PATH: &str = "tests/cases/long-tests";
 
-/// Whether a listed test is in the quick set: by program, and then by the name of a test, or of a module with `::` at its end.
+/// Says for each listed test whether a quick run includes it. The outer key is the test program. The inner key is the name of a test, or
+/// the name of a module followed by `::`.
 pub struct LongTests(BTreeMap<String, BTreeMap<String, bool>>);
 
 impl LongTests {
@@ -37,7 +38,8 @@ impl LongTests {
             .copied()
     }
 
-    /// The quick set: the tests with a `+`, and in each other module the first test that is not listed.
+    /// Returns the tests of a quick run: all tests that the list marks with `+`, and, from each module without such a test, the first test
+    /// that is not listed as long.
     pub fn quick_set<'t>(&self, program: &str, tests: &'t [String]) -> BTreeSet<&'t str> {
         let names = tests.iter().map(String::as_str);
         let (mut chosen, short): (BTreeSet<_>, _) = names
@@ -52,7 +54,7 @@ impl LongTests {
         chosen
     }
 
-    /// Whether the test may be in the quick set.
+    /// Returns whether a quick run may include the test: either it is not listed as long, or it is marked with `+`.
     fn is_quick(&self, program: &str, test: &str) -> bool {
         self.find(program, test).unwrap_or(true)
     }

@@ -16,7 +16,8 @@
 //!               server  a file that the server under test is made of
 //! ```
 //!
-//! It must start in the root of the checkout. With a process ID in `RUNNER_OWNER`, the runner and its jobs end when that process does.
+//! Start the runner in the root of the checkout. If the variable `RUNNER_OWNER` has a process ID, the runner and its jobs end when that
+//! process ends.
 #![forbid(unsafe_code)]
 
 mod costs;
@@ -91,7 +92,7 @@ impl Run {
         !is_unchanged
     }
 
-    /// Runs the job once more, unless the run has failed anyway.
+    /// Runs a job again that has timed out. If another job has already failed the run, the job is not repeated.
     fn after_timeout(&self, job: &Job) {
         let title = &job.title;
         if self.report.has_failed() {

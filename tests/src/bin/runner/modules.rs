@@ -1,8 +1,8 @@
-//! The lists that give whole modules of tests a property. The head of each list describes its lines.
+//! Reads the lists that mark whole modules of tests, for example as repeatable. The comment at the top of each list describes its format.
 
-/// The tests that may run once more after a timeout.
+/// The file that lists the tests which may run a second time after a timeout.
 pub const REPEATABLE: &str = "tests/cases/repeatable-tests";
-/// The integration tests that run with low priority.
+/// The file that lists the integration tests which run with low priority.
 pub const COMPUTING: &str = "tests/cases/computing-tests";
 
 pub struct Modules(String);

@@ -117,7 +117,7 @@ impl<'a> Outcome<'a> {
             .filter_map(|line| Some(&line[line.find(skip::MARK)?..]))
     }
 
-    /// The lines that the end of the run repeats: skipped checks, and known faults under a preset.
+    /// Returns the output lines to print again in the final summary. They report skipped checks, and known faults under a preset.
     pub fn notes(&self) -> impl Iterator<Item = &str> {
         let lines = self.output.iter();
         let faults = lines.filter_map(|line| Some(&line[line.find(preset::FAULT_MARK)?..]));

@@ -1,7 +1,7 @@
-//! The record of the jobs that have passed, each with the inputs that it named in its output.
+//! Records which jobs have passed, and which inputs each of them declared in its output.
 //!
-//! A line of the file has a job's title, a digest and the inputs, with tabs between them. A line with only a title withdraws a pass.
-//! The last line of a title counts.
+//! Each line of the file has a job's title, a digest and the inputs, separated by tabs. A line with only a title cancels an earlier pass of
+//! that job. If several lines have the same title, the last one counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -15,7 +15,7 @@ use crate::report::append;
 pub struct Passed {
     path: PathBuf,
     digests: Digests,
-    /// The rest of each line from earlier runs, by its title.
+    /// The lines that earlier runs recorded. The key is the job's title, and the value is the rest of the line.
     earlier: BTreeMap<String, String>,
 }
 
@@ -48,7 +48,7 @@ impl Passed {
     }
 
     pub fn add(&self, title: &str, program: u128, output: &str) {
-        // The name of a test may stand before its first line.
+        // Search the whole line for the mark, because the test harness may print the test's name in front of the first line.
         let marked = output.lines().filter_map(|line| line.split_once(MARK));
         let inputs = marked.map(|(_, input)| input.trim()).collect();
         let rest = self.line_after_title(program, &inputs);
@@ -79,7 +79,7 @@ mod tests {
         "cases-2/a",
         "docs/a.md",
     ];
-    /// Each job, and its input.
+    /// The jobs of these tests. Each pair has a job's title and the one input that the job depends on.
     const JOBS: [(&str, &str); 5] = [
         ("all", CHECKOUT),
         ("cases", "cases"),
@@ -88,7 +88,7 @@ mod tests {
         ("unit", ""),
     ];
 
-    /// The jobs that run again after this has changed: a file, the server, the program or the settings.
+    /// Returns the jobs that must run again after a change. `changed` names a file, the server, the test program or the settings.
     fn repeated_after(changed: &str) -> Vec<&'static str> {
         let folder = tempfile::tempdir().unwrap();
         let open = |changed: &str| {

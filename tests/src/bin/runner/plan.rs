@@ -1,4 +1,4 @@
-//! Turns the lines of `tests/run.sh` into the jobs of a run, in their order.
+//! Reads the lines that `tests/run.sh` passes to the runner, and builds the ordered list of jobs from them.
 
 use std::path::PathBuf;
 
@@ -11,10 +11,10 @@ use crate::modules::{self, Modules};
 use crate::program::Program;
 use crate::report::Report;
 
-/// The phases whose jobs start servers and have deadlines. All others only compute.
+/// The jobs of these phases start servers and have deadlines. The jobs of all other phases only compute.
 const WAITING_PHASES: [&str; 2] = ["integration", "redis"];
 
-/// The tests that a run takes.
+/// Selects which tests a run includes.
 pub enum Set {
     Quick,
     All,
@@ -39,7 +39,7 @@ impl Set {
 }
 
 pub struct Plan {
-    /// The longest come first.
+    /// The jobs to run, with the longest job first.
     pub jobs: Vec<Job>,
     /// The files that the server under test is made of.
     pub server_files: Vec<PathBuf>,
@@ -94,7 +94,7 @@ impl Lists {
             digest: 0,
             priority: priority(WAITING_PHASES.contains(&phase)),
             cost: self.costs.of(command),
-            // A script says by its exit code that it has only timed out.
+            // Every script may be repeated, because it reports a timeout with a special exit code.
             is_repeatable: true,
         }
     }
@@ -125,7 +125,7 @@ impl Lists {
 
     /// Fails the run if a list names a test that the program does not have.
     fn check(&self, program: &Program, report: &Report) {
-        // Only a build with OpenSSL has all listed tests.
+        // Skip the check in a build without OpenSSL, because such a build lacks some of the listed tests.
         if cfg!(not(feature = "openssl")) {
             return;
         }

@@ -20,7 +20,7 @@ pub struct Program {
 }
 
 impl Program {
-    /// The test program that a message of cargo names, if it names one.
+    /// Parses one JSON message of cargo. Returns the test program that it describes, or `None` for any other message.
     pub fn of_message(message: &str) -> Option<Program> {
         let message: Value = serde_json::from_str(message).expect("JSON");
         if message["profile"]["test"] != true {
@@ -41,7 +41,7 @@ impl Program {
         })
     }
 
-    /// The words of a command that runs one test.
+    /// Returns the command line that runs only the test named `test`.
     pub fn command(&self, test: &str) -> Vec<OsString> {
         let options = ["--exact", "--nocapture", test].map(OsString::from);
         [&[self.path.clone().into()], &options[..]].concat()

@@ -1,19 +1,21 @@
 //! Decides which jobs run at the same time.
 //!
-//! A job with normal priority has deadlines, such as the node timeout of its cluster. Such jobs start only while their recorded
-//! shares of a core fit the machine, so none of them waits long for the processor. Jobs with low priority use the rest.
+//! A job with normal priority has deadlines, such as the node timeout of its cluster, so it must not wait long for the processor. The queue
+//! therefore starts such a job only while the recorded processor use of the running jobs fits the machine. Jobs with low priority use the
+//! remaining processor time.
 
 use std::num::NonZeroUsize;
 use std::sync::{Condvar, Mutex};
 
 use crate::job::{Job, Priority};
 
-/// The part of the cores for jobs with normal priority, while jobs with low priority are running.
+/// While jobs with low priority are running, the jobs with normal priority may use this fraction of the cores.
 const LOAD_BESIDE_LOW: f64 = 0.8;
-/// The same without those. It is above 1 because the jobs do not all compute at the same moment.
+/// While no job with low priority is running, the jobs with normal priority may use this fraction of the cores. It is above 1 because the
+/// jobs do not all compute at the same moment.
 const LOAD_ALONE: f64 = 1.3;
 
-/// What the queue knows of a job.
+/// The properties of a job that decide when it may start.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Demand {
     priority: Priority,
@@ -23,13 +25,13 @@ struct Demand {
 
 struct Queue {
     cores: usize,
-    /// With the number of each job, in the order of their starts.
+    /// The jobs that have not started yet, each with its index, in the order in which they should start.
     waiting: Vec<(usize, Demand)>,
     running: Vec<(usize, Demand)>,
 }
 
-/// Runs all jobs, at most `lanes` at a time, and returns those for which `run` has returned true. `run` also gets a number below
-/// `lanes` that no other running job has.
+/// Calls `run` for every job, on at most `lanes` threads at a time. Returns the jobs for which `run` returned true. `run` also gets a
+/// number below `lanes` that no other running job has.
 pub fn run<'j>(
     jobs: &[&'j Job],
     lanes: NonZeroUsize,
@@ -68,7 +70,7 @@ pub fn run<'j>(
     })
 }
 
-/// Takes a job out of the running ones when it is dropped, so that other lanes go on after a panic too.
+/// A guard that removes a job from the list of running jobs when it is dropped. So the other threads continue even if this one panics.
 struct Running<'a>(&'a Mutex<Queue>, &'a Condvar, usize);
 
 impl Drop for Running<'_> {
@@ -87,16 +89,17 @@ impl Queue {
         }
     }
 
-    /// Takes the first job that may start now.
+    /// Moves the first job that may start now to the running jobs, and returns its index.
     fn start(&mut self) -> Option<usize> {
         let of = |priority| (self.running.iter()).filter(move |(_, job)| job.priority == priority);
         let low = of(Priority::Low).count();
         let load: f64 = of(Priority::Normal).map(|(_, job)| job.share).sum();
         let load_max = self.cores as f64 * if low > 0 { LOAD_BESIDE_LOW } else { LOAD_ALONE };
         let first = |priority| (self.waiting.iter()).position(|(_, job)| job.priority == priority);
-        // One more than the cores, as these jobs also wait now and then.
+        // Allow one more job with low priority than there are cores, because these jobs also wait sometimes.
         let next_low = first(Priority::Low).filter(|_| low <= self.cores);
-        // The last job may exceed the limit. Otherwise small jobs would overtake a large one until the end of the run.
+        // Start a job whenever the load is below the limit, even if that job takes it above the limit. Otherwise small jobs would overtake
+        // a large job until the end of the run.
         let next_normal = first(Priority::Normal).filter(|_| load < load_max);
         let job = self.waiting.remove(next_low.or(next_normal)?);
         self.running.push(job);

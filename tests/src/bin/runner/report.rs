@@ -26,7 +26,7 @@ pub struct Report {
 #[derive(Default)]
 struct Totals {
     phases: BTreeMap<String, Phase>,
-    /// The tests that are not in the quick set.
+    /// The number of tests that were not run because a quick run does not include them.
     left_out: usize,
     has_failed: bool,
 }
@@ -38,14 +38,14 @@ struct Phase {
     skipped: usize,
     unchanged: usize,
     cpu_s: f64,
-    /// The start of its first job, and the end of its last one.
+    /// When the first job of this phase started, and when its last job ended.
     span: Option<(Moment, Moment)>,
 }
 
 #[derive(Clone, Copy)]
 pub struct Moment {
     time: Instant,
-    /// The idle seconds of all cores since the machine has started.
+    /// The idle time of all cores together since the machine booted, in seconds.
     idle_s: f64,
 }
 
@@ -91,7 +91,7 @@ impl Report {
                 Verdict::Passed => phase.passed += 1,
                 Verdict::Skipped | Verdict::OtherPatch => phase.skipped += 1,
                 Verdict::Failed => phase.failed += 1,
-                // Its repetition counts.
+                // A job that timed out is not counted yet. The result of its second attempt is counted instead.
                 Verdict::TimedOut => {}
             }
         });
@@ -150,7 +150,7 @@ impl Report {
 }
 
 impl Phase {
-    /// `tests/run.sh` prints the head of the table.
+    /// Formats this phase as one row of the table of phases. `tests/run.sh` prints the table's header.
     fn row(&self, name: &str) -> String {
         let (wall_s, idle_s) = self.span.map_or((0.0, 0.0), |(first, last)| {
             let wall = last.time - first.time;
@@ -172,7 +172,7 @@ impl Phase {
 impl Moment {
     pub fn now() -> Moment {
         let stat = fs::read_to_string("/proc/stat").expect("/proc is mounted");
-        // The fields idle and iowait of the first line in proc_stat(5).
+        // Add the fields `idle` and `iowait` of the first line. See proc_stat(5).
         let fields = stat.split_whitespace().skip(4).take(2);
         let ticks: f64 = fields.filter_map(|field| field.parse::<f64>().ok()).sum();
         Moment {
@@ -182,7 +182,7 @@ impl Moment {
     }
 }
 
-/// Appends a line by one write, so that the lines of other threads stay apart.
+/// Appends a line to a file. It uses a single write, so that the line is not mixed with the lines of other threads.
 pub fn append(path: &Path, line: &str) {
     let file = OpenOptions::new().create(true).append(true).open(path);
     file.and_then(|mut file| file.write_all(format!("{line}\n").as_bytes()))

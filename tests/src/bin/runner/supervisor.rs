@@ -1,6 +1,7 @@
 //! The parent process of one job. It sets the job's priority and time limit, and ends the processes that the job leaves behind.
 //!
-//! It adopts every orphan of the job, so its own processor time includes the servers that nobody has waited for.
+//! The supervisor adopts every orphaned process of the job. So the processor time that it reports includes servers that the job never
+//! waited for.
 
 use std::ffi::OsString;
 use std::fs;
@@ -12,20 +13,21 @@ use rustix::process::{self, Pid, Signal, WaitId, WaitIdOptions, WaitOptions};
 
 use crate::job::Priority;
 
-/// The first argument of the runner as a supervisor.
+/// If this is its first argument, the runner acts as the supervisor of one job.
 const ARGUMENT: &str = "supervise";
-/// At this niceness a job gets a tenth of the processor time of a normal one. So it is never stopped for long enough to miss a deadline.
+/// The nice value of jobs with low priority. Such a job still gets a tenth of the processor time of a normal job, so it never pauses long
+/// enough to miss a deadline.
 const LOW_NICENESS: i32 = 10;
-/// An exit code is this number plus the signal that has ended the job, as in a shell.
+/// If a signal has ended the job, the supervisor exits with this number plus the number of the signal, as a shell does.
 const SIGNAL_BASE: i32 = 128;
 
-/// A command that runs `words` under a supervisor.
+/// Builds a command that starts a supervisor. The supervisor runs `words`, which are a program and its arguments.
 pub fn command(priority: Priority, seconds_max: u64, words: &[OsString]) -> Command {
     let niceness = match priority {
         Priority::Normal => 0,
         Priority::Low => LOW_NICENESS,
     };
-    // A build may replace the runner's file during the run.
+    // Use `/proc/self/exe` instead of the runner's path, because a build may replace that file during the run.
     let mut command = Command::new("/proc/self/exe");
     command.args([ARGUMENT, &niceness.to_string(), &seconds_max.to_string()]);
     command.args(words);
@@ -35,10 +37,10 @@ pub fn command(priority: Priority, seconds_max: u64, words: &[OsString]) -> Comm
 /// Waits for a supervisor. Returns the status of its job, and the processor seconds of all the job's processes.
 pub fn wait(mut supervisor: Child) -> (ExitStatus, f64) {
     let pid = Pid::from_child(&supervisor);
-    // Until it is reaped, an ended process keeps its file in /proc.
+    // Wait without reaping the process, so that its times can still be read from `/proc`.
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
     process::waitid(WaitId::Pid(pid), options).expect("own child");
-    // The fields utime, stime, cutime and cstime of proc_pid_stat(5).
+    // Add the fields `utime`, `stime`, `cutime` and `cstime`. See proc_pid_stat(5).
     let ticks: i64 = stat(pid).into_iter().skip(11).take(4).sum();
     let status = supervisor.wait().expect("own child");
     let status = match status.code() {
@@ -49,7 +51,7 @@ pub fn wait(mut supervisor: Child) -> (ExitStatus, f64) {
     (status, cpu_s)
 }
 
-/// Acts as the supervisor if these are the arguments of [`command`].
+/// Runs the supervisor if `arguments` were built by [`command`], and returns its exit code. Otherwise returns `None`.
 pub fn run_if_asked(arguments: &[String]) -> Option<ExitCode> {
     let [first, niceness, seconds_max, program, rest @ ..] = arguments else {
         return None;
@@ -80,7 +82,7 @@ pub fn run_if_asked(arguments: &[String]) -> Option<ExitCode> {
     Some(ExitCode::from(code as u8))
 }
 
-/// Calls `end` on another thread when the process in `RUNNER_OWNER` has ended, if that variable is set.
+/// If the variable `RUNNER_OWNER` has a process ID, starts a thread that waits for that process to exit and then calls `end`.
 pub fn when_owner_ends(end: impl FnOnce() + Send + 'static) {
     let owner = std::env::var("RUNNER_OWNER").ok();
     let Some(owner) = owner.and_then(|pid| Pid::from_raw(pid.parse().ok()?)) else {
@@ -94,9 +96,9 @@ pub fn when_owner_ends(end: impl FnOnce() + Send + 'static) {
     });
 }
 
-/// Kills and reaps all children. The children of a killed one become children too.
+/// Kills and reaps all child processes. When a child is killed, this process adopts that child's children, and kills them too.
 fn end_orphans() {
-    // The call fails when no child is left.
+    // The loop ends when no child is left, because `wait` then fails.
     while let Ok(reaped) = process::wait(WaitOptions::NOHANG) {
         if reaped.is_none() {
             for child in children() {
@@ -111,11 +113,12 @@ fn children() -> impl Iterator<Item = Pid> {
     let own = i64::from(process::getpid().as_raw_pid());
     let entries = fs::read_dir("/proc").expect("/proc is mounted").flatten();
     let pids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
-    // The field ppid.
+    // Field 1 is `ppid`, the ID of the parent process.
     pids.filter(move |&pid| stat(pid).get(1) == Some(&own))
 }
 
-/// The fields of proc_pid_stat(5) from `state` on, with 0 for each that is no number. Empty if the process is gone.
+/// Returns the fields of proc_pid_stat(5) from `state` on. A field that is not a number is returned as 0. The result is empty if the
+/// process no longer exists.
 fn stat(pid: Pid) -> Vec<i64> {
     let text = fs::read(format!("/proc/{pid}/stat")).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);

@@ -1,4 +1,5 @@
-//! `preset cache` beside exact LRU, under the loads of the policy's simulation.
+//! Compares the misses of a real server with `preset cache` with those of an exact LRU cache. The workloads are the same as in the
+//! simulation of the eviction policy.
 
 use eagledb_tests::cache_loads::{Access, Load, Lru};
 use eagledb_tests::sketches::must;
@@ -10,12 +11,12 @@ use super::figure;
 
 const CACHE_BYTES: u64 = 2 << 20;
 
-/// About what a key takes besides its value.
+/// The approximate memory that a key needs in addition to its value.
 const KEY_BYTES: u64 = 64;
 
 struct Application {
     client: Client,
-    /// Values are parts of this. They shrink by about a sixth.
+    /// The text from which all values are cut. Compression makes it about a sixth smaller.
     text: String,
 }
 
@@ -30,7 +31,8 @@ impl Application {
         ["RPUSH".into(), key].into_iter().chain(elements).collect()
     }
 
-    /// Reads different keys of one database, and writes the missing ones. Returns those.
+    /// Reads the keys of `batch`, and writes those that are missing. Returns the accesses that missed. The keys must all be different, and
+    /// in the same database.
     fn misses(&mut self, batch: &[Access]) -> Vec<Access> {
         let mut reads = vec![vec!["SELECT".to_owned(), batch[0].db.to_string()]];
         reads.extend(batch.iter().map(|access| {
@@ -52,7 +54,8 @@ impl Application {
     }
 }
 
-/// The first accesses, as far as a pipeline hardly changes their result.
+/// Returns the accesses at the start of `accesses` that can be sent as one pipeline. The batch is short enough that pipelining hardly
+/// changes which accesses miss.
 fn first_batch(accesses: &[Access]) -> &[Access] {
     let mut bytes = 0;
     let ends = |place: &usize| {

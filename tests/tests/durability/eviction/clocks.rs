@@ -1,4 +1,4 @@
-//! A cache knows its popular keys after a restart and after a failover.
+//! Tests that a cache keeps the access times of its keys through a restart and a failover, so that it still knows which keys are popular.
 
 use std::fs;
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ fn start(policy: &str) -> Server {
         .start()
 }
 
-/// Writes keys that are long unused, and reads the oldest of them.
+/// Writes keys with long idle times, and then reads the oldest of them.
 fn fill(client: &mut Client) {
     client.call(&["SET", "k", &"v".repeat(1000)]).ok();
     let payload = must(client, "DUMP k");

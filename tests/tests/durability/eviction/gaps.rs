@@ -1,4 +1,4 @@
-//! A full cache closes the gaps that eviction leaves, before it takes more memory.
+//! Tests that a full cache defragments the gaps that eviction leaves, before it takes more memory from the system.
 
 use eagledb_tests::Launch;
 use eagledb_tests::resources::ControlGroup;
@@ -9,7 +9,7 @@ use super::{each, figure};
 fn a_cache_whose_values_grow_fits_its_container() {
     const MAXMEMORY: usize = 128 << 20;
     const LIMIT: u64 = MAXMEMORY as u64 * 115 / 100 + (64 << 20);
-    // The manual's rule adds some for each worker beyond 64.
+    // The manual's formula for the container's size allows extra memory for each worker thread beyond 64, so ask for the number of workers.
     let setting = Launch::eagledb()
         .start()
         .client()
@@ -19,7 +19,7 @@ fn a_cache_whose_values_grow_fits_its_container() {
         count => count,
     };
     let limit = LIMIT + workers.saturating_sub(64) * 600_000;
-    // The kernel can take back the pages of a file, but not the others.
+    // Test without and with a pool file. The kernel can reclaim the pages of a file, but not anonymous memory.
     for (pool, policy) in [("", "allkeys-random"), ("eagle.pool", "allkeys-lfu")] {
         let Some(group) = ControlGroup::with_memory(limit) else {
             return;

@@ -1,4 +1,5 @@
-//! Memory that is not data must not empty a cache: unsent replies, and the arrays of databases.
+//! Tests that memory which holds no data does not make a cache evict all its keys. Examples are unsent replies, and the arrays of the
+//! databases.
 
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::sketches::must;
@@ -11,7 +12,7 @@ fn cache(policy: &str, maxmemory: &str) -> Launch {
     (launch.option("maxmemory", maxmemory)).option("maxmemory-eviction-tenacity", "100")
 }
 
-/// A full cache of 32 MB, whose newest key is `page`.
+/// Starts a cache of 32 MB and fills it. The key that is written last is `page`.
 fn with_page(policy: &str) -> (Server, Client) {
     let server = cache(policy, "32mb").start();
     let (mut client, value) = (server.client(), "v".repeat(30_000));
@@ -52,7 +53,7 @@ fn pipelines_of_clients_that_do_not_read_evict_few_keys() {
 fn a_client_may_send_all_requests_before_it_reads() {
     let (server, mut client) = with_page("allkeys-density");
     must(&mut client, "CONFIG SET client-query-buffer-limit 1mb");
-    // The replies are more than the sockets hold, and so are the requests after them.
+    // The replies to the GETs do not fit into the socket buffers, and neither do the SET requests that follow them.
     let (mut writer, value) = (server.client(), "v".repeat(100_000));
     let mut requests = vec![vec!["GET", "page"]; 450];
     requests.extend(vec![vec!["SET", "k", &value]; 300]);

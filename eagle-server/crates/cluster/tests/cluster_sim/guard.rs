@@ -1,23 +1,24 @@
-//! The state that a host has for lossless failover and for the comparison of copies.
+//! The state that a simulated host keeps for lossless failover, and for comparing its data with the data of other nodes.
 
 use eagle_cluster::lossless::{self, DataSource, Gate, Report};
 use std::sync::Arc;
 
-/// A host's part in lossless failover.
+/// The state of one simulated host that lossless failover needs.
 pub struct Guard {
     pub settings: lossless::Settings,
     pub gate: Arc<Gate>,
-    /// Where the data come from at the next start.
+    /// Where the host will get its data from at its next start.
     pub source: DataSource,
     pub pool: u128,
-    /// The data, which a start also finds.
+    /// Describes the host's copy of the data. A restart finds the same copy.
     pub copy: Report,
-    /// `None` in a run that does not model the state of the link.
+    /// Whether the replication link is up. It is `None` in a run that does not simulate the link.
     pub is_linked: Option<bool>,
-    /// Of the last start from files: it has happened, and the node has claimed that they have all acknowledged writes.
+    /// `has_new_pool` says that the node has started from its files. `claims_files` says that, at the last such start, the node claimed
+    /// that the files have all acknowledged writes.
     pub has_new_pool: bool,
     pub claims_files: bool,
-    /// The rate of the clock for leases, in percent of the true one.
+    /// The speed of the clock that this host uses for leases, in percent of the true speed.
     pub clock_percent: u64,
 }
 

@@ -763,7 +763,7 @@ impl World {
     }
 }
 
-/// The `nodes.conf` of a host in a cluster that has run before. `shard_of` gives each host's primary.
+/// Returns the text of `nodes.conf` for the host `own`, as if the cluster had run before. `shard_of` gives each host's primary.
 pub fn nodes_conf(
     ids: &[NodeId],
     own: HostIndex,

@@ -1,7 +1,7 @@
 //! The nodes of one shard shut down, crash, lose power and start again, in any order, while clients write.
 //!
-//! The state machines, the gate and the comparison of positions are the real ones. [`store`] models the data, the files and replication.
-//! These laws must hold:
+//! The simulation uses the server's real code for the state machines, for the gate that holds back replies, and for comparing replication
+//! positions. [`store`] simulates the data, the files and replication. These laws must hold:
 //!
 //! 1. Once all nodes are back, the shard serves, and all its replicas follow.
 //! 2. A primary that may lack writes waits without a limit only for members of its record, unless each write was fsynced and it lacks
@@ -26,14 +26,14 @@ const NODE_TIMEOUT_MS: u64 = 1000;
 const STEP_MS: u64 = 25;
 const ROUNDS: usize = 3;
 
-/// A node that is to stay away is down for this long, which no wait of a primary reaches.
+/// The length of a long outage of a node. It is longer than any limited time for which a primary waits for that node.
 const LONG_MS: u64 = 20 * NODE_TIMEOUT_MS;
 
 pub type Counts = BTreeMap<&'static str, u64>;
 
 #[derive(Clone, Copy, Debug)]
 enum Mishap {
-    /// SIGTERM: a primary hands over first.
+    /// A clean shutdown, as by SIGTERM. A primary first hands its role over to a replica.
     Shutdown,
     Kill,
     PowerCut,
@@ -45,20 +45,21 @@ struct Run {
     world: World,
     is_lossless: bool,
     files: Files,
-    /// The hosts of the shard come first. Other hosts only vote.
+    /// The data of each host, by the host's index. The hosts of the tested shard have the lowest indexes. The other hosts only vote.
     stores: Vec<Store>,
     writes: Vec<Write>,
-    /// The hosts that are shutting down: when they end at the latest, and for how long.
+    /// The hosts that are shutting down. Each entry has the host, the latest time at which it exits, and how long it then stays down.
     endings: Vec<(HostIndex, u64, u64)>,
     healed_ms: u64,
-    /// Since when all members of the record run, while no primary serves.
+    /// The time at which the shard began to stall. A stall means that no primary serves, although all recorded members of the shard are
+    /// running.
     stalled_ms: Option<u64>,
     trace: Vec<String>,
     counts: Counts,
     fault: Option<String>,
 }
 
-/// Runs one seed. Fails with the trace if it breaks a law.
+/// Runs the simulation with one seed. If a law is broken, returns an error with the trace of the run.
 pub fn run(seed: u64, counts: &mut Counts) -> Result<(), String> {
     let mut run = Run::new(seed);
     run.run();
@@ -74,12 +75,13 @@ pub fn run(seed: u64, counts: &mut Counts) -> Result<(), String> {
 }
 
 impl Run {
-    /// Three nodes whose replicas vote, or a shard of two or three nodes beside two other primaries.
+    /// Sets up one of two clusters: three nodes in one shard whose replicas vote, or a shard of two or three nodes plus two other
+    /// primaries.
     fn new(seed: u64) -> Run {
         let config = Config {
             node_timeout_ms: NODE_TIMEOUT_MS,
             require_full_coverage: false,
-            // No replica leaves the shard for a primary without one.
+            // Otherwise a replica could leave the tested shard, and migrate to a primary that has no replica.
             allow_replica_migration: false,
             ..Config::default()
         };
@@ -148,7 +150,7 @@ impl Run {
         self.check_kept_copies();
     }
 
-    /// One mishap for some or all nodes of the shard, one after another.
+    /// Applies one kind of failure to some or all nodes of the shard, one node after another.
     fn strike_shard(&mut self) {
         let mut hosts = Vec::from_iter(0..self.stores.len());
         hosts.shuffle(&mut self.world.rng);
@@ -218,7 +220,7 @@ impl Run {
         }
     }
 
-    /// Law 1.
+    /// Checks law 1: once all nodes are back, the shard serves, and all its replicas follow the primary.
     fn come_to_rest(&mut self) {
         let end_ms = self.world.now_ms + LONG_MS + 40 * NODE_TIMEOUT_MS;
         while self.fault.is_none() && !self.is_at_rest() {
@@ -248,7 +250,8 @@ impl Run {
             && hosts.clone().all(follows)
     }
 
-    /// Law 2. The latest record that any node has stored names the members.
+    /// Checks law 2: a primary waits without a time limit only for recorded members of its shard. The members are taken from the newest
+    /// record that any node has stored.
     fn check_waiting(&mut self) {
         let (hosts, now_ms) = (&self.world.hosts, self.world.now_ms);
         let lacks_fsynced_files = |host| {
@@ -276,7 +279,8 @@ impl Run {
         }
     }
 
-    /// Whether a host has stored that it is the primary, or the record of a running node names it.
+    /// Returns whether the shard may have to wait for `host`: either the host has stored that it is the primary, or a running node has
+    /// recorded it as a member.
     fn is_needed(&self, host: HostIndex) -> bool {
         let hosts = &self.world.hosts;
         let records = hosts

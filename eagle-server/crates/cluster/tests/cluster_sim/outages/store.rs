@@ -1,6 +1,8 @@
-//! The data of each node, its files, and replication, as in `command/service/replication` and `command/source/primary`.
+//! Simulates the data of each node, its files, and replication. The real code is in `command/service/replication` and
+//! `command/source/primary`.
 //!
-//! Each write names the write before it. So the laws know the true content of each copy, whatever its position says.
+//! Each simulated write points to the write before it. So the checks know which writes each copy really contains, even if the copy's
+//! replication position is wrong.
 
 use super::{NODE_TIMEOUT_MS, Run};
 use crate::world::HostIndex;
@@ -13,7 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-/// What survives a power cut.
+/// The kind of files that the nodes write. It decides which data survive a power cut.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Files {
     Always,
@@ -24,7 +26,7 @@ pub(super) enum Files {
 pub(super) struct Write {
     before: Option<usize>,
     is_acknowledged: bool,
-    /// An ordinary failover has lost it.
+    /// Whether this write may be missing, because a failover that is not lossless has lost it.
     is_excused: bool,
 }
 
@@ -37,17 +39,18 @@ struct Data {
 #[derive(Default)]
 pub(super) struct Store {
     data: Data,
-    /// The part of the files that is on the disk.
+    /// The data that have reached the disk, and so survive a power cut.
     on_disk: Data,
-    /// After a full synchronisation, the old files stay until then.
+    /// The time at which the new files are complete after a full synchronisation. Until that time, the node still has its old files.
     new_files_ms: u64,
-    /// The last write of each copy that it has kept.
+    /// The copies of its old data that the node has saved. Each copy is identified by its last write.
     kept: BTreeSet<Option<usize>>,
-    /// It has kept a copy although it was there whenever the shard went on after a loss.
+    /// Whether the node has saved a copy of its data although it was present each time the shard resumed after a loss.
     has_kept_without_doubt: bool,
-    /// The shard has gone on after a loss without this node, so nobody can tell which of its writes were acknowledged.
+    /// Whether the shard has resumed after a loss while this node was away. In that case, no node can tell which of this node's writes were
+    /// acknowledged.
     was_left_out: bool,
-    /// The life that was last seen, and when it began.
+    /// The number of the host's last observed run, and the time at which that run started. Each restart begins a new run.
     life: Option<(u32, u64)>,
     is_reloaded: bool,
     is_primary: bool,
@@ -56,7 +59,7 @@ pub(super) struct Store {
     pub is_paused: bool,
     link: Option<Link>,
     linked_ms: Option<u64>,
-    /// The writes whose replies wait, each with its ticket and its end.
+    /// The writes whose replies are held back. Each entry has the write, its ticket, and the replication offset at its end.
     replies: Vec<(usize, Ticket, u64)>,
 }
 
@@ -81,7 +84,7 @@ impl Run {
         std::iter::successors(data.last_write, |write| self.writes[*write].before)
     }
 
-    /// The writes of one copy that another lacks. Later writes have higher numbers.
+    /// Returns the writes that the copy `of` has and the copy `within` lacks. Later writes have higher numbers.
     fn missing(&self, of: &Data, within: &Data) -> Vec<usize> {
         let mut others = self.history(within).peekable();
         let is_missing = |write: &usize| {
@@ -131,7 +134,8 @@ impl Run {
         }
     }
 
-    /// Law 3. A node that has been there for a few seconds has had the time to answer.
+    /// Checks law 3: a primary resumes with its own data only if no reachable node has a later acknowledged write. A node counts once it
+    /// has been reachable for a few seconds, which is enough time to answer.
     fn check_choice(&mut self, host: HostIndex) {
         self.count("went on after a loss");
         let counts =
@@ -161,7 +165,7 @@ impl Run {
         }
     }
 
-    /// Law 5.
+    /// Checks law 5: a node saves a copy of its data only if the copy has a write that the shard lacks.
     pub(super) fn check_kept_copies(&mut self) {
         let Some(primary) = (0..self.stores.len()).find(|host| self.is_serving(*host)) else {
             return;
@@ -199,7 +203,7 @@ impl Run {
         self.publish(host);
     }
 
-    /// Begins a term after a start or a promotion.
+    /// Gives the host its role after a start or a promotion. A primary begins a new term of its replication stream.
     fn take_role(&mut self, host: HostIndex, is_primary: bool) {
         let (life, now_ms) = (self.world.hosts[host].life, self.world.now_ms);
         let by_rules = self.running(host).and_then(Rules::promotion_cause);
@@ -254,7 +258,8 @@ impl Run {
         self.gate(host).set_fsynced(is_fsynced && self.is_lossless);
     }
 
-    /// Keys expire even while no client is served, but not during a comparison. There are seconds without writes.
+    /// Simulates a write at `host`. Expiry writes even while the host serves no client, but not while the nodes compare their copies. In
+    /// some seconds nothing is written.
     fn write(&mut self, host: HostIndex) {
         let (gate, store) = (self.gate(host), &self.stores[host]);
         let waits_for_files = self.files == Files::Always && self.world.now_ms < store.new_files_ms;
@@ -293,7 +298,8 @@ impl Run {
 
     fn send_replies(&mut self, host: HostIndex) {
         let (gate, now_ms) = (self.gate(host), self.world.lease_clock(host));
-        // A primary that was replaced without knowing loses its writes by that failover.
+        // A primary may have been replaced without knowing it yet. Unless failover is lossless, the writes that it still acknowledges count
+        // as lost by that failover.
         let is_later = |other: &Store| other.is_primary && other.epoch > self.stores[host].epoch;
         let is_replaced = !self.is_lossless && self.stores.iter().any(is_later);
         for reply @ (write, ticket, end) in std::mem::take(&mut self.stores[host].replies) {
@@ -337,7 +343,7 @@ impl Run {
             self.gate(host).set_linked(None);
             return gate.unlink(link.number);
         }
-        // With `always`, a replica acknowledges what its files have.
+        // With `appendfsync always`, a replica acknowledges only the writes that are in its files.
         gate.acknowledge(link.number, self.stores[host].data.position.end());
         self.gate(host).set_linked(link.term);
         if self.world.rng.random_bool(0.7) {
@@ -375,7 +381,8 @@ impl Run {
         })
     }
 
-    /// Laws 4 and 5.
+    /// Synchronises `host` with `primary`, and checks laws 4 and 5: before a node gives up an acknowledged write it saves a copy, and it
+    /// saves no needless copy.
     fn synchronise(&mut self, host: HostIndex, primary: HostIndex) -> Option<()> {
         let (own, theirs) = (
             self.stores[host].data.clone(),
@@ -396,7 +403,7 @@ impl Run {
                 ));
             }
             self.note(host, &format!("keeps {position} from {}", theirs.position));
-            // The name of the file stands for its last write, so the same data are kept only once.
+            // The server names a saved copy after its last write. So it saves the same data only once, and this set does the same.
             let store = &mut self.stores[host];
             let is_new = store.kept.insert(own.last_write);
             store.has_kept_without_doubt |= is_new && !store.was_left_out;
@@ -425,10 +432,10 @@ impl Run {
         self.running(host).map(drop)
     }
 
-    /// Tells the state machine about the host's copy.
+    /// Tells the host's cluster state machine which data the host has.
     fn publish(&mut self, host: HostIndex) {
         let store = &self.stores[host];
-        // A node that has loaded its files shows no offset until it is linked.
+        // A replica that has loaded its files reports no replication offset until its link to the primary is up.
         let has_copy = store.is_primary || store.linked_ms.is_some();
         let view = ReplicationView {
             offset: if has_copy {
