@@ -133,6 +133,14 @@ pub(super) struct Ring {
     /// Copies of values in `producer`, to be read without the lock.
     head: AtomicU64,
     floor: AtomicU64,
+    size: Size,
+}
+
+/// Facts about the ring that every request reads, and that rarely change. They have their own cache line, so that a write to the ring does
+/// not cause a cache miss in the next read of each other thread.
+#[derive(Debug)]
+#[repr(align(128))]
+struct Size {
     is_on: AtomicBool,
     allocated_bytes: AtomicU64,
 }
@@ -260,8 +268,10 @@ impl Ring {
         Ok(Ring {
             head: AtomicU64::new(head),
             floor: AtomicU64::new(producer.floor),
-            is_on: AtomicBool::new(place.bytes != 0),
-            allocated_bytes: place.allocated_bytes().into(),
+            size: Size {
+                is_on: AtomicBool::new(place.bytes != 0),
+                allocated_bytes: place.allocated_bytes().into(),
+            },
             producer: Mutex::new(producer),
             space: Condvar::new(),
         })
@@ -280,7 +290,7 @@ impl Ring {
     /// Starts to append a record; `None` if there is no ring. Waits for readers that hold.
     #[inline]
     pub fn begin<'r>(&'r self, medium: &'r Medium, record: &RingRecord<'_>) -> Option<Append<'r>> {
-        if !self.is_on.load(Ordering::Relaxed) {
+        if !self.size.is_on.load(Ordering::Relaxed) {
             return None;
         }
         let mut producer = waiting::lock(&self.producer);
@@ -472,7 +482,7 @@ impl Pool {
     /// Whether there is a ring.
     #[inline]
     pub fn ring_is_on(&self) -> bool {
-        self.ring().is_on.load(Ordering::Relaxed)
+        self.ring().size.is_on.load(Ordering::Relaxed)
     }
 
     /// Bytes of the stream since it began.
@@ -508,7 +518,7 @@ impl Pool {
     /// Bytes of the ring's block; 0 if there is no ring.
     #[inline]
     pub fn ring_block_bytes(&self) -> u64 {
-        self.ring().allocated_bytes.load(Ordering::Acquire)
+        self.ring().size.allocated_bytes.load(Ordering::Acquire)
     }
 
     /// Makes the ring keep this many bytes (rounded up to whole pages, and limited), or removes it. As much of the old
@@ -559,15 +569,17 @@ impl Pool {
             tx.free(old.data)?;
         }
         // Never too low, or the block would count as data for a moment.
-        ring.allocated_bytes
+        ring.size
+            .allocated_bytes
             .fetch_max(new.allocated_bytes(), Ordering::AcqRel);
         tx.commit();
-        ring.allocated_bytes
+        ring.size
+            .allocated_bytes
             .store(new.allocated_bytes(), Ordering::Release);
         producer.place = new;
         producer.floor = floor;
         ring.floor.store(floor, Ordering::Release);
-        ring.is_on.store(bytes != 0, Ordering::Release);
+        ring.size.is_on.store(bytes != 0, Ordering::Release);
         if bytes == 0 {
             producer.rescues.clear();
             producer.archiver = None;

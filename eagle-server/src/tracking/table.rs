@@ -1,7 +1,8 @@
 //! Which clients have read which keys.
 
 use eagle_core::store::key_slot;
-use hashbrown::HashMap;
+use hashbrown::DefaultHashBuilder;
+use indexmap::IndexMap;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,12 +12,15 @@ const SHARDS: usize = 64;
 /// Ids of clients, ascending.
 type Ids = SmallVec<[u64; 2]>;
 
+/// The keys of one shard. They are numbered, so that a random key can be removed without a search.
+type Shard = IndexMap<Box<[u8]>, Ids, DefaultHashBuilder>;
+
 /// The readers of each key, sharded by hash slot. As in Redis, a key is the same in all databases.
 pub(super) struct Table {
-    shards: Vec<Mutex<HashMap<Box<[u8]>, Ids>>>,
+    shards: Vec<Mutex<Shard>>,
     keys: AtomicUsize,
     items: AtomicUsize,
-    /// The shard where `Table::take_any` goes on.
+    /// The shard in which `Table::take_any` looks next.
     next: AtomicUsize,
 }
 
@@ -40,7 +44,7 @@ impl Table {
         self.items.load(Ordering::Relaxed)
     }
 
-    fn shard(&self, key: &[u8]) -> &Mutex<HashMap<Box<[u8]>, Ids>> {
+    fn shard(&self, key: &[u8]) -> &Mutex<Shard> {
         &self.shards[usize::from(key_slot(key)) % SHARDS]
     }
 
@@ -69,16 +73,17 @@ impl Table {
 
     /// Removes a key; returns its readers.
     pub fn take(&self, key: &[u8]) -> Vec<u64> {
-        let taken = self.shard(key).lock().remove(key);
+        let taken = self.shard(key).lock().swap_remove(key);
         taken.map_or(Vec::new(), |ids| self.taken(ids))
     }
 
-    /// Removes some key; returns it and its readers.
+    /// Removes a random key, and returns that key with its readers.
     pub fn take_any(&self) -> Option<(Box<[u8]>, Vec<u64>)> {
         for _ in 0..SHARDS {
             let at = self.next.fetch_add(1, Ordering::Relaxed) % SHARDS;
             let mut shard = self.shards[at].lock();
-            let taken = shard.extract_if(|_, _| true).next();
+            let index = rand::random_range(0..shard.len().max(1));
+            let taken = shard.swap_remove_index(index);
             drop(shard);
             if let Some((key, ids)) = taken {
                 return Some((key, self.taken(ids)));
@@ -95,13 +100,13 @@ impl Table {
         }
         for shard in &self.shards {
             let mut shard = shard.lock();
-            let taken = shard.extract_if(|key, _| wanted(key_slot(key)));
+            let taken = shard.extract_if(.., |key, _| wanted(key_slot(key)));
             all.extend(taken.map(|(key, ids)| (key, self.taken(ids))));
         }
         all
     }
 
-    /// Forgets what some clients have read. Their ids are ascending.
+    /// Removes the clients `gone` from the readers of all keys. Their ids must be in ascending order.
     pub fn forget_readers(&self, gone: &[u64]) {
         for shard in &self.shards {
             shard.lock().retain(|_, ids| {

@@ -7,12 +7,13 @@ use super::library::OwnJson;
 use super::stack::{self, Held, Interpreter, Kept, NOT_ENOUGH_MEMORY, Raised, Stack, Value};
 use super::state::{InterpreterState, Registered};
 use super::{ReplyErrors, Shared, raise, result, sandbox};
+use crossbeam_utils::CachePadded;
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::text::c_string::c_string;
-use std::cell::Cell;
+use parking_lot::Mutex;
 use std::ffi::CStr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 /// The memory limit of an interpreter.
@@ -21,19 +22,42 @@ const MEMORY_BYTES_MAX: usize = 1 << 30;
 /// Memory used by all interpreters of a node.
 #[derive(Default)]
 pub struct Memory {
-    scripts: Arc<AtomicUsize>,
-    functions: Arc<AtomicUsize>,
+    scripts: Gauges,
+    functions: Gauges,
 }
 
 impl Memory {
     /// The memory of the interpreters for scripts.
     pub fn of_scripts(&self) -> usize {
-        self.scripts.load(Ordering::Relaxed)
+        self.scripts.sum()
     }
 
     /// The memory of the interpreters for functions.
     pub fn of_functions(&self) -> usize {
-        self.functions.load(Ordering::Relaxed)
+        self.functions.sum()
+    }
+}
+
+/// The bytes that one interpreter uses. The gauge has its own cache line, because every script writes it.
+type Gauge = CachePadded<AtomicUsize>;
+
+#[derive(Default)]
+struct Gauges(Mutex<Vec<Weak<Gauge>>>);
+
+impl Gauges {
+    /// Adds a gauge, which counts in the sum until it is dropped.
+    fn add(&self) -> Arc<Gauge> {
+        let gauge = Arc::default();
+        let mut gauges = self.0.lock();
+        gauges.retain(|other| other.strong_count() > 0);
+        gauges.push(Arc::downgrade(&gauge));
+        gauge
+    }
+
+    fn sum(&self) -> usize {
+        let gauges = self.0.lock();
+        let alive = gauges.iter().filter_map(Weak::upgrade);
+        alive.map(|gauge| gauge.load(Ordering::Relaxed)).sum()
     }
 }
 
@@ -102,16 +126,8 @@ pub(super) struct Engine {
     lua: Interpreter,
     mode: Mode,
     pace: Pace,
-    /// The sum in [`Memory`] that this interpreter is a part of.
-    total: Arc<AtomicUsize>,
-    /// The memory use that was last added to `total`.
-    noted: Cell<usize>,
-}
-
-impl Drop for Engine {
-    fn drop(&mut self) {
-        self.total.fetch_sub(self.noted.get(), Ordering::Relaxed);
-    }
+    /// This interpreter's part of the sum in [`Memory`].
+    used: Arc<Gauge>,
 }
 
 impl Engine {
@@ -132,11 +148,10 @@ impl Engine {
             lua,
             mode,
             pace: Pace::default(),
-            total: match mode {
-                Mode::Eval => shared.memory.scripts.clone(),
-                Mode::Functions => shared.memory.functions.clone(),
+            used: match mode {
+                Mode::Eval => shared.memory.scripts.add(),
+                Mode::Functions => shared.memory.functions.add(),
             },
-            noted: Cell::new(0),
         })
     }
 
@@ -321,11 +336,6 @@ impl Engine {
     }
 
     fn note_memory(&self, stack: &Stack<'_>) {
-        let used = stack.used_memory();
-        let before = self.noted.replace(used);
-        if used != before {
-            let change = used.wrapping_sub(before);
-            self.total.fetch_add(change, Ordering::Relaxed);
-        }
+        self.used.store(stack.used_memory(), Ordering::Relaxed);
     }
 }

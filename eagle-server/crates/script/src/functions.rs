@@ -4,9 +4,10 @@
 
 use super::error::ScriptError;
 use super::shebang::{self, ScriptFlags};
+use arc_swap::ArcSwap;
 use hashbrown::HashMap;
-use parking_lot::RwLock;
 use std::collections::{BTreeMap, HashSet};
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -169,32 +170,37 @@ impl Libraries {
 /// The libraries of a node; readers take a snapshot.
 #[derive(Default)]
 pub struct Registry {
-    libraries: RwLock<Arc<Libraries>>,
+    libraries: ArcSwap<Libraries>,
     /// Counts the replacements.
     generation: AtomicU64,
 }
 
 impl Registry {
     pub fn snapshot(&self) -> Arc<Libraries> {
-        self.libraries.read().clone()
+        self.libraries.load_full()
     }
 
     /// Replaces all libraries. The caller has all slots locked, or no client is served yet.
     pub fn replace(&self, libraries: Libraries) {
-        let old = std::mem::replace(&mut *self.libraries.write(), Arc::new(libraries));
+        let old = self.libraries.swap(Arc::new(libraries));
         self.generation.fetch_add(1, Ordering::Release);
         drop(old);
     }
 
     /// Whether any library has variables.
     pub fn have_variables(&self) -> bool {
-        let libraries = self.libraries.read();
+        let libraries = self.libraries.load();
         libraries.iter().any(|library| library.has_variables)
     }
 
     pub(super) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
+}
+
+/// Returns the libraries for the time of one request. Unlike [`Registry::snapshot`], this writes no memory that other threads use.
+pub fn current_libraries(registry: &Registry) -> impl Deref<Target = Arc<Libraries>> + use<> {
+    registry.libraries.load()
 }
 
 #[cfg(test)]

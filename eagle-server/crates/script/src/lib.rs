@@ -12,9 +12,9 @@
 //!   raise      errors, worded as in Redis              stack/      Lua's C interface behind a safe one
 //! ```
 //!
-//! The interpreter is the standard one. `sandbox` restricts it: the tables that scripts share are read-only proxies
-//! of the real ones, only source text can be loaded as code, there are no finalizers, and C library functions that
-//! could run forever or overflow the C stack are called only after a check.
+//! The interpreter is the standard one, with the shorter paths of `stack/lua/`. `sandbox` restricts it: the tables that scripts share are
+//! read-only proxies of the real ones, only source text can be loaded as code, there are no finalizers, and C library functions that could
+//! run forever or overflow the C stack are called only after a check.
 
 #![deny(unsafe_code)]
 
@@ -47,12 +47,12 @@ use std::sync::atomic::AtomicBool;
 pub use engine::{Failure, Finished, Given, Returned};
 pub use engines::{CommonEngine, CommonGuard, Engines, Script};
 pub use error::ScriptError;
-pub use functions::{Function, Libraries, Library, Policy, Registry};
+pub use functions::{Function, Libraries, Library, Policy, Registry, current_libraries};
 pub use host::{Host, Refusal};
 pub use result::ReplyErrors;
 pub use running::{Busy, KillError, Present, Running, SlowScript};
 pub use shebang::ScriptFlags;
-pub use source::{Sha, Source, Sources, sha_text, sha1_hex};
+pub use source::{Sha, Source, Sources, declared_flags, sha_text, sha1_hex};
 
 /// The scripting state shared by all threads of a node.
 pub struct Shared {

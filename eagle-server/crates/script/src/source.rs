@@ -71,6 +71,8 @@ impl Source {
 pub struct Sources {
     by_sha: RwLock<HashMap<Sha, Arc<Source>>>,
     generation: AtomicU64,
+    /// True once a script that declares flags in a shebang has been added, until the next flush.
+    has_declared_flags: AtomicBool,
     /// The scripts that may be evicted. Locked only while the write lock of `by_sha` is held.
     evictable: Mutex<Vec<(Sha, Arc<Source>)>>,
     /// Counts the uses of evictable scripts, as a clock for LRU eviction.
@@ -122,6 +124,9 @@ impl Sources {
             self.note_next_use(&source);
             evictable.push((sha, source.clone()));
         }
+        if !source.flags.has(ScriptFlags::COMPATIBLE) {
+            self.has_declared_flags.store(true, Ordering::Release);
+        }
         by_sha.insert(sha, source.clone());
         source
     }
@@ -149,6 +154,7 @@ impl Sources {
         self.generation.fetch_add(1, Ordering::Release);
         let old = std::mem::take(&mut *by_sha);
         self.evictable.lock().clear();
+        self.has_declared_flags.store(false, Ordering::Release);
         drop(by_sha);
         drop(old);
     }
@@ -210,6 +216,16 @@ impl Sources {
         let sha = lower(sha)?;
         Some((sha, self.get(&sha)?))
     }
+}
+
+/// Returns the flags that the script with this SHA1 declares in its shebang. Most caches have no script with a shebang. The lookup is then
+/// skipped, because taking the lock would write memory that all threads share.
+pub fn declared_flags(sources: &Sources, sha: &[u8]) -> Option<ScriptFlags> {
+    if !sources.has_declared_flags.load(Ordering::Acquire) {
+        return None;
+    }
+    let flags = sources.by_sha.read().get(&lower(sha)?)?.flags;
+    (!flags.has(ScriptFlags::COMPATIBLE)).then_some(flags)
 }
 
 #[cfg(test)]

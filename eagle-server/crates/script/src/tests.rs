@@ -198,6 +198,27 @@ fn no_script_outlasts_its_stop() {
     }
 }
 
+/// Instructions are counted only at backward jumps and at the start of a function, so each way to run for ever needs one of them.
+#[test]
+fn every_endless_script_is_stopped() {
+    let engine = engine(LARGE);
+    let mut host = TestHost::new(&engine);
+    host.on_interrupt = || Some(b"ERR killed".to_vec());
+    for script in [
+        "repeat until false",
+        "local x = 1 repeat until x < 0",
+        "local x = 1 repeat until x <= 0",
+        "local x = 'a' repeat until x < ''",
+        "local x repeat until x",
+        "for _ = 1, 1/0 do end",
+        "for _ in type, 1 do end",
+        "local function f() return f() end f()",
+        "local function f(n) if n > 0 then f(n - 1) f(n - 1) end end f(100)",
+    ] {
+        assert!(host.run(script, &[]).starts_with("-ERR killed"), "{script}");
+    }
+}
+
 #[test]
 fn a_script_can_run_others_to_a_limit() {
     let engine = engine(LARGE);

@@ -13,7 +13,7 @@ use super::table::Entry;
 use super::traits::Traits;
 use crate::node::Node;
 use eagle_core::store::{HashedKey, HashedKeys, Keyspace, View, key_slot};
-use eagle_script::{ScriptFlags, Source};
+use eagle_script::{ScriptFlags, Source, current_libraries, declared_flags};
 use smallvec::{SmallVec, smallvec};
 use std::cell::OnceCell;
 
@@ -303,10 +303,9 @@ fn listed(entry: &Entry, argv: &[&[u8]]) -> SmallVec<[ListedKey; 4]> {
 fn flags_of_script(node: &Node, entry: &Entry, word: &[u8]) -> (Flags, Traits) {
     let mut traits = entry.traits;
     let declared = if entry.is(Traits::SCRIPT_BY_SHA) {
-        let named = node.scripts.sources.named(word);
-        named.map(|(_, source)| source.flags)
+        declared_flags(&node.scripts.sources, word)
     } else if entry.is(Traits::SCRIPT_BY_NAME) {
-        let libraries = node.scripts.functions.snapshot();
+        let libraries = current_libraries(&node.scripts.functions);
         let found = libraries.function(word);
         if found.is_some_and(|(library, _)| library.has_variables) {
             traits = traits.with(Traits::USES_VARIABLES);

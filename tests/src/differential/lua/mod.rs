@@ -5,6 +5,7 @@
 //! position of an error inside a coroutine is not compared.
 
 mod data;
+mod steps;
 mod words;
 
 use rand::rngs::SmallRng;
@@ -84,7 +85,7 @@ impl Scripts {
             body,
             argument: argument.into(),
         };
-        match self.rng.random_range(0..24) {
+        match self.rng.random_range(0..28) {
             0..4 => self.guarded_data(),
             4..7 => self.guarded_format(),
             7 => {
@@ -97,6 +98,7 @@ impl Scripts {
                 of_text(guarded(&format!("({a}) {operator} ({b})")), "")
             }
             10 => of_text(format!("return {}", self.pick(VALUES)), ""),
+            11..15 => self.steps(),
             _ => of_text(self.call_somehow(), "x1y22"),
         }
     }

@@ -5,6 +5,7 @@
 //!   values       the stack of one call: reading and pushing           tables    reading and writing tables
 //!   calls        calls from Rust to Lua: loading, running, frames     natives   calls from Lua to Rust; the hook
 //!   catching     `pcall` and `xpcall`                                 error     errors as Rust values
+//!   lua/         builds Lua, with shorter paths for its common cases
 //! ```
 //!
 //! # Why it is sound
@@ -38,6 +39,9 @@
 //!
 //! **Scripts are source text.** Lua does not verify compiled code. [`Stack::load`] refuses it, and so does the sandbox's
 //! `loadstring`.
+//!
+//! **The changes to Lua keep its invariants.** The functions of `lua/shortcuts.h` neither allocate nor raise an error. They write only to
+//! slots that already exist, and then call the collector's write barrier, as Lua's own code does.
 
 #![allow(unsafe_code)]
 

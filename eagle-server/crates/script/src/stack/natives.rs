@@ -1,7 +1,8 @@
 //! Calls from Lua to Rust: the server's functions, guards before Lua's own functions, and the hook that stops scripts.
 //!
-//! The hook runs every [`STEPS`] instructions. To stop a script, it raises an error and is then set to run at every
-//! instruction, where it raises the error again. So a script that catches the error still cannot continue.
+//! The hook runs at least every [`STEPS`] instructions; `lua/shortcuts.h` explains how they are counted. To stop a script, the hook raises
+//! an error and is then set to run at every instruction, where it raises the error again. So a script that catches the error still cannot
+//! continue.
 
 use super::error::{Error, Raised, Result};
 use super::interpreter::{Machine, slot};

@@ -8,7 +8,7 @@ use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Categories, Command, Docs, Scope, Traits};
 use crate::command::run::script::{Script, execute, given, keys_said};
 use eagle_core::text::integer::parse_i64;
-use eagle_script::Given;
+use eagle_script::{Given, current_libraries};
 
 const DEPENDS: &str = "The cost of the function and of the commands that it calls";
 
@@ -53,7 +53,7 @@ pub(super) const FCALL_RO: Command = Command::new(
 fn fcall(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let name = args.word()?;
     let argv = args.argv();
-    let libraries = cx.node.scripts.functions.snapshot();
+    let libraries = current_libraries(&cx.node.scripts.functions);
     let Some((library, function)) = libraries.function(name) else {
         return Err(CommandError::new("ERR Function not found"));
     };
