@@ -340,10 +340,10 @@ pub(super) fn distrust_of(
 
 /// Returns true if `superblock` is out of date: it says that the pool is closed, but transactions have run since it was written.
 pub(super) fn is_outdated(medium: &Medium, superblock: &Superblock) -> bool {
-    let has_other_lanes = |found: HeadSums| found.lanes != superblock.head_sums.lanes;
+    let has_other_undo_logs = |found: HeadSums| found.lanes != superblock.head_sums.lanes;
     superblock.clean
         && superblock.has_seals
-        && HeadSums::of(medium, superblock.geometry).is_ok_and(has_other_lanes)
+        && HeadSums::of(medium, superblock.geometry).is_ok_and(has_other_undo_logs)
 }
 
 /// See [`Pool::simulated`].

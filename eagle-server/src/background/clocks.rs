@@ -88,7 +88,7 @@ pub(super) fn keep_file(node: &Node, stop: &AtomicBool) {
         return;
     };
     let restored = clocks::are_needed(node).then(|| try_undamaged(|| restore(node, &path)));
-    node.pressure.awaits_clocks.store(false, Relaxed);
+    node.pressure.awaits_access_times.store(false, Relaxed);
     if let Some(Ok(Err(error))) = restored
         && error.kind() != ErrorKind::NotFound
     {

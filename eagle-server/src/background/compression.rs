@@ -80,7 +80,7 @@ pub(super) fn run(node: &Node, stop: &AtomicBool) {
             job.follow_reads(node);
         }
         let goes_on = job.walk(node, aim);
-        let rested_at = Instant::now() + REST_FACTOR * processor_time().saturating_sub(started);
+        let pause_ends_at = Instant::now() + REST_FACTOR * processor_time().saturating_sub(started);
         if !goes_on {
             // A small cache can replace all its keys within the long sleep of a quiet node.
             node.rest(
@@ -88,7 +88,7 @@ pub(super) fn run(node: &Node, stop: &AtomicBool) {
                 job.doublings == 0 && job.ended_at.elapsed() < PAUSE_MIN,
             );
         }
-        while let Some(left) = rested_at.checked_duration_since(Instant::now())
+        while let Some(left) = pause_ends_at.checked_duration_since(Instant::now())
             && !is_urgent(node)
             && progress::goes_on(stop)
         {
@@ -126,7 +126,7 @@ fn lacks_room_to_expand(node: &Node) -> bool {
 
 fn must_wait(node: &Node) -> bool {
     // Saved access times are stored by the keys' current places in the pool, so keys must not move until those times are restored.
-    node.pressure.awaits_clocks.load(Relaxed)
+    node.pressure.awaits_access_times.load(Relaxed)
         || node.loading.current().is_some()
         || node.is_damaged()
         || node.cron_paused.load(Relaxed)

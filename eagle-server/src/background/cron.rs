@@ -239,10 +239,10 @@ impl Background {
         // A query may come before the thread of the indexes has run.
         let limit = node.search_limit();
         node.indexes().memory.set_limit(&node.keyspace, limit);
-        let has_clocks = clocks::file(node).is_some_and(|file| file.exists());
+        let has_access_times = clocks::file(node).is_some_and(|file| file.exists());
         node.pressure
-            .awaits_clocks
-            .store(has_clocks, Ordering::Relaxed);
+            .awaits_access_times
+            .store(has_access_times, Ordering::Relaxed);
         let jobs: [(&str, Job); 5] = [
             ("clocks", |node, stop| clocks::keep_file(node, stop)),
             ("memory", |node, stop| memory_bound::run(node, stop)),

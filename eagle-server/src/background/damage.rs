@@ -21,7 +21,7 @@ const PAGED_DUTY: u32 = 20;
 
 /// The processor time that computing checksums and verifying them again may take in each `pool-checksum-period`. By default that is 0.5 %
 /// and 0.2 % of a core.
-const SEALING_TIME: Duration = Duration::from_millis(150);
+const CHECKSUM_TIME: Duration = Duration::from_millis(150);
 const RECHECK_TIME: Duration = Duration::from_millis(60);
 
 /// At least 1/N of a step's elapsed time is charged, even if the step only waits for the disk. N is this number.
@@ -31,7 +31,7 @@ const WAITING_SHARE: u32 = 4;
 pub fn run(node: &Node, stop: &AtomicBool) {
     let seals = node.keyspace.seals();
     let (mut repair, mut pace, mut check_at) = (None, Pace::new(), Instant::now());
-    let mut rounds = [SEALING_TIME, RECHECK_TIME].map(Rounds::new);
+    let mut rounds = [CHECKSUM_TIME, RECHECK_TIME].map(Rounds::new);
     let mut harmless_bytes = 0;
     // Locate the stored search indexes first. Only then can the pool recognise damage in them as harmless.
     let _ = try_undamaged(|| seals.are_kept().then(|| node.keyspace.index_parts()));

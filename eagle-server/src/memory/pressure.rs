@@ -24,7 +24,7 @@ pub struct Pressure {
     /// While eviction is behind, the smallest size of the data since it fell behind. Otherwise 0.
     least_behind: AtomicU64,
     /// The saved access times are not restored yet, so eviction waits.
-    pub(crate) awaits_clocks: AtomicBool,
+    pub(crate) awaits_access_times: AtomicBool,
     /// Set to wake the keyspace thread before its period ends.
     is_called: Mutex<bool>,
     call: Condvar,

@@ -12,7 +12,9 @@ impl Node {
         let wanted = || {
             let config = self.config.load();
             self.replicas.set_maxmemory(config.memory.maxmemory);
-            kept_bytes = self.needs_ring(&config).then_some(self.ring_bytes(&config));
+            kept_bytes = self
+                .needs_backlog(&config)
+                .then_some(self.ring_bytes(&config));
             kept_bytes
         };
         // Keys are evicted for the backlog as for a write, with limits. A cache is not emptied for it. A small increase is not worth the
@@ -41,7 +43,7 @@ impl Node {
             && !self.ignores_maxmemory(config)
     }
 
-    fn needs_ring(&self, config: &Config) -> bool {
+    fn needs_backlog(&self, config: &Config) -> bool {
         let is_logged = config.persistence.appendonly || self.append_log.is_on();
         match config.pool.pool_log {
             // A replica's offset is stored in the stream.

@@ -18,29 +18,29 @@ impl Sealer<'_> {
     pub fn rest_step(&self, at: u64) -> Option<u64> {
         let (step, next) = self.may_seal().then(|| self.step_at(at, STEP_BYTES))?;
         for (region, frames) in self.by_region(frames_around(&step)) {
-            self.seal_rested(region, frames);
+            self.checksum_unchanged(region, frames);
         }
         next
     }
 
-    fn seal_rested(&self, region: u32, frames: Range<u64>) {
+    fn checksum_unchanged(&self, region: u32, frames: Range<u64>) {
         let (map, is_paged) = (self.medium.map(), self.medium.pager().is_some());
         // Selects the frames that may have no checksum yet. In a paged pool, skip the frames that are only on the disk: the background pass
         // computes their checksums.
-        let may_lack_seal = |frame| match self.state(frame) {
+        let may_lack_checksum = |frame| match self.state(frame) {
             FrameState::Open | FrameState::Sealing => true,
             FrameState::Unknown => !is_paged,
             _ => false,
         };
         if !self.has_changed(region)
-            || !frames.clone().any(may_lack_seal)
+            || !frames.clone().any(may_lack_checksum)
             || self.load_table(region, &frames).is_err()
         {
             return;
         }
         let mut grace = self.seals.sealing.lock();
-        let is_sealing = |frame: &u64| self.state(*frame) == FrameState::Sealing;
-        let mut rested = runs_of(frames.clone().filter(is_sealing));
+        let is_adding_checksums = |frame: &u64| self.state(*frame) == FrameState::Sealing;
+        let mut rested = runs_of(frames.clone().filter(is_adding_checksums));
         // Skip holes in the file: reading them would only fill memory with zeros.
         rested.retain(|run| map.file_mapped().is_none() || map.has_data(&bytes_of(run)));
         rested.retain(|run| !is_paged || map.absent(bytes_of(run)).is_empty());

@@ -395,7 +395,7 @@ fn rest(pool: &Pool, number: usize) {
 }
 
 #[test]
-fn a_crash_amid_sealing_of_rested_frames_raises_no_alarm() {
+fn a_crash_while_unchanged_frames_get_checksums_raises_no_alarm() {
     let sim = Sim::new(1 << 20, 2);
     let (pool, _) = Pool::simulated(&sim).unwrap();
     pool.seals().keep(true).unwrap();
@@ -419,7 +419,7 @@ fn a_crash_amid_sealing_of_rested_frames_raises_no_alarm() {
 }
 
 #[test]
-fn only_a_frame_that_has_rested_for_a_round_is_sealed() {
+fn only_a_frame_that_was_unchanged_for_a_round_gets_a_checksum() {
     let place = Place::filled();
     let pool = place.open();
     change(&pool, 1, 7);

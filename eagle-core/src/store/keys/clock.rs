@@ -76,7 +76,7 @@ impl Keyspace {
     /// Writes the access times that are kept outside the pool to `out`.
     #[doc(hidden)]
     pub fn save_clocks(&self, out: &mut dyn Write) -> io::Result<()> {
-        out.write_all(&self.clocks_head(self.density.tick()).to_le_bytes())?;
+        out.write_all(&self.access_times_header(self.density.tick()).to_le_bytes())?;
         self.pool().save_clocks(out)
     }
 
@@ -88,7 +88,7 @@ impl Keyspace {
         from.read_exact(&mut head)?;
         let head = u64::from_le_bytes(head);
         let tick = head as u16;
-        if head != self.clocks_head(tick) {
+        if head != self.access_times_header(tick) {
             return Ok(());
         }
         if tick.wrapping_sub(self.density.tick()) as i16 > 0 {
@@ -107,7 +107,7 @@ impl Keyspace {
         }
     }
 
-    fn clocks_head(&self, tick: u16) -> u64 {
+    fn access_times_header(&self, tick: u16) -> u64 {
         const VERSION: u8 = 1;
         let [low, high] = tick.to_le_bytes();
         let hash = self.hasher().hash(&[VERSION, self.clock_kind(), low, high]);

@@ -8,7 +8,7 @@ use crate::pmem::Sim;
 use crate::pmem::sim::Survivors;
 
 #[test]
-fn no_crash_amid_rested_frames_raises_an_alarm() {
+fn no_crash_amid_unchanged_frames_raises_an_alarm() {
     let sim = Sim::new(16 << 20, 2);
     let (keyspace, mut worker) = open(&sim);
     let seals = keyspace.seals();

@@ -125,7 +125,7 @@ pub fn write(
         let mut notes = vec![(NUMBER_NOTE, number.to_string())];
         if keyspace.ring_is_on() {
             notes.extend(stream_notes(&keyspace.ring_label(), snapshot.ring_head()));
-            let at = Position::of_ring(keyspace, snapshot.ring_head());
+            let at = Position::of_backlog(keyspace, snapshot.ring_head());
             notes.push((position::NOTE, at.to_string()));
         }
         Ok(notes)

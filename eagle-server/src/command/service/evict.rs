@@ -121,7 +121,7 @@ impl Evictor<'_> {
             return self.free_deleted(bytes_max);
         }
         // Do not evict until the access times are restored: before that, the most popular keys may look like the oldest.
-        if self.node.pressure.awaits_clocks.load(Relaxed) {
+        if self.node.pressure.awaits_access_times.load(Relaxed) {
             return self.fall_behind();
         }
         let started = Instant::now();

@@ -108,7 +108,7 @@ pub fn demand(node: &Node, bytes: u64, before: Option<Demand>) -> Demand {
     /// About 1/N of the room outside the replication backlog stays in use even without any key, where N is this number.
     const FIXED_SHARE: u64 = 32;
     let room = node.keyspace.headroom();
-    let beside_ring = room.ceiling.saturating_sub(node.keyspace.ring_bytes());
+    let beside_backlog = room.ceiling.saturating_sub(node.keyspace.ring_bytes());
     // Blocks are rounded up, and tables grow.
     let own = bytes + bytes / 8 + room.margin() / 2;
     let Some(before) = before else {
@@ -116,7 +116,7 @@ pub fn demand(node: &Node, bytes: u64, before: Option<Demand>) -> Demand {
             bytes: own.min(room.ceiling),
             since: Instant::now(),
             // Do not evict the whole cache for a request that could never fit.
-            is_last: bytes >= beside_ring - beside_ring / FIXED_SHARE,
+            is_last: bytes >= beside_backlog - beside_backlog / FIXED_SHARE,
         };
     };
     // Only the command knows what it needs: it may copy a value, or be a script.

@@ -15,7 +15,7 @@ const IDLE_MAX: usize = 100_000;
 
 impl Position {
     /// The position of the replication backlog up to `head`, with its current and its previous term.
-    pub fn of_ring(keyspace: &Keyspace, head: u64) -> Position {
+    pub fn of_backlog(keyspace: &Keyspace, head: u64) -> Position {
         let label = keyspace.ring_label();
         let mut position = Position {
             written: end_of_writes(keyspace, head),

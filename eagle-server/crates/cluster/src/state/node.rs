@@ -83,7 +83,7 @@ pub(super) struct Node {
     /// The node votes although it has no slots, because the cluster has a witness or few shards.
     pub has_seat: bool,
     /// It has `cluster-replicas-vote`.
-    pub wants_seat: bool,
+    pub offers_to_vote: bool,
     /// How many connections to it have ended or failed since it was last heard.
     pub refusals: u32,
     /// The node's FAIL flag may be cleared early, because no election needs it for long. Either the node had a synchronous replica when it
@@ -131,7 +131,7 @@ impl Node {
             failure_reports: Vec::new(),
             marks: None,
             has_seat: false,
-            wants_seat: false,
+            offers_to_vote: false,
             refusals: 0,
             fails_briefly: false,
             outbound: None,

@@ -14,8 +14,8 @@ impl ClusterState {
     pub(super) fn on_auth_request(&mut self, candidate: NodeKey, header: &Header, force: bool) {
         // A new node that has never heard from the failed primary cannot know whether it is a voting replica. So it votes anyway: the
         // candidate counts only the votes of real voters.
-        let may_have_seat = self.me().wants_seat && self.has_few_shards();
-        if !self.me().is_voter() && !may_have_seat {
+        let may_be_voting_replica = self.me().offers_to_vote && self.has_few_shards();
+        if !self.me().is_voter() && !may_be_voting_replica {
             return;
         }
         let id = self.named(candidate);

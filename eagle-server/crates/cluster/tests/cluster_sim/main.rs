@@ -62,8 +62,8 @@ fn with_lossless_failover_one_order_explains_all_replies() {
 #[test]
 fn with_replicas_that_vote_and_follow_their_shard_one_order_explains_all_replies() {
     let first = match number("CLUSTER_SIM_SEED").unwrap_or(0) {
-        seed @ moves::FIRST_WITH_SEATS.. => seed,
-        seed => moves::FIRST_WITH_SEATS + seed,
+        seed @ moves::FIRST_WITH_VOTING_REPLICAS.. => seed,
+        seed => moves::FIRST_WITH_VOTING_REPLICAS + seed,
     };
     moves::run(
         first..first + number("CLUSTER_SIM_SEATS").unwrap_or(30),

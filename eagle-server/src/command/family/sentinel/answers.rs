@@ -217,7 +217,7 @@ fn service_called(node: &Node, name: &[u8]) -> Result<Option<Service>, CommandEr
 fn check_quorum(node: &Node, service: &Service) -> Result<String, CommandError> {
     let cluster = node.cluster.as_ref().ok_or(errors::CLUSTER_DISABLED)?;
     let (usable, majority) = service.votes();
-    let obstacle = if !cluster.look(Rules::has_seats) {
+    let obstacle = if !cluster.look(Rules::has_voting_replicas) {
         "Without a witness or a second replica, no replica can be elected"
     } else if usable < majority {
         "They are no majority"

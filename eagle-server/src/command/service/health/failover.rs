@@ -83,7 +83,7 @@ fn describe(obstacle: Obstacle) -> String {
         Obstacle::Forbidden => "Each replica has cluster-replica-no-failover. Turn it off at one.".to_owned(),
         Obstacle::Asynchronous => "No replica is synchronous. If that lasts, check the replica's link and speed; before release 0.4.0 it \
                                    needs cluster-lossless itself.".to_owned(),
-        Obstacle::ChangingKeepers => "The present voters do not keep this shard's record yet. If that lasts, bring back or forget those \
+        Obstacle::ChangingQuorum => "The present voters do not keep this shard's record yet. If that lasts, bring back or forget those \
                                       that are missing.".to_owned(),
     }
 }

@@ -20,7 +20,7 @@ const KEPT: &str = "kept-";
 /// The name part for a copy of [some slots](crate::command::service::foreign_keys). The number of such files needs no limit, because their
 /// keys are deleted from the pool.
 pub(in crate::command) const OF_SLOTS: &str = "kept-slots-";
-const DRAFT: &str = "keeping";
+const TEMPORARY: &str = "keeping";
 
 /// The time between two attempts. Each may fill the disk for a moment.
 pub(in crate::command) const RETRY_PAUSE: Duration = Duration::from_secs(60);
@@ -38,7 +38,7 @@ pub(in crate::command) struct NotKept {
 
 /// Lists the kept copies for the health report, and removes an incomplete one.
 pub(crate) fn find(node: &Node) {
-    let _ = std::fs::remove_file(beside_snapshot(node, DRAFT));
+    let _ = std::fs::remove_file(beside_snapshot(node, TEMPORARY));
     let prefix = beside_snapshot(node, KEPT);
     let entries = prefix.parent().and_then(|folder| folder.read_dir().ok());
     let paths = entries.into_iter().flatten().flatten().map(|it| it.path());
@@ -138,7 +138,7 @@ pub(in crate::command) fn write(
             key_delay: 0,
             ..saving::form(node, &node.config.snapshot(), parts)
         };
-        let draft = Draft::create(beside_snapshot(node, DRAFT), path, 0o666)?;
+        let draft = Draft::create(beside_snapshot(node, TEMPORARY), path, 0o666)?;
         let out = snapshot::stream_slots(
             path.parent().unwrap_or(Path::new(".")),
             &node.keyspace,

@@ -14,7 +14,7 @@ pub(super) fn of_roles(before: &Service, now: &Service) -> Vec<SentinelEvent> {
     if has_switched(before, now) {
         let (before, now) = (before.clone(), now.clone());
         events.push(SentinelEvent::new("+switch-master", move |client| {
-            let [old, new] = [&before, &now].map(|service| primary_words(service, client));
+            let [old, new] = [&before, &now].map(|service| primary_fields(service, client));
             format!("{} {old} {new}", now.name)
         }));
     }
@@ -26,7 +26,7 @@ pub(super) fn of_roles(before: &Service, now: &Service) -> Vec<SentinelEvent> {
             let now = now.clone();
             events.push(SentinelEvent::new(channel, move |client| {
                 let ((host, port), of) =
-                    (now.address(replica, client), primary_words(&now, client));
+                    (now.address(replica, client), primary_fields(&now, client));
                 format!("slave {host}:{port} {host} {port} @ {} {of}", now.name)
             }));
         }
@@ -48,7 +48,7 @@ pub(super) fn of_health(
         if was_down != is_down && !has_switched(before, now) {
             let (now, channel) = (now.clone(), channels[usize::from(is_down)]);
             events.push(SentinelEvent::new(channel, move |client| {
-                let text = format!("master {} {}", now.name, primary_words(&now, client));
+                let text = format!("master {} {}", now.name, primary_fields(&now, client));
                 let majority = now.votes().1;
                 match channel {
                     "+odown" => format!("{text} #quorum {majority}/{majority}"),
@@ -66,7 +66,7 @@ pub(super) fn of_health(
             let (port, now) = (sighting(node, now, other).sentinel_port, now.clone());
             events.push(SentinelEvent::new(channel, move |client| {
                 let (id, (host, _)) = (now.topology.node(other).id, now.address(other, client));
-                let of = primary_words(&now, client);
+                let of = primary_fields(&now, client);
                 format!("sentinel {id} {host} {port} @ {} {of}", now.name)
             }));
         }
@@ -90,7 +90,7 @@ pub(super) fn has_switched(before: &Service, now: &Service) -> bool {
     (old.id, old.ip.as_str(), old.port) != (new.id, new.ip.as_str(), new.port)
 }
 
-fn primary_words(service: &Service, client: Entrance) -> String {
+fn primary_fields(service: &Service, client: Entrance) -> String {
     let (host, port) = service.address(service.primary, client);
     format!("{host} {port}")
 }

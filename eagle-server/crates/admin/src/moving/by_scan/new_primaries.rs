@@ -13,7 +13,7 @@ use eagle_rdb::module_value::AnyValue;
 use std::collections::BTreeSet;
 
 /// The default of `proto-max-bulk-len`, for a server that does not show its settings.
-const DEFAULT_WORD_BYTES_MAX: u64 = 512 << 20;
+const DEFAULT_ARGUMENT_BYTES_MAX: u64 = 512 << 20;
 /// The room to leave in a query buffer for the other arguments of a request, and for neighbouring requests.
 const QUERY_MARGIN_BYTES: u64 = 512 << 10;
 
@@ -32,7 +32,7 @@ struct NewPrimary<'a> {
     /// How far its clock is ahead of this machine's.
     clock_ahead_ms: i64,
     /// The longest argument that this server accepts.
-    word_bytes_max: u64,
+    argument_bytes_max: u64,
 }
 
 impl<'a> NewPrimaries<'a> {
@@ -46,7 +46,7 @@ impl<'a> NewPrimaries<'a> {
                 target: Target::new(inspector.another(), primary.slots.clone())?,
                 first: inspector.info()?,
                 clock_ahead_ms: inspector.clock_ahead_ms()?,
-                word_bytes_max: bulk.unwrap_or(DEFAULT_WORD_BYTES_MAX).min(room),
+                argument_bytes_max: bulk.unwrap_or(DEFAULT_ARGUMENT_BYTES_MAX).min(room),
                 inspector,
             });
         }
@@ -73,7 +73,7 @@ impl<'a> NewPrimaries<'a> {
     ) -> Result<(), Failure> {
         let is_rehearsal = self.is_rehearsal;
         let owner = self.owner(key);
-        let (target, bytes_max) = (&mut owner.target, owner.word_bytes_max);
+        let (target, bytes_max) = (&mut owner.target, owner.argument_bytes_max);
         let at_ms = expires_at_ms.map(|at_ms| {
             let at_ms = at_ms.saturating_add_signed(owner.clock_ahead_ms);
             at_ms.min(i64::MAX as u64)

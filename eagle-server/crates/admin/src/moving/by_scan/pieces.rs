@@ -8,7 +8,7 @@ use std::borrow::Cow;
 /// A request is sent once it has so many bytes.
 const PIECE_BYTES: usize = 64 << 10;
 /// The approximate bytes that the protocol adds to each argument.
-const WORD_OVERHEAD_BYTES: usize = 16;
+const ARGUMENT_OVERHEAD_BYTES: usize = 16;
 
 /// Receives a request whose first argument after the name is the key.
 type Sink<'s> = &'s mut dyn FnMut(&[&[u8]]) -> Result<(), Failure>;
@@ -16,12 +16,12 @@ type Sink<'s> = &'s mut dyn FnMut(&[&[u8]]) -> Result<(), Failure>;
 type Element<'v> = (Cow<'v, [u8]>, Option<&'v [u8]>);
 type Elements<'v> = Box<dyn Iterator<Item = Element<'v>> + 'v>;
 
-/// Why `value` cannot be sent in pieces to a server whose limit for an argument is `word_bytes_max`; `None` if it can.
-pub(super) fn obstacle(value: &AnyValue<'_>, word_bytes_max: u64) -> Option<&'static str> {
+/// Why `value` cannot be sent in pieces to a server whose limit for an argument is `argument_bytes_max`; `None` if it can.
+pub(super) fn obstacle(value: &AnyValue<'_>, argument_bytes_max: u64) -> Option<&'static str> {
     let Some((_, mut elements)) = elements_of(value) else {
         return Some("only lists, sets, sorted sets and hashes can be sent in pieces");
     };
-    let is_too_long = |word: &[u8]| word.len() as u64 > word_bytes_max;
+    let is_too_long = |word: &[u8]| word.len() as u64 > argument_bytes_max;
     elements
         .any(|(first, second)| is_too_long(&first) || second.is_some_and(is_too_long))
         .then_some("a single string in it is longer than that")
@@ -48,7 +48,7 @@ pub(super) fn send(
                 .into_iter()
                 .flatten()
             {
-                bytes += word.len() + WORD_OVERHEAD_BYTES;
+                bytes += word.len() + ARGUMENT_OVERHEAD_BYTES;
                 piece.push(word);
             }
         }

@@ -292,11 +292,11 @@ impl ClusterState {
     }
 
     /// Which of `members`, all believed to have every acknowledged write, may take over. A member that has loaded its files may lack their
-    /// end, so it qualifies only if no other has a better copy. `has_all_standings` says that no further member can turn out to qualify.
-    pub(super) fn best_of(&self, members: &[NodeId], has_all_standings: bool) -> Vec<NodeId> {
+    /// end, so it qualifies only if no other has a better copy. `has_all_states` says that no further member can turn out to qualify.
+    pub(super) fn best_of(&self, members: &[NodeId], has_all_states: bool) -> Vec<NodeId> {
         let is_named = |(key, _): &(NodeKey, Report)| members.contains(&self.node(*key).id);
         let reports = Vec::from_iter(self.reports().filter(is_named));
-        let is_decided = has_all_standings && !self.awaits_answers();
+        let is_decided = has_all_states && !self.awaits_answers();
         let is_best = |own: &Report| !reports.iter().any(|(_, other)| other.is_better_than(own));
         let fit = (reports.iter()).filter(|(_, own)| own.is_intact || is_decided && is_best(own));
         fit.map(|(key, _)| self.node(*key).id).collect()

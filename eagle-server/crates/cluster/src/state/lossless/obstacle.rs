@@ -40,7 +40,7 @@ impl ClusterState {
                 return Some(Obstacle::Asynchronous);
             }
             if !self.follows_voters() {
-                return Some(Obstacle::ChangingKeepers);
+                return Some(Obstacle::ChangingQuorum);
             }
         }
         // A shard that lies within one zone is not expected to survive the loss of that zone. But this node would stop serving without the

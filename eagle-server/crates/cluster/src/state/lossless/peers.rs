@@ -34,7 +34,7 @@ impl Marks {
     /// The node knows the messages `compare` and `succeed`.
     const TAKES_REQUESTS: u8 = 0x08;
     /// The node has `cluster-replicas-vote`.
-    const WANTS_SEAT: u8 = 0x04;
+    const OFFERS_TO_VOTE: u8 = 0x04;
     /// The node is a replica that receives its primary's stream.
     pub(super) const LINKED: u8 = 0x02;
     /// The node would refuse writes as a primary, since its disk is full or fails.
@@ -100,7 +100,7 @@ impl ClusterState {
         } else {
             0
         };
-        let seat = u8::from(self.lossless.settings.replicas_vote) * Marks::WANTS_SEAT;
+        let seat = u8::from(self.lossless.settings.replicas_vote) * Marks::OFFERS_TO_VOTE;
         let linked = u8::from(self.lossless.shows_link) * Marks::LINKED;
         let failure = u8::from(self.lossless.shows_write_failure) * Marks::CANNOT_WRITE;
         let always = Marks::SUPPORTS | Marks::TAKES_REQUESTS;
@@ -121,7 +121,7 @@ impl ClusterState {
     pub(super) fn show_link(&mut self) {
         let is_linked = self.me().is_replica() && self.is_linked;
         if std::mem::replace(&mut self.lossless.shows_link, is_linked) != is_linked
-            && self.me().wants_seat
+            && self.me().offers_to_vote
             && self.has_few_shards()
         {
             self.broadcast_pong();
@@ -174,8 +174,8 @@ impl ClusterState {
         let before = (node.is_witness(), node.is_foreign());
         node.marks = Some(marks);
         let after = (node.is_witness(), node.is_foreign());
-        let wants_seat = node.has_mark(Marks::WANTS_SEAT);
-        if std::mem::replace(&mut node.wants_seat, wants_seat) != wants_seat
+        let offers_to_vote = node.has_mark(Marks::OFFERS_TO_VOTE);
+        if std::mem::replace(&mut node.offers_to_vote, offers_to_vote) != offers_to_vote
             && self.has_few_shards()
         {
             self.save(true);
@@ -196,13 +196,13 @@ impl ClusterState {
     /// primary has that setting. A primary that did not count their votes would go on serving after they had replaced it.
     pub(super) fn count_seats(&mut self) {
         let has_witness = self.nodes.values().any(Node::is_witness);
-        let is_willing = |node: &Node| node.wants_seat && !node.in_handshake();
-        let seats_the_willing = self.has_few_shards()
+        let is_willing = |node: &Node| node.offers_to_vote && !node.in_handshake();
+        let lets_replicas_vote = self.has_few_shards()
             && self.nodes.values().filter(|node| is_willing(node)).count() >= VOTERS_MIN
             && (self.nodes.values()).all(|node| !node.serves_slots() || is_willing(node));
         for node in self.nodes.values_mut() {
             node.has_seat = has_witness && !node.in_handshake() && !node.is_foreign()
-                || seats_the_willing && is_willing(node);
+                || lets_replicas_vote && is_willing(node);
         }
     }
 
