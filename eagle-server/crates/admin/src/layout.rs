@@ -45,7 +45,7 @@ impl Layout {
         let member = |line: NodeLine| Member {
             address: match long_hosts.get(&line.id) {
                 Some(host) => Address::new(host, line.port),
-                // A node that has met no other does not know its own address.
+                // A node that has not met any other node does not know its own IP address, so use the address at which we reached it.
                 None if line.ip.is_empty() && line.flags.contains(NodeFlags::MYSELF) => {
                     peer.address.clone()
                 }

@@ -67,7 +67,7 @@ impl<'a> Peer<'a> {
         }
     }
 
-    /// A peer for the same server with a connection of its own, which sees the same keys.
+    /// Returns a second `Peer` for the same server. It has its own connection, and sees the same keys as `self`.
     pub(crate) fn another(&self) -> Peer<'a> {
         Peer {
             is_node: self.is_node,
@@ -239,8 +239,8 @@ impl<'a> Peer<'a> {
         Ok(self.section("keyspace")?.keys())
     }
 
-    /// Database 0, and every other database that has keys. A proxy may omit lines of INFO, so databases 1 to 15 are also asked for their
-    /// size.
+    /// Returns database 0 and every other database that has keys. A proxy may omit lines of INFO, so this also sends DBSIZE to the
+    /// databases 1 to 15.
     pub(crate) fn databases_to_scan(&mut self) -> Result<BTreeSet<u64>, Failure> {
         const USUAL: std::ops::Range<u64> = 1..16;
         let info = self.info()?;
@@ -277,7 +277,7 @@ impl<'a> Peer<'a> {
         Ok(part(0).saturating_mul(1000).saturating_add(part(1) / 1000))
     }
 
-    /// How far the server's clock is ahead of this machine's; 0 if it refuses TIME.
+    /// Returns the milliseconds by which the server's clock is ahead of this machine's clock, or 0 if the server refuses TIME.
     pub(crate) fn clock_ahead_ms(&mut self) -> Result<i64, Failure> {
         if self.try_call(&["TIME"])?.is_err() {
             return Ok(0);
@@ -452,7 +452,8 @@ impl Info {
     }
 
     pub fn is_cluster(&self) -> bool {
-        // A node with `cluster-sentinel-port` shows its cluster once the connection has left its namespace.
+        // A node with `cluster-sentinel-port` presents itself as a single server. It reports `cluster_hidden` instead of `cluster_enabled`
+        // once the connection has left its namespace.
         self.text("cluster_enabled") == "1" || self.text("cluster_hidden") == "1"
     }
 

@@ -73,7 +73,7 @@ fn on_pool<T>(
     }
 }
 
-/// The faults in `found`, preceded by the disk failure that a failure note records, if there is such a note.
+/// Returns the faults in `found`. If the server has recorded a failed disk write for the pool `file`, that failure is listed first.
 fn faults_of(file: &Path, found: &[String]) -> Vec<String> {
     let noted = FailureNote::find(file).map(|_| {
         "its disk has failed to write some of it, its contents are not trusted".to_owned()
@@ -193,7 +193,8 @@ fn salvage(file: &Path, snapshot: &Path) -> ExitCode {
     if !pool.has_checksums() {
         println!("The pool has no checksums, so damaged values may be taken for sound ones.");
     }
-    // Leave out a standby's position keys. With them, the standby would continue as if it still had the lost keys.
+    // Leave out the keys in which a standby stores its position in the archive. If they were salvaged, the standby would continue from that
+    // position as if it had lost no keys.
     let is_position = |key: &[u8]| key.starts_with(POSITION_PREFIX.as_bytes());
     match eagle_persist::salvage::write(&pool, snapshot, Format::whole(RDB_VERSION), is_position) {
         Ok(salvaged) => {
@@ -214,7 +215,8 @@ fn salvage(file: &Path, snapshot: &Path) -> ExitCode {
     }
 }
 
-/// Whether a full check finds faults that the salvage has not reported. After a kill, only the full check can detect damaged roots.
+/// Runs a full check of the pool, and returns true if it finds faults that the salvage has not reported. If the server was killed, only the
+/// full check can detect damage to the pool's root structures.
 fn has_other_faults(pool: Salvage, file: &Path) -> bool {
     let reported = pool.faults().to_vec();
     drop(pool);

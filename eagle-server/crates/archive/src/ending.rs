@@ -1,30 +1,34 @@
-//! The last bytes of a track. They prove that a node continues the track, if the node has forgotten the track's replication ID.
+//! Reads the *ending* of a track, which is the last bytes of a shard's archived replication stream. If a node has forgotten the track's
+//! replication ID, the same bytes in its backlog prove that it continues this stream.
 //!
-//! A node remembers only three replication IDs, and takes a new one at each start. Its backlog survives restarts. Each mark in the stream
-//! contains the time at which it was written, so no other stream has the same marks and writes at the same offsets.
+//! A node remembers only three replication IDs, and takes a new one at each start, but its backlog survives restarts. The proof is safe
+//! because the stream contains time marks. No other stream has the same time marks and writes at the same offsets.
 
 use crate::catalogue::Track;
 use crate::log::Log;
 use eagle_cluster::marks::Mark;
 use std::io;
 
-/// An ending has at least this many bytes, if the track is that long. It is extended until it contains a mark.
+/// The minimum number of bytes that are read from the end of a track, if the track is that long. More are read until they contain a time
+/// mark.
 const BYTES_MIN: usize = 4 << 10;
 const BYTES_MAX: usize = 2 << 20;
 const SEGMENTS_MAX: u64 = 64;
 
-/// Whether bytes of a stream have the mark of an instant.
+/// Returns true if these bytes of a replication stream contain a time mark.
 fn has_mark(bytes: &[u8]) -> bool {
     let mut lines = bytes.split(|byte| matches!(byte, b'\r' | b'\n'));
     lines.any(|line| matches!(Mark::parse(line), Some(Mark::Time(_))))
 }
 
 impl Log {
-    /// The last stored bytes of a track; `None` if they have no mark, and so prove nothing.
+    /// Returns the last archived bytes of a track's replication stream. Returns `None` if they contain no time mark, because such bytes
+    /// cannot identify the stream.
     pub fn ending(&mut self, track: &Track) -> io::Result<Option<Vec<u8>>> {
         let rewound = track.rewinds.last().map_or(0, |rewind| rewind.segment);
         let first = track.first_segment.max(rewound);
-        // The last segment of this track may be far back, because other tracks may have kept growing.
+        // Find the last segment that has bytes of this track by binary search. It may be far from the end of the log, because other tracks
+        // may have kept growing.
         let (mut last, mut too_early) = (self.state.head, first);
         while too_early < last {
             let middle = too_early.midpoint(last);

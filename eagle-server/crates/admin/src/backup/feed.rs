@@ -200,7 +200,7 @@ impl<'a> Target<'a> {
         )
     }
 
-    /// Sends a write command whose first argument after the name is a key of `db`.
+    /// Sends a write command to the database `db`. `words` are the command name and its arguments, and the first argument must be the key.
     pub(crate) fn write(&mut self, db: u64, words: &[&[u8]]) -> Result<(), Failure> {
         self.add(db, words, &[])
     }

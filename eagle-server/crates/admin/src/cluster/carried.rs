@@ -139,7 +139,7 @@ impl Carried {
     }
 }
 
-/// The request that gives a user exactly these rules.
+/// Builds the ACL SETUSER request that resets the user `name` and gives it exactly `rules`.
 pub fn set_user<'r>(name: &'r [u8], rules: &'r [u8]) -> Vec<&'r [u8]> {
     let head = [&b"ACL"[..], b"SETUSER", name, b"reset"];
     // A selector may be split at its spaces: the server joins its words again.

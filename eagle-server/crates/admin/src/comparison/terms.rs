@@ -1,4 +1,5 @@
-//! What two servers must agree on. That depends on their products and versions, and on how the copy was made.
+//! Decides which properties of a key must be equal when two servers are compared. The answer depends on the products and versions of the
+//! servers, and on how the data was copied.
 
 use crate::outcome::Failure;
 use crate::peer::Peer;
@@ -8,34 +9,36 @@ use eagle_base::clock::unix_ms;
 /// A key or field that expires within this time may already be gone on the server whose clock is ahead.
 pub(super) const EXPIRY_MARGIN_MS: u64 = 5000;
 
-/// How the second server has got its data.
+/// The way in which the data was copied from the first server to the second.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Method {
     Replication,
-    /// By DUMP and RESTORE. Changes of consumer groups were not followed.
+    /// The keys were copied by DUMP and RESTORE. Later changes of consumer groups were not copied.
     Scan,
-    /// By DUMP and RESTORE, and streams were copied again after the last write.
+    /// The keys were copied by DUMP and RESTORE, and all streams were copied again after the last write.
     FinishedScan,
 }
 
 #[derive(Clone, Copy)]
 pub(super) struct Terms {
     pub method: Method,
-    /// Both servers are EagleDB, which runs each write in the same way everywhere.
+    /// True if both servers are EagleDB. A replicated write then has exactly the same result on both.
     pub is_exact: bool,
-    /// Both have PEXPIRETIME.
+    /// True if both servers support the command PEXPIRETIME.
     pub has_expiry_times: bool,
-    /// The first server replicates relative times to live, so keys expire later on its replica, by the replication lag.
+    /// True if the first server replicates relative times to live. A key then expires later on the replica, and the difference is the
+    /// replication lag.
     pub may_expire_later: bool,
     pub has_field_expiry: bool,
     /// Fields that expire by this time, on the first server's clock, are not compared.
     pub horizon_ms: u64,
-    /// How far that server's clock is ahead of this machine's. In a cluster, the fastest clock counts.
+    /// The milliseconds by which the first server's clock is ahead of this machine's clock. For a cluster, the largest value of all nodes.
     clock_ahead_ms: i64,
 }
 
 impl Terms {
-    /// Each side has at least one server.
+    /// Asks the servers for their versions and clocks, and decides what can be compared. `old` and `new` must each have at least one
+    /// server.
     pub fn of<'p, 'a>(
         old: &mut [&'p mut Peer<'a>],
         new: &mut [&'p mut Peer<'a>],
@@ -64,12 +67,13 @@ impl Terms {
         })
     }
 
-    /// Call it before keys are read at both servers.
+    /// Sets `horizon_ms` from the current time. Call this before keys are read from the two servers.
     pub fn renew_horizon(&mut self) {
         self.horizon_ms = unix_ms().saturating_add_signed(self.clock_ahead_ms) + EXPIRY_MARGIN_MS;
     }
 
-    /// Whether the copy has the same stored bytes as its source. It may not if another product has executed the writes again.
+    /// Returns true if a copied value must have the same stored bytes as its source. The bytes may differ if the writes were replicated and
+    /// one of the servers is not EagleDB.
     pub fn has_same_bytes(&self) -> bool {
         self.is_exact || self.method != Method::Replication
     }

@@ -304,7 +304,8 @@ impl Findings {
     }
 }
 
-/// By how many bytes the strings of `old` grow at `new`, if only `old` compresses them.
+/// Returns how many more bytes the strings of `old` will need on `new`. They grow if `old` has compressed them and `new` has
+/// `string-compression` turned off.
 fn expansion_bytes(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<u64, Failure> {
     Ok(match new.is_on("string-compression")? {
         true => 0,
@@ -362,21 +363,24 @@ pub fn introduce(role: &str, peer: &Peer<'_>, info: &Info) {
     ));
 }
 
-/// The last check before a handover, for losses that the comparison cannot show. `run_id` is that of `old` at the start of the move.
+/// Makes the last check before a handover. It looks for data losses that a comparison of the two servers cannot show. `run_id` is the run
+/// ID that `old` had at the start of the move.
 pub(super) fn before_handover(
     old: &mut Peer<'_>,
     new: &mut Peer<'_>,
     run_id: &str,
 ) -> Result<(), Failure> {
     let (old_info, new_info) = (old.info()?, new.info()?);
-    // If it has lost data by that, so has its replica.
+    // Refuse the handover if the old server has restarted. If it lost data in the restart, the new server has replicated that loss, so the
+    // two servers still compare as equal.
     if old_info.text("run_id") != run_id {
         return fail(format!(
             "{} was restarted during the move. Check that it still has its data",
             old.address
         ));
     }
-    // A replica ignores its limit. As the primary it would evict at once, and the old server would follow.
+    // Refuse the handover if the new server is over its `maxmemory`. It ignores that limit while it is a replica. As the primary, it would
+    // evict keys at once, and the old server would replicate these deletions.
     let evicts = |info: &Info| {
         info.number("maxmemory") > 0 && !matches!(info.text("maxmemory_policy"), "" | "noeviction")
     };

@@ -1,6 +1,8 @@
-//! Whether a new server would reject today's clients, which follow a redirection or their sentinels without a change.
+//! Checks whether a new server would reject the clients of the old server. Clients that follow a cluster redirection or their sentinels
+//! arrive at the new server with unchanged logins and settings.
 //!
-//! Health asks the same of each replica, but only EagleDB reports its settings to its primary. So this asks both servers.
+//! A server's health report makes the same check for each of its replicas. But only an EagleDB replica reports its settings to its primary,
+//! so this module asks both servers directly.
 
 use super::checks::Findings;
 use super::command::Move;
@@ -11,7 +13,7 @@ use eagle_base::config::{Settings, directive};
 use eagle_core::text::integer::parse_u64;
 use eagle_metrics::successor::{self, COMPARED, Rejects};
 
-/// Why `new` would reject clients of `old`. `will_copy`: users are copied before the handover.
+/// Returns the reasons why `new` would reject clients of `old`. `will_copy` is true if the ACL users will be copied before the handover.
 pub fn rejections(
     old: &mut Peer<'_>,
     new: &mut Peer<'_>,
@@ -23,7 +25,7 @@ pub fn rejections(
         old.number_setting("maxclients")?,
         new.number_setting("maxclients")?,
     );
-    // Otherwise a server hides its settings.
+    // If a server does not show `maxclients`, it hides its settings, so they cannot be compared.
     let (Some(before), Some(after)) = limits else {
         return Ok(found);
     };
@@ -36,7 +38,7 @@ pub fn rejections(
         if directive.starts_with("cluster-") && !in_cluster {
             continue;
         }
-        // A server without the directive behaves as with its default.
+        // If a server does not have the directive, assume that it behaves as the default value says.
         let row = directive::find(directive.as_bytes());
         let default = row.map(|row| defaults.show(row)).unwrap_or_default();
         let before = old.setting(directive)?.unwrap_or_else(|| default.clone());
@@ -53,7 +55,7 @@ pub fn rejections(
     Ok(found)
 }
 
-/// The effect, if `new` would refuse writes as a primary with so many `replicas`.
+/// Returns a message if `new`, as a primary with this number of `replicas`, would refuse writes because of `min-replicas-to-write`.
 pub fn lack_of_replicas(new: &mut Peer<'_>, replicas: usize) -> Result<Option<String>, Failure> {
     let least = new.number_setting("min-replicas-to-write")?;
     Ok(least.filter(|least| *least > replicas as u64).map(|least| {
@@ -64,7 +66,8 @@ pub fn lack_of_replicas(new: &mut Peer<'_>, replicas: usize) -> Result<Option<St
     }))
 }
 
-/// Makes an obstacle of `rejections`, unless the operator has allowed them.
+/// Adds the reasons why clients would be rejected to `findings`. They prevent the move, unless the operator has given --allow-rejections,
+/// which makes them warnings.
 pub fn judge(rejections: Vec<String>, options: &Move, findings: &mut Findings) {
     if options.allow_rejections {
         rejections.into_iter().for_each(|it| findings.warning(it));

@@ -65,7 +65,8 @@ pub fn run(options: &Move, mut seed: Peer<'_>) -> Result<(), Failure> {
             }
             options.agree("Writes to each shard wait for a moment, and clients are redirected. Hand over now?")?;
             if !options.allow_rejections {
-                // Users may have changed meanwhile, or may mean less at the new nodes than their rules say.
+                // Check the users again just before the handover. They may have changed meanwhile, and the same ACL rules may allow less on
+                // the new nodes.
                 let mut findings = Findings::default();
                 check_clients(&layout, &shards, options, false, &mut findings)?;
                 findings.tell()?;
@@ -99,7 +100,8 @@ fn all_nodes<'a>(layout: &'a Layout, shards: &'a [Shard]) -> Vec<&'a Member> {
     layout.members.iter().chain(strangers).collect()
 }
 
-/// Checks that each new node would serve the clients of its shard. `will_copy`: users are copied before the handover.
+/// Checks that each new node would accept the clients of its shard. `will_copy` is true if the ACL users will be copied before the
+/// handover.
 fn check_clients(
     layout: &Layout,
     shards: &[Shard],
@@ -124,7 +126,8 @@ fn check_clients(
     Ok(())
 }
 
-/// Call it when the new nodes have joined, as only then they share and store their users.
+/// Copies the ACL users of a shard's primary to the new nodes of the shard. Call this after the new nodes have joined the cluster, because
+/// only then do they share and store their users.
 fn copy_users(shard: &Shard, access: &Access) -> Result<(), Failure> {
     let mut old = Peer::node(&shard.primary.address, access);
     (shard.newcomers.iter())
@@ -275,7 +278,8 @@ fn follow_all(
     options: &Move,
 ) -> Result<(), Failure> {
     let access = &options.access;
-    // Each shard gets its first node before any gets a second. Otherwise a spare replica would migrate to a shard that still has none.
+    // Give every shard its first new node before any shard gets a second. Otherwise automatic replica migration would move a spare replica
+    // to a shard that has no replica yet.
     let most = shards.iter().map(|shard| shard.followers().len()).max();
     let pairs = || {
         (0..most.unwrap_or(0)).flat_map(|place| {
@@ -315,7 +319,8 @@ fn follow_all(
         for (primary, new) in joining() {
             mixing.prepare(new, access)?;
             join(primary, new, access, &mut given_login)?;
-            // From now on the node can be elected, whether or not this command gets to the handover.
+            // Copy the users right after the node has joined. From now on the node can win an election, even if this command never reaches
+            // the handover.
             if options.copy_users {
                 let [mut old, mut new] = [primary, new].map(|it| Peer::node(&it.address, access));
                 users::copy(&mut old, &mut new)?;
@@ -443,7 +448,8 @@ fn hand_over(shard: &Shard, options: &Move) -> Result<(), Failure> {
     follow::check_nothing_refused(&mut new)
 }
 
-/// The voters of a lossless shard refuse a replica that is not synchronous, and writes would wait in vain for its election.
+/// Waits until `new` is a synchronous replica, if its shard uses lossless failover. The voters of such a shard elect only a synchronous
+/// replica. An earlier handover would pause the writes for an election that cannot succeed.
 fn wait_until_electable(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
     const STATE: &str = "cluster_lossless_state";
     let what = format!("{} to be electable", new.address);
@@ -456,7 +462,7 @@ fn wait_until_electable(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Fa
     })
 }
 
-/// `None` if the node does not answer.
+/// Returns the product that a node runs (EagleDB, Redis or Valkey), or `None` if the node does not answer.
 fn product_of(member: &Member, access: &Access) -> Option<Discriminant<Release>> {
     let info = Peer::new(&member.address, access).info().ok()?;
     Some(std::mem::discriminant(&Release::of(&info)))
@@ -473,8 +479,9 @@ fn tell_the_way_back(options: &Move, layout: &Layout, shards: &[Shard]) {
         .iter()
         .filter(|member| !is_new(member))
         .collect();
-    // Replicas that run the product of the new primaries stay, as the operator's own after a move back. So does one that does not
-    // answer. Between servers of one product, all that --to does not name are old.
+    // If the cluster mixes products, only the nodes of another product than the new primaries count as old. The other replicas stay,
+    // because after a move back they are the operator's original replicas. A replica that does not answer stays too. If all nodes run the
+    // same product, every node that --to does not name counts as old.
     let product = |member: &Member| product_of(member, &options.access);
     let new_product = product(&shards[0].newcomers[0]);
     let is_other = |member: &&Member| product(member).is_some_and(|it| Some(it) != new_product);

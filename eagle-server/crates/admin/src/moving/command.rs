@@ -109,7 +109,7 @@ struct ToTlsOptions {
 }
 
 impl ToTlsOptions {
-    /// `None` if those of the old server apply.
+    /// Returns the TLS options that were given for the new server, or `None` if the options of the old server apply to both.
     fn own(&self) -> Option<TlsOptions> {
         let mut own = TlsOptions::default();
         own.tls = self.to_tls;
@@ -142,7 +142,8 @@ impl Move {
         })
     }
 
-    /// The logins to try at a sentinel, in order. Sentinels seldom have the users of their servers.
+    /// Returns the credentials to try at a sentinel, in order. They include the default user, because a sentinel seldom has the same ACL
+    /// users as the servers that it monitors.
     pub(super) fn sentinel_logins(&self) -> Vec<Access> {
         let mut as_default = self.access.clone();
         as_default.user = None;

@@ -175,7 +175,8 @@ fn by_hand(old: &mut Peer<'_>, new: &mut Peer<'_>, new_at: &Address) -> Result<(
     replicate(old, new_at)
 }
 
-/// Waits for a FAILOVER that a killed run of this command has begun, as the roles are not known until it ends.
+/// Waits until a FAILOVER has ended that an earlier, killed run of this command has started. Until then, it is not known which server will
+/// be the primary.
 pub fn wait_for_earlier(old: &mut Peer<'_>) -> Result<(), Failure> {
     let mut state = || {
         Ok::<_, Failure>(

@@ -1,6 +1,8 @@
-//! Prepares EagleDB's nodes for a cluster that also has nodes of Redis or Valkey, by CLUSTER ADMIT-FOREIGN.
+//! Prepares EagleDB nodes for a cluster that also has nodes of Redis or Valkey. It sends them CLUSTER ADMIT-FOREIGN, which suspends their
+//! bus secret and lossless failover.
 //!
-//! The nodes end that state themselves, because the other nodes may leave long after this command.
+//! This command does not undo that. Each node resumes both features by itself, because the Redis or Valkey nodes may leave the cluster long
+//! after this command has ended.
 
 use super::checks::{Findings, Known, flags_of};
 use crate::access::Access;
@@ -11,7 +13,7 @@ use crate::release::Release;
 use eagle_cluster::NodeId;
 use std::cell::Cell;
 
-/// The nodes that must do without their bus secret or lossless failover.
+/// The EagleDB nodes that must suspend their bus secret or lossless failover while nodes of Redis or Valkey are in the cluster.
 pub struct Mixing {
     nodes: Vec<NodeId>,
     has_begun: Cell<bool>,
@@ -23,7 +25,7 @@ fn has_secret(node: &mut Peer<'_>) -> Result<bool, Failure> {
 }
 
 impl Mixing {
-    /// Checks that `members` can form one cluster.
+    /// Checks that `members` can form one cluster, and finds the nodes that need CLUSTER ADMIT-FOREIGN for that.
     pub fn plan(
         members: &[&Member],
         access: &Access,
@@ -90,7 +92,8 @@ impl Mixing {
         Ok(Mixing { nodes, has_begun })
     }
 
-    /// Call it shortly before `member` meets the other product, as it does not wait long.
+    /// Sends CLUSTER ADMIT-FOREIGN to `member` if it needs it. Call this shortly before `member` meets a node of Redis or Valkey, because
+    /// `member` waits only a short time for such a node.
     pub fn prepare(&self, member: &Member, access: &Access) -> Result<(), Failure> {
         if self.nodes.contains(&member.line.id) {
             Peer::new(&member.address, access).call(&["CLUSTER", "ADMIT-FOREIGN"])?;

@@ -32,7 +32,7 @@ pub struct Sentinel<'a> {
     service: String,
     /// The priority that the new server gets back in the end.
     priority: u64,
-    /// The run IDs and addresses of the working replicas besides the new server, as of [`Sentinel::prefer`].
+    /// The run IDs and addresses of the working replicas other than the new server. The list is updated by [`Sentinel::prefer`].
     pub other_replicas: Vec<(String, Address)>,
 }
 
@@ -86,12 +86,14 @@ impl<'a> Sentinel<'a> {
         Ok(Some(sentinel))
     }
 
-    /// Fails unless the sentinel takes all requests that follow the exchange of roles. Otherwise clients would find no primary.
+    /// Checks that the sentinel accepts all commands that we must send it after the two servers have swapped roles. If it refused one of
+    /// them at that point, clients would find no primary.
     fn check_allowed(&mut self) -> Result<(), Failure> {
         for question in ["SLAVES", "GET-MASTER-ADDR-BY-NAME"] {
             self.peer.call(&["SENTINEL", question, &self.service])?;
         }
-        // A sentinel checks the permission before it looks for the service.
+        // Test the permission for SENTINEL FAILOVER with a name that does not exist. A sentinel checks the permission before it looks up
+        // the name, so no failover starts.
         let absent = format!("eagledb-rehearsal-{:016x}", rand::random::<u64>());
         match self.peer.try_call(&["SENTINEL", "FAILOVER", &absent])? {
             Err(refusal) if !refusal.contains("No such master") => fail(format!(
@@ -110,7 +112,7 @@ impl<'a> Sentinel<'a> {
     /// Makes `new` the replica that the sentinel would promote, and returns its address there.
     pub fn prefer(&mut self, new: &mut Peer<'_>) -> Result<[String; 2], Failure> {
         let run_id = new.info()?.text("run_id").to_owned();
-        // The operator may have taken hours to answer.
+        // Check the permissions again, because the operator may have taken hours to confirm the handover.
         self.check_allowed()?;
         new.set(PRIORITY, b"1")?;
         wait_for(
@@ -135,7 +137,8 @@ impl<'a> Sentinel<'a> {
         )
     }
 
-    /// Like [`Sentinel::prefer`], after the roles have been exchanged.
+    /// Returns the address under which the sentinel knows `new`. Use this instead of [`Sentinel::prefer`] if the servers have already
+    /// swapped roles.
     pub fn find(&mut self, new: &mut Peer<'_>) -> Result<[String; 2], Failure> {
         let run_id = new.info()?.text("run_id").to_owned();
         let is_preferred = is_preferred(new)?;
@@ -145,7 +148,8 @@ impl<'a> Sentinel<'a> {
             || {
                 let primary = fields(&self.peer.call(&["SENTINEL", "MASTER", &self.service])?);
                 let replicas = self.replicas_besides(&run_id)?;
-                // Without the priority, a failover might choose another replica.
+                // Accept `new` among the sentinel's replicas only if it has the preferred `replica-priority`. Without that priority, a
+                // failover might choose another replica.
                 let mut servers = [&primary]
                     .into_iter()
                     .chain(replicas.iter().filter(|_| is_preferred));
@@ -157,7 +161,8 @@ impl<'a> Sentinel<'a> {
         )
     }
 
-    /// Returns all replicas, and notes the others than `run_id`.
+    /// Returns all replicas that the sentinel knows. Also stores the working replicas, except the server with `run_id`, in
+    /// `other_replicas`.
     fn replicas_besides(&mut self, run_id: &str) -> Result<Vec<Fields>, Failure> {
         let replicas = self.peer.call(&["SENTINEL", "SLAVES", &self.service])?;
         let replicas: Vec<Fields> = items_of(&replicas).iter().map(fields).collect();
@@ -173,7 +178,7 @@ impl<'a> Sentinel<'a> {
         Ok(replicas)
     }
 
-    /// Waits until each sentinel that answers has learnt of these replicas, which it does only from a working primary.
+    /// Waits until every reachable sentinel knows `replicas`. A sentinel can learn of replicas only while their primary is working.
     pub fn wait_until_all_know(&mut self, replicas: &mut [Peer<'_>]) -> Result<(), Failure> {
         let run_ids = replicas
             .iter_mut()
@@ -210,8 +215,8 @@ impl<'a> Sentinel<'a> {
         Ok(())
     }
 
-    /// Like [`Sentinel::announce`], if the old replicas refuse REPLICAOF. The sentinel would wait for them, and name the old primary
-    /// in SENTINEL MASTERS, until its `failover-timeout`.
+    /// Like [`Sentinel::announce`], but for the case that the old replicas refuse REPLICAOF. It lowers the sentinel's `failover-timeout`
+    /// for a while. Otherwise the sentinel would wait that long for those replicas, and SENTINEL MASTERS would still name the old primary.
     pub fn announce_without_replicas(
         &mut self,
         new: &mut Peer<'_>,
@@ -231,7 +236,7 @@ impl<'a> Sentinel<'a> {
                 .map(drop)
         };
         let usual = primary(self)?;
-        // If that is refused, the failover only takes longer.
+        // Shorten `failover-timeout`. If the sentinel refuses the setting, the only effect is that the failover takes longer.
         set(self, "5000")?;
         let announced = self.announce(new, known_as).map(|()| {
             let _ = wait_for("the failover to end", NOTICE_WAIT_MAX, || {
@@ -286,17 +291,20 @@ impl<'a> Sentinel<'a> {
     }
 }
 
-/// Whether a server has the priority that it gets just before the handover, and loses once the sentinels announce it.
+/// Returns true if the server has `replica-priority 1`. The move gives the new server this priority just before the handover, and takes it
+/// back once the sentinels announce that server as the primary.
 pub fn is_preferred(server: &mut Peer<'_>) -> Result<bool, Failure> {
     Ok(server.number_setting(PRIORITY)? == Some(1))
 }
 
-/// A sentinel may close the connection as it reconfigures a server.
+/// Retries `step` for up to five seconds until it succeeds. A step can fail because a sentinel closes the client connections of a server
+/// when it reconfigures that server.
 pub fn repeat(step: impl FnMut() -> Result<(), Failure>) -> Result<(), Failure> {
     wait_for("a server to take a setting", Duration::from_secs(5), step)
 }
 
-/// Lets sentinels promote a server, or keeps them from it, also after its restart.
+/// Allows or forbids sentinels to promote `server`, by setting its `replica-priority`. The setting is saved with CONFIG REWRITE, so that it
+/// survives a restart.
 pub fn allow_promotion(server: &mut Peer<'_>, is_allowed: bool) -> Result<(), Failure> {
     repeat(|| {
         if (server.number_setting(PRIORITY)? != Some(0)) != is_allowed {

@@ -1,6 +1,8 @@
-//! One side of a single-server move, when that side is a shard that serves Sentinel clients (`cluster-sentinel-name`).
+//! Handles a move between single servers in which one side is a *service*: a cluster with one shard that serves Sentinel clients
+//! (`cluster-sentinel-name`).
 //!
-//! The shard's primary acts as the single server. It replicates the other side or hands over to it, and remains the primary of its shard.
+//! The primary of that shard plays the part of the single server. It replicates from the other side or hands over to the other side, and it
+//! stays the primary of its shard all the time.
 
 use super::follow;
 use crate::address::Address;
@@ -19,7 +21,8 @@ impl<'a> Service<'a> {
         Ok(name.is_some_and(|name| !name.is_empty()))
     }
 
-    /// Given any node of a service, returns the service and its primary.
+    /// Finds the shard that `node` belongs to. Returns its replicas as a `Service`, and a connection to its primary. Fails unless the
+    /// cluster has exactly one shard.
     pub fn of(mut node: Peer<'a>) -> Result<(Service<'a>, Peer<'a>), Failure> {
         let (layout, access) = (Layout::of(&mut node)?, node.access);
         let [primary] = layout.primaries().collect::<Vec<_>>()[..] else {
@@ -31,7 +34,7 @@ impl<'a> Service<'a> {
         layout.check_slots_rest(access)?;
         let connect = |address: &Address| {
             let mut peer = Peer::node(address, access);
-            // The node takes SLAVEOF and FAILOVER only on a connection that has asked about its cluster.
+            // Send CLUSTER INFO first. Such a node accepts SLAVEOF and FAILOVER only on a connection that has asked about the cluster.
             peer.cluster_info().map(|_| peer)
         };
         let replicas = layout
@@ -41,7 +44,7 @@ impl<'a> Service<'a> {
         let service = Service {
             replicas: replicas.collect::<Result<_, _>>()?,
         };
-        // The given address may be a tunnel.
+        // If the given node is the primary, keep using the given address. It may be a tunnel, so that the announced address is unreachable.
         let is_given = primary.line.id == layout.myself().line.id;
         let address = if is_given {
             &node.address
@@ -51,7 +54,7 @@ impl<'a> Service<'a> {
         Ok((service, connect(address)?))
     }
 
-    /// Waits until the replicas have the data that `primary` has received. Otherwise a failover would find none.
+    /// Waits until the replicas have the data that `primary` has received. A failover before that would promote a replica without the data.
     pub fn wait_for_replicas(&mut self, primary: &mut Peer<'_>) -> Result<(), Failure> {
         for replica in &mut self.replicas {
             say(&format!(

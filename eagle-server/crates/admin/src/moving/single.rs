@@ -27,7 +27,7 @@ struct Single<'a> {
     run_id: String,
 }
 
-/// Whether one of the two is the primary of a service.
+/// Tells whether the move goes into or out of a shard that serves Sentinel clients (a `Service`), or between two plain servers.
 pub enum Ends<'a> {
     Servers,
     Into(Service<'a>),
@@ -63,7 +63,7 @@ pub fn run<'a>(
         .and_then(|()| single.check())
         .map_err(|failure| failure.and("Nothing was changed."))?;
     if stage == Stage::HandedOver {
-        // An earlier run may have ended between the exchange of roles and its last step.
+        // The servers have already swapped roles, but the earlier run may have ended before it told the sentinels. So repeat that step.
         if !matches!(single.ends, Ends::Servers) || sentinels::is_preferred(&mut single.new)? {
             single.sentinel = Sentinel::of(&mut single.old, &mut single.new, &sentinel_logins)?;
         }
@@ -163,7 +163,8 @@ impl Single<'_> {
         findings.tell().map(|()| stage)
     }
 
-    /// Sentinels send clients to the new server as they are. Without them, the operator changes the clients anyway.
+    /// If sentinels are in use, checks that the new server would accept the old server's clients, because the sentinels send them there
+    /// unchanged. Without sentinels there is no check, since the operator must reconfigure the clients anyway.
     fn check_clients(&mut self, will_copy: bool) -> Result<(), Failure> {
         let mut findings = Findings::default();
         if self.sentinel.is_some() {
@@ -365,7 +366,8 @@ impl Single<'_> {
         })
     }
 
-    /// Ends the sentinels' preference for the new server. With a service on either side, their choice would give two primaries, or none.
+    /// After a failed move, stops the sentinels from promoting the new server. This is needed only if one side is a shard that serves
+    /// Sentinel clients. There, such a promotion would leave two primaries, or none.
     fn hold_back_after(&mut self, failure: Failure) -> Failure {
         let (Some(sentinel), Ends::Into(_) | Ends::OutOf(_)) = (&self.sentinel, &self.ends) else {
             return failure;
@@ -383,7 +385,7 @@ impl Single<'_> {
         })
     }
 
-    /// The steps after the exchange of roles. They can be repeated.
+    /// Makes the sentinels announce the new server after the two servers have swapped roles. It is safe to run these steps again.
     fn tell_sentinels(&mut self, known_as: &[String; 2]) -> Result<(), Failure> {
         let Some(sentinel) = &mut self.sentinel else {
             return Ok(());
@@ -407,7 +409,8 @@ impl Single<'_> {
         Ok(())
     }
 
-    /// A service elects its own primary. The old sentinels may follow that election, but must promote no server of the other side.
+    /// Sets the replica priorities so that the sentinels can promote only servers of the new side. This is needed if one side is a shard
+    /// that serves Sentinel clients. Such a shard elects its own primary, so a promotion on the other side would create a second primary.
     fn keep_sentinels_on_new_side(&mut self, [host, port]: &[String; 2]) -> Result<(), Failure> {
         let (Some(sentinel), Ends::Into(service) | Ends::OutOf(service)) =
             (&self.sentinel, &mut self.ends)
@@ -427,13 +430,14 @@ impl Single<'_> {
             *run_id != self.run_id && nodes.iter().all(|(of_node, _)| of_node != run_id)
         });
         let connect = |(_, address): &(String, Address)| Peer::new(address, self.old.access);
-        // The sentinels have just closed the clients of these servers.
+        // Use new connections, because the sentinels have just closed the client connections of these servers.
         sentinels::allow_promotion(&mut Peer::new(&self.old.address, self.old.access), false)?;
         for node in &nodes {
             sentinels::allow_promotion(&mut connect(node), is_into)?;
         }
         for other in others {
-            // The sentinel may have given up on the nodes before it came to this replica.
+            // When moving out of a shard, point this replica at the new primary ourselves. The sentinel may have timed out on the shard's
+            // nodes before it reconfigured this replica.
             if let Some(port) = port.parse().ok().filter(|_| !is_into) {
                 let mut replica = Peer::new(&other.1, self.old.access);
                 sentinels::repeat(|| handover::replicate(&mut replica, &Address::new(host, port)))?;

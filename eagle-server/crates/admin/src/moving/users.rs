@@ -1,4 +1,5 @@
-//! Compares and copies ACL users. Products and releases spell the same rules differently, so it compares what the rules allow.
+//! Compares the ACL users of two servers, and copies them. Different products and releases write the same rules differently, so this module
+//! compares what the rules allow, not their text.
 
 use super::checks::Findings;
 use crate::cluster::carried::set_user;
@@ -11,22 +12,22 @@ const DEFAULT_USER: &[u8] = b"default";
 /// The rules of a user, as ACL LIST shows them.
 struct User(Vec<Vec<u8>>);
 
-/// A command in use, such as `client|setname`, with its categories, such as `@read`.
+/// A command that clients have run on the old server, such as `client|setname`, with its ACL categories, such as `@read`.
 struct Used {
     name: String,
     categories: Vec<String>,
 }
 
-/// A user of the old server that the new one lacks, or that may do less there.
+/// An ACL user of the old server that is missing on the new server, or that has fewer permissions there.
 struct Lack {
     name: Vec<u8>,
     user: User,
-    /// `None` if the user is missing but disabled, so that no client notices.
+    /// Describes the difference, for a message. `None` if the missing user is disabled anyway, so that no client notices the difference.
     effect: Option<String>,
 }
 
 impl User {
-    /// The rules before the selectors.
+    /// Returns the user's root rules, which are the rules before the first selector.
     fn root(&self) -> impl DoubleEndedIterator<Item = &[u8]> {
         let end = self.0.iter().position(|word| word.starts_with(b"("));
         let root = &self.0[..end.unwrap_or(self.0.len())];
@@ -41,7 +42,7 @@ impl User {
         self.0.iter().filter(|word| word.starts_with(b"(")).count()
     }
 
-    /// The last rule that names a command decides.
+    /// Returns true if the user's root rules allow `command`. The last rule that matches the command or one of its categories decides.
     fn may_run(&self, command: &Used) -> bool {
         let container = command.name.split('|').next().unwrap_or_default();
         let decision = self.root().rev().find_map(|word| {
@@ -56,13 +57,14 @@ impl User {
         decision.unwrap_or(false)
     }
 
-    /// The first thing that `self` allows and `other` does not.
+    /// Describes the first permission that `self` has and `other` lacks, or returns `None`. Of the commands, only those in `used` are
+    /// compared.
     fn first_loss(&self, other: &User, used: &[Used]) -> Option<String> {
         let lacks = |marks: &[u8], all: &[u8]| {
             let is_marked = |word: &[u8]| word.first().is_some_and(|mark| marks.contains(mark));
             !other.has(all) && self.root().any(|word| is_marked(word) && !other.has(word))
         };
-        // Redis 6.0 has no rules for channels, and allows all.
+        // A user without any channel rule may use all channels, because Redis 6.0 has no such rules.
         let limits_channels =
             other.has(b"resetchannels") || other.root().any(|word| word.starts_with(b"&"));
         let losses = [
@@ -89,7 +91,7 @@ impl User {
     }
 }
 
-/// `None` if the server has no ACL LIST, or refuses it.
+/// Returns the ACL users of a server by name, or `None` if the server does not know or refuses ACL LIST.
 fn users_of(server: &mut Peer<'_>) -> Result<Option<BTreeMap<Vec<u8>, User>>, Failure> {
     let user = |line: &[u8]| {
         let mut words = line.split(|byte| *byte == b' ').skip(1).map(<[u8]>::to_vec);
@@ -136,7 +138,8 @@ fn lacks(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<Option<Vec<Lack>>, Fa
     Ok(Some(before.into_iter().filter_map(lack).collect()))
 }
 
-/// The users of `old` whose clients `new` would reject. `will_copy`: users are copied before the handover.
+/// Returns a message for each ACL user of `old` whose clients `new` would reject. `will_copy` is true if the users will be copied before
+/// the handover.
 pub fn rejections(
     old: &mut Peer<'_>,
     new: &mut Peer<'_>,
@@ -158,7 +161,7 @@ pub fn rejections(
     Ok(found.into_iter().filter_map(describe).collect())
 }
 
-/// Warns of the users that can log in at `new`, or with a further password, but not at `old`. They may have been revoked since a move.
+/// Warns if `new` accepts a user or a password that `old` refuses. The operator may have revoked that login on `old` after an earlier move.
 pub fn warn_of_further_logins(
     findings: &mut Findings,
     old: &mut Peer<'_>,
@@ -186,7 +189,8 @@ pub fn warn_of_further_logins(
     Ok(())
 }
 
-/// For a move after which the operator changes the clients anyway.
+/// Warns of the ACL users that exist on `old` but not on `new`. Only the names are compared. This is enough for a move after which the
+/// operator must reconfigure the clients anyway.
 pub fn warn_of_missing(
     findings: &mut Findings,
     old: &mut Peer<'_>,
@@ -206,7 +210,8 @@ pub fn warn_of_missing(
     Ok(())
 }
 
-/// Gives `new` the users of `old` that it lacks or that may do less there. `default` stays, as it has the new server's own password.
+/// Copies to `new` each ACL user of `old` that is missing on `new` or has fewer permissions there. The user `default` is never copied,
+/// because it holds the new server's own password.
 pub fn copy(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
     let Some(mut found) = lacks(old, new)? else {
         return fail(format!(
@@ -217,7 +222,7 @@ pub fn copy(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
     found.retain(|lack| lack.name != DEFAULT_USER);
     let mut names = Vec::new();
     for Lack { name, user, .. } in found {
-        // Valkey shows this default, which Redis does not know.
+        // Leave out the rule `alldbs`. Valkey lists it although it is the default, and Redis does not know it.
         let rules = Vec::from_iter(user.0.into_iter().filter(|word| word != b"alldbs")).join(&b' ');
         let (words, name) = (set_user(&name, &rules), name.escape_ascii().to_string());
         if let Err(refusal) = new.try_call(&words)? {

@@ -37,14 +37,15 @@ pub struct Answer {
     /// The state of this node's copy of its shard's data. `None` while it loads, and for other servers and earlier releases.
     pub(crate) copy: Option<Report>,
     pub(crate) findings: Vec<Finding>,
-    /// The writes that each of [`FAILURES`] would lose; `None` if the node does not report that.
+    /// For each kind of failure in [`FAILURES`], the writes that such a failure would lose. An entry is `None` if the node does not report
+    /// it.
     pub(crate) losses: [Option<Loss>; 3],
     /// `None` if the node does not sample keys.
     pub(crate) hot_keys: Option<Vec<HotKey>>,
     /// The running atomic migrations from and to this node, each with the word for its phase.
     pub(crate) migrations: Vec<(Transfer, String)>,
     pub(crate) open_slots: Vec<(u16, OpenSlot)>,
-    /// The slots that a primary itself claims.
+    /// The slots that this node owns according to its own view, if it is a primary.
     pub(crate) own_slots: Option<SlotSet>,
     pub(crate) lease_holder: Option<String>,
     pub(crate) reserved: Vec<NodeId>,
@@ -188,7 +189,8 @@ fn findings(health: &Info) -> Vec<Finding> {
         })
     };
     let mut findings = Vec::from_iter(health.fields().filter_map(finding).take(LISTED_MAX));
-    // A node of 0.4.0 reports only the general name of this finding. Later releases report both the general and the exact name.
+    // Drop the general finding `WRITES_LEFT_OUT` if the node also reports a more exact one. A node of release 0.4.0 reports only the
+    // general finding, and later releases report both.
     let is_exact = |found: &Finding| {
         (Reason::ALL.iter()).any(|it| it.leaves_writes_out() && it.name() == found.reason)
     };

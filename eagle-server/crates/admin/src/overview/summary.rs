@@ -101,7 +101,8 @@ impl Overview {
         findings
     }
 
-    /// A line for each kind of failure, with the worst loss of any shard.
+    /// Returns one line of text for each kind of failure. The line names the worst loss of writes that this failure would cause in any
+    /// shard.
     pub fn losses(&self) -> Vec<String> {
         let primaries = || self.nodes.iter().filter(|node| !node.line.slots.is_empty());
         let line = |(index, (_, failure)): (usize, &(&str, &str))| {

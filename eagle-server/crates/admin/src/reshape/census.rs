@@ -260,8 +260,8 @@ impl Census {
         Ok(steps)
     }
 
-    /// Fails if a node has stray keys in another node's slots. Merging them may bring deleted keys back, and removing their node may lose
-    /// the only copy.
+    /// Fails if a node has stray keys, which are keys in slots that another node owns. Merging such keys into the slot may bring deleted
+    /// keys back, and removing their node may lose the only copy of them.
     pub fn check_stray_slots(&self) -> Result<(), Obstacle> {
         let marks = self.reports.iter().flat_map(|report| &report.open_slots);
         let migrating: SlotSet = marks

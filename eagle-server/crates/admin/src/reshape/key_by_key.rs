@@ -169,8 +169,8 @@ impl Mover<'_> {
         Ok(!lists.is_empty())
     }
 
-    /// Fails if the target already has one of `keys` with a different value. If the source has lost writes, the target's value is the newer
-    /// one.
+    /// Fails if the target already has one of `keys` with a different value. MIGRATE would overwrite that value, but it is the newer one if
+    /// the source has lost writes.
     fn check_duplicates(&mut self, db: u64, keys: &Reply) -> Result<(), Failure> {
         let dump = |key: &[u8]| vec![b"DUMP".to_vec(), key.to_vec()];
         let requests = strings_of(keys).flat_map(|key| [request(&["ASKING"]), dump(key)]);
@@ -180,7 +180,8 @@ impl Mover<'_> {
                 continue;
             };
             let at_source = self.source.peer.call_all(db, [dump(key)])?;
-            // Equal values may have different payloads, as the order of a hash table differs between servers.
+            // If the DUMP payloads differ, compare the values themselves. Equal values may have different payloads, because the order of a
+            // hash table differs between servers.
             let (source, target) = (&mut self.source.peer, &mut self.target.peer);
             if dumped_value(&at_source[0]) != Some(at_target)
                 && !comparison::is_migrated(source, target, db, key)?
@@ -197,7 +198,8 @@ impl Mover<'_> {
         Ok(())
     }
 
-    /// Builds the MIGRATE request. It has REPLACE, because an interrupted MIGRATE leaves keys at both ends.
+    /// Builds the MIGRATE request for `keys`. It uses REPLACE, because an interrupted MIGRATE leaves the same keys on both the source and
+    /// the target.
     fn migrate(&self, db: u64, keys: &Reply) -> Request {
         let Address { host, port } = &self.destination;
         let (port, db) = (port.to_string(), db.to_string());

@@ -20,7 +20,7 @@ pub(super) struct Report {
     pub is_up: bool,
     /// Only those of a primary.
     pub open_slots: Vec<(u16, OpenSlot)>,
-    /// The slots of other nodes in which it has keys that may be outdated.
+    /// The slots that other nodes own, but in which this node still has keys. These keys may be outdated.
     pub stray_slots: SlotSet,
     /// Only the running migrations of a primary.
     pub migrations: Vec<Migration>,

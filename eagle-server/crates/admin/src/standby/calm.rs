@@ -1,23 +1,23 @@
-//! Delays a reload of the standby while slots move key by key, because each further move would need another reload.
+//! Delays a full reload of the standby while the source migrates slots key by key. Each further migration would require another reload.
 
 use super::follower::Follower;
 use crate::archive::choice::Point;
 use std::time::{Duration, Instant};
 
-/// A reload waits until no slot has moved key by key for this long.
+/// A reload of the standby waits until the source has not migrated any slot key by key for this long.
 const CALM_MS: u64 = 3000;
-/// A reload does not wait if the standby is further behind than this.
+/// A reload is not delayed if the standby lags behind the archive by more than this.
 const BEHIND_MS_MAX: u64 = 600_000;
-/// A reload does not wait if the archive's next instant is overdue by this much, because the source or the archiver may be gone.
+/// A reload is not delayed if the archive's next restore point is overdue by this much, because the source or the archiver may be down.
 const OVERDUE_MS_MAX: u64 = 10_000;
 
-/// The archive's latest instant, and the time at which the follower first saw it.
+/// Holds the time of the archive's latest restore point, and the moment at which the standby's follower first saw that point.
 #[derive(Default)]
 pub(super) struct Calm(Option<(Option<u64>, Instant)>);
 
 impl Calm {
-    /// Whether to delay the reload: slots have moved key by key shortly before or after the instant `next`, and the standby can afford to
-    /// wait.
+    /// Returns true if the reload should be delayed. That is the case if the source has migrated slots key by key shortly before or after
+    /// the restore point `next`, unless the standby lags too far behind or the archive has stopped growing.
     pub(super) fn is_awaited(&mut self, follower: &Follower<'_>, next: Point) -> bool {
         let state = &follower.log.state;
         let current = &state.catalogue.current;

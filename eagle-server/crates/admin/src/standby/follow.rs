@@ -240,7 +240,7 @@ impl Follow {
         };
         if let Err(failure) = follower.check_fit(&replayed) {
             waiting::go_on()?;
-            // A primary that is away is no reason to stop.
+            // If a primary is only unreachable, return an ordinary error. That is no reason to stop following the archive.
             if failure.is_down() {
                 return Err(failure);
             }

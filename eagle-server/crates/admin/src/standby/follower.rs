@@ -101,7 +101,8 @@ pub(super) struct Follower<'a> {
     pub owners: Vec<usize>,
     pub stage: Stage,
     pub repetitions: Trouble,
-    /// The archive and the timeline that this process last saw on the standby. They are used if all primaries have lost their data.
+    /// The archive and the timeline number that this process last found in the standby's stored positions. They are used in place of those
+    /// positions if all primaries of the standby have lost their data.
     pub remembered: Option<(String, u32)>,
     /// It doubles while rounds find nothing: a clock may have jumped by years.
     round_ms: u64,
@@ -112,7 +113,7 @@ pub(super) enum Step {
     Advanced,
     /// The archive has no later settled instant within the limit.
     Idle,
-    /// The standby must be loaded again, for this reason.
+    /// All data of the standby must be loaded again from the archive. The string gives the reason.
     Reload(String),
     /// Going on could lose data, for this reason.
     Stop(String),
@@ -234,7 +235,8 @@ impl<'a> Follower<'a> {
         let own = self
             .positions()
             .filter(|it| it.archive == self.log.state.archive);
-        // If only some primaries have lost their data, the others keep theirs until the archive has an instant that is at least as new.
+        // Find the latest position that any primary still has. If only some primaries have lost their data, the others keep their data
+        // until the archive has a restore point that is at least as new as that position.
         let kept = own.filter(|_| self.accepted().is_none()).map(|it| Point {
             timeline: it.timeline.max(1),
             instant_ms: it.instant_ms,
@@ -277,8 +279,8 @@ impl<'a> Follower<'a> {
         (earliest.unwrap_or(0), latest.unwrap_or(0))
     }
 
-    /// Why the standby cannot continue from its positions, if so. A reason to stop takes precedence over a reason to reload, because a
-    /// reload replaces the data of all primaries.
+    /// Returns `Stop` or `Reload` if the standby cannot continue from its stored positions, and `None` if it can. `Stop` takes precedence
+    /// over `Reload`, because a reload replaces the data of all primaries.
     pub fn obstacle(&self, state: &State) -> Option<Step> {
         let obstacles = self.targets.iter().filter_map(|target| {
             let position = &target.position;
@@ -324,7 +326,8 @@ impl<'a> Follower<'a> {
             return Ok(Step::Stop("Its data are of another archive.".to_owned()));
         }
         let point = match (self.obstacle(&state), self.point()) {
-            // The loss of one primary's data is no reason to discard the data of the others.
+            // A reason to stop comes before a reload, even if one primary has lost its data. A reload would also discard the data of the
+            // other primaries.
             (Some(step @ Step::Stop(_)), _) if self.accepted().is_none() => {
                 self.note_lead(&state)?;
                 return Ok(step);

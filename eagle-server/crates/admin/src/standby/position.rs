@@ -34,7 +34,7 @@ pub struct Position {
     pub accepted: Option<(String, u32)>,
     /// The archive was found to lack writes that are here. That still counts when retention has ended their track.
     pub is_ahead: bool,
-    /// The slots that got a new owner at the source without their keys, while the standby still has those keys.
+    /// The slots that got a new owner in the source cluster without a migration of their keys, while the standby still has those keys.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub taken_slots: String,
     /// The promotion has proved that the data have all writes of the old site.

@@ -1,8 +1,9 @@
 //! A round: the commands of all tracks between two settled instants.
 //!
-//! The standby has one copy of each slot, and applies a command only if its track owns the slot at that point of the stream. So the
-//! copying and the deleting of an atomic migration are left out. That is right only if the new owner has received exactly what the old
-//! one had written. Where the claims do not show that, the round is refused, and the standby is loaded again.
+//! The standby has one copy of each slot. It applies a command only if the shard that logged the command owned the slot at that point of
+//! its replication stream. So the commands with which an atomic migration copies and deletes keys are skipped. This is correct only if the
+//! new owner has received exactly what the old owner had written. If the recorded slot claims do not prove that, the round is refused, and
+//! the standby is reloaded.
 
 use eagle_archive::catalogue::{Place, Timeline, Track};
 use eagle_archive::cursor::Cursor;

@@ -13,12 +13,13 @@ use eagle_archive::catalogue::Track;
 use eagle_cluster::SlotSet;
 use eagle_core::store::key_slot;
 
-/// For this long after a migration to a shard, the shard's new slots are attributed to that migration.
+/// If a shard gains slots within this time after a migration to it, the slots are assumed to have come with that migration.
 const MIGRATION_MS: u64 = 10_000;
 
 impl Follower<'_> {
-    /// Call it before a reload. Returns a reason to stop if the reload would drop the keys of slots that were taken without a migration.
-    /// The positions record those slots, so they are still known after retention has deleted the archive's claims.
+    /// Returns a reason to stop if a reload would drop the keys of slots that changed their owner without a migration. Call this before a
+    /// reload. Such slots are saved in the standby's positions, so that they are still known after the archive has deleted its old records
+    /// of slot owners.
     pub fn guard_taken_slots(&mut self, next: Point) -> Result<Option<String>, Failure> {
         let Some(own) = self.point() else {
             return Ok(None);
@@ -56,7 +57,8 @@ pub(super) fn reason(slots: &str) -> String {
     format!("At the source, the slots {slots} got a new owner without their keys.")
 }
 
-/// The slots that a track has gained between two instants, while no slot was on its way to it.
+/// Returns the slots that the shard of `track` gained between `from_ms` and `to_ms` without a migration, that is, while it was not
+/// importing any slot.
 fn taken_by(track: &Track, from_ms: u64, to_ms: u64) -> SlotSet {
     let mut taken = SlotSet::new();
     for index in track.claims_before(from_ms).max(1)..track.claims_before(to_ms) {
@@ -74,7 +76,8 @@ fn taken_by(track: &Track, from_ms: u64, to_ms: u64) -> SlotSet {
     taken
 }
 
-/// Whether a primary has keys in `slots`, apart from its position key. Returns true if the query is not permitted.
+/// Returns true if a primary of the standby has keys in `slots`, not counting the key that stores its position. Also returns true if the
+/// server refuses SCAN.
 fn has_keys_in(peer: &mut Peer<'_>, target: &Target, slots: &SlotSet) -> Result<bool, Failure> {
     let (info, position) = (peer.info()?, target.applier.key.as_bytes());
     if info.is_cluster() {

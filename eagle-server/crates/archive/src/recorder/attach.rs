@@ -57,8 +57,8 @@ impl Recorder {
             })
     }
 
-    /// The track that a primary may be continuing, if it has restarted too often to remember any of the track's replication IDs. Also
-    /// returns the track's bytes that are not in a segment yet.
+    /// Returns the track that `primary` may be continuing although it knows none of the track's replication IDs. That happens if the
+    /// primary has restarted several times. Also returns the track's bytes that are not stored in a segment yet.
     pub fn forgotten_track(&self, primary: &Primary<'_>) -> Option<(&Track, &[u8])> {
         let last = self.last_track_of(primary)?;
         let [_, _, .., (_, oldest_end)] = primary.histories else {

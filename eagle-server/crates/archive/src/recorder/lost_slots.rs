@@ -1,7 +1,7 @@
 //! Finds slots that have got a new owner without their keys, as when a dead shard is forgotten and another node takes its slots.
 //!
-//! A running shard records in its own stream that it has given slots away. So only a track that has ended is suspect. When other tracks own
-//! the slots of its last claim at some instant, one of these explanations must hold:
+//! A running shard records in its own replication stream that it has given slots away. So only a track that has ended needs this check. If
+//! other tracks own the slots that the ended track had last, one of these explanations must hold:
 //!
 //! | explanation | proof |
 //! |---|---|
@@ -13,11 +13,13 @@ use crate::catalogue::{ClaimAt, Fork, Timeline, Track, Untimed};
 use crate::timeline::{SILENCE_MS, common};
 use eagle_cluster::SlotSet;
 
-/// The longest time between a shard's last mark and the end of its last migration. The two are measured by the clocks of different nodes.
+/// The longest accepted time between a shard's last time mark and the end of its last slot migration. The two times come from the clocks of
+/// different nodes.
 const HANDOVER_MS_MAX: u64 = 10_000;
 
 impl Recorder {
-    /// Begins a new timeline if slots have lost their keys. Call it before instants are listed, or tracks are forgotten.
+    /// Begins a new timeline if slots have got a new owner without their keys. Call this before new restore points are listed and before
+    /// old tracks are removed.
     pub(super) fn fork_at_lost_slots(&mut self) {
         let (current, whole_ms) = (&self.catalogue.current, self.whole_ms());
         if whole_ms == self.listed_ms {
@@ -30,7 +32,8 @@ impl Recorder {
         });
         if let Some(track) = lost {
             let (cause, after_ms) = (cause(track), track.reach_ms().max(self.listed_ms));
-            // The timeline must not end with an instant that lacks those keys.
+            // Make all times after `after_ms` unrestorable in the current timeline. Its last restore point must not be one at which the
+            // lost keys are already missing.
             for track in &mut self.edit().current.tracks {
                 track.untimed.push(Untimed {
                     offset: track.end.offset,
@@ -47,8 +50,8 @@ impl Recorder {
         }
     }
 
-    /// If the new timeline lacks a shard of the previous timeline, describes that loss. Only checked before the new timeline lists its
-    /// first instant.
+    /// Returns a description of the loss if a shard of the previous timeline has no successor in the new timeline. This is checked only
+    /// until the new timeline lists its first restore point.
     fn lost_between_timelines(&self) -> Option<String> {
         if self.listed_ms > 0 {
             return None;
@@ -62,7 +65,8 @@ impl Recorder {
         tracks.find(|track| self.is_lost(track)).map(cause)
     }
 
-    /// Whether the keys of a track that has ended are lost: no later track and no migration accounts for them.
+    /// Returns true if the keys of the track `ended` are lost. They are lost if no later track continues the shard, and some of its slots
+    /// were not migrated to another shard.
     fn is_lost(&self, ended: &Track) -> bool {
         let mut slots = ended.last_claim().owned;
         let goes_on_in = |track: &Track| {
@@ -81,7 +85,7 @@ impl Recorder {
     }
 }
 
-/// The slots that `taker` has got by a migration at about the end of the track `ended`.
+/// Returns the slots that the shard of `taker` has received by a migration at about the time when the track `ended` ended.
 fn handed_over(ended: &Track, taker: &Track) -> SlotSet {
     let end_ms = ended.reach_ms();
     let (mut owned, mut awaited) = (SlotSet::new(), SlotSet::new());
@@ -92,14 +96,16 @@ fn handed_over(ended: &Track, taker: &Track) -> SlotSet {
         awaited.union_with(&claim.arriving);
         awaited.union_with(&claim.importing);
     }
-    // An empty slot can migrate key by key so quickly that no mark records the migration.
+    // If the ended shard was giving slots away, accept all slots that `taker` owns. An empty slot can migrate so quickly that the stream of
+    // `taker` never records it as being imported.
     match was_giving_away(ended) {
         true => owned,
         false => common(&owned, &awaited),
     }
 }
 
-/// Whether a track's last claim is recent, and has fewer slots than the one before it, or slots that are leaving.
+/// Returns true if the shard was giving slots away shortly before the end of its track. That is the case if its last record of owned slots
+/// is recent, and either has migrating slots or lacks slots of the record before.
 fn was_giving_away(track: &Track) -> bool {
     let [.., before, last] = &track.claims[..] else {
         return false;

@@ -120,7 +120,7 @@ pub struct Recorder {
     listed_ms: u64,
     /// The instants after this one have all commands so far.
     written_ms: u64,
-    /// The archiver's time when bytes were last added.
+    /// The time, by the archiver's clock, at which bytes were last appended to any track.
     appended_ms: u64,
 }
 
@@ -405,7 +405,8 @@ impl Recorder {
         if !is_passed {
             return false;
         }
-        // The snapshot request may have been waiting during a failover. Then the stream that follows the snapshot begins after the rewind.
+        // A failover may have rewound the track while the snapshot request was waiting. The stream that follows the snapshot then begins in
+        // the segment of that rewind, not earlier.
         let passed = track.rewinds.iter().filter(|it| it.offset < offset);
         snapshot.place.segment =
             (passed.map(|it| it.segment)).fold(snapshot.place.segment, u64::max);

@@ -24,7 +24,7 @@ pub(super) fn check(track: &Track, tail: &Tail) {
     );
     for rewind in &track.rewinds {
         let mut places = track.snapshots.iter().map(|snapshot| snapshot.place);
-        // An archive of 0.3.0 may break this rule without harm, so only tests demand it.
+        // This rule is checked only in debug builds, because an archive written by release 0.3.0 may break it without harm.
         debug_assert!(
             places.all(|it| it.segment >= rewind.segment || it.offset <= rewind.offset),
             "no snapshot of track {id} outlives a rewind"

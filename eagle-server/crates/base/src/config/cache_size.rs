@@ -1,4 +1,4 @@
-//! Chooses the `maxmemory` of `preset cache`, so that the cache fits both into memory and into the file systems that hold the pool.
+//! Chooses the default `maxmemory` for `preset cache`. The cache must fit into memory, and also into the file systems that hold the pool.
 
 use super::Config;
 use super::topic::{POOL_NAME, pool_beside};
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// The lowest result, used when the disk is full. It cannot be 0, which would mean no limit.
+/// The lowest `maxmemory` that is chosen, for example when the disk is full. It cannot be 0, because 0 means no limit.
 const MAXMEMORY_MIN: u64 = 4 << 20;
 
 /// The size of a cache, and the resource that limits it.
@@ -23,7 +23,8 @@ pub struct CacheSize {
 }
 
 impl CacheSize {
-    /// The size that the first call computed for this pool, or less if the memory limit has been lowered since.
+    /// Returns the cache size for the pool of `config`. Later calls return the result of the first call, or less if the memory limit has
+    /// been lowered since.
     ///
     /// The disk is measured only once. Its free space changes all the time, but the default must stay stable for CONFIG REWRITE to
     /// recognise it.
@@ -39,7 +40,7 @@ impl CacheSize {
         let pool = Path::new(&config.process.dir).join(&name);
         let measure = || {
             let disk = room_for(&pool).filter(|_| !name.is_empty());
-            // The pool may already be in shared memory, so the free space there would be misleading.
+            // Use the total size of /dev/shm, not its free space. The pool may already be there and take up part of the space.
             let shared = shared_name.and_then(|_| statvfs("/dev/shm").ok());
             let shared = shared.map(|system| system.f_blocks.saturating_mul(system.f_frsize));
             let sizes = [
@@ -53,8 +54,8 @@ impl CacheSize {
         first.least(memory)
     }
 
-    /// The cache size that fits into `bytes`, by the sizing rule of `docs/memory.md` that allows for indexes. On a disk, the remainder is
-    /// for fragmentation, the backlog and the other files.
+    /// Returns the cache size that fits into `bytes`. It follows the sizing rule in `docs/memory.md`, which leaves room for indexes. On a
+    /// disk, the remaining room is for fragmentation, the replication backlog and the other files.
     fn within(resource: &'static str, bytes: u64) -> CacheSize {
         const BESIDES_BYTES: u64 = 128 << 20;
         let thrice = bytes
@@ -73,15 +74,15 @@ impl CacheSize {
     }
 }
 
-/// The memory of the container, or else of the machine.
+/// Returns the memory limit of the container, or the memory of the machine if that is smaller or there is no limit.
 fn memory_bytes() -> u64 {
     let system = rustix::system::sysinfo();
     let machine = system.totalram * u64::from(system.mem_unit);
     cgroup::limit_bytes().map_or(machine, |limit| limit.min(machine))
 }
 
-/// The free bytes of the pool's disk, plus the bytes that the pool already occupies. `None` if no pool can be there, or if the file system
-/// does not report its space.
+/// Returns the free bytes of the pool's disk, plus the bytes that the pool already occupies. Returns `None` if the place is not writable,
+/// or if the file system does not report its size.
 fn room_for(pool: &Path) -> Option<u64> {
     const BLOCK_BYTES: u64 = 512;
     let (place, own_bytes) = match pool.metadata() {

@@ -21,7 +21,7 @@ pub struct Directive {
     /// Its properties.
     pub flags: Flags,
     pub(super) place: Place,
-    /// The lines of its comment, each with a space in front.
+    /// The directive's doc comment, with its lines joined. Each line begins with a space.
     pub(super) comment: &'static str,
 }
 
@@ -96,7 +96,7 @@ pub fn all() -> impl Iterator<Item = &'static Directive> {
     ROWS.iter().copied()
 }
 
-/// The meaning of a directive, for the manual.
+/// Returns the description of a directive that the manual prints.
 #[doc(hidden)]
 pub fn meaning(directive: &Directive) -> &'static str {
     directive.comment.trim_start()
@@ -252,8 +252,9 @@ mod tests {
                 false => vec![&shown],
             };
             let mut again = config.clone();
-            // Without a primary, `replicaof` is shown as an empty string, which cannot be set. That does not matter,
-            // because the directive is immutable. And an explicit `cluster-lossless no` overrides the shard.
+            // Two directives are not set to the value that they show. Without a primary, `replicaof` is shown as an empty string, which
+            // cannot be set; that does not matter, because the directive is immutable. `cluster-lossless` is shown as `no` by default, but
+            // an explicit `no` differs from the default, because it overrides the shard's mode.
             if !["replicaof", "cluster-lossless"].contains(&directive.name) {
                 again
                     .assign(directive, &words)

@@ -168,7 +168,8 @@ pub fn load_all(
         mut settings,
         ..
     } = loader;
-    // One default may imply another. For example, a cluster implies a bus secret, and that secret implies sharing.
+    // Repeat until nothing changes, because one default may imply another. For example, a cluster implies a bus secret, and that secret
+    // implies that the nodes share their users and settings.
     let mut given = Settings::default();
     while given != settings {
         given = settings.clone();

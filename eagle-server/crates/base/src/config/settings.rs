@@ -12,14 +12,15 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Assigns the defaults that follow from the values in `given` to the directives whose names satisfy `is_unset`.
+    /// Sets the defaults that depend on other directives, such as `dialect` and `preset`, whose values are taken from `given`. Only the
+    /// directives for whose names `is_unset` returns true are changed.
     pub(super) fn take_implied(&mut self, given: &Settings, is_unset: impl Fn(&str) -> bool) {
         self.take_defaults(given.config.process.dialect, &is_unset);
         self.take_service(given, &is_unset);
         self.take_preset(given, &is_unset);
     }
 
-    /// The values that the directives would have if they were not set, given the others in `self`.
+    /// Returns the default value of every directive. Defaults that depend on other directives are computed from the values in `self`.
     #[doc(hidden)]
     pub fn implied(&self) -> Settings {
         let mut implied = Settings::default();

@@ -1,4 +1,5 @@
-//! Copies the keys of all old primaries, and follows their changes, on connections of its own.
+//! Copies the keys of all old primaries to the new primaries, and copies each key again when it changes. The copier opens its own
+//! connections.
 
 use super::libraries::Libraries;
 use super::new_primaries::NewPrimaries;
@@ -39,7 +40,7 @@ impl<'s, 'a> Copier<'s, 'a> {
         })
     }
 
-    /// Whether an old primary has counted writes, and has never sent an event.
+    /// Returns true if some old primary has counted writes but has never sent a keyspace event.
     pub fn lacks_events(&self) -> bool {
         self.old.iter().any(OldPrimary::lacks_events)
     }
@@ -77,7 +78,8 @@ impl<'s, 'a> Copier<'s, 'a> {
         Ok(copied)
     }
 
-    /// Reads the change reports that are due, so that they do not pile up in the old servers.
+    /// Reads the reports of changed keys from each old primary whose interval has passed, so that the reports do not pile up in that
+    /// server. Copies the changed keys if too many are waiting.
     fn collect_reports(&mut self) -> Result<(), Failure> {
         for old in self.old.iter_mut().filter(|old| old.is_due()) {
             if old.collect()? > WAITING_KEYS_MAX {
@@ -87,7 +89,8 @@ impl<'s, 'a> Copier<'s, 'a> {
         self.check_sides_if_due()
     }
 
-    /// Copies the changed keys of the old primaries that `wanted` selects. Tells whether a client has written to one since the last call.
+    /// Copies the changed keys of the old primaries that `wanted` selects. Returns a `Write` if a client has written to one of these
+    /// primaries since the last call.
     fn copy_changed(
         &mut self,
         wanted: impl Fn(&OldPrimary<'_>) -> bool,
@@ -118,7 +121,8 @@ impl<'s, 'a> Copier<'s, 'a> {
 
     pub fn follow_until_agreed(&mut self, question: &'static str) -> Result<(), Failure> {
         let (sender, answer) = mpsc::channel();
-        // Not joined: after a failure, the command ends while this thread waits for the operator.
+        // This thread is never joined. If copying fails, the command must be able to exit while the thread still waits for the operator's
+        // answer.
         std::thread::spawn(move || sender.send(waiting::agrees(question)));
         loop {
             self.copy_changed(|_| true)?;
@@ -139,7 +143,8 @@ impl<'s, 'a> Copier<'s, 'a> {
     ) -> Result<(), Failure> {
         let mut written_at = Instant::now();
         loop {
-            // A round may take long. So only a round that begins after the quiet period can prove that no write came in that period.
+            // Check the time before the copying round, not after it. A round may take long, so only a round that begins after the quiet
+            // period can prove that no client wrote during that period.
             let (is_last, is_late) = (
                 written_at.elapsed() >= quiet,
                 deadline.is_some_and(|deadline| Instant::now() > deadline),
@@ -154,7 +159,8 @@ impl<'s, 'a> Copier<'s, 'a> {
         }
     }
 
-    /// After the last write, copies the deferred keys and what may have changed without a report.
+    /// Copies the remaining data after the clients have stopped writing: the large keys whose copy was delayed, and the streams and
+    /// function libraries, which can change without a report.
     pub fn copy_the_rest(&mut self) -> Result<(), Failure> {
         self.have_writers_stopped = true;
         for old in &mut self.old {
@@ -171,9 +177,10 @@ impl<'s, 'a> Copier<'s, 'a> {
         (libraries.payload()).map_or(Ok(()), |payload| self.new.add_functions(&payload))
     }
 
-    /// The final check: no client has written, and the primaries and their slots are the same as at the start.
+    /// Makes the final check. Fails if a client has written, or if the primaries or their slots differ from those at the start of the move.
     pub fn confirm(&mut self) -> Result<(), Failure> {
-        // Reconnect: an address may lead to another server by now, while the open connections still reach the former one.
+        // Open new connections for this check. An address may lead to another server by now, while an open connection still reaches the
+        // former server.
         self.old.iter_mut().for_each(|old| old.peer.close());
         self.new.reconnect();
         self.copy_changed(|_| true)?;

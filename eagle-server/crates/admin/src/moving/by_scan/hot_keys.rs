@@ -6,23 +6,23 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-/// Smaller keys are never deferred, because copying one costs little more than the report of its change.
+/// A key smaller than this is always copied without delay, because its copy costs little more than the report of its change.
 pub(super) const LARGE_BYTES: usize = 4 << 10;
 const FIRST_REST: Duration = Duration::from_secs(1);
-/// At most this many keys are deferred, and the delays of as many more are remembered.
+/// The maximum number of keys whose copy is being delayed. The length of the delay is remembered for up to twice as many keys.
 const KEYS_MAX: usize = 10_000;
 
 #[derive(Default)]
 pub(super) struct HotKeys {
-    /// The delay of each large key that was copied after a change.
+    /// For each large key that was copied after a change: how long the key must stay unchanged before it is copied again.
     rests: HashMap<Vec<u8>, Duration>,
-    /// The deferred keys, each with the time of its last change.
+    /// The changed keys whose copy is being delayed, each with the time of its last change.
     deferred: BTreeMap<Vec<u8>, Instant>,
     is_stopped: bool,
 }
 
 impl HotKeys {
-    /// Notes that a large key was copied after a change.
+    /// Records that a large key was copied after a change. Each call doubles the delay before the next copy of that key.
     pub fn add(&mut self, key: &[u8]) {
         if self.rests.len() >= 2 * KEYS_MAX {
             self.rests.retain(|key, _| self.deferred.contains_key(key));
@@ -54,7 +54,7 @@ impl HotKeys {
         self.deferred.contains_key(key)
     }
 
-    /// From now on, each key is due at once.
+    /// Stops delaying copies. After this call, `due` returns every changed key at once.
     pub fn stop_deferring(&mut self) {
         self.is_stopped = true;
     }

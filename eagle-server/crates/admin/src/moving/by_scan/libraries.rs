@@ -1,4 +1,4 @@
-//! The function libraries of all old primaries, which each new primary gets.
+//! Collects the function libraries of all old primaries, so that every new primary can be given all of them.
 
 use crate::outcome::{Failure, fail};
 use crate::peer::{Peer, field_of, items_of, text_of};
@@ -8,16 +8,16 @@ use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub(super) struct Libraries {
-    /// By name: the code, and the first primary that has it.
+    /// Maps the name of a library to its code and to the address of the first primary on which it was found.
     found: BTreeMap<Vec<u8>, (Vec<u8>, String)>,
-    /// By the name of a function in lower case: its library, and the first primary that has it.
+    /// Maps the lower-case name of a function to the name of its library and to the address of the first primary on which it was found.
     functions: BTreeMap<String, (String, String)>,
-    /// One warning for each primary that does not show its libraries.
+    /// One warning for each primary that has refused FUNCTION DUMP.
     pub warnings: Vec<String>,
 }
 
 impl Libraries {
-    /// Adds the libraries of `old`. Fails if another primary has different code under the same name.
+    /// Adds the function libraries of the server `old`. Fails if another primary has a library with the same name but different code.
     pub fn add(&mut self, old: &mut Peer<'_>) -> Result<(), Failure> {
         let address = old.address.to_string();
         let payload = match old.try_call(&["FUNCTION", "DUMP"])? {
@@ -53,7 +53,8 @@ impl Libraries {
         Ok(())
     }
 
-    /// Fails if `new` would refuse the libraries, or would lose one of its own although `may_replace` is false.
+    /// Checks that the collected libraries can be loaded into the server `new`. Fails if a function name conflicts with a library of `new`.
+    /// Unless `may_replace` is true, also fails if a library of `new` would be replaced by different code.
     pub fn check_target(&self, new: &mut Peer<'_>, may_replace: bool) -> Result<(), Failure> {
         if self.found.is_empty() {
             return Ok(());
@@ -85,7 +86,7 @@ impl Libraries {
         Ok(())
     }
 
-    /// Fails if another library has a function of this name.
+    /// Fails if a collected library other than `library` also defines a function with the name `function`.
     fn check_name(&self, function: &str, library: &str, address: &str) -> Result<(), Failure> {
         match self.functions.get(function) {
             Some((other, owner)) if other != library => fail(format!(
@@ -105,7 +106,8 @@ impl Libraries {
     }
 }
 
-/// The name of each function in lower case, and its library. There are none if the server refuses FUNCTION LIST.
+/// Lists the functions of a server as pairs of the lower-case function name and the library name. The list is empty if the server refuses
+/// FUNCTION LIST.
 fn functions_of(peer: &mut Peer<'_>) -> Result<Vec<(String, String)>, Failure> {
     let text = |reply, name| field_of(reply, name).map(text_of).unwrap_or_default();
     let (listed, mut found) = (peer.try_call(&["FUNCTION", "LIST"])?, Vec::new());
@@ -121,7 +123,7 @@ fn functions_of(peer: &mut Peer<'_>) -> Result<Vec<(String, String)>, Failure> {
     Ok(found)
 }
 
-/// The first line is `#!ENGINE name=NAME`, perhaps with quotes.
+/// Extracts the name of a library from the first line of its code. That line is `#!ENGINE name=NAME`, and the name may be in quotes.
 fn name_in(code: &[u8]) -> Vec<u8> {
     let line = code.iter().take_while(|byte| **byte != b'\n');
     let value = line.skip_while(|byte| **byte != b'=').copied();

@@ -7,8 +7,9 @@
 //! A key is read after its change was reported, so its last copy has its last value. Until the writers have stopped, the copies of
 //! two keys may be of different moments. The old side is only read. Each key goes from the old to the new owner of its slot.
 //!
-//! The change reports only drive the copying; they do not prove that the copy is complete. The last comparison proves that. It counts only
-//! if no old primary has a write while it runs, and if both sides have kept the same primaries and slots throughout the move.
+//! The reports of changed keys only tell which keys to copy. The proof that the copy is complete is the last comparison of both sides. That
+//! comparison is valid only if no client writes to an old primary while it runs, and if both sides have kept the same primaries and slots
+//! during the whole move.
 
 mod changes;
 mod copier;

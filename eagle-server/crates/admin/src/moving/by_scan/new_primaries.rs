@@ -19,17 +19,18 @@ const QUERY_MARGIN_BYTES: u64 = 512 << 10;
 
 pub(super) struct NewPrimaries<'a> {
     all: Vec<NewPrimary<'a>>,
-    /// The keys are checked, but not sent.
+    /// If true, each key is only checked against the limits of its new primary, and is not sent.
     pub is_rehearsal: bool,
 }
 
 struct NewPrimary<'a> {
     target: Target<'a>,
-    /// A second connection for queries, because `target` may have replies outstanding, and selects other databases.
+    /// A second connection to the same server, for queries such as INFO. `target` cannot be used for them, because it may have unread
+    /// replies and may have selected another database.
     inspector: Peer<'a>,
-    /// Its INFO at the start.
+    /// The server's reply to INFO at the start of the move.
     first: Info,
-    /// How far its clock is ahead of this machine's.
+    /// The milliseconds by which the server's clock is ahead of this machine's clock.
     clock_ahead_ms: i64,
     /// The longest argument that this server accepts.
     argument_bytes_max: u64,
@@ -62,7 +63,8 @@ impl<'a> NewPrimaries<'a> {
         owner.expect("the primaries of a side have all slots")
     }
 
-    /// Stores a key, and replaces any existing value. `expires_at_ms` is by this machine's clock. `encoded` is `value` with its type byte.
+    /// Stores a key on the new primary that owns its slot, and replaces any existing value. `expires_at_ms` refers to this machine's clock.
+    /// `encoded` is the serialized form of `value`, including the type byte.
     pub fn put(
         &mut self,
         db: u64,
@@ -109,13 +111,13 @@ impl<'a> NewPrimaries<'a> {
         }
     }
 
-    /// Returns when all keys so far are acknowledged.
+    /// Waits until the new primaries have acknowledged all keys that were sent so far.
     pub fn finish(&mut self) -> Result<(), Failure> {
         (self.all.iter_mut()).try_for_each(|primary| primary.target.finish())
     }
 
-    /// Fails unless `slots` still belong to the same primaries as at the start, and those have evicted nothing. Returns the databases in
-    /// which they have keys.
+    /// Checks the new primaries that own any of `slots`. Fails if one of them has restarted, changed its role or evicted keys. Returns the
+    /// numbers of the databases in which these primaries have keys.
     pub fn inspect(&mut self, slots: &SlotSet) -> Result<BTreeSet<u64>, Failure> {
         let mut databases = BTreeSet::new();
         for primary in &mut self.all {
@@ -127,12 +129,12 @@ impl<'a> NewPrimaries<'a> {
         Ok(databases)
     }
 
-    /// Makes the next inspection use new connections.
+    /// Closes the query connections, so that the next call of `inspect` opens new ones.
     pub fn reconnect(&mut self) {
         (self.all.iter_mut()).for_each(|primary| primary.inspector.close());
     }
 
-    /// Gives each primary the libraries in a payload of FUNCTION DUMP.
+    /// Loads function libraries into every new primary. `payload` has the format of a reply to FUNCTION DUMP.
     pub fn add_functions(&mut self, payload: &[u8]) -> Result<(), Failure> {
         let words: [&[u8]; 4] = [b"FUNCTION", b"RESTORE", payload, b"REPLACE"];
         for NewPrimary { inspector, .. } in &mut self.all {

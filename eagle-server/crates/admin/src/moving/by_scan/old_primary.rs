@@ -18,31 +18,33 @@ use eagle_rdb::{Value, Versions, dump};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// The keys of one pipeline. The old server keeps their payloads until they are read.
+/// The number of keys that are requested in one pipeline. The old server must buffer the DUMP payloads of all these keys until we read
+/// them.
 const BATCH_KEYS: usize = 64;
-/// How often the reports are read while other work goes on.
+/// How often the reports of changed keys are read while the copier is busy with other work.
 const REPORTS_INTERVAL: Duration = Duration::from_millis(200);
-/// Keyspace events are assumed to be off after this many rounds that had writes, if no event has arrived.
+/// If the server counts writes in this many copying rounds and has never sent a keyspace event, we assume that events are turned off.
 const SILENT_ROUNDS_MAX: u64 = 3;
 
 pub(super) struct OldPrimary<'a> {
     pub peer: Peer<'a>,
     slots: SlotSet,
-    /// The databases to scan, as of the start.
+    /// The databases that were to be scanned at the start of the move.
     first_databases: BTreeSet<u64>,
     changes: Changes<'a>,
     collected_at: Instant,
     witness: Witness,
-    /// The number of rounds in which the server has counted writes; `None` once its change reports are known to work.
+    /// The number of copying rounds in which the server has counted writes but has reported no changed key. `None` once the reports are
+    /// known to work.
     silent_rounds: Option<u64>,
     pub hot_keys: HotKeys,
-    /// The streams, with their databases. No server reports all changes of consumer groups.
+    /// The database and key of each stream. Streams are copied again at the end, because no server reports all changes of consumer groups.
     streams: BTreeSet<(u64, Vec<u8>)>,
 }
 
-/// A client has written to an old primary.
+/// Evidence that a client has written to an old primary.
 pub(super) struct Write {
-    /// A key that has changed meanwhile.
+    /// One of the keys that were reported as changed, if there is any.
     key: Option<Vec<u8>>,
 }
 
@@ -75,7 +77,7 @@ impl<'a> OldPrimary<'a> {
         })
     }
 
-    /// A node may also have keys of other slots, which no client can read.
+    /// Returns true if the slot of `key` belongs to this primary. A node may also store keys of other slots, but no client can read those.
     pub fn owns(&self, key: &[u8]) -> bool {
         self.slots.contains(key_slot(key))
     }
@@ -91,7 +93,7 @@ impl<'a> OldPrimary<'a> {
         self.silent_rounds > Some(0)
     }
 
-    /// Whether it is time to read the reports.
+    /// Returns true if it is time to read the reports of changed keys again.
     pub fn is_due(&self) -> bool {
         self.collected_at.elapsed() >= REPORTS_INTERVAL
     }
@@ -102,7 +104,7 @@ impl<'a> OldPrimary<'a> {
         self.changes.collect()
     }
 
-    /// Fails if the server has changed in a way that no report tells.
+    /// Fails if the server's data may have changed in a way that the reports of changed keys do not show.
     pub fn check_complete(&mut self) -> Result<(), Failure> {
         self.changes.check_complete(&mut self.peer)
     }
@@ -111,10 +113,11 @@ impl<'a> OldPrimary<'a> {
         self.witness.warn_of_lost_replicas(&mut self.peer)
     }
 
-    /// Copies all writes that were acknowledged before this call, except to deferred keys. Tells whether a client has written since the
-    /// last call. Expiry and eviction are no writes.
+    /// Copies every key that was changed by a write acknowledged before this call, except for large keys whose copy is delayed. Returns a
+    /// `Write` if a client has written since the last call. Expiry and eviction do not count as writes.
     pub fn copy_changed(&mut self, new: &mut NewPrimaries<'_>) -> Result<Option<Write>, Failure> {
-        // If all connections were lost, report the loss of the connection for change reports.
+        // After a failure, also check the connection that receives the reports of changed keys. If that connection is lost too, return its
+        // error instead.
         self.copy_reported(new)
             .or_else(|failure| self.collect().and(Err(failure)))
     }
@@ -122,7 +125,8 @@ impl<'a> OldPrimary<'a> {
     fn copy_reported(&mut self, new: &mut NewPrimaries<'_>) -> Result<Option<Write>, Failure> {
         waiting::go_on()?;
         new.finish()?;
-        // Every write that the server has counted by now is in the change reports, unless that kind of write is not reported.
+        // Read the write counters before the reports of changed keys. Then the reports include every counted write, except for kinds of
+        // writes that the server never reports.
         let before = self.witness.count(&mut self.peer)?;
         let mut databases = new.inspect(&self.slots)?;
         self.collect()?;
@@ -142,7 +146,7 @@ impl<'a> OldPrimary<'a> {
         keys.retain(|key| self.owns(key));
         let keys = self.hot_keys.due(keys, Instant::now());
         if !keys.is_empty() {
-            // A report does not name the database.
+            // A report of a changed key does not name the database, so copy the key in every database that may have it.
             databases.extend(self.databases()?);
             let mut large = BTreeSet::new();
             for db in databases {
@@ -154,7 +158,8 @@ impl<'a> OldPrimary<'a> {
         Ok(write)
     }
 
-    /// Fails early if events seem to be off. Consumer groups change without events, so with streams only the comparison can tell.
+    /// Counts the rounds that had writes but no keyspace event, and fails if events seem to be turned off. It does not fail if the server
+    /// has streams, because consumer groups change without events. In that case, only the later comparison can detect missed changes.
     fn note_silence(&mut self, has_writes: bool, is_rehearsal: bool) -> Result<(), Failure> {
         if let Some(rounds) = &mut self.silent_rounds {
             *rounds += u64::from(has_writes);
@@ -211,8 +216,9 @@ impl<'a> OldPrimary<'a> {
         }
     }
 
-    /// Reads the replies to PTTL and DUMP for `key`, which were sent at `asked_ms`. Returns the size of the payload. If the key changed
-    /// between the two commands, a change report follows.
+    /// Copies one key: reads the replies to its PTTL and DUMP, which were sent at `asked_ms`, and writes the key to the new side. Returns
+    /// the size of the DUMP payload. If the key changed between the two commands, the server reports that change and the key is copied
+    /// again.
     fn copy_next(
         &mut self,
         db: u64,

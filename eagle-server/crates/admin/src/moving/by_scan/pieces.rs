@@ -1,23 +1,25 @@
-//! Sends a value that is too large for one RESTORE, by ordinary writes of some elements each.
+//! Copies a value that is too large for one RESTORE. The value is sent as a series of ordinary commands, such as RPUSH or HSET, each of
+//! which adds some of the elements.
 
 use crate::outcome::{Failure, fail};
 use eagle_rdb::Value;
 use eagle_rdb::module_value::AnyValue;
 use std::borrow::Cow;
 
-/// A request is sent once it has so many bytes.
+/// No further elements are added to a request once it has this many bytes.
 const PIECE_BYTES: usize = 64 << 10;
 /// The approximate bytes that the protocol adds to each argument.
 const ARGUMENT_OVERHEAD_BYTES: usize = 16;
 
-/// Receives a request whose first argument after the name is the key.
+/// A callback that sends one request. The request begins with the command name and the key.
 type Sink<'s> = &'s mut dyn FnMut(&[&[u8]]) -> Result<(), Failure>;
 /// The arguments for one element: a member, a score with its member, or a field with its value.
 type Element<'v> = (Cow<'v, [u8]>, Option<&'v [u8]>);
 type Elements<'v> = Box<dyn Iterator<Item = Element<'v>> + 'v>;
 
-/// Why `value` cannot be sent in pieces to a server whose limit for an argument is `argument_bytes_max`; `None` if it can.
-pub(super) fn obstacle(value: &AnyValue<'_>, argument_bytes_max: u64) -> Option<&'static str> {
+/// Returns the reason why `value` cannot be sent in several requests, or `None` if it can. `word_bytes_max` is the length of the longest
+/// argument that the receiving server accepts.
+pub(super) fn obstacle(value: &AnyValue<'_>, word_bytes_max: u64) -> Option<&'static str> {
     let Some((_, mut elements)) = elements_of(value) else {
         return Some("only lists, sets, sorted sets and hashes can be sent in pieces");
     };
@@ -27,7 +29,8 @@ pub(super) fn obstacle(value: &AnyValue<'_>, argument_bytes_max: u64) -> Option<
         .then_some("a single string in it is longer than that")
 }
 
-/// Replaces `key`. The expiry comes last, so that the key cannot expire between two pieces and come back without one.
+/// Replaces `key` with `value`, using several requests. The expiry time is set last. If it were set earlier, the key could expire between
+/// two requests, and the next request would create it again without an expiry time.
 pub(super) fn send(
     key: &[u8],
     value: &AnyValue<'_>,

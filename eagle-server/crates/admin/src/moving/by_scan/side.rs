@@ -1,4 +1,5 @@
-//! The primaries of the old or the new side of a move by scan, and the proof that they and their slots stay the same.
+//! Finds the primaries of the old or the new side of `move --by-scan`, and checks that these primaries and their slots do not change during
+//! the move.
 
 use crate::access::Access;
 use crate::address::Address;
@@ -10,28 +11,30 @@ use eagle_cluster::{SLOT_COUNT, SlotSet};
 use eagle_core::resp::Reply;
 use std::fmt;
 
-/// A single server, or a cluster.
+/// The source or the destination of a move. It is either a single server or a cluster.
 pub(super) struct Side<'a> {
-    /// `old` or `new`.
+    /// The name of this side in messages: `old` or `new`.
     name: &'static str,
     /// The address that the operator has given.
     seed: Address,
     access: &'a Access,
-    /// Together they have all slots.
+    /// The primaries of this side. Together they own all slots.
     pub primaries: Vec<Primary>,
-    /// The cluster at the start of the move. Its primaries are in the same order.
+    /// The layout of the cluster at the start of the move, or `None` for a single server. It lists the primaries in the same order as
+    /// `primaries`.
     layout: Option<Layout>,
 }
 
 pub(super) struct Primary {
     address: Address,
     pub slots: SlotSet,
-    /// As the node itself has reported it. It changes when the node takes a slot, also one that it gives back later.
+    /// The config epoch that the node reported for itself at the start. The epoch changes when the node takes a slot, so it also reveals a
+    /// slot that the node has taken and given back.
     config_epoch: u64,
 }
 
 impl<'a> Side<'a> {
-    /// Finds the side to which `seed` belongs. Fails if it is a cluster that is changing.
+    /// Finds all primaries of the server or cluster that `seed` is connected to. Fails if the cluster is changing.
     pub fn find(name: &'static str, seed: &mut Peer<'a>) -> Result<Side<'a>, Failure> {
         let mut side = Side {
             name,
@@ -48,7 +51,8 @@ impl<'a> Side<'a> {
             });
             return Ok(side);
         }
-        // A CLUSTER command leaves the namespace, and --replace would then delete the keys of all others.
+        // Refuse a user that has a namespace. A CLUSTER command makes the connection leave its namespace, and --replace would then delete
+        // the keys of all other namespaces.
         if let Ok(Reply::Bulk(_)) = seed.try_call(&["CLIENT", "NAMESPACE"])? {
             return fail(format!(
                 "the user at {} has a namespace; use `backup` and `restore`",
@@ -61,13 +65,16 @@ impl<'a> Side<'a> {
             let slots = slots_named(&unowned);
             return fail(format!("{slots} of the {name} cluster have no owner"));
         }
-        // A node that has all slots may be behind a tunnel, where its own address is of no use.
+        // If the given node owns all slots, we may have to keep using the address that the operator gave. The node may be behind a tunnel,
+        // so that the address it announces is unreachable.
         let has_all_slots = layout.myself().line.slots.len() == usize::from(SLOT_COUNT);
         for member in layout.primaries() {
-            // But a name may also stand for all nodes of a shard, so that the next connection reaches a replica.
+            // But prefer the announced address if it reaches the same node. The operator's address may be a DNS name for all nodes of the
+            // shard, so that the next connection could reach a replica.
             let is_reached_directly = || {
                 let own = || Layout::of(&mut Peer::new(&member.address, seed.access));
-                // A primary knows a new replica a moment before it knows whose replica that is.
+                // Count all members, not only the known replicas of this primary. A primary learns of a new node a moment before it learns
+                // which primary that node replicates.
                 layout.members.len() > 1
                     && own().is_ok_and(|own| own.myself().line.id == member.line.id)
             };
@@ -91,7 +98,7 @@ impl<'a> Side<'a> {
         self.layout.is_some()
     }
 
-    /// A new peer for each primary, which sees only the keys of that primary.
+    /// Returns a new connection to each primary. Each connection sees only the keys of its own primary.
     pub fn connect(&self) -> Result<Vec<Peer<'a>>, Failure> {
         let connect = |primary: &Primary| {
             let mut peer = Peer::new(&primary.address, self.access);
@@ -103,14 +110,16 @@ impl<'a> Side<'a> {
         self.primaries.iter().map(connect).collect()
     }
 
-    /// Asks each primary of a cluster. Fails if one knows of a failover or of a slot that moves, or does not answer.
+    /// Asks each primary of the cluster for its view of the cluster. Fails if a primary knows of a failover or a slot migration, or does
+    /// not answer.
     pub fn check_unchanged(&self) -> Result<(), Failure> {
         let (Some(first), name) = (&self.layout, self.name) else {
             return Ok(());
         };
         let ask = |primary: &Primary| Layout::of(&mut Peer::new(&primary.address, self.access));
         let views = in_parallel(&self.primaries, ask);
-        // One that has not heard of a failover yet, or is down, must not hide what another knows.
+        // Look for a change in all answers before reporting a primary that did not answer. A primary that is down, or has not heard of a
+        // failover yet, must not hide a change that another primary knows of.
         let mut answers = views.iter().flatten();
         let change = answers.find_map(|now| first.primaries().find_map(|it| loss(first, it, now)));
         let own_change = || {
@@ -130,7 +139,8 @@ impl<'a> Side<'a> {
         }
     }
 
-    /// Puts a change of the cluster before `failure`, which may be only its effect, such as MOVED or a lost connection.
+    /// If the cluster has changed, puts a description of that change in front of `failure`. The failure, such as MOVED or a lost
+    /// connection, may be only an effect of the change.
     pub fn explain(&self, failure: Failure) -> Failure {
         if failure.is_interrupted() {
             return failure;
@@ -152,7 +162,8 @@ impl fmt::Display for Side<'_> {
 }
 
 impl Primary {
-    /// A change that only this primary shows. It was `member` at the start, and `now` is its own view.
+    /// Describes a change that only this primary's own view of the cluster shows, or returns `None`. `member` describes the primary at the
+    /// start of the move, and `now` is its current view.
     fn change(&self, member: &Member, now: &Layout) -> Option<String> {
         let (own, address) = (&now.myself().line, &self.address);
         if own.id != member.line.id {
@@ -169,7 +180,8 @@ impl Primary {
     }
 }
 
-/// How `primary`, a member of `first`, has lost slots in the view `now`.
+/// Describes how `primary` has lost a slot, or returns `None` if it still has all its slots. `first` is the layout of the cluster at the
+/// start, and `now` is the current layout.
 fn loss(first: &Layout, primary: &Member, now: &Layout) -> Option<String> {
     let (id, address) = (primary.line.id, &primary.address);
     let mut lost = primary.line.slots.clone();

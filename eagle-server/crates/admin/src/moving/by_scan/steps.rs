@@ -1,4 +1,4 @@
-//! The steps of a move by scan, and what the operator is told.
+//! Runs the steps of `move --by-scan` in order, and prints the messages for the operator.
 
 use super::copier::Copier;
 use super::libraries::Libraries;
@@ -11,9 +11,10 @@ use crate::outcome::{Failure, counted, fail, say};
 use crate::peer::{Info, Peer};
 use std::time::{Duration, Instant};
 
-/// Without a write for so long, the writers count as stopped.
+/// After the operator has confirmed that the clients have stopped writing, there must be no write for this long.
 const QUIET: Duration = Duration::from_secs(2);
-/// The same if nobody has said so, and how long writes may go on after somebody has.
+/// If the operator was not asked, there must be no write for this long. This is also how long writes may continue after the operator has
+/// confirmed that they have stopped.
 const QUIET_UNASKED: Duration = Duration::from_secs(10);
 
 const NO_EVENTS: &str = "The old server has counted writes, but has sent no keyspace event. Set notify-keyspace-events to EA there.";
@@ -33,11 +34,11 @@ pub fn run<'a>(options: &Move, mut old: Peer<'a>, mut new: Peer<'a>) -> Result<(
     let (checked, has_keys) = check(options, &old, &new).map_err(unchanged)?;
     let explained = |failure| new.explain(old.explain(failure));
     let mut copier = Copier::begin(&old, &new).map_err(unchanged)?;
-    // The copier notices only later restarts.
+    // Check that no old primary has restarted since `check` ran. The copier only notices restarts that happen after it was created.
     for (mut peer, info) in old.connect().map_err(unchanged)?.into_iter().zip(&checked) {
         same_primary(&mut peer, info).map_err(unchanged)?;
     }
-    // The new server's keys are given up only for data that can be read.
+    // If the new side has keys, read all old keys once as a trial. The keys of the new side are deleted only if all old data is readable.
     if options.check || has_keys {
         let keys = copier.rehearse().map_err(explained).map_err(unchanged)?;
         if options.check {
@@ -71,7 +72,8 @@ pub fn run<'a>(options: &Move, mut old: Peer<'a>, mut new: Peer<'a>) -> Result<(
     Ok(())
 }
 
-/// Returns the INFO of each old primary, and whether the new side has keys, which needs --replace.
+/// Checks that the move is possible. Returns the INFO of each old primary, and whether the new side already has keys. Such keys require the
+/// option --replace.
 fn check(options: &Move, old: &Side<'_>, new: &Side<'_>) -> Result<(Vec<Info>, bool), Failure> {
     let (mut old_peers, mut new_peers) = (old.connect()?, new.connect()?);
     let (mut findings, mut checked, mut has_keys) = (Findings::default(), Vec::new(), false);
@@ -115,7 +117,8 @@ fn check(options: &Move, old: &Side<'_>, new: &Side<'_>) -> Result<(Vec<Info>, b
             }
         }
     }
-    // After the check of the commands in use, which would take FUNCTION DUMP for that of a client.
+    // Read the libraries only after the check of the commands that clients use. That check would mistake our FUNCTION DUMP for a command of
+    // a client.
     let mut libraries = Libraries::default();
     for peer in &mut old_peers {
         libraries.add(peer)?;

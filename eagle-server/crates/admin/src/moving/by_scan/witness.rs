@@ -5,9 +5,9 @@ use crate::outcome::{Failure, counted, fail, warn};
 use crate::peer::{Info, Peer, part};
 use std::collections::BTreeMap;
 
-/// The counter of changes. A snapshot lowers it.
+/// The INFO field that counts changes of the data. Its value drops when the server saves a snapshot.
 const CHANGES: &str = "rdb_changes_since_last_save";
-/// The counters of keys and fields that a server has deleted by itself.
+/// The INFO fields that count the keys and hash fields that a server has deleted by itself, through expiry or eviction.
 const DELETIONS: [&str; 4] = [
     "expired_keys",
     "evicted_keys",
@@ -20,20 +20,20 @@ const DELETIONS: [&str; 4] = [
 pub(super) struct Counters {
     changes: u64,
     deletions: u64,
-    /// The calls of all commands that may write; `None` if the server counts no calls.
+    /// The total number of calls of all commands that may write. `None` if the server has no command statistics.
     write_calls: Option<u64>,
 }
 
-/// Watches one old primary.
+/// Watches the INFO of one old primary, to detect writes, restarts and changes of its role.
 pub(super) struct Witness {
     /// The server's INFO at the start.
     old: Info,
-    /// The counters from just before the change reports were last read.
+    /// The counters as they were just before the reports of changed keys were last read.
     last: Counters,
-    /// The count of write calls one round earlier. Calls and changes are not read at the same instant, so a call may appear one round
-    /// before its change.
+    /// The number of write calls one round before `last`. The counts of calls and of changes are not read at the same instant, so a call
+    /// may be counted one round before its change.
     earlier_calls: Option<u64>,
-    /// Whether each command that the old server has counted may write.
+    /// Maps the name of each command in the old server's statistics to whether that command may write.
     may_write: BTreeMap<String, bool>,
 }
 
@@ -57,7 +57,7 @@ impl Witness {
         Ok(witness)
     }
 
-    /// Reads the old server's counters. Fails unless it has been the same primary since the start.
+    /// Reads the old server's counters. Fails if the server has restarted or has been a replica since the start of the move.
     pub fn count(&mut self, old: &mut Peer<'_>) -> Result<Counters, Failure> {
         let info = same_primary(old, &self.old)?;
         let mut write_calls = None;
@@ -82,19 +82,21 @@ impl Witness {
         })
     }
 
-    /// Whether a client has written since the last call. `before` was read before the change reports, and `after` after them, if there were
-    /// any. A report that no expiry or eviction explains counts as a write, even if the counter of changes has not moved.
+    /// Returns true if a client has written since the last call. `before` are the counters from before the reports of changed keys were
+    /// read. `after` are the counters from afterwards, or `None` if no key was reported. A reported key counts as a write unless expiry or
+    /// eviction explains it, even if the counter of changes is unchanged.
     pub fn has_writes(&mut self, before: Counters, after: Option<Counters>) -> bool {
         let last = std::mem::replace(&mut self.last, before);
         let has_changed = before.changes > last.changes
             || after.is_some_and(|after| after.deletions == last.deletions);
-        // Some servers count expiry as a change.
+        // Also require that a write command was called, because some servers count the expiry of a key as a change.
         let calls = after.unwrap_or(before).write_calls;
         let earlier_calls = std::mem::replace(&mut self.earlier_calls, last.write_calls);
         has_changed && (calls.is_none() || calls != earlier_calls)
     }
 
-    /// Warns if the old server has lost a replica. If that replica was promoted, it may take writes that no change report shows.
+    /// Warns if the old server has fewer replicas than at the start. If a replica was promoted, it may accept writes that this move does
+    /// not see.
     pub fn warn_of_lost_replicas(&self, old: &mut Peer<'_>) -> Result<(), Failure> {
         const REPLICAS: &str = "connected_slaves";
         if old.info()?.number(REPLICAS) < self.old.number(REPLICAS) {
@@ -107,7 +109,8 @@ impl Witness {
     }
 }
 
-/// The INFO of a new primary. `first` is its INFO from the start. Fails if it has restarted, changed its role or evicted keys since then.
+/// Returns the current INFO of a new primary. Fails if the server has restarted, changed its role or evicted keys since `first`, which is
+/// its INFO from the start of the move.
 pub(super) fn check_new(new: &mut Peer<'_>, first: &Info) -> Result<Info, Failure> {
     let info = same_primary(new, first)?;
     match (info.number("evicted_keys")).saturating_sub(first.number("evicted_keys")) {
@@ -120,10 +123,12 @@ pub(super) fn check_new(new: &mut Peer<'_>, first: &Info) -> Result<Info, Failur
     }
 }
 
-/// The server's INFO. `first` is its INFO from the start. Fails unless it is still the same process, and has been a primary all the time.
+/// Returns the server's current INFO. Fails if the server has restarted or has been a replica since `first`, which is its INFO from the
+/// start of the move.
 pub(super) fn same_primary(peer: &mut Peer<'_>, first: &Info) -> Result<Info, Failure> {
     let (info, address) = (peer.info()?, &peer.address);
-    // A promotion stores the former replication ID in this field. A new backlog only clears the field.
+    // Detect a server that was a replica for a while and was then promoted. A promotion stores the former replication ID in
+    // `master_replid2`. A value of all zeros is no promotion: the server also clears the field when it creates a new backlog.
     let former = info.text("master_replid2");
     let was_promoted = former != first.text("master_replid2") && former.contains(|it| it != '0');
     if info.text("run_id") != first.text("run_id") {

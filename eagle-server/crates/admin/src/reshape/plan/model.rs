@@ -34,7 +34,7 @@ pub(crate) struct Node {
     pub lacks_login: bool,
     /// The node votes in elections, and must get neither slots nor a primary.
     pub is_witness: bool,
-    /// The node has `cluster-replicas-vote`.
+    /// True if the node has `cluster-replicas-vote yes`.
     pub replicas_vote: bool,
     /// The node has `cluster-lossless` on.
     pub is_lossless: bool,

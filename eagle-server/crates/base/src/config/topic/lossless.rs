@@ -31,7 +31,8 @@ topic! {
     cluster_replicas_vote: bool = false, "cluster-replicas-vote", YesNo, IMMUTABLE, OWN;
 }
 
-/// Tells the `no` that turns lossless failover off from the default, which CONFIG GET shows as `no` too.
+/// Parses and shows `cluster-lossless`. It distinguishes an explicit `no`, which turns lossless failover off, from the unset directive,
+/// which CONFIG GET also shows as `no`.
 struct IfNamed;
 
 impl ValueSyntax<Option<LosslessMode>> for IfNamed {

@@ -20,14 +20,15 @@ choices! {
         /// Like LRU, but only a change of a key counts as a use.
         VolatileLrm = "volatile-lrm",
         AllkeysLrm = "allkeys-lrm",
-        /// The fewest uses per byte and age.
+        /// Evicts the keys with an expiry time that have the fewest uses relative to their size and age.
         VolatileDensity = "volatile-density",
         AllkeysDensity = "allkeys-density",
     }
 }
 
 choices! {
-    /// The ranking of keys under `maxmemory-policy`: a view, in which LRM is LRU and density is LFU.
+    /// A simplified view of `maxmemory-policy` that only tells how keys are ranked. The LRM policies appear here as LRU, and the density
+    /// policies as LFU.
     pub enum EvictionPolicy {
         VolatileLru = "volatile-lru",
         VolatileLfu = "volatile-lfu",
@@ -42,16 +43,16 @@ choices! {
 }
 
 choices! {
-    /// Which strings are compressed.
+    /// The values of `string-compression`, which selects the string values that are stored compressed.
     #[non_exhaustive]
     pub enum StringCompression {
-        /// No further ones.
+        /// No further strings are compressed. Strings that are already compressed stay so.
         No = "no",
-        /// Cold ones that shrink.
+        /// Strings that are seldom accessed are compressed, if that makes them smaller.
         Yes = "yes",
-        /// Each as it is written: for tests.
+        /// Every string is compressed when it is written. This is meant for tests.
         All = "all",
-        /// None: all are expanded.
+        /// No strings are compressed, and all compressed strings are decompressed.
         Undo = "undo",
     }
 }

@@ -1,4 +1,4 @@
-//! Presets: other defaults, for data that you keep and for a cache.
+//! The directive `preset`, which selects a different set of defaults: one for durable data, and one for a cache.
 //!
 //! The values here are part of the released interface. Nodes of different releases must also derive the same bus secret.
 
@@ -9,13 +9,13 @@ use crate::config::kind::{OneOf, Secret, choices};
 use sha2::{Digest, Sha256};
 
 choices! {
-    /// The purpose of a server.
+    /// The values of the directive `preset`. Each selects the defaults for one kind of use.
     pub enum Preset {
         /// The defaults of Redis.
         None = "none",
-        /// Data that you keep. A power cut can lose the last two seconds of writes.
+        /// Defaults for data that must not be lost. A power cut can still lose the last two seconds of writes.
         Durable = "durable",
-        /// Data that may be evicted.
+        /// Defaults for a cache, whose keys may be evicted.
         Cache = "cache",
     }
 }
@@ -34,7 +34,8 @@ const IN_CLUSTER: &[(&str, &str)] = &[
 ];
 
 impl Settings {
-    /// Assigns the defaults of the preset in `given` to the directives that satisfy `is_unset`. Some depend on other values of `given`.
+    /// Sets the defaults of the preset that `given` selects, but only for the directives for which `is_unset` returns true. Some of these
+    /// defaults depend on other values in `given`.
     pub(in crate::config) fn take_preset(
         &mut self,
         given: &Settings,
@@ -86,7 +87,8 @@ impl Settings {
     }
 }
 
-/// The backlog of a cache. The usual size would be a large share of a small cache, whose full synchronisation costs little.
+/// Returns the size of the replication backlog for `preset cache`. The usual size would take a large share of a small cache, and a small
+/// cache can afford a full synchronisation.
 fn cache_log_bytes(maxmemory: u64) -> u64 {
     const BYTES_MIN: u64 = 4 << 20;
     const BYTES_MAX: u64 = 16 << 20;

@@ -22,7 +22,8 @@ topic! {
 }
 
 impl Settings {
-    /// Assigns the defaults that follow from a service's name. Its clients know nothing of slots.
+    /// Sets the defaults that `cluster-sentinel-name` implies. Sentinel clients know nothing of slots, so the node must accept keys of
+    /// different slots in one command, and offer several databases.
     pub(in crate::config) fn take_service(
         &mut self,
         given: &Settings,
@@ -48,7 +49,7 @@ impl Settings {
     }
 }
 
-/// Fails if these directives lack another one.
+/// Fails if one of the Sentinel directives is set without another directive that it requires.
 pub(in crate::config) fn check(settings: &Settings) -> Result<(), &'static str> {
     let (sentinel, config) = (&settings.added.sentinel, &settings.config);
     let (has_name, has_port) = (
