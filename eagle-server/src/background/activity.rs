@@ -6,22 +6,23 @@ use crate::node::quiet::Level;
 use std::mem::replace;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// A node enters a quieter level after this many consecutive checks that allow it.
+/// A node lets its background threads wake less often only after this many consecutive checks have found little activity.
 const LOOKS_MIN: u32 = 20;
 
-/// A node counts as steady if it runs at most this many commands between two checks. Above that, wake-ups cost little compared with the
-/// requests.
+/// A node counts as *steady* (lightly loaded) only if it runs at most this many commands between two checks. With more commands, the
+/// wake-ups of background threads cost little compared with the requests.
 const COMMANDS_MAX: u64 = 3000;
 
-/// A steady node's data and pages also stay within this many bytes of their sizes at the last change.
+/// A node counts as steady only while the sizes of its data and of its pages stay within this many bytes of their values at the last change
+/// of activity.
 const DRIFT_BYTES_MAX: u64 = 2 << 20;
 
-/// The kinds of commands, by the work that they may leave to background threads.
+/// Classifies commands by the work that they may cause for background threads.
 #[derive(Clone, Copy)]
 enum Kind {
-    /// Primaries, replicas and probes send these all the time, and they leave no work.
+    /// Commands that primaries, replicas and health probes send all the time. They cause no background work.
     Heartbeat,
-    /// Commands of applications. They leave work to the keyspace thread, and affect other threads only through the size of the data.
+    /// Commands of applications. They cause work for the keyspace thread, and affect other threads only by changing the size of the data.
     Application,
     Other,
 }
@@ -40,10 +41,12 @@ impl Kind {
 
 #[derive(Default)]
 pub(super) struct Activity {
-    /// The commands that have been called so far, and the total count of calls minus the calls of those commands.
+    /// The ID and kind of each command that has been called so far. `unexplained` is the total number of calls minus the calls of these
+    /// commands; it changes when a further command comes into use.
     used: Vec<(usize, Kind)>,
     unexplained: u64,
-    /// A node is steady while `settings` are unchanged and `sizes` change little. It is idle if `traffic` is unchanged too.
+    /// The values that the activity check compares. A node is steady while `settings` are unchanged and `sizes` change little. It is idle
+    /// if `traffic` is unchanged too.
     settings: [u64; 3],
     sizes: [u64; 2],
     traffic: [u64; 3],
@@ -85,8 +88,8 @@ impl Activity {
         });
     }
 
-    /// The number of calls of each [`Kind`] so far. It reads only the counters of the commands in use, unless those do not add up to the
-    /// total.
+    /// Returns the number of calls of each [`Kind`] so far. To save time, it reads only the counters of commands that are known to be in
+    /// use. It scans all commands only if those counters do not add up to the total.
     fn count_calls(&mut self, node: &Node) -> [u64; 3] {
         let count = |used: &[(usize, Kind)]| {
             let mut calls = [0; 3];

@@ -1,8 +1,8 @@
-//! Exponential backoff for attempts that disturb clients or read all files.
+//! Exponential backoff for retrying operations that are expensive, because they disturb clients or read all files.
 
 use std::time::{Duration, Instant};
 
-/// The pause doubles with each failure.
+/// The first pause between two attempts. It doubles with each further failure.
 const PAUSE: Duration = Duration::from_secs(5);
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(600);
 

@@ -10,16 +10,17 @@ use std::time::{Duration, Instant};
 
 const PERIOD: Duration = Duration::from_secs(2);
 
-/// The size that the preset has chosen last.
+/// Tracks the `maxmemory` that `preset cache` has chosen, so that it can be adjusted when the memory limit changes.
 pub(super) struct Follower {
     size: CacheSize,
-    /// The configuration of the start, which names the pool.
+    /// The configuration at startup. It determines the path of the pool.
     config: Arc<Config>,
     checked_at: Instant,
 }
 
 impl Follower {
-    /// Logs the choice. `None` if `maxmemory` is not the preset's.
+    /// Logs the cache size that `preset cache` has chosen, and starts to track it. Returns `None` if `maxmemory` does not come from that
+    /// preset.
     pub(super) fn new(node: &Node) -> Option<Follower> {
         let (config, preset) = (
             node.config.snapshot(),

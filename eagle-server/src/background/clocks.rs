@@ -1,7 +1,7 @@
 //! Preserves the access times of keys across restarts and failovers. They are saved to a file beside the pool, and a replica copies them
 //! from its primary.
 //!
-//! Both copies are only hints. The file is not synced, and no failure stops the server.
+//! The saved and the copied access times are only hints for eviction. So the file is not synced, and no failure here stops the server.
 
 use crate::command::evict::clocks;
 use crate::memory::density::key_count;
@@ -25,12 +25,13 @@ use tokio::time::{sleep, timeout};
 
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// The bounds of the pause between two copies. The lower bound grows by one second for each `KEYS_PER_S` keys.
+/// The shortest and the longest pause between two copies of the access times. The shortest pause grows by one second for each `KEYS_PER_S`
+/// keys.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
 const KEYS_PER_S: u64 = 250_000;
 
-/// A copy is out of date once 1/N of the data has been written since, where N is this number.
+/// A copy of the access times is out of date once 1/N of the data has been written since the copy was made. This constant is N.
 const WRITTEN_SHARE: u64 = 4;
 
 /// The pause between two requests to the primary, and the timeout of each request.
@@ -39,12 +40,12 @@ const REQUEST_TIME: Duration = Duration::from_secs(10);
 
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// Decides when to copy the access times. Each pause is twice as long as the last, unless writes end it. So a load of only reads causes no
-/// steady work.
+/// Decides when to copy the access times again. Each pause is twice as long as the previous one, unless many writes end it early. So a node
+/// that only serves reads makes ever fewer copies.
 struct Schedule {
     copied_at: Instant,
     pause: Duration,
-    /// The bytes that had been allocated by then.
+    /// The total number of bytes that had been allocated in the pool at `copied_at`.
     written: u64,
 }
 
@@ -57,7 +58,7 @@ impl Schedule {
         }
     }
 
-    /// Whether to begin a copy now.
+    /// Returns true if the access times should be copied now. In that case, it also starts the next pause.
     fn begins(&mut self, node: &Node) -> bool {
         let (keyspace, waited) = (&node.keyspace, self.copied_at.elapsed());
         let least = PAUSE_MIN + Duration::from_secs(key_count(keyspace) / KEYS_PER_S);
@@ -75,7 +76,7 @@ impl Schedule {
     }
 }
 
-/// The path of the file, if the pool has one.
+/// Returns the path of the file that stores the access times, or `None` if the pool is not a file.
 pub(super) fn file(node: &Node) -> Option<PathBuf> {
     let home = node.services().shm_pool.get().map(|shm| shm.home());
     let pool = home.or(node.opened.0.path.as_deref())?;
@@ -143,8 +144,8 @@ fn save(node: &Node, path: &Path) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, file);
     let saved = node.keyspace.save_clocks(&mut out).and_then(|()| {
         out.flush()?;
-        // Remove the old file first, because a rename over an existing file makes ext4 write the new one at once. This way, a file that is
-        // soon replaced never reaches the disk.
+        // Remove the old file before the rename, because ext4 writes a file to disk at once if it is renamed over an existing file. Without
+        // that forced write, a file that is soon replaced again never has to reach the disk.
         let _ = fs::remove_file(path);
         fs::rename(&draft, path)
     });
@@ -183,7 +184,7 @@ fn is_followed(node: &Node, link: &Link) -> bool {
     link.is_up() && !link.has_ended() && clocks::are_shared(node)
 }
 
-/// The primary does not know the request: it is Redis, Valkey or an older release.
+/// The primary has refused the request for its access times, because it is Redis, Valkey or an older release of EagleDB.
 struct Refused;
 
 /// Copies the access times of all keys, over a separate connection. Any failure ends the copy.

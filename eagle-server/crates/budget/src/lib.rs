@@ -32,8 +32,8 @@ const SHUTDOWN_TIME_MAX: Duration = Duration::from_millis(500);
 /// After a command that has taken this much, free memory goes back to the system. Otherwise each thread would keep its own peak.
 const GIVEN_BACK_BYTES_MIN: i64 = 32 << 20;
 
-/// Once any command has used this much memory, large blocks are returned to the system when they are freed. Otherwise each thread might
-/// keep twice the size of such a block.
+/// Once any command has used this much memory, the allocator is told to return large blocks to the system as soon as they are freed.
+/// Otherwise each thread might keep twice the size of such a block.
 const SMALL_HEAP_BYTES_MIN: i64 = 16 << 20;
 
 static SHUTDOWNS: AtomicUsize = AtomicUsize::new(0);
@@ -187,8 +187,8 @@ impl Account {
                 static SMALL_HEAP: Once = Once::new();
                 SMALL_HEAP.call_once(keep_heap_small);
             }
-            // Freed blocks stay resident but are not counted, so return them to the system. They come from earlier commands and from
-            // growing buffers.
+            // Return freed heap memory to the system whenever the usage reaches a new power of two. Blocks that earlier commands and
+            // growing buffers have freed stay resident, but the budget does not count them.
             if bytes >= GIVEN_BACK_BYTES_MIN && bytes.checked_ilog2() > self.peak.checked_ilog2() {
                 give_back_heap();
             }

@@ -26,7 +26,7 @@ impl Spare {
         file.try_lock().map_err(io::Error::from)?;
         let mut path = target.to_owned().into_os_string();
         path.push(".spare");
-        // An earlier process may have left one.
+        // Remove a spare file that an earlier process may have left behind.
         let _ = std::fs::remove_file(&path);
         Ok(Spare {
             file,
@@ -35,7 +35,8 @@ impl Spare {
         })
     }
 
-    /// Reserves room in both files for twice the length of `present`.
+    /// Reserves disk blocks in the spare file and in `present`, which is the current `nodes.conf`. Each gets room for twice the current
+    /// length.
     pub(super) fn reserve(&self, present: &File) -> io::Result<()> {
         let bytes = 2 * present.metadata()?.len() + 4096;
         for file in [&self.file, present] {
@@ -44,7 +45,8 @@ impl Spare {
         Ok(())
     }
 
-    /// Durably replaces the file `target`, which is open as `present`. Returns the new content: `text`, perhaps padded with empty lines.
+    /// Writes `text` to the spare file, syncs it, and swaps it with the file `target`, which is open as `present`. Returns the new content,
+    /// which is `text`, perhaps padded with empty lines.
     pub(super) fn replace(
         &mut self,
         target: &Path,
@@ -52,10 +54,10 @@ impl Spare {
         text: &str,
     ) -> io::Result<String> {
         let before = self.file.metadata()?;
-        // Truncating would free the reserved blocks.
+        // If the new text is shorter than the file, pad it with empty lines. Truncating the file would free the reserved blocks.
         let padding = (before.len() as usize).saturating_sub(text.len());
         let content = text.to_owned() + &"\n".repeat(padding);
-        // The file that the process has found at its start is open for appending.
+        // Clear O_APPEND, so that the write goes to offset 0. The spare may be the `nodes.conf` that was opened for appending at startup.
         fs::fcntl_setfl(&self.file, OFlags::empty())?;
         self.file.write_all_at(content.as_bytes(), 0)?;
         if before.nlink() == 0 {

@@ -124,8 +124,8 @@ impl ConfigStore {
         ))
     }
 
-    /// Adds a spare file, so that later saves work without free disk space or descriptors. Does nothing if the file system cannot support
-    /// it.
+    /// Adds a spare file, so that later saves of `nodes.conf` need no free disk space and no new file descriptor. Does nothing if the file
+    /// system does not support such a spare file.
     pub(crate) fn with_spare(mut self) -> Self {
         self.spare = Spare::beside(&self.path).ok();
         self.reserve();

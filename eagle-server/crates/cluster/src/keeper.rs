@@ -4,11 +4,12 @@
 use crate::{Cluster, SlotSet};
 
 pub trait Keeper: Send + Sync {
-    /// Holds the keys of these slots. It is called under the cluster's lock, before `nodes.conf` records the loss of the slots.
+    /// Protects the keys of `slots` from deletion until they are saved to a file. This is called under the cluster's lock, before
+    /// `nodes.conf` records the loss of the slots.
     fn hold(&self, slots: &SlotSet);
     /// The slots whose keys must not be deleted yet.
     fn held(&self) -> SlotSet;
-    /// Tries to save the held keys. The slot cleaner calls it each second, with nothing locked.
+    /// Tries to save the protected keys to a file. The slot cleaner calls this once a second, and holds no lock during the call.
     fn save(&self);
 }
 
@@ -16,7 +17,8 @@ pub fn install(cluster: &Cluster, keeper: Box<dyn Keeper>) {
     let _ = cluster.leftovers().keeper.set(keeper);
 }
 
-/// Wakes the slot cleaner. Call it after the server has begun to hold keys on its own initiative.
+/// Wakes the slot cleaner. Call this after the server itself, not the cluster bus, has protected keys from deletion, so that they get
+/// saved.
 pub fn wake(cluster: &Cluster) {
     cluster.cleaner.clean(&SlotSet::new());
 }

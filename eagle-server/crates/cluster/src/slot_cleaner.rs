@@ -126,7 +126,8 @@ impl Leftovers {
         self.keeper.get().map(|it| it.held()).unwrap_or_default()
     }
 
-    /// The marked slots whose keys are not held. A slot is held before it is marked.
+    /// Returns the slots whose keys may be deleted now: those that are marked for deletion, except those whose keys must be saved first
+    /// (*held* slots). A slot is always held before it is marked.
     fn due(&self) -> SlotSet {
         let mut slots = self.slots.lock().clone();
         slots.subtract(&self.held());
@@ -142,8 +143,9 @@ impl Leftovers {
         self.slots.lock().intersects(slots)
     }
 
-    /// Deletes the keys of all marked slots, unless they are held. `view` has locked all slots. Call it before slots are assigned to this
-    /// node, so that their stale keys do not reappear. The slots stay marked, as the view may be rolled back.
+    /// Deletes the keys of all slots that are marked for deletion, except for keys that must be saved first. `view` must have locked all
+    /// slots. Call this before slots are assigned to this node, so that stale keys in those slots do not reappear. The slots stay marked,
+    /// because the view may still be rolled back.
     pub fn empty_all(
         &self,
         topology: &Topology,
@@ -155,7 +157,7 @@ impl Leftovers {
             .try_for_each(|slot| empty(slot, topology, view, stream))
     }
 
-    /// Unmarks those slots, once their deletion is committed.
+    /// Removes the deletion marks of the slots that `empty_all` has emptied. Call this after that deletion was committed.
     pub fn forget_all(&self) {
         let held = self.held();
         self.slots.lock().intersect_with(&held);

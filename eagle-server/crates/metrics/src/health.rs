@@ -104,11 +104,12 @@ reasons! {
     Paused "paused" "clients are paused",
 }
 
-/// Release 0.4.0 reports all reasons of [`Reason::leaves_writes_out`] under this one name. INFO and the metrics still report this name too.
+/// The general name for all findings for which [`Reason::leaves_writes_out`] is true. Release 0.4.0 reports only this name. INFO and the
+/// metrics report it in addition to the exact names.
 pub const WRITES_LEFT_OUT: &str = "writes_left_out";
 
 impl Reason {
-    /// Whether some writes are in a file or on a node where clients do not find them.
+    /// Returns true if this finding means that some writes exist only in a file or on a node where clients cannot read them.
     pub fn leaves_writes_out(self) -> bool {
         (Reason::CopyKept..=Reason::MigrationStalled).contains(&self)
     }
@@ -181,7 +182,7 @@ impl Judgement {
         self.findings.iter().find(|found| found.reason == reason)
     }
 
-    /// The findings that have the name [`WRITES_LEFT_OUT`] too, joined into one.
+    /// Joins all findings that also have the general name [`WRITES_LEFT_OUT`] into one finding. Returns `None` if there are none.
     pub fn writes_left_out(&self) -> Option<Finding> {
         let findings = self
             .findings

@@ -1,6 +1,6 @@
-//! The acknowledged writes that each kind of failure would lose.
+//! Describes which acknowledged writes a node would lose in each kind of failure.
 
-/// Ordered by size.
+/// The writes that a failure would lose. The variants are ordered from the smallest loss to the largest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Loss {
     Nothing,
@@ -17,7 +17,7 @@ pub const FAILURES: [(&str, &str); 3] = [
 ];
 
 impl Loss {
-    /// The value in INFO.
+    /// Returns the text that INFO shows for this loss.
     pub fn name(self) -> &'static str {
         match self {
             Loss::Nothing => "nothing",

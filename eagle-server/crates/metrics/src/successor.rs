@@ -1,16 +1,17 @@
-//! What clients need of the node that replaces their primary. Health and `eagledb move` compare by it.
+//! Lists the settings that must match for clients to keep working when another node replaces their primary. Both the health report and
+//! `eagledb move` use this list to compare servers.
 
-/// The values of a directive with which a successor would reject requests that work today.
+/// Tells which values of a directive would make a new primary reject requests that the current primary accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejects {
     Never,
-    /// A lower number.
+    /// Requests are rejected if the new primary has a lower value.
     IfLower,
-    /// Any other value, unless the present one is the default.
+    /// Requests are rejected if the new primary has any other value, unless the current primary has the default value.
     IfLost,
 }
 
-/// Directives on which clients rely, each with the effect of another value.
+/// The directives on which clients rely. Each comes with a description of what a different value would do to clients.
 pub const COMPARED: [(&str, &str, Rejects); 8] = [
     ("dialect", "replies would change", Rejects::Never),
     (
@@ -50,7 +51,7 @@ pub const COMPARED: [(&str, &str, Rejects); 8] = [
     ),
 ];
 
-/// The effect, if the successor `name` would have more `clients` than its `maxclients`.
+/// Returns a warning if the server `name`, as the new primary, would get more `clients` than its `maxclients` allows.
 pub fn lacks_room(name: &str, maxclients: u64, clients: u64) -> Option<String> {
     (maxclients < clients)
         .then(|| format!("{name} would refuse clients: its maxclients is only {maxclients}."))

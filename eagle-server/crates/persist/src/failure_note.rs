@@ -47,7 +47,7 @@ impl FailureNote {
         Ok(())
     }
 
-    /// The note that was left for the pool at `pool`, if there is one.
+    /// Returns the note that records a failed disk write for the pool file `pool`, if there is such a note.
     #[doc(hidden)]
     pub fn find(pool: &Path) -> Option<FailureNote> {
         let path = path_of(pool, Summary::read(pool).ok()??.id);

@@ -1,12 +1,12 @@
-//! A pool that is being replaced. It is kept under another name, and is put back if the replacement is not completed.
+//! Keeps a pool file while a new pool replaces it. The old pool gets a temporary name, and is put back if the new pool is not completed.
 //!
 //! ```text
 //!   POOL --begin--> POOL.<reason>-pending-1 --release--> POOL.<reason>-N
 //!   POOL <--restore--/
 //! ```
 //!
-//! A new pool serves no client before it has [recorded its snapshot file](crate::lineage::follow). So after a crash, a pool without that
-//! record can be deleted, and a pool with it is complete.
+//! A new pool serves no client before it has [recorded which snapshot file belongs to it](crate::lineage::follow). So after a crash, a new
+//! pool without that record can be deleted, and a new pool with that record is complete.
 
 use crate::shm_pool::{self, Found, ShmPool};
 use eagle_base::whole_file::sync_folder;
@@ -19,14 +19,14 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reason {
     Damaged,
-    /// An operator has put other files in place.
+    /// An operator has put other snapshot or append-only files in place, and these are loaded instead of the pool.
     Replaced,
     /// The pool is ahead of its own append-only files, which may have been shortened on purpose.
     Ahead,
 }
 
 impl Reason {
-    /// The word in the names of files.
+    /// Returns the word that stands for this reason in the file name of the old pool.
     pub fn name(self) -> &'static str {
         match self {
             Reason::Damaged => "damaged",
@@ -43,7 +43,8 @@ pub struct OldPool {
 }
 
 impl OldPool {
-    /// Renames the closed pool at `home` to its pending name. If `shm` is given, the pool is in that shared memory.
+    /// Begins the replacement: renames the closed pool file `home` to its temporary `-pending` name. `shm` is given if the pool is in
+    /// shared memory.
     pub fn begin(home: &Path, shm: Option<&ShmPool>, reason: Reason) -> io::Result<OldPool> {
         let pending = format!("{}-pending", reason.name());
         match shm {
@@ -55,7 +56,7 @@ impl OldPool {
         Ok(OldPool { home, reason })
     }
 
-    /// The pool with a pending name beside `home`, if there is one.
+    /// Finds an old pool whose replacement was not finished, by looking for a file with a `-pending` name next to `home`.
     pub fn find(home: &Path) -> Option<OldPool> {
         let of = |reason| OldPool {
             home: home.to_owned(),
@@ -70,7 +71,7 @@ impl OldPool {
         self.home.with_added_extension(extension)
     }
 
-    /// Gives the pool its final name, and returns that.
+    /// Renames the old pool from its `-pending` name to its final, numbered name. Returns the new path.
     pub fn release(&self) -> io::Result<PathBuf> {
         for number in 1_u32.. {
             let extension = format!("{}-{number}", self.reason.name());
@@ -84,8 +85,8 @@ impl OldPool {
         Err(ErrorKind::AlreadyExists.into())
     }
 
-    /// If the new pool is incomplete, deletes it and puts the old pool back. If it is complete, gives the old pool its final name, and
-    /// returns that name. No process may have either pool open.
+    /// Cleans up after an interrupted replacement. If the new pool is incomplete, deletes it and puts the old pool back. If the new pool is
+    /// complete, gives the old pool its final name and returns that name. No process may have either pool open.
     pub fn restore(&self) -> io::Result<Option<PathBuf>> {
         shm_pool::tidy(&self.home)?;
         match shm_pool::find(&self.home)? {
@@ -107,16 +108,16 @@ impl OldPool {
     }
 }
 
-/// The first pool that was released for `reason`, and is still beside `home`.
+/// Returns the path of the first old pool that was replaced for `reason` and still exists next to `home`.
 pub fn find_released(home: &Path, reason: Reason) -> Option<PathBuf> {
-    /// A released pool takes the lowest free number.
+    /// Only the numbers up to this one are searched. An old pool always gets the lowest free number.
     const NUMBER_MAX: u32 = 16;
     let name = |number| home.with_added_extension(format!("{}-{number}", reason.name()));
     (1..=NUMBER_MAX).map(name).find(|path| path.exists())
 }
 
-/// Whether the pool has recorded its snapshot file. Also true for a file that cannot be read as a pool, because nothing proves that it may
-/// be deleted.
+/// Returns true if the pool has recorded its snapshot file, which a new pool does once it is complete. Also returns true for a file that
+/// cannot be read as a pool, because nothing proves that such a file may be deleted.
 fn is_complete(pool: &Path) -> io::Result<bool> {
     let summary = Summary::read(pool)?;
     Ok(summary.is_none_or(|summary| summary.left != [0; 3]))

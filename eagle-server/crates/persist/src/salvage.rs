@@ -22,7 +22,8 @@ pub struct Salvaged {
     pub lost_definitions: Vec<u8>,
 }
 
-/// Writes the snapshot `path`, without the keys that `omits` selects. It writes a temporary file, and renames that when it is complete.
+/// Writes the readable keys of a damaged pool to the snapshot file `path`, except the keys for which `omits` returns true. The data goes to
+/// a temporary file, which is renamed when it is complete.
 pub fn write(
     pool: &Salvage,
     path: &Path,

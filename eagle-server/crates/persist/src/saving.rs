@@ -29,7 +29,7 @@ const LOG: u8 = 2;
 const POOL: u8 = 4;
 /// The pool is damaged.
 const DAMAGE: u8 = 8;
-/// The pool replaces another one, and has not received its data yet.
+/// This flag is set while a new pool is replacing an old one and has not been filled with data yet.
 const REPLACING: u8 = 16;
 
 #[derive(Default)]
@@ -224,7 +224,7 @@ impl Saving {
         self.set_trouble(DAMAGE, true);
     }
 
-    /// Records whether the pool replaces another one and has not received its data yet.
+    /// Records whether the pool is a new one that is replacing an old pool and has not been filled with data yet.
     pub fn set_replacing(&self, is_replacing: bool) {
         self.set_trouble(REPLACING, is_replacing);
     }

@@ -195,8 +195,8 @@ pub fn stream<W: Write + Send + 'static>(
     stream_in(Path::new("."), keyspace, form, progress, out, at_cut, pause).map(|(out, _)| out)
 }
 
-/// Like [`stream`], with the temporary file in `dir`. Also returns the keys that the format could not fully represent.
-/// A snapshot is completed only if the pool matches its checksums.
+/// Like [`stream`], but creates the temporary file in `dir`, and also returns the keys that the format could not fully represent. Fails if
+/// the pool does not match its checksums.
 pub fn stream_in<W: Write>(
     dir: &Path,
     keyspace: &Keyspace,
@@ -225,7 +225,8 @@ pub fn stream_for<W: Write>(
     try_undamaged(|| walk(dir, keyspace, form, progress, out, at_cut, pause))?
 }
 
-/// Like [`stream_in`], without notes. `slots`, in ascending order, limit the keys.
+/// Like [`stream_in`], but the caller adds no auxiliary fields. If `slots` is given, only the keys of these slots are written. The slots
+/// must be in ascending order.
 pub fn stream_slots<W: Write>(
     dir: &Path,
     keyspace: &Keyspace,
@@ -308,8 +309,8 @@ fn walk<W: Write>(
             sink.make_room()?;
         }
         drop(snapshot);
-        // The system may have dropped a page and read it from the disk again since its last check. So all pages are verified after they
-        // were copied, unless paging has verified each one at its use.
+        // Verify the checksums of all pages after they were copied, unless paging has verified each page when it was used. Since a page was
+        // last checked, the system may have dropped it from memory and read it from the disk again.
         let is_checked = is_checked_on_use && keyspace.is_paging();
         let mut next = (form.parts.data && !is_checked).then_some(0);
         while let Some(at) = next.filter(|_| seals.damage().is_none()) {

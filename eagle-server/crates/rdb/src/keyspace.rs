@@ -58,7 +58,7 @@ pub fn write_value_for(
                 Some(text) => {
                     value::write_string(out, text.as_bytes(&mut Buffer::new()), compression);
                 }
-                // A compressed string is written like a plain one.
+                // A string that is compressed in the pool is decompressed, and written like any other string.
                 None if !entry.is_apart() => {
                     value::write_string(out, &string.part(0..string.len()), compression)
                 }
@@ -117,7 +117,8 @@ pub fn write_value_for(
     Ok(lack.or_else(|| format.lack_of(out[start])))
 }
 
-/// Appends the type byte and value of a collection that has only these elements; nothing for an unknown kind of collection.
+/// Appends the RDB type byte and value of a damaged collection, using only `remains`, the elements that are still readable. Appends nothing
+/// if the type of the collection is unknown.
 #[doc(hidden)]
 pub fn write_remains(
     out: &mut Vec<u8>,

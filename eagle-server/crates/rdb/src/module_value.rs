@@ -105,7 +105,7 @@ impl<'a> ModuleValue<'a> {
         self.links.iter().map(|(_, name)| &name[..])
     }
 
-    /// Gives the decoded bytes of each field, and whether it is a string, to `visit`.
+    /// Calls `visit` for each field of the value, with the field's decoded bytes and with a flag that is true if the field is a string.
     pub fn visit_fields(&self, mut visit: impl FnMut(&[u8], bool)) {
         let mut cursor = self.fields.clone();
         loop {

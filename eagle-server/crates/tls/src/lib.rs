@@ -34,6 +34,6 @@ pub use setup::{Issued, Purpose};
 pub use stream::{Acceptor, BlockingStream, Connector, HANDSHAKE_TIME_MAX, Stream};
 pub use tally::{Count, Tally};
 
-/// The reason why this build refuses TLS.
+/// The error text with which a build without OpenSSL refuses to use TLS.
 #[cfg(not(feature = "openssl"))]
 pub const NO_OPENSSL: &str = "this build lacks OpenSSL; `cargo build --release` includes it";

@@ -47,8 +47,8 @@ impl Stamp {
     }
 }
 
-/// The files of a CA directory, sorted. If `openssl rehash` has prepared the directory, only the files with hashed
-/// names, which are the ones that OpenSSL trusts. Otherwise the files that end in `.pem`, `.crt` or `.cer`.
+/// Returns the certificate files of a CA directory, sorted. If `openssl rehash` has prepared the directory, these are only the files with
+/// hashed names, because OpenSSL trusts only those. Otherwise they are the files that end in `.pem`, `.crt` or `.cer`.
 pub(super) fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = dir.read_dir()?.map(|entry| Ok(entry?.path()));
     let mut files = entries.collect::<io::Result<Vec<_>>>()?;
@@ -65,7 +65,7 @@ pub(super) fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Whether the name is like `9d66eef0.0`.
+/// Returns true if the file has a name as `openssl rehash` creates it, such as `9d66eef0.0`.
 fn is_hashed(file: &Path) -> bool {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     name.split_once('.').is_some_and(|(hash, number)| {

@@ -1,4 +1,4 @@
-//! Replaces `setup` in a build without OpenSSL. Such a build makes no context, and so has no TLS connections.
+//! Replaces the module `setup` in a build without OpenSSL. Such a build cannot create a TLS context, and so has no TLS connections.
 
 use crate::{ClientFiles, Connector, Context, NO_OPENSSL};
 use eagle_base::config::CertificateUser;
@@ -18,7 +18,7 @@ impl Context {
 }
 
 impl ClientFiles {
-    /// Always fails. The error is a line for the user.
+    /// Always fails, because this build has no OpenSSL. The error is a message for the user.
     pub fn connector(&self) -> Result<Connector, String> {
         Err(format!("Cannot use --tls: {NO_OPENSSL}"))
     }

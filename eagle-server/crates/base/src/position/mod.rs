@@ -1,4 +1,4 @@
-//! The position of a copy of the data in its replication stream, and the one comparison of copies.
+//! Describes how far a copy of the data has come in the replication stream. All comparisons of two copies use this module.
 //!
 //! A *term* is a part of the replication stream that one process has written as the primary. It is named by its replication ID. A position
 //! lists the terms in the copy's history, each with its end offset:
@@ -8,7 +8,8 @@
 //!   term b                500 +----- 700       a:500,b:700    its successor
 //! ```
 //!
-//! These two copies have diverged, and the second is the better one, as its term is later. `docs/lossless-protocol.md` has the rules.
+//! These two copies have diverged. The second copy is preferred, because its last term began later. `docs/lossless-protocol.md` has the
+//! rules.
 
 mod ring;
 mod term;
@@ -18,18 +19,18 @@ pub use term::{Cause, parse_id};
 
 use std::fmt;
 
-/// The name of the note in a snapshot.
+/// The name of the auxiliary field that holds the position in an RDB snapshot.
 pub const NOTE: &str = "eagledb-extent";
 
 /// A position keeps at most this many terms, and forgets the oldest.
 const TERMS_MAX: usize = 64;
 
-/// The default is the position of a node without data.
+/// How far a copy of the data has come in the replication stream. The default value describes a node without data.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Position {
-    /// No write begins at this offset or later.
+    /// The replication offset at which the copy's last write ends, at the latest. No write begins at this offset or later.
     pub written: u64,
-    /// The terms, oldest first. Each has the offset at which it ends in this copy.
+    /// The replication IDs (*terms*) in the history of this copy, oldest first. Each comes with the offset at which it ends in this copy.
     pub terms: Vec<(String, u64)>,
 }
 
@@ -44,7 +45,7 @@ pub enum Order {
 }
 
 impl Position {
-    /// The position of data whose files name no term.
+    /// The position of data that was loaded from files that contain no replication ID.
     pub const UNKNOWN: Position = Position {
         written: 1,
         terms: Vec::new(),
@@ -54,14 +55,15 @@ impl Position {
         self.terms.last().map_or(0, |(_, end)| *end)
     }
 
-    /// Records that the copy has the term `id` up to `offset`.
+    /// Records that the copy has the replication stream with the ID `id` up to `offset`.
     pub fn add(&mut self, id: &str, offset: u64) {
         match self.terms.iter_mut().rfind(|(known, _)| known == id) {
             Some((_, end)) => *end = offset.max(*end),
             None => self.terms.push((id.to_owned(), offset)),
         }
         if self.terms.len() > TERMS_MAX {
-            // Drop empty terms that only record a restart. Otherwise a restart loop would push out the terms that the replicas know.
+            // To make room, prefer to drop a term that began with a restart and has no bytes. Otherwise a restart loop would push out the
+            // replication IDs that the replicas know.
             let is_idle = |pair: &[(String, u64)]| {
                 pair[0].1 == pair[1].1 && Cause::of(&pair[1].0) == Some(Cause::Restart)
             };
@@ -70,7 +72,7 @@ impl Position {
         }
     }
 
-    /// The position that the copy had at `offset`.
+    /// Returns the position that this copy had when it was at the replication offset `offset`.
     pub fn until(mut self, offset: u64) -> Position {
         if let Some(last) = self.terms.iter().position(|(_, end)| *end > offset) {
             self.terms.truncate(last + 1);
@@ -80,7 +82,8 @@ impl Position {
         self
     }
 
-    /// Prepends the earlier terms from a longer `history`. A pool or a file records only its last few terms.
+    /// Returns this position with the earlier terms of `history` added in front. This is needed because a pool or a file records only its
+    /// last few replication IDs.
     pub fn with_history(self, history: &Position) -> Position {
         let Some((own, shared)) = self.last_shared(history) else {
             return self;
@@ -92,7 +95,8 @@ impl Position {
         }
         let written = longer.written.min(self.written);
         longer.terms[shared].1 = self.terms[own].1;
-        // A replica adopts its primary's new ID while it is still receiving the end of the previous term.
+        // If this position has a term after the shared one, cut the history where the shared term ends here. A replica adopts its primary's
+        // new replication ID while it is still receiving the end of the previous term.
         if own + 1 < self.terms.len() {
             longer = longer.until(self.terms[own].1);
         }
@@ -111,7 +115,8 @@ impl Position {
         }
     }
 
-    /// Whether a shard should prefer this copy to `other`. If the two have diverged, the copy with the later term wins.
+    /// Returns true if a shard should prefer this copy of its data to `other`. If the two have diverged, the copy whose last write is in
+    /// the later term wins.
     pub fn is_better_than(&self, other: &Position) -> bool {
         match self.compare(other) {
             Order::Diverged => (self.number(), self.written) > (other.number(), other.written),
@@ -119,8 +124,9 @@ impl Position {
         }
     }
 
-    /// Whether this primary's copy may overwrite `other` without saving it first. That is so if this copy has all writes of `other`, or if
-    /// a failover or an administrator has deliberately given up the missing writes. `None` if the two share no term.
+    /// Returns whether this primary's data may overwrite the copy `other` without a backup of `other`. It may if it has all writes of
+    /// `other`, or if a failover or an administrator has deliberately given up the missing writes. Returns `None` if the two copies have no
+    /// replication ID in common.
     pub fn may_replace(&self, other: &Position) -> Option<bool> {
         let is_later_restore = |((id, _), number): (&(String, u64), u64)| {
             Cause::of(id) == Some(Cause::Restore) && number > other.number()
@@ -130,7 +136,8 @@ impl Position {
         }
         let (own, shared) = self.last_shared(other)?;
         let mut causes = self.causes_after(own);
-        // A restarted primary may expire keys before it learns of its successor. Later it may take over from that successor again.
+        // If only restarts follow the shared term, also accept a lossless failover that comes after them. A restarted primary may expire
+        // keys before it learns that it was replaced, and may later take over from its successor again.
         if causes.iter().all(|cause| *cause == Some(Cause::Restart)) {
             let mut later = self.terms[own + 1..].iter().map(|(id, _)| Cause::of(id));
             let next = later.find(|cause| *cause != Some(Cause::Restart));
@@ -139,8 +146,9 @@ impl Position {
         let written = other.terms.iter().take(other.last_written() + 1);
         let is_of_one_primary = (written.skip(shared + 1))
             .all(|(id, _)| Cause::of(id).is_some_and(Cause::keeps_primary));
-        // If both copies went on under new primaries, a loss may have brought the older of the two branches back.
-        // This copy is of that branch if it has a loss before any term that is later than the other copy's.
+        // If both copies continued under new primaries, a data loss may have brought back the older of the two branches. This copy belongs
+        // to the older branch if, after the fork, it has a term that began with a loss before it has any term that is later than the other
+        // copy's.
         let mut after_fork = self.terms.iter().zip(self.numbers()).skip(own + 1);
         let is_older_branch = after_fork
             .find(|((id, _), number)| is_loss(&Cause::of(id)) || *number > other.number())
@@ -153,23 +161,24 @@ impl Position {
         Some(causes.is_empty() || !causes.iter().any(is_loss) && causes.iter().any(gives_up))
     }
 
-    /// Whether this copy branches off from `history` with a term that began after a data loss. `None` if the two share no term.
+    /// Returns whether this copy branches off from `history` with a term that began after a data loss. Returns `None` if the two have no
+    /// replication ID in common.
     pub fn has_lost_since(&self, history: &Position) -> Option<bool> {
         let (own, _) = self.last_shared(history)?;
         Some(self.causes_after(own).iter().any(is_loss))
     }
 
-    /// The last term in which the copy was changed.
+    /// Returns the replication ID under which the copy was last changed.
     pub fn last_written_term(&self) -> Option<&str> {
         (self.terms.get(self.last_written())).map(|(id, _)| id.as_str())
     }
 
-    /// The number of the last term in which the copy was changed. Later terms have higher numbers.
+    /// Returns the number of the term in which the copy was last changed. A term that a later primary began has a higher number.
     pub fn number(&self) -> u64 {
         self.numbers().nth(self.last_written()).unwrap_or(0)
     }
 
-    /// The ID for a term that continues this position.
+    /// Creates the replication ID for a new term that continues this position. The ID encodes `cause` and the number of the term.
     pub fn next_term(&self, cause: Cause, now_ms: u64, random: u128) -> String {
         let last = self.numbers().last().unwrap_or(0);
         let number = match cause.keeps_primary() {
@@ -192,7 +201,7 @@ impl Position {
         Some(position)
     }
 
-    /// Whether this copy is shown to have all writes of `other`.
+    /// Returns true if the two positions prove that this copy has all writes of `other`.
     fn contains(&self, other: &Position) -> bool {
         let has = |(id, _): &(String, u64)| {
             (self.terms.iter()).any(|(own, end)| own == id && *end >= other.written)
@@ -207,7 +216,8 @@ impl Position {
         (self.terms.windows(2).rposition(is_written)).map_or(0, |before| before + 1)
     }
 
-    /// The number of each term. A term of another server or an earlier release has no number, and gets that of the previous term plus one.
+    /// Returns the number of each term, oldest first. A replication ID made by another server or an earlier release encodes no number. Such
+    /// a term gets the number of the previous term plus one.
     fn numbers(&self) -> impl Iterator<Item = u64> {
         self.terms.iter().scan(0, |last, (id, _)| {
             *last = term::parse(id).map_or(*last + 1, |(number, _)| number);
@@ -215,13 +225,14 @@ impl Position {
         })
     }
 
-    /// The indexes, in both positions, of the last term that they share.
+    /// Finds the last replication ID that both positions contain. Returns its index in `self.terms` and its index in `other.terms`.
     fn last_shared(&self, other: &Position) -> Option<(usize, usize)> {
         let mut own = self.terms.iter().enumerate().rev();
         own.find_map(|(own, (id, _))| Some((own, other.terms.iter().position(|(it, _)| it == id)?)))
     }
 
-    /// The causes of the terms that begin exactly where the term at index `place` ends. All of those terms but the last are empty.
+    /// Returns the causes of all terms that begin exactly where the term at index `place` ends. There are several such terms if some of
+    /// them have no bytes.
     fn causes_after(&self, place: usize) -> Vec<Option<Cause>> {
         let fork = self.terms[place].1;
         let pairs = self.terms[place..].windows(2);
@@ -230,7 +241,8 @@ impl Position {
     }
 }
 
-/// A term of another server, or of an earlier release, may have begun with a loss.
+/// Returns true if a term may have begun with a data loss. The cause is `None` for a term of another server or an earlier release, and a
+/// loss cannot be ruled out for such a term.
 fn is_loss(cause: &Option<Cause>) -> bool {
     matches!(cause, Some(Cause::Loss) | None)
 }

@@ -1,21 +1,22 @@
-//! Reads a position from the replication backlog.
+//! Computes the node's `Position` (its replication IDs and offsets) from the replication backlog.
 
 use super::{Position, parse_id};
 use crate::propagation::label::{self, ID_BYTES};
 use eagle_core::store::Keyspace;
 
-/// The requests of a stream that change no data.
+/// The requests in a replication stream that change no data.
 const IDLE: [&[u8]; 2] = [
     b"*1\r\n$4\r\nPING\r\n",
     b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n",
 ];
 
-/// The search for the last write skips at most this many idle requests, which is eleven days of PINGs.
+/// The search for the last write skips at most this many requests that change no data. That equals eleven days of PINGs.
 const IDLE_MAX: usize = 100_000;
 
 impl Position {
-    /// The position of the replication backlog up to `head`, with its current and its previous term.
-    pub fn of_backlog(keyspace: &Keyspace, head: u64) -> Position {
+    /// Returns the position of the replication backlog at the offset `head`. The position lists the previous and the current replication
+    /// ID.
+    pub fn of_ring(keyspace: &Keyspace, head: u64) -> Position {
         let label = keyspace.ring_label();
         let mut position = Position {
             written: end_of_writes(keyspace, head),
@@ -32,8 +33,9 @@ impl Position {
     }
 }
 
-/// The offset at which the last write before `head` ends, found by skipping idle requests backwards. If the last bytes of a write look like
-/// an idle request, the result is still after the start of that write.
+/// Returns the offset at which the last write before `head` ends. It goes backwards through the backlog and skips the requests that change
+/// no data, such as PING. The last bytes of a write may look like such a request and be skipped too, but the result is then still after the
+/// start of that write.
 pub fn end_of_writes(keyspace: &Keyspace, head: u64) -> u64 {
     let start_of = |request: &[u8], end: u64| {
         let start = end.checked_sub(request.len() as u64)?;

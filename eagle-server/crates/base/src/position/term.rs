@@ -1,5 +1,5 @@
-//! The replication ID of a term encodes when and why the term began. So the pool, the files and other servers pass both facts on, without
-//! needing to understand them.
+//! Encodes in a replication ID when and why its *term* began. A term is the part of the replication stream that has this ID. The pool, the
+//! files and other servers store and forward the ID, so they pass both facts on without having to understand them.
 //!
 //! ```text
 //!   20 hex digits   random
@@ -13,16 +13,16 @@ use xxhash_rust::xxh3::xxh3_64;
 
 const NUMBER_MAX: u64 = (1 << 44) - 1;
 
-/// Why a term began. The order is that of the digit in the ID.
+/// The reason why a primary took a new replication ID, and so began a new term. The index of the variant is stored as a digit of the ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cause {
-    /// The primary has started again with all its data.
+    /// The primary has restarted and still has all its data.
     Restart,
     /// The data may have changed without a record in the stream, for example while there was no backlog.
     Gap,
-    /// A replica was promoted. As in Redis, that gives up the last writes of its primary.
+    /// A replica was promoted by an ordinary failover. As in Redis, the last writes of the old primary may be lost.
     Failover,
-    /// By the rules of lossless failover, the node has every acknowledged write.
+    /// A replica was promoted by a lossless failover, so it has every acknowledged write.
     Lossless,
     /// The node may lack acknowledged writes, as after a power cut.
     Loss,
@@ -31,18 +31,18 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// `None` for the ID of another server or of an earlier release.
+    /// Returns the cause that the replication ID `id` encodes, or `None` if another server or an earlier release made the ID.
     pub fn of(id: &str) -> Option<Cause> {
         parse(id).map(|(_, cause)| cause)
     }
 
-    /// Whether the same node stays the primary. Such a term keeps the number of the previous term, so a replaced primary cannot get ahead
-    /// by restarting.
+    /// Returns true if the same node stays the primary in a term with this cause. Such a term keeps the number of the previous term. So a
+    /// primary that was replaced cannot outrank its successor by restarting.
     pub(super) fn keeps_primary(self) -> bool {
         matches!(self, Cause::Restart | Cause::Gap)
     }
 
-    /// Whether the beginning of such a term counts as a write.
+    /// Returns true if the data may change at the start of a term with this cause, so that the start itself counts as a write.
     pub(super) fn changes_data(self) -> bool {
         matches!(self, Cause::Gap | Cause::Restore)
     }
@@ -62,7 +62,7 @@ pub(super) fn parse(id: &str) -> Option<(u64, Cause)> {
     (hex(32, ID_BYTES)? == u64::from(hash)).then_some((hex(20, 31)?, cause))
 }
 
-/// The text as a replication ID, if it is one.
+/// Returns `text` as a string if it has the form of a replication ID (40 hex digits).
 pub fn parse_id(text: &[u8]) -> Option<&str> {
     let is_id = text.len() == ID_BYTES && text.iter().all(u8::is_ascii_hexdigit);
     str::from_utf8(text).ok().filter(|_| is_id)

@@ -1,6 +1,7 @@
 use super::*;
 
-/// `50,a:50,F2:64` has written up to 50. `a` is a term of Redis, and `F2` one with the cause `Failover` and the number 2.
+/// Parses a short notation for a position. In `50,a:50,F2:64`, the writes end at offset 50. `a:50` is a term of Redis that ends at offset
+/// 50. `F2:64` is a term with the cause `Failover` and the number 2 that ends at offset 64.
 fn position(text: &str) -> Position {
     let mut parts = text.split(',');
     let mut position = Position {
@@ -33,7 +34,7 @@ fn position(text: &str) -> Position {
 #[test]
 fn copies_compare_by_their_writes_and_diverged_ones_by_their_terms() {
     use Order::{Ahead, Diverged, Equal};
-    // The first is never the worse one.
+    // In each row, the first copy is at least as good as the second.
     for (one, other, order) in [
         ("50,a:50", "50,a:64", Equal),
         ("50,a:50,F2:64", "50,a:90", Equal),

@@ -18,7 +18,7 @@ const FOR_FILES: u64 = 12;
 
 static FOR_BUS: AtomicU64 = AtomicU64::new(0);
 
-/// The limit when it was last read. It is read again before each refusal.
+/// The cached limit of open files. The limit is read again before a socket is refused, because it may have been raised.
 static LIMIT: AtomicU64 = AtomicU64::new(0);
 
 static REFUSED_AT_MS: AtomicU64 = AtomicU64::new(0);
@@ -26,16 +26,16 @@ static REFUSED_AT_MS: AtomicU64 = AtomicU64::new(0);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Use {
     Client,
-    /// A link of the bus, a connection to the primary, or one for monitoring.
+    /// A connection that the server itself needs: a link of the cluster bus, the connection to the primary, or a monitoring connection.
     Server,
 }
 
-/// Keeps descriptors for the links to so many nodes, in both directions.
+/// Reserves file descriptors for the bus links of `count` nodes. Each node needs one incoming and one outgoing link.
 pub fn reserve_for_nodes(count: usize) {
     FOR_BUS.store(2 * count as u64, Relaxed);
 }
 
-/// Fails if a new socket has a descriptor that is reserved. The caller must then close it.
+/// Fails if the new `socket` has got a file descriptor in a range that `purpose` may not use. The caller must then close the socket.
 pub fn check(socket: &impl AsFd, purpose: Use) -> io::Result<()> {
     let reserved = match purpose {
         Use::Client => FOR_FILES + FOR_BUS.load(Relaxed),

@@ -1,4 +1,4 @@
-//! Starting threads, while the system may refuse them (`pids.max`, `RLIMIT_NPROC`).
+//! Starts threads, and copes with a system that refuses to create more of them (`pids.max`, `RLIMIT_NPROC`).
 //!
 //! A background task with its own thread uses [`start`], and tries again later if that fails. Work that must not be lost uses [`offload`].
 //! If no thread can be started, that work waits for one of the threads that [`start_reserve`] has started.
@@ -13,15 +13,17 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Two reserve threads, so that a shutdown need not wait for a running SAVE.
+/// The number of threads that are started in advance, in case the system later refuses new threads. There are two, so that a shutdown need
+/// not wait for a running SAVE.
 const RESERVE: usize = 2;
 
-/// The other threads end when they have been idle for so long.
+/// A thread that was started on demand for offloaded work ends when it has been idle for this long.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
 static REFUSED_AT_MS: AtomicU64 = AtomicU64::new(0);
 
-/// The queue has no limit of its own. It is bounded because each caller has a connection or a permit.
+/// The queue of offloaded work and the state of its threads. The queue needs no length limit, because the callers are limited: each holds a
+/// connection or a permit.
 static POOL: Mutex<Pool> = Mutex::new(Pool {
     queue: VecDeque::new(),
     idle: 0,
@@ -33,12 +35,12 @@ static IS_DONE: Condvar = Condvar::new();
 
 struct Pool {
     queue: VecDeque<Box<dyn FnOnce() + Send>>,
-    /// The threads that wait for work, or are starting. The reserve does not count.
+    /// The number of threads that are waiting for work or are starting. The reserve threads are not counted.
     idle: usize,
     running: usize,
 }
 
-/// Starts a thread, and notes if the system refuses it.
+/// Starts a thread. If the system refuses to create it, records the time of the refusal and returns the error.
 pub fn start<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
@@ -77,7 +79,7 @@ where
     async { result.await.expect("each job is run") }
 }
 
-/// Waits until all work of [`offload`] is done.
+/// Waits until all work that was passed to [`offload`] has finished.
 pub fn finish_offloaded() {
     IS_DONE.wait_while(&mut POOL.lock(), |pool| pool.running + pool.queue.len() > 0);
 }

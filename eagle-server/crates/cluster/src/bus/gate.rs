@@ -85,7 +85,7 @@ impl Gate {
         }
     }
 
-    /// The nonce of this end, and that of the peer once it is known.
+    /// Returns the nonce of this end of the link, and the peer's nonce if it has been received.
     pub fn nonces(&self) -> (Value, Option<Value>) {
         (self.nonce, self.peer_nonce)
     }

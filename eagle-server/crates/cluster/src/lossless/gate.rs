@@ -52,7 +52,7 @@ pub struct Gate {
     is_primary: AtomicBool,
     /// The verdict has a refusal or unsettled slots.
     is_troubled: AtomicBool,
-    /// See [`Rules::may_lack_writes`](super::Rules::may_lack_writes).
+    /// A copy of [`Rules::may_lack_writes`](super::Rules::may_lack_writes) that client threads can read without a lock.
     may_lack_writes: AtomicBool,
     /// The number of the valid tickets.
     period: AtomicU64,
@@ -132,8 +132,8 @@ impl Gate {
         self.is_primary.load(SeqCst)
     }
 
-    /// Whether this node has yet to compare its data with its replicas. Until then it must make no writes of its own, because they would
-    /// count as a later term.
+    /// Returns true if this node may have lost writes and has not yet compared its data with its replicas. Until then it must make no
+    /// writes of its own. Such writes would belong to a later term, and so would make its data look newer than that of the replicas.
     #[inline]
     pub fn may_lack_writes(&self) -> bool {
         self.may_lack_writes.load(Relaxed)
@@ -259,7 +259,8 @@ impl Gate {
         }
     }
 
-    /// Sets the source of [`Rules::set_report`](super::Rules::set_report). It is called with the cluster's lock.
+    /// Sets the callback that describes this node's copy of the data for [`Rules::set_report`](super::Rules::set_report). The callback runs
+    /// while the cluster's lock is held.
     pub fn report_with(&self, reporter: Reporter) {
         let _ = self.reporter.set(reporter);
     }
@@ -268,7 +269,7 @@ impl Gate {
         self.reporter.get()?()
     }
 
-    /// See [`Progress::cannot_write`].
+    /// Records whether this node's disk is full or failing. See [`Progress::cannot_write`].
     pub fn set_cannot_write(&self, cannot_write: bool) {
         self.inner.lock().cannot_write = cannot_write;
     }
@@ -283,7 +284,7 @@ impl Gate {
         self.inner.lock().is_fsynced = is_fsynced;
     }
 
-    /// See [`Progress::is_ending`].
+    /// Records whether writes are paused for a shutdown. See [`Progress::is_ending`].
     pub fn set_ending(&self, is_ending: bool) {
         self.inner.lock().is_ending = is_ending;
     }

@@ -37,18 +37,20 @@ pub enum Message {
     Resign { shard: NodeId, is_chosen: bool },
     /// The answer to that.
     Standing { is_complete: bool },
-    /// Sent to a replica that is not a member but has the best copy, when no node has all acknowledged writes. The replica answers with its
-    /// state.
+    /// Tells a replica that no node has all acknowledged writes. It is sent to the replica with the best copy of the data, if that replica
+    /// is not a synchronous member of the shard. The replica answers with its state.
     Incomplete,
     /// Sent by a primary that may lack writes, to ask its replicas for their positions.
     Compare,
     /// The answer to that.
     Position(Report),
-    /// The answer that 0.4.0 and earlier releases know: whether the copy is intact, its offset, and its number of keys.
+    /// A replica's answer to `Compare` in the format of release 0.4.0 and earlier: whether its data is intact, its replication offset, and
+    /// its number of keys.
     Holds(bool, u64, u64),
     /// To one replica: the primary asks it to take over now.
     Succeed,
-    /// Sent to each node by a node that acts as a sentinel: the port at which clients reach its `cluster-sentinel-port`, or 0.
+    /// A node that acts as a sentinel sends this to every other node. It has the port at which clients reach the sender's
+    /// `cluster-sentinel-port`, or 0 if the sender has no such port.
     SentinelPort(u16),
 }
 

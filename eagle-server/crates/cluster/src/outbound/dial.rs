@@ -69,7 +69,7 @@ impl<'a> Dial<'a> {
         self.open_for(Use::Client).await
     }
 
-    /// Opens the connection, with a descriptor from the range that `purpose` may use.
+    /// Opens the connection. Fails if its file descriptor falls into a reserved range that `purpose` may not use.
     pub(crate) async fn open_for(&self, purpose: Use) -> Result<Stream, ConnectError> {
         let mut failure = ErrorKind::AddrNotAvailable.into();
         for address in self.resolve().await? {
@@ -90,7 +90,8 @@ impl<'a> Dial<'a> {
         Err(ConnectError::Io(failure))
     }
 
-    /// Resolves the host name. It avoids Tokio's own look-up, which panics if the system refuses to start a thread.
+    /// Resolves the host name on a thread of our own pool. Tokio's resolver is not used, because it panics if the system refuses to start a
+    /// thread.
     async fn resolve(&self) -> io::Result<Vec<SocketAddr>> {
         if let Ok(ip) = self.host.parse() {
             return Ok(vec![SocketAddr::new(ip, self.port)]);

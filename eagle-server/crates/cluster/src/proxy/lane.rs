@@ -349,7 +349,7 @@ impl<'a> Wire<'a> {
             self.held = None;
             self.lane.fail(request, Fate::NotRun, UNCONFIRMED);
         }
-        // The connection checks the fence again only while `held` is set.
+        // Keep `held` set while requests are queued. The connection checks whether it may send them only as long as `held` is set.
         if !queue.is_empty() {
             self.held.get_or_insert((now, queue.len()));
         }

@@ -59,7 +59,8 @@ pub struct State {
     spread: Spread,
     /// The users and settings that the server has put in force or has refused, with their versions.
     pub applied: BTreeMap<Key, super::Version>,
-    /// Digests of the users and settings in this node's own files, each with the time of its last edit, or 0.
+    /// Digests of the users and settings in this node's own ACL and configuration files. Each digest comes with the time of the last edit,
+    /// or 0.
     pub own_files: Catalogue,
     /// Why values are not in force on this node.
     pub problems: BTreeMap<Key, String>,

@@ -33,7 +33,7 @@ impl Passwords {
         }
     }
 
-    /// Whether the node has reported the same passwords and the same configured bus secret.
+    /// Returns true if the node `id` has reported the same passwords and the same configured bus secret as this node has.
     pub fn agree_at(&self, id: &NodeId) -> bool {
         self.peers.get(id) == Some(&self.own)
     }

@@ -220,8 +220,8 @@ impl ClusterState {
             .filter(|node| !node.flags.contains(NodeFlags::NOFAILOVER) && !node.is_failed())
     }
 
-    /// The number of sibling replicas that rank before this one. Replicas that can write rank first, then those with more data, then those
-    /// with a smaller ID.
+    /// Returns the number of other replicas of `primary` that rank before this one in an election. Replicas whose disk accepts writes rank
+    /// first, then those with a higher replication offset, then those with a smaller ID.
     fn rank(&self, primary: NodeKey) -> usize {
         let at = |node: &Node, offset| (!node.cannot_write(), offset, std::cmp::Reverse(node.id));
         let mine = at(self.me(), self.replication.offset);
@@ -268,8 +268,8 @@ impl ClusterState {
         }
     }
 
-    /// Becomes the primary, and takes the slots of the failed primary. `is_chosen` says that the old primary or an administrator asked for
-    /// this.
+    /// Makes this node the primary, and takes the slots of the old `primary`. `is_chosen` is true if the old primary or an administrator
+    /// asked for the failover.
     pub(super) fn become_primary_in_place_of(
         &mut self,
         primary: NodeKey,

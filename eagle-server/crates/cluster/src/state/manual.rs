@@ -8,8 +8,8 @@
 //! ```
 //!
 //! Bus messages have offsets but no replication IDs. So a replica with different data may happen to be at the primary's offset. To rule
-//! that out, the primary adds a PING to its stream when it pauses, so that the final offset is one that the replica did not have when it
-//! asked. The replica can reach that offset only through its replication link, whichever server it is.
+//! that out, the primary adds a PING to its stream when it pauses. The final offset is then one that the replica did not have when it asked
+//! for the failover. The replica can reach that offset only through its replication link, whether it is EagleDB, Redis or Valkey.
 //!
 //! With FORCE the primary is not asked. With TAKEOVER no other node is asked.
 
@@ -41,7 +41,8 @@ pub(super) enum Manual {
     Yields {
         replica: NodeKey,
         until_ms: u64,
-        /// The replica's offset at its request, if that was ahead of this node's. Such an offset belongs to another replication history.
+        /// The offset that the replica had when it requested the failover, if that was ahead of this node's offset. Such an offset belongs
+        /// to another replication history.
         foreign_offset: Option<u64>,
     },
     /// This replica will take over. `is_heir`: its primary has asked for that.
@@ -71,7 +72,8 @@ impl ClusterState {
                 "This replica is not synchronous, and may lack acknowledged writes. CLUSTER FAILOVER TAKEOVER accepts their loss",
             ));
         }
-        // A primary that has become a replica has no slots to take. The claim of its successor will arrive soon.
+        // Refuse a TAKEOVER if this node's primary has itself become a replica, because it then has no slots to take. Its successor will
+        // soon announce that it owns them.
         let successor = self.node(primary).primary.filter(|key| *key != self.myself);
         if way == Takeover::Alone && successor.is_some_and(|key| !self.node(key).is_unreachable()) {
             return Err(AdminError::Refused(
@@ -171,7 +173,8 @@ impl ClusterState {
     pub(super) fn note_paused(&mut self, sender: NodeKey, header: &Header) {
         let is_final = header.message_flags.contains(MessageFlags::PAUSED);
         let is_my_primary = self.me().primary == Some(sender);
-        // Redis and Valkey add no PING, and their offset does not advance while they have no backlog.
+        // Require a working replication link, and at offset 0 also a completed synchronisation. Equal offsets alone prove nothing with a
+        // Redis or Valkey primary: it adds no PING when it pauses, and its offset does not advance while it has no backlog.
         let has_copy =
             self.is_linked && (header.offset != 0 || self.replication.data_age_ms.is_some());
         if let Manual::Takes { is_ready, .. } = &mut self.manual

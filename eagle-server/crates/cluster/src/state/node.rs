@@ -80,14 +80,14 @@ pub(super) struct Node {
     pub failure_reports: Vec<FailureReport>,
     /// From the header of its last message; `None` if none has come since this process started.
     pub marks: Option<Marks>,
-    /// The node votes although it has no slots, because the cluster has a witness or few shards.
+    /// True if the node votes in elections even without slots. That is possible if the cluster has a witness, or only one or two shards.
     pub has_seat: bool,
-    /// It has `cluster-replicas-vote`.
-    pub offers_to_vote: bool,
+    /// True if the node has `cluster-replicas-vote yes`.
+    pub wants_seat: bool,
     /// How many connections to it have ended or failed since it was last heard.
     pub refusals: u32,
-    /// The node's FAIL flag may be cleared early, because no election needs it for long. Either the node had a synchronous replica when it
-    /// failed, or the flag is from this process's previous run.
+    /// True if the node's FAIL flag may be cleared early, because no slow election depends on the flag. That is the case if the node had a
+    /// synchronous replica when it failed, or if the flag was loaded from `nodes.conf`.
     pub fails_briefly: bool,
     pub outbound: Option<LinkId>,
     pub inbound: Option<LinkId>,

@@ -102,7 +102,7 @@ pub struct ReplicationView {
     /// On a replica: milliseconds since it last heard from its primary. After a restart the age counts from 1970 until
     /// the primary is heard again. `None` if the replica's data is incomplete; then it never starts an election.
     pub data_age_ms: Option<u64>,
-    /// Writes are paused for a manual failover, none is in progress, and the offset is final.
+    /// True if writes are paused for a manual failover and no write is still running, so that the replication offset is final.
     pub is_still: bool,
 }
 
@@ -143,7 +143,7 @@ pub struct ClusterState {
     pub(super) counters: Counters,
     pub(super) faults: Faults,
     pub(super) replication: ReplicationView,
-    /// This replica receives its primary's stream.
+    /// True if this node is a replica that is receiving its primary's replication stream.
     pub(super) is_linked: bool,
     pub(super) topology_version: u64,
     pub(super) pending: Pending,

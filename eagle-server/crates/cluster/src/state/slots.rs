@@ -95,7 +95,8 @@ impl ClusterState {
         Some(owner)
     }
 
-    /// The slots that their recorded owner no longer claims. Imported ones are left out, as other claims of them are ignored.
+    /// Returns the slots that their recorded owner no longer claims. Slots that this node is importing are left out, because it ignores the
+    /// claims of other nodes for those slots.
     #[doc(hidden)]
     pub fn unclaimed_slots(&self) -> SlotSet {
         let unclaimed = self.slots.owner_not_claiming.iter();

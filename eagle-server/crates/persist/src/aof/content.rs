@@ -1,7 +1,7 @@
-//! The checksum of all incremental files, which the pool keeps in [its note](super::written).
+//! Computes one checksum over all incremental append-only files. The pool stores it in [its note on these files](super::written).
 //!
-//! The [checksums in the files](super::sum) detect damage. This checksum also proves that no write is missing, so that the files may
-//! replace a damaged pool.
+//! The [checksums inside the files](super::sum) only detect damaged bytes. This checksum also proves that the files lack no write of the
+//! pool, so that they may be loaded in place of a damaged pool.
 //!
 //! ```text
 //! bit 0       0, which tells the word from the hash of a manifest
@@ -14,12 +14,12 @@ use super::manifest::{AofPlace, Manifest};
 use std::fs::File;
 use std::io::{self, Read};
 
-/// Bytes to read at once.
+/// The number of bytes that are read from a file at a time.
 const PIECE_BYTES: u64 = 1 << 20;
 
 const EARLIER_MASK: u32 = (1 << 30) - 1;
 
-/// The default is the checksum of no files.
+/// The checksum of a series of incremental files. The default value is the checksum of an empty series.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Checksum {
     earlier: u32,

@@ -24,7 +24,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Up to this many bytes are written together with their checksum line.
+/// If a write has at most this many bytes, it is copied behind its checksum line, so that one system call writes both.
 const COPIED_BYTES_MAX: usize = 1 << 20;
 
 /// Why bytes were not appended.
@@ -54,7 +54,7 @@ pub(super) struct Files {
     /// The file is not in the manifest yet, because its base is still being written.
     is_temporary: bool,
     watch: Watch,
-    /// The checksum of the last file alone, if it was begun by this process.
+    /// The checksum of the last incremental file alone. It is known only if this process has created that file.
     last_checksum: Option<Checksum>,
     /// Bytes of all files in use: now, and after the last rewrite.
     pub live_bytes: u64,
@@ -168,8 +168,8 @@ impl Files {
         (self.place.clone(), self.manifest.clone())
     }
 
-    /// Returns a file that another program has removed, replaced or changed since the last base, if there is one. Also call it right after
-    /// creating files, so that the next call can notice a change.
+    /// Returns the path of an append-only file that another program has removed, replaced or changed since the last rewrite, if there is
+    /// one. Also call this right after creating files, because the first call only records their state.
     pub fn unusable(&mut self) -> Option<PathBuf> {
         if self.is_temporary {
             return None;
@@ -182,7 +182,8 @@ impl Files {
         };
         self.watch.look(expected, self.file.file());
         if self.synced != self.bytes {
-            // NFS updates the modification time when it stores the bytes.
+            // While the last file has unsynced bytes, forget its modification time. NFS updates that time when it stores the bytes, which
+            // would look like a change by another program.
             self.forget_last_stamp();
         }
         let path = self.watch.unusable.as_ref()?.path.clone();
@@ -190,8 +191,8 @@ impl Files {
         Some(path)
     }
 
-    /// Records the replication ID in the pool. For unusable files it records an ID that no stream has, so that a restart does not append to
-    /// them.
+    /// Records in the pool the replication ID that the files belong to. If the files are unusable, it records an empty ID, which matches no
+    /// stream, so that the server does not append to them after a restart.
     fn note_history(&mut self) {
         let id = self.watch.unusable.as_ref().map_or(&*self.history, |_| "");
         self.ledger.rename(&self.keyspace, id);
@@ -203,7 +204,8 @@ impl Files {
         }
     }
 
-    /// Call it before a rewrite. It recreates a removed folder, and preserves files that another program has put there.
+    /// Prepares the folder for a rewrite if the files are unusable. It recreates a removed folder, and keeps a copy of files that another
+    /// program has put there.
     pub fn prepare_rewrite(&mut self) -> io::Result<()> {
         self.unusable();
         let Some(unusable) = &mut self.watch.unusable else {
@@ -267,7 +269,7 @@ impl Files {
     pub fn append(&mut self, bytes: &[u8], ends_between: bool) -> Result<(), AppendError> {
         match Sum::of(bytes, self.synced).filter(|_| self.is_between) {
             None => self.write(&[], bytes, ends_between),
-            // Copying costs more than a second system call.
+            // Write the checksum line and a large buffer separately, because joining them would cost more than a second system call.
             Some(sum) if bytes.len() > COPIED_BYTES_MAX => {
                 self.annotate(sum.to_line().as_bytes())?;
                 self.write(&[], bytes, ends_between)
@@ -385,7 +387,8 @@ impl Files {
         Ok(())
     }
 
-    /// Forgets the checksums, so that neither the current files nor those of a running rewrite can be used to replace the pool.
+    /// Forgets the checksums of the files. Without them, neither the current files nor those of a running rewrite can be loaded in place of
+    /// a damaged pool.
     pub fn drop_checksums(&mut self) {
         self.last_checksum = None;
         self.ledger.drop_checksum(&self.keyspace);
@@ -478,7 +481,8 @@ pub(super) fn read(place: &AofPlace) -> io::Result<Manifest> {
     Ok(read.unwrap_or_default())
 }
 
-/// Creates an incremental file that starts at `cut`. Returns it and its content.
+/// Creates an incremental file for the replication stream from the point `cut` on. Returns the file, and the initial bytes that were
+/// written to it.
 fn create(place: &AofPlace, name: &OsStr, cut: &Cut) -> io::Result<(Arc<GrowingFile>, Vec<u8>)> {
     let path = place.path_of(name);
     match disk::remove(&path) {
@@ -550,7 +554,7 @@ pub(super) fn leave_base(
     Ok(())
 }
 
-/// Whether an incremental file has more than [`create`] writes.
+/// Returns true if the incremental file at `path` is longer than the initial SELECT that [`create`] writes.
 fn has_writes(path: &Path) -> io::Result<bool> {
     let mut start = Vec::new();
     File::open(path)?
@@ -577,7 +581,8 @@ pub(super) fn remove_leftovers(place: &AofPlace) -> io::Result<()> {
     for entry in fs::read_dir(place.folder())? {
         let entry = entry?;
         if is_left(&entry.file_name()) {
-            // Writes go only to files that the manifest lists. This unlisted file has writes, so the manifest has lost a line.
+            // Keep a copy of this file if it contains writes. The server writes only to files that the manifest lists, so the manifest must
+            // have lost the line for this file.
             if entry.file_name() == coming[0][1] && has_writes(&entry.path())? {
                 let copy = super::tail::keep(&entry.path(), 0)?;
                 tracing::warn!(

@@ -91,7 +91,7 @@ pub struct AppendLog {
     pub(super) trouble: AtomicU8,
     /// The writer must sync now, whatever the policy.
     pub(super) is_sync_wanted: AtomicBool,
-    /// Since the last rewrite began, the pool has taken a write that the stream lacks.
+    /// True if the pool has received a write that is not in the replication stream, since the last rewrite began.
     pub(super) has_unlogged_write: AtomicBool,
     pub(super) is_file_missing: AtomicBool,
     /// Microseconds to sleep before each write; for tests.
@@ -102,7 +102,7 @@ pub struct AppendLog {
 pub(super) struct AppendLogState {
     pub mode: Mode,
     pub terms: Terms,
-    /// The files get [offset lines](super::offset).
+    /// True if [lines with the replication offset](super::offset) are written to the files.
     pub keeps_offsets: bool,
     pub rewrite: Option<Rewrite>,
     /// A rewrite must begin as soon as possible.
@@ -190,8 +190,8 @@ impl AppendLog {
         self.state.lock().mode != Mode::Off
     }
 
-    /// Call it before committing a write that will not be in the replication stream, with a slot locked or during a load. Until the next
-    /// rewrite, the files cannot be used to replace the pool.
+    /// Records that the append-only files lack a write of the pool. Until the next rewrite, they cannot be loaded in place of a damaged
+    /// pool. Call this before committing a write that will not be in the replication stream, either with a slot locked or during a load.
     pub fn note_unlogged_write(&self) {
         if !self.lacks_writes() {
             let mut files = self.files.lock();
@@ -200,7 +200,7 @@ impl AppendLog {
         }
     }
 
-    /// Whether there was [such a write](AppendLog::note_unlogged_write) since the last rewrite began.
+    /// Returns true if the pool has received [a write that the files lack](AppendLog::note_unlogged_write) since the last rewrite began.
     pub fn lacks_writes(&self) -> bool {
         self.has_unlogged_write.load(Relaxed)
     }
@@ -221,7 +221,7 @@ impl AppendLog {
         self.trouble.load(Relaxed) != 0
     }
 
-    /// Whether one of the files was removed, replaced or changed. The writer looks once a second.
+    /// Returns true if one of the append-only files was removed, replaced or changed. The writer thread checks that once a second.
     #[doc(hidden)]
     pub fn is_file_missing(&self) -> bool {
         self.is_file_missing.load(Relaxed)
@@ -313,7 +313,8 @@ impl AppendLog {
         if let Some(files) = self.files.lock().take() {
             files.give_up();
         }
-        // Clear the errors, which belong to the old file. The next writer does not know of them, and would never clear them.
+        // Clear the error flags, which refer to the old file. The next writer thread does not know of these errors, and would never clear
+        // them.
         self.trouble.store(0, Relaxed);
     }
 

@@ -16,7 +16,8 @@ pub enum LostEnd {
     Shortened,
 }
 
-/// Whether an incremental file follows the listed ones, as when the manifest has lost its last lines.
+/// Returns true if the folder has an incremental file with a higher number than any in the manifest. That happens if the manifest has lost
+/// its last lines.
 fn has_later_file(place: &AofPlace, manifest: &Manifest) -> bool {
     let last = manifest.increments.last().map(|part| part.seq);
     let number = |name: &str| {
@@ -30,7 +31,8 @@ fn has_later_file(place: &AofPlace, manifest: &Manifest) -> bool {
     entries.any(|entry| entry.file_name().to_str().and_then(number) > last)
 }
 
-/// Reads the last file to find how it ends. `None` if the files do not belong to the pool, or may have a request that the pool lacks.
+/// Reads the last append-only file to find out how the files have lost their end. Returns `None` if the files do not belong to the pool, or
+/// may contain a request that the pool lacks.
 pub fn find(
     keyspace: &Keyspace,
     place: &AofPlace,
@@ -49,7 +51,7 @@ pub fn find(
             Ok(true) => {}
             Ok(false) => break in_multi,
             Err(Fault::Cut | Fault::Hole) => break true,
-            // The loader refuses such a file, and says why.
+            // Do not diagnose a malformed or unreadable file here. The loader will refuse it and report the reason.
             Err(Fault::Format(..) | Fault::Io(_)) => return Ok(None),
         }
         let words = requests.words();

@@ -128,7 +128,8 @@ impl AofPlace {
         Ok(aside)
     }
 
-    /// Like [`set_aside`](AofPlace::set_aside), but the files of `manifest` also stay in place.
+    /// Copies or hard-links the manifest and its files into a new folder, and returns that folder. Unlike with
+    /// [`set_aside`](AofPlace::set_aside), the original files stay in place.
     pub fn copy_aside(&self, manifest: &Manifest) -> io::Result<PathBuf> {
         let aside = self.unused_folder()?;
         fs::create_dir(&aside)?;

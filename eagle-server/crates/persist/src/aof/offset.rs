@@ -1,14 +1,15 @@
-//! The replication offset in the incremental files of a node that replicates or is in a cluster, as `#` lines:
+//! Records the replication offset in the incremental append-only files, if the node uses replication or is in a cluster. The offset is
+//! written as comment lines:
 //!
 //! ```text
 //! #OFFSET:<bytes of the stream before the next request>:<hash of that number>
 //! #HISTORY:<replication ID>
 //! ```
 //!
-//! These lines stand at the beginning of each file, and wherever the process or the ID changes. The requests after them are the replication
-//! stream, byte for byte. So a node that has loaded its files knows their position, and can tell whether a replica has more. A base file
-//! has its offset in a note. When a full synchronisation replaces the stream, the old files get a final offset of 0, so that earlier
-//! releases do not compare their offset.
+//! These lines stand at the beginning of each file, and wherever the server was restarted or the replication ID changed. The requests after
+//! them are the replication stream, byte for byte. So a node that has loaded its files knows its offset, and can tell whether a replica has
+//! more data. A base file has its offset in an auxiliary field. When a full synchronisation replaces the stream, the old files get a last
+//! line with the offset 0, so that earlier releases do not use their offset in a comparison.
 
 use super::AppendLog;
 use super::read::Requests;
@@ -18,17 +19,17 @@ use xxhash_rust::xxh3::xxh3_64;
 const MARK: &str = "#OFFSET:";
 const HISTORY_MARK: &str = "#HISTORY:";
 
-/// The name of the note in a base.
+/// The name of the auxiliary RDB field that holds the replication offset in a base file.
 pub(super) const NOTE: &str = "eagledb-offset";
 
-/// Larger offsets are invalid: no stream gets that long.
+/// A larger offset is treated as invalid, because no replication stream gets that long.
 const OFFSET_MAX: u64 = 1 << 62;
 
 pub(super) fn line(offset: u64) -> String {
     format!("{MARK}{offset}:{:016x}\r\n", xxh3_64(&offset.to_le_bytes()))
 }
 
-/// Parses a line (with its end) if it is an undamaged offset line.
+/// Returns the offset in `text` if `text` is an undamaged `#OFFSET` line, including its line end.
 pub(super) fn parse(text: &[u8]) -> Option<u64> {
     let mut words = text
         .strip_prefix(MARK.as_bytes())?
@@ -36,8 +37,8 @@ pub(super) fn parse(text: &[u8]) -> Option<u64> {
     parse_digits(words.next()?).filter(|&offset| line(offset).as_bytes() == text)
 }
 
-/// The offset line and the ID line. The ID is valid only until the next offset line, because earlier releases write offset lines without an
-/// ID.
+/// Formats an `#OFFSET` line and the `#HISTORY` line with the replication ID. A reader must forget the ID at the next `#OFFSET` line,
+/// because earlier releases write that line without an ID.
 pub(super) fn lines(offset: u64, id: &str) -> String {
     format!("{}{HISTORY_MARK}{id}\r\n", line(offset))
 }
@@ -66,7 +67,7 @@ pub fn extend<R>(position: &mut Position, requests: &mut Requests<R>, is_write: 
     }
 }
 
-/// The offset of a base with these notes.
+/// Returns the replication offset of a base file. `notes` are the auxiliary RDB fields of that file.
 pub fn of_base(notes: &[(Vec<u8>, Vec<u8>)]) -> Option<u64> {
     let note = notes.iter().find(|(name, _)| name == NOTE.as_bytes());
     parse_digits(&note?.1)
@@ -77,18 +78,19 @@ fn parse_digits(digits: &[u8]) -> Option<u64> {
     (offset <= OFFSET_MAX).then_some(offset)
 }
 
-/// Makes `log` write offset lines.
+/// Makes `log` write `#OFFSET` lines into its files from now on.
 pub fn keep_in(log: &AppendLog) {
     log.state.lock().keeps_offsets = true;
     log.wake_writer();
 }
 
-/// The offset after the last request that was read; `None` before the first offset line.
+/// Returns the replication offset after the last request that was read, or `None` if no `#OFFSET` line has been read yet.
 pub fn reached<R>(requests: &Requests<R>) -> Option<u64> {
     requests.offset
 }
 
-/// The offset at which the file begins. `None` if it has more than a SELECT before its first line.
+/// Returns the replication offset at which the file begins. Returns `None` if the file has more than a SELECT before its first `#OFFSET`
+/// line.
 pub fn first<R>(requests: &Requests<R>) -> Option<u64> {
     requests.first_offset
 }

@@ -6,7 +6,7 @@
 //! - *hole*: after a power cut the file has its full length, but some sectors were never written and read as zeros;
 //! - anything else is a [flaw](Flaw), and nothing may be cut off because of it.
 //!
-//! Only a checksum (`sum.rs`) shows a hole inside a value, or a changed byte, which is an I/O error.
+//! A hole inside a value, or a changed byte, can only be detected by a checksum (`sum.rs`). A changed byte is reported as an I/O error.
 
 use super::form::{Flaw, Scan, Scanner};
 use super::offset;
@@ -26,7 +26,7 @@ const REMARK_BYTES_MAX: usize = 1024;
 /// How far to search for further requests after an argument that seems to extend beyond the end of the file.
 const FOLLOWERS_BYTES_MAX: usize = 1 << 20;
 
-/// How far to search for a later checksum line that proves that the damaged bytes had been synced.
+/// After damaged bytes, the reader searches at most this far for a checksum line which proves that these bytes were already synced to disk.
 const SEARCH_BYTES_MAX: u64 = 64 << 20;
 
 /// Why there is no next request.
@@ -59,21 +59,21 @@ pub struct Requests<R> {
     /// Where the window begins in the file.
     window_at: u64,
     scanner: Scanner,
-    /// The bytes of the file up to the end of the present request, without `#` lines.
+    /// The number of bytes in the file up to the end of the current request, not counting `#` lines.
     data_bytes: u64,
     /// If an argument of the previous request was not followed by CR LF: the position, and the flaw.
     odd_end: Option<(u64, Flaw)>,
-    /// See [`offset::reached`].
+    /// The replication offset after the last request that was read. See [`offset::reached`].
     pub(super) offset: Option<u64>,
-    /// See [`offset::first`].
+    /// The replication offset at which the file begins. See [`offset::first`].
     pub(super) first_offset: Option<u64>,
-    /// The replication ID for `offset`.
+    /// The replication ID to which `offset` refers.
     pub(super) history: Option<String>,
-    /// An offset line did not match the offset that the requests before it had reached.
+    /// True if an `#OFFSET` line did not match the offset that the requests before it had reached.
     pub(super) has_jumped: bool,
 }
 
-/// The length of the SELECT with which an incremental file begins, at most.
+/// The maximum length of the SELECT request at the start of an incremental file.
 pub(super) const HEAD_BYTES_MAX: u64 = 25;
 
 impl<R: Read> Requests<R> {
@@ -143,7 +143,7 @@ impl<R: Read> Requests<R> {
         // A `#` line has no zeros, so a line end after them belongs to something else.
         if rest[end] == 0 {
             let position = self.window_at + (self.at + end) as u64;
-            // A hole from a power cut always extends to the end of its sector.
+            // Treat the zeros as a hole from a power cut only if they extend to the end of the sector, as such a hole always does.
             let left = (SECTOR_BYTES - position % SECTOR_BYTES) as usize;
             let is_empty = rest[end..].iter().take(left).all(|byte| *byte == 0);
             return Err(match is_empty && !self.was_synced(position + 1)? {
@@ -237,8 +237,9 @@ impl<R: Read> Requests<R> {
         }
         let complete = complete_len(summed);
         let ends_early = complete < len && matches!(summed.get(complete), None | Some(b'#'));
-        // Accept these cases: a failed write may have left its checksum line without the data, and an operator may have removed a FLUSHALL.
-        // In a write of less than a sector, a hole would have broken a request.
+        // Accept fewer requests than the checksum line announces in two cases. If there are none, a failed write has left only its checksum
+        // line. If the write was smaller than a sector, an operator may have removed a request such as FLUSHALL. A hole from a power cut is
+        // not the cause there, because it would have left a broken request.
         if ends_early && (complete == 0 || sum.bytes < SECTOR_BYTES) {
             return Ok(());
         }
@@ -257,8 +258,9 @@ impl<R: Read> Requests<R> {
         Err(io::Error::new(io::ErrorKind::InvalidData, text).into())
     }
 
-    /// Diagnoses a file that ends in the middle of its last checksummed write. No request of that write is returned. The file may be
-    /// truncated only if the write is intact apart from its missing end. The first `complete` bytes of the write are complete requests.
+    /// Finds the kind of fault for a file that ends in the middle of its last checksummed write. The loader gets no request of that write,
+    /// and may truncate the file only if the write is intact apart from its missing end. The first `complete` bytes of the write are
+    /// complete requests.
     fn cut_write(&mut self, complete: usize) -> io::Result<Fault> {
         self.at += complete;
         self.scanner.scan(&self.window[self.at..]);
@@ -344,7 +346,7 @@ impl<R: Read> Requests<R> {
     }
 }
 
-/// Whether `bytes`, which begin at position `start` of a file, have only zeros in some sector.
+/// Returns true if `bytes` are all zero within at least one disk sector. `start` is the position of `bytes` in the file.
 fn has_empty_sector(start: u64, bytes: &[u8]) -> bool {
     let first = (SECTOR_BYTES - start % SECTOR_BYTES) as usize;
     let (first, rest) = bytes.split_at(first.min(bytes.len()));

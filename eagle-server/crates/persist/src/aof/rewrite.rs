@@ -26,8 +26,8 @@ use std::time::{Duration, Instant};
 
 /// After this many failures in a row, the next rewrite is delayed.
 const FAILURES_FREE: u64 = 3;
-/// The longest delay before a retry, in minutes. It counts in seconds instead while writes are refused or reach no file, until a rewrite
-/// succeeds.
+/// The longest delay before a failed rewrite is retried. The unit is normally minutes. It is seconds while the server refuses writes, or
+/// cannot log them, until a rewrite succeeds.
 const DELAY_MAX: u64 = 60;
 
 /// The settings of a rewrite.
@@ -81,8 +81,9 @@ impl AppendLog {
         }
     }
 
-    /// Whether to start a rewrite now: one is scheduled, a sync has failed or a file is unusable, or the
-    /// files are larger than `bytes_min` and have grown by `percentage` since the last one (0: never).
+    /// Returns true if a rewrite should start now. That is the case if a rewrite is scheduled, a sync has failed or a file is unusable. It
+    /// is also the case if the files are larger than `bytes_min` and have grown by `percentage` since the last rewrite. A `percentage` of 0
+    /// turns this last rule off.
     pub fn is_due(&self, percentage: u64, bytes_min: u64, now_s: u64) -> bool {
         let figures = self.figures();
         if figures.rewriting_s.is_some() {
@@ -299,7 +300,8 @@ impl RewriteGuard {
             && state.mode == Mode::First
             && state.rewrite.as_ref().is_some_and(is_present)
         {
-            // The next rewrite must not begin before this one's writer and file are gone.
+            // Stop this rewrite's writer and remove its file before the rewrite is marked as ended, so that the next rewrite cannot begin
+            // earlier.
             MutexGuard::unlocked(&mut state, || self.log.drop_first());
         }
         let Some(rewrite) = state.rewrite.take_if(|rewrite| is_present(rewrite)) else {

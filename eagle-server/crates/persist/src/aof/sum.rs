@@ -1,4 +1,4 @@
-//! Checksums in files of requests, as a `#` line before the requests that one write appends:
+//! Checksums inside the append-only files. Each write to a file begins with a `#` line that has the checksum of the requests in that write:
 //!
 //! ```text
 //! #SUM:<bytes that follow>:<their hash>:<bytes of the file that were on disk by then>
@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The smallest unit a disk writes.
 pub const SECTOR_BYTES: u64 = 512;
 
-/// A base has a checksum for about this many bytes.
+/// A base file gets one checksum line for about this many bytes.
 const PIECE_BYTES: usize = 256 << 10;
 
 pub const MARK: &[u8] = b"#SUM:";
@@ -29,7 +29,8 @@ pub struct Sum {
 }
 
 impl Sum {
-    /// The checksum of `bytes`, unless there are none. `synced` bytes of the file are on disk.
+    /// Computes the checksum of `bytes`, or returns `None` if `bytes` is empty. `synced` is the number of bytes of the file that are
+    /// already synced to disk.
     pub fn of(bytes: &[u8], synced: u64) -> Option<Sum> {
         (!bytes.is_empty()).then(|| Sum {
             bytes: bytes.len() as u64,
@@ -75,11 +76,11 @@ pub(super) fn complete_len(text: &[u8]) -> usize {
     end
 }
 
-/// Adds checksum lines to the requests of a base.
+/// A writer that inserts checksum lines between the requests of a base file.
 pub(crate) struct Summing<W> {
     out: W,
     waiting: Vec<u8>,
-    /// The length of `waiting` at which its complete requests are written.
+    /// When `waiting` reaches this length, the complete requests in it are written out with a checksum line.
     due_bytes: usize,
 }
 

@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-/// Whether a start would find no damage in the files. The last one may break off, as after a power cut.
+/// Returns true if the server could load the files without finding damage. The last file may have an incomplete end, as after a power cut.
 #[doc(hidden)]
 pub fn are_intact(place: &AofPlace, manifest: &Manifest) -> io::Result<bool> {
     let last = manifest.increments.last();
@@ -21,7 +21,8 @@ pub fn are_intact(place: &AofPlace, manifest: &Manifest) -> io::Result<bool> {
     Ok(!manifest.is_empty())
 }
 
-/// Whether these are the first files of their server, and it has never written data to them.
+/// Returns true if these are the first append-only files that their server has created, and they contain no keys, functions or write
+/// commands.
 #[doc(hidden)]
 pub fn are_blank(place: &AofPlace, manifest: &Manifest) -> io::Result<bool> {
     const NO_WRITES: [&[u8]; 3] = [b"ping", b"replconf", b"select"];
@@ -73,7 +74,7 @@ fn is_intact(path: &Path, may_break_off: bool) -> io::Result<bool> {
     }
 }
 
-/// The files of a running server at one moment.
+/// Describes what the append-only files of the running server should contain at one moment.
 pub(super) struct Expected {
     pub place: AofPlace,
     pub manifest: Manifest,
@@ -83,8 +84,8 @@ pub(super) struct Expected {
 }
 
 impl Expected {
-    /// Reads the files, and returns whether they differ from the expected content. A missing file does not count, because a rewrite may
-    /// have replaced it.
+    /// Reads the files, and returns true if they differ from the expected content. A missing file is not a difference, because a rewrite
+    /// may have replaced it.
     pub fn differs(&self) -> bool {
         let is_same =
             || {

@@ -1,7 +1,7 @@
 //! Notices append-only files that another program has removed, replaced or changed while the server writes them.
 //!
-//! Names, lengths and last bytes are compared immediately. If only the modification time has changed, another thread reads and verifies the
-//! files.
+//! The names, lengths and last bytes of the files are compared directly. If only the modification time of a file has changed, another
+//! thread reads the files and verifies their content.
 
 use super::manifest::{AofPlace, Manifest, ManifestError};
 use super::verify::Expected;
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 use std::time::SystemTime;
 
-/// So many bytes at the end of a file are compared. They include the checksum of a snapshot.
+/// This many bytes at the end of a file are compared to detect a change. In an RDB file, they include the checksum.
 const END_BYTES: u64 = 64;
 
 struct Stamp {
@@ -38,28 +38,29 @@ impl Stamp {
     }
 }
 
-/// A file that a start could not load, or that lacks writes.
+/// Describes an append-only file that the server could not load at its next start, or that lacks writes.
 pub(super) struct Unusable {
     pub path: PathBuf,
     /// The number of the last incremental file when the problem was found. The problem is repaired once a new base replaces that file.
     last_seq: u64,
-    /// The folder has content that this server has not written, which may be a backup.
+    /// True if the folder has content that this server did not write. That content may be a backup.
     pub is_foreign: bool,
-    /// That content has been set aside.
+    /// True if a copy of the content that this server did not write has been saved in another folder.
     pub is_kept: bool,
 }
 
 #[derive(Default)]
 pub(super) struct Watch {
     stamps: BTreeMap<PathBuf, Stamp>,
-    /// A file with a new time of modification, which has not been read yet.
+    /// A file whose modification time has changed, and whose content has not been verified yet.
     touched: Option<PathBuf>,
     reading: Option<JoinHandle<Option<Unusable>>>,
     pub unusable: Option<Unusable>,
 }
 
 impl Watch {
-    /// Looks at the files. `last` is the open incremental file. The first call for a file notes its stamp.
+    /// Checks whether the append-only files are still as `files` describes them, and updates `unusable`. `last` is the open incremental
+    /// file. The first call for a file only records its length, last bytes and modification time.
     pub fn look(&mut self, files: Expected, last: &File) {
         if let Some(thread) = self.reading.take_if(|thread| thread.is_finished())
             && let Ok(Some(unusable)) = thread.join()
@@ -133,13 +134,14 @@ impl Watch {
         false
     }
 
-    /// Call it when this process may have changed the time or the length of the file `path`.
+    /// Forgets the recorded state of the file `path`. Call this when this process may itself have changed the file's length or modification
+    /// time.
     pub fn forget(&mut self, path: &Path) {
         self.stamps.remove(path);
     }
 }
 
-/// A file that a start would not find.
+/// Returns the path of the manifest, or of a file that it lists, if that file no longer exists.
 fn missing(place: &AofPlace, manifest: &Manifest) -> Option<PathBuf> {
     let parts = manifest.live().map(|part| place.path_of(&part.name));
     (parts.chain([place.manifest()])).find(|path| matches!(path.try_exists(), Ok(false)))

@@ -100,7 +100,7 @@ struct AofWriter<'l> {
     /// The second of the last time stamp.
     stamped_s: u64,
     keeps_offsets: bool,
-    /// This thread has written no offset line into the last file yet, or none with the present ID.
+    /// True if the last file still needs an `#OFFSET` line, because this thread has not yet written one with the current replication ID.
     lacks_offset: bool,
     waker: Waker,
 }
@@ -155,7 +155,7 @@ impl AofWriter<'_> {
         }
     }
 
-    /// Notices files that were removed, replaced or changed. A rewrite replaces them.
+    /// Checks once a second whether an append-only file was removed, replaced or changed. If so, sets the flag that triggers a rewrite.
     fn check_files(&mut self) {
         if self.checked_at.elapsed() < SECOND {
             return;
@@ -271,7 +271,8 @@ impl AofWriter<'_> {
             return self.pending.is_empty() || self.failed_at.is_none();
         }
         if !files.is_between() && self.failed_at.is_none() {
-            // A crash has left half a request, so these bytes get no checksum. A new base replaces them.
+            // A crash has left half a request at the end of the file, so the following bytes get no checksum line. Schedule a rewrite to
+            // replace them.
             self.log.schedule_rewrite(false);
         }
         let stamped = self.stamp(files, terms);
@@ -300,7 +301,8 @@ impl AofWriter<'_> {
         }
     }
 
-    /// Writes the offset line, if one is due. After an error it is due again: the next write reports a full disk.
+    /// Writes an `#OFFSET` line if the file needs one. If that fails, a later call tries again. The error is not reported here, because the
+    /// next ordinary write reports a full disk.
     fn note_offset(&mut self, files: &mut Files, syncs_at_once: bool) {
         if !self.lacks_offset || !files.is_between() {
             return;
@@ -311,12 +313,14 @@ impl AofWriter<'_> {
             Err(_) => {}
         }
         if syncs_at_once && !self.lacks_offset {
-            // Without this line, the file would look as if the disk had lost all its content.
+            // Force a sync of the offset line. If a power cut removed that line, the file would look as if the disk had lost all its
+            // content.
             self.synced = None;
         }
     }
 
-    /// Marks the offset in the files as invalid, because the stream was replaced and the new stream has unrelated offsets.
+    /// Marks the replication offset in the files as invalid, by appending the offset 0. Call this when the replication stream was replaced,
+    /// because the offsets of the new stream are unrelated.
     fn void_offset(&self) {
         let mut held = self.log.files.lock();
         let files = held
@@ -325,7 +329,7 @@ impl AofWriter<'_> {
         if let Some(files) = files
             && files.annotate(offset::line(0).as_bytes()).is_ok()
         {
-            // A new base follows, so an error does no lasting harm.
+            // Ignore a failed sync. A rewrite will replace these files soon, so the error does no lasting harm.
             let _ = files.file().0.sync();
         }
     }
@@ -393,7 +397,8 @@ impl AofWriter<'_> {
                     );
                     std::process::exit(1);
                 }
-                // Record this before the replies are released, because a WAITAOF may follow at once.
+                // Record the synced offset before the waiting replies are released, because a client may send WAITAOF right after its
+                // reply.
                 note_on_disk(Some(position));
                 let before = self.synced.unwrap_or(0);
                 self.note_synced(&file, bytes, position);
@@ -451,7 +456,7 @@ impl AofWriter<'_> {
                     is_long: false,
                 });
             }
-            // Sync on this thread instead, which delays further writes.
+            // The other thread is not available, so sync on this thread. That delays further writes to the file.
             Err(_) => match file.sync() {
                 Ok(()) => self.note_synced(&file, bytes, position),
                 Err(error) => self.note_sync_failed(&error),

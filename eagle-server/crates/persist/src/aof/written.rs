@@ -184,8 +184,8 @@ pub fn standing(
     })
 }
 
-/// Whether the files have the names and lengths that the pool has recorded, but different last bytes. That indicates disk corruption: no
-/// program that writes or restores the files has this effect.
+/// Returns true if the files have the names and lengths that the pool has recorded, but the last file ends with different bytes. That
+/// indicates disk corruption, because no program that writes or restores the files has this effect.
 pub fn is_altered(keyspace: &Keyspace, place: &AofPlace, manifest: &Manifest) -> io::Result<bool> {
     let (Some(written), Some(last)) = (Written::of(keyspace), manifest.increments.last()) else {
         return Ok(false);
@@ -227,7 +227,8 @@ pub fn note_content(keyspace: &Keyspace, place: &AofPlace, manifest: &Manifest) 
     Ok(())
 }
 
-/// The recorded checksum, extended by the bytes that reached the file but not the pool's record before a crash.
+/// Returns the checksum of the incremental files. It starts from the checksum that the pool has recorded, and adds the bytes that were
+/// appended after that record, just before a crash.
 fn continued_checksum(
     keyspace: &Keyspace,
     place: &AofPlace,
@@ -316,8 +317,9 @@ pub struct Resume {
 }
 
 impl Resume {
-    /// Where to resume appending to files whose writes [are all in the pool](Standing::Held). `histories` are the replication IDs that the
-    /// backlog continues, each with its last position. `None` if the files must be rewritten.
+    /// Finds the point at which the server can resume appending to files whose writes [are all in the pool](Standing::Held). `histories`
+    /// are the replication IDs that the backlog continues, each with its last offset. Returns `None` if the files must be rewritten
+    /// instead.
     pub fn of(
         keyspace: &Keyspace,
         place: &AofPlace,
@@ -414,7 +416,7 @@ impl Ledger {
         self.written.note(keyspace);
     }
 
-    /// Notes that the files can no longer be shown to have the pool's data.
+    /// Removes the checksum from the pool's record of the files. Without it, nothing proves that the files have all data of the pool.
     pub(super) fn drop_checksum(&mut self, keyspace: &Keyspace) {
         self.written.checksum = None;
         self.written.note(keyspace);
@@ -435,7 +437,8 @@ impl Ledger {
         self.change_with(keyspace, manifest, stream, None)
     }
 
-    /// The same, with the checksum of the incremental files of `manifest`.
+    /// Writes the new `manifest`, and updates the pool's record of the files so that it is valid even after a crash in between. `checksum`
+    /// is the checksum of the incremental files that `manifest` lists.
     pub(super) fn change_with(
         &mut self,
         keyspace: &Keyspace,

@@ -51,7 +51,7 @@ impl Marker {
 
     /// Reads and locks the marker at `path`; `None` if there is no file, or it is no marker.
     pub(super) fn read(path: &Path) -> io::Result<Option<Marker>> {
-        // The file may be a pool on a read-only file system.
+        // Open the file only for reading at first, because it may be a pool on a read-only file system.
         let file = match File::open(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             file => file?,
@@ -61,7 +61,7 @@ impl Marker {
         let Some(text) = text.strip_prefix(HEAD.as_bytes()) else {
             return Ok(None);
         };
-        // NFS locks only a file that is open for writing.
+        // Reopen the file for writing if that is possible, because NFS can only lock a file that is open for writing.
         let writable = File::options().read(true).write(true).open(path).ok();
         let file = writable.filter(|_| is_at(&file, path)).unwrap_or(file);
         lock(&file, path)?;

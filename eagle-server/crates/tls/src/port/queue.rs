@@ -1,4 +1,4 @@
-//! The queue of a thread's new handshakes. The turn goes to the oldest and to the newest alternately.
+//! Queues the new TLS handshakes of one thread. The queue alternates between running the oldest and the newest waiting handshake.
 //!
 //! Under overload, the oldest client is about to time out, so serving only the oldest would complete no handshake. The newest client has
 //! its whole timeout left. No client starves: with N others before it, it waits for at most 2N + 1 turns.
@@ -15,18 +15,18 @@ struct Tickets {
     last: u64,
     is_turn_taken: bool,
     is_newest_next: bool,
-    /// Dropping a sender gives its ticket the turn.
+    /// The waiting handshakes by their order of arrival. Dropping a sender wakes its handshake and lets it run.
     waiting: BTreeMap<u64, oneshot::Sender<()>>,
 }
 
-/// A handshake's place in the queue. Once the ticket is called, the handshake may run until it drops the ticket.
+/// A handshake's place in the queue. Once the handshake has its turn, it keeps the turn until it drops this ticket.
 pub(super) struct Ticket<'q> {
     queue: &'q HandshakeQueue,
     number: u64,
 }
 
 impl HandshakeQueue {
-    /// Waits for the turn, which lasts until the result is dropped.
+    /// Waits until the calling handshake may run. It keeps its turn until it drops the returned ticket.
     pub(super) async fn turn(&self) -> Ticket<'_> {
         let (call, called) = oneshot::channel();
         let ticket = self.enter(call);

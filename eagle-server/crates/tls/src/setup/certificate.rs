@@ -86,13 +86,13 @@ pub(crate) fn check_dates(der: &[u8]) -> io::Result<()> {
     }
 }
 
-/// The first common name of a certificate, or all its URIs.
+/// Returns the names in a certificate that can identify a user. Depending on `field`, that is its first common name, or all its URIs.
 pub(crate) fn names(der: &[u8], field: CertificateUser) -> Vec<String> {
     let Some(parsed) = parse(der) else {
         return Vec::new();
     };
     if field == CertificateUser::CommonName {
-        // As in Valkey, the bytes of the name count, whatever their encoding.
+        // As in Valkey, use the raw bytes of the common name, and ignore the string encoding that the certificate declares.
         let first = parsed.subject_name().entries_by_nid(Nid::COMMONNAME).next();
         let name = first.and_then(|name| str::from_utf8(name.data().as_slice()).ok());
         let name = name.filter(|name| !name.is_empty());

@@ -46,7 +46,7 @@ impl fmt::Display for Distrust {
 impl std::error::Error for Distrust {}
 
 impl Distrust {
-    /// Why OpenSSL has refused a chain.
+    /// Returns the reason why OpenSSL has rejected a certificate chain.
     pub fn found_by(context: &X509StoreContextRef) -> Distrust {
         use openssl_sys::{
             X509_V_ERR_CERT_HAS_EXPIRED, X509_V_ERR_CERT_NOT_YET_VALID,
@@ -83,7 +83,7 @@ impl From<ErrorStack> for Distrust {
     }
 }
 
-/// The variant decides which alert the peer is sent.
+/// Converts the reason into an error of rustls. The chosen variant decides which TLS alert rustls sends to the peer.
 impl From<Distrust> for Error {
     fn from(distrust: Distrust) -> Error {
         Error::InvalidCertificate(match distrust {

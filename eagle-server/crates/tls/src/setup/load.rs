@@ -1,4 +1,4 @@
-//! Makes the configurations of rustls from directives and files.
+//! Builds the rustls configurations from the TLS directives and the files that they name.
 
 use super::authorities::Authorities;
 use super::certificate::Identity;
@@ -19,7 +19,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 impl Context {
-    /// Reads the files. The error is a line for the log.
+    /// Reads the certificate and key files that `settings` name, and builds the server's TLS context. The error is a message for the log.
     pub(crate) fn load(settings: &Tls) -> Result<Context, String> {
         let settings = &with_whole_paths(settings);
         let stamp = Stamp::of(settings);
@@ -104,7 +104,7 @@ fn with_whole_paths(settings: &Tls) -> Tls {
 }
 
 impl ClientFiles {
-    /// Reads the files. The error is a line for the user.
+    /// Reads the certificate and key files, and builds a connector for a TLS client. The error is a message for the user.
     pub fn connector(&self) -> Result<Connector, String> {
         let authorities = Authorities::read(self.ca_file.as_deref(), self.ca_dir.as_deref())?;
         if authorities.is_empty() {
@@ -182,14 +182,15 @@ impl Parts {
             Some(key) => builder.with_client_cert_resolver(Arc::new(key)),
             None => builder.with_no_client_auth(),
         };
-        // Resumption is off: links are long-lived, and rustls keeps sessions by host, which does not distinguish the
-        // nodes of one machine.
+        // Turn session resumption off. Links between nodes are long-lived, and rustls stores sessions by host, so it could not tell the
+        // nodes of one machine apart.
         config.resumption = Resumption::disabled();
         Ok(Connector(Arc::new(config)))
     }
 }
 
-/// As in Redis, a certificate without a key, or a key without a certificate, is ignored.
+/// Reads a certificate and its key if both files are given. As in Redis, a certificate without a key, or a key without a certificate, is
+/// ignored.
 fn identity_if_any(
     cert_file: Option<&Path>,
     key_file: Option<&Path>,

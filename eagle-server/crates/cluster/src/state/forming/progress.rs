@@ -230,7 +230,7 @@ impl ClusterState {
             None if self.stage() == Stage::Empty => ("waiting", "the start of the bus"),
             None => ("joined", ""),
         };
-        // redis-py fails on a line with a second colon.
+        // Remove colons from the reason, because redis-py fails to parse a line that has a second colon.
         let reason = reason.replace(": ", "; ").replace(':', "_");
         format!("cluster_form_state:{state}\r\ncluster_form_reason:{reason}\r\n")
     }

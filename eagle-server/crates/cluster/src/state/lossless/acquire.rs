@@ -216,7 +216,8 @@ impl ClusterState {
             return;
         }
         let is_fit = latest.members.is_empty() || self.is_complete_in(&latest);
-        // A replica may still have more data: the shard may have given no guarantee yet, or the disk may have lost fsynced writes.
+        // Even a node that the shard's record allows to serve must first compare its data if it may have lost writes. A replica may have
+        // more data, because the shard may not have been lossless yet, or because the disk may have lost fsynced writes.
         let must_compare = self.lossless.comparison.lost_at.is_some();
         if is_fit && !must_compare || !self.is_lossless() {
             return self.begin_term(term, latest);
@@ -234,8 +235,8 @@ impl ClusterState {
         record.members.contains(&self.my_id()) && self.is_complete()
     }
 
-    /// Whether the shard has a record that this attempt has not found. The voters that answered may all be new, which does not prove that
-    /// the shard is new (rule 4).
+    /// Returns true if the shard is known to have a record, but none of the voters that answered `attempt` has it. Those voters may all be
+    /// new, so their answers do not prove that the shard is new (rule 4 of `docs/lossless-protocol.md`).
     fn misses_record(&self, attempt: &Attempt) -> bool {
         attempt.latest.is_none() && self.lacks_record() && !self.lossless.is_forced
     }
@@ -285,14 +286,15 @@ impl ClusterState {
         matches!(self.lossless.phase, Phase::Unfit(_))
     }
 
-    /// Whether this primary is unfit, and the shard's record that it found does not list the node `id` as a member.
+    /// Returns true if this primary may not begin a term (`Phase::Unfit`), and the latest record of the shard lists members, but not the
+    /// node `id`.
     pub(super) fn is_outsider(&self, id: &NodeId) -> bool {
         matches!(&self.lossless.phase, Phase::Unfit(Unfit { latest, .. })
             if !latest.members.is_empty() && !latest.members.contains(id))
     }
 
-    /// The other members that have all acknowledged writes, or have not answered yet. The primary waits without a time limit only for
-    /// these.
+    /// Returns the other members of the shard that have all acknowledged writes, or have not answered yet. These are the only nodes for
+    /// which the primary waits without a time limit.
     fn possibly_complete(&self, unfit: &Unfit) -> BTreeSet<NodeId> {
         let mut members = unfit.latest.members.clone();
         members.retain(|id| {
@@ -303,8 +305,9 @@ impl ClusterState {
         members
     }
 
-    /// Whether this primary waits for all replicas without a limit. With `appendfsync always` some node's files have each acknowledged
-    /// write. If no member's do, because a promoted node had no new files yet, only a former member can have them.
+    /// Returns true if this primary must wait for the answers of all replicas, without a time limit. With `appendfsync always`, the files
+    /// of some node contain every acknowledged write. If no current member has such files, because a promoted node had not written its new
+    /// files yet, then a former member must have them.
     pub(super) fn must_hear_all(&self) -> bool {
         matches!(&self.lossless.phase, Phase::Unfit(unfit) if self.lossless.progress.is_fsynced
             && !self.is_complete_in(&unfit.latest)
@@ -318,8 +321,8 @@ impl ClusterState {
         };
         let (term, record) = (unfit.term, unfit.latest.clone());
         if self.is_complete_in(&record) {
-            // This node's fsynced files have all acknowledged writes, unless the disk has lost their end. Only a comparison with another
-            // member can show that.
+            // This node's fsynced files should have all acknowledged writes, but the disk may have lost the end of the files. So begin the
+            // term only if no other member reports more data.
             return match self.is_outdone_by(&record.members) {
                 Some(true) => self.lose_completeness(),
                 Some(false) => self.begin_term(term, record),
@@ -334,7 +337,8 @@ impl ClusterState {
             (members.iter()).partition(|id| unfit.standings.contains_key(id));
         let is_given_up = |id| self.lookup(id).is_none_or(|key| self.is_given_up(key));
         let mut fit = self.best_of(&complete, silent.iter().all(is_given_up));
-        // A primary that was replaced for only some of its slots does not become a replica, and so reports no position.
+        // Also accept a member that has all writes and serves slots. It is an old primary that was replaced for only some of its slots.
+        // Such a node does not become a replica, and so never reports its position.
         let is_successor = |id: &&NodeId| {
             self.lookup(id)
                 .is_some_and(|key| self.node(key).serves_slots())
@@ -350,8 +354,9 @@ impl ClusterState {
             );
             self.log(LogLevel::Warning, text);
         }
-        // Send the record again, because a member that missed the record that lists it does not stand for election. But not if there is a
-        // primary that was replaced for only some of its slots: it would mistake the new record for the start of this node's term.
+        // Send the shard's record to the chosen member again, because a member that has missed the record that lists it does not start an
+        // election. Do not send it if an old primary was replaced for only some of its slots. That primary would mistake the new record for
+        // the start of this node's term.
         if let Some(id) = chosen.filter(|_| turn > 0 && !has_rival) {
             self.store_again(*id);
         }
@@ -365,7 +370,8 @@ impl ClusterState {
         }
     }
 
-    /// Call it when no member has all acknowledged writes, so that some may be lost. The node with the best copy starts a new record.
+    /// Lets the node with the best copy of the data become the primary, with a new record for the shard. Call this when no member has all
+    /// acknowledged writes, so that some of them may be lost.
     fn go_on_with_best_copy(&mut self, term: Term, mut record: Record) {
         if self.awaits_answers() {
             return;
@@ -375,7 +381,8 @@ impl ClusterState {
             return self.yield_to(replica);
         }
         if record.term == term {
-            // This term already has a record, made for a replica that has stopped answering.
+            // Give up this term and try again in a new one. A record was already stored in this term, for a replica that has stopped
+            // answering since.
             return self.leave_term();
         }
         record.members.clear();
@@ -385,8 +392,8 @@ impl ClusterState {
         self.begin_term(term, record);
     }
 
-    /// Makes the replica with the best copy a member, because the voters elect only members. The replica must first have saved that it may
-    /// lack acknowledged writes.
+    /// Adds the replica `id`, which has the best copy of the data, to the members in the shard's record, because the voters elect only
+    /// members. Before that, the replica must have saved that it may lack acknowledged writes.
     fn make_electable(&mut self, id: NodeId) {
         let (is_outsider, my_id) = (self.is_outsider(&id), self.my_id());
         let Phase::Unfit(unfit) = &mut self.lossless.phase else {
@@ -395,7 +402,7 @@ impl ClusterState {
         if is_outsider && unfit.standings.get(&id) != Some(&false) {
             return self.tell(id, &Message::Incomplete);
         }
-        // The quorum members may not have received the record of an earlier attempt.
+        // Also send the record again if this node wrote it in an earlier attempt, because the quorum members may not have received it.
         let record = &unfit.latest;
         if is_outsider || record.term.primary == Some(my_id) && !record.members.is_empty() {
             self.store_again(id);

@@ -1,10 +1,11 @@
 //! A primary that may lack writes serves only after it has compared its [position](eagle_base::position) with those of its replicas.
 //!
 //! If a replica has a better copy, the primary [asks it to take over](crate::state::succession). With lossless failover, the shard's record
-//! decides first. The comparison then has two uses: it checks that a member's fsynced files are whole, and it decides if no member has all
-//! acknowledged writes (`acquire.rs`).
+//! decides first which node may serve. The comparison then has two uses. It checks that the fsynced files of a member have not lost their
+//! end, and it selects the primary if no member has all acknowledged writes (`acquire.rs`).
 //!
-//! An election does not consider positions. So a replica that has lost data also compares, once it is elected.
+//! An election does not consider these positions. So if a replica that has lost data wins an election, it also compares its data before it
+//! serves.
 
 use super::{Marks, TICK_MS};
 use crate::NodeId;
@@ -16,30 +17,35 @@ use crate::state::open::ClusterState;
 use eagle_base::position::Position;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A silent node is awaited for this many node timeouts, as it may be starting too.
+/// The comparison waits this many node timeouts for a node that does not answer, because that node may be restarting too.
 const SILENT_TIMEOUTS: u64 = 4;
 
-/// The shorter wait for a node that is known to have missed writes: it was marked as failed, or the shard's record does not list it.
+/// The comparison waits only this long for a node that is known to have missed writes, because it was marked as failed or is not listed in
+/// the shard's record.
 const SHORT_WAIT_MS: u64 = 2000;
 
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
-    /// The position at which this node was found to lack writes. It is saved, and kept until the node serves or has replaced its data.
-    /// Writes that reach the node meanwhile are not guaranteed, and do not improve the rank of its copy.
+    /// The position at which this node found that it may have lost writes. It is saved in `nodes.conf`, and kept until the node serves
+    /// clients or has replaced its data. Writes that reach the node meanwhile have no guarantee, so they do not count when copies are
+    /// compared.
     pub lost_at: Option<Position>,
-    /// The shard whose data this replica has. It is saved, and kept from a change of primary until the link to the new primary is up. At
-    /// the change, the new shard's ID may be unknown, and may later turn out to be the same.
+    /// The shard whose data this replica still has after a change of its primary. It is saved in `nodes.conf`, and kept until the link to
+    /// the new primary is up. At the time of the change, the new primary's shard may be unknown, and it may later turn out to be the same
+    /// shard.
     pub data_shard: Option<NodeId>,
-    /// The offset at which this primary took over. It is saved, and kept until all nodes of the shard follow this primary.
+    /// The replication offset at which this node was promoted. It is saved in `nodes.conf`, and kept until all nodes of the shard replicate
+    /// from this primary.
     pub promoted_at: Option<u64>,
-    /// The answers of the other nodes. An answer is saved if it says that a pool is unreadable.
+    /// The reports of the other nodes on their copies of the data. A report of an unreadable pool is also saved in `nodes.conf`.
     pub answers: BTreeMap<NodeId, Report>,
     pub own: Option<Report>,
-    /// This replica's primary waits for an answer.
+    /// True if this replica's primary has asked for a report on this node's data, and has not got it yet.
     is_asked: bool,
-    /// The nodes that report a full position. Earlier releases report only an offset.
+    /// The nodes that report their position with its replication IDs. Nodes of earlier releases report only an offset.
     exact: BTreeSet<NodeId>,
-    /// When the comparison began, and the nodes that had failed or were this node's replicas then.
+    /// The tick at which the comparison began. The next fields list the nodes that were marked as failed, or were this node's replicas, at
+    /// that time.
     began_tick: u64,
     failed: BTreeSet<NodeId>,
     replicas: BTreeSet<NodeId>,
@@ -48,17 +54,18 @@ pub(super) struct Comparison {
 }
 
 impl ClusterState {
-    /// Records the position of the loaded data. Call it at startup, before any message arrives. `has_kept` says that the data of the last
-    /// run survived.
+    /// Records the position of the data that was loaded at startup, and begins a comparison with the replicas if writes may be lost. Call
+    /// this before any bus message arrives. `has_kept` is true if the data of the previous run has survived.
     pub(super) fn note_position(&mut self, loaded: Loaded, has_kept: bool) {
         let position = loaded.position;
         let lost_at = match self.lossless.comparison.lost_at.take() {
-            // Release 0.4.0 has saved only the offset.
+            // Release 0.4.0 saves only the offset of the loss. Take the replication IDs from the loaded data.
             Some(former) if former.terms.is_empty() && former.written > 1 => {
                 position.until(former.written)
             }
             Some(former) if loaded.source == DataSource::Pool && has_kept => former,
-            // Writes without a guarantee may have reached this node's files while it was comparing.
+            // Keep the saved position if the loaded files continue it. They may also have writes that arrived during the earlier
+            // comparison, and those must not count.
             Some(former) if (former.terms.last()).is_some_and(|it| position.terms.contains(it)) => {
                 former
             }
@@ -85,7 +92,8 @@ impl ClusterState {
         self.save(true);
     }
 
-    /// Starts a comparison although this primary has lost nothing, because the shard's record does not let it begin a term.
+    /// Begins to compare this primary's data with its replicas, although it has lost no data. This is needed when the shard's record does
+    /// not allow this node to begin a term.
     pub(super) fn doubt_own_copy(&mut self) {
         let comparison = &self.lossless.comparison;
         if let Some(own) = (comparison.own.clone()).filter(|_| comparison.lost_at.is_none()) {
@@ -110,7 +118,7 @@ impl ClusterState {
         self.save(true);
     }
 
-    /// Records that this replica was promoted. `must_compare` says that it has not been shown to have the best copy.
+    /// Records that this replica was promoted. `must_compare` is true if it is not proved to have the best copy of the shard's data.
     pub(super) fn note_promotion(&mut self, must_compare: bool) {
         let comparison = &mut self.lossless.comparison;
         let lost_at = comparison.lost_at.clone();
@@ -122,9 +130,11 @@ impl ClusterState {
         }
     }
 
-    /// This primary's replicas, and the nodes that may have been in its shard at its promotion and do not follow it yet.
+    /// Returns the other nodes that may have a copy of the shard's data. These are this primary's replicas, and the nodes that may have
+    /// been in its shard when it was promoted and do not replicate from it yet.
     fn other_copies(&self) -> impl Iterator<Item = NodeKey> {
-        // `nodes.conf` does not record which shard another node belongs to.
+        // A node whose shard is unknown counts too. `nodes.conf` does not record the shards of other nodes, so they are unknown after a
+        // restart.
         let is_left_behind = |(key, node): &(&NodeKey, &Node)| {
             **key != self.myself
                 && !node.is_witness()
@@ -138,7 +148,8 @@ impl ClusterState {
         (self.me().replicas.iter().copied()).chain(others.map(|(key, _)| *key))
     }
 
-    /// Whether this primary must refuse clients because it is still comparing its data. Lossless failover has its own rules for that.
+    /// Returns true if this primary must refuse clients because it is still comparing its data with its replicas. Always false with
+    /// lossless failover, which has its own rules for refusing clients.
     pub(in crate::state) fn compares_data(&self) -> bool {
         self.lossless.comparison.lost_at.is_some()
             && self.me().serves_slots()
@@ -192,7 +203,8 @@ impl ClusterState {
         }
     }
 
-    /// Handles the answer in the format of earlier releases. Later releases send it too, after their position.
+    /// Handles a replica's report in the format of earlier releases, which has only an offset. Later releases send this report too, after
+    /// their exact position, and it is ignored for them.
     pub(super) fn on_holds(&mut self, sender: NodeId, is_intact: bool, offset: u64, keys: u64) {
         if !self.lossless.comparison.exact.contains(&sender)
             && let Some(report) = self.report_of_offset(&sender, is_intact, offset, keys)
@@ -209,8 +221,9 @@ impl ClusterState {
         }
     }
 
-    /// Builds a report from a bare offset, by placing the offset in this node's own history. A node that has not followed this primary may
-    /// have writes that the shard has abandoned. So its offset counts only up to this primary's promotion.
+    /// Builds a report for a node that has told only its replication offset. The offset is assumed to belong to this node's own replication
+    /// history. But a node that was not a replica of this primary may have writes that the shard has abandoned. The offset of such a node
+    /// counts only up to the point where this primary was promoted.
     fn report_of_offset(
         &self,
         id: &NodeId,
@@ -236,7 +249,8 @@ impl ClusterState {
         })
     }
 
-    /// The report of a replica; `None` if the node is not a replica of this primary, or has not answered.
+    /// Returns the report of the node `key` on its copy of the data. Returns `None` if the node is not a replica of this primary, or has
+    /// not answered.
     fn report_of(&self, key: NodeKey) -> Option<Report> {
         let (comparison, node) = (&self.lossless.comparison, self.node(key));
         let mut report = match node.marks.is_none() || node.takes_requests() {
@@ -252,15 +266,16 @@ impl ClusterState {
         Some(report)
     }
 
-    /// The answers to consider. A report of an unreadable pool stays valid while its node is silent, because an administrator may have
-    /// stopped the node for a repair.
+    /// Returns the reports of the replicas, except of those that have been silent for too long. A report of an unreadable pool stays valid
+    /// even then, because an administrator may have stopped that node for a repair.
     fn reports(&self) -> impl Iterator<Item = (NodeKey, Report)> {
         let replicas = self.me().replicas.iter();
         let reports = replicas.filter_map(|key| Some((*key, self.report_of(*key)?)));
         reports.filter(|(key, report)| report.is_unreadable() || !self.is_given_up(*key))
     }
 
-    /// The replica with the best copy, if that copy is better than this node's. An unreadable pool may count as better.
+    /// Returns the replica with the best copy of the data, if that copy is better than this node's. A replica that cannot open its pool
+    /// counts as the best, because that pool may have more writes.
     pub(super) fn better_replica(&self) -> Option<NodeKey> {
         let own = self.lossless.comparison.own.as_ref()?;
         let better =
@@ -279,7 +294,8 @@ impl ClusterState {
         best.map(|(key, _)| key)
     }
 
-    /// Whether one of `nodes` has reported a better copy than this node's. `None` while such a report may still arrive.
+    /// Returns whether one of `nodes` has reported a better copy of the data than this node's. Returns `None` while such a report may still
+    /// arrive.
     pub(super) fn is_outdone_by(&self, nodes: &BTreeSet<NodeId>) -> Option<bool> {
         let own = self.lossless.comparison.own.as_ref()?;
         let is_named = |key: &NodeKey| nodes.contains(&self.node(*key).id);
@@ -291,9 +307,10 @@ impl ClusterState {
         }
     }
 
-    /// Which of `members`, all believed to have every acknowledged write, may take over. A member that has loaded its files may lack their
-    /// end, so it qualifies only if no other has a better copy. `has_all_states` says that no further member can turn out to qualify.
-    pub(super) fn best_of(&self, members: &[NodeId], has_all_states: bool) -> Vec<NodeId> {
+    /// Returns those of `members` that may take over as the primary. All `members` are believed to have every acknowledged write. But a
+    /// member that has loaded its files may lack the end of those files, so it qualifies only if no other member has a better copy.
+    /// `has_all_standings` is true if no further member can still report that it has all writes.
+    pub(super) fn best_of(&self, members: &[NodeId], has_all_standings: bool) -> Vec<NodeId> {
         let is_named = |(key, _): &(NodeKey, Report)| members.contains(&self.node(*key).id);
         let reports = Vec::from_iter(self.reports().filter(is_named));
         let is_decided = has_all_states && !self.awaits_answers();
@@ -307,7 +324,8 @@ impl ClusterState {
             .filter(|key| self.report_of(*key).is_none() && !self.is_given_up(*key))
     }
 
-    /// Whether a node may still tell that it has a better copy.
+    /// Returns true if the comparison is incomplete: this node's own report is missing, or another node may still report a better copy of
+    /// the data.
     pub(super) fn awaits_answers(&self) -> bool {
         self.lossless.comparison.own.is_none() || self.awaited_copies().next().is_some()
     }
@@ -319,9 +337,10 @@ impl ClusterState {
             true => SHORT_WAIT_MS,
             false => SILENT_TIMEOUTS * self.config.node_timeout_ms,
         };
-        // The time for which this node was loading or paused does not count.
+        // Measure the wait in ticks, so that the time during which this node was loading or paused does not count.
         let mut silent_ms = (self.ticks - comparison.began_tick) * TICK_MS;
-        // A node that does not become a replica never answers, so only a replica's messages extend the wait.
+        // If the node is our replica, measure the wait from its last message. Messages of other nodes do not extend the wait, because a
+        // node that does not become our replica never answers.
         if node.primary == Some(self.myself) {
             silent_ms = silent_ms.min(self.now_ms.saturating_sub(node.data_received_ms));
         }
@@ -331,7 +350,8 @@ impl ClusterState {
             && !self.must_hear_all()
     }
 
-    /// Call it before this replica acknowledges any write of a new link.
+    /// Clears the saved doubts about this node's data once they no longer apply, mainly when a replica has synchronised with its primary.
+    /// Call this before the replica acknowledges any write on a new replication link.
     pub(super) fn note_own_data(&mut self) {
         let is_linked = self.is_linked && self.replication.data_age_ms.is_some();
         if is_linked && self.me().is_replica() {
@@ -380,7 +400,8 @@ impl ClusterState {
             self.log(LogLevel::Warning, text);
         }
         let better = self.better_replica();
-        // An intact copy is as good as the result of any failover, so wait only briefly for silent nodes.
+        // If the best replica has an intact copy, wait only briefly for nodes that do not answer. Such a copy is as good as the result of
+        // any ordinary failover.
         let is_intact = (better.and_then(|key| self.report_of(key))).is_some_and(|it| it.is_intact);
         if self.awaits_answers() && !(is_intact && waited_ticks * TICK_MS > SHORT_WAIT_MS) {
             return;
@@ -393,7 +414,8 @@ impl ClusterState {
         self.end_comparison();
     }
 
-    /// Asks a replica with a better copy to take over. Call it in each tick until the replica has done so.
+    /// Asks `replica`, which has a better copy of the data, to take over as the primary. Call this in each tick until the replica has done
+    /// so.
     pub(super) fn yield_to(&mut self, replica: NodeKey) {
         let is_unreadable = (self.report_of(replica)).is_some_and(|it| it.is_unreadable());
         if self.lossless.comparison.heir.replace(replica) != Some(replica) {

@@ -1,4 +1,4 @@
-//! Whether a replica would be elected if this primary, or a zone, failed now.
+//! Checks whether a replica would be elected if this primary, or all nodes of a zone, failed now.
 
 use crate::NodeFlags;
 use crate::lossless::Obstacle;
@@ -14,7 +14,8 @@ impl ClusterState {
     pub(super) fn find_obstacle(&self) -> Option<Obstacle> {
         let me = self.me();
         if let Some(primary) = me.primary.map(|key| self.node(key)) {
-            // Skip EagleDB primaries, which report their own obstacles.
+            // A replica reports an obstacle only if its primary is not EagleDB. An EagleDB primary reports the obstacles of its shard
+            // itself.
             let is_blocked = self.lossless.settings.replicas_vote
                 && primary.serves_slots()
                 && primary.is_foreign()
@@ -43,8 +44,9 @@ impl ClusterState {
                 return Some(Obstacle::ChangingQuorum);
             }
         }
-        // A shard that lies within one zone is not expected to survive the loss of that zone. But this node would stop serving without the
-        // votes of another zone.
+        // Check the loss of this node's own zone only if the shard has a replica in another zone. A shard within one zone is not expected
+        // to survive the loss of that zone. The loss of other zones still matters, because this node would stop serving without their
+        // votes.
         let is_spread = heirs
             .iter()
             .any(|node| node.details.zone != me.details.zone);

@@ -33,11 +33,11 @@ impl Marks {
     const REPLACEABLE: u8 = 0x10;
     /// The node knows the messages `compare` and `succeed`.
     const TAKES_REQUESTS: u8 = 0x08;
-    /// The node has `cluster-replicas-vote`.
-    const OFFERS_TO_VOTE: u8 = 0x04;
-    /// The node is a replica that receives its primary's stream.
+    /// This flag says that the node has `cluster-replicas-vote yes`.
+    const WANTS_SEAT: u8 = 0x04;
+    /// This flag says that the node is a replica that is receiving its primary's replication stream.
     pub(super) const LINKED: u8 = 0x02;
-    /// The node would refuse writes as a primary, since its disk is full or fails.
+    /// This flag says that the node would refuse writes as a primary, because its disk is full or failing.
     const CANNOT_WRITE: u8 = 0x01;
 
     pub(super) const OF_WITNESS: Marks = Marks(Marks::SUPPORTS | Marks::WITNESS);
@@ -116,8 +116,8 @@ impl ClusterState {
         }
     }
 
-    /// Publishes the state of this replica's link at once. Sentinel clients may ask any node about it, and the next heartbeat may be half a
-    /// node timeout away.
+    /// Tells all nodes at once when this replica's link to its primary goes up or down. Sentinel clients may ask any node about the link,
+    /// and the next regular heartbeat may be half a node timeout away.
     pub(super) fn show_link(&mut self) {
         let is_linked = self.me().is_replica() && self.is_linked;
         if std::mem::replace(&mut self.lossless.shows_link, is_linked) != is_linked
@@ -192,8 +192,9 @@ impl ClusterState {
     /// In a cluster with a witness, every node votes that can. So the witness decides between two machines, wherever the
     /// primaries are.
     ///
-    /// Decides which replicas vote. With few shards, the nodes with `cluster-replicas-vote` vote too, if there are enough of them and every
-    /// primary has that setting. A primary that did not count their votes would go on serving after they had replaced it.
+    /// Decides which replicas vote in elections. If the cluster has a witness, all EagleDB nodes vote. If it has one or two shards, the
+    /// nodes with `cluster-replicas-vote` vote, provided that there are at least three of them and that every primary has this setting. A
+    /// primary without the setting would not count the votes of replicas, and would go on serving after they had replaced it.
     pub(super) fn count_seats(&mut self) {
         let has_witness = self.nodes.values().any(Node::is_witness);
         let is_willing = |node: &Node| node.offers_to_vote && !node.in_handshake();
@@ -206,7 +207,7 @@ impl ClusterState {
         }
     }
 
-    /// Whether there are too few primaries to elect a replacement for one of them.
+    /// Returns true if the cluster has one or two primaries with slots. That is too few to elect a replacement when one of them fails.
     pub(in crate::state) fn has_few_shards(&self) -> bool {
         let primaries = self.nodes.values().filter(|node| node.serves_slots());
         (1..VOTERS_MIN).contains(&primaries.take(VOTERS_MIN).count())

@@ -25,7 +25,8 @@ impl ClusterState {
     }
 
     pub(super) fn on_probe(&mut self, sender: NodeKey, header: &Header, term: Term, sent_ms: u64) {
-        // Only the handshake of the link turns lossless failover on here: a probe may be older than that link.
+        // Ignore the probe if lossless failover is off on this node. Only the handshake of the replication link may turn it on, because a
+        // probe may be older than that link.
         if !self.is_lossless() || self.me().primary != Some(sender) || !self.follow_term(term) {
             return;
         }
@@ -75,8 +76,8 @@ impl ClusterState {
         }
     }
 
-    /// Handles the news that no member has all acknowledged writes. This replica must then assume that it lacks some too, although it has
-    /// lost nothing. Its primary is about to make it a member.
+    /// Handles the primary's message that no member of the shard has all acknowledged writes. This replica must then record that it may
+    /// lack some too, although it has lost nothing itself. The primary is about to make it a member.
     pub(super) fn on_incomplete(&mut self, sender: NodeKey) {
         if self.me().primary == Some(sender) {
             self.lose_completeness();
@@ -107,7 +108,7 @@ impl ClusterState {
         self.lossless.is_on_in_shard && self.standing().is_some() && self.own_record().is_none()
     }
 
-    /// The latest record of this node's shard that it has stored or heard of.
+    /// Returns the newest record of this node's shard, from those that this node has stored and those that a quorum member has sent it.
     pub(super) fn latest_record(&self) -> Option<&Record> {
         let heard = self.lossless.heard_record.iter();
         let heard = heard.filter(|record| record.shard == self.my_shard());
@@ -116,8 +117,8 @@ impl ClusterState {
             .max_by_key(|record| record.version())
     }
 
-    /// Remembers a record from a quorum member. This is how a replica that was dropped while it was down learns of that, when it stands for
-    /// election.
+    /// Remembers a newer record of the shard that a quorum member has sent. A replica may have been dropped from the synchronous replicas
+    /// while it was down. It learns of that from such a record when it starts an election.
     pub(super) fn note_record(&mut self, record: Option<&Record>) {
         let known = self.latest_record().map(Record::version);
         let is_news = |record: &&Record| self.me().is_replica() && Some(record.version()) > known;
@@ -131,7 +132,8 @@ impl ClusterState {
         self.lossless.heard_record = Some(record.clone());
     }
 
-    /// For CLUSTER INFO. A replica without contact to its primary may have been dropped without knowing it.
+    /// Returns this replica's lossless state for CLUSTER INFO. The state is `unconfirmed` if the replica has no contact with its primary,
+    /// because the primary may have dropped it from the synchronous replicas meanwhile.
     pub(super) fn replica_state(&self) -> &'static str {
         let is_member = |record: &Record| record.members.contains(&self.my_id());
         let has_contact = self.lossless.progress.linked_in.is_some()

@@ -179,8 +179,8 @@ impl ClusterState {
         self.moves.copies.doomed = (!doomed.is_empty()).then_some((doomed, round));
     }
 
-    /// Handles this primary's loss of slots to `claimant`. The keys of slots that were being moved are kept as copies. The other keys are
-    /// saved to a file, and then deleted.
+    /// Handles the loss of this primary's slots to the node `claimant`. The keys of slots that were being migrated are kept, and marked as
+    /// copies. The keys of the other slots are saved to a file, and then deleted.
     pub(super) fn note_lost(&mut self, mut lost: SlotSet, claimant: NodeKey) {
         let mut moving = self.moves.slots_in(Stage::Granted);
         moving.union_with(&self.moves.slots_in(Stage::Import));
@@ -214,14 +214,16 @@ impl ClusterState {
         }
     }
 
-    /// Records the slots whose keys no move has copied. Call it before marking the slots; the slots of a move are marked already.
+    /// Records that no migration has copied the keys of `slots` to another node. Call this before the slots are marked as copies. Slots
+    /// that already have that mark belong to a migration, and are skipped.
     pub(super) fn note_unmoved(&mut self, slots: &SlotSet) {
         let mut unmoved = slots.clone();
         unmoved.subtract(self.copies());
         self.moves.unmoved.union_with(&unmoved);
     }
 
-    /// Holds the keys that no move has copied, so that they are saved first. Call it before requesting the deletion of these slots.
+    /// Protects the keys of `slots` from deletion until they are saved to a file, unless a migration has copied them to another node. Call
+    /// this before requesting the deletion of these slots.
     pub(super) fn hold_unmoved(&mut self, slots: &SlotSet) {
         let mut held = slots.clone();
         held.intersect_with(&self.moves.unmoved);
@@ -233,7 +235,7 @@ impl ClusterState {
         self.moves.to_hold.take()
     }
 
-    /// The entry for `unmoved` in `nodes.conf`; empty if there are no such slots.
+    /// Returns the text of the field `unmoved` for `nodes.conf`, or an empty string if there are no such slots.
     pub(in crate::state) fn unmoved_text(&self) -> String {
         match self.moves.unmoved.is_empty() {
             true => String::new(),

@@ -46,9 +46,10 @@ pub(super) struct Moves {
     taken: Vec<Taken>,
     copies: Copies,
     raise: Raise,
-    /// Saved: marked slots whose keys no move is known to have copied.
+    /// The slots that are marked as copies, although no migration is known to have copied their keys to another node. The set is saved in
+    /// `nodes.conf`.
     unmoved: SlotSet,
-    /// Slots for the [keeper](crate::keeper), as their deletion begins.
+    /// The slots whose deletion is about to begin, and whose keys the [keeper](crate::keeper) must save to a file first.
     to_hold: Option<SlotSet>,
 }
 
@@ -215,7 +216,7 @@ impl ClusterState {
         self.note_unmoved(stale);
         self.hold_unmoved(stale);
         for new in moves {
-            // The keys that arrive are copies.
+            // The keys that this migration brings also exist on another node, so they need not be saved before a deletion.
             self.moves.unmoved.subtract(&new.slots);
             if new.stage == Stage::Import {
                 self.mark_copies(&new.slots);
