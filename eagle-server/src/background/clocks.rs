@@ -210,7 +210,7 @@ async fn copy(node: &Arc<Node>, link: &Link) -> Option<Refused> {
             return Some(Refused);
         }
         let node = is_followed(node, link).then(|| node.clone())?;
-        // Run it on another thread, because this one serves the cluster bus.
+        // Apply the access times on another thread, because this thread also serves the cluster bus and must not block.
         let take = move || try_undamaged(|| clocks::take(&node, cursor, &reply)).ok()?;
         cursor = offload(take).await.ok()??;
         sleep(REQUEST_PAUSE).await;

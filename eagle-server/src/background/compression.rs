@@ -1,4 +1,5 @@
-//! The thread of the [`Compressor`]: when it walks the keys, and for how much of the time (`string-compression`).
+//! The background thread that runs the [`Compressor`] (`string-compression`). It decides when to walk over all keys, and how much processor
+//! time to spend on that.
 
 use crate::command::evict::{can_evict, idle_s, lfu_decayed};
 use crate::memory::density::key_count;
@@ -11,40 +12,45 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::park_timeout;
 use std::time::{Duration, Instant};
 
-/// The thread works for one turn, and then sleeps for a multiple of the time that it has run. So it takes at most a quarter of a core.
+/// The thread works for this long at a time. Then it sleeps for a multiple of the time that it has worked, so that it takes at most a
+/// quarter of a core.
 const TURN: Duration = Duration::from_millis(10);
 const REST_FACTOR: u32 = 3;
 
-/// The thread does not sleep while a replica's data exceed `maxmemory` by 1/N, where N is this number. Otherwise the thread that applies
-/// writes would soon have to compress.
+/// The thread does not sleep while a replica's data exceeds `maxmemory` by more than 1/N, where N is this constant. Otherwise the thread
+/// that applies the primary's writes would soon have to compress strings itself.
 const URGENT_EXCESS_SHARE: u64 = 32;
 
-/// `undo` leaves 1/N of `maxmemory` free, within the bounds below, because one step may expand a whole bucket of strings.
+/// With `string-compression undo`, decompression stops while less than 1/N of `maxmemory` is free, where N is this constant. The next
+/// constant bounds that margin. A margin is needed because one step may decompress a whole bucket of strings.
 const UNDO_MARGIN_SHARE: u64 = 8;
 const UNDO_MARGIN_BYTES: (u64, u64) = (512 << 10, 4 << 20);
 
-/// The time between two checks for work, and the time between them while compression is not used.
+/// How often the thread checks for work. The next constant is the longer interval that applies while compression is not used.
 const PERIOD: Duration = Duration::from_millis(100);
 const UNUSED_PERIOD: Duration = Duration::from_secs(10);
 
-/// A walk begins when 1/N of the data has been written or freed, where N is this number. Each walk that saves little doubles that
-/// threshold.
+/// A new walk over the keys begins once 1/N of the data has been written or freed, where N is this constant. Each walk that saves little
+/// memory doubles that threshold.
 const TRAFFIC_SHARE: u64 = 8;
 const TRAFFIC_BYTES_MIN: u64 = 256 << 10;
 const DOUBLINGS_MAX: u32 = 4;
-/// A walk saves little if it saves less than 1/N of the bytes that were written or freed before it.
+/// A walk counts as saving little memory if it saves less than 1/N of the bytes that were written or freed before it. N is this constant.
 const GAIN_SHARE: u64 = 16;
 
-/// Below the threshold, a walk begins after a pause. The pause keeps such walks to about a hundredth of a core.
+/// If too few bytes were written to trigger a walk, the next walk begins after a pause of at least this length. The pause limits such walks
+/// to about 1 % of a core.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_PER_KEY_US: u64 = 20;
 
-/// Reads are counted over this period. Strings with many reads then stay uncompressed for a while, up to a fixed share of the data.
+/// Reads of compressed strings are counted over this period. Strings with many reads then stay uncompressed for a while, up to a fixed
+/// share of the data.
 const READS_PERIOD: Duration = Duration::from_secs(1);
 const HOT_TIME: Duration = Duration::from_secs(60);
 const HOT_SHARE: u64 = 32;
 
-/// A key with at least this LFU counter is warm. Reaching it takes a few hundred uses.
+/// A key with at least this LFU counter counts as frequently used (*warm*), and is not compressed. It takes a few hundred accesses to reach
+/// this value.
 const WARM_COUNTER_MIN: u8 = 12;
 
 pub(super) fn run(node: &Node, stop: &AtomicBool) {
@@ -82,7 +88,8 @@ pub(super) fn run(node: &Node, stop: &AtomicBool) {
         let goes_on = job.walk(node, aim);
         let pause_ends_at = Instant::now() + REST_FACTOR * processor_time().saturating_sub(started);
         if !goes_on {
-            // A small cache can replace all its keys within the long sleep of a quiet node.
+            // Keep the short sleep if the last walk was recent and useful. A small cache can replace all its keys during the long sleep
+            // that the threads of a quiet node take.
             node.rest(
                 PERIOD,
                 job.doublings == 0 && job.ended_at.elapsed() < PAUSE_MIN,
@@ -97,7 +104,8 @@ pub(super) fn run(node: &Node, stop: &AtomicBool) {
     }
 }
 
-/// Sleeps while compression is not used. A change of the directive ends the sleep, shortly before the new value can be read.
+/// Sleeps while compression is not used. A change of `string-compression` wakes the thread shortly before the new value is readable, so
+/// after an early wake-up it sleeps for one more short period.
 fn rest_unused(stop: &AtomicBool) {
     let started = Instant::now();
     park_timeout(UNUSED_PERIOD);
@@ -114,7 +122,7 @@ fn is_urgent(node: &Node) -> bool {
         && node.data_bytes() > limit.saturating_add(limit / URGENT_EXCESS_SHARE)
 }
 
-/// Whether keys might be evicted, or writes refused, if more strings were expanded.
+/// Returns true if decompressing more strings could cause keys to be evicted or writes to be refused.
 fn lacks_room_to_expand(node: &Node) -> bool {
     let (config, room) = (node.config.load(), node.keyspace.headroom());
     let limit = config.memory.maxmemory;
@@ -132,7 +140,7 @@ fn must_wait(node: &Node) -> bool {
         || node.cron_paused.load(Relaxed)
 }
 
-/// The bytes that have been allocated, plus those that have been freed.
+/// Returns the total number of bytes that have ever been allocated in the pool, plus those that have been freed.
 fn traffic(node: &Node) -> u64 {
     let keyspace = &node.keyspace;
     keyspace.used_bytes() + 2 * (keyspace.released_bytes() + keyspace.usage().retired)
@@ -141,11 +149,13 @@ fn traffic(node: &Node) -> u64 {
 struct Job {
     compressor: Compressor,
     worker: Worker,
-    /// The aim of the last walk, the value of `traffic` at its start, and the traffic that the walk itself caused.
+    /// What the last walk was meant to do. The next two fields are the value of `traffic()` at the start of that walk, and the part of the
+    /// traffic that the walk itself caused.
     aim: Option<Aim>,
     traffic: u64,
     own_traffic: u64,
-    /// The size of the data at the start of the last walk, and the traffic that triggered that walk.
+    /// The size of the data at the start of the last walk. The next field is the number of allocated and freed bytes that triggered that
+    /// walk.
     data_bytes: u64,
     cause: u64,
     ended_at: Instant,
@@ -182,7 +192,7 @@ impl Job {
         if self.reads_at.elapsed() >= READS_PERIOD {
             self.reads_at = Instant::now();
             let (config, used) = (node.config.load(), node.data_bytes());
-            // Expanding hot strings for readers must not use memory that writes need.
+            // Limit the room for keeping frequently read strings uncompressed, so that they do not take memory that writes need.
             let room = match config.memory.maxmemory {
                 limit @ 1.. if !can_evict(node, &config) => limit.saturating_sub(used),
                 _ => u64::MAX,
@@ -198,7 +208,7 @@ impl Job {
 
     fn is_due(&self, node: &Node, aim: Aim) -> bool {
         let (keyspace, traffic) = (&node.keyspace, traffic(node));
-        // A walk of a paged pool reads it from the disk.
+        // Use the highest threshold for a paged pool, because a walk over such a pool must read it from the disk.
         let is_paged = keyspace.is_paging();
         let doublings = if is_paged {
             DOUBLINGS_MAX
@@ -218,7 +228,8 @@ impl Job {
                 && (self.has_work || traffic != self.traffic && !is_paged)
     }
 
-    /// Walks for a turn, if that is due. Returns whether the next turn should follow soon.
+    /// Continues the walk over the keys for one time slice, or begins a new walk if one is due. Returns true if the next slice should
+    /// follow soon.
     fn walk(&mut self, node: &Node, aim: Aim) -> bool {
         let keyspace = &node.keyspace;
         if !self.compressor.is_walking() {
@@ -238,7 +249,7 @@ impl Job {
             true => lfu_decayed(clock, now_ms, memory.lfu_decay_time) >= WARM_COUNTER_MIN,
             false => idle_s(clock, now_ms) == 0,
         };
-        // A step may train a dictionary.
+        // Hold the training lock, because any step of the compressor may train a compression dictionary.
         let _training = node.services().compression.training.lock();
         let goes_on = loop {
             if let Some(walked) = self
@@ -248,7 +259,8 @@ impl Job {
                 self.end(node, &walked);
                 break false;
             }
-            // The compressed blobs need new pages before defragmentation has reclaimed the space of the old blobs.
+            // Stop for now if free pages are running out. The compressed values need new pages, and the space of the old values is only
+            // free again after defragmentation.
             let room = keyspace.soft_headroom();
             if room.free < room.margin() / 2 {
                 node.pressure.call();
@@ -274,7 +286,8 @@ impl Job {
             self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
         }
         self.own_traffic = walked.freed_bytes + walked.written_bytes;
-        // Under a density policy, keys age only through writes, so waiting does not make a warm key cold.
+        // Plan another walk for the keys that were skipped as recently used, because they may become cold. That does not apply to a density
+        // policy: there, keys age only through writes, not through waiting.
         let will_cool = walked.has_met_warm && !keyspace.density().is_on() && !keyspace.is_paging();
         self.has_work = walked.has_left_work || will_cool;
         self.ended_at = Instant::now();

@@ -345,7 +345,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
         node.halt.sit_out();
         follow_cluster(node);
         if node.following.is_recast() {
-            // Later requests wait for the change of role.
+            // Skip this round's other work while the node's role has yet to change, because requests are waiting for that change.
             continue;
         }
         node.pressure.next_round();
@@ -362,8 +362,9 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
         let budget = period / DUTY;
         let mut busy = !node.cron_paused.load(Ordering::Relaxed);
         let mut evicts = false;
-        // The loop may use the whole period in two cases: when eviction is needed, which must not wait, and when the processor is idle, so
-        // that no other thread is delayed. It also continues while requests wait for the slots that it has claimed.
+        // The loop may use the whole period instead of its `budget` in two cases: when keys must be evicted, which cannot wait, and when
+        // the processor is idle, so that no other thread is delayed. It also continues while requests wait for slots that this thread has
+        // claimed.
         worker.begin_duties();
         while busy
             && progress::goes_on(stop)

@@ -1,4 +1,4 @@
-//! Gives the pool its checksums, checks it against them, and begins its [repair](super::repair) once damage is found.
+//! The thread that computes the pool's checksums, verifies the pool against them, and starts a [repair](super::repair) if it finds damage.
 
 use super::repair::Repair;
 use crate::node::Node;
@@ -19,12 +19,12 @@ const RETRY: Duration = Duration::from_secs(10);
 /// While the pool is paged, the check takes one part in this many of the time: clients need the disk.
 const PAGED_DUTY: u32 = 20;
 
-/// The processor time that computing checksums and verifying them again may take in each `pool-checksum-period`. By default that is 0.5 %
-/// and 0.2 % of a core.
-const CHECKSUM_TIME: Duration = Duration::from_millis(150);
+/// The processor time that the thread may spend on computing checksums in each `pool-checksum-period`. The next constant is the time for
+/// verifying them again. By default, these are 0.5 % and 0.2 % of a core.
+const SEALING_TIME: Duration = Duration::from_millis(150);
 const RECHECK_TIME: Duration = Duration::from_millis(60);
 
-/// At least 1/N of a step's elapsed time is charged, even if the step only waits for the disk. N is this number.
+/// A step is charged at least 1/N of its elapsed time, even if it only waits for the disk and uses no processor time. N is this constant.
 const WAITING_SHARE: u32 = 4;
 
 /// Works until `stop` is set.
@@ -33,7 +33,8 @@ pub fn run(node: &Node, stop: &AtomicBool) {
     let (mut repair, mut pace, mut check_at) = (None, Pace::new(), Instant::now());
     let mut rounds = [CHECKSUM_TIME, RECHECK_TIME].map(Rounds::new);
     let mut harmless_bytes = 0;
-    // Locate the stored search indexes first. Only then can the pool recognise damage in them as harmless.
+    // Find the blocks of the stored search indexes before checking anything. Only then can the pool recognise that damage in those blocks
+    // is harmless.
     let _ = try_undamaged(|| seals.are_kept().then(|| node.keyspace.index_parts()));
     while seals.are_kept() && progress::goes_on(stop) {
         node.halt.sit_out();
@@ -78,14 +79,15 @@ fn log_harmless_damage(logged: &mut u64, bytes: u64) {
     }
 }
 
-/// Runs rounds of steps through the pool, with a pause of one period after each round. The steps cause no extra wake-ups of the thread.
+/// Walks over the whole pool in small steps, again and again, with a pause of one period after each round. The steps run only when the
+/// thread is awake anyway.
 struct Rounds {
     /// The time that the steps may take in one period.
     allowance: Duration,
-    /// The seconds that are left of the allowance; negative after a long step.
+    /// The seconds of `allowance` that are still unused. The value is negative after a long step.
     credit: f64,
     credited_at: Instant,
-    /// Where the next step begins, during a round.
+    /// The position in the pool at which the next step begins, or `None` between two rounds.
     next: Option<u64>,
     ended_at: Instant,
 }
@@ -101,7 +103,7 @@ impl Rounds {
         }
     }
 
-    /// Makes the steps that are due, as far as the allowance goes.
+    /// Runs the steps that are due, until the round ends or the allowed time is used up.
     fn advance(&mut self, period: Duration, pace: &mut Pace, step: impl Fn(u64) -> Option<u64>) {
         let now = Instant::now();
         let passed = now - std::mem::replace(&mut self.credited_at, now);

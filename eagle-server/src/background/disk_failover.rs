@@ -1,4 +1,4 @@
-//! With a preset, a primary of a cluster whose disk fails hands over to a replica that can write.
+//! Makes a cluster primary whose disk refuses writes fail over to a replica that can write. This happens only if `preset` is set.
 
 use super::attempts::{Attempts, PAUSE_MAX};
 use crate::command::step_down;
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 /// The disk must fail for this long before a failover. That gives a replica time to report that its disk has failed too.
 const FAILURE_MIN: Duration = Duration::from_secs(3);
 
-/// Watches until shutdown.
+/// Checks the state of the disk once a second until shutdown, and starts a failover when one is needed.
 pub(super) async fn run(node: Arc<Node>) {
     if node.cluster.is_none() || node.config.added().load().preset.preset == Preset::None {
         return;
@@ -25,7 +25,7 @@ pub(super) async fn run(node: Arc<Node>) {
             () = node.shutdown.requested() => return,
             () = ticks.next() => {}
         }
-        // The repair of a damaged pool hands over by itself.
+        // Do nothing if the disk works, or on a replica. Also do nothing for a damaged pool, because its repair starts its own failover.
         if step_down::can_write(&node) || node.is_damaged() || node.following.is_replica() {
             failing_since = None;
             continue;
@@ -38,13 +38,15 @@ pub(super) async fn run(node: Arc<Node>) {
             let owner = node.clone();
             let _ =
                 offload(move || step_down::yield_slots(&owner, "the disk takes no writes")).await;
-            // Back off even after a success, so that disks that fail in turn cause fewer and fewer failovers.
+            // Count the attempt as a failure even if it succeeded, so that the pause before the next one grows. Otherwise disks that fail
+            // alternately would cause constant failovers.
             attempts.note_failure();
         }
     }
 }
 
-/// Whether some replica can write to its disk. Redis, Valkey and earlier releases do not report that, and are assumed to be able to.
+/// Returns true if some replica can write to its disk. Replicas that run Redis, Valkey or an earlier release do not report that, and are
+/// assumed to be able to write.
 fn has_able_replica(node: &Node) -> bool {
     let replicas = crate::command::health::complete_copies(node);
     (replicas.iter()).any(|replica| replica.setup.lock().get(CAN_TAKE_OVER) != Some(0))

@@ -1,4 +1,4 @@
-//! The directive `timeout`.
+//! Implements the directive `timeout`, which closes idle client connections.
 
 use crate::node::Node;
 use crate::session::{ClientInfo, ClientKind};
@@ -32,7 +32,8 @@ pub(super) fn close_idle(node: &Node, clients: &[Arc<ClientInfo>], now_ms: u64) 
     }
 }
 
-/// How long a client has been idle: since its last command began, or since a check found that it had transferred bytes or `awaits_reply`.
+/// Returns for how many milliseconds a client has been idle. The time counts from the start of its last command, or from the last check at
+/// which it had transferred bytes or was waiting for a reply (`awaits_reply`), whichever is later.
 fn idle_ms(client: &ClientInfo, now_ms: u64, awaits_reply: bool) -> u64 {
     let bytes = client.bytes_in.value() + client.bytes_out.value();
     let (seen, seen_at_ms) = &mut *client.last_traffic.lock();

@@ -4,7 +4,7 @@ use crate::node::Node;
 use eagle_core::pmem::try_reading;
 use eagle_core::store::Worker;
 
-/// Keys to count with one lock of their slot.
+/// The number of keys that are counted in one step, while their slot is locked.
 const BUDGET: usize = 1024;
 
 /// The number of rounds of the keyspace thread between two checks of all namespaces.
@@ -12,7 +12,7 @@ const ROUNDS: u32 = 10;
 
 #[derive(Default)]
 pub(super) struct NamespaceCounter {
-    /// The databases and prefixes that the current check has yet to visit.
+    /// The namespaces, as database and key prefix, whose keys the current check has not counted yet.
     due: Vec<(u8, String)>,
     rounds_left: u32,
 }
@@ -33,12 +33,12 @@ impl NamespaceCounter {
         }
     }
 
-    /// Returns whether there is more to do.
+    /// Counts some more keys of the namespaces. Returns true if there is more to count.
     pub(super) fn step(&mut self, node: &Node, worker: &mut Worker) -> bool {
         let keyspace = &node.keyspace;
         while let Some((db, prefix)) = self.due.last() {
             let step = || keyspace.count_prefixed_step(worker, *db, prefix.as_bytes(), BUDGET);
-            // In a paged pool, the walk would read all cold keys from the disk.
+            // Skip the counting if the pool is paged, because it would read all cold keys from the disk.
             if !keyspace.is_paging() && try_reading(step).unwrap_or(false) {
                 return true;
             }

@@ -1,4 +1,4 @@
-//! Decides when a damaged pool is replaced, and from where.
+//! Decides when a damaged pool is replaced by a new one, and where the data for the new pool comes from.
 //!
 //! A damaged pool serves the keys that it can read, and takes no more writes. For a repair, the node restarts within the same process, with
 //! the same settings and users, and fills a new pool. If that fails, the node restarts again and serves the damaged pool.
@@ -24,21 +24,22 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// The time between two searches for a source of the repair.
+/// How often the node looks for a source from which a new pool can be filled.
 const PERIOD: Duration = Duration::from_millis(500);
 
-/// After its start, a primary of a cluster gives its replicas this long to connect. A failover is quicker than loading files.
+/// After its start, a cluster primary with a damaged pool waits this long for its replicas to connect before it loads its files. A failover
+/// to a replica is quicker than loading files.
 const REPLICAS_WAIT: Duration = Duration::from_secs(5);
 
-/// A replica connects once a second, so an older answer of its primary is out of date.
+/// An answer of the primary counts as out of date after this time, because a replica reconnects once a second.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(2);
 
-/// Room that a new pool needs besides its pages.
+/// The disk space that a new pool needs in addition to its data pages.
 const SPARE_BYTES: u64 = 8 << 20;
 
 pub(super) struct Repair {
     looked_at: Option<Instant>,
-    /// Backoff for failovers, because each request for one makes the cluster treat this node as failed.
+    /// Spaces out the requests for a failover, because each request makes the cluster treat this node as failed.
     failovers: Attempts,
     replacements: Attempts,
 }
@@ -88,7 +89,8 @@ impl Repair {
         }
     }
 
-    /// Finds the source from which to fill the new pool. `None` if it is too early to tell. An error says what prevents the repair.
+    /// Finds the source from which a new pool can be filled. Returns `None` if it is too early to tell, and an error text if something
+    /// prevents the repair.
     fn find_origin(&mut self, node: &Node) -> Result<Option<Origin>, String> {
         if let Some(link) = node.following.link() {
             if link.leaves_cluster() {
@@ -97,7 +99,8 @@ impl Repair {
             if link.is_up() {
                 link.hang_up();
             }
-            // Use the primary's answer only once: it may be out of date by the time another obstacle has gone.
+            // Use the primary's answer to our probe only once. If another obstacle delays the repair, that answer may be out of date by the
+            // time the obstacle has gone.
             let answer = match &mut *node.repair().probe.lock() {
                 Probe::Sent => return Ok(None),
                 Probe::Wanted => Probe::Wanted,
@@ -115,7 +118,8 @@ impl Repair {
             return match answer {
                 Probe::Accepted => Ok(Some(Origin::Primary)),
                 Probe::Refused(why) => Err(format!("the primary refuses to send its data: {why}")),
-                // Probe the primary last, because the probe may make it begin a snapshot.
+                // Ask the primary whether it would send its data only after all other checks have passed, because the question may make it
+                // begin a snapshot.
                 Probe::Unwanted if self.replacements.is_due() => {
                     *node.repair().probe.lock() = Probe::Wanted;
                     Ok(None)
@@ -126,8 +130,8 @@ impl Repair {
         if node.following.is_recast() {
             return Ok(None);
         }
-        // Require a FLUSHALL: otherwise the pool may only seem empty, because its roots have no checksum after a kill. The pause lets the
-        // reply to FLUSHALL be sent before its connection is closed.
+        // Start with an empty pool only after a FLUSHALL. Without one, the pool may only seem empty, because its root structures have no
+        // checksum after a kill. Wait a moment before the restart, so that the reply to FLUSHALL is sent before the connection is closed.
         let flushed_at = *node.repair().flushed_at.lock();
         if let Some(flushed_at) = flushed_at.filter(|_| node.keyspace.is_empty()) {
             check_restart(node)?;
@@ -137,7 +141,8 @@ impl Repair {
             return Ok((flushed_at.elapsed() >= PERIOD).then_some(Origin::Flushed(catalogue)));
         }
         if self.failovers.is_due() && step_down::yield_slots(node, "the pool is damaged") {
-            // If the failover succeeds, the next check finds that this node is a replica.
+            // Count the attempt as failed, so that the next one is delayed. If the failover succeeds, the next check finds that this node
+            // is a replica.
             self.failovers.note_failure();
             return Ok(None);
         }

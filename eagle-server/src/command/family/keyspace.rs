@@ -269,7 +269,8 @@ fn flushall(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let entries = search::drop_flushed(cx, 0..DATABASES_MAX as u8);
     search::spread_after(cx, args.argv(), entries, |cx| {
         if cx.node.is_damaged() {
-            // Nothing is freed or saved: a new pool replaces this one.
+            // On a damaged pool, only record the time of the FLUSHALL. No memory is freed and no snapshot is saved, because the repair will
+            // replace the pool with an empty one.
             *cx.node.repair().flushed_at.lock() = Some(Instant::now());
             return cx.reply_ok();
         }

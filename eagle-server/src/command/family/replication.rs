@@ -118,7 +118,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
         ));
     }
     if cx.config.pool.pool_log == PoolLog::No && !offer.snapshot_only {
-        // Other settings may still need the replication backlog.
+        // Do not refuse the replica yet: other settings may keep the replication backlog on in spite of `pool-log no`.
         cx.node.follow_ring();
         if !cx.node.keyspace.ring_is_on() {
             tracing::warn!(
@@ -519,9 +519,9 @@ const SLAVEOF: Command = Command::new(
 .scope(Scope::All)
 .forwarded(Forwarding::Here);
 
-/// Whether this cluster node may replicate a server outside its cluster, as `eagledb move` needs. Only a client that knows about the
-/// cluster may ask for that. A real Sentinel that still watches this node does not know, and after a failover it would make the node copy
-/// an outdated server.
+/// Returns true if this cluster node may become a replica of a server outside its cluster, which `eagledb move` needs. Only a client that
+/// knows about the cluster may request that. This excludes a real Sentinel that still monitors this node: after a failover, it would make
+/// the node replicate an outdated server.
 fn may_move_service(cx: &Context<'_>) -> bool {
     cx.session.knows_cluster.get() && sentinel::keeps_all_slots(cx.node)
 }

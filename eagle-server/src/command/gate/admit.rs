@@ -21,7 +21,8 @@ pub(super) enum Stop {
     Refuse(CommandError),
     /// The request may be redirected or forwarded. Whatever of it would run at this node gets this error.
     NotHere(CommandError),
-    /// Clients are paused, a script has just begun, room is being made, or the data are on the disk: try the same request again later.
+    /// The request must be tried again later. Possible reasons: clients are paused, a script has just begun, keys are being evicted, or the
+    /// data must be read from the disk.
     Wait(Flow),
 }
 
@@ -76,7 +77,8 @@ pub(super) fn admit_here(
     };
     match passed {
         Err(Stop::Refuse(error)) => {
-            // Check the pause first: a request that a pause has held must not get a reply about the node's state before the pause ends.
+            // If a client pause has held this request and still lasts, keep waiting instead of returning the error. The node's state, which
+            // causes the error, may change before the pause ends.
             let held = (session.held_by.take()).and_then(|_| pause(batch, session, request));
             Err(held.map_or_else(
                 || refuse_unless_elsewhere(batch, session, request, error),

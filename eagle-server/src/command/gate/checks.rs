@@ -86,7 +86,8 @@ pub(super) fn within_namespace(request: &Request<'_>) -> Checked {
     namespace::refusal(request.entry).map_or(Ok(()), Err)
 }
 
-/// `maxmemory`: evicts keys, and holds or refuses commands that need memory. A full pool is detected by the write itself.
+/// Enforces `maxmemory`: evicts keys, and delays or refuses commands that need memory. A full pool is not checked here, because the write
+/// itself detects that.
 #[inline(never)]
 pub(super) fn memory_within_limit(
     batch: &Batch<'_>,
@@ -119,7 +120,8 @@ pub(super) fn memory_within_limit(
     }
 }
 
-/// Whether the request must wait for eviction. While a script is busy it does not wait, because a later check refuses it.
+/// Returns true if the request must wait until eviction has freed memory. It does not wait while a script is busy, because a later check
+/// refuses the request in that case.
 #[cold]
 fn waits_for_eviction(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> bool {
     let node = &batch.thread.node;
@@ -143,7 +145,8 @@ pub(super) fn served_by_node(
     request: &Request<'_>,
 ) -> Checked {
     let node = &batch.thread.node;
-    // Not while the pool's disk fails: if a supervisor killed the server for a failed PING, the pool would be lost.
+    // Make PING fail for a damaged pool or a failing snapshot or append-only file, but not while the pool's own disk fails. If a supervisor
+    // then killed the server because of the failed PING, the pool would be lost.
     if request.is(Traits::PROBES_DISK)
         && let Some(error) = pool_file::refusal_for_damage(node)
             .or_else(|| saving::file_failure(node, &batch.config))

@@ -194,8 +194,9 @@ fn perform(
     if node.tap.is_open() {
         batch.counted = slot_usage::counted(batch, session, request, out.len());
     }
-    // Close the open section if eviction is needed, because eviction may lock any slot. Also close a section of another slot, which is left
-    // open if the last request of its run was refused.
+    // Release the locks that earlier requests of the batch have kept (the open *section*) in two cases. One is that eviction is needed,
+    // because eviction may lock any slot. The other is that the section belongs to another slot, which happens if the last request for that
+    // slot was refused.
     if let Some(section) = &batch.section
         && (!has_room(node, &batch.config)
             || request

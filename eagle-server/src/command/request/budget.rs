@@ -9,7 +9,8 @@ use eagle_budget::{Exceeded, Limits};
 const BYTES_MIN: u64 = 96 << 20;
 const BYTES_WITHOUT_MAXMEMORY: u64 = 4 << 30;
 
-/// The default budget for expanded strings, as a minimum in bytes and as a share (1/N) of `maxmemory`.
+/// The default budget for strings that one transaction or script decompresses is this many bytes plus 1/N of `maxmemory`. The next constant
+/// is N.
 const EXPANDED_BYTES_MIN: u64 = 16 << 20;
 const EXPANDED_SHARE: u64 = 8;
 
@@ -29,8 +30,9 @@ pub(in crate::command) fn limits(thread: &Thread, config: &Config) -> Limits {
     })
 }
 
-/// The most bytes of compressed strings that one transaction or script may expand. Expanded strings stay uncompressed, and other keys are
-/// evicted to make room. So the default is lower than the budget of a command, whose memory is freed when it ends.
+/// Returns how many bytes of compressed strings one transaction or script may decompress. The strings stay uncompressed afterwards, and
+/// other keys are evicted to make room for them. So the default is lower than the memory budget of a command, whose memory is freed when
+/// the command ends.
 pub(in crate::command) fn expanded_bytes_max(thread: &Thread, config: &Config) -> u64 {
     let maxmemory = config.memory.maxmemory;
     if maxmemory == 0 || thread.with_added(|added| added.budget.command_max_memory) != 0 {

@@ -7,7 +7,7 @@
 //! With 46 bits it has at most 14 digits. So it survives clients that keep it in a double, and Lua, which prints 14 digits. The tag says
 //! where the position is valid: in which order of a table, or in which shard. SCAN of one node has no tag.
 //!
-//! In a scan of one table, the lowest three bits of the position count how many more times a replica may restart the scan.
+//! When a cursor scans a single table, the lowest three bits of its position count how many more times a replica may restart that scan.
 
 use super::context::Context;
 
@@ -15,7 +15,8 @@ const TAG_BITS: u32 = 15;
 const POSITION_BITS: u32 = 31;
 /// A position in a table has 48 bits. These lower ones are zero where a bucket begins, as a table has at most 2^28 buckets.
 const FINE_BITS: u32 = 48 - POSITION_BITS;
-/// The next three bits are also zero where a bucket begins. They count the restarts that are left.
+/// The mask for the lowest three bits of a cursor's position. They are zero at the start of every bucket, so they are free to count how
+/// many more times the scan may be restarted.
 const RESTARTS: u64 = 0b111;
 
 const _: () = assert!(1 << (TAG_BITS + POSITION_BITS) <= 10u64.pow(14));
@@ -43,9 +44,9 @@ impl Cursor {
 impl Context<'_> {
     /// One step through one table: `scan` gets a position, and returns the next one, or 0 at the end. Returns the next cursor.
     ///
-    /// Runs one step of the scan of a table. Each pool orders elements differently, so a cursor from another pool restarts the scan, and no
-    /// element is missed. When no restarts are left, a replica accepts any cursor. Otherwise a scan that alternates between the nodes of a
-    /// shard would never end.
+    /// Runs one step of the scan of a table, and returns the next cursor. Each pool orders elements differently, so a cursor that another
+    /// pool has issued restarts the scan, and no element is missed. After a few restarts, a replica accepts any cursor. Otherwise a scan
+    /// that alternates between the nodes of a shard would never end.
     pub(in crate::command) fn scan_table(&self, number: u64, scan: impl FnOnce(u64) -> u64) -> u64 {
         let own = self.node.keyspace.slot_order(0) % (1 << TAG_BITS);
         let (tag, position) = match Cursor::read(number).filter(|_| number != 0) {

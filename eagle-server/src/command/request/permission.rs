@@ -284,7 +284,7 @@ pub(in crate::command) fn told<'e>(
     if must_log_in { &NO_AUTH } else { error }
 }
 
-/// Whether the client may run another command, `argv`.
+/// Returns true if the client's ACL user may run the command `argv`, which need not be the current command.
 pub(in crate::command) fn may_run(cx: &Context<'_>, argv: &[&[u8]]) -> bool {
     let table::Lookup::Found(entry) = table::table().lookup(argv) else {
         return false;

@@ -47,7 +47,7 @@ impl Traits {
     pub const SCRIPT_BY_SHA: Traits = Traits(1 << 15);
     /// Its first argument is the name of a function.
     pub const SCRIPT_BY_NAME: Traits = Traits(1 << 16);
-    /// All three: a command with any of them runs a script.
+    /// The union of the three traits that mark a command that runs a script.
     pub(in crate::command) const SCRIPT: Traits = Traits::SCRIPT_BY_BODY
         .with(Traits::SCRIPT_BY_SHA)
         .with(Traits::SCRIPT_BY_NAME);
@@ -80,7 +80,7 @@ impl Traits {
     pub(in crate::command) const ASKS_ALL_SHARDS: Traits = Traits(1 << 28);
     /// May search a vector set before it locks its slot (VADD).
     pub(in crate::command) const SURVEYS: Traits = Traits(1 << 32);
-    /// Removes all keys without reading them (FLUSHALL), so a damaged pool allows it.
+    /// The command removes all keys without reading them (FLUSHALL), so it is allowed even if the pool is damaged.
     pub(in crate::command) const EMPTIES: Traits = Traits(1 << 33);
 
     /// Works on the values of a data type. No row says it: it follows from the ACL categories.

@@ -235,7 +235,8 @@ fn call_within_budget(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
     })
 }
 
-/// Charges the strings that a transaction or script has expanded to one memory budget, because nothing is evicted before it ends.
+/// Charges all strings that a transaction or script has decompressed so far to one memory budget, and aborts if they exceed it. The budget
+/// is needed because no key is evicted before the transaction or script ends.
 #[cold]
 fn charge_expansions(cx: &mut Context<'_>) -> Result<(), CommandError> {
     if !cx.may_abort() {
@@ -308,8 +309,8 @@ fn must_lock(cx: &Context<'_>, request: &Request<'_>) -> bool {
     request.only_key().is_none() && is_torn(cx, request) || cx.view.has_met() && has_keys()
 }
 
-/// Whether a read saw an inconsistent state. For example, KEYS reports an expired key as gone without deleting it. A read with an older
-/// timestamp could then see that key together with a later write.
+/// Returns true if a read may have seen an inconsistent state of the keys. For example, KEYS reports an expired key as gone without
+/// deleting it. A read with an older timestamp could then still see that key, together with a later write.
 #[inline(never)]
 fn is_torn(cx: &Context<'_>, request: &Request<'_>) -> bool {
     !cx.view.saw_one_instant()

@@ -67,7 +67,7 @@ fn lock(cx: &mut Context<'_>, slot: Option<u16>, has_variables: bool) -> bool {
     if cx.view.try_extend(slot) {
         return true;
     }
-    // Wait for one slot after another: under load, there may be no moment at which all are free.
+    // Wait for the slots one at a time, and keep each once it is locked. Under load, there may be no moment at which all of them are free.
     let mut slots = numbers(slot);
     if has_variables {
         let until = Instant::now() + WITH_VARIABLES_WAIT_MAX;

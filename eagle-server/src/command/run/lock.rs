@@ -54,7 +54,8 @@ impl Plan {
     }
 
     fn of_transaction(node: &Node, session: &Session, queue: &[Request<'_>]) -> Plan {
-        // Outside a cluster a script may touch any key. If that key is locked, the transaction must begin again.
+        // Lock all slots if the transaction has a script and cannot be rolled back and repeated. Outside a cluster a script may touch any
+        // key, and if another thread has locked that key, the transaction would have to begin again.
         let uses_variables = |queued: &Request<'_>| queued.is(Traits::USES_VARIABLES);
         let is_unbounded = node.cluster.is_none()
             && queue.iter().any(|queued| queued.entry.runs_script())
@@ -128,7 +129,7 @@ pub(super) enum SlotLocks<'b> {
 pub(in crate::command) enum NotLocked {
     /// A slow script runs on this very thread.
     Busy,
-    /// Another thread holds a slot for long, or an earlier request claims it. The request is [put off](PUT_OFF).
+    /// Another thread has kept a slot locked for too long, or an earlier request has claimed the slot. The request is [put off](PUT_OFF).
     Held,
 }
 
@@ -245,8 +246,8 @@ fn may_share(node: &Node, request: &Request<'_>) -> bool {
     entry.has(Flags::WRITE) && !entry.has(Flags::BLOCKING) && !node.monitors.any()
 }
 
-/// The slot to lock for a script that declares no keys. It needs one, so that a thread that locks all slots waits for the script to end.
-/// Any slot will do; using the client ID gives most clients different slots.
+/// Returns the slot to lock for a script that declares no keys. Such a script must lock some slot, so that a thread that locks all slots
+/// waits for the script to end. Any slot works, and deriving it from the client ID gives most clients different slots.
 pub(super) fn stand_in_slot(client_id: u64) -> u16 {
     (client_id % SLOTS as u64) as u16
 }

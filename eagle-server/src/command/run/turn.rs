@@ -14,18 +14,19 @@ use crate::session::Session;
 use eagle_core::store::{Access, Turn};
 use std::time::{Duration, Instant};
 
-/// After a wait has timed out, the thread does not wait again for this multiple of its next wait. Otherwise clients that keep waiting for a
-/// slot would delay the thread's other clients each time.
+/// After a wait for slots has timed out, the thread avoids waiting for a while. That time is the length of a wait, multiplied by this
+/// factor. Otherwise clients that keep waiting for a slot would delay the thread's other clients again and again.
 const REST_FACTOR: u32 = 5;
 
-/// How long a request with claims waits for its slots. Only background work can be in its way: that ignores claims, but holds a slot only
-/// briefly.
+/// How long a request that has claimed its slots waits for their locks. The wait can be short, because only background work ignores claims,
+/// and it holds a slot only briefly.
 const CLAIMANT_WAIT_MAX: Duration = Duration::from_millis(1);
 
-/// The shortest wait that is not zero. With a wait of zero, a read would not lock a claimed slot.
+/// The shortest wait that is not zero. Zero cannot be used, because it tells a read that it must not lock a claimed slot.
 const LEAST_WAIT: Duration = Duration::from_nanos(1);
 
-/// How long a request may wait for its slots while others are queued; `None` if it must yield.
+/// Returns how long a request may wait for its slots while other requests are queued for locks. Returns `None` if it must let an earlier
+/// request go first.
 #[cold]
 pub(super) fn ask(
     batch: &Batch<'_>,
@@ -35,7 +36,8 @@ pub(super) fn ask(
 ) -> Option<Duration> {
     let (node, turn) = (&*batch.thread.node, session.lock_wait.turn());
     let wait_max = wait_max(batch.thread, turn);
-    // Requests from a file never yield: the file may be replayed on the thread of the request that has the claim.
+    // A request that is replayed from a file never gives way to a claim. The request that has the claim may be the one that replays the
+    // file, on this same thread.
     if !node.keyspace.has_claims() || session.is_file {
         return Some(wait_max);
     }
@@ -45,13 +47,14 @@ pub(super) fn ask(
     let must_yield = |access: Access<'_>| node.keyspace.must_yield(turn, access);
     let yields = !continues_run
         && match request.is(Traits::USES_VARIABLES) {
-            // This request may lock any other slot later, and cannot yield at that point.
+            // Give way to a claim on any slot. This request may lock any other slot later, and at that point it can no longer give way.
             true => must_yield(Access::All),
             false => with_slots(node, session.info.id, request, plan, must_yield),
         };
     match yields {
         false => Some(wait_max),
-        // A lock-free read delays no other request, unless it has to lock a large string.
+        // Let a lock-free read run in spite of the claim, because it delays no other request. The wait of zero stops it if it has to lock a
+        // large string.
         true if plan.is_lock_free() && !section::goes_on(batch, slot_in_run, request) => {
             Some(Duration::ZERO)
         }
@@ -59,7 +62,8 @@ pub(super) fn ask(
     }
 }
 
-/// Queues a request that has yielded to a claim, or has `waited` for its slots without getting them.
+/// Puts a request into the lock queue after it has given way to a claim, or has waited for its slots without getting them. `waited` is how
+/// long it has waited.
 #[cold]
 pub(super) fn miss(
     thread: &Thread,

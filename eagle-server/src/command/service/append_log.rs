@@ -65,7 +65,7 @@ fn turn(node: &Arc<Node>, change: &Change<'_>) -> io::Result<()> {
     Ok(())
 }
 
-/// Turns the append-only file on if it is off, and writes its first base in the background.
+/// Turns the append-only file on if it is off, and writes its first base file in the background.
 pub(super) fn begin(node: &Arc<Node>, config: &Config) -> io::Result<()> {
     if node.append_log.begin_first() {
         tell_if_unnoted(aof::leave_late(&AofPlace::of(config)));
@@ -166,18 +166,18 @@ pub fn keeps_from_ending(node: &Node, request: ShutdownRequest) -> bool {
     is_lost && !request.force
 }
 
-/// Whether replies must wait for the disk, but the files do not have the dataset yet.
+/// Returns true if replies must wait for an fsync (`appendfsync always`), but the append-only files do not contain the whole dataset yet.
 fn lacks_base(node: &Node) -> bool {
     let log = &node.append_log;
     node.config.load().persistence.appendonly
         && fsync_claim::fsyncs_always(node)
         && log.on_disk.position().is_none()
-        // Writes go on or are refused in these cases, and health reports them.
+        // Do not wait for a base file in these cases. Writes then either continue or are refused, and the health report shows the problem.
         && !(log.is_file_missing() || log.is_failing() || node.is_damaged())
 }
 
-/// Pauses writes until the append-only files have a base, which may still be incomplete after a full synchronisation. Call it at a
-/// promotion, with all slots locked.
+/// With `appendfsync always`, pauses writes until the append-only files have a complete base file. After a full synchronisation, that file
+/// may still be being written. Call this at a promotion, with all slots locked.
 pub(super) fn pause_until_base(node: &Node) {
     if lacks_base(node) {
         tracing::warn!("Writes wait until the append-only files are complete (appendfsync always)");

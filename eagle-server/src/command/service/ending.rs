@@ -8,7 +8,8 @@
 //!                                                     file has lost its name, a snapshot is written instead
 //! ```
 //!
-//! With FAILOVER, a primary hands over before it writes that snapshot, so that clients do not wait for it.
+//! With SHUTDOWN FAILOVER, a primary hands over to a replica before it writes that snapshot, so that clients do not have to wait for the
+//! snapshot.
 //!
 //! If a snapshot fails the server goes on, as redis-server does, unless the pool has everything and nobody has asked for
 //! that snapshot in particular. SHUTDOWN NOSAVE and FORCE end it in any case.
@@ -110,18 +111,20 @@ fn try_to_end(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bo
         step_down::hand_over(node, scheduled);
     }
     if saves && hands_over && step_down::has_handed_over(node) {
-        // The clients that wait are redirected now.
+        // End the write pause while the snapshot is written, so that the waiting clients are redirected to the new primary now.
         resume_writes(node);
         save(node, scheduled, request);
         pause_writes(node);
-        // The successor may have failed, and this node may have taken writes since.
+        // Save again if this node is the primary again. Its successor may have failed, and this node may have accepted writes since the
+        // snapshot.
         if !node.following.is_replica() {
             save(node, scheduled, request);
         }
     } else if saves {
         save(node, scheduled, request);
     }
-    // A replica may have been elected while this node was saving.
+    // This node did not hand over before the snapshot, but it may have to now: it may have been a replica that won an election while it was
+    // saving.
     if request.failover && !hands_over && shutdown.stands(scheduled) {
         step_down::hand_over(node, scheduled);
     }
@@ -186,7 +189,8 @@ fn place_without_snapshot(node: &Node, request: ShutdownRequest) -> Option<Strin
 /// Writes the last snapshot. Returns whether it succeeded, or is not needed any more.
 fn save_last(node: &Node, scheduled: Scheduled) -> bool {
     loop {
-        // A full synchronisation has begun. The primary has the data, and the snapshot file must not get a part of them.
+        // Skip the snapshot if a full synchronisation has begun. The primary has the data, and the snapshot file must not be overwritten
+        // with only a part of it.
         if node.following.is_replica() && !has_data(node) {
             return true;
         }

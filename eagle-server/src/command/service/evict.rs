@@ -67,13 +67,14 @@ const REAP_BLOCKS: usize = 1024;
 /// After how many useless candidates in a row eviction gives up. Mostly these were deleted by others.
 const FRUITLESS_MAX: usize = 1000;
 
-/// How long a thread that serves clients waits for the slot of a victim.
+/// How long a thread that serves clients waits for the slot lock of a key that it wants to evict.
 const VICTIM_WAIT_MAX: Duration = Duration::from_millis(1);
 
 /// The approximate bytes that a key takes in its slot's table and for its access time.
 const RECORD_BYTES: u64 = 20;
 
-/// While eviction is behind, the data may grow by 1/N of `maxmemory`, where N is this number, but at least by the minimum.
+/// While eviction cannot keep up, the data may grow by 1/N of `maxmemory` before writes must wait. N is this constant. `GROWTH_BYTES_MIN`
+/// is the lower bound of that growth.
 const GROWTH_SHARE: u64 = 16;
 const GROWTH_BYTES_MIN: u64 = 1 << 20;
 
@@ -173,18 +174,18 @@ impl Evictor<'_> {
         room
     }
 
-    /// Leaves the rest to the keyspace thread and to later requests.
+    /// Records that eviction cannot keep up, and leaves the remaining evictions to the keyspace thread and to later requests.
     fn fall_behind(&self) -> Room {
         self.node.pressure.note_behind(self.node.data_bytes());
         self.node.evicting.store(true, Relaxed);
         Room::Making
     }
 
-    /// Makes the count of used bytes exact. After a start it is too high, because slabs count as full until they are indexed. Returns
-    /// `None` if the count is exact and the data still do not fit.
+    /// Corrects the count of used bytes before any key is evicted. After a start the count is too high, because each slab counts as full
+    /// until it has been indexed. Returns `None` if the count is exact and the data still does not fit.
     fn count_exactly(&self, bytes_max: u64) -> Option<Room> {
         const SLABS: usize = 64;
-        /// A writer waits no longer than this, as the keyspace thread indexes too.
+        /// A write spends at most this long on indexing slabs, because the keyspace thread indexes them too.
         const PATIENCE: Duration = Duration::from_millis(1);
         let keyspace = &self.node.keyspace;
         let mut started = None;
@@ -310,7 +311,8 @@ impl Evictor<'_> {
         if self.candidates.coming().is_empty() {
             sampled += self.sample(config, now_ms)?;
         }
-        // In a paged pool, each sample may read the disk.
+        // Under a density policy, take more samples while the candidates are recently written keys. Skip that for a paged pool, where each
+        // sample may read the disk.
         if density.is_on() && !keyspace.is_paging() && self.candidates.coming().last()?.is_fresh() {
             let keys = (0..config.databases() as u8).map(|db| evictable_keys(keyspace, config, db));
             let keys = keys.sum();
@@ -321,7 +323,8 @@ impl Evictor<'_> {
         self.candidates.take()
     }
 
-    /// Begins a round, and offers its samples as candidates. Returns their number; `None` if a random policy finds no key.
+    /// Samples some keys, and offers them as candidates for eviction. Returns the number of samples, or `None` if a random policy finds no
+    /// key.
     fn sample(&mut self, config: &Config, now_ms: u64) -> Option<u64> {
         let (node, memory) = (self.node, &config.memory);
         let (keyspace, policy) = (&node.keyspace, memory.maxmemory_policy);
@@ -356,10 +359,11 @@ impl Evictor<'_> {
             };
             (node.services().density_credit).begin_round(density, evictable)
         });
-        // Large keys are measured later, with their slots locked.
+        // Collect the large keys here. Their size is measured later, because that needs the locks of their slots.
         let mut large = Vec::new();
         for db in (first..databases).chain(0..first) {
-            // Density gives each key the same chance. The other policies sample all databases alike, as Redis does.
+            // A density policy gives each key the same chance, so a database gets samples in proportion to its keys. The other policies
+            // take the same number of samples from each database, as Redis does.
             let count = match keys_of(db) {
                 own @ 1.. if round.is_some() && own < keys => {
                     ((samples as u64 * own + rng.random_range(0..keys)) / keys) as usize
@@ -388,7 +392,7 @@ impl Evictor<'_> {
                     let entry = view.find(db, &key)?;
                     Some(round.sample(entry.clock(), rough_bytes(&view, db, &entry)))
                 });
-                // A key in a locked slot is the last choice.
+                // If the key could not be measured because its slot is locked, give it the score 0, so that it is evicted last.
                 self.candidates.offer(score.unwrap_or(0), db, &key);
             }
             round.end();
@@ -422,7 +426,7 @@ fn remove(node: &Node, config: &Config, view: &mut View<'_>, victim: &Candidate)
     let (db, key, policy) = (victim.db, &*victim.key, memory.maxmemory_policy);
     let (known, density) = (node.keyspace.know(key), node.keyspace.density());
     let remove = |view: &mut View<'_>| {
-        // A key that was used since it was sampled has a lower score, and stays.
+        // Evict the key only if its score is still as high as when it was sampled. A key that was used since then has a lower score.
         let entry = view.find(db, key).filter(|entry| {
             (!policy.is_volatile() || entry.ttl_at().is_some())
                 && score(node, config, view, db, entry) >= victim.score
@@ -443,9 +447,10 @@ fn remove(node: &Node, config: &Config, view: &mut View<'_>, victim: &Candidate)
     bytes.inspect(|_| (node.indexes()).note_eviction(&node.keyspace, db, key, memory.maxmemory))
 }
 
-/// In the state [`Room::Making`]: whether writes must wait, because the data grow faster than keys are evicted.
+/// Returns true if writes must wait because the data grows faster than keys are evicted. Call this only in the state [`Room::Making`].
 ///
-/// Only growth counts, not the excess over the limit. So writes continue while eviction works down to a limit that was lowered.
+/// Only the growth of the data counts, not its excess over `maxmemory`. So writes continue while eviction shrinks the data to a limit that
+/// was lowered.
 #[cold]
 pub(in crate::command) fn holds_writes(node: &Node, config: &Config) -> bool {
     let memory = &config.memory;

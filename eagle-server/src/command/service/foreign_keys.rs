@@ -1,8 +1,9 @@
-//! Keys that this node has in the slots of other shards, although no slot move explains them. They may be the only copy.
+//! Handles keys that this node has in the slots of other shards, although no slot migration explains them. This node may have the only copy
+//! of such keys.
 //!
-//! While such keys are here, health reports their slots as *stray*. Before the keys are deleted, they are written to a
-//! [kept copy](super::replication::kept_copy). Until that file is complete, an empty marker file tells a restarted server not to delete
-//! them yet.
+//! While such keys exist, the health report lists their slots as *stray*. Before the keys are deleted, they are written to a separate
+//! snapshot file, a [kept copy](super::replication::kept_copy). Until that file is complete, an empty marker file tells a restarted server
+//! not to delete the keys yet.
 
 use super::moves::has_keys;
 use super::replication::ancestry::{beside_snapshot, is_pure_cache};
@@ -23,7 +24,7 @@ use std::time::Instant;
 
 const MARKER: &str = "holding";
 
-/// Keys count as moving for so long after a RESTORE or a MIGRATE in an open slot.
+/// A key-by-key migration counts as making progress for this long after a RESTORE or MIGRATE in a migrating or importing slot.
 const MOVING_MS: u64 = 2000;
 
 struct NodeKeeper(Weak<Node>);
@@ -47,7 +48,8 @@ impl Keeper for NodeKeeper {
     }
 }
 
-/// Call it when the data are loaded, and before the bus starts.
+/// Finds the keys that this node has in the slots of other shards, and protects those that must be saved before they are deleted. Call this
+/// after the data is loaded, and before the cluster bus starts.
 pub(crate) fn start(node: &Arc<Node>) {
     let Some(cluster) = &node.cluster else {
         return;
@@ -64,7 +66,8 @@ pub(crate) fn start(node: &Arc<Node>) {
         }
     }
     if topology.my_primary().is_some() && node.opened.0.created {
-        // Hold the keys: the loaded files may predate a slot move, and the move's target may have lost the keys too.
+        // This replica has loaded its files, so save any keys of other shards before they are deleted. The files may be older than a slot
+        // migration, and the target of that migration may have lost the keys too.
         hold(node, &of_other_shards(&topology));
         keeper::wake(cluster);
     }
@@ -95,8 +98,8 @@ fn hold(node: &Node, slots: &SlotSet) {
     }
 }
 
-/// Call it when this primary becomes a replica, so that its stray keys are saved. The rest of its shard has those keys too, unless they
-/// were loaded from files.
+/// Protects this node's keys in the slots of other shards until they are saved to a file. Call this when this primary becomes a replica. If
+/// it stays in its shard, the other nodes of the shard have these keys too, so they are saved only if they were loaded from files.
 pub(super) fn hold_strays(node: &Node, stays_in_shard: bool) {
     let Some(cluster) = &node.cluster else {
         return;
@@ -111,10 +114,10 @@ pub(super) fn hold_strays(node: &Node, stays_in_shard: bool) {
     keeper::wake(cluster);
 }
 
-/// The line of CLUSTER INFO, if there are stray slots.
+/// Returns the `cluster_stray_slots` line of CLUSTER INFO, or an empty string if this node has no keys in the slots of other shards.
 pub(in crate::command) fn info_text(node: &Node, topology: &Topology) -> String {
     let measured = node.services().foreign_keys.lock().stray.clone();
-    // An administrator may just have deleted the keys, or moved the slot.
+    // Check the slots again, because an administrator may just have deleted their keys or assigned them to this node.
     let stray = filled(
         node,
         &measured
@@ -132,7 +135,7 @@ pub(in crate::command) fn are_held(node: &Node) -> bool {
     !node.services().foreign_keys.lock().held.is_empty()
 }
 
-/// Why the held keys are not saved, and the remedy.
+/// If the keys of lost slots cannot be saved to a file, returns a message with the cause and the remedy.
 pub(in crate::command) fn failure(node: &Node) -> Option<String> {
     let state = node.services().foreign_keys.lock();
     let (_, path, cause) = state.failure.as_ref()?;
@@ -161,7 +164,8 @@ fn save(node: &Node) {
     let (Some(cluster), state) = (&node.cluster, &node.services().foreign_keys) else {
         return;
     };
-    // Read both under the cluster's lock, so that the topology already shows the loss of each held slot.
+    // Read the protected slots and the topology together under the cluster's lock, so that the topology already shows the loss of each of
+    // these slots.
     let (held, topology) = cluster.look(|_| (state.lock().held.clone(), cluster.topology()));
     let foreign: SlotSet = held.iter().filter(|it| !topology.is_mine(*it)).collect();
     if try_undamaged(|| has_live_keys(node, &foreign)).unwrap_or(true) {
@@ -193,7 +197,7 @@ fn save(node: &Node) {
     }
 }
 
-/// The slots of other nodes in which this primary has keys that are not copies of a move.
+/// Returns the slots of other shards in which this primary has keys, except for keys that are copies from a slot migration.
 fn unhidden(node: &Node, topology: &Topology) -> SlotSet {
     if node.following.is_replica() || node.is_damaged() {
         return SlotSet::new();
@@ -209,7 +213,8 @@ fn of_other_shards(topology: &Topology) -> SlotSet {
     foreign
 }
 
-/// Finds the stray slots. Call it once a second, and before an export, which may end this node's time as a primary.
+/// Updates the set of *stray* slots, which are slots of other shards in which this node has keys. Call this once a second. Also call it
+/// before slots are migrated away, because this node may stop being a primary afterwards.
 ///
 /// A slot is reported only when it is found twice in a row, because its keys may be in the middle of being deleted.
 pub(in crate::command) fn measure(node: &Node) {
@@ -230,7 +235,7 @@ pub(in crate::command) fn measure(node: &Node) {
     if before.is_empty() && measured_in == now {
         return;
     }
-    // A running import explains the keys, unless they were here before the import or before this process started.
+    // Ignore keys in a slot that is being imported, unless they were already here before the import began or before this process started.
     let is_suspect = |slot: &u16| !topology.is_open(*slot) || before.contains(*slot);
     let found: SlotSet = unhidden(node, &topology)
         .iter()
@@ -241,7 +246,8 @@ pub(in crate::command) fn measure(node: &Node) {
     (state.suspected, state.measured_in) = (found, now);
 }
 
-/// Call it for each RESTORE and MIGRATE. Only those in an open slot count as progress of a migration.
+/// Records that a key-by-key migration has made progress, if the slot of `key` is migrating or importing. Call this for each RESTORE and
+/// MIGRATE.
 pub(in crate::command) fn note_transfer(node: &Node, key: &[u8], now_ms: u64) {
     if let Some(cluster) = &node.cluster
         && cluster.topology().is_open(key_slot(key))
@@ -269,7 +275,8 @@ fn measure_open_slots(node: &Node, cluster: &Cluster) {
     state.imported = imported;
 }
 
-/// The report of the stalled migrations. It leaves out stray slots, which need another remedy.
+/// Returns the health message about stalled key-by-key migrations, if there are any. Slots that are reported as stray are left out, because
+/// they need a different remedy.
 pub(super) fn stalled(node: &Node) -> Option<String> {
     let state = node.services().foreign_keys.lock();
     let mut slots = state.open.lasting(&node.config.load());
@@ -279,7 +286,7 @@ pub(super) fn stalled(node: &Node) -> Option<String> {
              only in the source's snapshot. `eagledb cluster rebalance` finishes it, once each slot has an owner.", named(&slots)))
 }
 
-/// The report of the stray slots.
+/// Returns the health message about keys that this node has in the slots of other shards, if there are any.
 pub(super) fn strays(node: &Node) -> Option<String> {
     let stray = &node.services().foreign_keys.lock().stray;
     (!stray.is_empty()).then(|| {

@@ -1,7 +1,7 @@
-//! The time in which nodes of Redis or Valkey belong to the cluster, as during `eagledb move`.
+//! Handles the period in which nodes of Redis or Valkey (*foreign* nodes) belong to the cluster, for example during `eagledb move`.
 //!
-//! They cannot prove a bus secret, and take no part in lossless failover. After CLUSTER ADMIT-FOREIGN this node does without both, whatever
-//! its directives say, until it knows no such node any more. A marker file keeps that state through restarts.
+//! Such nodes cannot prove a bus secret, and do not support lossless failover. After CLUSTER ADMIT-FOREIGN, this node suspends both
+//! features, regardless of its directives, until the last foreign node has left. A marker file preserves that state across restarts.
 
 use super::lossless_settings;
 use super::sharing::secret;
@@ -15,7 +15,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// How long a node waits for the first foreign node.
+/// After CLUSTER ADMIT-FOREIGN, a node waits this long for the first Redis or Valkey node to join. If none joins, it stops admitting them.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 fn marker(node: &Node) -> PathBuf {
@@ -27,7 +27,8 @@ pub(crate) fn are_admitted(node: &Node) -> bool {
     *node.services().admission.lock() != Admission::Closed
 }
 
-/// Call it before the bus secret and lossless failover are configured.
+/// Admits Redis and Valkey nodes again after a restart, if the marker file exists. Call this before the bus secret and lossless failover
+/// are configured.
 pub(crate) fn restore(node: &Node) {
     if node.cluster.is_some() && marker(node).exists() {
         *node.services().admission.lock() = Admission::Open;
@@ -53,7 +54,7 @@ pub(in crate::command) fn admit(node: &Node, cluster: &Cluster) -> io::Result<()
     outcome
 }
 
-/// Ends the admission once the foreign nodes have left. Call it periodically.
+/// Stops admitting Redis and Valkey nodes once all of them have left the cluster. Call this periodically.
 pub(in crate::command) fn follow(node: &Node, cluster: &Cluster) {
     if !are_admitted(node) {
         return;
@@ -82,7 +83,8 @@ pub(in crate::command) fn follow(node: &Node, cluster: &Cluster) {
     });
 }
 
-/// Returns whether the admission has begun or ended. No CONFIG SET may run meanwhile.
+/// Sets whether Redis and Valkey nodes are admitted, and reconfigures the bus secret and lossless failover accordingly. Returns true if the
+/// admission has begun or ended. The caller must make sure that no CONFIG SET runs meanwhile.
 fn change(node: &Node, cluster: &Cluster, next: Admission) -> bool {
     let before = std::mem::replace(&mut *node.services().admission.lock(), next);
     let is_toggled = (before == Admission::Closed) != (next == Admission::Closed);
@@ -99,7 +101,7 @@ fn change(node: &Node, cluster: &Cluster, next: Admission) -> bool {
     is_toggled
 }
 
-/// The line of CLUSTER INFO, while foreign nodes are admitted.
+/// Returns the `cluster_admits_foreign` line of CLUSTER INFO while Redis and Valkey nodes are admitted, and otherwise an empty string.
 pub(in crate::command) fn info_text(node: &Node) -> &'static str {
     match are_admitted(node) {
         true => "cluster_admits_foreign:yes\r\n",

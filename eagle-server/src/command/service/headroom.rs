@@ -74,12 +74,12 @@ pub fn target(node: &Node) -> u64 {
 /// Fragmentation in a cache may take 1/N of `maxmemory`, where N is this number.
 pub(crate) const GAPS_SHARE: u64 = 10;
 
-/// The bytes of pages that a cache should stay within. `None` if the node is not a cache, or if it has search indexes, whose blocks cannot
-/// be moved.
+/// Returns the *soft ceiling* of a cache: the total size of pages that its pool should not exceed. Returns `None` if the node is not a
+/// cache, or if it has search indexes, whose blocks cannot be moved to reduce fragmentation.
 pub(crate) fn soft_ceiling(node: &Node) -> Option<u64> {
     /// If the data exceed `maxmemory`, fragmentation may also take 1/N of the data, where N is this number.
     const GAPS_SHARE_ABOVE: u64 = 16;
-    /// An allowance for the partly filled slabs that each size class has.
+    /// The minimum number of bytes that are allowed for partly filled slabs. Each size class has such slabs.
     const BEGUN_BYTES_MIN: u64 = 16 << 20;
     let (keyspace, memory) = (&node.keyspace, &node.config.load().memory);
     let (limit, policy) = (memory.maxmemory, memory.maxmemory_policy);
@@ -105,7 +105,7 @@ pub(crate) fn follow_soft_ceiling(node: &Node) {
 pub fn demand(node: &Node, bytes: u64, before: Option<Demand>) -> Demand {
     /// Beyond its own size, a request may claim one part in this many of the pool.
     const SHARE_MAX: u64 = 4;
-    /// About 1/N of the room outside the replication backlog stays in use even without any key, where N is this number.
+    /// About 1/N of the pool's space outside the replication backlog stays in use even when there are no keys. N is this constant.
     const FIXED_SHARE: u64 = 32;
     let room = node.keyspace.headroom();
     let beside_backlog = room.ceiling.saturating_sub(node.keyspace.ring_bytes());

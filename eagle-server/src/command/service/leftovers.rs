@@ -1,4 +1,4 @@
-//! The list of files that the server has set aside, and no longer uses.
+//! Lists the *leftover* files: old pools, snapshots and append-only files that the server has renamed and no longer uses.
 
 use super::saving;
 use crate::node::Node;
@@ -52,7 +52,7 @@ pub(crate) fn find(config: &Config, home: Option<&Path>) -> Vec<(PathBuf, u64)> 
     let mut pools = home.map_or_else(Vec::new, |home| {
         beside(home, &["unclean", "damaged", "replaced"])
     });
-    // A pool whose replacement is not complete may be the only copy of the data.
+    // Do not list an old pool whose replacement is still incomplete, because it may be the only copy of the data.
     pools.retain(|pool| {
         let extension = pool.extension().unwrap_or_default();
         !extension.to_string_lossy().contains("-pending-")
@@ -101,7 +101,8 @@ fn remove_interrupted_snapshots(config: &Config) {
 /// Refreshes the node's list of leftover files. This may wait for a disk.
 pub(super) fn measure(node: &Node) {
     let config = node.config.snapshot();
-    // After a loss of the pool, even a part of a snapshot may have keys that no other file has.
+    // Keep interrupted snapshots if the pool was newly created and the append-only file is not on. The old pool may have been lost, and
+    // then even a partial snapshot may have keys that no other file has.
     if !node.opened.0.created || node.append_log.figures().mode == Mode::On {
         remove_interrupted_snapshots(&config);
     }
@@ -109,7 +110,7 @@ pub(super) fn measure(node: &Node) {
     node.services().files.set_leftovers(found);
 }
 
-/// Sentences about a snapshot file that was not loaded, and is `kept` under another name.
+/// Returns the advice for the operator about a snapshot file that was not loaded, and was renamed to `kept`.
 pub(crate) fn unused_snapshot_advice(config: &Config, kept: &Path) -> String {
     format!(
         "{} was not loaded, as the server has data in append-only files. To have it in place of those data, stop the server, move {} \
@@ -132,7 +133,8 @@ pub(super) fn unused_snapshot(node: &Node, config: &Config) -> Option<String> {
     Some(unused_snapshot_advice(config, kept))
 }
 
-/// A sentence to append to a report of too little room; empty if there are no leftovers.
+/// Returns a sentence that lists the leftover files, to be appended to a message about low disk space. Returns an empty string if there are
+/// no such files.
 pub(crate) fn hint(leftovers: &[(PathBuf, u64)]) -> String {
     let name =
         |(path, bytes): &(PathBuf, u64)| format!("{} ({})", path.display(), human_bytes(*bytes));

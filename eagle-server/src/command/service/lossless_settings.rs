@@ -39,7 +39,8 @@ pub(crate) fn apply(node: &Node, settings: &Settings) -> Result<(), String> {
     }
 }
 
-/// Ends the links of replication, because their ends agree on lossless failover when they connect.
+/// Closes all replication links, so that they are opened again. This is needed after a change of lossless failover, because a primary and
+/// its replica agree on it only when they connect.
 pub(crate) fn reconnect(node: &Node) {
     node.replicas
         .all()

@@ -1,4 +1,4 @@
-//! What the node does by itself, or on a command: eviction, snapshots, replication, ending.
+//! Work that concerns the whole node, and that the node does by itself or on a command: eviction, snapshots, replication and shutdown.
 
 pub mod append_log;
 pub(crate) mod backup;

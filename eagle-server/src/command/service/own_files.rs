@@ -1,4 +1,5 @@
-//! Whether the files that a start would load may replace a damaged pool. They must have every write, and match their checksums.
+//! Decides whether the node's snapshot or append-only files may be loaded in place of a damaged pool. They must contain every write, and
+//! match their checksums.
 //!
 //! | files | have every write if | checksum |
 //! |---|---|---|
@@ -24,7 +25,8 @@ use std::io;
 use std::path::Path;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
-/// Release 0.3.0 uses the seed 0. Its digests must not match ours, because one of them could have survived later writes.
+/// The seed of the digest. It differs from the seed 0 of release 0.3.0, so that a digest of that release never matches. Such a digest may
+/// have stayed in the pool after later writes, and so proves nothing.
 const DIGEST_SEED: u64 = 1;
 
 /// Why the files cannot replace the pool.
@@ -73,7 +75,8 @@ fn append_only_files(config: &Config) -> Option<(AofPlace, Manifest)> {
     Some((place, manifest))
 }
 
-/// A digest of the content that the files had when the node wrote or loaded them. It is never 0.
+/// Returns a digest of the content that the snapshot or the append-only files had when the node wrote or loaded them. The digest is never
+/// 0.
 pub(crate) fn digest(node: &Node) -> Option<u64> {
     let config = node.config.snapshot();
     if !config.persistence.appendonly {
@@ -96,14 +99,15 @@ pub(crate) fn note_snapshot(node: &Node, config: &Config, loads: u64) {
     node.services().files.set_snapshot(saved);
 }
 
-/// Records the paths at which this start has looked for the pool and the files.
+/// Records the path of the snapshot file at startup. A later change of that path shows that a restart would look for the pool and the files
+/// elsewhere.
 pub(crate) fn note_place(node: &Node) {
     let file = saving::file(&node.config.load());
     node.repair().first_snapshot.get_or_init(|| file);
 }
 
-/// Fails if CONFIG SET has changed those paths, or if the pool was moved or removed. A restarted node would then not find the pool, and
-/// would create another.
+/// Fails if CONFIG SET has changed `dir` or `dbfilename` since the start, or if the pool was moved or removed. A restarted node would then
+/// not find its pool, and would create a new one.
 pub(crate) fn check_place(node: &Node) -> Result<(), String> {
     if let Some(loss @ (Loss::Renamed { .. } | Loss::Removed(_))) = pool_file::loss(node) {
         return Err(loss.to_string());
@@ -113,7 +117,8 @@ pub(crate) fn check_place(node: &Node) -> Result<(), String> {
     is_same.then_some(()).ok_or_else(|| cause.to_owned())
 }
 
-/// Whether all writes so far have gone to the files. It waits for the append-only file.
+/// Returns true if the snapshot or the append-only files contain all writes so far. With `appendonly yes`, it first waits until pending
+/// writes have reached the file.
 pub(crate) fn have_all_writes(node: &Node) -> bool {
     let (config, log) = (node.config.snapshot(), &node.append_log);
     if config.persistence.appendonly {
@@ -151,7 +156,7 @@ pub(crate) fn are_intact(config: &Config, digest: u64) -> bool {
     })
 }
 
-/// Checks the base, and returns the checksum of the incremental files.
+/// Verifies the checksum of the base file, and then computes and returns the checksum of the incremental files.
 fn read_append_only(
     place: &AofPlace,
     manifest: &Manifest,

@@ -1,4 +1,4 @@
-//! Completes or abandons the replacement of a pool. Until then, the [old pool](eagle_persist::old_pool) is kept.
+//! Completes or abandons the replacement of a pool by a new one. Until then, the [old pool](eagle_persist::old_pool) stays on the disk.
 
 use super::libraries::load_libraries;
 use super::{append_log, own_files, saving};
@@ -11,10 +11,11 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// A replica goes back to its damaged pool after this many connections to its primary have brought no snapshot.
+/// A replica gives up the repair and reopens its damaged pool after this many connections to its primary have ended without a snapshot.
 const CONNECTIONS_MAX: u64 = 3;
 
-/// Completes the new pool, unless its data come from the primary. Call it at startup after loading the files, also if there were none.
+/// Completes the replacement of the pool, unless the new pool gets its data from the primary. Call this at startup after loading the files,
+/// even if there were no files to load.
 pub(crate) fn after_loading(node: &Node) -> Result<(), String> {
     let Some(origin) = node.repair().with(|it| it.origin.clone()) else {
         return Ok(());
@@ -35,7 +36,8 @@ pub(crate) fn after_loading(node: &Node) -> Result<(), String> {
     Ok(())
 }
 
-/// Call it after a full synchronisation, before any of the stream is applied.
+/// Completes the replacement of the pool, if one is running. Call this after a full synchronisation, before any of the replication stream
+/// is applied.
 pub(in crate::command) fn after_synchronising(node: &Arc<Node>) -> io::Result<()> {
     if !node.is_replacing_pool() {
         return Ok(());
@@ -48,7 +50,8 @@ pub(in crate::command) fn after_synchronising(node: &Arc<Node>) -> io::Result<()
     Ok(())
 }
 
-/// Call it when `count` connections in a row to the primary have ended without a snapshot.
+/// Abandons the replacement of the pool if the primary keeps failing to send its data. Call this when `count` connections in a row have
+/// ended without a snapshot.
 pub(in crate::command) fn after_failed_connections(node: &Node, count: u64) {
     if count >= CONNECTIONS_MAX && node.repair().with(|it| it.can_go_back) == Some(true) {
         give_up(node);
@@ -74,7 +77,8 @@ fn complete(node: &Node) -> io::Result<()> {
     let finish = |replacement: &Replacement| {
         let (path, found) = &replacement.snapshot;
         if let Some(Origin::Primary | Origin::Flushed(_)) = replacement.origin {
-            // Record the snapshot in the pool. Otherwise the next start would assume that an operator has put it there.
+            // Record in the new pool that the existing snapshot file is already known. Otherwise the next start would assume that an
+            // operator has put the file there to be loaded.
             let fingerprint = found.as_ref().map(|(fingerprint, _)| *fingerprint);
             node.keyspace.set_origin(fingerprint.unwrap_or_default())?;
         }

@@ -54,11 +54,11 @@ pub fn in_background(node: &Arc<Node>) -> Result<oneshot::Receiver<()>, SaveErro
         Work::Snapshot.pin();
         let guard = owner.saving.begin(unix_ms() / 1000, true);
         let Some(guard) = guard else { return };
-        // These lines are worded as in Redis, since scripts wait for them.
+        // These log lines have the same wording as in Redis, because operators' scripts wait for them.
         tracing::info!("Background saving started by pid {}", std::process::id());
         let _ = began.send(());
         let written = write(&owner, guard, || {
-            // The receiver may be gone: not every caller waits.
+            // Ignore a failed send. The receiver may be gone, because not every caller waits for this signal.
             let _ = cut.send(());
         });
         match written {
@@ -93,7 +93,8 @@ pub(super) fn write(node: &Node, guard: SaveGuard<'_>, at_cut: impl FnOnce()) ->
     if node.is_replacing_pool() {
         return Err(io::Error::other("the pool does not have its data yet"));
     }
-    // Save the term first. A snapshot without a backlog names no term, and is assumed to be no later than the saved terms.
+    // Save the current replication ID in the ancestry file first. A snapshot made without a backlog has no replication ID, and is later
+    // assumed to be no newer than the IDs in that file.
     ancestry::note_term(node);
     let started = Instant::now();
     let written = snapshot::write(
@@ -211,7 +212,8 @@ pub fn follow_save_points(node: &Arc<Node>) {
     if node.loading.current().is_some() || node.is_damaged() || node.is_replacing_pool() {
         return;
     }
-    // A change of shard needs a new snapshot. Otherwise, after a power cut, the old one would be compared with the copies of the new shard.
+    // Write a new snapshot after this node has moved to another shard. Otherwise, after a power cut, it would load the old shard's data and
+    // compare that with the data of the new shard.
     let replication = &node.services().replication;
     if replication.take_change_of_shard() && !points.is_empty() && file(&config).exists() {
         if in_background(node).is_err() {
@@ -262,7 +264,8 @@ pub fn load(
     // Only at startup. Later the stream would not show how the data came here.
     let resumed = origin.and_then(|_| resume(node, &config, path));
     let options = Options {
-        // In a cluster, a primary deletes nothing until it has compared its data.
+        // Keep expired keys if this cluster primary may have lost writes. It must delete nothing until it has compared its data with its
+        // replicas.
         keeps_expired: options.keeps_expired || resumed.is_some() && node.may_lack_writes(),
         tells_expired: (resumed.as_ref()).map(|_| config.memory.lazyfree_lazy_expire),
         ..options
@@ -404,7 +407,7 @@ pub(in crate::command) fn file_failure(node: &Node, config: &Config) -> Option<C
     if persistence.stop_writes_on_bgsave_error
         && !persistence.save.is_empty()
         && node.saving.has_failed()
-        // A damaged pool is left out: its snapshots always fail, and it refuses writes with its own error.
+        // Do not return this error for a damaged pool. Its snapshots always fail, and it refuses writes with its own error.
         && !node.is_damaged()
     {
         return Some(errors::SNAPSHOTS_FAIL);

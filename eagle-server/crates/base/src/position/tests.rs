@@ -1,7 +1,7 @@
 use super::*;
 
-/// Parses a short notation for a position. In `50,a:50,F2:64`, the writes end at offset 50. `a:50` is a term of Redis that ends at offset
-/// 50. `F2:64` is a term with the cause `Failover` and the number 2 that ends at offset 64.
+/// Parses a short notation for a position, such as `50,a:50,F2:64`. The first number is the offset at which the writes end. Each further
+/// part is a term with its end offset. The term `a` is one of Redis, and `F2` has the cause `Failover` and the number 2.
 fn position(text: &str) -> Position {
     let mut parts = text.split(',');
     let mut position = Position {

@@ -456,7 +456,7 @@ impl AofWriter<'_> {
                     is_long: false,
                 });
             }
-            // The other thread is not available, so sync on this thread. That delays further writes to the file.
+            // The system has refused a new thread, so sync on this thread. That delays further writes to the file.
             Err(_) => match file.sync() {
                 Ok(()) => self.note_synced(&file, bytes, position),
                 Err(error) => self.note_sync_failed(&error),

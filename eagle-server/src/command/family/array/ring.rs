@@ -87,8 +87,9 @@ fn arring(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     Ok(Flow::Done)
 }
 
-/// The elements that a ring keeps when it must be laid out again for `size` places, because it shrinks, or grows after it has wrapped.
-/// These are its newest elements, back to the first gap. The oldest of them gets index 0.
+/// Returns the elements that a ring array keeps when it is resized to `size` places, or `None` if no element has to move. Elements move if
+/// the ring shrinks, or if it grows after it has wrapped around. The ring keeps its newest elements, back to the first gap, and the oldest
+/// of them gets index 0.
 fn resized<'a>(array: &ArrayRef<'a>, size: u64) -> Option<Vec<ArrayElement<'a>>> {
     let (span, next) = (array.span(), array.next_index());
     if size == span || size > span && !(1..span).contains(&next) {

@@ -1,4 +1,4 @@
-//! CLUSTER ADMIT-FOREIGN, which `eagledb move` sends before nodes of Redis or Valkey share a cluster with this node.
+//! The command CLUSTER ADMIT-FOREIGN. `eagledb move` sends it to this node before nodes of Redis or Valkey join the same cluster.
 
 use super::migrate_slots::error;
 use super::shared::require_config_set;

@@ -14,7 +14,7 @@ use std::time::Duration;
 const O_SLOTS: &str = "O(N) for N slots";
 const O_RANGE: &str = "O(N) for N slots in the ranges";
 
-/// The time between two checks whether the keys of lost slots have been saved.
+/// How often a waiting command checks whether the keys of lost slots have been saved to a file.
 const KEEPING_LOOK_MS: u64 = 20;
 
 /// The row of a subcommand that changes something.
@@ -177,8 +177,8 @@ fn flushslots(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     reply_done(cx, done)
 }
 
-/// Changes the owner of some slots, while all slots are locked. First it deletes the keys that are left over from slots that other nodes
-/// have taken. It waits for leftover keys that are being saved, and does not delete those that cannot be saved.
+/// Runs `change`, which changes the owner of some slots, while all slots are locked. Before that, it deletes the keys that are left over in
+/// slots that other nodes have taken. If such keys are being saved to a file, the command waits. Keys that cannot be saved are not deleted.
 pub(super) fn take_slots(
     cx: &mut Context<'_>,
     change: impl FnOnce(&mut ClusterState, &View<'_>, u64) -> Result<(), AdminError>,

@@ -46,8 +46,8 @@ fn shared(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
 }
 
-/// Fails unless the client could also send CONFIG SET. A new name of CONFIG is a secret that a command cannot ask for. `what_needs` begins
-/// the error.
+/// Fails unless the client may also run CONFIG SET. It also fails if CONFIG was renamed, because the new name is a secret and the client
+/// cannot prove here that it knows it. `what_needs` is the beginning of the error message.
 pub(super) fn require_config_set(cx: &Context<'_>, what_needs: &str) -> Result<(), CommandError> {
     let argv: &[&[u8]] = &[b"config", b"set", b"", b""];
     let Lookup::Found(entry) = table().lookup(argv) else {

@@ -102,7 +102,8 @@ impl<'a> Options<'a> {
         }
     }
 
-    /// Reads the arguments of HSETEX, if it `sets`, or of HGETEX, one by one. Before Redis 8.8 the fields come last.
+    /// Parses the arguments of HSETEX (if `sets` is true) or of HGETEX from left to right. In dialects before Redis 8.8, the fields must
+    /// come last.
     fn in_order_given(
         cx: &Context<'_>,
         mut args: Args<'a>,
@@ -271,7 +272,8 @@ pub(super) fn of_expire<'a>(
     Ok((at_ms, condition, placed_fields(args, NO_FIELDS)?))
 }
 
-/// Reads a condition, which may be repeated, and the fields, in any order.
+/// Parses the condition (NX, XX, GT or LT) and the FIELDS list, which may come in any order. The same condition may be given more than
+/// once.
 fn condition_and_fields(mut args: Args<'_>) -> Result<(Condition, Fields<'_>), CommandError> {
     const TWO_CONDITIONS: CommandError =
         CommandError::new("ERR Multiple condition flags specified");

@@ -251,7 +251,7 @@ pub(super) fn replication(report: &mut Report, cx: &Context<'_>) {
         older_replica(report, cx, index, replica);
     }
     if cx.config.manners().info_has_valkey_fields {
-        // Always 0: only replicas that use a second connection can be in this state.
+        // This field is always 0. It counts replicas that use Valkey's dual-channel replication, which this server does not offer.
         report.field("replicas_waiting_psync", 0);
     }
     report.field("master_failover_state", cx.node.failover.phase().name());

@@ -1,5 +1,5 @@
-//! INFO health, which only EagleDB has. It shows the overall level, the position of a cluster node, and two lines for each finding, the
-//! worst first.
+//! The section `health` of INFO, which only EagleDB has. It shows the overall health level and the replication position of a cluster node.
+//! Then it shows two lines for each problem found, the worst problem first.
 
 use crate::command::request::context::Context;
 use crate::command::service::health::{examine, losses};
@@ -34,7 +34,8 @@ pub(super) fn health(report: &mut Report, cx: &Context<'_>) {
     for found in &judgement.findings {
         let name = found.reason.name();
         finding(report, name, found.reason.summary(), found);
-        // Clients treat a line without an equals sign as plain text, so this line can keep its commas.
+        // Remove only the equals signs from the advice, and keep its commas. Client libraries treat a value without an equals sign as plain
+        // text.
         let text = format!("{} {}", found.detail, advice(found.reason, found.level));
         report.field(&format!("advice_{name}"), text.replace('=', " "));
     }
@@ -51,7 +52,7 @@ fn finding(report: &mut Report, name: &str, summary: &str, found: &Finding) {
     );
 }
 
-/// Makes `text` safe as a field's value. Clients split a line at each comma and equals sign.
+/// Makes `text` safe to use inside the value of an INFO field. Client libraries split such a value at each comma and equals sign.
 fn as_value(text: &str) -> String {
     (text.replace(',', ";").replace('=', " ")).replace(char::is_control, "?")
 }

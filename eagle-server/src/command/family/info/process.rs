@@ -126,7 +126,8 @@ pub(super) fn clients(report: &mut Report, cx: &Context<'_>) {
     super::later::clients(report, cx, &census);
 }
 
-/// Bytes in the buffers of replicas, and in those of all other clients. Bytes that replicas share count once.
+/// Returns the bytes in the buffers of replicas, and the bytes in the buffers of all other clients. Bytes that several replicas share are
+/// counted once.
 pub(in crate::command::family) fn client_bytes(cx: &Context<'_>) -> (u64, u64) {
     let (node, census) = (cx.node, &cx.node.services().census);
     let (all, replicas) = census.memory_bytes(&node.clients, &node.blocked, cx.session.info.id);

@@ -75,7 +75,8 @@ pub(super) fn add(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             _ => {}
         }
         let adapted = addition.adapted(schema);
-        // The index would be built again from all keys, and DD would then delete those that it had left out.
+        // Refuse to change the schema of an index with SKIPINITIALSCAN. The change would rebuild the index from all keys, and dropping it
+        // with DD would then also delete the keys that it had skipped.
         if adapted.is_some() && schema.skips_scan {
             return Err(CommandError::new(
                 "ERR With SKIPINITIALSCAN, FT.CREATE must name the fields for the options of FT.ADD: SCORE_FIELD __score, \

@@ -10,12 +10,12 @@ use eagle_cluster::{Entrance, NodeFlags, NodeIndex};
 use eagle_core::resp::Writer;
 use std::time::Duration;
 
-/// How long the chosen replica has to accept a failover.
+/// The longest time that SENTINEL FAILOVER waits for the chosen replica to accept the failover.
 const ACCEPT_WAIT_MAX: Duration = Duration::from_secs(5);
 
 const UNKNOWN_NAME: CommandError = CommandError::new("ERR No such master with that name");
 
-/// A client, and the node that it asks.
+/// The context of a SENTINEL request: the node that answers, and the way in which the client has connected to it.
 pub(super) struct Asker<'a> {
     pub node: &'a Node,
     pub entrance: Entrance,
@@ -29,7 +29,7 @@ enum Role {
 }
 
 impl Asker<'_> {
-    /// Answers a subcommand. `name` is the name of the service, if the subcommand takes one.
+    /// Writes the reply to a SENTINEL subcommand. `name` is the name of the monitored primary, if the subcommand takes one.
     pub fn answer(
         &self,
         subcommand: &[u8],
@@ -68,9 +68,9 @@ impl Asker<'_> {
         Ok(())
     }
 
-    /// Replies with the primary's address, or with null, which makes a client ask the next sentinel. Like Sentinel, a node that reaches a
-    /// majority keeps naming a dead primary until another is elected. The reason is ioredis, which gives up permanently if `+switch-master`
-    /// arrives while it is still asking.
+    /// Replies with the primary's address, or with null, which makes the client ask the next sentinel. Like Sentinel, a node that reaches a
+    /// majority keeps returning the address of a dead primary until another one is elected. This is needed for ioredis, which gives up
+    /// permanently if `+switch-master` arrives while it is still asking for the address.
     fn address(&self, service: Option<Service>, out: &mut Writer) {
         let Some(service) = service.filter(|service| !service.is_in_doubt()) else {
             return out.null_array();
@@ -81,8 +81,8 @@ impl Asker<'_> {
         out.bulk(port.to_string());
     }
 
-    /// Describes the primary. Clients treat this reply as final, so a node that is unsure of the primary replies with an error. On
-    /// `cluster-sentinel-port`, a node that reaches a majority also describes a dead primary, as Sentinel does.
+    /// Replies to SENTINEL MASTER. A node that is unsure of the primary replies with an error, because clients treat a description as
+    /// final. With `cluster-sentinel-port`, a node that reaches a majority also describes a dead primary, as Sentinel does.
     fn primary(&self, service: &Service, out: &mut Writer) -> Result<(), CommandError> {
         let is_unknown = match has_port(self.node) {
             true => service.is_in_doubt(),
@@ -104,7 +104,8 @@ impl Asker<'_> {
         }
     }
 
-    /// The fields are those of Sentinel, in its order, as some clients read them by position.
+    /// Writes the fields that describe one primary, replica or sentinel. They are the same fields as in Sentinel and in the same order,
+    /// because some clients read them by position.
     fn describe(&self, service: &Service, index: NodeIndex, role: Role, out: &mut Writer) {
         let (node, topology, client) = (self.node, &service.topology, self.entrance);
         let (host, port) = match role {
@@ -196,7 +197,7 @@ impl Asker<'_> {
     }
 }
 
-/// `None` while the cluster has not formed.
+/// Returns the shard that this node presents to Sentinel clients, or `None` while the cluster has not formed.
 fn service(node: &Node) -> Result<Option<Service>, CommandError> {
     match Service::of(node) {
         Ok(service) => Ok(Some(service)),
@@ -229,7 +230,8 @@ fn check_quorum(node: &Node, service: &Service) -> Result<String, CommandError> 
     )))
 }
 
-/// Sends CLUSTER FAILOVER to a replica. As in Sentinel, the reply comes before the roles have changed. `None` stands for OK.
+/// Implements SENTINEL FAILOVER by running CLUSTER FAILOVER on the best replica. As in Sentinel, the reply comes before the roles have
+/// changed. Returns a future with the reply, or `None` if the reply is OK.
 pub(super) fn fail_over(
     node: &Node,
     name: &[u8],

@@ -23,21 +23,21 @@ const fn docs(summary: &'static str) -> Docs {
     Docs::new("server", "2.8.4", summary).complexity("O(N) for N nodes")
 }
 
-/// A subcommand without arguments.
+/// Defines a SENTINEL subcommand that takes no arguments.
 const fn plain(name: &'static str, summary: &'static str) -> Command {
     Command::new(name, 2, ask, docs(summary))
         .flags(ANY_TIME)
         .forwarded(Forwarding::Here)
 }
 
-/// A subcommand that takes the name of the service.
+/// Defines a SENTINEL subcommand whose only argument is the name of the monitored primary.
 const fn named(name: &'static str, summary: &'static str) -> Command {
     Command::new(name, 3, ask, docs(summary).syntax("master-name:string"))
         .flags(ANY_TIME)
         .forwarded(Forwarding::Here)
 }
 
-/// SENTINEL -- container.
+/// The container command SENTINEL, with its subcommands.
 const SENTINEL: Command = Command::new(
     "sentinel",
     -2,
@@ -84,7 +84,7 @@ const SENTINEL: Command = Command::new(
     &named("slaves", "Do the same as REPLICAS, under its older name"),
 ]);
 
-/// Any subcommand but FAILOVER.
+/// Runs any SENTINEL subcommand except FAILOVER.
 fn ask(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let (question, name) = (args.argv()[1], args.peek().unwrap_or_default());
     if question.eq_ignore_ascii_case(b"help") {

@@ -1,4 +1,4 @@
-//! The commands of `cluster-sentinel-port`, without I/O.
+//! Runs the commands that arrive on `cluster-sentinel-port`. This module does no network I/O.
 //!
 //! This port shares no command table, user or channel with the other ports, and has no access to the keyspace. So no request here can reach
 //! data.
@@ -24,29 +24,29 @@ use std::pin::Pin;
 /// The limit for the channels and patterns of one client. A sentinel has only about a dozen channels.
 const SUBSCRIPTIONS_MAX: usize = 128;
 
-/// The state of one connection.
+/// The state of one client connection on the sentinel port.
 pub(crate) struct PortClient {
     id: u64,
     entrance: Entrance,
     name: String,
-    /// The port had no password when the client connected, or the client has given it.
+    /// True if the client may send commands: it has authenticated, or the port had no password when it connected.
     may_ask: bool,
     has_given_password: bool,
     channels: BTreeSet<Vec<u8>>,
     patterns: BTreeSet<Vec<u8>>,
 }
 
-/// The figures of the port, for INFO.
+/// The values that INFO reports on the sentinel port.
 pub(crate) struct PortFacts {
     pub run_id: String,
     pub clients: usize,
 }
 
-/// The next step of a connection after a request.
+/// Tells the connection what to do after a request has run.
 pub(crate) enum After {
     GoOn,
     Close,
-    /// The reply is the result of this future.
+    /// The connection must wait for this future, and send its result as the reply.
     Wait(Pin<Box<dyn Future<Output = Vec<u8>>>>),
 }
 
@@ -98,7 +98,8 @@ impl PortClient {
             "hello" | "info" => (1..=usize::MAX, false),
             "auth" | "client" | "sentinel" => (2..=usize::MAX, false),
             "role" => (1..=1, false),
-            // A web page can make a browser send commands in the body of an HTTP request.
+            // Close the connection if the request looks like HTTP. A web page can make a browser send commands in the body of an HTTP
+            // request.
             "post" | "host:" => return Ok(After::Close),
             "publish" => (3..=3, false),
             _ => return Err(errors::unknown_command(argv)),
@@ -239,7 +240,8 @@ impl PortClient {
                 check_name(name)?.clone_into(&mut self.name);
                 out.ok();
             }
-            // Client libraries send these on each connection. They can be ignored, because this port has no keys and does not list clients.
+            // Reply OK to these subcommands without doing anything. Client libraries send them on each connection, and they have no meaning
+            // on a port that has no keys and does not list its clients.
             (b"setinfo", [_, _])
             | (b"tracking" | b"capa", [_, ..])
             | (b"no-evict" | b"no-touch", [_]) => out.ok(),
@@ -315,7 +317,7 @@ impl PortClient {
         self.channels.len() + self.patterns.len()
     }
 
-    /// The client's channels or its patterns, depending on the name of the command.
+    /// Returns the client's subscribed patterns if `command` is PSUBSCRIBE or PUNSUBSCRIBE, and otherwise its subscribed channels.
     fn topics(&mut self, command: &str) -> &mut BTreeSet<Vec<u8>> {
         match command.starts_with('p') {
             true => &mut self.patterns,

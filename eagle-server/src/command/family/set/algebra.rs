@@ -155,7 +155,7 @@ pub(super) fn operands<'v, 'a>(
     keys.iter().map(set).collect()
 }
 
-/// The operands, with repeated keys removed.
+/// Looks up the sets at `keys`. A key that is given more than once appears only once in the result.
 pub(super) fn distinct_operands<'v, 'a>(
     cx: &'v Context<'a>,
     keys: &[&'v [u8]],

@@ -73,13 +73,14 @@ impl Options {
     }
 }
 
-/// The count of read entries that a group gets for `ENTRIESREAD`.
+/// Returns the count of read entries to store in a consumer group, for the `given` value of `ENTRIESREAD`. Some dialects limit it to the
+/// number of entries that were ever added to the stream.
 fn entries_read(
     cx: &Context<'_>,
     key: &[u8],
     given: Option<u64>,
 ) -> Result<Option<u64>, CommandError> {
-    // An EagleDB primary sends the count that it has stored.
+    // Do not limit a count that comes from an EagleDB primary, because that primary sends the count that it has stored.
     let is_final = cx.origin().has_run_before() && cx.node.following.is_from_eagledb();
     if is_final || !cx.node.dialect().limits_entries_read {
         return Ok(given);
@@ -91,7 +92,8 @@ fn entries_read(
     Ok(given.map(|given| given.min(added)))
 }
 
-/// Replicates the command with the lowered count, because a replica in another dialect would keep the count that the client gave.
+/// If the `ENTRIESREAD` count was lowered, replicates the command with the stored count instead of the given one. A replica with another
+/// dialect would not lower the count itself.
 fn replicate_lowered(
     cx: &mut Context<'_>,
     argv: &[&[u8]],

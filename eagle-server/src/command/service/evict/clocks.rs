@@ -14,7 +14,7 @@ use crate::session::Observer;
 use eagle_core::resp::{Reply, ReplyLimits};
 use eagle_core::store::{Access, DATABASES_MAX, Density, PREFETCH_MAX};
 
-/// A reply has about this many keys. Keys with names above the length limit are left out.
+/// One reply has the access times of about this many keys. Keys whose names are longer than the next constant are left out.
 const KEYS: usize = 512;
 const KEY_BYTES_MAX: usize = 1024;
 
@@ -42,7 +42,7 @@ pub(in crate::command) fn reply(cx: &mut Context<'_>, cursor: &[u8]) -> Outcome 
             "NOPERM REPLCONF clocks needs the permission for PSYNC",
         ));
     }
-    // Refuse it in a transaction, which has locked only the slots of its own keys.
+    // Refuse the command inside a transaction. It reads keys of all slots, but a transaction has locked only the slots of its own keys.
     if !cx.may_block {
         return Err(CommandError::new(
             "ERR REPLCONF clocks is not allowed inside a transaction",
@@ -86,7 +86,8 @@ fn unpack(mut packed: &[u8]) -> Option<(Vec<&[u8]>, Vec<u32>)> {
     Some((keys, clocks))
 }
 
-/// Applies the access times in the primary's reply to `cursor`. Returns the next cursor, if the replica should continue.
+/// Applies the access times from `reply`, which is the primary's answer to `REPLCONF clocks` with `cursor`. Returns the next cursor, or
+/// `None` if the replica should stop.
 pub(crate) fn take(node: &Node, cursor: u64, reply: &[u8]) -> Option<u64> {
     use Reply::{Array, Bulk, Integer};
     let (Array(items), _) = Reply::parse(reply, &ReplyLimits::default()).ok()?? else {
@@ -103,7 +104,7 @@ pub(crate) fn take(node: &Node, cursor: u64, reply: &[u8]) -> Option<u64> {
     if !keys.is_empty() {
         keyspace.density().set_tick(*tick as u16);
     }
-    // The replica's own clients read too.
+    // Keep the replica's own value if it shows a more recent or more frequent use, because the replica's own clients read keys too.
     let uses = |clock: u32| match keyspace.density().is_on() {
         true => Density::counter(clock),
         false => clock as u8,

@@ -1,7 +1,7 @@
-//! A lack of processor time: the cgroup's quota is used up, or other programs keep the server from running.
+//! Detects that the server lacks processor time, because the quota of its cgroup is used up or because other programs keep it from running.
 //!
-//! Both conditions are read from the kernel's counters. So a stopped process, a slow disk or a machine that is merely busy causes no
-//! finding.
+//! Both conditions are read from the kernel's counters. So nothing is reported for a stopped process, a slow disk or a machine that is
+//! merely busy.
 
 use super::Case;
 use crate::node::Node;
@@ -9,10 +9,11 @@ use eagle_metrics::health::{Finding, Reason};
 use std::fs::read_to_string;
 use std::time::{Duration, Instant};
 
-/// The least time between two samples.
+/// The minimum time between two samples of the kernel's counters.
 const WINDOW: Duration = Duration::from_secs(3);
 
-/// The kernel counts no periods while a cgroup is idle, so fewer throttled periods than this are not significant.
+/// Throttling is reported only if at least this many quota periods were throttled. The kernel counts no periods while a cgroup is idle, so
+/// a smaller number is not significant.
 const THROTTLED_MIN: u64 = 10;
 
 const THROTTLED: &str = "Its cgroup uses up its CPU quota in nearly every period.";
@@ -28,7 +29,7 @@ pub(super) struct Sample {
     at: Instant,
     /// How long this thread has waited for a processor.
     delay: Option<Duration>,
-    /// The periods of the quota: all, and the throttled ones.
+    /// The total number of CPU quota periods of the cgroup, and the number of periods in which it was throttled.
     periods: Option<(u64, u64)>,
 }
 
@@ -41,7 +42,8 @@ impl Sample {
         }
     }
 
-    /// Takes the next sample if it is due, and notes the result. Always call it on the same thread, which must mostly sleep.
+    /// Takes the next sample if it is due, and records whether processor time was short since the last one. Always call this on the same
+    /// thread, and that thread must sleep most of the time.
     pub(super) fn renew(&mut self, node: &Node) {
         if self.at.elapsed() >= WINDOW {
             let before = std::mem::replace(self, Sample::take());
@@ -72,11 +74,12 @@ fn periods() -> Option<(u64, u64)> {
     let membership = read_to_string("/proc/self/cgroup").ok()?;
     membership.lines().find_map(|line| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        // A line of cgroup version 2 names no controller.
+        // Accept the `cpu` controller of cgroup version 1, or the empty name, which a line of cgroup version 2 has.
         let mount = controllers
             .split(',')
             .find(|name| ["", "cpu"].contains(name))?;
-        // In a container the path may be the host's, while the container's own cgroup is the root.
+        // If the cgroup's path does not exist, read the root cgroup. In a container, the path may be that of the host, while the
+        // container's own cgroup is mounted as the root.
         let read = |group: &str| read_to_string(format!("/sys/fs/cgroup/{mount}{group}/cpu.stat"));
         let stat = read(group).or_else(|_| read("")).ok()?;
         let count = |name: &str| {

@@ -1,4 +1,5 @@
-//! The forecast of a cluster's primary: if this node or a zone failed now, would a replica be elected, and would clients work there?
+//! Predicts for the health report of a cluster primary whether a failover would work. If this node or a zone failed now, would a replica be
+//! elected, and would that replica accept the clients?
 
 use super::replication::complete_copies;
 use super::setup::{self, Users};
@@ -11,7 +12,7 @@ use eagle_cluster::lossless::{self, Obstacle, Rules};
 use eagle_metrics::health::{Finding, Level, Reason};
 use eagle_metrics::successor::{self, COMPARED};
 
-/// The most effects that a finding names.
+/// The maximum number of problems that one health message lists.
 const NAMED_MAX: usize = 6;
 
 pub(super) fn blocked(case: &Case<'_>) -> Option<Finding> {
@@ -24,7 +25,8 @@ pub(super) fn harmful(case: &Case<'_>) -> Option<Finding> {
     found.filter(|_| !case.node.following.is_replica())
 }
 
-/// Renews the forecast of a primary, and the report of a replica.
+/// On a primary, updates the prediction of whether a failover would work. On a replica, updates the settings that it reports to its
+/// primary.
 pub(super) fn measure(node: &Node, cluster: &Cluster, users: &mut Users) {
     let is_of_replica = cluster.topology().my_primary().is_some();
     let own = setup::of(node, users);
@@ -107,7 +109,8 @@ impl Pair<'_> {
         ];
         limits.into_iter().filter_map(|(directive, used)| {
             let (own, theirs) = self.both(directive).filter(|(_, theirs)| *theirs != 0)?;
-            // The limits of a preset follow the machines, and equal machines differ a little.
+            // Accept a limit that is up to 1 % lower on the replica. A preset derives the limits from the size of the machine, and machines
+            // of the same type differ a little.
             if own != 0 && theirs >= own - own / 100 {
                 return None;
             }
@@ -120,7 +123,8 @@ impl Pair<'_> {
         })
     }
 
-    /// The replica would have so many `clients` and `replicas`.
+    /// Returns a message for each limit that would make the replica refuse clients or writes after its promotion. `clients` and `replicas`
+    /// are the numbers of clients and replicas that it would have then.
     fn limits(&self, clients: usize, replicas: usize) -> Vec<String> {
         let (name, least) = (&self.name, self.theirs.get("min-replicas"));
         let of_clients = (self.both("maxclients"))

@@ -1,4 +1,4 @@
-//! Writes that are in a file or on a node where clients do not find them.
+//! Health checks for writes that exist only in a file or on a node where clients cannot read them.
 
 use super::Case;
 use crate::command::service::{foreign_keys, leftovers};

@@ -1,4 +1,4 @@
-//! The acknowledged writes that this node would lose by each kind of failure.
+//! Determines which acknowledged writes this node would lose in each kind of failure.
 
 use super::replication::complete_copies;
 use crate::node::Node;
@@ -9,7 +9,8 @@ use eagle_core::pmem::MediumKind;
 use eagle_metrics::losses::Loss;
 use eagle_persist::aof::Mode;
 
-/// In the order of [`FAILURES`](eagle_metrics::losses::FAILURES). A replica acknowledges no writes, and has `None`.
+/// Returns the writes that each kind of failure would lose, in the order of [`FAILURES`](eagle_metrics::losses::FAILURES). Returns `None`
+/// on a replica, because a replica acknowledges no writes.
 pub(crate) fn losses(node: &Node) -> Option<[Loss; 3]> {
     let config = &node.config.load();
     let all = || {
@@ -29,7 +30,8 @@ fn by_crash(node: &Node, config: &Config) -> Loss {
     }
 }
 
-/// The writes that a failover would lose: a cluster may elect a replica before this node is back with its data.
+/// Returns the writes that a failover would lose. This matters even if this node keeps its data, because the cluster may elect a replica
+/// before this node is back.
 fn by_failover(node: &Node) -> Loss {
     let may_lose = node.cluster.as_ref().is_some_and(|cluster| {
         let topology = cluster.topology();

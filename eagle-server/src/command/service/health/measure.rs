@@ -154,7 +154,8 @@ fn stat_of(folder: &Path) -> Option<StatVfs> {
     rustix::fs::statvfs(if is_here { Path::new(".") } else { folder }).ok()
 }
 
-/// The free inodes, if they are few. A file system without a fixed number, such as btrfs, reports 0 of 0.
+/// Returns the number of free inodes if the file system is running out of them. A file system without a fixed number of inodes, such as
+/// btrfs, reports 0 of 0, which is no shortage.
 fn few_inodes(stat: &StatVfs) -> Option<u64> {
     const AMPLE: u64 = 1000;
     Some(stat.f_favail).filter(|free| *free < AMPLE && is_nearly_gone(*free, stat.f_files))

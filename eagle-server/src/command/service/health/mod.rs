@@ -229,7 +229,7 @@ fn clients(case: &Case<'_>) -> Option<Finding> {
         return Some(Finding::critical(Reason::MaxclientsNear, detail));
     }
     let count = (case.node.clients.len()).saturating_sub(case.node.clients.uncounted()) as u64;
-    // The limit applies to each port by itself.
+    // Check the port that has more clients, because `maxclients` applies to the sentinel port and to the data ports separately.
     let (count, port) = match case.node.services().measured.sentinel_port_clients() {
         more if more > count => (more, " to the sentinel's port"),
         _ => (count, ""),

@@ -68,7 +68,7 @@ fn is_server(replica: &Replica) -> bool {
     replica.acknowledges && replica.offer.port != 0
 }
 
-/// The replicas that are online, and can hold all data.
+/// Returns the replicas that are online and are able to store all kinds of data that this node has.
 pub(crate) fn complete_copies(node: &Node) -> Vec<Arc<Replica>> {
     let mut replicas = node.replicas.all();
     replicas.retain(|replica| {

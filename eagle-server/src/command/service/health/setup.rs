@@ -1,6 +1,8 @@
-//! The settings of a node that matter when it becomes the primary. A replica reports them with an acknowledgement.
+//! Collects the settings of a node that matter when it becomes the primary. A replica sends them to its primary along with an
+//! acknowledgement of the replication offset.
 //!
-//! They do not travel on the bus, which may have no secret: the digest of the users would let a stranger test passwords.
+//! These settings are not sent over the cluster bus, because the bus may have no secret. They include a digest of the ACL users, with which
+//! a stranger could test passwords.
 
 use crate::command::request::permission;
 use crate::command::request::table::{Lookup, table};
@@ -15,7 +17,7 @@ use eagle_metrics::successor::COMPARED;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The users at the last look, each with its digest.
+/// The ACL users as of the last check, each with the digest of its rules.
 #[derive(Default)]
 pub(super) struct Users(Vec<(Arc<User>, u64)>);
 
@@ -33,7 +35,7 @@ impl Users {
     }
 }
 
-/// The order of passwords and patterns makes no difference, nor do the flags for payloads.
+/// Returns a digest of a user's name and ACL rules. The digest ignores the order of the rules, and the `sanitize-payload` flags.
 fn digest_of(name: &[u8], user: &User) -> u64 {
     let rules = user.rules(permission::catalogue());
     let mut words: Vec<&[u8]> = rules.split(|byte| *byte == b' ').collect();
@@ -77,7 +79,8 @@ pub(super) fn of(node: &Node, users: &mut Users) -> Setup {
     Setup::new(figures.into_iter().chain(digests))
 }
 
-/// Whether `masteruser` and `masterauth` are good for a primary with this node's users.
+/// Returns true if this node's `masteruser` and `masterauth` would let it replicate from a primary that has the same ACL users as this
+/// node.
 fn could_replicate_itself(node: &Node, config: &Config) -> bool {
     let (name, password) = (
         &config.replication.masteruser,
@@ -93,7 +96,7 @@ fn could_replicate_itself(node: &Node, config: &Config) -> bool {
         }
         (_, true) => Some(default.clone())
             .filter(|_| default.user().is_nopass() && default.user().is_enabled()),
-        // AUTH with only a password fails if the default user has none.
+        // AUTH with a password but no user name fails if the default user has `nopass`.
         (true, false) if default.user().is_nopass() => None,
         (true, false) => node.acl.authenticate(default.name(), password.as_bytes()),
         (false, false) => node.acl.authenticate(name.as_bytes(), password.as_bytes()),

@@ -53,7 +53,8 @@ pub(super) fn run(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) {
 
 /// Asks the source to pause and then to grant the slots, and begins to claim them. Their writers wait from then on.
 fn claim(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) -> Result<(), Failure> {
-    // Empty slots arrive without any write. Mark the stream so that it shows their migration, or a standby would be reloaded.
+    // Write a mark into the replication stream, so that the archive records this migration. Empty slots arrive without any write, and
+    // without the mark a standby would have to be reloaded.
     if node.config.added().load().archive.archive_mode {
         node.mark_idle_stream(MARK_WAIT_MAX);
     }

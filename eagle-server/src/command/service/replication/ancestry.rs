@@ -1,5 +1,5 @@
-//! Determines the cause of each new term, and keeps the node's [ancestry](crate::repl::ancestry) up to date. The ancestry file exists once
-//! the node has had a primary or an EagleDB replica.
+//! Determines why this node takes each new replication ID (the *cause* of a term), and keeps the node's [ancestry](crate::repl::ancestry)
+//! up to date. The ancestry records where the node's data came from. Its file exists once the node has had a primary or an EagleDB replica.
 
 use crate::command::service::saving;
 use crate::node::Node;
@@ -26,7 +26,8 @@ pub(in crate::command) fn beside_snapshot(node: &Node, extension: &str) -> PathB
     snapshot.with_added_extension(extension)
 }
 
-/// Whether the configuration says that any key may be lost.
+/// Returns true if the configuration accepts the loss of any key. That is the case if the node writes neither snapshots nor an append-only
+/// file, and either may evict any key or has no pool file.
 pub(in crate::command) fn is_pure_cache(config: &Config) -> bool {
     let policy = config.memory.maxmemory_policy;
     let evicts_any = policy != EvictionPolicy::NoEviction && !policy.is_volatile();
@@ -63,7 +64,7 @@ pub(crate) fn restore(node: &Node) {
     };
 }
 
-/// The cause of the term that begins when this replica becomes a primary.
+/// Returns the cause to encode in the new replication ID when this replica becomes a primary.
 pub(super) fn cause_of_promotion(node: &Node) -> Cause {
     let cluster = node.cluster.as_ref();
     let by_rules = cluster.and_then(|cluster| cluster.look(Rules::promotion_cause));
@@ -73,12 +74,14 @@ pub(super) fn cause_of_promotion(node: &Node) -> Cause {
     })
 }
 
-/// Begins the first term of a new pool. Call it before any file is loaded. `is_restore` says that an administrator has chosen the data.
+/// Gives a newly created pool its first replication ID. Call this before any file is loaded. `is_restore` is true if an administrator has
+/// chosen the data to load.
 pub(crate) fn begin_new_pool(node: &Node, source: DataSource, is_restore: bool) {
     let has_all =
         || (node.cluster.as_ref()).is_some_and(|it| it.look(Rules::claims_complete_files));
     let cause = match source {
-        // A replica's term begins at its promotion. A repair loses nothing.
+        // A replica records no loss here, because it begins its own term only when it is promoted. The repair of a pool loses no writes
+        // either.
         _ if node.following.is_replica() => Cause::Restart,
         _ if is_restore => Cause::Restore,
         _ if node.is_replacing_pool() => Cause::Restart,
@@ -93,7 +96,8 @@ pub(in crate::command) fn cause_of_start(node: &Node) -> Cause {
     node.services().start.cause().unwrap_or(Cause::Restore)
 }
 
-/// Records the position of the files that a start has loaded, and returns it with its earlier terms.
+/// Records the replication position of the files that were loaded at startup. Returns that position, extended by the earlier replication
+/// IDs from the ancestry file.
 pub(in crate::command) fn note_loaded(node: &Node, position: Position) -> Position {
     let end = position.end();
     let position = position.with_history(&own(node).position).until(end);
@@ -101,7 +105,8 @@ pub(in crate::command) fn note_loaded(node: &Node, position: Position) -> Positi
     position
 }
 
-/// The position of the data at startup. The stream may be longer by now, because expired keys were deleted since.
+/// Returns the replication position that the data had at startup. The replication stream may be longer by now, because expired keys have
+/// been deleted since.
 pub(crate) fn position_at_start(node: &Node, source: DataSource) -> Position {
     let loaded = node.services().start.loaded_position().cloned();
     let position = match source {
@@ -111,7 +116,8 @@ pub(crate) fn position_at_start(node: &Node, source: DataSource) -> Position {
     plain(node, position)
 }
 
-/// Normalizes a position without terms. All nodes that never had data get one common position, and all other such nodes get another.
+/// Normalizes a position that has no replication ID or no writes. Such a node gets the default position if it has no keys, and
+/// `Position::UNKNOWN` if it has keys but no replication ID.
 fn plain(node: &Node, position: Position) -> Position {
     match (position.terms.is_empty(), node.keyspace.is_empty()) {
         (is_unnamed, true) if is_unnamed || position.written == 0 => Position::default(),
@@ -120,13 +126,14 @@ fn plain(node: &Node, position: Position) -> Position {
     }
 }
 
-/// Describes this node's copy of the data, in any role. `None` while new data are being loaded, because the load may fail and leave the old
-/// data.
+/// Describes this node's copy of the data, whether the node is a primary or a replica. Returns `None` while a replica loads new data,
+/// because the load may fail and leave the old data in place.
 pub(crate) fn report(node: &Node) -> Option<Report> {
     if node.loading.is_shown() && node.following.is_replica() {
         return None;
     }
-    // Do the lock-free test first: completing a new pool holds the lock of `repair` while it waits for the disk.
+    // Call `is_replacing_pool`, which needs no lock, before taking the lock of `repair`. The thread that completes a new pool holds that
+    // lock while it waits for the disk.
     let can_go_back = (node.is_replacing_pool()).then(|| node.repair().with(|new| new.can_go_back));
     match can_go_back.flatten() {
         Some(can_go_back) => (!can_go_back).then_some(Report::UNREADABLE),
@@ -140,7 +147,7 @@ pub(crate) fn report(node: &Node) -> Option<Report> {
     }
 }
 
-/// Saves a new term. Call it when the data are loaded, and periodically.
+/// Saves the node's replication IDs in the ancestry file if they have changed. Call this when the data is loaded, and then periodically.
 pub(crate) fn note_term(node: &Node) {
     let is_loaded = node.is_serving.load(Acquire);
     if !is_loaded || node.services().replication.ancestry().saved.is_none() || node.is_damaged() {
@@ -150,7 +157,8 @@ pub(crate) fn note_term(node: &Node) {
         node.history.at_last_term(&node.keyspace),
         own(node).position,
     );
-    // The loaded files may be older than all saved terms. Keep those terms until this node serves the old data, or has replaced them.
+    // Do not overwrite the saved replication IDs if the loaded files are older than all of them. Keep them until this node serves clients
+    // with the old data, or has replaced that data.
     let serves = || !node.following.is_replica() && !node.may_lack_writes();
     if position == saved || position.has_lost_since(&saved).is_some() || serves() {
         change(node, |own| own.position = position);
@@ -170,7 +178,7 @@ pub(super) fn forget(node: &Node) {
     note_term(node);
 }
 
-/// Call it before an EagleDB replica gets data from this node.
+/// Saves this node's current replication position in the ancestry file. Call this before an EagleDB replica gets data from this node.
 pub(in crate::command) fn note_replica(node: &Node) {
     let position = node.history.at_last_term(&node.keyspace);
     change(node, |own| {
@@ -178,8 +186,8 @@ pub(in crate::command) fn note_replica(node: &Node) {
     });
 }
 
-/// Records that the data were saved in a kept copy, or need none. This goes into the file, because a damaged pool is replaced after a
-/// restart, and only the file then tells what was compared.
+/// Records that this node's data was saved to a separate snapshot (a *kept copy*), or needs none. This is written to the ancestry file,
+/// because a damaged pool is replaced only after a restart, and then only that file tells which position was compared.
 pub(super) fn note_kept(node: &Node, primary: Option<&Ancestry>) {
     change(node, |own| {
         own.must_keep = false;
@@ -197,20 +205,20 @@ pub(super) fn is_not_kept(node: &Node) -> bool {
     node.following.is_replica() && own(node).must_keep && !is_pure_cache(&node.config.load())
 }
 
-/// Call it when the cluster gives this node another primary.
+/// Records whether this node has just lost its role as a serving primary. Call this when the cluster gives this node a new primary.
 pub(super) fn note_new_primary(node: &Node, was_replica: bool) {
     let is_deposed = !was_replica && node.is_serving.load(Relaxed);
     node.services().replication.set_deposed(is_deposed);
 }
 
-/// Whether this node's primary has taken its slots without a move of their keys.
+/// Returns true if this node was a primary, and its new primary has taken its slots without migrating their keys.
 fn has_lost_slots(node: &Node) -> bool {
     let is_deposed = node.services().replication.is_deposed();
     let jobs = node.cluster.as_ref().map(|cluster| cluster.jobs.all());
     is_deposed && jobs.is_some_and(|it| it.iter().all(|job| Some(job.peer) != primary_id(node)))
 }
 
-/// Takes over the primary's ancestry. Call it once this node has the primary's data.
+/// Adopts the primary's ancestry as this node's own. Call this once this node has received the primary's data.
 pub(in crate::command) fn inherit(node: &Node, link: &Link, primary: Option<&Ancestry>) {
     node.services().replication.set_deposed(false);
     if let Some(primary) = primary {
@@ -238,7 +246,8 @@ fn shard_hash(node: &Node) -> Option<u128> {
     Some(xxh3_128(primary.shard.as_bytes()))
 }
 
-/// A replica may learn the ID of its shard after the link has come up.
+/// Records the ID of this replica's shard in the ancestry. This is a separate step, because a replica may learn that ID only after its
+/// replication link is up.
 pub(in crate::command) fn note_shard(node: &Node) {
     if let (Some(shard), Some(link)) = (shard_hash(node), node.following.link())
         && link.is_up()
@@ -255,7 +264,8 @@ fn primary_hash(node: &Node, link: &Link) -> u128 {
     }
 }
 
-/// The position that is used to compare this node's copy. It is unknown if the pool cannot be opened.
+/// Returns the position by which this node's data is compared with that of another node. It is `Position::UNKNOWN` if the pool cannot be
+/// opened.
 pub(super) fn position(node: &Node) -> Position {
     let report = report(node).unwrap_or(Report::UNREADABLE);
     let cluster = node.cluster.as_ref();
@@ -265,15 +275,16 @@ pub(super) fn position(node: &Node) -> Position {
         .unwrap_or(report.position)
 }
 
-/// Whether the data at `position` must be saved before they are replaced: they have writes that the primary lacks, and that no failover or
-/// administrator has given up.
+/// Returns true if this node's data, which is at `position`, must be saved to a file before the primary's data replaces it. That is the
+/// case if it has writes that the primary lacks, and that no failover or administrator has given up.
 pub(super) fn must_keep(node: &Node, link: &Link, position: &Position, primary: &Ancestry) -> bool {
     let own = own(node);
     let may_replace = primary.position.may_replace(position).or_else(|| {
-        // Data from before the saved terms are outdated, unless the primary has lost later ones.
+        // The loaded data shares no replication ID with the primary, so use the IDs in the ancestry file. Data that is older than those IDs
+        // may be replaced, unless the primary has lost writes since then.
         let has_lost = primary.position.has_lost_since(&own.position)?;
-        // A snapshot that was written without a backlog names no term. It may have writes of the last saved term. If the primary knows
-        // that term, `has_lost` covers those writes.
+        // A snapshot that was written without a replication backlog has no replication ID. It may contain writes made under the last saved
+        // ID. If the primary knows that ID, `has_lost` already covers those writes.
         let is_known =
             |(id, _): &(String, u64)| primary.position.terms.iter().any(|it| it.0 == *id);
         let mut latest = own.position.clone();
@@ -283,7 +294,8 @@ pub(super) fn must_keep(node: &Node, link: &Link, position: &Position, primary: 
             && primary.position.may_replace(&latest) == Some(false);
         (position.number() <= own.position.number()).then_some(!has_lost && !may_be_later)
     });
-    // Without a shared term, the primary has either lost its directory, or an administrator has named another server.
+    // If the two nodes share no replication ID, either the primary has lost its directory, or an administrator has chosen an unrelated
+    // server as the primary. Only the first case needs a copy, so check whether the nodes are related.
     let is_related = own.family == primary.family
         || own.primary == primary_hash(node, link)
         || own.primary != 0 && own.primary == primary.primary
@@ -301,7 +313,7 @@ pub(in crate::command) fn announcement(node: &Node) -> String {
     .reply()
 }
 
-/// Changes the ancestry, and saves it. If that fails, the next change tries again.
+/// Applies `edit` to the ancestry, and saves the ancestry file. If saving fails, the next call tries again.
 fn change(node: &Node, edit: impl FnOnce(&mut Ancestry)) {
     let AncestryFile {
         own,
@@ -309,7 +321,7 @@ fn change(node: &Node, edit: impl FnOnce(&mut Ancestry)) {
         has_failed,
     } = &mut *node.services().replication.ancestry();
     edit(own);
-    // While a pool is being replaced, the file describes the old one, which may return.
+    // Do not save while the pool is being replaced. The file must go on describing the old pool, because the replacement may be abandoned.
     if saved.as_ref() == Some(own) || node.is_replacing_pool() || is_pure_cache(&node.config.load())
     {
         return;

@@ -17,22 +17,22 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const KEPT: &str = "kept-";
-/// The name part for a copy of [some slots](crate::command::service::foreign_keys). The number of such files needs no limit, because their
-/// keys are deleted from the pool.
+/// The part of the file name that marks a copy of only [some slots](crate::command::service::foreign_keys). The number of such files needs
+/// no limit, because their keys are deleted from the pool afterwards.
 pub(in crate::command) const OF_SLOTS: &str = "kept-slots-";
 const TEMPORARY: &str = "keeping";
 
-/// The time between two attempts. Each may fill the disk for a moment.
+/// The pause between two attempts to write a kept copy. It is long, because each failed attempt may fill the disk for a moment.
 pub(in crate::command) const RETRY_PAUSE: Duration = Duration::from_secs(60);
 
 /// When this many kept copies exist, the node writes no more, and waits for an administrator.
 const COPIES_MAX: usize = 4;
 
-/// The error when the data could not be saved. They must then not be replaced.
+/// The error returned when this node's data could not be saved to a file. The caller must then not replace that data.
 pub(in crate::command) struct NotKept {
-    /// If an administrator creates this file, the data count as kept.
+    /// The path of the file that could not be written. If an administrator creates this file, the data counts as saved.
     pub path: PathBuf,
-    /// The cause and the remedy.
+    /// A message that gives the cause of the failure and the remedy.
     pub text: String,
 }
 
@@ -62,7 +62,8 @@ fn path_for(node: &Node, own: &Position) -> PathBuf {
     beside_snapshot(node, &format!("{KEPT}{id:.12}-{}", own.written))
 }
 
-/// The path of the kept copy that this replica has failed to write, while the replica may have the only copy of some writes.
+/// Returns the path of the kept copy that this replica has failed to write, or `None` if there is no such failure. Until that file exists,
+/// the replica may have the only copy of some writes.
 pub(in crate::command) fn unwritten(node: &Node) -> Option<PathBuf> {
     let is_due = ancestry::is_not_kept(node) && !node.keyspace.is_empty();
     is_due
@@ -70,7 +71,8 @@ pub(in crate::command) fn unwritten(node: &Node) -> Option<PathBuf> {
         .filter(|path| !path.exists())
 }
 
-/// Saves a kept copy if one is needed. Call it before the data of `primary` replace this node's data. It calls `beat` while it writes.
+/// Saves this node's data to a separate snapshot file if it has writes that must not be lost. Call this before the data of `primary`
+/// replaces this node's data. `beat` is called regularly while the file is written.
 pub(in crate::command) fn secure(
     node: &Node,
     link: &Link,
@@ -122,7 +124,8 @@ pub(in crate::command) fn secure(
     Ok(())
 }
 
-/// Writes the keys of `slots`, or all data, unless the file exists. It stops when `goes_on` returns false.
+/// Writes a snapshot of the keys of `slots`, or of all data if `slots` is `None`, to `path`. Does nothing if that file exists. Stops early
+/// when `goes_on` returns false.
 pub(in crate::command) fn write(
     node: &Node,
     path: &Path,

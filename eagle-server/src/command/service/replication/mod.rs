@@ -1,4 +1,5 @@
-//! The work of replication that concerns the whole node. `docs/architecture.md` has the other parts, and the path of a full synchronisation.
+//! The parts of replication that concern the whole node. `docs/architecture.md` lists the other parts, and describes a full
+//! synchronisation.
 //!
 //! - `primary`: a primary's periodic work for its replicas.
 //! - `follow`: becoming a replica, and a primary again.

@@ -61,7 +61,7 @@ impl Rounds {
     }
 }
 
-/// Adds a PING to the stream, if there is one. Returns the position after it.
+/// Appends a PING to the replication stream and returns the offset after it. Returns `None` if the node keeps no replication stream.
 pub(crate) fn ping(node: &Node) -> Option<u64> {
     let mut ping = Vec::new();
     request(&mut ping, &[b"PING"]);

@@ -6,7 +6,7 @@ use eagle_base::process::threads::offload;
 use std::sync::{Arc, LazyLock};
 use tokio::sync::Semaphore;
 
-/// Each thread takes one of the pool's writers, whose number is limited.
+/// Limits the number of search threads, because each thread takes one of the pool's writers, and there are only a limited number of those.
 static THREADS: LazyLock<Semaphore> = LazyLock::new(|| {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     Semaphore::new(cores.clamp(2, 64))

@@ -10,18 +10,21 @@ use eagle_cluster::{Entrance, NodeIndex, Topology};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A refused client stays connected for at least this long. Otherwise it would reconnect in a tight loop until the election is over.
+/// A client whose request was refused is disconnected only if it has been connected for at least this long. Otherwise it would reconnect in
+/// a tight loop until the election is over.
 const STAY_MIN_MS: u64 = 1000;
 
-/// Tells the clients of changes. Called several times a second.
+/// Tells Sentinel clients of changes in the shard, by publishing events and closing outdated connections. It is called several times a
+/// second.
 pub(crate) fn follow(node: &Node) {
-    // Read the next client ID first. A later client may have connected because another sentinel has already named this node.
+    // Read the next client ID before the topology, so that later clients are not closed. A later client may have connected because another
+    // sentinel has already named this node as the primary.
     let next_id = node.clients.upcoming_id();
     let Ok(now) = Service::of(node) else {
         return;
     };
     let (mut told, has_port) = (node.services().sentinel_clients.lock(), has_port(node));
-    // Wait until the role has changed, so that a client that reconnects at once finds the new role.
+    // Delay the announcement until this node has completed its change of role, so that a client that reconnects at once finds the new role.
     if has_port && now.is_served_here() && node.following.is_recast() {
         return;
     }
@@ -57,16 +60,17 @@ pub(crate) fn follow(node: &Node) {
     }
 }
 
-/// Call it after this node has become a primary or a replica. Some clients ask for the role only when they connect.
+/// Marks all current client connections as outdated, so that they are closed. Call this after this node has become a primary or a replica.
+/// It is needed because some clients check the role only when they connect.
 pub(crate) fn note_new_role(node: &Node) {
     if has_port(node) {
         node.services().sentinel_clients.lock().role_changed_at_id = node.clients.upcoming_id();
     }
 }
 
-/// Whether a client uses the data, and so must follow the primary. That includes subscribers, because only the primary has all keyspace
-/// events and counts subscriptions. The exception, on a shared port, is a subscriber of Sentinel's channels, which waits for the next
-/// `+switch-master`.
+/// Returns true if a client uses the data, and so must move to the new primary. That includes subscribers, because only the primary has all
+/// keyspace events and counts subscriptions. There is one exception if the sentinel has no port of its own: a subscriber of Sentinel's
+/// channels stays connected, because it is waiting for the next `+switch-master`.
 fn uses_data(client: &ClientInfo, has_port: bool) -> bool {
     match client.kind() {
         ClientKind::Normal => true,
@@ -80,7 +84,7 @@ fn uses_data(client: &ClientInfo, has_port: bool) -> bool {
     }
 }
 
-/// Publishes the changes since the last call. Returns whether the service has another primary.
+/// Publishes the Sentinel events for all changes since the last call. Returns true if the shard has a new primary.
 fn announce(node: &Node, told: &mut SentinelClients, now: &Service) -> bool {
     let view = || (now.topology.clone(), now.primary);
     let service = |(topology, primary): (Arc<Topology>, NodeIndex)| Service {
@@ -94,7 +98,8 @@ fn announce(node: &Node, told: &mut SentinelClients, now: &Service) -> bool {
     {
         events = events::of_health(node, (&service(before), &listed), now);
     }
-    // Announce a primary only while it is up: a client that hears of it asks for it at once, and must not be told that it is down.
+    // Announce a new primary only while it is up. A client that gets the event asks for the primary at once, and must not be told then that
+    // the primary is down.
     let before = (!now.is_down(now.primary)).then(|| told.view.replace(view()));
     let before = before.flatten().map(service);
     events.extend(before.iter().flat_map(|it| events::of_roles(it, now)));
@@ -108,7 +113,8 @@ fn announce(node: &Node, told: &mut SentinelClients, now: &Service) -> bool {
     before.is_some_and(|before| events::has_switched(&before, now))
 }
 
-/// Sends an event to the subscribers on a shared port. The addresses in the event depend on how each subscriber has connected.
+/// Publishes a Sentinel event to the subscribers on the data ports, for a node without `cluster-sentinel-port`. The addresses in the event
+/// depend on how each subscriber has connected.
 fn publish(node: &Node, event: &SentinelEvent) {
     let text_for = |client: &ClientInfo| {
         (event.text_for)(Entrance {
@@ -134,7 +140,8 @@ fn publish(node: &Node, event: &SentinelEvent) {
     }
 }
 
-/// Makes a client ask for the primary again. Call it after this node has refused the client's request because of the cluster's state.
+/// Closes a client's connection after its reply, so that the client asks a sentinel for the primary again. Call this after this node has
+/// refused the client's request because of the cluster's state.
 pub(crate) fn send_away(node: &Node, client: &ClientInfo) {
     let is_on = !node
         .config
@@ -149,8 +156,8 @@ pub(crate) fn send_away(node: &Node, client: &ClientInfo) {
     }
 }
 
-/// Call it when a replica has refused a write. If the clients have not been told of the new role yet, they are all closed, and this client
-/// does not get the error.
+/// Handles a write that this node has refused because it is a replica. If the clients have not been told of that new role yet, all their
+/// connections are closed now, so that this client does not get the error.
 pub(crate) fn refuse_write(node: &Node) {
     if node.services().sentinel_clients.lock().is_served_here {
         follow(node);

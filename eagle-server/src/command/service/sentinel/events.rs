@@ -1,14 +1,15 @@
-//! The events that a sentinel publishes. They are computed from the differences between two versions of the service.
+//! Computes the events that a sentinel publishes, by comparing the previous and the current state of the shard.
 
 use super::{Service, sighting};
 use crate::node::Node;
 use crate::node::services::SentinelEvent;
 use eagle_cluster::{Entrance, NodeIndex};
 
-/// The channels of [`of_roles`]. A sentinel that shares its port with the data has no others.
+/// The channels on which [`of_roles`] produces events. A node without `cluster-sentinel-port` publishes only on these.
 pub(super) const CHANNELS_OF_ROLES: [&str; 4] = ["+switch-master", "+slave", "+sdown", "-sdown"];
 
-/// The events of a new primary and of the replicas. The primary is up in both versions.
+/// Returns the events for a new primary, and for replicas that are new, went down or came back. The primary must be up in both `before` and
+/// `now`.
 pub(super) fn of_roles(before: &Service, now: &Service) -> Vec<SentinelEvent> {
     let mut events = Vec::new();
     if has_switched(before, now) {
@@ -34,7 +35,8 @@ pub(super) fn of_roles(before: &Service, now: &Service) -> Vec<SentinelEvent> {
     events
 }
 
-/// The events of the primary's health, and of the other sentinels. `listed` are the sentinels of `before`.
+/// Returns the events for changes in the health of the primary and of the other sentinels. `listed` are the sentinels that were known in
+/// the state `before`.
 pub(super) fn of_health(
     node: &Node,
     (before, listed): (&Service, &[NodeIndex]),
@@ -74,7 +76,8 @@ pub(super) fn of_health(
     events
 }
 
-/// `was_down` is `None` for a node that is new in its role.
+/// Returns the channels on which a change of one node is announced. `was_down` is `None` if the node is new in its role, which is announced
+/// on the channel `new`.
 fn channels(new: &'static str, was_down: Option<bool>, is_down: bool) -> Vec<&'static str> {
     match (was_down, is_down) {
         (None, false) => vec![new],

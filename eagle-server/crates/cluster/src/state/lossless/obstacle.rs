@@ -44,9 +44,9 @@ impl ClusterState {
                 return Some(Obstacle::ChangingQuorum);
             }
         }
-        // Check the loss of this node's own zone only if the shard has a replica in another zone. A shard within one zone is not expected
-        // to survive the loss of that zone. The loss of other zones still matters, because this node would stop serving without their
-        // votes.
+        // Check the loss of a zone only if the shard has a replica in another zone. A shard within one zone is not expected to survive the
+        // loss of that zone. Otherwise check every zone that has voters, because this node would also stop serving without the votes of
+        // another zone.
         let is_spread = heirs
             .iter()
             .any(|node| node.details.zone != me.details.zone);

@@ -27,7 +27,7 @@ pub fn become_replica(node: &Arc<Node>, primary: PrimaryAddress, keeps_copy: boo
     take_link(node, link);
 }
 
-/// Becomes a replica because of REPLICAOF or FAILOVER. In a cluster, this node stays the primary of its shard.
+/// Makes this node a replica of `primary` because of REPLICAOF or FAILOVER. A cluster node still stays the primary of its own shard.
 pub(crate) fn become_replica_by_order(node: &Arc<Node>, primary: PrimaryAddress) {
     let link = node.following.follow(primary, false);
     link.leaves_cluster.store(node.cluster.is_some(), Relaxed);
@@ -61,7 +61,8 @@ pub fn follow_cluster(node: &Arc<Node>) {
     let Some(mut turn) = node.services().turns.role.try_lock_for(SLOTS_WAIT_MAX) else {
         return;
     };
-    // Another thread may have changed the role meanwhile. Do not queue for the locks then, because nobody would leave the queue again.
+    // Check again, because another thread may have changed the role meanwhile. In that case we must not join the lock queue, because no
+    // later call would remove us from it.
     if !node.following.is_recast() {
         return;
     }
@@ -142,7 +143,7 @@ pub fn start(node: &Node) {
             let was_replica = History::selected(&node.keyspace).is_some();
             node.following.follow_again(primary, was_replica);
         }
-        // The node was promoted, but stopped before it could begin its term.
+        // The node was promoted, but it stopped before it could take a new replication ID. Take that ID now.
         None if History::selected(&node.keyspace).is_some() => {
             (node.history).start_term(&node.keyspace, ancestry::cause_of_promotion(node));
         }
@@ -153,7 +154,8 @@ pub fn start(node: &Node) {
 /// Starts a thread that follows `link`, once the previous one has ended.
 pub fn begin(node: &Arc<Node>, link: Arc<Link>) {
     node.following.keep_thread(|before| {
-        // Shared, so that if this thread cannot be started, a later thread can still wait for the previous one.
+        // Share the handle of the previous thread with the new thread instead of moving it. If the new thread cannot be started, a later
+        // thread can then still wait for the previous one.
         let before = Arc::new(Mutex::new(before));
         let (own, previous) = (node.clone(), before.clone());
         let started = threads::start("replica", move || {
@@ -174,12 +176,12 @@ pub fn begin(node: &Arc<Node>, link: Arc<Link>) {
     });
 }
 
-/// Starts the thread that [`begin`] could not start. Call it periodically.
+/// Starts the replication thread if [`begin`] failed to start it because the system refused a thread. Call this periodically.
 pub(crate) fn begin_again(node: &Arc<Node>) {
     if !node.services().replication.lacks_follower() {
         return;
     }
-    // The role does not change while a slot is locked.
+    // Lock any one slot, because the node's role cannot change while a slot is locked.
     if let Some(_locks) = node.keyspace.try_lock(Access::Slots(&[0]), Duration::ZERO)
         && node.services().replication.lacks_follower()
         && let Some(link) = node.following.link()
@@ -191,8 +193,8 @@ pub(crate) fn begin_again(node: &Arc<Node>) {
 /// Stops following a primary: the data is this node's own from now on. The caller has locked all slots.
 pub fn become_primary(node: &Node, guard: &Guard) {
     if node.is_replacing_pool() {
-        // Abandon the replacement, because the old pool has data and this one has none. After the restart, the node gets its role from the
-        // cluster.
+        // Abandon the replacement of the pool, because the old pool has data and the new one has none yet. The node restarts, and then gets
+        // its role from the cluster.
         return replacement::give_up(node);
     }
     node.following.stop();
