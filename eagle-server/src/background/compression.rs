@@ -21,12 +21,12 @@ const REST_FACTOR: u32 = 3;
 /// that applies the primary's writes would soon have to compress strings itself.
 const URGENT_EXCESS_SHARE: u64 = 32;
 
-/// With `string-compression undo`, decompression stops while less than 1/N of `maxmemory` is free, where N is this constant. The next
-/// constant bounds that margin. A margin is needed because one step may decompress a whole bucket of strings.
+/// With `string-compression undo`, decompression stops while less than 1/N of `maxmemory` is free, where N is this constant.
+/// `UNDO_MARGIN_BYTES` bounds that margin. A margin is needed because one step may decompress a whole bucket of strings.
 const UNDO_MARGIN_SHARE: u64 = 8;
 const UNDO_MARGIN_BYTES: (u64, u64) = (512 << 10, 4 << 20);
 
-/// How often the thread checks for work. The next constant is the longer interval that applies while compression is not used.
+/// How often the thread checks for work. While compression is not used, it checks only every `UNUSED_PERIOD`.
 const PERIOD: Duration = Duration::from_millis(100);
 const UNUSED_PERIOD: Duration = Duration::from_secs(10);
 

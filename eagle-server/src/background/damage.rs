@@ -19,7 +19,7 @@ const RETRY: Duration = Duration::from_secs(10);
 /// While the pool is paged, the check takes one part in this many of the time: clients need the disk.
 const PAGED_DUTY: u32 = 20;
 
-/// The processor time that the thread may spend on computing checksums in each `pool-checksum-period`. The next constant is the time for
+/// The processor time that the thread may spend on computing checksums in each `pool-checksum-period`. `RECHECK_TIME` is the time for
 /// verifying them again. By default, these are 0.5 % and 0.2 % of a core.
 const SEALING_TIME: Duration = Duration::from_millis(150);
 const RECHECK_TIME: Duration = Duration::from_millis(60);

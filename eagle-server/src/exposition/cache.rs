@@ -1,4 +1,4 @@
-//! Metrics of a cache: its hits, and what compression saves.
+//! The metrics that matter for a cache: the hit ratio, and the memory that compression saves.
 
 use crate::node::Node;
 use eagle_metrics::export::{Exposition, MetricKind};

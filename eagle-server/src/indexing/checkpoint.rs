@@ -253,7 +253,8 @@ impl Checkpoint {
         }
     }
 
-    /// Allows freeing the parts that only this checkpoint needs. After a crash, an index that lacks one of its parts is rebuilt.
+    /// Drops this checkpoint's references, so that the index parts that only this checkpoint needs can be freed. If the server crashes
+    /// afterwards, an index that lacks one of its parts is rebuilt.
     pub fn give_up(&mut self) {
         self.indexes = Arc::default();
     }

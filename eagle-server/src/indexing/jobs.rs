@@ -143,7 +143,8 @@ impl Jobs<'_> {
         }
     }
 
-    /// Checks the stored inputs of a merge for damage, which the merged result would hide.
+    /// Checks the stored index parts that a merge has read for damage. Once they are replaced by the merged part, the damage could no
+    /// longer be detected.
     pub(super) fn check_inputs(self, life: Life, merged: &Merged) {
         if let Some(live) = self.indexes.state(self.keyspace).indexes.living(life) {
             let stored = merged.inputs().filter_map(|it| live.stored.get(&it));

@@ -163,7 +163,8 @@ impl Memory {
         store()
     }
 
-    /// Counts the garbage again, and decides how indexing continues. The parts in the pool are counted again only if `has_freed` is set.
+    /// Counts the memory of unused index data again, and decides how indexing continues. The sizes of the index parts in the pool are added
+    /// up again only if `has_freed` is true.
     pub(super) fn recount(&self, keyspace: &Keyspace, state: &State, has_freed: bool) -> Verdict {
         let limit = self.limit();
         let deleted = state.indexes.sizes.deleted;

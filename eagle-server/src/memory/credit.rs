@@ -1,10 +1,12 @@
-//! Compares the density policies with LRU. These policies rank keys by density only while that causes fewer misses, and otherwise by age.
+//! Decides whether the density eviction policies currently do better than LRU. These policies rank keys by density (uses per byte and age)
+//! only while that causes fewer cache misses. Otherwise they rank keys by age, as LRU does.
 //!
 //! The *credit* is the number of misses that density has recently avoided, minus those that it has caused. A positive credit decays within
-//! a quarter of a turnover, so a new working set is ranked by age. A negative credit does not decay.
+//! a quarter of a *turnover*, which is the time in which the cache's content is replaced once. So a new working set is ranked by age. A
+//! negative credit does not decay.
 //!
-//! LRU would hold the most recently used bytes, whether or not density has evicted them. The age of the oldest of these bytes is the
-//! [horizon](Density::horizon). It is estimated from the ages of the sampled keys and of the evicted keys.
+//! An LRU cache of the same size would hold the most recently used keys, including some that density has evicted. The age of the oldest key
+//! in that imagined cache is the [horizon](Density::horizon). It is estimated from the ages of the sampled keys and of the evicted keys.
 
 #[cfg(test)]
 mod simulation;
@@ -16,32 +18,36 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 const TICKS: usize = Density::TURNOVER_TICKS as usize;
 
-/// The factor by which a credit decays in each tick, and the factor for the weight of a sample.
+/// In each tick of the density clock, a positive credit is multiplied by this factor. `SAMPLE_FADING` reduces the weight of earlier samples
+/// in the same way.
 const CREDIT_FADING: f64 = 0.875;
 const SAMPLE_FADING: f64 = 0.5;
 
-/// The credit for an evicted key that returns beyond the horizon. Both policies would have missed it, but it shows that old keys are worth
-/// keeping. This is the only source of credit while keys are ranked by age.
+/// The credit for an evicted key that is written again at an age at which LRU would have evicted it too. Both policies have missed that
+/// key, but its return shows that old keys are worth keeping. This is the only source of credit while keys are ranked by age.
 const LATE_RETURN_CREDIT: f64 = 0.5;
 
-/// The cost of evicting a key within the horizon. It is charged at once, because the key's return would be known too late.
+/// The credit that is subtracted when density evicts a key that LRU would have kept. It is subtracted at once, because a miss on that key
+/// would become known too late.
 const EARLY_VICTIM_COST: f64 = 1.0 / 32.0;
 
-/// A credit counts only above this amount per key, and above two returns, because a new key sometimes matches the ghost of another key.
+/// The credit counts as positive only above this amount per key, and above the value of two returning keys. Smaller values are noise: a new
+/// key sometimes matches the fingerprint (*ghost*) of a different evicted key.
 const NOISE_PER_KEY: f64 = 1.0 / 4096.0;
 
-/// A small cache may fill up before the keyspace thread has allocated its ghosts. Eviction then allocates them, up to this many bytes.
+/// The keyspace thread normally allocates the table of fingerprints of evicted keys (*ghosts*). If a small cache fills up before that,
+/// eviction allocates the table itself, with at most this many bytes.
 const FIRST_GHOST_BYTES_MAX: u64 = 1 << 20;
 
-/// Keys in constant use are evicted last, unless at most one in this many samples of a round is another kind of key. In that case the rule
-/// would evict only new keys.
+/// Keys in constant use are normally evicted last. That rule is suspended if fewer than 1 in N sampled keys are not in constant use, where
+/// N is this constant. The rule would then evict only new keys.
 const HOT_REST_SHARE: u32 = 4;
 
-/// A node's credit, and the statistics behind it.
+/// Tracks whether ranking keys by density currently causes fewer misses than ranking them by age, with the statistics needed for that.
 pub(crate) struct Credit {
     is_positive: AtomicBool,
     are_most_hot: AtomicBool,
-    /// The bytes of all keys that may be evicted.
+    /// The total size of all keys that may be evicted. Evicting this many bytes replaces the cache's content once.
     turnover_bytes: AtomicU64,
     victims: Box<Victims>,
     books: Box<Mutex<Books>>,
@@ -50,16 +56,16 @@ pub(crate) struct Credit {
 /// Statistics of evicted keys. They have their own cache lines, because each eviction writes them.
 #[repr(align(128))]
 struct Victims {
-    /// Their bytes, by the tick of their last use.
+    /// The total size of the evicted keys, grouped by the tick of their last use.
     bytes: [AtomicU64; TICKS],
-    /// How many were within the horizon.
+    /// The number of evicted keys that LRU would have kept.
     early: AtomicU64,
 }
 
 struct Books {
     tick: u16,
     credit: f64,
-    /// The bytes of the sampled keys, by age. The last entry includes all older ones.
+    /// The total size of the sampled keys, grouped by their age in ticks. The last entry includes all older keys.
     sampled_bytes: [f64; TICKS + 1],
     sampled_keys: f64,
 }
@@ -84,16 +90,17 @@ impl Default for Credit {
     }
 }
 
-/// The keys that may be evicted.
+/// Describes the keys that the eviction policy may evict.
 #[derive(Clone, Copy)]
 pub(crate) struct Evictable {
     pub keys: u64,
-    /// Whether these are all keys.
+    /// True if the policy may evict every key, and not only those with an expiry time.
     pub are_all: bool,
     pub data_bytes: u64,
 }
 
-/// One round of samples. If several threads sample at once, only the samples of one are counted.
+/// One round of sampling keys for eviction. If several threads sample at the same time, only the samples of one thread enter the
+/// statistics.
 pub(crate) struct Round<'a> {
     credit: &'a Credit,
     density: &'a Density,
@@ -104,7 +111,8 @@ pub(crate) struct Round<'a> {
 }
 
 impl Credit {
-    /// The key with the highest score is evicted first.
+    /// Returns the eviction score of a key with the access data `clock` and the size `bytes`. The key with the highest score is evicted
+    /// first.
     #[inline]
     pub(crate) fn score(&self, density: &Density, clock: u32, bytes: u64) -> u64 {
         let score = match self.is_positive.load(Relaxed) {
@@ -141,7 +149,7 @@ impl Credit {
         }
     }
 
-    /// Counts an evicted key, and advances the tick by the key's size.
+    /// Adds an evicted key to the statistics, and advances the density clock in proportion to the key's size.
     pub(crate) fn note_victim(&self, density: &Density, clock: u32, bytes: u64) {
         let age = density.age(clock);
         if age < Density::TURNOVER_TICKS {
@@ -166,7 +174,8 @@ impl Credit {
         books.sampled_keys *= SAMPLE_FADING;
 
         let reuses = density.take_reuses();
-        // Among very small keys, most ghosts are replaced before their keys return.
+        // Scale up the count of returning keys if there are more keys than fingerprints of evicted keys (*ghosts*). That happens with very
+        // small keys, and most fingerprints are then overwritten before their keys return.
         let keys_per_ghost = (keys as f64 / density.ghost_count().max(1) as f64).max(1.0);
         let returns =
             LATE_RETURN_CREDIT * f64::from(reuses.late_returns) - f64::from(reuses.early_returns);
@@ -184,7 +193,8 @@ impl Credit {
         &self.victims.bytes[usize::from(tick).wrapping_sub(age) % TICKS]
     }
 
-    /// The lowest age such that the current and the evicted keys up to that age would together fill the cache.
+    /// Estimates the age, in ticks, of the oldest key that an LRU cache of the same size would hold. It is the lowest age such that the
+    /// current and the evicted keys up to that age would together fill the cache.
     fn horizon(&self, books: &Books) -> u32 {
         const FULL: f64 = 0.999;
         let sampled_bytes = books.sampled_bytes.iter().sum::<f64>().max(1.0);
@@ -212,7 +222,7 @@ impl Round<'_> {
         self.credit.score(self.density, clock, bytes)
     }
 
-    /// Ends the round, and sets the length of a turnover.
+    /// Ends the round of samples, and updates the estimate of the total size of the evictable keys.
     pub(crate) fn end(self) {
         let Some(books) = self.books else {
             return;
@@ -226,7 +236,8 @@ impl Round<'_> {
             let mean = books.sampled_bytes.iter().sum::<f64>() / books.sampled_keys;
             bytes = bytes.min((mean * self.evictable.keys as f64) as u64);
         }
-        // Each sampled key reads this cache line, so small changes are not stored.
+        // Store the new estimate only if it has changed noticeably. Every sampling thread reads this cache line, so writing it is
+        // expensive.
         if bytes.abs_diff(self.credit.turnover_bytes.load(Relaxed)) > bytes / 64 {
             self.credit.turnover_bytes.store(bytes, Relaxed);
         }

@@ -1,5 +1,5 @@
-//! Maintenance for the [density policies](eagle_core::store::Density): advances their tick, sizes their ghosts, and accounts for client
-//! buffers.
+//! Periodic work for the [density eviction policies](eagle_core::store::Density). It advances their clock (the *tick*), sizes their table
+//! of fingerprints of evicted keys (*ghosts*), and decides which client buffers count towards `maxmemory`.
 
 use eagle_core::pmem::try_undamaged;
 use eagle_core::store::{Access, Among, DATABASES_MAX, Density, Keyspace};
@@ -7,30 +7,33 @@ use eagle_core::store::{Access, Among, DATABASES_MAX, Density, Keyspace};
 /// The density policies sample this many times more keys than the others, because the large keys that they look for are rare.
 pub(crate) const SAMPLES_FACTOR: usize = 2;
 
-/// Keys from which the present tick is estimated.
+/// The number of keys that are sampled to estimate the current tick of the density clock.
 const TICK_SAMPLES: u64 = 64;
 
-/// The tick advances by this much when the policy is turned on. So keys with access data from another policy look neither new nor in
-/// constant use.
+/// When a density policy is turned on, its clock advances by this many ticks. So keys whose access data comes from another policy look
+/// neither new nor constantly used.
 const SWITCH_TICKS: u16 = 2;
 
-/// The ghosts take this many bytes for each key, but at most about the following share (1/N) of `maxmemory`.
+/// The fingerprints of evicted keys (*ghosts*) take this many bytes for each key in the cache, but at most `maxmemory` divided by
+/// `GHOST_SHARE`.
 const GHOST_BYTES_PER_KEY: u64 = 4;
 const GHOST_SHARE: u64 = 64;
 
-/// Without `maxmemory`, a turnover passes when the data have grown by their own size, but by at least this many bytes.
+/// Without `maxmemory`, the cache's content counts as replaced once when the data has grown by its own size, but by at least this many
+/// bytes.
 const TURNOVER_BYTES_MIN: u64 = 16 << 20;
 
-/// The most ticks that one measurement of growth may add. Growth is measured only periodically, so more ticks at once would make keys look
-/// old that were just written.
+/// The most ticks by which one measurement of data growth may advance the density clock. Growth is measured only periodically, so a larger
+/// step would make keys look old that were just written.
 const GROWTH_TICKS_MAX: u64 = 4;
 
-/// The memory for the ghosts of a full cache.
+/// Returns the bytes to allocate for the fingerprints of evicted keys (*ghosts*) in a full cache.
 pub(super) fn ghost_bytes(keys: u64, maxmemory: u64) -> u64 {
     (GHOST_BYTES_PER_KEY * keys).min(maxmemory / GHOST_SHARE)
 }
 
-/// The bytes of client buffers that cause no eviction. Without this allowance, slow readers of large replies would empty a small cache.
+/// Returns how many bytes of client buffers do not count towards `maxmemory` under a density policy. Without this allowance, slow readers
+/// of large replies would make a small cache evict all its keys.
 ///
 /// Two parts of the buffers still cause eviction: the first sixteenth of `maxmemory`, and everything beyond the spare memory of the
 /// container under `preset cache`.
@@ -49,12 +52,13 @@ pub(crate) fn uncounted_client_bytes(
     spare.min(client_bytes.saturating_sub(maxmemory / COUNTED_SHARE))
 }
 
-/// The keys of all databases.
+/// Returns the total number of keys in all databases.
 pub(crate) fn key_count(keyspace: &Keyspace) -> u64 {
     (0..DATABASES_MAX as u8).map(|db| keyspace.len(db)).sum()
 }
 
-/// Turns the policy on or off. The tick continues from that of the newest keys, even if their access data are from another policy.
+/// Turns density eviction on or off. When it is turned on, its clock continues from the tick of the newest keys, even if their access data
+/// comes from another policy.
 pub(crate) fn switch(keyspace: &Keyspace, is_on: bool) {
     let density = keyspace.density();
     if is_on
@@ -87,15 +91,16 @@ fn newest_tick(keyspace: &Keyspace) -> Option<u16> {
     ticks.iter().copied().min_by_key(ages)
 }
 
-/// Advances the tick while the data grow, as evictions do in a full cache.
+/// Advances the density clock while the data grows. In a full cache, evictions advance it instead.
 #[derive(Default)]
 pub(crate) struct Upkeep {
-    /// Only growth beyond this counts: the data of a full cache shrink and grow again as strings are compressed.
+    /// The largest recent size of the data. Only growth beyond this size advances the clock, because the data of a full cache shrinks and
+    /// grows again as strings are compressed.
     peak_bytes: Option<u64>,
 }
 
 impl Upkeep {
-    /// Call it periodically.
+    /// Advances the density clock by the growth of the data, and resizes the table of fingerprints of evicted keys. Call this periodically.
     pub(crate) fn follow(&mut self, keyspace: &Keyspace, maxmemory: u64) {
         let density = keyspace.density();
         if !density.is_on() {

@@ -18,10 +18,12 @@ const ROUND_SAMPLES_MAX: usize = 80;
 /// A round evicts at most one key in this many. Among few keys, those that are written meanwhile would be better victims.
 const ROUND_SHARE: u64 = 256;
 
-/// Under a density policy, a key is *fresh* for this many ticks after its last use. That is at least a sixteenth of a turnover.
+/// Under a density policy, a key counts as *fresh* for this many ticks after its last use. In that time, at least a sixteenth of the
+/// cache's content is replaced.
 const FRESH_TICKS: u32 = 5;
 
-/// The search for a key that is not fresh ends after this many samples for each key, or at the total limit below.
+/// The search for an eviction candidate that was not used recently ends after this many samples for each key in the cache, or after
+/// `SEARCH_SAMPLES_MAX` samples in total.
 const SEARCH_SAMPLES_PER_KEY: u64 = 8;
 const SEARCH_SAMPLES_MAX: u64 = 16 << 10;
 
@@ -37,7 +39,7 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    /// Whether it was fresh when it got its score from a density policy.
+    /// Returns true if the key had been used within the last `FRESH_TICKS` ticks when a density policy gave it its score.
     pub(crate) fn is_fresh(&self) -> bool {
         self.score < Density::least_score_at(FRESH_TICKS)
     }
@@ -50,7 +52,7 @@ pub struct Candidates {
     best: Vec<Candidate>,
     /// The evictions that are left of the round.
     left: usize,
-    /// The tick in which a search has found only fresh keys.
+    /// The last tick in which a search for older keys found only recently used ones. No further search is made in that tick.
     fresh_tick: Option<u16>,
 }
 
@@ -93,8 +95,8 @@ impl Candidates {
         &self.best[self.best.len().saturating_sub(self.left)..]
     }
 
-    /// Whether a density policy should sample more of its `keys`, because the best candidate is fresh. A few large old keys may hide
-    /// among many small new ones. A search that fails is not repeated in the same tick.
+    /// Returns true if a density policy should sample more keys, because its best candidate was used recently. A few large old keys may be
+    /// hard to find among many small new ones. A search that fails is not repeated in the same tick.
     pub(crate) fn looks_for_older(&mut self, density: &Density, keys: u64, sampled: u64) -> bool {
         if !self.coming().last().is_some_and(Candidate::is_fresh) {
             return false;

@@ -21,10 +21,10 @@ pub struct Pressure {
     idle_at: Mutex<Option<Instant>>,
     /// When the threads were last asked to release the pages that they keep for their next writes.
     recalled_at: Mutex<Option<Instant>>,
-    /// While eviction is behind, the smallest size of the data since it fell behind. Otherwise 0.
+    /// The smallest size that the data has had since eviction stopped keeping up with writes. It is 0 while eviction keeps up.
     least_behind: AtomicU64,
-    /// The saved access times are not restored yet, so eviction waits.
-    pub(crate) awaits_access_times: AtomicBool,
+    /// True while the saved access times are not restored yet. Eviction waits for them.
+    pub(crate) awaits_clocks: AtomicBool,
     /// Set to wake the keyspace thread before its period ends.
     is_called: Mutex<bool>,
     call: Condvar,
@@ -70,7 +70,8 @@ impl Pressure {
         self.asked[0].fetch_max(bytes, Relaxed);
     }
 
-    /// Clears the requests for free bytes, so that eviction does not serve a request twice. Writes that still wait repeat their requests.
+    /// Clears all requests for free bytes, so that eviction does not free memory twice for the same request. Writes that are still waiting
+    /// repeat their requests.
     pub(crate) fn withdraw(&self) {
         self.asked.iter().for_each(|bytes| bytes.store(0, Relaxed));
     }
@@ -99,7 +100,7 @@ impl Pressure {
         *is_called = false;
     }
 
-    /// Notes that eviction has stopped at `data_bytes`, although more keys must go.
+    /// Records that eviction has stopped although more keys must be evicted. `data_bytes` is the size of the data at that point.
     pub(crate) fn note_behind(&self, data_bytes: u64) {
         let lower = |least| (least == 0 || data_bytes < least).then_some(data_bytes);
         let _ = self.least_behind.try_update(Relaxed, Relaxed, lower);

@@ -25,7 +25,7 @@ use tokio::sync::broadcast;
 use tokio::task::{LocalSet, spawn_local};
 use tokio_util::sync::CancellationToken;
 
-/// The limits of a request. They are small, because its arguments are only names and passwords.
+/// The limits on the size of one request. They are small, because the arguments on this port are only names and passwords.
 const WORDS_MAX: usize = 128;
 const WORD_BYTES_MAX: usize = 1024;
 
@@ -34,13 +34,13 @@ const READ_BYTES: usize = 4096;
 /// A subscriber that falls behind by more than this many events is disconnected, and so asks for the primary again.
 const EVENTS_MAX: usize = 256;
 
-/// The bound port. It answers nobody yet.
+/// The sentinel port after its sockets were bound, and before it accepts connections.
 pub(crate) struct SentinelPort {
     listeners: Vec<TcpListener>,
     runtime: Runtime,
 }
 
-/// Dropping it closes the port and its connections.
+/// A handle for the thread that serves the sentinel port. Dropping the handle closes the port and all its connections.
 pub(crate) struct Serving {
     stop: CancellationToken,
     thread: Option<JoinHandle<()>>,
@@ -66,7 +66,7 @@ impl Port {
 }
 
 impl SentinelPort {
-    /// `None` without the directive. The error is a line for the log.
+    /// Binds `cluster-sentinel-port`. Returns `None` if that directive is not set. The error is a message for the log.
     pub fn bind(settings: &Settings) -> Result<Option<SentinelPort>, String> {
         let (port, network) = (
             settings.added.sentinel.cluster_sentinel_port,
@@ -129,8 +129,8 @@ impl Drop for Serving {
 async fn accept_all(listener: TcpListener, port: Rc<Port>) {
     loop {
         let Ok((socket, _)) = listener.accept().await else {
-            // Pause, because the connection stays in the listen backlog and accepting would fail again at once. Health reports a lack of
-            // descriptors.
+            // Pause after a failed accept, because the connection stays in the listen backlog and accepting would fail again at once. The
+            // health report shows a lack of file descriptors.
             tokio::time::sleep(Duration::from_millis(10)).await;
             continue;
         };
@@ -209,7 +209,7 @@ async fn serve(socket: TcpStream, port: &Port) -> io::Result<()> {
         }
         stream.write_all(&out.take()).await?;
         stream.flush().await?;
-        // One client must not keep the others waiting.
+        // Let the other connections run, so that one busy client cannot keep them waiting.
         tokio::task::yield_now().await;
     }
     Ok(())

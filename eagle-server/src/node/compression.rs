@@ -1,4 +1,4 @@
-//! When writers compress strings themselves, instead of leaving that to the background thread.
+//! Decides when a write compresses its string at once, instead of leaving that to the background thread.
 
 use super::Node;
 use eagle_base::config::topic::StringCompression;
@@ -6,26 +6,27 @@ use eagle_core::store::{AtOnce, Compressor};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// A replica compresses strings as it writes them if its data exceed `maxmemory` by 1/N, where N is this number. A smaller excess only
-/// means that the compressor threads of primary and replica run at different times.
+/// A replica compresses strings as it writes them if its data exceeds `maxmemory` by 1/N, where N is this constant. A smaller excess is
+/// normal, because the compressor threads of the primary and the replica run at different times.
 const REPLICATED_EXCESS_SHARE: u64 = 8;
 
-/// RESTORE and slot imports can add keys faster than the compressor walks. So they compress strings themselves once the data take 1/N of
-/// the available room, where N is this number.
+/// RESTORE and slot imports compress strings at once when the data takes 1/N of the available room, where N is this constant. They can add
+/// keys faster than the background thread compresses them.
 const RESTORED_SHARE: u64 = 8;
 
-/// Until there is a dictionary, RESTORE waits for a training each time that this many bytes have arrived.
+/// While there is no compression dictionary, a RESTORE waits for an attempt to train one each time that this many more bytes have been
+/// restored.
 const TRAINING_STEP_BYTES: u64 = 256 << 10;
 
 /// A node's state for compressing strings as they are written.
 #[derive(Default)]
 pub(crate) struct InlineCompression {
-    /// The data sizes above which strings are compressed as they are written: one for strings from a primary, and one for RESTORE and
-    /// imports. 0 means never.
+    /// Strings from a primary are compressed as they are written if the data is larger than this. `restored_above` is the same threshold
+    /// for RESTORE and slot imports. The value 0 means never.
     replicated_above: AtomicU64,
     restored_above: AtomicU64,
     restored_bytes: AtomicU64,
-    /// Held by a thread that may train a dictionary.
+    /// A thread holds this lock while it may train a compression dictionary.
     pub training: Mutex<()>,
 }
 
@@ -57,7 +58,8 @@ impl Node {
             >= TRAINING_STEP_BYTES
     }
 
-    /// Trains a dictionary if that is due, or waits for the thread that does. Never call it on a thread that serves clients.
+    /// Trains a compression dictionary if one is due, or waits for the thread that is training one. This blocks, so never call it on a
+    /// thread that serves clients.
     pub(crate) fn train_dictionary(&self) {
         let _training = self.services().compression.training.lock();
         Compressor::train(&self.keyspace);
@@ -65,8 +67,8 @@ impl Node {
 
     /// Applies `string-compression`. Call it when a load has begun or ended, and periodically.
     ///
-    /// Writers compress by themselves in two cases. A load may bring more uncompressed strings than fit, and no walk runs during it. And a
-    /// paged pool is rarely walked.
+    /// With `yes`, writes compress their strings at once in two cases. One is a load, which may bring more uncompressed strings than fit,
+    /// while the background compressor does not run. The other is a paged pool, which the background compressor rarely walks.
     pub(crate) fn follow_compression(&self) -> StringCompression {
         self.apply_compression(|| self.config.added().load().memory.string_compression)
     }

@@ -1,4 +1,5 @@
-//! Tracks slots in a state that is normal for a moment, but a fault if it lasts.
+//! Tracks for how long slots have been in an unusual state, such as migrating or unclaimed. Such a state is normal for a moment, but a
+//! fault if it lasts.
 
 use eagle_base::config::Config;
 use eagle_cluster::SlotSet;
@@ -7,12 +8,12 @@ use std::time::{Duration, Instant};
 
 const LASTING_MIN: Duration = Duration::from_secs(10);
 
-/// The time at which each slot was first seen in the state.
+/// Maps each slot that is in the tracked state to the time at which it was first seen in that state.
 #[derive(Default)]
 pub(crate) struct LastingSlots(BTreeMap<u16, Instant>);
 
 impl LastingSlots {
-    /// Records that exactly these slots are in the state now.
+    /// Records that exactly `slots` are in the tracked state now. All other slots are forgotten.
     pub fn observe(&mut self, slots: &SlotSet) {
         self.0.retain(|slot, _| slots.contains(*slot));
         for slot in slots.iter() {
@@ -20,7 +21,8 @@ impl LastingSlots {
         }
     }
 
-    /// The slots that have been in the state for a whole node timeout. In that time, every node hears from every other.
+    /// Returns the slots that have been in the tracked state for at least `cluster-node-timeout`. Within that time, every node hears from
+    /// every other, so the state is not just a delay.
     pub fn lasting(&self, config: &Config) -> SlotSet {
         let timeout = Duration::from_millis(config.cluster.cluster_node_timeout);
         let (now, least) = (Instant::now(), timeout.max(LASTING_MIN));

@@ -1,15 +1,16 @@
-//! The counts that only INFO of Redis 8.8 has.
+//! Counters that INFO shows only in the dialect of Redis 8.8.
 
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 #[derive(Default)]
 pub(crate) struct LaterCounts {
-    /// Keys and fields that have expired without a request.
+    /// The number of keys that the background expiry has deleted, without a request that accessed them. The next field counts hash fields
+    /// in the same way.
     pub keys_expired_actively: AtomicU64,
     pub fields_expired_actively: AtomicU64,
     pub failed_saves_in_a_row: AtomicU64,
-    /// The commands that have entered the slow log, their time, and the longest.
+    /// The number of commands that have entered the slow log. The next two fields are their total time and the time of the longest one.
     pub slow_commands: AtomicU64,
     pub slow_us: AtomicU64,
     pub slow_us_max: AtomicU64,
@@ -24,7 +25,7 @@ impl LaterCounts {
         self.slow_us_max.fetch_max(us, Relaxed);
     }
 
-    /// Returns the time of the peak.
+    /// Records `bytes` as the peak of used memory, and returns the time in Unix seconds at which that peak was first seen.
     pub fn note_peak(&self, bytes: u64, now_s: u64) -> u64 {
         let mut peak = self.peak.lock();
         if peak.0 != bytes {
@@ -33,7 +34,7 @@ impl LaterCounts {
         peak.1
     }
 
-    /// CONFIG RESETSTAT.
+    /// Sets all counters to 0, for CONFIG RESETSTAT.
     pub fn reset(&self) {
         for count in [
             &self.keys_expired_actively,

@@ -215,7 +215,7 @@ impl Node {
             || self.is_standby()
     }
 
-    /// The share of look-ups that have found their key; `None` before the first.
+    /// Returns the share of key look-ups that found their key, or `None` if there has been no look-up yet.
     pub(crate) fn hit_ratio(&self) -> Option<f64> {
         let hits = self.stats.sum(|worker| &worker.keyspace_hits);
         let all = hits + self.stats.sum(|worker| &worker.keyspace_misses);
@@ -290,7 +290,7 @@ impl Node {
             || self.is_damaged()
     }
 
-    /// Whether this primary of a cluster has not compared its data with those of its replicas yet.
+    /// Returns true if this cluster primary may have lost writes, and has not yet compared its data with that of its replicas.
     pub(crate) fn may_lack_writes(&self) -> bool {
         let gate = self.cluster.as_deref().map(eagle_cluster::lossless::gate);
         gate.is_some_and(|gate| gate.may_lack_writes()) && !self.following.is_replica()

@@ -1,4 +1,5 @@
-//! While little changes at a node, its background threads look for work less often. `background/activity.rs` decides that.
+//! Lets the background threads of a node check for work less often while little changes (the node is *quiet*). `background/activity.rs`
+//! decides when that is the case.
 
 use super::Node;
 use parking_lot::Mutex;
@@ -9,7 +10,7 @@ use std::time::Duration;
 /// The time between two looks at a quiet node.
 const QUIET_PERIOD: Duration = Duration::from_secs(2);
 
-/// A node is quiet at the last two levels.
+/// How active a node is. The node counts as quiet at the levels `Steady` and `Idle`.
 #[derive(Clone, Copy)]
 pub(crate) enum Level {
     Changing,

@@ -1,4 +1,5 @@
-//! The state of a pool's replacement. A replacement restarts the node, and this state covers the time before and after that restart.
+//! The state of the replacement of a pool by a new one. A replacement restarts the node within the same process, and this state covers the
+//! time before and after that restart.
 
 use super::Node;
 use eagle_persist::load::Marks;
@@ -9,29 +10,31 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Instant;
 
-/// Where the data of a damaged pool's replacement come from.
+/// The source from which a new pool is filled when it replaces a damaged one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Origin {
-    /// The server's own files, which must have this digest.
+    /// The server's own snapshot or append-only files. Their content must have this digest.
     Files(u64),
     Primary,
-    /// FLUSHALL has removed all keys. Only the function libraries remain, which are in this catalogue.
+    /// There are no keys to load, because FLUSHALL has removed them all. The bytes are the serialized function libraries, which the new
+    /// pool must get.
     Flushed(Vec<u8>),
 }
 
-/// A new pool that is not complete yet.
+/// Describes a replacement of the pool whose new pool is not complete yet.
 #[derive(Debug)]
 pub(crate) struct Replacement {
     pub old: OldPool,
-    /// `None` if the data are those of files that an operator has put in place.
+    /// The source of the repair of a damaged pool. `None` if the pool is replaced because an operator has put other files in place.
     pub origin: Option<Origin>,
-    /// The old pool can be opened, so the server can serve it again.
+    /// True if the old pool can be opened, so that the server can serve it again if the replacement fails.
     pub can_go_back: bool,
     /// The path of the snapshot file, and its fingerprint and marks if it exists.
     pub snapshot: (PathBuf, Option<([u8; 16], Marks)>),
 }
 
-/// A request for the stream, by which a damaged replica learns whether its primary would fill a new pool.
+/// The state of a trial request for the replication stream. With that request, a replica with a damaged pool finds out whether its primary
+/// would send the data for a new pool.
 #[derive(Default)]
 pub(crate) enum Probe {
     #[default]
@@ -44,20 +47,21 @@ pub(crate) enum Probe {
 
 #[derive(Default)]
 pub(crate) struct Repair {
-    /// Set until the new pool is complete.
+    /// The running replacement of the pool. It is `Some` until the new pool is complete.
     replacement: Mutex<Option<Replacement>>,
     is_replacing: AtomicBool,
-    /// The pool has replaced a damaged one.
+    /// True if the current pool has replaced a damaged one.
     pub is_done: AtomicBool,
     /// The number of consecutive repairs that have failed in this process.
     pub failures: AtomicU32,
     /// The path of the snapshot file when the node started.
     pub first_snapshot: OnceLock<PathBuf>,
-    /// The pool's path, if shortened append-only files have replaced a pool there, and that old pool still existed at startup.
+    /// The path of the pool, if an old pool that was ahead of its append-only files still existed next to it at startup. Such an old pool
+    /// is left when shortened files are loaded in its place.
     pub beside_ahead: OnceLock<PathBuf>,
-    /// The path of that old pool, as of the last check.
+    /// The path of the old pool that was ahead of its append-only files, if it still existed at the last check.
     pub ahead: Mutex<Option<PathBuf>>,
-    /// Why the damaged pool is not replaced now.
+    /// The reason why the damaged pool cannot be replaced at present.
     pub obstacle: Mutex<Option<String>>,
     /// When the primary of a damaged replica last answered PING.
     pub primary_ready_at: Mutex<Option<Instant>>,
@@ -69,7 +73,7 @@ pub(crate) struct Repair {
 }
 
 impl Repair {
-    /// Calls `read` if a pool is being replaced.
+    /// Calls `read` with the running replacement of the pool, and returns its result. Returns `None` if no pool is being replaced.
     pub fn with<T>(&self, read: impl FnOnce(&Replacement) -> T) -> Option<T> {
         self.replacement.lock().as_ref().map(read)
     }
@@ -80,7 +84,7 @@ impl Node {
         &self.services().repair
     }
 
-    /// Begins or ends the replacement of a pool. Returns the one that was under way.
+    /// Records that a replacement of the pool has begun (`Some`) or ended (`None`). Returns the replacement that was running before.
     pub(crate) fn set_replacement(&self, replacement: Option<Replacement>) -> Option<Replacement> {
         let (repair, is_replacing) = (self.repair(), replacement.is_some());
         repair.is_replacing.store(is_replacing, Ordering::Release);
@@ -88,7 +92,7 @@ impl Node {
         std::mem::replace(&mut repair.replacement.lock(), replacement)
     }
 
-    /// Whether the pool is a new one that lacks its data yet. Then nothing may read it, or write it to a file.
+    /// Returns true if the pool is a new one that has not received its data yet. Such a pool must not be read or written to a snapshot.
     #[inline]
     pub(crate) fn is_replacing_pool(&self) -> bool {
         self.repair().is_replacing.load(Ordering::Acquire)

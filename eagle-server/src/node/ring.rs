@@ -17,9 +17,9 @@ impl Node {
                 .then_some(self.ring_bytes(&config));
             kept_bytes
         };
-        // Keys are evicted for the backlog as for a write, with limits. A cache is not emptied for it. A small increase is not worth the
-        // eviction, because the new backlog needs room beside the old one. And a volatile policy may be unable to free enough, and would
-        // evict for ever.
+        // Decide whether keys may be evicted to make room for the backlog. They may not in three cases. If the backlog takes more than half
+        // of the pool, the cache would be emptied for it. If the backlog grows only a little, that is not worth the eviction, because the
+        // new backlog needs room next to the old one. And a volatile policy may be unable to free enough, and would evict for ever.
         let keyspace = &self.keyspace;
         let may_ask = |bytes: &u64| {
             (2 * keyspace.ring_state().kept_bytes..=keyspace.headroom().ceiling / 2).contains(bytes)
@@ -46,13 +46,13 @@ impl Node {
     fn needs_backlog(&self, config: &Config) -> bool {
         let is_logged = config.persistence.appendonly || self.append_log.is_on();
         match config.pool.pool_log {
-            // A replica's offset is stored in the stream.
+            // A replica needs the backlog, because its replication offset is stored there.
             _ if self.following.is_replica() => true,
             // The append-only files are written from the backlog.
             _ if is_logged => true,
             // An archive is written from the backlog too.
             _ if self.config.added().load().archive.archive_mode => true,
-            // Slots that move to another node get their changes from the backlog.
+            // A slot migration sends the changes of its slots from the backlog.
             _ if self
                 .cluster
                 .as_ref()
@@ -63,8 +63,8 @@ impl Node {
             PoolLog::Yes => true,
             PoolLog::No => false,
             PoolLog::Auto => {
-                // A replica that disconnected, even before the last start, may come back and go on from the
-                // backlog.
+                // Keep the backlog for `repl-backlog-ttl` after the last replica has disconnected, even across a restart. That replica may
+                // come back and continue from the backlog.
                 let ttl_s = config.replication.repl_backlog_ttl;
                 let is_kept = self.keyspace.ring_is_on()
                     && self.replicas.want_backlog(ttl_s, unix_ms() / 1000);

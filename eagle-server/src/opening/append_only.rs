@@ -60,8 +60,8 @@ impl Files {
         is_older
     }
 
-    /// Why these files replace the pool; `None` if the pool has all their data. `used_at_ns` is when the pool was last used, in
-    /// nanoseconds since 1970.
+    /// Returns the reason why these append-only files must be loaded in place of the pool, or `None` if the pool has all their data.
+    /// `used_at_ns` is the time at which the pool was last used, in nanoseconds since 1970.
     pub fn reason_to_load(
         &self,
         keyspace: &Keyspace,
@@ -75,7 +75,8 @@ impl Files {
         } = &self.found;
         if let Err(error) = replay::total_bytes(place, manifest) {
             let is_gone = |part: &Part| matches!(place.path_of(&part.name).try_exists(), Ok(false));
-            // Only a pool that has written append-only files can have their data.
+            // Start in spite of a missing file only if the pool has keys and has itself written append-only files. No other pool can
+            // contain the data of those files.
             if keyspace.is_empty() || keyspace.note().is_none() || !manifest.live().any(is_gone) {
                 return Err(error);
             }
@@ -98,14 +99,16 @@ impl Files {
                 match lost_end::find(keyspace, place, manifest).map_err(unreadable)? {
                     None => return Ok(Some(Reason::Replaced)),
                     Some(LostEnd::Shortened) => return Ok(Some(Reason::Ahead)),
-                    // Keep a copy of the files until a new base is complete: after a power cut, they would be the only copy of the data.
+                    // Use the pool, but keep a copy of the damaged files until a new base file is complete. After a power cut, they would
+                    // be the only copy of the data.
                     Some(LostEnd::Torn) => report_aside(
                         place.copy_aside(manifest),
                         "The append-only files are damaged: they break off amid a request. The pool has all their data",
                     )?,
                 }
             }
-            // An older version of the server used this pool without reading the files, or they were put there later.
+            // Load the files if the pool is empty or the files are newer. Either an older release used this pool without reading the files,
+            // or an operator put them there later.
             Standing::Unknown if keyspace.is_empty() || *changed_at_ns >= used_at_ns => {
                 return Ok(Some(Reason::Replaced));
             }
@@ -117,7 +120,7 @@ impl Files {
         Ok(None)
     }
 
-    /// Deletes the files if no data were ever written to them. Returns whether it has.
+    /// Deletes the append-only files if no data was ever written to them. Returns true if it has deleted them.
     pub fn remove_if_blank(&self) -> Result<bool, String> {
         let FoundFiles {
             place, manifest, ..

@@ -1,11 +1,13 @@
-//! A pool that is too damaged to be opened. It is replaced if a complete copy exists; otherwise the server does not start.
+//! Handles a pool that is too damaged to be opened. The pool is replaced if a complete copy of its data exists. Otherwise the server does
+//! not start.
 
 use crate::command::own_files;
 use crate::node::repair::Origin;
 use eagle_base::config::Config;
 use std::path::Path;
 
-/// Where the data will come from. `closed_with` is the pool's closing note, and `why` describes the damage.
+/// Finds the source from which a new pool can be filled: the server's files or its primary. `closed_with` is the digest of the files that
+/// the damaged pool recorded at its last clean shutdown, or 0. `why` describes the damage.
 pub(super) fn other_source(
     settings: &Config,
     closed_with: u64,

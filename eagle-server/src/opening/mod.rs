@@ -60,9 +60,10 @@ pub struct Opened {
     pub shm: Option<Arc<ShmPool>>,
     /// Set if this is a new pool that replaces an old one.
     pub replacement: Option<Replacement>,
-    /// The snapshot file had all writes of this pool when it was closed.
+    /// True if the snapshot file contained all writes of this pool when the pool was last closed.
     pub is_saved: bool,
-    /// The pool's path, if an old pool that was [ahead](Reason::Ahead) of its files is beside it, under a pending or a final name.
+    /// The path of the pool, if an old pool that was [ahead](Reason::Ahead) of its append-only files lies next to it, under a temporary or
+    /// a final name.
     pub beside_ahead: Option<PathBuf>,
 }
 
@@ -82,7 +83,7 @@ pub struct Snapshot {
 /// Opens the pool and decides what to load. If `repair` is given, the pool is damaged, and a new one is filled from that source.
 pub fn open(settings: &Settings, repair: Option<Origin>) -> Result<Opened, String> {
     own_pool::take_over(&settings.config)?;
-    // Renames must move the file, and not a symbolic link to it.
+    // Resolve symbolic links in the pool's path, because a rename must move the file itself and not a link to it.
     let home = place::pool_file(&settings.config).map(shm::behind_links);
     let settle = || home.as_deref().map_or(Ok(()), old_pool::settle);
     settle()?;
@@ -109,7 +110,8 @@ fn open_at(
     let started = Instant::now();
     let looked = home.as_deref().map(shm::look).transpose()?;
     let shm::Looked { pool: shm, lost } = looked.unwrap_or_default();
-    // The server watches the name that `pool-path` gives, unless the pool moves to or from shared memory.
+    // Open the pool under the name that `pool-path` gives, so that the server watches that name. This does not apply if the pool moves to
+    // or from shared memory.
     let uses_shm = place::wants_shm(settings) || shm.is_some() || lost.is_some();
     let name = place::pool_file(settings).filter(|_| !uses_shm);
     if let Some(pool) = (name.clone())
@@ -144,7 +146,8 @@ fn open_at(
     Ok(opened)
 }
 
-/// Opens the pool of `home`, which is in `shm` if that is given, and chooses between it and the other files.
+/// Opens the pool file `home`, or the pool in shared memory if `shm` is given. Then decides whether to use the pool's data or to load the
+/// snapshot or append-only files.
 fn choose(
     settings: &Config,
     home: Option<&Path>,
@@ -160,7 +163,7 @@ fn choose(
         let old = OldPool::begin(home, shm.as_deref(), reason).map_err(not_aside)?;
         Ok::<_, String>((open_pool(settings, pool.as_deref())?, Some(old)))
     };
-    // Opening the pool clears this note.
+    // Read the digest of the files that the pool recorded at its last shutdown. It must be read now, because opening the pool clears it.
     let closed_with = pool.as_deref().map_or(0, closing_note);
     let can_go_back = repair.is_some();
     let tried = (!can_go_back).then(|| try_pool(settings, pool.as_deref()));
@@ -182,7 +185,7 @@ fn choose(
     };
     if let Some(pool) = pool.as_deref().filter(|_| keyspace.origin() == LOADING) {
         close(keyspace);
-        // The pool holds only part of a file that still exists, so it can be deleted.
+        // The server ended while it was loading a file into this pool. The file still exists, so the partly filled pool can be deleted.
         let aside = set_aside(pool, "partial").map_err(not_aside)?;
         std::fs::remove_file(&aside)
             .map_err(|error| format!("Can't remove {}: {error}", aside.display()))?;
@@ -198,7 +201,8 @@ fn choose(
     })?;
     let is_new = report.created || report.quarantined.is_some();
     let mut source = None;
-    // Do not load the files if the data come from elsewhere: the files are then older than the damaged pool.
+    // Do not load the files if a repair takes its data from the primary or follows a FLUSHALL. The files are then older than the damaged
+    // pool.
     let loads = !matches!(repair, Some(Origin::Primary | Origin::Flushed(_)));
     let mut files = match loads {
         true => append_only::look(settings)?,

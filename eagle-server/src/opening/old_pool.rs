@@ -1,9 +1,9 @@
-//! Cleans up after a pool replacement that was not completed, at startup or after a node has stopped.
+//! Cleans up after an incomplete replacement of the pool. This runs at startup, and after a node has stopped.
 
 use eagle_persist::old_pool::OldPool;
 use std::path::Path;
 
-/// Ends a replacement that a crash has interrupted.
+/// If a crash has interrupted the replacement of the pool `home`, either completes the replacement or puts the old pool back.
 pub(super) fn settle(home: &Path) -> Result<(), String> {
     OldPool::find(home).as_ref().map_or(Ok(()), restore)
 }

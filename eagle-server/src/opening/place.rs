@@ -68,7 +68,7 @@ pub fn pool_file(settings: &Config) -> Option<PathBuf> {
     (!path.is_empty()).then(|| Path::new(&settings.process.dir).join(name))
 }
 
-/// The free space on the disk of the pool file, if its file system tells.
+/// Returns the free bytes on the disk of the pool file, or `None` if there is no pool file or its file system does not report its size.
 pub fn free_bytes(settings: &Config) -> Option<u64> {
     let pool = super::shm::behind_links(pool_file(settings)?);
     let disk = rustix::fs::statvfs(pool.parent()?).ok()?;

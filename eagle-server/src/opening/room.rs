@@ -1,4 +1,4 @@
-//! Frees disk space for a start, on a disk that also has an [unclean pool](crate::command::unclean_pool).
+//! Frees disk space at startup, by deleting the [pool that a power cut has left behind](crate::command::unclean_pool) if that is safe.
 
 use super::{Opened, Source, append_only, place, shm};
 use crate::command::unclean_pool::{self, SPARE_BYTES};
@@ -9,7 +9,8 @@ use eagle_persist::trailer::{self, Trailer};
 use std::fs::File;
 use std::path::Path;
 
-/// Call it when no pool could be opened. Returns whether there is more room now.
+/// Deletes the unclean pool if the disk is too full for a new pool and the data exists elsewhere. Call this when no pool could be opened.
+/// Returns true if space was freed.
 pub(super) fn make_for_pool(settings: &Config, home: &Path) -> bool {
     let has_append_only = || matches!(append_only::look(settings), Ok(Some(_)));
     unclean_pool::deletable_bytes(home).is_some()
@@ -18,7 +19,8 @@ pub(super) fn make_for_pool(settings: &Config, home: &Path) -> bool {
         && unclean_pool::delete_for_room(home)
 }
 
-/// Call it before any file is loaded into the pool.
+/// Deletes the unclean pool if the data to be loaded needs its disk space, or protects it if it is the only copy of the data. Call this
+/// before any file is loaded into the pool.
 pub(super) fn make_for_data(settings: &Config, home: &Path, opened: &Opened) {
     let Some(unclean_bytes) = unclean_pool::deletable_bytes(home) else {
         return;
@@ -29,7 +31,7 @@ pub(super) fn make_for_data(settings: &Config, home: &Path, opened: &Opened) {
     if is_new && !is_kept_in_files && !unclean_pool::is_cache(settings) {
         return unclean_pool::protect(home);
     }
-    // The start may write a base as well.
+    // With `appendonly yes`, also count the space for a base file, because the start may write one.
     let needed = match is_new {
         true => unclean_bytes * (1 + u64::from(settings.persistence.appendonly)),
         false => opened.keyspace.used_bytes() * u64::from(settings.persistence.appendonly),
@@ -45,8 +47,8 @@ fn writes_files(settings: &Config) -> bool {
     settings.persistence.appendonly || !settings.persistence.save.is_empty()
 }
 
-/// Whether the unclean pool is dispensable: the server is a cache, or its files match their checksums. It reads the append-only files, or
-/// else the snapshot.
+/// Returns true if the unclean pool may be deleted, because the server is a cache or its files match their checksums. It verifies the
+/// append-only files if `is_append_only` is true, and otherwise the snapshot.
 fn has_other_copy(settings: &Config, is_append_only: bool) -> bool {
     if unclean_pool::is_cache(settings) {
         return true;

@@ -1,5 +1,5 @@
-//! Preserves a snapshot file that an operator has put beside append-only files with data. Such a file is not loaded, and the next snapshot
-//! would overwrite it.
+//! Preserves a snapshot file that an operator has put in place while the server has append-only files with data. Such a snapshot is not
+//! loaded, and the server's next snapshot would overwrite it.
 
 use crate::command::leftovers;
 use eagle_base::config::Config;
@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Gives the file at `path` a second name, `<path>.unused-N`, unless an earlier start has.
+/// Creates a hard link `<path>.unused-N` to the snapshot at `path`, unless an earlier start has already done so.
 pub(super) fn keep(settings: &Config, path: &Path) -> Result<(), String> {
     let kept = link(path).map_err(|error| {
         format!(

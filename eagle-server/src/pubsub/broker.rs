@@ -43,7 +43,7 @@ pub struct Broker {
     patterns: RwLock<HashMap<Box<[u8]>, Listeners>>,
     pattern_count: AtomicUsize,
     publish_lock: Mutex<()>,
-    /// The clients with any subscription. This lock is taken last.
+    /// The clients that have at least one subscription. A thread that needs several locks of the broker must take this one last.
     subscribers: Mutex<Listeners>,
 }
 

@@ -1,31 +1,33 @@
-//! The part of a node's [position](eagle_base::position) that must survive the loss of its data: the earlier terms, and the servers that
-//! the node is related to.
+//! A node's *ancestry* is the part of its [position](eagle_base::position) that must survive the loss of its data: its earlier replication
+//! IDs, and the servers that it has replicated with.
 //!
-//! A node stores it in `<dbfilename>.ancestry`, and a primary sends it to its replicas. Both formats are those of release 0.4.0.
+//! A node stores its ancestry in `<dbfilename>.ancestry`, and a primary sends it to its replicas. Both use the formats of release 0.4.0.
 
 use eagle_base::position::{Cause, Position};
 use std::fmt;
 use xxhash_rust::xxh3::xxh3_128;
 
-/// A replica adds this to `REPLCONF capa`. A primary that knows it replies with its [`Ancestry`].
+/// The capability that a replica announces with `REPLCONF capa`. A primary that knows this capability replies with its [`Ancestry`].
 pub(crate) const CAPABILITY: &[u8] = b"eagledb-ancestry";
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Ancestry {
-    /// A random number that replicas inherit from their primary. It shows that two copies are related, even after one has lost all its
-    /// terms.
+    /// A random number that replicas inherit from their primary. Equal numbers show that two nodes have replicated the same data, even
+    /// after one of them has lost all its replication IDs.
     pub family: u128,
-    /// A hash of the last primary's node ID, or outside a cluster of its address.
+    /// A hash that identifies this node's last primary. It is a hash of the primary's node ID in a cluster, and of its address otherwise.
     pub primary: u128,
-    /// The position when its last term began, or the primary's when the link came up.
+    /// The node's position at the time when it took its last replication ID. On a replica, it is the primary's position at the time when
+    /// the link came up.
     pub position: Position,
     /// The ID of the pool that the file describes. This field and the following ones are only in the file, and are not sent to replicas.
     pub pool: u128,
     /// A hash of the ID of the last primary's shard, or 0.
     pub shard: u128,
-    /// The pool was filled from files or began empty, and has not been linked to another node since.
+    /// True if the pool was filled from files or began empty, and has not replicated to or from another node since.
     pub is_reloaded: bool,
-    /// Saving a kept copy of the data was necessary, and has failed. Until it succeeds, no other data may replace them.
+    /// True if the data had to be saved to a separate file before a full synchronisation, and saving has failed. Until it succeeds, nothing
+    /// may replace the data.
     pub must_keep: bool,
 }
 
@@ -61,8 +63,8 @@ impl Ancestry {
         format!("OK {family:x} {:x} {position} {primary:x}", self.origin())
     }
 
-    /// A number for replicas of 0.4.0, which compare their position with the primary's only when it has changed. Only a failover leaves it
-    /// unchanged.
+    /// Returns the *origin* that replicas of release 0.4.0 expect. They compare their position with the primary's only when this number has
+    /// changed. It changes with every new replication ID, except for one that a failover has caused.
     fn origin(&self) -> u128 {
         let mut ids = self.position.terms.iter().map(|(id, _)| id.as_str());
         let is_failover = |id| matches!(Cause::of(id), Some(Cause::Failover | Cause::Lossless));

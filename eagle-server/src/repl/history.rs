@@ -150,8 +150,8 @@ impl Identity {
 #[derive(Debug)]
 pub struct History {
     identity: Mutex<Identity>,
-    /// A position on this stream, including the earlier terms. On a replica it may be the primary's position, and so be ahead. Lock it
-    /// after `identity`.
+    /// The last known position on this replication stream, including the earlier replication IDs. On a replica it may be the primary's
+    /// position, and so be ahead of the data. A thread that also locks `identity` must lock that first.
     known: Mutex<Position>,
     /// Held while the ring is created or removed.
     keeping: Mutex<()>,
@@ -199,7 +199,7 @@ impl History {
         self.identity.lock().clone()
     }
 
-    /// The position of the data.
+    /// Returns the replication position of the node's data: its replication IDs, and the offset of its last write.
     pub(crate) fn position(&self, keyspace: &Keyspace) -> Position {
         self.position_in(keyspace, &self.identity.lock())
     }
@@ -207,7 +207,8 @@ impl History {
     fn position_in(&self, keyspace: &Keyspace, identity: &Identity) -> Position {
         let (mut position, head) = (self.known.lock().clone(), keyspace.ring_head());
         let written = try_undamaged(|| end_of_writes(keyspace, head)).unwrap_or(head);
-        // The backlog cannot show whether the requests before its start were only PINGs, but the known position can.
+        // If the backlog shows no write after the known position, take the offset of the last write from that position. The backlog cannot
+        // show whether the requests before its own start were only PINGs.
         position.written = match written <= position.end() {
             true => written.min(position.written),
             false => written,
@@ -216,7 +217,8 @@ impl History {
         position.until(head)
     }
 
-    /// A position with all terms, which changes only with the ID.
+    /// Returns a position that lists all replication IDs of the node. Its offsets are those from when the current ID began, so the result
+    /// changes only when the ID changes.
     pub(crate) fn at_last_term(&self, keyspace: &Keyspace) -> Position {
         let identity = self.identity.lock();
         if (self.known.lock().terms.last()).is_none_or(|(id, _)| *id != identity.id) {
@@ -226,25 +228,25 @@ impl History {
         self.known.lock().clone()
     }
 
-    /// Call it before the ID changes.
+    /// Stores the current position as the end of the current term, and returns it. Call this before the replication ID changes.
     fn end_term(&self, keyspace: &Keyspace, identity: &Identity) -> Position {
         let position = self.position_in(keyspace, identity);
         self.known.lock().clone_from(&position);
         position
     }
 
-    /// Adopts the earlier terms from `history`, if `history` shares a term with this stream.
+    /// Adds the earlier replication IDs from `history` to this node's position, if the two have an ID in common.
     pub(crate) fn learn(&self, history: &Position) {
         let mut known = self.known.lock();
         *known = std::mem::take(&mut *known).with_history(history);
     }
 
-    /// This replica receives the stream of a primary that was at `position` when the link began.
+    /// Adopts the replication IDs of this replica's primary. `position` is the position that the primary reported when the link began.
     pub(crate) fn follow_terms(&self, keyspace: &Keyspace, position: &Position) {
         let identity = self.identity.lock();
         let own = self.position_in(keyspace, &identity);
         let mut known = position.clone();
-        // The primary may have begun a term since.
+        // This replica may be ahead of `position`, because the primary may have taken a new replication ID since it reported that position.
         if own.end() > known.end() {
             known.written = own.written;
         }
@@ -314,7 +316,7 @@ impl History {
         self.begin_term(keyspace, guard, Cause::Failover);
     }
 
-    /// Begins a new term with this `cause`, under the caller's epoch pin.
+    /// Takes a new replication ID that encodes `cause`. `guard` is the caller's epoch pin.
     pub(crate) fn begin_term(&self, keyspace: &Keyspace, guard: &Guard, cause: Cause) {
         let mut identity = self.identity.lock();
         self.is_untold.store(false, Relaxed);
@@ -334,7 +336,8 @@ impl History {
         self.start_term(keyspace, Cause::Restart);
     }
 
-    /// Begins a new term with this `cause`.
+    /// Takes a new replication ID that encodes `cause`. If there is no replication backlog, it renews the ID so that no replica can
+    /// continue from the old one.
     pub(crate) fn start_term(&self, keyspace: &Keyspace, cause: Cause) {
         let guard = keyspace.pin();
         if keyspace.ring_is_on() {
@@ -345,7 +348,8 @@ impl History {
         }
     }
 
-    /// Begins a term after data that were loaded at `position`. No replica can continue from there.
+    /// Takes a new replication ID for data that was loaded at `position`. No replica can continue from that position with a partial
+    /// synchronisation.
     pub(crate) fn begin_after(&self, keyspace: &Keyspace, position: Position, cause: Cause) {
         let mut identity = self.identity.lock();
         *identity = Identity::followed(next_term(&position, cause));
@@ -380,7 +384,8 @@ impl History {
         self.resume_for(keyspace, from, cause, kept_bytes)
     }
 
-    /// Resumes the stream at `from`. With a `cause`, a new term begins there. Pass `None` if the node follows a primary.
+    /// Continues the replication stream at the position `from`. If `cause` is given, the node takes a new replication ID at that point.
+    /// Pass `None` if the node is a replica.
     pub(crate) fn resume_for(
         &self,
         keyspace: &Keyspace,
@@ -406,7 +411,7 @@ impl History {
         Ok(())
     }
 
-    /// Lets the stream begin at `offset`. Call it before anything is added to the stream.
+    /// Makes the replication stream begin at `offset`. Call this before anything is added to the stream.
     pub(crate) fn skip_to(
         &self,
         keyspace: &Keyspace,
@@ -437,8 +442,8 @@ impl History {
         self.keep_or_wait(keyspace, wanted, |_| false);
     }
 
-    /// Like `keep`. While `is_room_coming` says that room is being made for the wanted size, a smaller backlog does not grow, because it
-    /// would use up that room.
+    /// Like `keep`, but a backlog that is smaller than wanted does not grow while `is_room_coming` returns true. That result means that
+    /// eviction is making room for the full size, and growing in steps would use up that room.
     pub(crate) fn keep_or_wait(
         &self,
         keyspace: &Keyspace,
@@ -471,7 +476,7 @@ impl History {
     }
 }
 
-/// The position of a snapshot, as far as the notes of Redis tell it.
+/// Converts the replication ID and offset that an RDB snapshot records in its Redis fields into a `Position`.
 pub(crate) fn position_of(from: &StreamPosition) -> Position {
     Position {
         written: from.offset,

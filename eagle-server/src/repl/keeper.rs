@@ -37,7 +37,8 @@ impl Replicas {
         *keeper = started.ok().map(|started| started.thread().clone());
     }
 
-    /// Does the work of the thread while the thread cannot be started. Call it periodically.
+    /// If the system has refused to start the background thread for the replicas, does that thread's work once and tries to start it again.
+    /// Call this periodically.
     pub(crate) fn keep_up_again(self: &Arc<Self>) {
         if self.follow() && self.keeper.lock().is_none() {
             self.relieve();

@@ -1,14 +1,15 @@
-//! A replica's report of its settings: `REPLCONF ACK offset SETUP name=number,...`. Other servers ignore the last two arguments.
+//! The report in which a replica tells its primary its settings: `REPLCONF ACK offset SETUP name=number,...`. Redis and Valkey ignore the
+//! last two arguments.
 
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 const BYTES_MAX: usize = 4096;
 
-/// 1 if the replica can write and may be elected, else 0.
+/// The name of a reported value that is 1 if the replica can write to its disk and may be elected, and 0 otherwise.
 pub(crate) const CAN_TAKE_OVER: &str = "can-take-over";
 
-/// Other releases may report more names, or fewer.
+/// A replica's settings as a list of `name=number` pairs. A replica of another release may report more or fewer names.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Setup(String);
 
@@ -41,7 +42,7 @@ impl Setup {
     }
 }
 
-/// This node's report.
+/// The latest settings that this node reports to its primary, with a count of their changes.
 #[derive(Default)]
 pub(crate) struct OwnSetup {
     latest: Mutex<Setup>,
@@ -57,7 +58,7 @@ impl OwnSetup {
         }
     }
 
-    /// The report, if it has changed since the last call with `seen`, which begins as 0.
+    /// Returns the report if it has changed since the last call with the same `seen`. The caller must start with `seen` set to 0.
     pub fn news(&self, seen: &mut u64) -> Option<Setup> {
         let changes = self.changes.load(Relaxed);
         (std::mem::replace(seen, changes) != changes).then(|| self.latest.lock().clone())

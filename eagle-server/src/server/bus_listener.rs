@@ -16,7 +16,7 @@ use std::time::Duration;
 pub(super) struct ClientsOf {
     node: Weak<Node>,
     served: command::ServedSlots,
-    /// The stream has got a PING in the present pause. Used under the cluster's lock.
+    /// True if a PING was already added to the replication stream during the current write pause. It is used only under the cluster's lock.
     is_pause_marked: AtomicBool,
 }
 
@@ -29,8 +29,8 @@ impl ClientsOf {
         }
     }
 
-    /// Adds one PING to the stream in each pause, so that no stale or empty replica can already be at the final offset. Returns false while
-    /// there is no stream, because writes have then not advanced the offset.
+    /// Adds one PING to the replication stream in each write pause, so that no stale or empty replica can already be at the final offset.
+    /// Returns false while the node keeps no replication stream, because its writes have then not advanced the offset.
     fn mark_pause(&self, node: &Node) -> bool {
         let is_primary = !node.following.is_replica() && !node.is_demoted();
         if is_primary
@@ -56,7 +56,8 @@ impl cluster::Listener for ClientsOf {
             return Default::default();
         };
         let link = node.following.link();
-        // The command FAILOVER uses the same kind of pause, but does not involve the bus, so exclude it.
+        // Only count the write pause of CLUSTER FAILOVER. The command FAILOVER uses the same kind of pause, but does not involve the
+        // cluster bus.
         let is_paused = node.pause.is_asked_by(PausedBy::Failover, unix_ms())
             && node.failover.phase() == HandoverPhase::None;
         let mut turn = node.services().turns.failover.lock();
@@ -80,7 +81,7 @@ impl cluster::Listener for ClientsOf {
         // A copy that lacks a write of the primary must not replace the primary.
         let lacks_write = crate::repl::History::is_incomplete(&node.keyspace);
         let link = link.filter(|_| !lacks_write);
-        // A damaged replica is better than none, but any other replica is preferred.
+        // Rank a replica with a damaged pool last. It is better than no replica, but any other replica is preferred in an election.
         let is_flawed = lacks_write || node.is_damaged() && node.following.is_replica();
         let has_copy = !is_incomplete && !node.following.awaits_other_data();
         cluster::ReplicationView {

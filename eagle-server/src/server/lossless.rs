@@ -17,7 +17,8 @@ const DIRECTIVES: &[&str] = &[
 /// How often the append-only files are looked at.
 const PERIOD: Duration = Duration::from_millis(100);
 
-/// Call it before the append-only file follows the configuration, so that the claim ends first.
+/// Registers a hook that withdraws the claim that all acknowledged writes are fsynced whenever a directive such as `appendfsync` changes.
+/// Call this before the hooks of the append-only file are registered, so that the claim ends before the change takes effect.
 pub(super) fn guard_fsync_claim(node: &Arc<Node>) {
     let weak = Arc::downgrade(node);
     node.config.on_apply(fsync_claim::DIRECTIVES, move |_| {
@@ -52,8 +53,8 @@ pub(super) fn configure(node: &Arc<Node>) -> Result<(), String> {
     Ok(())
 }
 
-/// Reports the source of the data, which are loaded now. `replaces_pool`: an administrator has put their file in place. The task
-/// that it returns watches the append-only files until shutdown.
+/// Tells lossless failover where the loaded data came from. `replaces_pool` is true if an administrator has put the loaded file in place of
+/// the pool. Returns a task that watches the append-only files until shutdown.
 pub(super) fn start(
     node: &Arc<Node>,
     cluster: &Arc<Cluster>,
@@ -62,7 +63,8 @@ pub(super) fn start(
 ) -> impl Future<Output = ()> + use<> {
     let (node, gate) = (node.clone(), lossless::gate(cluster).clone());
     let files_end = node.services().start.files_end();
-    // The files of an earlier release cannot be compared, and a replica may lag behind them.
+    // Trust fsynced append-only files of an earlier release without a comparison. They have no replication offset to compare, and a replica
+    // may have fewer writes than they do.
     let is_beyond_comparison = source == DataSource::AppendOnlyFiles
         && files_end.is_some_and(|end| end.offset.is_none() && end.has_changes_without_offset)
         && fsync_claim::fsyncs_always(&node)

@@ -158,11 +158,11 @@ struct Inheritance {
     signals: Option<Signals>,
     /// Set if the pool is damaged: the source from which to fill a new pool.
     repair: Option<Origin>,
-    /// The repairs in a row that have failed.
+    /// The number of consecutive repairs that have failed.
     failures: u32,
 }
 
-/// Runs a node, and another one for each attempt to replace a damaged pool.
+/// Runs the node until it ends. Each attempt to replace a damaged pool stops the node and starts a new one in this process.
 fn serve(
     config: Live,
     config_file: Option<PathBuf>,
@@ -343,7 +343,7 @@ fn run_node(
     let mut outcome = outcome.map(drop);
     let place = command::own_files::check_place(&node);
     if restarts && let Err(cause) = &place {
-        // The change happened after the decision to restart, so cancel the restart.
+        // Cancel the restart, because the node would not find its pool again. The paths have changed after the restart was decided.
         (restarts, outcome) = (false, Err(format!("Can't restart: {cause}")));
     }
     let ended = take_down(node, running, restarts || unfinished.is_some());
@@ -378,8 +378,9 @@ fn run_node(
     }))
 }
 
-/// The source of the repair for which `node` has stopped. `digest` is the digest of its files, if they have all writes. Returns `None` if a
-/// last write or a change of role has made the decision invalid. The restarted node then opens the same pool.
+/// Returns the source from which the restarted node should fill its new pool. `digest` is the digest of the files of `node`, if they
+/// contain all writes. Returns `None` if a last write or a change of role has made the planned repair invalid. The restarted node then
+/// opens the same pool again.
 fn next_repair(node: &Node, digest: Option<u64>) -> Option<Origin> {
     match node.repair().next.lock().take()? {
         Origin::Files(_) => digest.map(Origin::Files),
@@ -393,11 +394,11 @@ fn note_failure(failures: u32, cause: &str) -> u32 {
     failures + 1
 }
 
-/// The settings, their file and the users.
+/// What a restart within the process takes over from the old node: the settings, the path of the configuration file, and the ACL users.
 type Kept = (Live, Option<PathBuf>, Arc<Acl>);
 
-/// Completes the shutdown: closes the pool cleanly once nothing uses it. The inner result is the result of closing. With `stays`, a pool in
-/// shared memory is not written to its file.
+/// Completes the shutdown by closing the pool cleanly once nothing uses it. The inner `Result` tells whether closing succeeded. If `stays`
+/// is true, a pool in shared memory stays there and is not written to its file.
 fn take_down(
     node: Arc<Node>,
     running: Option<cluster::start::Running>,

@@ -102,7 +102,7 @@ impl ServiceManager {
         }
     }
 
-    /// Reports that the node begins again in this process. From now on this module holds no reference to the old one.
+    /// Tells the service manager that the node is restarting within this process. This also drops this module's reference to the old node.
     pub fn tell_restarting(&self) {
         if let Some(link) = &self.0 {
             *link.phase.lock() = Phase::Starting;

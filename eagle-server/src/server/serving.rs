@@ -21,7 +21,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Returns the digest of the node's files, if they have all its writes.
+/// Starts the workers and serves clients until shutdown. Returns the digest of the node's snapshot or append-only files, if they contain
+/// all its writes.
 pub(super) async fn serve_until_shutdown(
     node: &Arc<Node>,
     listeners: Vec<Listener>,

@@ -10,13 +10,13 @@ pub struct LockWait {
     put_off_at: Option<Instant>,
     /// The time waited until then, in nanoseconds.
     before_ns: u64,
-    /// The place in the lock queue. Its claims last for the rest of a pipeline. Otherwise each request of the pipeline would wait for a
-    /// round of slow commands.
+    /// The client's place in the lock queue. Its claims on slots last for the rest of a pipeline. Otherwise each request of the pipeline
+    /// would have to wait again behind the slow commands of other clients.
     turn: Turn,
-    /// The slots that requests have failed to lock during this turn.
+    /// The slots that the client's requests have failed to lock since it joined the lock queue.
     missed: Vec<u16>,
     needs_all: bool,
-    /// The current attempt has failed to lock its slots.
+    /// True if the current attempt to run the request has failed to lock its slots.
     has_missed: bool,
 }
 
@@ -59,8 +59,8 @@ impl LockWait {
         (self.missed, self.needs_all) = (Vec::new(), false);
     }
 
-    /// Call it before each wait. A client that waits for anything other than slots, such as the end of a pause, leaves the lock queue, so
-    /// that it does not hold up others.
+    /// Ends one attempt to run a request. Call this before the client waits. If it waits for anything other than slot locks, such as the
+    /// end of a pause, it leaves the lock queue, so that it does not hold up other clients.
     #[inline]
     pub(crate) fn end_attempt(&mut self) {
         if !std::mem::take(&mut self.has_missed) {

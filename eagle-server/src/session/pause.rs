@@ -35,7 +35,8 @@ type PauseState = Option<(u64, PauseMode)>;
 pub struct Pause {
     /// The latest end of any pause; 0 without one. Checked for every command, without the lock.
     until_ms: AtomicU64,
-    /// One for each [`PausedBy`], then the hold, the start and the base.
+    /// The state of each kind of pause. There is one entry for each [`PausedBy`], followed by the three pauses that the server makes
+    /// internally.
     pauses: Mutex<[PauseState; BASE + 1]>,
     /// The client that has begun the last hold, and when. It is locked before `pauses`.
     holder: Mutex<Option<(u64, Instant)>>,
@@ -46,7 +47,7 @@ pub struct Pause {
 const HOLD: usize = 3;
 /// The place of the pause in which a starting node gets the shared users.
 const START: usize = 4;
-/// The index of the pause during which a promoted node completes its append-only files.
+/// The index of the write pause that lasts until a promoted node has completed the base of its append-only files.
 const BASE: usize = 5;
 
 /// The longest wait if no pause is in force: the client then waits only for slot locks.
@@ -82,7 +83,7 @@ impl Pause {
         self.ended.notify_waiters();
     }
 
-    /// Holds writes until [`Pause::end_base_if`] ends that.
+    /// Pauses writes until the append-only files have a complete base file. [`Pause::end_base_if`] ends this pause.
     pub(crate) fn await_base(&self) {
         let mut pauses = self.pauses.lock();
         pauses[BASE] = Some((u64::MAX, PauseMode::Write));
@@ -93,8 +94,8 @@ impl Pause {
         self.pauses.lock()[BASE].is_some()
     }
 
-    /// Ends the pause for the base if `is_over` returns true. `is_over` is called under the lock, so a stale result cannot end a later
-    /// pause.
+    /// Ends the write pause that waits for the base file of the append-only files, if `is_over` returns true. `is_over` is called under the
+    /// lock, so that an outdated result cannot end a later pause.
     pub(crate) fn end_base_if(&self, is_over: impl FnOnce() -> bool) {
         let mut pauses = self.pauses.lock();
         if pauses[BASE].take_if(|_| is_over()).is_some() {

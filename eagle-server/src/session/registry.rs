@@ -64,7 +64,8 @@ pub struct ClientInfo {
     db: AtomicU8,
     resp3: AtomicBool,
     last_active_ms: AtomicU64,
-    /// For `timeout`: the total bytes sent and received at the last check, and the time of the last check that found the client active.
+    /// Used for the directive `timeout`. It holds the total bytes sent and received at the last check, and the time of the last check that
+    /// found the client active.
     pub(crate) last_traffic: Mutex<(u64, u64)>,
     last_command: AtomicUsize,
     /// Commands queued in MULTI; -1 without MULTI.
@@ -97,7 +98,7 @@ pub struct ClientInfo {
     pub follows_slots: AtomicBool,
     /// Another node forwards commands on this connection, or subscribes for its clients.
     is_node: AtomicBool,
-    /// See [`ClientInfo::sees_single_server`].
+    /// True while the node hides its cluster from this client. See [`ClientInfo::sees_single_server`].
     sees_single_server: AtomicBool,
     /// The connection does not count toward `maxclients`.
     is_uncounted: AtomicBool,

@@ -9,8 +9,8 @@ use eagle_budget::{Exceeded, Limits};
 const BYTES_MIN: u64 = 96 << 20;
 const BYTES_WITHOUT_MAXMEMORY: u64 = 4 << 30;
 
-/// The default budget for strings that one transaction or script decompresses is this many bytes plus 1/N of `maxmemory`. The next constant
-/// is N.
+/// The default budget for strings that one transaction or script decompresses is the free memory, plus this many bytes, plus `maxmemory`
+/// divided by `EXPANDED_SHARE`.
 const EXPANDED_BYTES_MIN: u64 = 16 << 20;
 const EXPANDED_SHARE: u64 = 8;
 

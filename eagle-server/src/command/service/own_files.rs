@@ -75,8 +75,7 @@ fn append_only_files(config: &Config) -> Option<(AofPlace, Manifest)> {
     Some((place, manifest))
 }
 
-/// Returns a digest of the content that the snapshot or the append-only files had when the node wrote or loaded them. The digest is never
-/// 0.
+/// Returns a non-zero digest of the content that the snapshot or the append-only files had when the node wrote or loaded them.
 pub(crate) fn digest(node: &Node) -> Option<u64> {
     let config = node.config.snapshot();
     if !config.persistence.appendonly {

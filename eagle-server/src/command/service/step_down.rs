@@ -1,5 +1,4 @@
-//! SHUTDOWN SAFE and FAILOVER: what a primary of a cluster does about its slots when it ends, or when its pool is
-//! damaged or its disk fails.
+//! Lets a cluster primary hand its slots to a replica: at SHUTDOWN SAFE or FAILOVER, when its pool is damaged, or when its disk fails.
 
 use super::replication::primary;
 use super::saving;
@@ -26,15 +25,15 @@ fn has_slots(node: &Node) -> bool {
     })
 }
 
-/// Whether this node could take writes as a primary: no MISCONF applies, and its disk is not full. It takes no lock of a slot or of the
-/// cluster.
+/// Returns true if this node could accept writes as a primary: no MISCONF error applies, and its disk is not full. This function locks
+/// neither a slot nor the cluster state.
 pub(crate) fn can_write(node: &Node) -> bool {
     let config = node.config.load();
     let lacks_files = || {
         let figures = node.append_log.figures();
         figures.mode == Mode::First && figures.past.has_failed
     };
-    // A cache can evict keys to make room, so its disk counts as full only if that has just failed.
+    // A cache can evict keys to make room, so its disk counts as full only if a write was recently refused for lack of room.
     let is_full = || {
         node.keyspace.lack() == Lack::Disk
             && node.keyspace.headroom().is_short()
@@ -84,7 +83,8 @@ pub fn hand_over(node: &Node, scheduled: Scheduled) {
     }
 }
 
-/// Whether this node has become a replica after [`hand_over`]. It takes the role a moment after the cluster has given it.
+/// Returns true if this node has become a replica after [`hand_over`]. It waits briefly, because the node changes its role a moment after
+/// the cluster state has changed.
 pub(super) fn has_handed_over(node: &Node) -> bool {
     let is_demoted = node
         .cluster
@@ -93,7 +93,8 @@ pub(super) fn has_handed_over(node: &Node) -> bool {
     is_demoted && wait_until(ANSWER_MAX, || node.following.is_replica())
 }
 
-/// Hands the slots over to a replica, without shutting down. `cause` is for the log. Returns whether it has asked for a failover.
+/// Asks the cluster to fail this primary over to a replica, without shutting down. `cause` is written to the log. Returns true if a
+/// failover was requested.
 pub(crate) fn yield_slots(node: &Node, cause: &str) -> bool {
     if !has_slots(node) || node.replicas.is_empty() {
         return false;

@@ -1,8 +1,8 @@
-//! The pool that a power cut has left behind, `<pool>.unclean-N`. It is as large as the data, so only one is kept, and that one is deleted
-//! when its disk runs short of space.
+//! Manages the *unclean pool*: the pool file that a power cut has left behind, renamed to `<pool>.unclean-N`. It is as large as the data,
+//! so only one such file is kept, and even that one is deleted when its disk runs short of space.
 //!
-//! If the start has found no files to load, the unclean pool may be the only copy of the data. It is then made read-only, so that later
-//! starts know that too, and it is never deleted to free space.
+//! If the server found no files to load at its start, the unclean pool may be the only copy of the data. The file is then made read-only,
+//! which tells later starts the same, and it is never deleted to free space.
 
 use super::leftovers::{self, stored_bytes};
 use crate::node::Node;
@@ -16,7 +16,7 @@ use std::time::SystemTime;
 /// The disk space that any server needs for a new pool, with its replication backlog and its reserve.
 pub(crate) const SPARE_BYTES: u64 = 32 << 20;
 
-/// A tenth of the disk is kept free, but no more than this. Below that, health warns.
+/// The server tries to keep a tenth of the disk free, but at most this many bytes. With less free space, the health report warns.
 const MARGIN_BYTES_MAX: u64 = 1 << 30;
 
 fn all(home: &Path) -> Vec<PathBuf> {
@@ -37,7 +37,7 @@ pub(crate) fn is_cache(config: &Config) -> bool {
     config.memory.maxmemory != 0 && policy != EvictionPolicy::NoEviction && !policy.is_volatile()
 }
 
-/// Marks the last unclean pool beside `home` as the only copy of its data.
+/// Marks the most recent unclean pool next to `home` as the only copy of its data, by making it read-only.
 pub(crate) fn protect(home: &Path) {
     let last = all(home).into_iter().max_by_key(|pool| used_at(pool));
     let Some(pool) = last.filter(|pool| !is_only_copy(pool)) else {
@@ -55,13 +55,13 @@ pub(crate) fn protect(home: &Path) {
     }
 }
 
-/// The disk space of the largest unclean pool that may be deleted for room, if there is one.
+/// Returns the disk space of the largest unclean pool that may be deleted to free space, or `None` if there is no such pool.
 pub(crate) fn deletable_bytes(home: &Path) -> Option<u64> {
     let pools = all(home).into_iter().filter(|pool| !is_only_copy(pool));
     pools.map(|pool| stored_bytes(&pool)).max()
 }
 
-/// Whether the disk of `home` has less than `bytes` free, besides its margin.
+/// Returns true if the disk of `home` has less free space than `bytes` plus the margin that the server keeps free.
 pub(crate) fn lacks_room(home: &Path, bytes: u64) -> bool {
     rustix::fs::statvfs(home.with_file_name(".")).is_ok_and(|disk| {
         let margin = (disk.f_blocks.saturating_mul(disk.f_frsize) / 10).min(MARGIN_BYTES_MAX);
@@ -70,7 +70,7 @@ pub(crate) fn lacks_room(home: &Path, bytes: u64) -> bool {
     })
 }
 
-/// Deletes the unclean pools that are not the only copy. Returns whether there were any.
+/// Deletes all unclean pools except those that are marked as the only copy of their data. Returns true if it has deleted any.
 pub(crate) fn delete_for_room(home: &Path) -> bool {
     let pools = all(home).into_iter().filter(|pool| !is_only_copy(pool));
     let deleted = pools.filter(|pool| delete(pool, "its disk is short of room"));
@@ -87,8 +87,8 @@ fn delete(pool: &Path, reason: &str) -> bool {
     deleted.is_ok()
 }
 
-/// Deletes all but one unclean pool, once the data are loaded. It keeps the largest of those marked as the only copy, or else the latest
-/// pool.
+/// Deletes all unclean pools but one. Call this once the data is loaded. If some are marked as the only copy of their data, it keeps the
+/// largest of those, and otherwise the most recent pool.
 pub(super) fn keep_one(node: &Node) {
     let Some(home) = leftovers::pool_home(node) else {
         return;
@@ -108,7 +108,8 @@ pub(super) fn keep_one(node: &Node) {
     *node.services().files.deletable_pool() = kept.filter(|pool| !is_only_copy(pool));
 }
 
-/// Deletes the unclean pool if writes, or the next snapshot or rewrite, need its room. It is quick if there is none.
+/// Deletes the unclean pool if its disk space is needed for writes, or for the next snapshot or rewrite. Returns quickly if there is no
+/// such pool.
 pub(in crate::command) fn give_way(node: &Node) {
     let mut deletable = node.services().files.deletable_pool();
     let Some(pool) = deletable.as_ref().filter(|_| node.is_serving.load(Acquire)) else {

@@ -46,7 +46,7 @@ const HOLD_MAX: Duration = Duration::from_millis(10);
 /// The first bytes of snapshots, of Redis and of Valkey.
 const SIGNATURES: [&[u8]; 2] = [b"REDIS", b"VALKE"];
 
-/// The commands in a stream that change no data.
+/// The commands in a replication stream that change no data.
 const NO_WRITES: [&[u8]; 3] = [b"ping", b"replconf", b"select"];
 
 /// Loads the files of `manifest` into the keyspace, which must be empty. The error text is meant as the last log line
@@ -108,7 +108,8 @@ pub fn adopt(node: &Node, place: &AofPlace, manifest: &Manifest) -> io::Result<(
     )
 }
 
-/// Like [`adopt`], but the new history continues from the files' offset. So no outdated copy in the shard has a higher offset.
+/// Like [`adopt`], but the new replication stream continues at the offset that the files have reached. So no node of the shard that has
+/// older data can have a higher offset.
 pub(crate) fn adopt_at(
     node: &Node,
     place: &AofPlace,
@@ -147,7 +148,7 @@ pub fn total_bytes(place: &AofPlace, manifest: &Manifest) -> Result<u64, String>
     manifest.live().map(length).sum()
 }
 
-/// Whether a file was written as a snapshot, which is never empty.
+/// Returns true if the name of this file says that it is an RDB snapshot. A valid file of that kind is never empty.
 pub(crate) fn is_snapshot_name(part: &Part) -> bool {
     part.name.as_encoded_bytes().ends_with(b".base.rdb")
 }
@@ -163,7 +164,7 @@ struct Replay<'l> {
     out: Writer,
     /// The name of the first write that has failed.
     failed: Option<String>,
-    /// The end of the stream, as of the last complete request or transaction.
+    /// The replication offset that the files have reached, as of the last complete request or transaction.
     end: FilesEnd,
     position: Position,
 }
@@ -257,7 +258,7 @@ impl Replay<'_> {
         Ok(())
     }
 
-    /// Whether the files must have all writes of a damaged pool.
+    /// Returns true if the files are loaded to replace a damaged pool. They must then contain all writes of that pool.
     fn is_repair(&self) -> bool {
         self.thread.node.repair().with(|it| it.origin.is_some()) == Some(true)
     }
@@ -320,7 +321,8 @@ impl Replay<'_> {
                         return Ok((whole, Some(Fault::Cut)));
                     }
                     Ok(false) => {
-                        // A final offset of 0 means that a full synchronisation came next. The files still have the data from before it.
+                        // Ignore a final offset of 0, and keep the offset from before it. A 0 only marks that a full synchronisation came
+                        // next, and the files still contain the data from before that.
                         let reached = offset::reached(requests);
                         let reached = reached.filter(|at| *at != 0 || self.end.offset.is_none());
                         self.end.offset = reached.or(self.end.offset);
@@ -352,7 +354,8 @@ impl Replay<'_> {
         }
     }
 
-    /// Call it after each complete request or transaction. The first one of a file is SELECT.
+    /// Records the replication offset that the files have reached. Call this after each complete request or transaction. `is_first` is true
+    /// for the first request of a file, which is a SELECT and may come before any offset line.
     fn note_end(&mut self, requests: &Requests<File>, is_first: bool) {
         match offset::reached(requests) {
             None if is_first => {}

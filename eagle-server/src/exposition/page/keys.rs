@@ -134,7 +134,8 @@ impl Survey {
         Some(())
     }
 
-    /// Measures and ranks a key again, or removes it from the ranking if it is gone. `None` if its slot stays locked for too long.
+    /// Measures a key again and updates its place in the list of the largest keys, or removes it from the list if the key is gone. Returns
+    /// `None` if the key's slot stays locked for too long.
     fn measure(&mut self, node: &Node, db: u8, key: &[u8]) -> Option<()> {
         let (name, now) = (KeyName::new(db, key), Instant::now());
         let found = look(node, Access::LockFree, |view| {

@@ -25,10 +25,12 @@ const TICK: Duration = Duration::from_millis(100);
 /// For how long after a request of the page keys are still ranked.
 const VIEWED_S: u64 = 60;
 
-/// A server with fewer commands per second counts as idle. The threshold allows for the commands of probes, monitoring and replicas.
+/// A server that runs fewer commands per second than this counts as idle. The threshold is above 0 because probes, monitoring and replicas
+/// also send commands.
 const BUSY_COMMANDS_PER_S: f32 = 10.0;
 
-/// How long an idle server delays writing its points to the file. After any change, the kernel may write the whole file to the disk.
+/// An idle server writes its recorded metrics to the file only this often, because after any change the kernel may write the whole file to
+/// the disk.
 const IDLE_WRITE_PERIOD: Duration = Duration::from_secs(3600);
 
 pub(in crate::exposition) struct Recorder {
@@ -120,7 +122,7 @@ fn commands_per_s(figures: &Figures) -> f32 {
 struct Keeper<'a> {
     records: &'a Records,
     file: Option<TimelineFile>,
-    /// The records that the file lacks, by their offset.
+    /// The records that have not been written to the file yet, by their offset in the file.
     unwritten: BTreeMap<usize, Vec<u8>>,
     written_at: Instant,
     has_failed: bool,

@@ -1,5 +1,5 @@
-//! Tests the properties of the density policies on a simulated cache of keys without values. It uses the server's own code for access data,
-//! ghosts, credit and candidates.
+//! Tests the density eviction policies on a simulated cache of keys without values. The simulation uses the server's own code for access
+//! data, for the fingerprints of evicted keys, for the comparison with LRU and for choosing candidates.
 
 use super::{Credit, Evictable};
 use crate::memory::density::{SAMPLES_FACTOR, ghost_bytes};
@@ -44,7 +44,7 @@ impl Cache {
         }
     }
 
-    /// Returns whether the key was missing. Then it is written.
+    /// Simulates one access, and returns true if the key was missing. A missing key is then written to the cache.
     fn misses(&mut self, access: &Access) -> bool {
         let (name, density) = (access.key.to_le_bytes(), self.keyspace.density());
         if let Some(place) = self.places.get(&name[..]) {
@@ -108,7 +108,7 @@ impl Cache {
     }
 }
 
-/// The misses of density and of exact LRU.
+/// Runs `load` on a density cache and on an exact LRU cache, and returns the number of misses of each.
 fn misses(load: Load, seed: u64) -> (u64, u64) {
     let (mut cache, mut lru, mut misses) = (Cache::new(seed), Lru::new(CACHE_BYTES), (0, 0));
     for access in load.accesses(CACHE_BYTES, seed) {

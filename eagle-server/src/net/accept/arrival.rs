@@ -75,7 +75,7 @@ fn serve_plain(reactor: Rc<Reactor>, socket: Socket, info: ClientInfo) {
 
 const FULL: &str = "-ERR max number of clients reached\r\n";
 
-/// Refuses a connection that no worker has seen.
+/// Refuses a new connection because there are too many clients, before it is handed to a worker thread.
 pub(in crate::net) fn turn_away(node: &Node, incoming: Incoming) {
     node.stats.worker().connections_rejected.add(1);
     match incoming {

@@ -176,7 +176,8 @@ pub(in crate::net) fn set_options(socket: &Socket, keepalive_s: u64) {
 
 /// Whether a new connection may be queued for a worker. This is a rough check; the worker checks `maxclients` exactly.
 fn has_room(node: &Node, pool: &Pool, socket: &Socket) -> bool {
-    /// This many extra connections may wait, because the workers may not have noticed yet that some clients have left.
+    /// This many connections beyond `maxclients` may wait for a worker, because the workers may not have noticed yet that some clients have
+    /// left.
     const SPARE: usize = 32;
     if descriptors::check(socket, Use::Client).is_err() {
         node.services()
@@ -186,7 +187,8 @@ fn has_room(node: &Node, pool: &Pool, socket: &Socket) -> bool {
         return false;
     }
     let clients_max = node.config.load().clients.maxclients as usize;
-    // Counting takes one lock for each worker. Skip it if the descriptor is low, which proves that there is room.
+    // A descriptor number below `maxclients` proves that there is room. Count the waiting connections only otherwise, because that takes
+    // one lock for each worker.
     (socket.as_raw_fd() as usize) < clients_max
         || pool.arrivals() < SPARE + clients_max.saturating_sub(node.clients.len())
 }

@@ -80,7 +80,8 @@ impl AsyncWrite for EncryptedStream {
         plain: &[u8],
     ) -> Poll<io::Result<usize>> {
         let (socket, records) = self.get_mut().parts();
-        // Drop the records if the client has closed the connection. Unsent records would stop the reading too.
+        // Drop the encrypted bytes if the client has closed the connection. If they stayed unsent, they would also stop us from reading its
+        // remaining requests.
         let write =
             |bytes: &[u8]| drop_if_closed(now(Pin::new(&mut *socket).poll_write(cx, bytes)), bytes);
         later(records.write(write, plain))

@@ -14,15 +14,15 @@ use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How long a client that has closed its sending side may leave its replies unread. The limit keeps its remaining requests from running
-/// much later.
+/// A client that has closed its sending side is disconnected if it leaves its replies unread for this long. Without the limit, its
+/// remaining requests could run much later.
 const UNREAD_MAX: Duration = Duration::from_secs(1);
 
 /// What the loop of a connection does after a turn.
 pub(in crate::net) enum Next {
     /// Another turn, without waiting.
     Turn,
-    /// Waits for the socket. The read buffer should have room for so many bytes.
+    /// Wait for the socket. The number is how many bytes the read buffer should have room for.
     Wait(usize),
     End,
 }
@@ -105,7 +105,7 @@ impl Connection {
                     if let Event::Sent(count) = event {
                         self.count_sent(count);
                     }
-                    // The request is tried again before the pause has ended.
+                    // Record which pause held the request, because the request is tried again before that pause has ended.
                     break self.session.held_by.set(held_by);
                 }
             }

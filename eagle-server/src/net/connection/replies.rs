@@ -142,8 +142,8 @@ impl Replies {
         self.pending += 1;
     }
 
-    /// Writes what can be written now; completes with the count of bytes, which is 0 if only empty replies have arrived. Never
-    /// completes while there is nothing to write and no reply arrives.
+    /// Writes as many reply bytes as the socket accepts now, and completes with their number. That number is 0 if only empty replies have
+    /// arrived. It stays pending while there is nothing to write and no reply arrives.
     ///
     /// If the client has closed the connection, the bytes are dropped without an error. Its remaining requests must still run, so only a
     /// read ends the connection.
@@ -242,7 +242,7 @@ impl Replies {
         self.ready.is_empty() && self.queue.is_empty()
     }
 
-    /// Whether some bytes wait only for the socket.
+    /// Returns true if some reply bytes are ready to be sent as soon as the socket accepts them.
     pub fn has_ready_bytes(&self) -> bool {
         !self.next_bytes().is_empty()
     }
@@ -274,7 +274,7 @@ impl Replies {
     }
 }
 
-/// Counts `bytes` as written if the write has failed because the client has closed the connection.
+/// Turns a write that failed because the client has closed the connection into a success, as if all `bytes` had been written.
 pub(super) fn drop_if_closed(written: io::Result<usize>, bytes: &[u8]) -> io::Result<usize> {
     match written {
         Err(error) if matches!(error.kind(), BrokenPipe | ConnectionReset) => Ok(bytes.len()),

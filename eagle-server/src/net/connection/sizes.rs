@@ -10,7 +10,7 @@ use eagle_base::clock::unix_ms;
 use eagle_base::config::{Config, EvictionPolicy};
 use std::sync::atomic::Ordering;
 
-/// The memory of clients counts as high from 1/N of `maxmemory` on, where N is this number.
+/// The buffers of all clients count as large once they take 1/N of `maxmemory`, where N is this constant.
 const MUCH_SHARE: u64 = 32;
 
 /// How many bytes of replies may wait for a client that has not logged in; as in Redis.
@@ -114,7 +114,7 @@ impl Connection {
                 && node.clients.counted_memory() + self.out.len() as u64
                     > memory.maxmemory / MUCH_SHARE
         });
-        // Under the policies of Redis, replies may fill the memory up to the first eviction, as they do there.
+        // Under the eviction policies of Redis, replies may use memory freely until the first key is evicted, as they do in Redis.
         is_short
             && (node.keyspace.density().is_on() || node.stats.evicted_keys.value() > 0)
             && info.kind() == ClientKind::Normal
@@ -140,8 +140,8 @@ impl Connection {
         }
     }
 
-    /// Adds the replies that are not queued yet to the client's memory. Other connections may build their replies before this connection's
-    /// task runs.
+    /// Adds the replies that are not queued for sending yet to the client's counted memory. This is done at once, because other connections
+    /// may build their replies before this connection's task runs again.
     #[cold]
     pub(super) fn count_unsent(&self) {
         let bytes = self.out.len() + self.replies.len();

@@ -276,8 +276,8 @@ impl Connection {
         }
     }
 
-    /// Waits in the states in which a script's hook cannot serve the connection: it has unsent replies, a partial
-    /// request, or no read buffer. Reads into `input`.
+    /// Waits for an event on a connection that has unsent replies, a partial request, or no read buffer. In these states, the hook of a
+    /// slow script cannot serve the connection. Bytes that arrive are read into `input`.
     async fn wait_busy<S: ClientStream>(
         &mut self,
         stream: &mut S,
@@ -291,7 +291,7 @@ impl Connection {
         if !waits.is_trimmed {
             return self.wait(stream, Some(input), pending()).await;
         }
-        // A read buffer that was released is allocated again only when bytes arrive.
+        // The read buffer was released, so read into a tiny buffer first. The full buffer is allocated again only when bytes arrive.
         let mut first = BytesMut::new();
         first.reserve(1);
         let event = self.wait(stream, Some(&mut first), pending()).await;

@@ -50,7 +50,7 @@ const NO_TIME: Timespec = Timespec {
 };
 
 pub(in crate::net) struct Group {
-    /// A socket's event data is its descriptor.
+    /// An `epoll` instance with all sockets of the group. The event data of each socket is its file descriptor.
     epoll: OwnedFd,
     runtime: OnceLock<Handle>,
     lists: Mutex<Lists>,
@@ -65,7 +65,7 @@ struct Lists {
     answered: Vec<Arc<Place>>,
     /// Connections whose replies wait until the disk has the replication stream up to a position.
     held: Vec<(u64, Arc<Place>)>,
-    /// Wakes the worker. `None` while it works through `ready`.
+    /// The waker of the group's worker. It is `None` while the worker is processing the list `ready`.
     waker: Option<Waker>,
 }
 
@@ -73,12 +73,14 @@ struct Lists {
 pub(in crate::net) struct Visit {
     pub(in crate::net) place: Arc<Place>,
     pub(in crate::net) cause: Cause,
-    /// When the watchdog first saw this visit; `u64::MAX` until then. It is 0 for replies that a stalled worker has left unsent.
+    /// The time at which the watchdog first saw this visit waiting, or `u64::MAX` if it has not seen it. The value 0 marks replies that a
+    /// stalled worker has left unsent.
     met_ns: u64,
 }
 
 impl Visit {
-    /// Whether a stalled worker has left replies unsent. They must be sent before the next visit, which may stall too.
+    /// Returns true if a stalled worker has left replies of this connection unsent. They must be sent before another connection is served,
+    /// because that may stall too.
     #[inline]
     pub(in crate::net) fn has_late_replies(&self) -> bool {
         self.met_ns == 0
@@ -113,9 +115,10 @@ struct PlaceState {
     connection: Option<Detached>,
     /// A thread has found the place empty.
     is_wanted: bool,
-    /// A visit that will read the socket is already queued. A second one would give this client more turns than others.
+    /// True if the connection is already queued to have its socket read. Queuing it a second time would give this client more turns than
+    /// others.
     is_queued: bool,
-    /// The group that has the socket, and the socket's registration with the group's runtime.
+    /// The group that owns the socket. The next field is the socket's registration with that group's runtime.
     group: Arc<Group>,
     watched: Option<AsyncFd<RawFd>>,
     /// The number of the last split that has considered this connection.
@@ -155,7 +158,8 @@ impl Place {
         self.group().queue([Visit::new(place, cause)]);
     }
 
-    /// Queues a visit for a socket that has become readable.
+    /// Queues the connection for its worker, because its socket has become readable. `has_ended` is true if the socket was closed or has an
+    /// error.
     fn queue_read(self: &Arc<Self>, mut state: MutexGuard<'_, PlaceState>, has_ended: bool) {
         if !mem::replace(&mut state.is_queued, true) || has_ended {
             let group = state.group.clone();
@@ -308,8 +312,8 @@ impl Group {
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// Takes over the visits of a stalled worker, and queues them by age. At the back of the queue, they could starve while one worker
-    /// after another stalls.
+    /// Takes over the queued connections of a stalled worker, and sorts them into this group's queue by their waiting time. At the back of
+    /// the queue, they could starve while one worker after another stalls.
     pub(in crate::net) fn take_over(&self, visits: Vec<Visit>, now_ns: u64) {
         if visits.is_empty() {
             return;
@@ -325,7 +329,7 @@ impl Group {
         self.queue([]);
     }
 
-    /// Waits for visits, and returns their number.
+    /// Waits until connections are queued to be served, and returns their number.
     pub(in crate::net) fn poll_visits(&self, cx: &mut Context<'_>) -> Poll<usize> {
         let mut lists = self.lists.lock();
         if lists.ready.is_empty() {
@@ -339,7 +343,8 @@ impl Group {
         !self.lists.lock().ready.is_empty()
     }
 
-    /// Queues the connections whose sockets are ready, in place of the runtime. `events` is the buffer for `epoll_wait`.
+    /// Polls the group's sockets and queues the connections that are ready. This does the job of the group's runtime while its worker is
+    /// stalled. `events` is the buffer for `epoll_wait`.
     fn poll_sockets(&self, events: &mut Vec<epoll::Event>) {
         let ended = EventFlags::RDHUP | EventFlags::HUP | EventFlags::ERR;
         events.reserve_exact(EVENTS_MAX);
@@ -433,7 +438,7 @@ impl Group {
     }
 }
 
-/// The descriptor is readable while sockets are ready.
+/// Gives the descriptor of the group's `epoll`, which is readable while any socket of the group is ready.
 impl AsFd for Group {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.epoll.as_fd()

@@ -1,4 +1,4 @@
-//! Lets other threads see that a worker is stalled. The worker notes the time before each turn of a connection.
+//! Lets other threads see that a worker is stalled. For that, the worker records the time whenever it begins to serve a connection.
 
 use rustix::time::{ClockId, Timespec, clock_gettime};
 use std::sync::atomic::AtomicU64;
@@ -47,7 +47,8 @@ impl Heartbeat {
         self.since_ns.store(now_ns, Relaxed);
     }
 
-    /// Records whether the worker has often waited for a core lately.
+    /// Records whether the worker has recently often had to wait for a CPU core. If so, a different time limit decides when it counts as
+    /// stalled.
     pub(in crate::net) fn note_crowding(&self, is_crowded: bool) {
         let stall_ns = if is_crowded {
             CROWDED_STALL_NS

@@ -48,10 +48,12 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// The most visits that join a round after its start. Other threads may keep queuing more.
+/// The maximum number of connections that are still served in a round although they became ready after its start. The limit is needed
+/// because other threads may keep queuing more.
 const LATE_VISITS_MAX: usize = EVENTS_MAX;
 
-/// Once a round of visits has taken this long, no client gets a second visit before the tasks and new connections have had their turn.
+/// Once a round of serving connections has taken this long, no client is served a second time before the other tasks and new connections
+/// have had their turn.
 const ROUND_NS_MAX: u64 = 5_000_000;
 
 /// How long a reply waits for those of other connections. If all replies of deep pipelines left at the end, the clients
@@ -76,9 +78,9 @@ pub(in crate::net) struct Reactor {
     replies: Cell<Option<Replies>>,
     pub(in crate::net) sending: Sending,
     pub(in crate::net) timeouts: Arc<Timeouts>,
-    /// The thread's new TLS handshakes take turns, so that they do not hold up the reactor.
+    /// The queue in which this thread's new TLS handshakes run one at a time, so that they do not delay the serving of clients.
     pub(in crate::net) new_handshakes: HandshakeQueue,
-    /// Makes the handshakes that the server has already answered take turns too. It has one permit.
+    /// A semaphore with one permit. It makes the TLS handshakes that the server has already answered run one at a time too.
     pub(in crate::net) answered_handshakes: Semaphore,
 }
 
@@ -114,7 +116,7 @@ impl Reactor {
         }
     }
 
-    /// Makes the `found` visits and some that follow, and sends the replies.
+    /// Serves the `found` connections that are ready, and some that become ready meanwhile. Then sends their replies.
     fn visit_all(&self, found: usize) {
         let are_several = found > 1;
         let (node, group) = (&self.thread.node, self.group());

@@ -13,8 +13,8 @@ use rustix::time::{ClockId, clock_gettime};
 use std::cell::Cell;
 use std::sync::Arc;
 
-/// A worker that is busy for less than this share of a window skips asking the system for its processor time and its time waiting for a
-/// core.
+/// If a worker was busy for less than this share of a measuring window, it does not ask the system for its processor time and for the time
+/// that it waited for a core.
 const BUSY_LITTLE: f32 = HINDERED;
 
 pub(in crate::net) struct Seat {

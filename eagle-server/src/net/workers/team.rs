@@ -31,7 +31,7 @@ pub(in crate::net) struct Member {
     /// Notified when the worker must end.
     pub(in crate::net) is_dismissed: Notify,
     sheddings: AtomicUsize,
-    /// Some of `arrivals` have waited at another worker.
+    /// True if some of the new connections in `arrivals` were taken over from another worker, where they had already waited.
     has_old_arrivals: AtomicBool,
 }
 
@@ -63,7 +63,7 @@ impl Member {
         self.has_arrivals.notify_one();
     }
 
-    /// The first connection that was handed to this worker, if there still is one.
+    /// Removes and returns the oldest new connection that was handed to this worker, if there is one.
     pub(in crate::net) fn next_arrival(&self) -> Option<Arrival> {
         self.has_old_arrivals.store(false, Ordering::Relaxed);
         self.arrivals.lock().pop_front()
@@ -97,7 +97,7 @@ pub(in crate::net) struct Team {
     /// The round-robin counter that picks the worker for the next task.
     next: AtomicUsize,
     pub(in crate::net) spare: Spare,
-    /// Workers are likely to wait for the disk, so the watchdog checks them by elapsed time, and not only by processor time.
+    /// True if workers are likely to wait for the disk. The watchdog then checks them by elapsed time, and not only by processor time.
     pub(in crate::net) expects_waits: AtomicBool,
 }
 

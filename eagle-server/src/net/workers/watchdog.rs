@@ -22,8 +22,8 @@ use std::time::Duration;
 
 const RUN_PERIOD: Duration = Duration::from_millis(2);
 
-/// The longest wait while a worker is stalled. No event reports that the worker has resumed, or that another worker has
-/// become free. Stalls come in bursts, so afterwards the wait doubles up to `WAIT_MAX`, and then has no limit.
+/// While a worker is stalled, the watchdog checks at least this often, because no event reports that the worker has resumed or that another
+/// worker has become free. Stalls come in bursts, so after a stall the interval doubles up to `WAIT_MAX` before the timed checks stop.
 const LOOK: Duration = Duration::from_nanos(STALL_NS);
 const WAIT_MAX: Duration = Duration::from_millis(64);
 

@@ -181,7 +181,8 @@ impl Worker {
                 ids.insert(place, rustix::thread::gettid().as_raw_pid());
                 drop(ids);
                 let (seat, tasks) = (Rc::new(seat), LocalSet::new());
-                // Inside this set, the future is polled only when it was woken, and not whenever some task runs.
+                // Wrap the worker's main future in a `FuturesUnordered`. That way it is polled only when it was woken itself, and not
+                // whenever some other task runs.
                 let mut main = FuturesUnordered::from_iter([serve(node, seat.clone(), starting)]);
                 let mut serving = pin!(tasks.run_until(main.next()));
                 runtime.block_on(poll_fn(|cx| seat.while_busy(|| serving.as_mut().poll(cx))));

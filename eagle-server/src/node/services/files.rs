@@ -22,7 +22,7 @@ impl Files {
         *self.snapshot.lock() = snapshot;
     }
 
-    /// The files in which this node has saved its data before a primary replaced them.
+    /// Returns the snapshot files (*kept copies*) in which this node has saved its data before the data of a primary replaced it.
     pub fn kept_copies(&self) -> BTreeSet<PathBuf> {
         self.kept_copies.lock().clone()
     }
@@ -39,7 +39,7 @@ impl Files {
         self.kept_copies.lock().remove(path);
     }
 
-    /// The files that were set aside, each with its disk space, as last measured.
+    /// Returns the old files that the server has renamed and no longer uses, each with its disk space, as of the last measurement.
     pub fn leftovers(&self) -> Vec<(PathBuf, u64)> {
         self.leftovers.lock().clone()
     }
@@ -48,7 +48,7 @@ impl Files {
         *self.leftovers.lock() = leftovers;
     }
 
-    /// The pool from before a power cut, if the node may delete it when the disk is short of room.
+    /// Locks and returns the path of the pool file that a power cut has left behind, if the node may delete that file to free disk space.
     pub fn deletable_pool(&self) -> MutexGuard<'_, Option<PathBuf>> {
         self.deletable_pool.lock()
     }

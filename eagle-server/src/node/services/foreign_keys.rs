@@ -1,4 +1,4 @@
-//! The keys that this node has in slots of other shards.
+//! The node's record of the keys that it has in the slots of other shards.
 
 use crate::node::lasting_slots::LastingSlots;
 use eagle_cluster::SlotSet;
@@ -18,12 +18,13 @@ impl ForeignKeys {
         self.slots.lock()
     }
 
-    /// Hold it while the file that lists the held slots changes.
+    /// Takes the lock that must be held while the marker file is changed. That file tells a restarted server to save the keys of lost slots
+    /// before deleting them.
     pub fn lock_marker(&self) -> MutexGuard<'_, ()> {
         self.marker.lock()
     }
 
-    /// When a key of an open slot was last sent or received by MIGRATE.
+    /// Returns the time at which this node last sent or received a key of a migrating or importing slot through MIGRATE.
     pub fn migrated_at_ms(&self) -> u64 {
         self.migrated_at_ms.load(Relaxed)
     }
@@ -33,21 +34,21 @@ impl ForeignKeys {
     }
 }
 
-/// The slots of other shards in which this node has keys that no move accounts for.
+/// The slots of other shards in which this node has keys, although no slot migration explains them.
 #[derive(Default)]
 pub(crate) struct ForeignSlots {
     /// The slots whose keys must be saved in a file before they are deleted.
     pub held: SlotSet,
-    /// The time, the file and the error of the last attempt to save them, if it has failed.
+    /// The time, the file and the error of the last attempt to save the keys of the `held` slots, if that attempt has failed.
     pub failure: Option<(std::time::Instant, PathBuf, String)>,
-    /// The slots in which the last measurement has found keys that are not being deleted.
+    /// The slots of other shards in which the last check has found keys that are not being deleted.
     pub suspected: SlotSet,
-    /// The slots in which the last two measurements have found such keys.
+    /// The slots of other shards in which both of the last two checks have found keys. The health report lists these as stray.
     pub stray: SlotSet,
     /// The slots that are imported key by key, and have keys.
     pub imported: SlotSet,
-    /// The slots that are being imported or migrated key by key, timed from the last key that moved.
+    /// The slots that are being imported or migrated key by key, each with the time since which no key has moved.
     pub open: LastingSlots,
-    /// The topology's version at the last measurement, and whether the node was a replica.
+    /// The version of the topology at the last check, and whether this node was a replica at that time.
     pub measured_in: Option<(u64, bool)>,
 }

@@ -19,13 +19,14 @@ pub(crate) struct Measurements {
     differences: Mutex<String>,
 }
 
-/// The effects that a failure of this primary would have, as last measured.
+/// The last prediction of what would happen if this primary failed: whether a replica could be elected, and whether clients would work
+/// there.
 #[derive(Clone, Default)]
 pub(crate) struct Forecast {
     pub blocked: Option<Finding>,
     pub harmful: Option<Finding>,
     pub has_synchronous_replica: bool,
-    /// The role for which the forecast was made. The forecast is invalid after a change of role.
+    /// True if the prediction was made while this node was a replica. It is invalid after a change of role.
     pub is_of_replica: bool,
 }
 
@@ -53,12 +54,12 @@ impl Measurements {
         *self.cpu_shortage.lock() = cause;
     }
 
-    /// The last time at which a connection or the health check got no file descriptor.
+    /// Returns the record of when a connection or the health check last failed to get a file descriptor.
     pub fn descriptor_shortage(&self) -> &Refusals {
         &self.descriptor_shortage
     }
 
-    /// The name of a disk that has few inodes left, and their number.
+    /// If a disk is running out of inodes, returns the name of that disk and its number of free inodes.
     pub fn inode_shortage(&self) -> Option<(&'static str, u64)> {
         *self.inode_shortage.lock()
     }
@@ -76,7 +77,7 @@ impl Measurements {
         self.sentinel_port_clients.store(count, Relaxed);
     }
 
-    /// Whether this primary serves nobody until it has compared its data with those of its replicas.
+    /// Returns true if this primary refuses clients until it has compared its data with that of its replicas.
     pub fn compares_data(&self) -> bool {
         self.compares_data.load(Relaxed)
     }
@@ -85,7 +86,7 @@ impl Measurements {
         self.compares_data.store(compares, Relaxed);
     }
 
-    /// The slots that this node assigns to a node which does not claim them.
+    /// Locks and returns the slots whose owner, according to this node, does not claim them itself.
     pub fn unclaimed_slots(&self) -> MutexGuard<'_, LastingSlots> {
         self.unclaimed_slots.lock()
     }
@@ -98,7 +99,8 @@ impl Measurements {
         *self.forecast.lock() = forecast;
     }
 
-    /// Sentences about the shared values and passwords that differ between this node and others; empty if none do.
+    /// Returns a text for the health report about the shared settings and passwords that differ between this node and others. It is empty
+    /// if nothing differs.
     pub fn differences(&self) -> String {
         self.differences.lock().clone()
     }

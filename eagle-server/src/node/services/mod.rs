@@ -1,4 +1,5 @@
-//! The node's state that cannot be a field of the released struct [`Node`]. It is grouped by the part of the server that owns it.
+//! Holds the state of a node that cannot be a field of [`Node`], because that struct is released and cannot grow. The state is grouped by
+//! the part of the server that owns it.
 //!
 //! New state goes into the group of its owner, as a private member with methods that hide its lock.
 
@@ -29,8 +30,8 @@ use std::sync::{Arc, OnceLock};
 
 #[derive(Default)]
 pub(crate) struct Services {
-    // The pool, its memory and the files.
-    /// Set if the pool lies in shared memory, and goes to its file at the end.
+    // The following fields belong to the pool, its memory and the files.
+    /// Set if the pool is in shared memory while the server runs. It is then written to its file at shutdown.
     pub shm_pool: OnceLock<Arc<ShmPool>>,
     pub start: start::Start,
     pub files: files::Files,
@@ -39,7 +40,7 @@ pub(crate) struct Services {
     pub density_credit: crate::memory::credit::Credit,
     pub search: search::Search,
 
-    // Other servers.
+    // The following fields belong to replication, the archive, the cluster and Sentinel clients.
     pub replication: replication::Replication,
     pub archiving: super::archiving::Archiving,
     pub foreign_keys: foreign_keys::ForeignKeys,
@@ -48,22 +49,22 @@ pub(crate) struct Services {
     pub slots_replies: Mutex<SlotsReplies>,
     pub sentinel_clients: Mutex<SentinelClients>,
 
-    // Threads.
+    // The following fields coordinate the server's threads.
     pub turns: Turns,
     pub quiet: super::quiet::Quiet,
 
-    // Health and statistics.
+    // The following fields belong to the health report and the statistics.
     pub measured: measurements::Measurements,
     pub later_counts: super::later_counts::LaterCounts,
     pub series_counts: super::series_counts::SeriesCounts,
     pub census: crate::session::LastCensus,
 }
 
-/// The secrets that the bus uses while the configured one changes.
+/// The secrets that the cluster bus uses while the configured secret is being changed.
 #[derive(Default)]
 pub(crate) struct BusSecrets {
     pub proved: Secret,
-    /// The secret that the node proved before and still accepts, and the time of the switch.
+    /// The previous bus secret, which this node still accepts from peers, and the time at which it switched to the new one.
     pub former: Option<(Secret, std::time::Instant)>,
 }
 
@@ -72,33 +73,34 @@ pub(crate) struct BusSecrets {
 pub(crate) enum Admission {
     #[default]
     Closed,
-    /// The node admits them since this time, and has met none yet.
+    /// The node has admitted Redis and Valkey nodes since this time, but none has joined yet.
     Awaiting(std::time::Instant),
     Open,
 }
 
-/// The places in the lock queue of jobs that several threads attempt.
+/// The places in the lock queue for jobs that need slot locks. They are stored here because different threads may make the next attempt at
+/// the same job.
 #[derive(Default)]
 pub(crate) struct Turns {
-    /// Taking the role that the cluster has given to this node.
+    /// The place for changing this node's role to the one that the cluster has assigned.
     pub role: Mutex<Turn>,
-    /// Waiting for the last writes before CLUSTER FAILOVER.
+    /// The place for waiting until running writes have finished, during CLUSTER FAILOVER.
     pub failover: Mutex<Turn>,
-    /// Waiting for the last writes before FAILOVER.
+    /// The place for waiting until running writes have finished, during FAILOVER.
     pub handover: Mutex<Turn>,
-    /// Serving blocked clients.
+    /// The place for serving blocked clients whose keys have become ready.
     pub posted_keys: Mutex<Turn>,
 }
 
-/// The replies to CLUSTER SLOTS since the last change of the cluster's state.
+/// A cache of the replies to CLUSTER SLOTS. It is valid until the cluster's state changes.
 #[derive(Default)]
 pub(crate) struct SlotsReplies {
-    /// The cluster's count of changes at which these replies are valid.
+    /// The value of the cluster's change counter for which the cached replies are valid.
     pub changes: u64,
     pub replies: Vec<(SlotsAudience, Bytes)>,
 }
 
-/// All that the reply to CLUSTER SLOTS depends on, besides the state.
+/// The properties of a client on which its reply to CLUSTER SLOTS depends. They are the key of the reply cache.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) struct SlotsAudience {
     pub entrance: Entrance,
@@ -113,8 +115,9 @@ impl Node {
         Differences::served_by(&self.config)
     }
 
-    /// All fields of `Node` are public and released, so a new one would break programs that build or destructure a `Node`.
-    /// `Paging` carries the services only because it has private fields, and so may grow.
+    /// Returns the node's additional state. It is not a field of `Node`, because all fields of `Node` are public and released, so a new
+    /// field would break programs that build or destructure a `Node`. It is stored in `Paging` only because that struct has private fields,
+    /// and so may grow.
     pub(crate) fn services(&self) -> &Services {
         &self.paging.services
     }

@@ -1,4 +1,4 @@
-//! The state of replication that the released types in `repl` have no field for.
+//! Replication state that is stored here because the released types in `repl` cannot get new fields.
 
 use crate::repl::ancestry::Ancestry;
 use crate::repl::setup::OwnSetup;
@@ -16,13 +16,13 @@ pub(crate) struct Replication {
     setup: OwnSetup,
 }
 
-/// The ancestry of the data, and the state of its file.
+/// The node's record of where its data came from (its *ancestry*), and the state of the file that stores this record.
 #[derive(Default)]
 pub(crate) struct AncestryFile {
     pub own: Ancestry,
-    /// The content of the file; `None` if there is no readable file.
+    /// The ancestry as the file currently has it, or `None` if there is no readable file.
     pub saved: Option<Ancestry>,
-    /// The last attempt to write the file has failed, and the log has said so.
+    /// True if the last attempt to write the file has failed. That failure has already been logged.
     pub has_failed: bool,
 }
 
@@ -31,7 +31,7 @@ impl Replication {
         self.ancestry.lock()
     }
 
-    /// Whether the cluster has made this primary a replica, and no link has come up since.
+    /// Returns true if the cluster has turned this former primary into a replica, and it has not yet synchronised with its new primary.
     pub fn is_deposed(&self) -> bool {
         self.is_deposed.load(Relaxed)
     }
@@ -45,7 +45,7 @@ impl Replication {
         self.has_changed_shard.store(true, Relaxed);
     }
 
-    /// Whether such a change was recorded since the last call.
+    /// Returns true if `note_change_of_shard` was called since the last call of this function.
     pub fn take_change_of_shard(&self) -> bool {
         self.has_changed_shard.swap(false, Relaxed)
     }
@@ -55,17 +55,18 @@ impl Replication {
         self.lacks_follower.load(Relaxed)
     }
 
-    /// Returns the former value.
+    /// Records whether the thread that follows the primary could not be started, and returns the previous value.
     pub fn set_lacks_follower(&self, lacks: bool) -> bool {
         self.lacks_follower.swap(lacks, Relaxed)
     }
 
-    /// The offset from which each reply has waited for an fsync of the present append-only files.
+    /// Locks and returns the replication offset from which every reply has waited for an fsync of the current append-only files.
     pub fn fsynced_from(&self) -> MutexGuard<'_, Option<u64>> {
         self.fsynced_from.lock()
     }
 
-    /// Records a configured size of the backlog that exceeds the limit. Returns whether it differs from the last such size.
+    /// Records that the configured size of the replication backlog, `bytes`, exceeds the limit. Returns true if it differs from the last
+    /// such size, so that each size is logged once.
     pub fn note_oversized_backlog(&self, bytes: u64) -> bool {
         self.oversized_backlog_bytes.swap(bytes, Relaxed) != bytes
     }

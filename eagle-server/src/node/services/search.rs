@@ -26,33 +26,36 @@ impl Search {
         &self.cursors
     }
 
-    /// The index definitions. Take slot locks before this lock, never after it.
+    /// Returns the lock of the index definitions. A thread that also needs slot locks must take those first.
     pub fn definitions(&self) -> &RwLock<Shared> {
         &self.definitions
     }
 
-    /// The file of the definitions, and the digest of the catalogue in it. Queries never wait for this lock.
+    /// Locks and returns the file of the index definitions, with the digest of the definitions that it contains. Queries never wait for
+    /// this lock.
     pub fn definitions_file(&self) -> MutexGuard<'_, Option<(Log, u64)>> {
         self.definitions_file.lock()
     }
 
-    /// The version of the pool's definitions that was last compared with the catalogue. Take this lock before any slot.
+    /// Locks and returns the version of the pool's index definitions that was last compared with the cluster's definitions. Take this lock
+    /// before any slot lock.
     pub fn compared_version(&self) -> MutexGuard<'_, Option<u64>> {
         self.compared_version.lock()
     }
 }
 
-/// The databases and names of some indexes; `None` stands for all.
+/// A set of search indexes, each given by its database and name. `None` stands for all indexes.
 pub(crate) type IndexNames = Option<BTreeSet<(u8, Vec<u8>)>>;
 
 /// This node's copy of the cluster's index definitions.
 pub(crate) struct Shared {
     pub spread: Spread,
-    /// The decoded values of the catalogue, by database and name.
+    /// The decoded schema of each index, by database and index name.
     pub schemas: BTreeMap<(u8, Vec<u8>), Arc<Schema>>,
-    /// The database, an alias, and the name of an index that has it.
+    /// The aliases of indexes. Each entry has the database, the alias and the name of the index.
     pub aliases: BTreeSet<(u8, Vec<u8>, Vec<u8>)>,
-    /// The changes that the file may lack, and those that the pool may lack.
+    /// The indexes whose latest definition may not be in the file yet. `unapplied` has those whose latest definition may not be in the pool
+    /// yet.
     pub unstored: IndexNames,
     pub unapplied: IndexNames,
 }

@@ -1,4 +1,4 @@
-//! The state with which a node answers the clients of Sentinel.
+//! The state that a node needs to answer Sentinel clients and to tell them of changes.
 
 use eagle_cluster::{Entrance, NodeIndex, Topology};
 use std::sync::Arc;
@@ -10,21 +10,22 @@ pub(crate) struct SentinelClients {
     pub view: Option<SentinelView>,
     /// The topology and the primary at the last check, even if the primary was down, and the other sentinels at that time.
     pub health: Option<(SentinelView, Vec<NodeIndex>)>,
-    /// The channel to the clients of `cluster-sentinel-port`.
+    /// The channel that sends events to the clients of `cluster-sentinel-port`.
     pub port: Option<broadcast::Sender<SentinelEvent>>,
-    /// Clients with a lower ID had connected before the last check.
+    /// The next client ID at the time of the last check. All clients with a lower ID had connected before that check.
     pub next_id: u64,
-    /// The clients below this ID may have seen this node's former role.
+    /// The next client ID at the time of this node's last change of role. Clients with a lower ID may have seen the former role.
     pub role_changed_at_id: u64,
-    /// The clients believe that this node is the primary.
+    /// True if the clients were last told that this node is the primary.
     pub is_served_here: bool,
-    /// Some clients were refused, and their connections must be closed.
+    /// True if some clients were refused since the last check, so that their connections must be closed.
     pub has_refused: bool,
 }
 
 type SentinelView = (Arc<Topology>, NodeIndex);
 
-/// A message of a sentinel. Its addresses depend on how the subscriber has connected.
+/// An event that a sentinel publishes. Its text is built for each subscriber, because the addresses in it depend on how the subscriber has
+/// connected.
 #[derive(Clone)]
 pub(crate) struct SentinelEvent {
     pub channel: &'static str,

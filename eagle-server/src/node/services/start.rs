@@ -1,4 +1,4 @@
-//! The facts about the data with which this process has started.
+//! Records where the node's data came from at startup, and at which replication position it was.
 
 use eagle_base::position::{Cause, Position};
 use std::sync::OnceLock;
@@ -14,12 +14,12 @@ pub(crate) struct Start {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct FilesEnd {
     pub offset: Option<u64>,
-    /// The files have changes from a server that writes no offsets.
+    /// True if the files contain changes from a server that does not write replication offsets into them.
     pub has_changes_without_offset: bool,
 }
 
 impl Start {
-    /// The cause of the first term, if the node has started with a new pool.
+    /// Returns the cause that is encoded in the node's first replication ID, if the node has started with a new pool.
     pub fn cause(&self) -> Option<Cause> {
         self.cause.get().copied()
     }
@@ -28,7 +28,7 @@ impl Start {
         self.cause.get_or_init(|| cause);
     }
 
-    /// The position of the snapshot or the append-only files, if the start has loaded any.
+    /// Returns the replication position of the snapshot or the append-only files that were loaded at startup, if any were loaded.
     pub fn loaded_position(&self) -> Option<&Position> {
         self.position.get()
     }
@@ -37,7 +37,7 @@ impl Start {
         self.position.get_or_init(|| position.clone());
     }
 
-    /// `None` unless the start has loaded append-only files.
+    /// Returns where the replication stream in the append-only files ended, or `None` if no such files were loaded at startup.
     pub fn files_end(&self) -> Option<FilesEnd> {
         self.files_end.get().copied()
     }

@@ -37,8 +37,8 @@ fn shown(line: &[u8]) -> String {
     line.escape_ascii().to_string()
 }
 
-/// Whether `masterauth` was derived from the node's own password, as a preset does. If so, it does not imply that the primary has a
-/// password.
+/// Returns true if a preset has derived `masterauth` from the node's own password. In that case, having a `masterauth` does not mean that
+/// the primary requires a password.
 pub(crate) fn is_password_derived(settings: &Settings) -> bool {
     let config = &settings.config;
     settings.added.preset.preset != Preset::None
@@ -50,8 +50,8 @@ pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
     introduce(wire, own, false).map(drop)
 }
 
-/// Like [`greet`], and returns the primary's description of its data, if it gives one. With `is_password_optional`, a primary without a
-/// password is accepted.
+/// Like [`greet`], but also returns the primary's description of its data, if the primary sends one. If `is_password_optional` is true, a
+/// primary that has no password is accepted too.
 pub(crate) fn introduce(
     wire: &mut Wire,
     own: &Introduction<'_>,
@@ -65,7 +65,8 @@ pub(crate) fn introduce(
         _ => error,
     })?;
     let wants_login = [&b"-NOAUTH"[..], b"-NOPERM", b"-ERR operation not permitted"];
-    // A primary that refuses writes still sends its stream, so that a replica can take over with all of them.
+    // Continue after a MISCONF error. A primary that refuses writes still sends its replication stream, so that a replica can take over
+    // with all its writes.
     let refuses_writes = pong.starts_with(b"-MISCONF");
     if pong[0] != b'+'
         && !refuses_writes

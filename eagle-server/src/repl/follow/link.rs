@@ -59,11 +59,11 @@ pub struct Link {
     copy_until_s: AtomicU64,
     /// The primary continues this node's data, e.g. after a failover in which this node was the old primary.
     keeps_copy: bool,
-    /// This node is the primary of its cluster, and follows a server outside it during a move.
+    /// True if this node is the primary of its cluster shard, and this link replicates a server outside the cluster during `eagledb move`.
     pub(crate) leaves_cluster: AtomicBool,
     /// When data last arrived, in Unix seconds.
     heard_at_s: AtomicU64,
-    /// After this silence the connection counts as lost.
+    /// The connection to the primary counts as lost if nothing arrives for this long.
     pub(crate) timeout: Mutex<std::time::Duration>,
     /// The unsupported command or data of the primary that keeps the link down, if any.
     obstacle: Mutex<Option<String>>,

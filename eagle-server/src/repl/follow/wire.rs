@@ -189,7 +189,7 @@ impl Wire {
         self.send(&[&words])
     }
 
-    /// Like `acknowledge`, with this node's settings.
+    /// Like `acknowledge`, but also sends this node's settings (`setup`) to the primary.
     pub(crate) fn report(&mut self, offset: u64, setup: &Setup) -> io::Result<()> {
         if self.is_mute {
             return Ok(());

@@ -14,7 +14,7 @@ use crate::session::Observer;
 use eagle_core::resp::{Reply, ReplyLimits};
 use eagle_core::store::{Access, DATABASES_MAX, Density, PREFETCH_MAX};
 
-/// One reply has the access times of about this many keys. Keys whose names are longer than the next constant are left out.
+/// One reply has the access times of about this many keys. Keys whose names are longer than `KEY_BYTES_MAX` are left out.
 const KEYS: usize = 512;
 const KEY_BYTES_MAX: usize = 1024;
 

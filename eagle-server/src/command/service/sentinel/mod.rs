@@ -22,7 +22,7 @@ const FAILED: NodeFlags = NodeFlags::PFAIL
     .with(NodeFlags::FAIL)
     .with(NodeFlags::NOADDR);
 
-/// The service that a node answers for, at one version of the topology.
+/// The shard that this node presents to Sentinel clients (the *service*), as one version of the cluster's topology describes it.
 #[derive(Clone)]
 pub(crate) struct Service {
     pub name: String,
@@ -30,7 +30,7 @@ pub(crate) struct Service {
     pub primary: NodeIndex,
 }
 
-/// Why a node has no service to report.
+/// The reason why a node cannot present a shard to Sentinel clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum NoService {
     IsOff,
@@ -78,20 +78,22 @@ impl Service {
             .contains(NodeFlags::FAIL)
     }
 
-    /// How many nodes this node believes to work, and how many are a majority. With a witness, all nodes vote.
+    /// Returns the number of nodes that this node believes to be working, and the number of nodes that make a majority. All nodes are
+    /// counted, because with a witness all nodes vote.
     pub fn votes(&self) -> (usize, usize) {
         let failed = |index: &NodeIndex| self.is_silent(*index);
         let count = self.others().count() + 1;
         (count - self.others().filter(failed).count(), count / 2 + 1)
     }
 
-    /// Whether another node is likely to know the primary better.
+    /// Returns true if this node should not name a primary, because another node is likely to know better. That is the case if the primary
+    /// seems down, and this node either reaches no majority or is that primary itself.
     pub fn is_in_doubt(&self) -> bool {
         let (usable, majority) = self.votes();
         self.is_down(self.primary) && (usable < majority || self.primary == self.topology.myself())
     }
 
-    /// As in Sentinel, a replaced primary is a replica even before it has returned.
+    /// Returns the replicas of the shard. As in Sentinel, a replaced primary is listed as a replica even before it has come back.
     pub fn replicas(&self) -> impl Iterator<Item = NodeIndex> {
         let shard = self.topology.node(self.primary).shard;
         self.topology.nodes().filter_map(move |(index, node)| {
@@ -100,8 +102,8 @@ impl Service {
         })
     }
 
-    /// The other nodes that a client of this node can use as sentinels. A separate sentinel port has a different password than a data port,
-    /// so the two kinds are not mixed.
+    /// Returns the other nodes that a client of this node can use as sentinels. If this node has a separate sentinel port, only nodes that
+    /// have one too are returned, because such a port has a different password than a data port.
     pub fn sentinels(&self, node: &Node) -> Vec<NodeIndex> {
         let has_port = has_port(node);
         let is_usable =
@@ -109,7 +111,7 @@ impl Service {
         self.others().filter(is_usable).collect()
     }
 
-    /// The host and port of another node's sentinel, as `client` is told.
+    /// Returns the host and port at which `client` can reach the node `index` as a sentinel.
     pub fn sentinel_address(
         &self,
         node: &Node,
@@ -130,9 +132,9 @@ impl Service {
         (reachable.map(|(index, _)| index)).filter(|index| *index != self.topology.myself())
     }
 
-    /// The host and port of a node, as `client` is told.
+    /// Returns the host and port at which `client` can reach the data of the node `index`.
     pub fn address(&self, index: NodeIndex, client: Entrance) -> (String, u16) {
-        // Unlike a cluster client, a Sentinel client cannot handle an empty host.
+        // Replace an empty or unknown host by an IP address. Unlike a cluster client, a Sentinel client cannot handle an empty host.
         let (host, port) = self.topology.endpoint(index, client);
         let host = match (host, self.topology.node(index).ip.as_str(), client.local) {
             ("" | "?", "", Some(local)) => local.ip().to_string(),
@@ -146,7 +148,7 @@ impl Service {
         self.primary == self.topology.myself() && self.topology.is_ok()
     }
 
-    /// The same node in an earlier or later version of the service.
+    /// Returns the index that the node `index` has in `other`, which is an earlier or later version of this shard's topology.
     fn index_in(&self, other: &Service, index: NodeIndex) -> Option<NodeIndex> {
         let id = self.topology.node(index).id;
         let mut nodes = other.topology.nodes();
@@ -154,12 +156,13 @@ impl Service {
     }
 }
 
-/// Whether the node has a sentinel on a port of its own.
+/// Returns true if the node answers as a sentinel on a separate port (`cluster-sentinel-port`).
 pub(crate) fn has_port(node: &Node) -> bool {
     node.config.added().load().sentinel.cluster_sentinel_port != 0
 }
 
-/// Whether this node is the primary of a Sentinel service, and so has all slots, with none of them being moved.
+/// Returns true if this node is the primary of a shard that serves Sentinel clients, and no slot is being migrated. The node then has all
+/// slots.
 pub(crate) fn keeps_all_slots(node: &Node) -> bool {
     let is_at_rest =
         |state: &ClusterState| state.moves().is_empty() && state.open_slots().is_empty();

@@ -1,4 +1,4 @@
-//! Tracks the shared settings, and the default user, where CONFIG SET or a file has changed them on individual nodes.
+//! Tracks the cluster-wide settings, and the default user, whose value was changed on individual nodes by CONFIG SET or in a file.
 //!
 //! Each node reports its own changes in its status. Once all running nodes report the same change, it becomes the shared value, so that
 //! nodes that join later get it too.
@@ -17,7 +17,8 @@ use xxhash_rust::xxh3::xxh3_64;
 pub(super) const CHANGED_HERE: &str =
     "CONFIG SET has changed it on this node, or an edit of its files";
 
-/// The value in force, if it has been changed here since it was shared.
+/// Returns this node's current value of a shared setting or of the default user, if it was changed locally and so differs from the shared
+/// value.
 pub(super) fn own_value(node: &Node, state: &State, key: &Key) -> Option<Vec<u8>> {
     let entry = state.catalogue().get(key)?;
     let shared = entry.value.as_deref()?;
@@ -29,7 +30,8 @@ pub(super) fn own_value(node: &Node, state: &State, key: &Key) -> Option<Vec<u8>
         .acl
         .rules_of(&key.1)
         .filter(|_| key.1 == DEFAULT_USER)?;
-    // Compare only the passwords. Releases and dialects spell the other rules differently, so those count only after an edit.
+    // Compare only the passwords of the default user. Releases and dialects write the other rules differently, so a difference in those
+    // counts only if the file was edited.
     let passwords = |rules: &[u8]| {
         let words = rules
             .split(|byte| *byte == b' ')
@@ -40,12 +42,14 @@ pub(super) fn own_value(node: &Node, state: &State, key: &Key) -> Option<Vec<u8>
     (is_edited || passwords(&own) != passwords(shared)).then_some(own)
 }
 
-/// The status line for a locally changed value. The short digest tells different changes apart.
+/// Returns the status text for a value that was changed on this node. The text has a short digest of the value, so that different changes
+/// can be told apart.
 pub(super) fn describe(value: &[u8]) -> String {
     format!("{CHANGED_HERE} (digest {:06x})", xxh3_64(value) >> 40)
 }
 
-/// Shares the changes that all running nodes have, and notes for health which differences remain. Call it periodically.
+/// Makes a local change the shared value if all running nodes report the same change. Records the remaining differences for the health
+/// report. Call this periodically.
 pub(super) fn settle(node: &Node, cluster: &Cluster, state: &mut State) {
     let running = peers::running(cluster);
     let changed = state
@@ -69,7 +73,7 @@ pub(super) fn settle(node: &Node, cluster: &Cluster, state: &mut State) {
     }
     let keys = Vec::from_iter(agreed.iter().map(|(key, _)| key.clone()));
     let topology = cluster.topology();
-    // After an error the changes stay in force, and are tried again.
+    // If recording the agreed changes fails, they still apply locally, and the next call tries again.
     if state
         .record(topology.node(topology.myself()).id, agreed)
         .is_ok()

@@ -1,8 +1,9 @@
-//! Edits of this node's own files, which win over older shared values.
+//! Detects edits of this node's own configuration and ACL files. Such an edit takes precedence over an older value that the cluster shares.
 //!
 //! The node stores a digest of each user and setting as its files last defined them. If a start or ACL LOAD finds a different value, the
 //! file was edited. An edited user is shared at once, as by ACL SETUSER or DELUSER. An edited setting or password applies only to this
-//! node, as after CONFIG SET. If it reached other nodes before their own files were edited, they could no longer log in.
+//! node, as after CONFIG SET. If a new password reached the other nodes before their own files were edited, those nodes could no longer log
+//! in.
 
 use super::values::is_on;
 use crate::node::{Node, unix_ms};
@@ -38,12 +39,13 @@ pub(super) fn is_password(word: &[u8]) -> bool {
     word.starts_with(b"#") || word == b"nopass"
 }
 
-/// Whether this node's files got their value for `key` after the shared change `version`.
+/// Returns true if the value of `key` in this node's files was edited later than the shared change `version` was made.
 pub(super) fn is_later(state: &State, key: &Key, version: Version) -> bool {
     (state.own_files.get(key)).is_some_and(|edit| edit.version.time_ms > version.time_ms)
 }
 
-/// The digests of the values of one kind that are in force. Defaults are left out, as they change with the release and the machine.
+/// Returns a digest of each current user or setting, depending on `kind`. Default values are left out, because they differ between releases
+/// and machines.
 fn digests(node: &Node, kind: Kind) -> BTreeMap<Key, Bytes> {
     let digest = |name: &[u8], value: &[u8]| {
         let digest = Bytes::copy_from_slice(&xxh3_64(value).to_be_bytes());
@@ -82,7 +84,8 @@ fn digests(node: &Node, kind: Kind) -> BTreeMap<Key, Bytes> {
         .collect()
 }
 
-/// Stores the digests of `kind`. `time_of` gives the time of each edit. Returns the edited keys.
+/// Stores the current digests of all users or all settings, depending on `kind`. Returns the keys whose digest has changed. `time_of`
+/// returns the time to record for each such edit.
 fn note(
     node: &Node,
     state: &mut State,
@@ -124,7 +127,7 @@ fn modified_ms(path: &Path) -> Option<u64> {
     u64::try_from(file.mtime() * 1000 + file.mtime_nsec() / 1_000_000).ok()
 }
 
-/// Reads the stored digests.
+/// Loads the stored digests of this node's users and settings from their file.
 pub(super) fn open(node: &Node, state: &mut State) {
     state.own_files = file::read(&path(node), "values").unwrap_or_else(|_| {
         tracing::warn!(
@@ -135,7 +138,8 @@ pub(super) fn open(node: &Node, state: &mut State) {
     });
 }
 
-/// Call it when the values of these `kinds` have just been read from the files, before shared values are applied.
+/// Detects which users or settings (`kinds`) were edited in this node's files. Call this right after they were read from the files, and
+/// before the shared values are applied.
 pub(in crate::command) fn note_read(node: &Node, state: &mut State, kinds: &[Kind]) {
     let Some(myself) = my_id(node).filter(|_| is_on(node)) else {
         return;
@@ -147,12 +151,13 @@ pub(in crate::command) fn note_read(node: &Node, state: &mut State, kinds: &[Kin
             true => Some(Path::new(&config.security.aclfile)),
             false => node.config_file.as_deref(),
         };
-        // If the file is older than the digests, the change is in an included file, the options or the environment.
+        // Take the file's modification time as the time of the edit, unless the file is older than the stored digests. In that case the
+        // change came from an included file, the command line or the environment, and counts as made now.
         let time_ms = source
             .and_then(modified_ms)
             .filter(|ms| Some(*ms) > noted_ms);
         let time_ms = time_ms.map_or(now_ms, |ms| ms.min(now_ms));
-        // An edit is later than the value that it replaces, even if the coarse clock of the file system says otherwise.
+        // Give an edit a later time than the value that it replaces, even if the coarse clock of the file system says otherwise.
         let time_of = |state: &State, key: &Key| {
             let replaced = state.own_files.get(key);
             replaced.map_or(time_ms, |old| time_ms.max(old.version.time_ms + 1))
@@ -179,7 +184,8 @@ pub(in crate::command) fn note_read(node: &Node, state: &mut State, kinds: &[Kin
     }
 }
 
-/// Call it when the values of these `kinds` have been written to the files, so that shared values written there are not mistaken for edits.
+/// Updates the stored digests after the users or settings (`kinds`) were written to this node's files. Otherwise the shared values that
+/// were written there would later be mistaken for edits.
 pub(in crate::command) fn note_written(node: &Node, kinds: &[Kind]) {
     let Some(cluster) = node.cluster.as_ref().filter(|_| is_on(node)) else {
         return;

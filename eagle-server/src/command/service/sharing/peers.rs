@@ -1,8 +1,9 @@
-//! The nodes that must agree before a change on individual nodes becomes a change of the whole cluster.
+//! Finds the nodes that must all have made a local change before it becomes the shared value of the whole cluster.
 
 use eagle_cluster::{Cluster, NodeFlags, NodeId};
 
-/// The other nodes that have not failed. `None` if there are others and all have failed, since this node may be the one that is cut off.
+/// Returns the other nodes that are not marked as failed. Returns `None` if there are other nodes and all are marked as failed, because
+/// this node may then be the one that is cut off.
 pub(super) fn running(cluster: &Cluster) -> Option<Vec<NodeId>> {
     let topology = cluster.topology();
     let others = || {

@@ -1,4 +1,5 @@
-//! The secrets that the bus uses. A preset derives one from the password, and nodes get a new password one at a time.
+//! Changes the secret of the cluster bus without breaking links. A preset derives that secret from the password, and the nodes get a new
+//! password one at a time. So each node goes through these steps:
 //!
 //! ```text
 //!                                            proves   also accepts
@@ -7,7 +8,7 @@
 //!   no peer proves the old secret any more   new
 //! ```
 //!
-//! The secret that the node proves is stored, so a restart with the new password continues in the first line.
+//! The node stores the secret that it proves in a file. So if it restarts with the new password, it continues with the first step.
 
 use super::edits::DEFAULT_USER;
 use super::peers;
@@ -31,13 +32,15 @@ const DIRECTIVES: &[&str] = &[
     "cluster-bus-secret-required",
 ];
 
-/// After its own switch, a node accepts the old secret for at least this long. A peer that connects just then may still prove it.
+/// After a node has switched to the new bus secret, it still accepts the old one for at least this long. A peer that connects just then may
+/// still use the old secret.
 const OVERLAP: Duration = Duration::from_secs(5);
 
-/// After this many rejections of its old secret, a node concludes that the others have switched without it.
+/// When peers have rejected this node's old bus secret this many times, the node concludes that they have switched to the new secret
+/// without it.
 const REJECTIONS_MAX: u64 = 10;
 
-/// Call it before the first link. It applies the secrets, now and whenever the configuration changes.
+/// Applies the bus secrets now, and again whenever the configuration changes. Call this before the first bus link is opened.
 pub(crate) fn start(node: &Arc<Node>) {
     node.config.on_apply_added(&["requirepass"], |change| {
         let is_set = |name: &str| change.directives.iter().any(|it| it.name == name);
@@ -88,7 +91,8 @@ fn is_derived(settings: &Settings) -> bool {
     !secret_of(settings).is_empty() && secret_of(settings) == secret_of(&settings.implied())
 }
 
-/// Whether the bus secret is derived from a password that the user `default` no longer has. That password still opens the bus.
+/// Returns true if the bus secret is derived from a password that the user `default` no longer has. That old password still gives access to
+/// the cluster bus.
 pub(super) fn is_of_former_password(node: &Node) -> bool {
     let rules = node.acl.rules_of(DEFAULT_USER).unwrap_or_default();
     let is_enabled = rules.split(|byte| *byte == b' ').any(|word| word == b"on");
@@ -106,7 +110,8 @@ fn file(settings: &Settings) -> PathBuf {
     Path::new(&config.process.dir).join(format!("{}.secret", config.cluster.cluster_config_file))
 }
 
-/// Passes the secrets on to the bus. `switches`: the node proves the configured one from now on.
+/// Passes the current secrets to the cluster bus. If `switches` is true, the node stops proving its old secret and proves the configured
+/// one from now on.
 pub(in crate::command) fn apply(
     node: &Node,
     cluster: &Cluster,
@@ -155,7 +160,8 @@ fn store(path: &Path, secret: Option<&Secret>) -> io::Result<()> {
     }
 }
 
-/// Goes on to the next line of the table when that is safe. Call it periodically, without the lock of the shared values.
+/// Advances a change of the bus secret to its next step when that is safe (see the table at the top of this file). Call this periodically,
+/// without holding the lock of the shared values.
 pub(super) fn follow(node: &Node, cluster: &Cluster) {
     let secrets = &node.services().bus_secrets;
     let wanted = node
@@ -197,8 +203,8 @@ pub(super) fn follow(node: &Node, cluster: &Cluster) {
     });
 }
 
-/// Whether the other nodes accept the configured secret: they report the same one, or none still proves the old one, and some
-/// prove the new one or reject the old one.
+/// Returns true if the other nodes accept the configured bus secret. That is the case if all running nodes report the same secret. It is
+/// also the case if no peer proves the old secret any more, and some peers prove the new one or reject the old one.
 fn is_accepted_by_all(cluster: &Cluster) -> bool {
     let [old_proofs, new_proofs] = secret::count_proofs(cluster);
     let running = peers::running(cluster);

@@ -106,8 +106,8 @@ pub(super) fn take_over(
     Ok(selected(&loaded))
 }
 
-/// Loads a large snapshot into staging, while clients are refused. It deletes the current data first only if both datasets do not fit, but
-/// the new one alone may.
+/// Loads a large snapshot next to the current data (*staging*), and refuses clients meanwhile. The current data is deleted first only if
+/// the two datasets do not fit together, but the new one may fit alone.
 fn stage_long_file(
     node: &Node,
     link: &Link,
@@ -143,7 +143,7 @@ fn stage_long_file(
 /// Whether a snapshot of `bytes` is likely to fit beside the present data.
 fn has_room_for_both(node: &Node, bytes: u64) -> bool {
     let expected = node.keyspace.used_bytes().max(bytes);
-    // The margin for memory is larger, because running out of memory would end the process, and not only the load.
+    // Require a larger margin if the pool is in memory, because running out of memory would end the whole process, not only the load.
     let has_memory = matches!(node.opened.0.medium, MediumKind::File | MediumKind::Dax)
         || available_bytes().is_none_or(|available| available > 2 * expected);
     has_memory && node.keyspace.headroom().free > expected + expected / 8
@@ -190,7 +190,7 @@ fn drop_data(
         payload.keep_alive()?;
     }
     keyspace.release_freed(&mut worker);
-    // Freed blocks are usable only when all threads have left their present batch.
+    // Wait until the freed blocks can be reused. That is only possible once every thread has finished its current batch of requests.
     let began = Instant::now();
     while keyspace.deferred_bytes() > 0 && began.elapsed() < RELEASE_WAIT_MAX {
         std::thread::sleep(Duration::from_millis(1));

@@ -23,7 +23,8 @@ pub(super) fn is_on(node: &Node) -> bool {
         .is_some_and(|cluster| lossless::gate(cluster).is_on())
 }
 
-/// Waits until the primary holds a term that this replica may follow (rule 6). `None` if the primary has lossless failover off.
+/// Waits until the primary holds a lossless term that this replica may follow (rule 6 of `docs/lossless-protocol.md`), and returns that
+/// term. Returns `None` if the primary has lossless failover turned off.
 pub(super) fn agree(node: &Node, wire: &mut Wire) -> io::Result<Option<Term>> {
     let Some(cluster) = &node.cluster else {
         return Ok(None);
@@ -60,17 +61,19 @@ pub(super) fn agree(node: &Node, wire: &mut Wire) -> io::Result<Option<Term>> {
     Ok(term)
 }
 
-/// Call it before and after a full synchronisation. Also call it with `deletes` set before the old data are deleted (rule 7).
+/// Tells lossless failover that a full synchronisation changes this node's data. Call this before and after the synchronisation. Also call
+/// it with `deletes` set before the old data is deleted (rule 7 of `docs/lossless-protocol.md`).
 pub(super) fn note_full_sync(node: &Node, deletes: bool) {
     if let Some(cluster) = &node.cluster {
-        // If an administrator replaces a primary's data, the primary still counts as having all writes, because its replicas will copy it.
+        // If this node is the primary of its shard and copies a server outside the cluster, the deletion loses no acknowledged writes. An
+        // administrator is replacing the data, and the shard's replicas will copy the new data.
         let deletes = deletes && !node.following.link().is_some_and(|it| it.leaves_cluster());
         fsync_claim::withdraw(node);
         cluster.act(|state, _| state.note_full_sync(deletes));
     }
 }
 
-/// Call it when a snapshot has replaced the data, with no slot locked.
+/// Tells lossless failover that a primary's snapshot has replaced this node's data. The caller must not have any slot locked.
 pub(super) fn note_replaced(node: &Node) {
     if let Some(cluster) = &node.cluster {
         cluster.act(|state, _| state.note_replaced());

@@ -39,7 +39,7 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
     let mut shortage = Shortage::default();
     let (mut refused_snapshots, mut attempts) = (0, 0);
     let mut failures = Failures::default();
-    // Wait until the held keys are saved, because the primary's stream or snapshot would delete them.
+    // Before connecting, wait until the keys of lost slots are saved to a file, because the primary's stream or snapshot would delete them.
     while foreign_keys::are_held(node) && !is_over() {
         std::thread::sleep(LOOK);
     }
@@ -183,7 +183,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     if let Some(cluster) = cluster {
         tell_node_id(&mut wire, cluster.look(|state| state.my_id()).as_bytes())?;
         term = lossless::agree(node, &mut wire)?;
-        // The primary may have been loading its files when it first described its data.
+        // Ask the primary again for the description of its data. It may still have been loading its files when it first answered.
         if primary.is_some() {
             primary = ask_ancestry(&mut wire)?.or(primary);
         }
@@ -264,8 +264,8 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     link.set_obstacle(None);
     link.set_phase(LinkPhase::Connected);
     if let Some(cluster) = &node.cluster {
-        // An empty action is enough: each action reads the link's phase. The node must save that it has this shard's data before it
-        // acknowledges a write.
+        // Run an empty action on the cluster state, because every action reads the link's new phase and saves the result. The node must
+        // have saved that it has this shard's data before it acknowledges a write.
         cluster.act(|_, _| ());
     }
     node.replicas.accounts.note_primary(wire.ends()?.0);
@@ -288,11 +288,11 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     ended
 }
 
-/// Saves a copy of this node's data if the primary has lost some. If that fails, it closes the connection, and waits before the next
-/// attempt.
+/// Saves this node's data to a file if the primary has lost writes that this node still has. If saving fails, closes the connection and
+/// waits before the next attempt.
 fn keep_copy(node: &Node, wire: &mut Wire, primary: Option<&Ancestry>) -> io::Result<()> {
     let link = wire.link().clone();
-    // The copy is completed even if the connection is lost meanwhile.
+    // Ignore errors of the keep-alive, so that the copy is completed even if the connection to the primary is lost meanwhile.
     let secured = kept_copy::secure(node, &link, primary, || drop(wire.keep_alive()));
     let Err(refusal) = secured else {
         wire.forgive_silence();
@@ -308,7 +308,8 @@ fn keep_copy(node: &Node, wire: &mut Wire, primary: Option<&Ancestry>) -> io::Re
     let copies = || node.services().files.kept_copies().len();
     let (began, before) = (Instant::now(), copies());
     let is_changed = || copies() < before || refusal.path.exists();
-    // A damaged pool has asked for no snapshot.
+    // Wait before the next attempt, because each attempt makes the primary begin a snapshot. A node with a damaged pool need not wait,
+    // because it has not asked for a snapshot.
     while !node.is_damaged()
         && began.elapsed() < kept_copy::RETRY_PAUSE
         && !is_over()
@@ -319,8 +320,8 @@ fn keep_copy(node: &Node, wire: &mut Wire, primary: Option<&Ancestry>) -> io::Re
     Err(io::Error::other("this replica keeps its data"))
 }
 
-/// Tells the repair of a damaged pool whether the primary could fill a new pool. The damaged pool itself accepts neither a snapshot nor the
-/// stream.
+/// Checks whether the primary could fill a new pool, and records the answer for the repair of this node's damaged pool. Always returns an
+/// error, because the damaged pool itself accepts neither a snapshot nor the replication stream.
 fn report_primary(node: &Node, wire: &mut Wire) -> io::Result<()> {
     wire.send(&[&[b"PING"]])?;
     let pong = wire.line()?;
@@ -342,7 +343,8 @@ fn report_primary(node: &Node, wire: &mut Wire) -> io::Result<()> {
     Err(io::Error::other("the pool of this replica is damaged"))
 }
 
-/// Asks the primary for its stream, but reads none of it. The request has this node's offset, so the primary usually needs no snapshot.
+/// Tests whether the primary accepts this replica, by requesting the replication stream without reading it. The request has this node's
+/// offset, so the primary usually need not begin a snapshot.
 fn probe(node: &Node, wire: &mut Wire) -> io::Result<()> {
     let has = node.keyspace.ring_head();
     match ask(wire, Some((&node.history.known_as(has), has)), false)? {

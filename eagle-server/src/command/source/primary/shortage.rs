@@ -19,7 +19,8 @@ const REST_MAX: Duration = Duration::from_secs(60);
 pub(super) enum Course {
     /// The stream from this node's offset on, as always.
     GoOn,
-    /// Try anyway, but never delete the current data to make room for a snapshot, because the primary's keys would not fit even alone.
+    /// Try to synchronise, but never delete the current data to make room for the snapshot, because the primary's keys would not fit even
+    /// alone.
     KeepData,
     /// A snapshot, for which the present data must go.
     StartOver,
@@ -93,7 +94,8 @@ impl Shortage {
             (None, _) => Course::GoOn,
             (Some((count, at)), Some(true)) if at.elapsed() >= rest(count) => Course::StartOver,
             (Some((_, at)), _) if at.elapsed() < REST_MAX => Course::Wait,
-            // The primary may be another kind of server that needs more room, so try anyway.
+            // The primary's data seems too large, but try anyway. The primary may be another kind of server, which needs more memory for
+            // the same keys.
             (Some(_), Some(false)) => Course::KeepData,
             (Some(_), _) => Course::StartOver,
         })
