@@ -34,7 +34,7 @@ const KEYS_PER_S: u64 = 250_000;
 /// A copy of the access times is out of date once 1/N of the data has been written since the copy was made. This constant is N.
 const WRITTEN_SHARE: u64 = 4;
 
-/// The pause between two requests to the primary, and the timeout of each request.
+/// The pause between two requests to the primary for access times. `REQUEST_TIME` is the timeout of each request.
 const REQUEST_PAUSE: Duration = Duration::from_millis(20);
 const REQUEST_TIME: Duration = Duration::from_secs(10);
 

@@ -32,11 +32,11 @@ const LATE_RETURN_CREDIT: f64 = 0.5;
 const EARLY_VICTIM_COST: f64 = 1.0 / 32.0;
 
 /// The credit counts as positive only above this amount per key, and above the value of two returning keys. Smaller values are noise: a new
-/// key sometimes matches the fingerprint (*ghost*) of a different evicted key.
+/// key sometimes matches the record (*ghost*) of a different evicted key.
 const NOISE_PER_KEY: f64 = 1.0 / 4096.0;
 
-/// The keyspace thread normally allocates the table of fingerprints of evicted keys (*ghosts*). If a small cache fills up before that,
-/// eviction allocates the table itself, with at most this many bytes.
+/// The keyspace thread normally allocates the table of records of evicted keys (*ghosts*). If a small cache fills up before that, eviction
+/// allocates the table itself, with at most this many bytes.
 const FIRST_GHOST_BYTES_MAX: u64 = 1 << 20;
 
 /// Keys in constant use are normally evicted last. That rule is suspended if fewer than 1 in N sampled keys are not in constant use, where
@@ -125,7 +125,7 @@ impl Credit {
         }
     }
 
-    /// Begins a round of samples, and updates the credit for the ticks that have passed.
+    /// Begins a round of sampling keys for eviction. If the density clock has advanced, it first updates the comparison with LRU.
     pub(crate) fn begin_round<'a>(
         &'a self,
         density: &'a Density,
@@ -174,8 +174,8 @@ impl Credit {
         books.sampled_keys *= SAMPLE_FADING;
 
         let reuses = density.take_reuses();
-        // Scale up the count of returning keys if there are more keys than fingerprints of evicted keys (*ghosts*). That happens with very
-        // small keys, and most fingerprints are then overwritten before their keys return.
+        // Scale up the count of returning keys if there are more keys than records of evicted keys (*ghosts*). That happens with very small
+        // keys, and most records are then overwritten before their keys return.
         let keys_per_ghost = (keys as f64 / density.ghost_count().max(1) as f64).max(1.0);
         let returns =
             LATE_RETURN_CREDIT * f64::from(reuses.late_returns) - f64::from(reuses.early_returns);
@@ -210,7 +210,7 @@ impl Credit {
 }
 
 impl Round<'_> {
-    /// Counts a sampled key, and returns its score.
+    /// Adds a sampled key to the statistics, and returns its eviction score.
     #[inline]
     pub(crate) fn sample(&mut self, clock: u32, bytes: u64) -> u64 {
         if let Some(books) = &mut self.books {

@@ -1,5 +1,5 @@
 //! Periodic work for the [density eviction policies](eagle_core::store::Density). It advances their clock (the *tick*), sizes their table
-//! of fingerprints of evicted keys (*ghosts*), and decides which client buffers count towards `maxmemory`.
+//! of records of evicted keys (*ghosts*), and decides which client buffers count towards `maxmemory`.
 
 use eagle_core::pmem::try_undamaged;
 use eagle_core::store::{Access, Among, DATABASES_MAX, Density, Keyspace};
@@ -14,8 +14,7 @@ const TICK_SAMPLES: u64 = 64;
 /// neither new nor constantly used.
 const SWITCH_TICKS: u16 = 2;
 
-/// The fingerprints of evicted keys (*ghosts*) take this many bytes for each key in the cache, but at most `maxmemory` divided by
-/// `GHOST_SHARE`.
+/// The records of evicted keys (*ghosts*) take this many bytes for each key in the cache, but at most `maxmemory` divided by `GHOST_SHARE`.
 const GHOST_BYTES_PER_KEY: u64 = 4;
 const GHOST_SHARE: u64 = 64;
 
@@ -27,7 +26,7 @@ const TURNOVER_BYTES_MIN: u64 = 16 << 20;
 /// step would make keys look old that were just written.
 const GROWTH_TICKS_MAX: u64 = 4;
 
-/// Returns the bytes to allocate for the fingerprints of evicted keys (*ghosts*) in a full cache.
+/// Returns the bytes to allocate for the records of evicted keys (*ghosts*) in a full cache.
 pub(super) fn ghost_bytes(keys: u64, maxmemory: u64) -> u64 {
     (GHOST_BYTES_PER_KEY * keys).min(maxmemory / GHOST_SHARE)
 }
@@ -100,7 +99,7 @@ pub(crate) struct Upkeep {
 }
 
 impl Upkeep {
-    /// Advances the density clock by the growth of the data, and resizes the table of fingerprints of evicted keys. Call this periodically.
+    /// Advances the density clock by the growth of the data, and resizes the table of records of evicted keys. Call this periodically.
     pub(crate) fn follow(&mut self, keyspace: &Keyspace, maxmemory: u64) {
         let density = keyspace.density();
         if !density.is_on() {

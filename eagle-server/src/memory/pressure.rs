@@ -106,7 +106,7 @@ impl Pressure {
         let _ = self.least_behind.try_update(Relaxed, Relaxed, lower);
     }
 
-    /// Notes that the data fit, or that no key is left to evict.
+    /// Records that eviction has caught up, because the data fits or no key is left to evict.
     pub(crate) fn note_caught_up(&self) {
         self.least_behind.store(0, Relaxed);
     }

@@ -144,7 +144,7 @@ async fn accept_all(listener: TcpListener, port: Rc<Port>) {
         port.count_clients(1);
         let port = port.clone();
         spawn_local(async move {
-            // An error only ends this connection.
+            // Ignore an error, because it only ends this one connection.
             let _ = serve(socket, &port).await;
             port.count_clients(-1);
         });

@@ -29,7 +29,7 @@ pub(crate) struct Replacement {
     pub origin: Option<Origin>,
     /// True if the old pool can be opened, so that the server can serve it again if the replacement fails.
     pub can_go_back: bool,
-    /// The path of the snapshot file, and its fingerprint and marks if it exists.
+    /// The path of the snapshot file. If the file exists, also its fingerprint and the fields that tell which pool wrote it.
     pub snapshot: (PathBuf, Option<([u8; 16], Marks)>),
 }
 

@@ -110,8 +110,8 @@ fn open_at(
     let started = Instant::now();
     let looked = home.as_deref().map(shm::look).transpose()?;
     let shm::Looked { pool: shm, lost } = looked.unwrap_or_default();
-    // Open the pool under the name that `pool-path` gives, so that the server watches that name. This does not apply if the pool moves to
-    // or from shared memory.
+    // Remember the name that `pool-path` gives, because the server later checks that its pool still has that name. This does not apply if
+    // the pool moves to or from shared memory.
     let uses_shm = place::wants_shm(settings) || shm.is_some() || lost.is_some();
     let name = place::pool_file(settings).filter(|_| !uses_shm);
     if let Some(pool) = (name.clone())
@@ -287,7 +287,7 @@ fn choose(
             }));
         }
     }
-    // A replacement pool records its snapshot file later, once it is complete.
+    // If this pool replaces an old one, do not record the snapshot file yet. That is done once the new pool is complete.
     if is_followed && old.is_none() {
         lineage::follow(&keyspace, &path, marks)
             .map_err(|error| format!("Can't write the pool: {error}"))?;

@@ -81,7 +81,7 @@ impl Registry {
         self.recount(&self.all(), bytes_max, limits);
     }
 
-    /// The same, but counts only `clients` again.
+    /// Like `recount_memory`, but counts only the memory of `clients` again.
     pub(crate) fn recount(
         &self,
         clients: &[Arc<ClientInfo>],

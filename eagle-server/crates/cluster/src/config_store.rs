@@ -134,7 +134,7 @@ impl ConfigStore {
 
     fn reserve(&self) {
         if let Some(spare) = &self.spare {
-            // Ignore a failure: the blocks that the files already have may be enough.
+            // Ignore a failure to reserve disk blocks, because the blocks that the files already have may be enough.
             let _ = spare.reserve(&self.locked);
         }
     }

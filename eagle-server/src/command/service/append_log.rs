@@ -126,7 +126,8 @@ pub fn start(node: &Arc<Node>) -> Result<(), String> {
         .begin_rewrite()
         .expect("nobody else rewrites before the start");
     match rewrite_guard.run(&job(node, &config)) {
-        // Ignore the error: a damaged node takes no writes, and its keys can still be read.
+        // Ignore a failed rewrite if the pool is damaged. Such a node accepts no writes, and should still start so that its keys can be
+        // read.
         Err(_) if node.is_damaged() => return Ok(()),
         written => written.map_err(fail)?,
     }

@@ -253,7 +253,7 @@ impl Evictor<'_> {
         }
     }
 
-    /// Deletes the best candidate.
+    /// Evicts the best candidate key.
     pub(super) fn evict_one(&mut self, config: &Config, now_ms: u64) -> Attempt {
         self.evict(config, now_ms, 0)
     }

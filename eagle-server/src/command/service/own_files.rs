@@ -29,7 +29,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 /// have stayed in the pool after later writes, and so proves nothing.
 const DIGEST_SEED: u64 = 1;
 
-/// Why the files cannot replace the pool.
+/// The reason why the snapshot or the append-only files cannot be loaded in place of a damaged pool.
 #[derive(Debug)]
 pub(crate) enum Unfit {
     Unchecked,

@@ -1,5 +1,5 @@
 //! Tests the density eviction policies on a simulated cache of keys without values. The simulation uses the server's own code for access
-//! data, for the fingerprints of evicted keys, for the comparison with LRU and for choosing candidates.
+//! data, for the records of evicted keys, for the comparison with LRU and for choosing candidates.
 
 use super::{Credit, Evictable};
 use crate::memory::density::{SAMPLES_FACTOR, ghost_bytes};

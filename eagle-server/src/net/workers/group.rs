@@ -216,7 +216,7 @@ impl Place {
                 Arc::new(SocketWaker(self.clone())).wake();
             }
             Err(error) => {
-                // An error without an OS code only means that the group's worker has ended.
+                // Log only errors of the operating system. Any other error just means that the group's worker has ended.
                 if error.raw_os_error().is_some() {
                     tracing::warn!("Closing a client, as its socket cannot be watched: {error}");
                 }
@@ -351,7 +351,7 @@ impl Group {
         let _ = epoll::wait(&self.epoll, spare_capacity(events), Some(&NO_TIME));
         for event in events.drain(..) {
             let (flags, number) = (event.flags, event.data.u64() as usize);
-            // The socket may have left the group since the event.
+            // Look the connection up again, because its socket may have left the group since the event.
             let place = self.lists.lock().places[number].clone();
             if let Some(place) = place {
                 place.queue_read(place.0.lock(), flags.intersects(ended));

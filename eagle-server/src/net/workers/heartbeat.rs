@@ -47,8 +47,7 @@ impl Heartbeat {
         self.since_ns.store(now_ns, Relaxed);
     }
 
-    /// Records whether the worker has recently often had to wait for a CPU core. If so, a different time limit decides when it counts as
-    /// stalled.
+    /// Records whether the worker has recently often had to wait for a CPU core. If so, it counts as stalled only after a longer time.
     pub(in crate::net) fn note_crowding(&self, is_crowded: bool) {
         let stall_ns = if is_crowded {
             CROWDED_STALL_NS

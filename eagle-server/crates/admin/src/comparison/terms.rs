@@ -30,7 +30,7 @@ pub(super) struct Terms {
     /// replication lag.
     pub may_expire_later: bool,
     pub has_field_expiry: bool,
-    /// Fields that expire by this time, on the first server's clock, are not compared.
+    /// Hash fields that expire before this time are not compared. The time refers to the first server's clock.
     pub horizon_ms: u64,
     /// The milliseconds by which the first server's clock is ahead of this machine's clock. For a cluster, the largest value of all nodes.
     clock_ahead_ms: i64,

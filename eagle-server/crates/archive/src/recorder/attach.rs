@@ -79,7 +79,7 @@ impl Recorder {
         })
     }
 
-    /// Finds how the primary continues an existing track; `None` if it needs a new track.
+    /// Determines how `primary` continues the archived stream (*track*) of its shard. Returns `None` if it needs a new track.
     fn relate(&mut self, primary: &Primary<'_>, now_ms: u64) -> Option<Attachment> {
         let has_slots = !primary.slots.is_empty();
         let last = self.last_track_of(primary)?;

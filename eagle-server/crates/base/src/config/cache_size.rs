@@ -33,7 +33,7 @@ impl CacheSize {
         let memory = CacheSize::within("memory", memory_bytes());
         let shared_name = config.pool.pool_path.strip_prefix("shm:");
         let name = match shared_name.unwrap_or(&config.pool.pool_path) {
-            // At startup, the default pool name has not been derived from `dbfilename` yet.
+            // Derive the default pool name from `dbfilename` here, because at startup the configuration has not done that yet.
             name if name == POOL_NAME => pool_beside(&config.persistence.dbfilename),
             name => name.to_owned(),
         };

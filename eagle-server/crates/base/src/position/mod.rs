@@ -22,7 +22,7 @@ use std::fmt;
 /// The name of the auxiliary field that holds the position in an RDB snapshot.
 pub const NOTE: &str = "eagledb-extent";
 
-/// A position keeps at most this many terms, and forgets the oldest.
+/// A position keeps at most this many replication IDs. Beyond that, it forgets the oldest.
 const TERMS_MAX: usize = 64;
 
 /// How far a copy of the data has come in the replication stream. The default value describes a node without data.
@@ -34,13 +34,13 @@ pub struct Position {
     pub terms: Vec<(String, u64)>,
 }
 
-/// How the writes of one copy relate to those of another.
+/// The result of comparing the writes in two copies of the data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Order {
     Equal,
     Ahead,
     Behind,
-    /// Neither copy is shown to have all writes of the other.
+    /// Neither copy is proved to have all writes of the other.
     Diverged,
 }
 

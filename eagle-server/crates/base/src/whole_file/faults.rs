@@ -58,7 +58,8 @@ mod plan {
     }
 
     thread_local! {
-            /// `None` until a test calls [`fail`], so that a running server records nothing.
+            /// The file system calls that were recorded on this thread. It is `None` until a test calls [`fail`], so a real server records
+            /// nothing.
     static CALLS: RefCell<Option<Vec<Call>>> = const { RefCell::new(None) };
             static FAILURE: Cell<Option<(usize, Failure)>> = const { Cell::new(None) };
         }

@@ -40,7 +40,7 @@ pub enum Message {
     /// Tells a replica that no node has all acknowledged writes. It is sent to the replica with the best copy of the data, if that replica
     /// is not a synchronous member of the shard. The replica answers with its state.
     Incomplete,
-    /// Sent by a primary that may lack writes, to ask its replicas for their positions.
+    /// A primary that may have lost writes sends this to ask its replicas for their replication positions.
     Compare,
     /// The answer to that.
     Position(Report),

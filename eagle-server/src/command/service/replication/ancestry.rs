@@ -39,7 +39,7 @@ fn own(node: &Node) -> Ancestry {
     node.services().replication.ancestry().own.clone()
 }
 
-/// Reads the ancestry file. Call it before the node takes its role.
+/// Reads the file that records where this node's data came from. Call this before the node becomes a primary or a replica.
 pub(crate) fn restore(node: &Node) {
     let path = beside_snapshot(node, EXTENSION);
     let text = std::fs::read_to_string(&path);
@@ -165,7 +165,7 @@ pub(crate) fn note_term(node: &Node) {
     }
 }
 
-/// Clears the ancestry. Call it when the node has deleted its data and left its shard.
+/// Forgets where this node's data came from. Call this when the node has deleted its data and left its shard.
 pub(super) fn forget(node: &Node) {
     (node.history).begin_after(&node.keyspace, Position::default(), Cause::Loss);
     let mut state = node.services().replication.ancestry();

@@ -36,7 +36,7 @@ pub(in crate::command) struct NotKept {
     pub text: String,
 }
 
-/// Lists the kept copies for the health report, and removes an incomplete one.
+/// Finds the snapshot files in which this node has saved replaced data, and lists them for the health report. Deletes an incomplete one.
 pub(crate) fn find(node: &Node) {
     let _ = std::fs::remove_file(beside_snapshot(node, TEMPORARY));
     let prefix = beside_snapshot(node, KEPT);
@@ -47,7 +47,7 @@ pub(crate) fn find(node: &Node) {
     node.services().files.set_kept_copies(kept.collect());
 }
 
-/// Drops the files that an administrator has removed from the list of kept copies.
+/// Updates the list of kept copies for the health report, by dropping the files that an administrator has deleted.
 pub(in crate::command) fn forget_removed(node: &Node) {
     let listed = node.services().files.kept_copies();
     for path in listed {

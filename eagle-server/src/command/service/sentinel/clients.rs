@@ -46,7 +46,8 @@ pub(crate) fn follow(node: &Node) {
         );
     }
     if std::mem::take(&mut told.has_refused) || has_ended || outdated_ids.end > 0 && has_port {
-        // Sentinel also closes the clients of the replicas that it promotes or redirects.
+        // Also close the clients that connected before a change of role. Sentinel does the same on the replicas that it promotes or
+        // redirects.
         let is_outdated =
             |client: &ClientInfo| client.sees_single_server() && outdated_ids.contains(&client.id);
         let must_go = |client: &ClientInfo| {

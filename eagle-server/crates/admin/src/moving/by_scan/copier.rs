@@ -21,7 +21,7 @@ pub(super) struct Copier<'s, 'a> {
     sides_checked_at: Instant,
     old: Vec<OldPrimary<'a>>,
     new: NewPrimaries<'a>,
-    /// Once this is set, any write to the old side fails the move.
+    /// True once the clients should have stopped writing. From then on, any write to the old side makes the move fail.
     have_writers_stopped: bool,
 }
 

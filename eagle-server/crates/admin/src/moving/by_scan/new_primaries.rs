@@ -1,4 +1,4 @@
-//! Sends each key of a move by scan to the new primary that owns its slot.
+//! Sends each key that `move --by-scan` copies to the new primary that owns the key's slot.
 
 use super::pieces;
 use super::side::Side;

@@ -87,7 +87,7 @@ fn elements_of<'v>(value: &'v AnyValue<'v>) -> Option<(&'static str, Elements<'v
     let alone = |word: &'v Cow<'v, [u8]>| (Cow::Borrowed(&word[..]), None);
     let pair = |field: &'v [u8], text: &'v [u8]| (Cow::Borrowed(field), Some(text));
     let found: (&str, Elements<'v>) = match value {
-        // A string may be within the limit for an argument although its DUMP payload is not.
+        // A string is sent with SET, because the string itself may be within the limit for an argument although its DUMP payload is not.
         Value::String(text) => ("SET", Box::new(std::iter::once(alone(text)))),
         Value::List(elements) => ("RPUSH", Box::new(elements.iter().map(alone))),
         Value::Set(members) => ("SADD", Box::new(members.iter().map(alone))),

@@ -256,7 +256,7 @@ impl ClusterState {
         let mut report = match node.marks.is_none() || node.takes_requests() {
             _ if node.primary != Some(self.myself) => return None,
             true => comparison.answers.get(&node.id)?.clone(),
-            // Other servers report only an offset, in the headers of their bus messages.
+            // Redis and Valkey report only their replication offset, which is in the header of each bus message.
             false => {
                 let has_data = node.offset != 0;
                 self.report_of_offset(&node.id, has_data, node.offset, has_data.into())?

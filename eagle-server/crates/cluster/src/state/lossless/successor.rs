@@ -47,7 +47,7 @@ impl ClusterState {
         claimed: &SlotSet,
     ) -> bool {
         let (me, node) = (self.me(), self.node(claimant));
-        // After a restart, the successor may be known only by its saved ID.
+        // Compare node IDs, because after a restart this node may know its successor only by the ID that it has saved.
         let is_known = (self.lossless.successor.as_ref()).is_some_and(|known| known.id == node.id);
         let is_successor = self.is_lossless()
             && config_epoch >= me.config_epoch
