@@ -21,7 +21,7 @@ const PAGED_DUTY: u32 = 20;
 
 /// The processor time that the thread may spend on computing checksums in each `pool-checksum-period`. `RECHECK_TIME` is the time for
 /// verifying them again. By default, these are 0.5 % and 0.2 % of a core.
-const SEALING_TIME: Duration = Duration::from_millis(150);
+const CHECKSUM_TIME: Duration = Duration::from_millis(150);
 const RECHECK_TIME: Duration = Duration::from_millis(60);
 
 /// A step is charged at least 1/N of its elapsed time, even if it only waits for the disk and uses no processor time. N is this constant.

@@ -24,7 +24,7 @@ pub struct Pressure {
     /// The smallest size that the data has had since eviction stopped keeping up with writes. It is 0 while eviction keeps up.
     least_behind: AtomicU64,
     /// True while the saved access times are not restored yet. Eviction waits for them.
-    pub(crate) awaits_clocks: AtomicBool,
+    pub(crate) awaits_access_times: AtomicBool,
     /// Set to wake the keyspace thread before its period ends.
     is_called: Mutex<bool>,
     call: Condvar,

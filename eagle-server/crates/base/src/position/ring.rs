@@ -16,7 +16,7 @@ const IDLE_MAX: usize = 100_000;
 impl Position {
     /// Returns the position of the replication backlog at the offset `head`. The position lists the previous and the current replication
     /// ID.
-    pub fn of_ring(keyspace: &Keyspace, head: u64) -> Position {
+    pub fn of_backlog(keyspace: &Keyspace, head: u64) -> Position {
         let label = keyspace.ring_label();
         let mut position = Position {
             written: end_of_writes(keyspace, head),

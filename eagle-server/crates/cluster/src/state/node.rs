@@ -83,7 +83,7 @@ pub(super) struct Node {
     /// True if the node votes in elections even without slots. That is possible if the cluster has a witness, or only one or two shards.
     pub has_seat: bool,
     /// True if the node has `cluster-replicas-vote yes`.
-    pub wants_seat: bool,
+    pub offers_to_vote: bool,
     /// How many connections to it have ended or failed since it was last heard.
     pub refusals: u32,
     /// True if the node's FAIL flag may be cleared early, because no slow election depends on the flag. That is the case if the node had a

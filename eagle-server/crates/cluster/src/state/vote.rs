@@ -14,8 +14,8 @@ impl ClusterState {
     pub(super) fn on_auth_request(&mut self, candidate: NodeKey, header: &Header, force: bool) {
         // A node that may be a voting replica votes even if it is not sure of that. A new node cannot be sure if it has never heard from
         // the failed primary. The extra vote does no harm, because the candidate counts only the votes of real voters.
-        let may_have_seat = self.me().wants_seat && self.has_few_shards();
-        if !self.me().is_voter() && !may_have_seat {
+        let may_be_voting_replica = self.me().offers_to_vote && self.has_few_shards();
+        if !self.me().is_voter() && !may_be_voting_replica {
             return;
         }
         let id = self.named(candidate);

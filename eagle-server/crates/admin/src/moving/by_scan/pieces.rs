@@ -17,9 +17,9 @@ type Sink<'s> = &'s mut dyn FnMut(&[&[u8]]) -> Result<(), Failure>;
 type Element<'v> = (Cow<'v, [u8]>, Option<&'v [u8]>);
 type Elements<'v> = Box<dyn Iterator<Item = Element<'v>> + 'v>;
 
-/// Returns the reason why `value` cannot be sent in several requests, or `None` if it can. `word_bytes_max` is the length of the longest
+/// Returns the reason why `value` cannot be sent in several requests, or `None` if it can. `argument_bytes_max` is the length of the longest
 /// argument that the receiving server accepts.
-pub(super) fn obstacle(value: &AnyValue<'_>, word_bytes_max: u64) -> Option<&'static str> {
+pub(super) fn obstacle(value: &AnyValue<'_>, argument_bytes_max: u64) -> Option<&'static str> {
     let Some((_, mut elements)) = elements_of(value) else {
         return Some("only lists, sets, sorted sets and hashes can be sent in pieces");
     };

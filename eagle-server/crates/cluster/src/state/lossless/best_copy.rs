@@ -309,8 +309,8 @@ impl ClusterState {
 
     /// Returns those of `members` that may take over as the primary. All `members` are believed to have every acknowledged write. But a
     /// member that has loaded its files may lack the end of those files, so it qualifies only if no other member has a better copy.
-    /// `has_all_standings` is true if no further member can still report that it has all writes.
-    pub(super) fn best_of(&self, members: &[NodeId], has_all_standings: bool) -> Vec<NodeId> {
+    /// `has_all_states` is true if no further member can still report that it has all writes.
+    pub(super) fn best_of(&self, members: &[NodeId], has_all_states: bool) -> Vec<NodeId> {
         let is_named = |(key, _): &(NodeKey, Report)| members.contains(&self.node(*key).id);
         let reports = Vec::from_iter(self.reports().filter(is_named));
         let is_decided = has_all_states && !self.awaits_answers();

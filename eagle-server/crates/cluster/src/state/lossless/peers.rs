@@ -34,7 +34,7 @@ impl Marks {
     /// The node knows the messages `compare` and `succeed`.
     const TAKES_REQUESTS: u8 = 0x08;
     /// This flag says that the node has `cluster-replicas-vote yes`.
-    const WANTS_SEAT: u8 = 0x04;
+    const OFFERS_TO_VOTE: u8 = 0x04;
     /// This flag says that the node is a replica that is receiving its primary's replication stream.
     pub(super) const LINKED: u8 = 0x02;
     /// This flag says that the node would refuse writes as a primary, because its disk is full or failing.
