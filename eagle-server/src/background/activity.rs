@@ -1,4 +1,5 @@
-//! Measures the activity of a node, and decides when the node is [quiet](crate::node::quiet).
+//! Measures the activity of a node, and decides when the node is [quiet](crate::node::quiet), so that its background threads may sleep
+//! longer.
 
 use crate::command::{Entry, headroom, table};
 use crate::node::Node;
@@ -41,14 +42,16 @@ impl Kind {
 
 #[derive(Default)]
 pub(super) struct Activity {
-    /// The ID and kind of each command that has been called so far. `unexplained` is the total number of calls minus the calls of these
-    /// commands; it changes when a further command comes into use.
+    /// The ID and kind of each command that has been called so far.
     used: Vec<(usize, Kind)>,
+    /// The total number of calls, minus the calls of the commands in `used`. It changes when a command is called for the first time.
     unexplained: u64,
-    /// The values that the activity check compares. A node is steady while `settings` are unchanged and `sizes` change little. It is idle
-    /// if `traffic` is unchanged too.
+    /// Three counters: calls of commands that are neither `Heartbeat` nor `Application`, changes of the configuration, and changes of the
+    /// cluster's topology. The node counts as steady only while they are unchanged.
     settings: [u64; 3],
+    /// The sizes of the data and of its pages. The node stays steady while they change only a little.
     sizes: [u64; 2],
+    /// The calls of application commands, the number of clients, and the used bytes. A steady node counts as idle while they are unchanged.
     traffic: [u64; 3],
     steady_looks: u32,
     idle_looks: u32,

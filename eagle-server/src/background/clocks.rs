@@ -25,23 +25,24 @@ use tokio::time::{sleep, timeout};
 
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// The shortest and the longest pause between two copies of the access times. The shortest pause grows by one second for each `KEYS_PER_S`
-/// keys.
+/// The shortest pause between two copies of the keys' access times. It grows by one second for each `KEYS_PER_S` keys.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
+/// The longest pause between two copies of the keys' access times.
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
 const KEYS_PER_S: u64 = 250_000;
 
-/// A copy of the access times is out of date once 1/N of the data has been written since the copy was made. This constant is N.
+/// The access times are copied again early once 1/`WRITTEN_SHARE` of the data has been written since the last copy.
 const WRITTEN_SHARE: u64 = 4;
 
-/// The pause between two requests to the primary for access times. `REQUEST_TIME` is the timeout of each request.
+/// The pause between two requests to the primary for the keys' access times.
 const REQUEST_PAUSE: Duration = Duration::from_millis(20);
+/// The timeout of each request to the primary for access times.
 const REQUEST_TIME: Duration = Duration::from_secs(10);
 
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// Decides when to copy the access times again. Each pause is twice as long as the previous one, unless many writes end it early. So a node
-/// that only serves reads makes ever fewer copies.
+/// Decides when to copy the keys' access times again, to a file or from the primary. Each pause is twice as long as the previous one,
+/// unless many writes end it early. So a node that only serves reads makes copies less and less often.
 struct Schedule {
     copied_at: Instant,
     pause: Duration,

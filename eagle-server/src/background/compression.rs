@@ -17,12 +17,12 @@ use std::time::{Duration, Instant};
 const TURN: Duration = Duration::from_millis(10);
 const REST_FACTOR: u32 = 3;
 
-/// The thread does not sleep while a replica's data exceeds `maxmemory` by more than 1/N, where N is this constant. Otherwise the thread
-/// that applies the primary's writes would soon have to compress strings itself.
+/// The compression thread does not sleep while a replica's data exceeds `maxmemory` by more than 1/`URGENT_EXCESS_SHARE`. Otherwise the
+/// thread that applies the primary's writes would soon have to compress strings itself.
 const URGENT_EXCESS_SHARE: u64 = 32;
 
-/// With `string-compression undo`, decompression stops while less than 1/N of `maxmemory` is free, where N is this constant.
-/// `UNDO_MARGIN_BYTES` bounds that margin. A margin is needed because one step may decompress a whole bucket of strings.
+/// With `string-compression undo`, decompression stops while less than 1/`UNDO_MARGIN_SHARE` of `maxmemory` is free. This margin is needed
+/// because one step may decompress many strings. `UNDO_MARGIN_BYTES` bounds the margin.
 const UNDO_MARGIN_SHARE: u64 = 8;
 const UNDO_MARGIN_BYTES: (u64, u64) = (512 << 10, 4 << 20);
 
@@ -30,16 +30,17 @@ const UNDO_MARGIN_BYTES: (u64, u64) = (512 << 10, 4 << 20);
 const PERIOD: Duration = Duration::from_millis(100);
 const UNUSED_PERIOD: Duration = Duration::from_secs(10);
 
-/// A new walk over the keys begins once 1/N of the data has been written or freed, where N is this constant. Each walk that saves little
-/// memory doubles that threshold.
+/// The compressor begins a new pass over all keys (a *walk*) once 1/`TRAFFIC_SHARE` of the data has been written or freed. Each walk that
+/// saves little memory doubles that threshold.
 const TRAFFIC_SHARE: u64 = 8;
 const TRAFFIC_BYTES_MIN: u64 = 256 << 10;
 const DOUBLINGS_MAX: u32 = 4;
-/// A walk counts as saving little memory if it saves less than 1/N of the bytes that were written or freed before it. N is this constant.
+/// A compression pass counts as saving little memory if it saves less than 1/`GAIN_SHARE` of the bytes that were written or freed before
+/// it.
 const GAIN_SHARE: u64 = 16;
 
-/// If too few bytes were written to trigger a walk, the next walk begins after a pause of at least this length. The pause limits such walks
-/// to about 1 % of a core.
+/// The minimum pause before a compression pass that is started by time, and not by the amount of writes. The pause limits such passes to
+/// about 1 % of a core.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_PER_KEY_US: u64 = 20;
 
@@ -88,8 +89,8 @@ pub(super) fn run(node: &Node, stop: &AtomicBool) {
         let goes_on = job.walk(node, aim);
         let pause_ends_at = Instant::now() + REST_FACTOR * processor_time().saturating_sub(started);
         if !goes_on {
-            // Keep the short sleep if the last walk was recent and useful. A small cache can replace all its keys during the long sleep
-            // that the threads of a quiet node take.
+            // Sleep only briefly if the last compression pass was recent and saved memory. On a node with little activity, threads normally
+            // sleep longer, but a small cache can replace all its keys in that time.
             node.rest(
                 PERIOD,
                 job.doublings == 0 && job.ended_at.elapsed() < PAUSE_MIN,
@@ -104,8 +105,8 @@ pub(super) fn run(node: &Node, stop: &AtomicBool) {
     }
 }
 
-/// Sleeps while compression is not used. A change of `string-compression` wakes the thread shortly before the new value is readable, so
-/// after an early wake-up it sleeps for one more short period.
+/// Sleeps while compression is not used. A change of `string-compression` wakes the thread shortly before the new value can be read. So
+/// after an early wake-up, the thread sleeps for one more short period.
 fn rest_unused(stop: &AtomicBool) {
     let started = Instant::now();
     park_timeout(UNUSED_PERIOD);
@@ -133,7 +134,8 @@ fn lacks_room_to_expand(node: &Node) -> bool {
 }
 
 fn must_wait(node: &Node) -> bool {
-    // Saved access times are stored by the keys' current places in the pool, so keys must not move until those times are restored.
+    // Do not compress until the saved access times are restored. They are stored by each key's location in the pool, and compression would
+    // move the keys.
     node.pressure.awaits_access_times.load(Relaxed)
         || node.loading.current().is_some()
         || node.is_damaged()
@@ -149,14 +151,15 @@ fn traffic(node: &Node) -> u64 {
 struct Job {
     compressor: Compressor,
     worker: Worker,
-    /// What the last walk was meant to do. The next two fields are the value of `traffic()` at the start of that walk, and the part of the
-    /// traffic that the walk itself caused.
+    /// The purpose of the last pass over the keys (*walk*).
     aim: Option<Aim>,
+    /// The total bytes that had been allocated and freed at the start of the last pass over the keys.
     traffic: u64,
+    /// The bytes that the last pass over the keys has itself allocated and freed.
     own_traffic: u64,
-    /// The size of the data at the start of the last walk. The next field is the number of allocated and freed bytes that triggered that
-    /// walk.
+    /// The size of the data at the start of the last pass over the keys.
     data_bytes: u64,
+    /// The number of allocated and freed bytes that triggered the last pass over the keys.
     cause: u64,
     ended_at: Instant,
     has_work: bool,
@@ -192,7 +195,7 @@ impl Job {
         if self.reads_at.elapsed() >= READS_PERIOD {
             self.reads_at = Instant::now();
             let (config, used) = (node.config.load(), node.data_bytes());
-            // Limit the room for keeping frequently read strings uncompressed, so that they do not take memory that writes need.
+            // Frequently read strings are decompressed. Give them at most half of the free memory, so that writes still find room.
             let room = match config.memory.maxmemory {
                 limit @ 1.. if !can_evict(node, &config) => limit.saturating_sub(used),
                 _ => u64::MAX,
@@ -208,7 +211,8 @@ impl Job {
 
     fn is_due(&self, node: &Node, aim: Aim) -> bool {
         let (keyspace, traffic) = (&node.keyspace, traffic(node));
-        // Use the highest threshold for a paged pool, because a walk over such a pool must read it from the disk.
+        // If the pool is larger than memory (*paged*), start passes as rarely as possible, because each pass must read the pool from the
+        // disk.
         let is_paged = keyspace.is_paging();
         let doublings = if is_paged {
             DOUBLINGS_MAX
@@ -259,8 +263,8 @@ impl Job {
                 self.end(node, &walked);
                 break false;
             }
-            // Stop for now if free pages are running out. The compressed values need new pages, and the space of the old values is only
-            // free again after defragmentation.
+            // Stop for now if the pool is running out of free pages. The compressed values need new pages, and the space of the old values
+            // is only free again after defragmentation.
             let room = keyspace.soft_headroom();
             if room.free < room.margin() / 2 {
                 node.pressure.call();
@@ -286,8 +290,8 @@ impl Job {
             self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
         }
         self.own_traffic = walked.freed_bytes + walked.written_bytes;
-        // Plan another walk for the keys that were skipped as recently used, because they may become cold. That does not apply to a density
-        // policy: there, keys age only through writes, not through waiting.
+        // Plan another pass if keys were skipped because they were recently used: they may be unused by then. Do not plan one under a
+        // `*-density` eviction policy, where keys get older only through writes, and not as time passes.
         let will_cool = walked.has_met_warm && !keyspace.density().is_on() && !keyspace.is_paging();
         self.has_work = walked.has_left_work || will_cool;
         self.ended_at = Instant::now();

@@ -233,8 +233,8 @@ impl Background {
         Background::of(node, &jobs)
     }
 
-    /// Starts the threads of [`clocks`], [`memory_bound`], [`pool_disk`] and [`damage`], and that of the search indexes,
-    /// which must already run while a file is being loaded.
+    /// Starts the threads that must already run while a file is being loaded: those of [`clocks`], [`memory_bound`], [`pool_disk`] and
+    /// [`damage`], and the thread of the search indexes.
     pub fn keep_memory(node: &Arc<Node>) -> std::io::Result<Background> {
         // A query may come before the thread of the indexes has run.
         let limit = node.search_limit();
@@ -345,7 +345,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
         node.halt.sit_out();
         follow_cluster(node);
         if node.following.is_recast() {
-            // Skip this round's other work while the node's role has yet to change, because requests are waiting for that change.
+            // If a change of role is still pending, skip the rest of this round, because requests are waiting for that change.
             continue;
         }
         node.pressure.next_round();
@@ -362,9 +362,8 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
         let budget = period / DUTY;
         let mut busy = !node.cron_paused.load(Ordering::Relaxed);
         let mut evicts = false;
-        // The loop may use the whole period instead of its `budget` in two cases: when keys must be evicted, which cannot wait, and when
-        // the processor is idle, so that no other thread is delayed. It also continues while requests wait for slots that this thread has
-        // claimed.
+        // The loop normally stops when its time `budget` is used up. It may use the whole period if keys must be evicted, or if the
+        // processor is idle. It also continues while this thread has reserved slots that requests are waiting for.
         worker.begin_duties();
         while busy
             && progress::goes_on(stop)

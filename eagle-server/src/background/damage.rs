@@ -19,12 +19,13 @@ const RETRY: Duration = Duration::from_secs(10);
 /// While the pool is paged, the check takes one part in this many of the time: clients need the disk.
 const PAGED_DUTY: u32 = 20;
 
-/// The processor time that the thread may spend on computing checksums in each `pool-checksum-period`. `RECHECK_TIME` is the time for
-/// verifying them again. By default, these are 0.5 % and 0.2 % of a core.
+/// The processor time that the thread may spend on computing checksums in each `pool-checksum-period`. By default, that is 0.5 % of a core.
 const CHECKSUM_TIME: Duration = Duration::from_millis(150);
+/// The processor time that the thread may spend on verifying checksums in each `pool-checksum-period`. By default, that is 0.2 % of a core.
 const RECHECK_TIME: Duration = Duration::from_millis(60);
 
-/// A step is charged at least 1/N of its elapsed time, even if it only waits for the disk and uses no processor time. N is this constant.
+/// A checksum step counts as using at least 1/`WAITING_SHARE` of its elapsed time. This also limits steps that only wait for the disk, and
+/// so use no processor time.
 const WAITING_SHARE: u32 = 4;
 
 /// Works until `stop` is set.
@@ -33,8 +34,8 @@ pub fn run(node: &Node, stop: &AtomicBool) {
     let (mut repair, mut pace, mut check_at) = (None, Pace::new(), Instant::now());
     let mut rounds = [CHECKSUM_TIME, RECHECK_TIME].map(Rounds::new);
     let mut harmless_bytes = 0;
-    // Find the blocks of the stored search indexes before checking anything. Only then can the pool recognise that damage in those blocks
-    // is harmless.
+    // First find out which blocks of the pool store search indexes. Damage in those blocks is harmless, but the check can tell that only if
+    // it knows the blocks.
     let _ = try_undamaged(|| seals.are_kept().then(|| node.keyspace.index_parts()));
     while seals.are_kept() && progress::goes_on(stop) {
         node.halt.sit_out();

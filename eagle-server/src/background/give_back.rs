@@ -1,7 +1,11 @@
-//! Releases free pages of the pool to the operating system. This has its own thread, because a file system may wait for
-//! its disk for each piece, and expiry and eviction must not wait for that. The thread also checks the free space on
-//! that disk, keeps the pool's reserve filled, and unshares blocks that the pool's file shares with a copy. It keeps
-//! the size of a cache within its container.
+//! Releases free pages of the pool to the operating system. This work has its own thread, because the file system may wait for the disk,
+//! and that must not delay expiry and eviction.
+//!
+//! The thread also does these jobs:
+//!
+//! - It checks the free space on the pool's disk, and keeps some disk space reserved for the pool.
+//! - It gives the pool's file its own disk blocks where the file shares blocks with a copy.
+//! - It keeps a cache within the memory limit of its container.
 
 use crate::background::cache_size::Follower;
 use crate::background::pool_disk::Unsharing;

@@ -32,8 +32,8 @@ pub(super) fn close_idle(node: &Node, clients: &[Arc<ClientInfo>], now_ms: u64) 
     }
 }
 
-/// Returns for how many milliseconds a client has been idle. The time counts from the start of its last command, or from the last check at
-/// which it had transferred bytes or was waiting for a reply (`awaits_reply`), whichever is later.
+/// Returns for how many milliseconds a client has been idle. A client counts as active when it starts a command, when it transfers bytes,
+/// and while it waits for a reply (`awaits_reply`).
 fn idle_ms(client: &ClientInfo, now_ms: u64, awaits_reply: bool) -> u64 {
     let bytes = client.bytes_in.value() + client.bytes_out.value();
     let (seen, seen_at_ms) = &mut *client.last_traffic.lock();

@@ -32,8 +32,8 @@ const DEFAULT_BYTES_MIN: u64 = 32 << 20;
 const MARGIN_SHARE: u64 = 10;
 const MARGIN_BYTES: (u64, u64) = (24 << 20, 2 << 30);
 
-/// A cache is not paged if it fits into memory with a margin of 1/N of the available memory. N is this constant, so the margin is smaller
-/// than the usual one.
+/// A cache stays fully in memory, without paging to disk, if it leaves 1/`CACHE_MARGIN_SHARE` of the available memory free. Other servers
+/// need a larger margin.
 const CACHE_MARGIN_SHARE: u64 = 32;
 
 /// Sweeps start when resident memory is within one part in this many of the limit.

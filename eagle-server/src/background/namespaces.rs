@@ -38,7 +38,7 @@ impl NamespaceCounter {
         let keyspace = &node.keyspace;
         while let Some((db, prefix)) = self.due.last() {
             let step = || keyspace.count_prefixed_step(worker, *db, prefix.as_bytes(), BUDGET);
-            // Skip the counting if the pool is paged, because it would read all cold keys from the disk.
+            // Skip the counting if the pool is larger than memory (*paged*), because counting would read all cold keys from the disk.
             if !keyspace.is_paging() && try_reading(step).unwrap_or(false) {
                 return true;
             }

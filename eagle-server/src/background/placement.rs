@@ -8,7 +8,7 @@
 //! | while a third of the pool is replaced between two write-backs | even all of its pages are no more than three times the writes |
 //! | beyond half the data's size, or a quarter above `maxmemory` | memory must follow the data |
 //! | beyond three quarters of `pool-memory`, or with a pool that is paged | paging costs more, and places blocks by itself |
-//! | beyond a tenth above `maxmemory` in a cache | a cache is always full, so it would always take that room |
+//! | beyond a tenth above `maxmemory` in a cache | a cache is always full, so it would never give that memory back |
 //! | with `activedefrag yes` | that asks for a compact pool |
 
 use crate::command::headroom;

@@ -4,10 +4,11 @@
 //! the same settings and users, and fills a new pool. If that fails, the node restarts again and serves the damaged pool.
 //!
 //! ```text
+//!   the damaged node is                           how it gets its data back
 //!   a replica whose primary accepts it            synchronises in full
 //!   a primary after FLUSHALL                      starts with no keys
 //!   a primary of a cluster                        hands its slots to a replica that has all writes, and so becomes a replica
-//!   a server whose intact files have all writes   loads them
+//!   a server whose intact files have all writes   loads those files
 //! ```
 
 use super::attempts::Attempts;
@@ -31,7 +32,8 @@ const PERIOD: Duration = Duration::from_millis(500);
 /// to a replica is quicker than loading files.
 const REPLICAS_WAIT: Duration = Duration::from_secs(5);
 
-/// An answer of the primary counts as out of date after this time, because a replica reconnects once a second.
+/// The primary's answer to a replica with a damaged pool is valid only for this long. The replica normally gets a new answer each second,
+/// when it reconnects.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// The disk space that a new pool needs in addition to its data pages.
@@ -39,7 +41,7 @@ const SPARE_BYTES: u64 = 8 << 20;
 
 pub(super) struct Repair {
     looked_at: Option<Instant>,
-    /// Spaces out the requests for a failover, because each request makes the cluster treat this node as failed.
+    /// Limits how often this node asks for a failover, because each request makes the cluster treat this node as failed.
     failovers: Attempts,
     replacements: Attempts,
 }
@@ -99,8 +101,8 @@ impl Repair {
             if link.is_up() {
                 link.hang_up();
             }
-            // Use the primary's answer to our probe only once. If another obstacle delays the repair, that answer may be out of date by the
-            // time the obstacle has gone.
+            // The probe asks the primary whether it would send its data. Use each answer only once: if something else delays the repair,
+            // the answer may be out of date afterwards.
             let answer = match &mut *node.repair().probe.lock() {
                 Probe::Sent => return Ok(None),
                 Probe::Wanted => Probe::Wanted,
@@ -130,8 +132,8 @@ impl Repair {
         if node.following.is_recast() {
             return Ok(None);
         }
-        // Start with an empty pool only after a FLUSHALL. Without one, the pool may only seem empty, because its root structures have no
-        // checksum after a kill. Wait a moment before the restart, so that the reply to FLUSHALL is sent before the connection is closed.
+        // Restart with an empty pool only after a FLUSHALL. A pool that merely looks empty is not enough, because it may look so only
+        // through damage. Delay the restart a moment, so that the client gets the reply to FLUSHALL first.
         let flushed_at = *node.repair().flushed_at.lock();
         if let Some(flushed_at) = flushed_at.filter(|_| node.keyspace.is_empty()) {
             check_restart(node)?;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// The shortest time between two counts of the reclaimed pages. Counting takes at most one part in `COUNT_DUTY` of the time.
 const COUNT_PERIOD: Duration = Duration::from_secs(1);
 const COUNT_DUTY: u32 = 2000;
-/// On a node with little activity, the next count of the pool's resident pages is delayed by this much.
+/// On a node with little activity, the pool's pages that are in memory are counted less often. This is the extra delay.
 const QUIET_DELAY: Duration = Duration::from_secs(15);
 
 /// The log names a loss of more than one part in `LOSS_SHARE` of the pool and `LOSS_BYTES_MIN`, once in `WARNING_PERIOD`.

@@ -253,8 +253,8 @@ impl Checkpoint {
         }
     }
 
-    /// Drops this checkpoint's references, so that the index parts that only this checkpoint needs can be freed. If the server crashes
-    /// afterwards, an index that lacks one of its parts is rebuilt.
+    /// Drops this checkpoint's references to the stored parts of search indexes, so that the parts which nothing else needs can be freed.
+    /// If the server crashes afterwards, it rebuilds each index that lacks a part.
     pub fn give_up(&mut self) {
         self.indexes = Arc::default();
     }

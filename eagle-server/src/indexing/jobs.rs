@@ -143,8 +143,8 @@ impl Jobs<'_> {
         }
     }
 
-    /// Checks the stored index parts that a merge has read for damage. Once they are replaced by the merged part, the damage could no
-    /// longer be detected.
+    /// Checks whether the input parts of a merge of a search index are damaged. This must happen now: once the merged part has replaced
+    /// them, their damage can no longer be detected.
     pub(super) fn check_inputs(self, life: Life, merged: &Merged) {
         if let Some(live) = self.indexes.state(self.keyspace).indexes.living(life) {
             let stored = merged.inputs().filter_map(|it| live.stored.get(&it));

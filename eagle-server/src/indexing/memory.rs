@@ -163,8 +163,8 @@ impl Memory {
         store()
     }
 
-    /// Counts the memory of unused index data again, and decides how indexing continues. The sizes of the index parts in the pool are added
-    /// up again only if `has_freed` is true.
+    /// Counts again how much memory the search indexes use for data that is no longer needed, and decides how indexing continues. The sizes
+    /// of the index parts in the pool are added up again only if `has_freed` is true.
     pub(super) fn recount(&self, keyspace: &Keyspace, state: &State, has_freed: bool) -> Verdict {
         let limit = self.limit();
         let deleted = state.indexes.sizes.deleted;

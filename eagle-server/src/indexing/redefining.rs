@@ -160,7 +160,7 @@ impl State {
         self.indexes.put(live);
     }
 
-    /// Schedules a rebuild of the index that `life` identifies.
+    /// Discards the content of a search index, and schedules its rebuild. `life` identifies the index and its current build.
     pub fn discard(&mut self, keyspace: &Keyspace, life: Life) {
         Arc::make_mut(&mut self.saved).retain(|_, saved| saved.life != life);
         if let Some(live) = self.indexes.living(life) {

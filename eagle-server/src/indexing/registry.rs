@@ -53,7 +53,7 @@ impl Registry {
         self.by_id.get(&id).map(|(live, _)| live)
     }
 
-    /// The index that `life` identifies, unless it has been dropped or is being rebuilt.
+    /// Returns the search index that `life` identifies, or `None` if that index has been dropped or its rebuild has begun since.
     pub fn living(&self, life: Life) -> Option<&Arc<Live>> {
         self.get(life.id).filter(|live| live.life == life)
     }

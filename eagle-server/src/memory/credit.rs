@@ -1,8 +1,9 @@
-//! Decides whether the density eviction policies currently do better than LRU. These policies rank keys by density (uses per byte and age)
-//! only while that causes fewer cache misses. Otherwise they rank keys by age, as LRU does.
+//! Decides whether the `*-density` eviction policies currently do better than LRU. A key's *density* is its number of uses, relative to its
+//! size and age. These policies rank keys by density only while that causes fewer cache misses. Otherwise they rank keys by age, as LRU
+//! does.
 //!
-//! The *credit* is the number of misses that density has recently avoided, minus those that it has caused. A positive credit decays within
-//! a quarter of a *turnover*, which is the time in which the cache's content is replaced once. So a new working set is ranked by age. A
+//! The *credit* is the number of misses that ranking by density has recently avoided, minus those that it has caused. A positive credit
+//! decays while a quarter of the cache's content is replaced. So when the working set changes, keys are soon ranked by age again. A
 //! negative credit does not decay.
 //!
 //! An LRU cache of the same size would hold the most recently used keys, including some that density has evicted. The age of the oldest key
@@ -18,29 +19,30 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 const TICKS: usize = Density::TURNOVER_TICKS as usize;
 
-/// In each tick of the density clock, a positive credit is multiplied by this factor. `SAMPLE_FADING` reduces the weight of earlier samples
-/// in the same way.
+/// In each tick of the eviction clock, a positive credit (the misses avoided compared with LRU) is multiplied by this factor.
+/// `SAMPLE_FADING` reduces the weight of earlier samples in the same way.
 const CREDIT_FADING: f64 = 0.875;
 const SAMPLE_FADING: f64 = 0.5;
 
-/// The credit for an evicted key that is written again at an age at which LRU would have evicted it too. Both policies have missed that
-/// key, but its return shows that old keys are worth keeping. This is the only source of credit while keys are ranked by age.
+/// The credit (lead over LRU) that is added when an evicted key is written again so late that LRU would have evicted it too. No miss was
+/// avoided, but the key's return shows that old keys are worth keeping. While keys are ranked by age, this is the only way to gain credit.
 const LATE_RETURN_CREDIT: f64 = 0.5;
 
-/// The credit that is subtracted when density evicts a key that LRU would have kept. It is subtracted at once, because a miss on that key
-/// would become known too late.
+/// The credit (lead over LRU) that is subtracted for evicting a key that LRU would have kept. It is subtracted at the eviction, because
+/// waiting for a miss on that key would take too long.
 const EARLY_VICTIM_COST: f64 = 1.0 / 32.0;
 
-/// The credit counts as positive only above this amount per key, and above the value of two returning keys. Smaller values are noise: a new
-/// key sometimes matches the record (*ghost*) of a different evicted key.
+/// Ranking by density counts as better than LRU only if its credit (the misses that it has avoided) exceeds this amount per key, and
+/// exceeds the credit for two returning keys. Smaller values are noise: a new key is sometimes mistaken for an evicted key that has
+/// returned.
 const NOISE_PER_KEY: f64 = 1.0 / 4096.0;
 
-/// The keyspace thread normally allocates the table of records of evicted keys (*ghosts*). If a small cache fills up before that, eviction
-/// allocates the table itself, with at most this many bytes.
+/// The density policies remember evicted keys in a table (the *ghosts*), which the keyspace thread normally allocates. If a small cache
+/// fills up before that, the evicting thread allocates the table, with at most this many bytes.
 const FIRST_GHOST_BYTES_MAX: u64 = 1 << 20;
 
-/// Keys in constant use are normally evicted last. That rule is suspended if fewer than 1 in N sampled keys are not in constant use, where
-/// N is this constant. The rule would then evict only new keys.
+/// Keys in constant use are normally evicted last. That rule is suspended if fewer than 1 in `HOT_REST_SHARE` sampled keys are other keys,
+/// because only new keys would then be evicted.
 const HOT_REST_SHARE: u32 = 4;
 
 /// Tracks whether ranking keys by density currently causes fewer misses than ranking them by age, with the statistics needed for that.
@@ -56,7 +58,7 @@ pub(crate) struct Credit {
 /// Statistics of evicted keys. They have their own cache lines, because each eviction writes them.
 #[repr(align(128))]
 struct Victims {
-    /// The total size of the evicted keys, grouped by the tick of their last use.
+    /// The total size of the evicted keys, grouped by the time of their last use, in ticks of the eviction clock.
     bytes: [AtomicU64; TICKS],
     /// The number of evicted keys that LRU would have kept.
     early: AtomicU64,
@@ -174,8 +176,8 @@ impl Credit {
         books.sampled_keys *= SAMPLE_FADING;
 
         let reuses = density.take_reuses();
-        // Scale up the count of returning keys if there are more keys than records of evicted keys (*ghosts*). That happens with very small
-        // keys, and most records are then overwritten before their keys return.
+        // The table of evicted keys (*ghosts*) may have fewer entries than the cache has keys, if the keys are very small. Most entries are
+        // then overwritten before their keys are written again. So scale up the count of such returning keys.
         let keys_per_ghost = (keys as f64 / density.ghost_count().max(1) as f64).max(1.0);
         let returns =
             LATE_RETURN_CREDIT * f64::from(reuses.late_returns) - f64::from(reuses.early_returns);
@@ -193,8 +195,8 @@ impl Credit {
         &self.victims.bytes[usize::from(tick).wrapping_sub(age) % TICKS]
     }
 
-    /// Estimates the age, in ticks, of the oldest key that an LRU cache of the same size would hold. It is the lowest age such that the
-    /// current and the evicted keys up to that age would together fill the cache.
+    /// Estimates the age of the oldest key that an LRU cache of the same size would hold, in ticks of the eviction clock. It adds up the
+    /// sizes of the current and the evicted keys, youngest first, until they would fill the cache.
     fn horizon(&self, books: &Books) -> u32 {
         const FULL: f64 = 0.999;
         let sampled_bytes = books.sampled_bytes.iter().sum::<f64>().max(1.0);

@@ -1,29 +1,33 @@
-//! Periodic work for the [density eviction policies](eagle_core::store::Density). It advances their clock (the *tick*), sizes their table
-//! of records of evicted keys (*ghosts*), and decides which client buffers count towards `maxmemory`.
+//! Periodic work for the [density eviction policies](eagle_core::store::Density):
+//!
+//! - It advances their clock, whose unit is the *tick*.
+//! - It resizes their table of recently evicted keys (*ghosts*).
+//! - It decides which client buffers count towards `maxmemory`.
 
 use eagle_core::pmem::try_undamaged;
 use eagle_core::store::{Access, Among, DATABASES_MAX, Density, Keyspace};
 
-/// The density policies sample this many times more keys than the others, because the large keys that they look for are rare.
+/// The `*-density` eviction policies sample this many times as many keys as the other policies, because the large keys that they look for
+/// are rare.
 pub(crate) const SAMPLES_FACTOR: usize = 2;
 
-/// The number of keys that are sampled to estimate the current tick of the density clock.
+/// The number of keys that are sampled to estimate the current time of the eviction clock, from the keys' access times.
 const TICK_SAMPLES: u64 = 64;
 
-/// When a density policy is turned on, its clock advances by this many ticks. So keys whose access data comes from another policy look
-/// neither new nor constantly used.
+/// When a `*-density` eviction policy is turned on, its clock advances by this many ticks. So keys that were last used under another policy
+/// look neither new nor constantly used.
 const SWITCH_TICKS: u16 = 2;
 
 /// The records of evicted keys (*ghosts*) take this many bytes for each key in the cache, but at most `maxmemory` divided by `GHOST_SHARE`.
 const GHOST_BYTES_PER_KEY: u64 = 4;
 const GHOST_SHARE: u64 = 64;
 
-/// Without `maxmemory`, the cache's content counts as replaced once when the data has grown by its own size, but by at least this many
-/// bytes.
+/// The eviction clock measures how often the cache's content has been replaced. Without `maxmemory`, nothing is evicted, so growth counts
+/// instead: one replacement is a growth by the size of the data, but at least by this many bytes.
 const TURNOVER_BYTES_MIN: u64 = 16 << 20;
 
-/// The most ticks by which one measurement of data growth may advance the density clock. Growth is measured only periodically, so a larger
-/// step would make keys look old that were just written.
+/// One measurement of the data's growth advances the eviction clock by at most this many ticks. A larger step would make keys look old that
+/// were written just before the measurement.
 const GROWTH_TICKS_MAX: u64 = 4;
 
 /// Returns the bytes to allocate for the records of evicted keys (*ghosts*) in a full cache.
@@ -34,8 +38,8 @@ pub(super) fn ghost_bytes(keys: u64, maxmemory: u64) -> u64 {
 /// Returns how many bytes of client buffers do not count towards `maxmemory` under a density policy. Without this allowance, slow readers
 /// of large replies would make a small cache evict all its keys.
 ///
-/// Two parts of the buffers still cause eviction: the first sixteenth of `maxmemory`, and everything beyond the spare memory of the
-/// container under `preset cache`.
+/// Two parts of the client buffers do count, and so cause eviction: the bytes up to a sixteenth of `maxmemory`, and, under `preset cache`,
+/// the bytes that exceed the container's spare memory.
 pub(crate) fn uncounted_client_bytes(
     keyspace: &Keyspace,
     client_bytes: u64,
@@ -56,8 +60,8 @@ pub(crate) fn key_count(keyspace: &Keyspace) -> u64 {
     (0..DATABASES_MAX as u8).map(|db| keyspace.len(db)).sum()
 }
 
-/// Turns density eviction on or off. When it is turned on, its clock continues from the tick of the newest keys, even if their access data
-/// comes from another policy.
+/// Turns the `*-density` eviction policies on or off. When they are turned on, their clock continues from the access time of the newest
+/// keys, even if another policy has written that time.
 pub(crate) fn switch(keyspace: &Keyspace, is_on: bool) {
     let density = keyspace.density();
     if is_on
@@ -80,7 +84,8 @@ fn newest_tick(keyspace: &Keyspace) -> Option<u16> {
             ticks.push((entry.clock() >> 8) as u16)
         });
     }
-    // Ticks wrap around. So take as the newest tick the one that gives the keys the lowest total age.
+    // The clock wraps around, so the highest value need not be the newest. Choose as the current time the value that gives the sampled keys
+    // the lowest total age.
     let ages = |now: &u16| -> u64 {
         ticks
             .iter()
@@ -93,8 +98,8 @@ fn newest_tick(keyspace: &Keyspace) -> Option<u16> {
 /// Advances the density clock while the data grows. In a full cache, evictions advance it instead.
 #[derive(Default)]
 pub(crate) struct Upkeep {
-    /// The largest recent size of the data. Only growth beyond this size advances the clock, because the data of a full cache shrinks and
-    /// grows again as strings are compressed.
+    /// The largest recent size of the data. Only growth beyond this size advances the eviction clock. Smaller changes do not count, because
+    /// compression makes the data of a full cache shrink and grow all the time.
     peak_bytes: Option<u64>,
 }
 

@@ -18,8 +18,8 @@ const ROUND_SAMPLES_MAX: usize = 80;
 /// A round evicts at most one key in this many. Among few keys, those that are written meanwhile would be better victims.
 const ROUND_SHARE: u64 = 256;
 
-/// Under a density policy, a key counts as *fresh* for this many ticks after its last use. In that time, at least a sixteenth of the
-/// cache's content is replaced.
+/// Under a `*-density` eviction policy, a key counts as recently used (*fresh*) for this many ticks of the eviction clock. In that time, at
+/// least a sixteenth of the cache's content is replaced.
 const FRESH_TICKS: u32 = 5;
 
 /// The search for an eviction candidate that was not used recently ends after this many samples for each key in the cache, or after
@@ -52,7 +52,8 @@ pub struct Candidates {
     best: Vec<Candidate>,
     /// The evictions that are left of the round.
     left: usize,
-    /// The last tick in which a search for older keys found only recently used ones. No further search is made in that tick.
+    /// The last tick of the eviction clock in which a search for older keys found only recently used ones. The search is not repeated in
+    /// that tick.
     fresh_tick: Option<u16>,
 }
 

@@ -70,8 +70,8 @@ impl Pressure {
         self.asked[0].fetch_max(bytes, Relaxed);
     }
 
-    /// Clears all requests for free bytes, so that eviction does not free memory twice for the same request. Writes that are still waiting
-    /// repeat their requests.
+    /// Clears the amounts of memory that waiting writes have asked eviction to free, so that the memory is not freed twice. Writes that are
+    /// still waiting ask again.
     pub(crate) fn withdraw(&self) {
         self.asked.iter().for_each(|bytes| bytes.store(0, Relaxed));
     }

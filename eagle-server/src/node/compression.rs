@@ -6,24 +6,24 @@ use eagle_core::store::{AtOnce, Compressor};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// A replica compresses strings as it writes them if its data exceeds `maxmemory` by 1/N, where N is this constant. A smaller excess is
+/// A replica compresses strings as it writes them if its data exceeds `maxmemory` by 1/`REPLICATED_EXCESS_SHARE`. A smaller excess is
 /// normal, because the compressor threads of the primary and the replica run at different times.
 const REPLICATED_EXCESS_SHARE: u64 = 8;
 
-/// RESTORE and slot imports compress strings at once when the data takes 1/N of the available room, where N is this constant. They can add
-/// keys faster than the background thread compresses them.
+/// RESTORE and slot imports compress their strings at once when the data takes 1/`RESTORED_SHARE` of the available room. The reason is that
+/// they can add keys faster than the background thread compresses them.
 const RESTORED_SHARE: u64 = 8;
 
-/// While there is no compression dictionary, a RESTORE waits for an attempt to train one each time that this many more bytes have been
-/// restored.
+/// While there is no compression dictionary, the server tries to train one after each time that RESTORE has added this many bytes. That
+/// RESTORE waits for the attempt.
 const TRAINING_STEP_BYTES: u64 = 256 << 10;
 
 /// A node's state for compressing strings as they are written.
 #[derive(Default)]
 pub(crate) struct InlineCompression {
-    /// Strings from a primary are compressed as they are written if the data is larger than this. `restored_above` is the same threshold
-    /// for RESTORE and slot imports. The value 0 means never.
+    /// Strings from a primary are compressed as they are written if the data is larger than this many bytes. The value 0 means never.
     replicated_above: AtomicU64,
+    /// Strings from RESTORE and slot imports are compressed as they are written if the data is larger than this. The value 0 means never.
     restored_above: AtomicU64,
     restored_bytes: AtomicU64,
     /// A thread holds this lock while it may train a compression dictionary.
@@ -67,8 +67,11 @@ impl Node {
 
     /// Applies `string-compression`. Call it when a load has begun or ended, and periodically.
     ///
-    /// With `yes`, writes compress their strings at once in two cases. One is a load, which may bring more uncompressed strings than fit,
-    /// while the background compressor does not run. The other is a paged pool, which the background compressor rarely walks.
+    /// With `string-compression yes`, a write normally leaves compression to the background thread. It compresses its string at once in two
+    /// cases:
+    ///
+    /// - During a load. The background thread does not run then, and the uncompressed strings may not fit.
+    /// - If the pool is larger than memory. The background thread rarely scans such a pool.
     pub(crate) fn follow_compression(&self) -> StringCompression {
         self.apply_compression(|| self.config.added().load().memory.string_compression)
     }
@@ -78,7 +81,7 @@ impl Node {
         &self,
         mode: impl FnOnce() -> StringCompression,
     ) -> StringCompression {
-        /// This lock keeps a thread from overwriting a newer choice with an older one.
+        /// This lock keeps a thread from overwriting a newer compression setting with an older one.
         static CHOICE: Mutex<()> = Mutex::new(());
         let (_choice, mode) = (CHOICE.lock(), mode());
         self.keyspace.compress_at_once(match mode {

@@ -21,8 +21,8 @@ impl LastingSlots {
         }
     }
 
-    /// Returns the slots that have been in the tracked state for at least `cluster-node-timeout`. Within that time, every node hears from
-    /// every other, so the state is not just a delay.
+    /// Returns the slots that have been in the tracked state, such as migrating, for at least `cluster-node-timeout`. Within that time
+    /// every node hears from every other, so late gossip cannot explain the state.
     pub fn lasting(&self, config: &Config) -> SlotSet {
         let timeout = Duration::from_millis(config.cluster.cluster_node_timeout);
         let (now, least) = (Instant::now(), timeout.max(LASTING_MIN));

@@ -5,14 +5,16 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 #[derive(Default)]
 pub(crate) struct LaterCounts {
-    /// The number of keys that the background expiry has deleted, without a request that accessed them. The next field counts hash fields
-    /// in the same way.
+    /// The number of keys that the background expiry has deleted, without a request that accessed them.
     pub keys_expired_actively: AtomicU64,
+    /// The number of hash fields that the background expiry has deleted.
     pub fields_expired_actively: AtomicU64,
     pub failed_saves_in_a_row: AtomicU64,
-    /// The number of commands that have entered the slow log. The next two fields are their total time and the time of the longest one.
+    /// The number of commands that have entered the slow log.
     pub slow_commands: AtomicU64,
+    /// The total running time of the commands that have entered the slow log.
     pub slow_us: AtomicU64,
+    /// The running time of the slowest command that has entered the slow log.
     pub slow_us_max: AtomicU64,
     /// The peak of used memory, and the time in Unix seconds at which it was reached.
     peak: Mutex<(u64, u64)>,

@@ -231,8 +231,8 @@ impl Node {
         }
     }
 
-    /// The used bytes of the pool and of the access times. Not included are the replication backlog, the root arrays of all databases but
-    /// one, and the garbage of search indexes.
+    /// Returns the bytes that are used in the pool and for the keys' access times. It does not count the replication backlog, the fixed
+    /// overhead of each database after the first, or search index data that is no longer needed.
     #[inline]
     pub(crate) fn data_bytes(&self) -> u64 {
         let used = self.keyspace.counted_bytes() + self.keyspace.clock_bytes();

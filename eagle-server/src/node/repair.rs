@@ -1,5 +1,5 @@
-//! The state of the replacement of a pool by a new one. A replacement restarts the node within the same process, and this state covers the
-//! time before and after that restart.
+//! The state that a node needs to replace its pool by a new one. For a replacement, the node restarts within the same process. Some of this
+//! state is used before that restart, and some after it.
 
 use super::Node;
 use eagle_persist::load::Marks;
@@ -13,7 +13,7 @@ use std::time::Instant;
 /// The source from which a new pool is filled when it replaces a damaged one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Origin {
-    /// The server's own snapshot or append-only files. Their content must have this digest.
+    /// The new pool is filled from the server's own snapshot or append-only files. The number is the digest that their content must have.
     Files(u64),
     Primary,
     /// There are no keys to load, because FLUSHALL has removed them all. The bytes are the serialized function libraries, which the new
@@ -25,7 +25,8 @@ pub(crate) enum Origin {
 #[derive(Debug)]
 pub(crate) struct Replacement {
     pub old: OldPool,
-    /// The source of the repair of a damaged pool. `None` if the pool is replaced because an operator has put other files in place.
+    /// If a damaged pool is being repaired, the source from which the new pool is filled. `None` if the pool is replaced because an
+    /// operator has put other files in place.
     pub origin: Option<Origin>,
     /// True if the old pool can be opened, so that the server can serve it again if the replacement fails.
     pub can_go_back: bool,
@@ -56,10 +57,10 @@ pub(crate) struct Repair {
     pub failures: AtomicU32,
     /// The path of the snapshot file when the node started.
     pub first_snapshot: OnceLock<PathBuf>,
-    /// The path of the pool, if an old pool that was ahead of its append-only files still existed next to it at startup. Such an old pool
-    /// is left when shortened files are loaded in its place.
+    /// The path of the pool, if an old pool with more writes than its append-only files existed next to it at startup. The server leaves
+    /// such an old pool behind when it loads files that were shortened.
     pub beside_ahead: OnceLock<PathBuf>,
-    /// The path of the old pool that was ahead of its append-only files, if it still existed at the last check.
+    /// The path of a replaced pool that has more writes than its append-only files, if that pool still existed at the last check.
     pub ahead: Mutex<Option<PathBuf>>,
     /// The reason why the damaged pool cannot be replaced at present.
     pub obstacle: Mutex<Option<String>>,

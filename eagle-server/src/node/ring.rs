@@ -1,4 +1,5 @@
-//! Decides whether the node has a replication backlog (the log ring) and how large it is, and makes room for it in a full pool.
+//! Decides whether the node has a replication backlog and how large it is, and makes room for it in a full pool. Identifiers call the
+//! backlog the *ring*.
 
 use super::{Node, unix_ms};
 use eagle_base::config::topic::PoolLog;
@@ -17,9 +18,10 @@ impl Node {
                 .then_some(self.ring_bytes(&config));
             kept_bytes
         };
-        // Decide whether keys may be evicted to make room for the backlog. They may not in three cases. If the backlog takes more than half
-        // of the pool, the cache would be emptied for it. If the backlog grows only a little, that is not worth the eviction, because the
-        // new backlog needs room next to the old one. And a volatile policy may be unable to free enough, and would evict for ever.
+        // Keys may be evicted to make room for the replication backlog, except in three cases:
+        // - The backlog takes more than half of the pool, so that eviction would empty the cache.
+        // - The backlog grows only a little. The new backlog needs room next to the old one, so many keys would go for a small gain.
+        // - The eviction policy is a `volatile-*` one. It may never free enough memory, and would then evict for ever.
         let keyspace = &self.keyspace;
         let may_ask = |bytes: &u64| {
             (2 * keyspace.ring_state().kept_bytes..=keyspace.headroom().ceiling / 2).contains(bytes)

@@ -75,8 +75,8 @@ impl Files {
         } = &self.found;
         if let Err(error) = replay::total_bytes(place, manifest) {
             let is_gone = |part: &Part| matches!(place.path_of(&part.name).try_exists(), Ok(false));
-            // Start in spite of a missing file only if the pool has keys and has itself written append-only files. No other pool can
-            // contain the data of those files.
+            // An append-only file may be missing. Start anyway only if the pool has keys and has written append-only files itself. Only
+            // such a pool can contain the data of the missing file.
             if keyspace.is_empty() || keyspace.note().is_none() || !manifest.live().any(is_gone) {
                 return Err(error);
             }
@@ -99,16 +99,16 @@ impl Files {
                 match lost_end::find(keyspace, place, manifest).map_err(unreadable)? {
                     None => return Ok(Some(Reason::Replaced)),
                     Some(LostEnd::Shortened) => return Ok(Some(Reason::Ahead)),
-                    // Use the pool, but keep a copy of the damaged files until a new base file is complete. After a power cut, they would
-                    // be the only copy of the data.
+                    // Use the pool, but keep a copy of the damaged append-only files until a new base file is complete. If the power fails
+                    // before that, the damaged files are the only copy of the data.
                     Some(LostEnd::Torn) => report_aside(
                         place.copy_aside(manifest),
                         "The append-only files are damaged: they break off amid a request. The pool has all their data",
                     )?,
                 }
             }
-            // Load the files if the pool is empty or the files are newer. Either an older release used this pool without reading the files,
-            // or an operator put them there later.
+            // The pool does not know these append-only files. Load them if the pool is empty, or if they are newer than the pool. Either an
+            // older release has ignored the files, or an operator has put them there.
             Standing::Unknown if keyspace.is_empty() || *changed_at_ns >= used_at_ns => {
                 return Ok(Some(Reason::Replaced));
             }

@@ -2,15 +2,15 @@
 //!
 //! ```text
 //! appendonly yes, and there are files    the pool if it has all their data, else the files
-//!                                        but a foreign snapshot, if neither has ever held data
+//!                                        but a snapshot of another server, if pool and files have never held data
 //! otherwise                              the pool if it wrote or loaded the snapshot file itself, else the snapshot
 //! no pool, or none that can be trusted   the files; the snapshot if it was written after `appendonly` was turned off
 //! ```
 //!
-//! The pool holds every acknowledged write, so it wins over files that it wrote itself or was loaded from. Any other
-//! file, even an earlier snapshot of the same pool, was put there by an operator who wants its data. Then a new pool is
-//! filled from the file. The old one is renamed, never deleted, and [returns](eagle_persist::old_pool) if the file does not load.
-//! The pool's own append-only files never replace it if they are [torn](eagle_persist::aof::lost_end).
+//! The pool holds every acknowledged write, so it is preferred to files that it has written or was loaded from. Any other file, even an
+//! earlier snapshot of the same pool, must come from an operator who wants it loaded. A new pool is then filled from that file. The old
+//! pool is renamed, never deleted, and [is put back](eagle_persist::old_pool) if loading fails. The pool's own append-only files never
+//! replace it if they [end in the middle of a request](eagle_persist::aof::lost_end).
 
 mod append_only;
 mod damaged;
@@ -62,8 +62,8 @@ pub struct Opened {
     pub replacement: Option<Replacement>,
     /// True if the snapshot file contained all writes of this pool when the pool was last closed.
     pub is_saved: bool,
-    /// The path of the pool, if an old pool that was [ahead](Reason::Ahead) of its append-only files lies next to it, under a temporary or
-    /// a final name.
+    /// The path of the pool, if an old pool lies next to it that has [more writes](Reason::Ahead) than its append-only files. The old pool
+    /// may have its temporary or its final name.
     pub beside_ahead: Option<PathBuf>,
 }
 
@@ -110,8 +110,8 @@ fn open_at(
     let started = Instant::now();
     let looked = home.as_deref().map(shm::look).transpose()?;
     let shm::Looked { pool: shm, lost } = looked.unwrap_or_default();
-    // Remember the name that `pool-path` gives, because the server later checks that its pool still has that name. This does not apply if
-    // the pool moves to or from shared memory.
+    // Remember the path that `pool-path` gives, so that the server can later notice if the pool file was moved or removed. Skip this if the
+    // pool moves to or from shared memory.
     let uses_shm = place::wants_shm(settings) || shm.is_some() || lost.is_some();
     let name = place::pool_file(settings).filter(|_| !uses_shm);
     if let Some(pool) = (name.clone())
@@ -224,8 +224,8 @@ fn choose(
     };
     let is_own = found.as_ref().map(|(print, marks)| is_own(print, marks));
     let marks = found.as_ref().map(|(_, marks)| marks);
-    // A new pool cannot recognise the server's own snapshot. So with a new pool, a snapshot counts as foreign only if another program wrote
-    // it.
+    // Decide whether the snapshot comes from another server. A new pool has no record of the server's own snapshot. So with a new pool, the
+    // snapshot counts as foreign only if EagleDB did not write it from any pool.
     let is_foreign = is_own == Some(false)
         && (!is_new || home.is_some() && marks.is_some_and(|marks| marks.pool.is_none()));
     if let Some(blank) = files.as_ref().filter(|_| is_foreign && keyspace.is_empty())

@@ -9,8 +9,8 @@ use eagle_persist::trailer::{self, Trailer};
 use std::fs::File;
 use std::path::Path;
 
-/// Deletes the unclean pool if the disk is too full for a new pool and the data exists elsewhere. Call this when no pool could be opened.
-/// Returns true if space was freed.
+/// Deletes the pool that a power cut has left behind, if the disk is too full for a new pool and the data exists elsewhere. Call this when
+/// no pool could be opened. Returns true if space was freed.
 pub(super) fn make_for_pool(settings: &Config, home: &Path) -> bool {
     let has_append_only = || matches!(append_only::look(settings), Ok(Some(_)));
     unclean_pool::deletable_bytes(home).is_some()
@@ -19,8 +19,8 @@ pub(super) fn make_for_pool(settings: &Config, home: &Path) -> bool {
         && unclean_pool::delete_for_room(home)
 }
 
-/// Deletes the unclean pool if the data to be loaded needs its disk space, or protects it if it is the only copy of the data. Call this
-/// before any file is loaded into the pool.
+/// Deletes the pool that a power cut has left behind, if the data to be loaded needs its disk space. If that pool is the only copy of the
+/// data, it is protected instead. Call this before any file is loaded.
 pub(super) fn make_for_data(settings: &Config, home: &Path, opened: &Opened) {
     let Some(unclean_bytes) = unclean_pool::deletable_bytes(home) else {
         return;
@@ -47,8 +47,8 @@ fn writes_files(settings: &Config) -> bool {
     settings.persistence.appendonly || !settings.persistence.save.is_empty()
 }
 
-/// Returns true if the unclean pool may be deleted, because the server is a cache or its files match their checksums. It verifies the
-/// append-only files if `is_append_only` is true, and otherwise the snapshot.
+/// Returns true if the pool that a power cut has left behind may be deleted. It may if the server is a cache, or if the server's files
+/// match their checksums. `is_append_only` selects the files to verify: the append-only files, or else the snapshot.
 fn has_other_copy(settings: &Config, is_append_only: bool) -> bool {
     if unclean_pool::is_cache(settings) {
         return true;

@@ -1,5 +1,5 @@
-//! A node's *ancestry* is the part of its [position](eagle_base::position) that must survive the loss of its data: its earlier replication
-//! IDs, and the servers that it has replicated with.
+//! A node's *ancestry* records where its data came from: the node's earlier replication IDs, and the servers that it has replicated with.
+//! It is the part of the node's [position](eagle_base::position) that must survive the loss of the data.
 //!
 //! A node stores its ancestry in `<dbfilename>.ancestry`, and a primary sends it to its replicas. Both use the formats of release 0.4.0.
 
@@ -63,8 +63,8 @@ impl Ancestry {
         format!("OK {family:x} {:x} {position} {primary:x}", self.origin())
     }
 
-    /// Returns the *origin* that replicas of release 0.4.0 expect. They compare their position with the primary's only when this number has
-    /// changed. It changes with every new replication ID, except for one that a failover has caused.
+    /// Returns the number that replicas of release 0.4.0 use to detect a loss of data on their primary. They compare their data with the
+    /// primary's only when this number has changed. It changes with every new replication ID, unless a failover has caused that ID.
     fn origin(&self) -> u128 {
         let mut ids = self.position.terms.iter().map(|(id, _)| id.as_str());
         let is_failover = |id| matches!(Cause::of(id), Some(Cause::Failover | Cause::Lossless));

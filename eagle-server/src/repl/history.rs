@@ -26,8 +26,8 @@
 //! that is in use elsewhere. Under the old ID it would then write different bytes than replicas already have. With a
 //! new ID, a replica continues only if this pool has all of the replica's stream. So one ID never names two streams.
 //!
-//! Each replication ID is a term of the node's [`Position`]. The backlog's label stores the last three IDs, and the
-//! [ancestry](super::ancestry) stores the earlier ones.
+//! Each replication ID names one period (*term*) in the node's [`Position`]. The last three IDs are stored with the replication backlog,
+//! and the earlier ones in the [ancestry](super::ancestry) file.
 
 use eagle_base::clock::unix_ms;
 use eagle_base::position::{Cause, Position, end_of_writes};
@@ -207,8 +207,8 @@ impl History {
     fn position_in(&self, keyspace: &Keyspace, identity: &Identity) -> Position {
         let (mut position, head) = (self.known.lock().clone(), keyspace.ring_head());
         let written = try_undamaged(|| end_of_writes(keyspace, head)).unwrap_or(head);
-        // If the backlog shows no write after the known position, take the offset of the last write from that position. The backlog cannot
-        // show whether the requests before its own start were only PINGs.
+        // If the backlog shows no write after the known position, take the offset of the last write from that position. It may be more
+        // exact, because the backlog cannot tell writes from PINGs in the bytes that it has already dropped.
         position.written = match written <= position.end() {
             true => written.min(position.written),
             false => written,
@@ -228,7 +228,8 @@ impl History {
         self.known.lock().clone()
     }
 
-    /// Stores the current position as the end of the current term, and returns it. Call this before the replication ID changes.
+    /// Records the current offset as the end of the current replication ID, and returns the resulting position. Call this before the
+    /// replication ID changes.
     fn end_term(&self, keyspace: &Keyspace, identity: &Identity) -> Position {
         let position = self.position_in(keyspace, identity);
         self.known.lock().clone_from(&position);
@@ -316,7 +317,8 @@ impl History {
         self.begin_term(keyspace, guard, Cause::Failover);
     }
 
-    /// Takes a new replication ID that encodes `cause`. `guard` is the caller's epoch pin.
+    /// Takes a new replication ID, which encodes the reason for the change (`cause`). `guard` keeps the pool's memory from being freed
+    /// during the call.
     pub(crate) fn begin_term(&self, keyspace: &Keyspace, guard: &Guard, cause: Cause) {
         let mut identity = self.identity.lock();
         self.is_untold.store(false, Relaxed);
@@ -336,8 +338,8 @@ impl History {
         self.start_term(keyspace, Cause::Restart);
     }
 
-    /// Takes a new replication ID that encodes `cause`. If there is no replication backlog, it renews the ID so that no replica can
-    /// continue from the old one.
+    /// Takes a new replication ID, which encodes the reason for the change (`cause`). Without a replication backlog, it only replaces the
+    /// ID, so that no replica can continue from the old one.
     pub(crate) fn start_term(&self, keyspace: &Keyspace, cause: Cause) {
         let guard = keyspace.pin();
         if keyspace.ring_is_on() {
@@ -422,7 +424,7 @@ impl History {
         let (guard, was_on) = (keyspace.pin(), keyspace.ring_is_on());
         keyspace.resize_ring(&guard, None)?;
         keyspace.set_ring_head(&guard, offset)?;
-        // If there is no room, the next call of `keep` makes a smaller backlog.
+        // Ignore the error if there is no room for the backlog. The next call of `keep` then makes a smaller one.
         let _ = keyspace.resize_ring(&guard, was_on.then_some(kept_bytes));
         Ok(())
     }
@@ -442,8 +444,8 @@ impl History {
         self.keep_or_wait(keyspace, wanted, |_| false);
     }
 
-    /// Like `keep`, but a backlog that is smaller than wanted does not grow while `is_room_coming` returns true. That result means that
-    /// eviction is making room for the full size, and growing in steps would use up that room.
+    /// Like `keep`, but does not enlarge a backlog that is too small while `is_room_coming` returns true. That callback tells whether
+    /// eviction is still making room for the full size. Enlarging the backlog in small steps would use up that room.
     pub(crate) fn keep_or_wait(
         &self,
         keyspace: &Keyspace,

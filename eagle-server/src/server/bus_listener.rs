@@ -29,8 +29,9 @@ impl ClientsOf {
         }
     }
 
-    /// Adds one PING to the replication stream in each write pause, so that no stale or empty replica can already be at the final offset.
-    /// Returns false while the node keeps no replication stream, because its writes have then not advanced the offset.
+    /// Adds one PING to the replication stream in each write pause of a failover. This advances the offset, so that a replica with other
+    /// data cannot be at the final offset by chance. Returns false if the node has no replication backlog, because its offset then does not
+    /// reflect its writes.
     fn mark_pause(&self, node: &Node) -> bool {
         let is_primary = !node.following.is_replica() && !node.is_demoted();
         if is_primary

@@ -17,8 +17,8 @@ const DIRECTIVES: &[&str] = &[
 /// How often the append-only files are looked at.
 const PERIOD: Duration = Duration::from_millis(100);
 
-/// Registers a hook that withdraws the claim that all acknowledged writes are fsynced whenever a directive such as `appendfsync` changes.
-/// Call this before the hooks of the append-only file are registered, so that the claim ends before the change takes effect.
+/// Registers a hook for changes of directives such as `appendfsync`. The hook makes the node stop claiming that all acknowledged writes are
+/// fsynced. Register it before the hooks of the append-only file, so that the claim ends before the change takes effect.
 pub(super) fn guard_fsync_claim(node: &Arc<Node>) {
     let weak = Arc::downgrade(node);
     node.config.on_apply(fsync_claim::DIRECTIVES, move |_| {
@@ -63,8 +63,8 @@ pub(super) fn start(
 ) -> impl Future<Output = ()> + use<> {
     let (node, gate) = (node.clone(), lossless::gate(cluster).clone());
     let files_end = node.services().start.files_end();
-    // Trust fsynced append-only files of an earlier release without a comparison. They have no replication offset to compare, and a replica
-    // may have fewer writes than they do.
+    // Append-only files of an earlier release have no replication offset, so they cannot be compared with a replica's data. Trust them
+    // without a comparison if they were fsynced before each reply, because a replica may have fewer writes.
     let is_beyond_comparison = source == DataSource::AppendOnlyFiles
         && files_end.is_some_and(|end| end.offset.is_none() && end.has_changes_without_offset)
         && fsync_claim::fsyncs_always(&node)

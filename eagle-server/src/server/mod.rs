@@ -8,7 +8,7 @@
 //!   keyspace        active expiry, freeing of large deletes                 (no runtime)
 //!   health          measures disks, and judges once a second                (no runtime)
 //!   disk            notices when the pool's disk fails                      (no runtime)
-//!   checksums       checks the pool after a start, and repairs damage       (no runtime)
+//!   checksums       checks the pool's checksums, and repairs damage         (no runtime)
 //!   reserve         runs SAVE and the like if no thread can be started      (no runtime)
 //!   indexes, merger keep the search indexes up to date, stored and merged   (no runtime)
 //! ```
@@ -378,9 +378,11 @@ fn run_node(
     }))
 }
 
-/// Returns the source from which the restarted node should fill its new pool. `digest` is the digest of the files of `node`, if they
-/// contain all writes. Returns `None` if a last write or a change of role has made the planned repair invalid. The restarted node then
-/// opens the same pool again.
+/// Returns the source from which the restarted node should fill its new pool. `digest` is the digest of the node's files, if they contain
+/// all writes.
+///
+/// Returns `None` if the planned repair is no longer safe, because of a late write or a change of role. The restarted node then opens the
+/// same pool again.
 fn next_repair(node: &Node, digest: Option<u64>) -> Option<Origin> {
     match node.repair().next.lock().take()? {
         Origin::Files(_) => digest.map(Origin::Files),
@@ -394,7 +396,8 @@ fn note_failure(failures: u32, cause: &str) -> u32 {
     failures + 1
 }
 
-/// What a restart within the process takes over from the old node: the settings, the path of the configuration file, and the ACL users.
+/// The state that survives a restart of the node within the same process: the settings, the path of the configuration file, and the ACL
+/// users.
 type Kept = (Live, Option<PathBuf>, Arc<Acl>);
 
 /// Completes the shutdown by closing the pool cleanly once nothing uses it. The inner `Result` tells whether closing succeeded. If `stays`

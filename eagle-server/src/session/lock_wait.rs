@@ -10,8 +10,8 @@ pub struct LockWait {
     put_off_at: Option<Instant>,
     /// The time waited until then, in nanoseconds.
     before_ns: u64,
-    /// The client's place in the lock queue. Its claims on slots last for the rest of a pipeline. Otherwise each request of the pipeline
-    /// would have to wait again behind the slow commands of other clients.
+    /// The client's place in the queue for slot locks. The slots that it has reserved stay reserved until the end of its pipeline.
+    /// Otherwise each request of the pipeline would have to wait again behind the slow commands of other clients.
     turn: Turn,
     /// The slots that the client's requests have failed to lock since it joined the lock queue.
     missed: Vec<u16>,
@@ -40,7 +40,8 @@ impl LockWait {
         &self.turn
     }
 
-    /// Like [`LockWait::put_off`], for a request that keeps its place in the queue. Returns that place, and the slots to claim.
+    /// Like [`LockWait::put_off`], but the request keeps its place in the queue for slot locks. Returns that place, and the slots that the
+    /// request should reserve.
     pub(crate) fn miss(&mut self, access: Access<'_>) -> (&mut Turn, Access<'_>) {
         self.put_off();
         self.has_missed = true;

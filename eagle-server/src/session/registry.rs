@@ -90,8 +90,8 @@ pub struct ClientInfo {
     pub bytes_out: Counter,
     /// Completed commands; counted only if the emulated version shows this figure.
     pub commands: Counter,
-    /// The number of requests that have run. `commands` also includes the calls of scripts and transactions, but is counted only in
-    /// Valkey's dialect.
+    /// The number of requests that this client has run. The field `commands` also counts the commands inside scripts and transactions, but
+    /// only with Valkey's dialect.
     pub(crate) requests: Counter,
     pub blocked: AtomicBool,
     /// The client's shard channels stay subscribed when their slots move to other nodes (`cluster-routing proxy`).

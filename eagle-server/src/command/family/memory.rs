@@ -164,8 +164,8 @@ impl Overheads {
 fn stats(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     use Figure::Count;
     let (usage, overheads) = (cx.node.keyspace.usage(), Overheads::of(cx));
-    // Unlike `used_memory`, this total includes the whole backlog and all databases. A replica that is out of memory subtracts those parts
-    // to learn the size of the keys.
+    // Unlike `used_memory`, this total includes the whole replication backlog and the overhead of all databases. A replica that is out of
+    // memory asks its primary for these figures, and subtracts those parts to get the size of the keys.
     let used = usage.used + overheads.clocks + overheads.replicas + overheads.clients;
     let uncounted = cx.node.keyspace.uncounted_bytes();
     let peak = cx.node.used_peak.note(used.saturating_sub(uncounted)) + uncounted;

@@ -118,7 +118,8 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
         ));
     }
     if cx.config.pool.pool_log == PoolLog::No && !offer.snapshot_only {
-        // Do not refuse the replica yet: other settings may keep the replication backlog on in spite of `pool-log no`.
+        // Before refusing the replica, try to turn the replication backlog on. Other settings may enable the backlog in spite of `pool-log
+        // no`.
         cx.node.follow_ring();
         if !cx.node.keyspace.ring_is_on() {
             tracing::warn!(
@@ -519,9 +520,9 @@ const SLAVEOF: Command = Command::new(
 .scope(Scope::All)
 .forwarded(Forwarding::Here);
 
-/// Returns true if this cluster node may become a replica of a server outside its cluster, which `eagledb move` needs. Only a client that
-/// knows about the cluster may request that. This excludes a real Sentinel that still monitors this node: after a failover, it would make
-/// the node replicate an outdated server.
+/// Returns true if this cluster node may become a replica of a server outside its cluster, as `eagledb move` requires. Only a client that
+/// has shown that it knows about the cluster may request this. So a real Sentinel that still monitors this node cannot make it replicate
+/// from an outdated server.
 fn may_move_service(cx: &Context<'_>) -> bool {
     cx.session.knows_cluster.get() && sentinel::keeps_all_slots(cx.node)
 }

@@ -42,8 +42,8 @@ fn time(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
     if cx.session.in_script && cx.config.manners().time_stands_in_scripts {
-        // TIME stands still inside a script, but as in Redis it advances again once the script counts as busy. So a script that loops until
-        // a certain time does end.
+        // TIME normally returns the same value throughout a script. Once the script counts as busy, TIME advances again, as in Redis. So a
+        // script that loops until a certain time can end.
         let first = *cx.session.script_time.get_or_insert(now);
         let busy_ms = u128::from(cx.config.process.busy_reply_threshold);
         if busy_ms == 0 || now.saturating_sub(first).as_millis() < busy_ms {

@@ -77,8 +77,8 @@ pub(super) fn admit_here(
     };
     match passed {
         Err(Stop::Refuse(error)) => {
-            // If a client pause has held this request and still lasts, keep waiting instead of returning the error. The node's state, which
-            // causes the error, may change before the pause ends.
+            // If a client pause has delayed this request and has not ended, keep waiting instead of returning the error. The cause of the
+            // error may be gone when the pause ends.
             let held = (session.held_by.take()).and_then(|_| pause(batch, session, request));
             Err(held.map_or_else(
                 || refuse_unless_elsewhere(batch, session, request, error),

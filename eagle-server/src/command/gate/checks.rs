@@ -145,8 +145,8 @@ pub(super) fn served_by_node(
     request: &Request<'_>,
 ) -> Checked {
     let node = &batch.thread.node;
-    // Make PING fail for a damaged pool or a failing snapshot or append-only file, but not while the pool's own disk fails. If a supervisor
-    // then killed the server because of the failed PING, the pool would be lost.
+    // PING fails if the pool is damaged, or if snapshots or the append-only file fail. It must not fail when the pool's own disk fails: a
+    // supervisor might then kill the server, and the pool would be lost.
     if request.is(Traits::PROBES_DISK)
         && let Some(error) = pool_file::refusal_for_damage(node)
             .or_else(|| saving::file_failure(node, &batch.config))

@@ -194,9 +194,8 @@ fn perform(
     if node.tap.is_open() {
         batch.counted = slot_usage::counted(batch, session, request, out.len());
     }
-    // Release the locks that earlier requests of the batch have kept (the open *section*) in two cases. One is that eviction is needed,
-    // because eviction may lock any slot. The other is that the section belongs to another slot, which happens if the last request for that
-    // slot was refused.
+    // Earlier requests of the batch may have kept a slot locked (the open *section*). Release that lock if keys must be evicted, because
+    // eviction may lock any slot. Also release it if it is for the wrong slot, which happens after a request was refused.
     if let Some(section) = &batch.section
         && (!has_room(node, &batch.config)
             || request

@@ -1,4 +1,4 @@
-//! The access times and counters of keys, for LRU, LRM, LFU and density eviction, OBJECT IDLETIME and OBJECT FREQ.
+//! Updates the access time and the usage counter of keys. The eviction policies, OBJECT IDLETIME and OBJECT FREQ read these values.
 //!
 //! A key's clock is 24 bits of its blob. A write that replaces the blob sets it. Other uses are noted beside the pool,
 //! and only if `maxmemory-policy` needs them, since that takes time and memory.
@@ -104,7 +104,7 @@ impl Context<'_> {
         }
     }
 
-    /// After a command with exactly one key has run, updates that key's access time or density counter.
+    /// Updates the access time or usage counter of a key. Call it after running a command that has exactly one key.
     #[inline(never)]
     pub(in crate::command) fn count_last_use(&self, request: &Request<'_>) {
         if let Some(key) = request.only_key() {

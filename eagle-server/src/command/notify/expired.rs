@@ -8,7 +8,7 @@ use crate::node::{Thread, unix_ms};
 use eagle_core::store::{Access, FoundExpired, Guard, Locks, Worker, key_slot};
 
 impl Context<'_> {
-    /// Whether another request, with a later timestamp than this one, has already found a key expired.
+    /// Returns true if another request has already expired a key by a clock reading that is later than this request's own.
     pub(in crate::command) fn is_behind_expiry(&self) -> bool {
         self.node.expiry_clock.not_before(self.now_ms) != self.now_ms
     }

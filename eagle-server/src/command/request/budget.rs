@@ -9,8 +9,8 @@ use eagle_budget::{Exceeded, Limits};
 const BYTES_MIN: u64 = 96 << 20;
 const BYTES_WITHOUT_MAXMEMORY: u64 = 4 << 30;
 
-/// The default budget for strings that one transaction or script decompresses is the free memory, plus this many bytes, plus `maxmemory`
-/// divided by `EXPANDED_SHARE`.
+/// By default, one transaction or script may decompress strings up to this total size: the free memory + `EXPANDED_BYTES_MIN` + `maxmemory`
+/// / `EXPANDED_SHARE`.
 const EXPANDED_BYTES_MIN: u64 = 16 << 20;
 const EXPANDED_SHARE: u64 = 8;
 
@@ -30,9 +30,9 @@ pub(in crate::command) fn limits(thread: &Thread, config: &Config) -> Limits {
     })
 }
 
-/// Returns how many bytes of compressed strings one transaction or script may decompress. The strings stay uncompressed afterwards, and
-/// other keys are evicted to make room for them. So the default is lower than the memory budget of a command, whose memory is freed when
-/// the command ends.
+/// Returns how many bytes of compressed strings one transaction or script may decompress. By default, this limit is lower than the memory
+/// limit of a command. The reason is that the strings stay uncompressed after the command, so other keys must be evicted to make room for
+/// them.
 pub(in crate::command) fn expanded_bytes_max(thread: &Thread, config: &Config) -> u64 {
     let maxmemory = config.memory.maxmemory;
     if maxmemory == 0 || thread.with_added(|added| added.budget.command_max_memory) != 0 {

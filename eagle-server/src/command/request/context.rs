@@ -228,8 +228,8 @@ impl Context<'_> {
         self.is_clustered() && !self.session.info.sees_single_server()
     }
 
-    /// Returns the role that a node reports when it is not a replica. If the client is not shown the cluster, a node that serves no slots
-    /// does not report `master`, because load balancers send writes to every node that does.
+    /// Returns the role that a node reports when it is not a replica. This is normally `master`. But a node without slots does not report
+    /// `master` to a client from which it hides its cluster, because load balancers send writes to every `master`.
     pub(crate) fn role_of_primary(&self) -> &'static str {
         let cluster = self.node.cluster.as_ref();
         let topology = cluster

@@ -7,7 +7,8 @@
 //! With 46 bits it has at most 14 digits. So it survives clients that keep it in a double, and Lua, which prints 14 digits. The tag says
 //! where the position is valid: in which order of a table, or in which shard. SCAN of one node has no tag.
 //!
-//! When a cursor scans a single table, the lowest three bits of its position count how many more times a replica may restart that scan.
+//! In a scan of a single table, such as HSCAN, the lowest three bits of the cursor's position are a counter. It says how many more times a
+//! replica may restart the scan from the beginning.
 
 use super::context::Context;
 
@@ -15,8 +16,8 @@ const TAG_BITS: u32 = 15;
 const POSITION_BITS: u32 = 31;
 /// A position in a table has 48 bits. These lower ones are zero where a bucket begins, as a table has at most 2^28 buckets.
 const FINE_BITS: u32 = 48 - POSITION_BITS;
-/// The mask for the lowest three bits of a cursor's position. They are zero at the start of every bucket, so they are free to count how
-/// many more times the scan may be restarted.
+/// The mask for the lowest three bits of a cursor's position. The position itself does not need these bits, so they count how many more
+/// times the scan may be restarted.
 const RESTARTS: u64 = 0b111;
 
 const _: () = assert!(1 << (TAG_BITS + POSITION_BITS) <= 10u64.pow(14));
@@ -44,9 +45,10 @@ impl Cursor {
 impl Context<'_> {
     /// One step through one table: `scan` gets a position, and returns the next one, or 0 at the end. Returns the next cursor.
     ///
-    /// Runs one step of the scan of a table, and returns the next cursor. Each pool orders elements differently, so a cursor that another
-    /// pool has issued restarts the scan, and no element is missed. After a few restarts, a replica accepts any cursor. Otherwise a scan
-    /// that alternates between the nodes of a shard would never end.
+    /// Runs one step of the scan of a table, and returns the next cursor.
+    ///
+    /// A cursor that comes from another node's pool restarts the scan, because each pool orders its elements differently. After a few
+    /// restarts, a replica accepts any cursor. Otherwise a scan that alternates between the nodes of a shard would never end.
     pub(in crate::command) fn scan_table(&self, number: u64, scan: impl FnOnce(u64) -> u64) -> u64 {
         let own = self.node.keyspace.slot_order(0) % (1 << TAG_BITS);
         let (tag, position) = match Cursor::read(number).filter(|_| number != 0) {

@@ -309,8 +309,8 @@ fn must_lock(cx: &Context<'_>, request: &Request<'_>) -> bool {
     request.only_key().is_none() && is_torn(cx, request) || cx.view.has_met() && has_keys()
 }
 
-/// Returns true if a read may have seen an inconsistent state of the keys. For example, KEYS reports an expired key as gone without
-/// deleting it. A read with an older timestamp could then still see that key, together with a later write.
+/// Returns true if a read may have seen a state of the keys that never existed. Example: KEYS hides an expired key without deleting it, and
+/// the client then writes another key. A read that started before the expiry could see both the expired key and that later write.
 #[inline(never)]
 fn is_torn(cx: &Context<'_>, request: &Request<'_>) -> bool {
     !cx.view.saw_one_instant()

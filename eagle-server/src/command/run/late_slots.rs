@@ -1,9 +1,9 @@
 //! Slots that a script needs but has not declared.
 //!
-//! A script locks such a slot if the slot is free and unclaimed. Otherwise the script is normally rolled back, and runs again with all
-//! slots locked. Two kinds of scripts wait for the slot instead:
+//! A script locks an undeclared slot at once if no other request has locked or reserved it. Otherwise the script is normally rolled back,
+//! and runs again with all slots locked. Two kinds of scripts wait for the slot instead:
 //!
-//! - One inside a transaction of a cluster node, or one that cannot begin again.
+//! - A script inside a transaction on a cluster node, or any other script that cannot be rolled back and run again.
 //! - A function of a library with variables, since changes of variables cannot be undone. Its request takes the
 //!   keyspace's [right of way](RightOfWay) before it locks any slot. So such functions run one at a time, and the
 //!   holder of a slot that the function needs never waits for the function in turn.

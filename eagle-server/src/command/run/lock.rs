@@ -54,8 +54,8 @@ impl Plan {
     }
 
     fn of_transaction(node: &Node, session: &Session, queue: &[Request<'_>]) -> Plan {
-        // Lock all slots if the transaction has a script and cannot be rolled back and repeated. Outside a cluster a script may touch any
-        // key, and if another thread has locked that key, the transaction would have to begin again.
+        // Lock all slots if the transaction has a script and cannot be rolled back. Outside a cluster, a script may access any key. If
+        // another thread had locked that key's slot, the transaction would have to be rolled back and run again.
         let uses_variables = |queued: &Request<'_>| queued.is(Traits::USES_VARIABLES);
         let is_unbounded = node.cluster.is_none()
             && queue.iter().any(|queued| queued.entry.runs_script())
@@ -129,7 +129,8 @@ pub(super) enum SlotLocks<'b> {
 pub(in crate::command) enum NotLocked {
     /// A slow script runs on this very thread.
     Busy,
-    /// Another thread has kept a slot locked for too long, or an earlier request has claimed the slot. The request is [put off](PUT_OFF).
+    /// The request did not get its slots: another thread has kept one locked for too long, or an earlier request has reserved it. The
+    /// request is [put off](PUT_OFF), which means that it is tried again later.
     Held,
 }
 

@@ -219,8 +219,8 @@ fn serve_unlocked(thread: &Rc<Thread>, ready: Vec<ReadyKey>) {
     let (keyspace, blocked) = (&thread.node.keyspace, &thread.node.blocked);
     let guard = keyspace.pin();
     let mut batch = Batch::new(thread, &guard);
-    // All keys that were posted as ready for blocked clients share one place in the lock queue, because any worker thread may be the next
-    // to serve them.
+    // Serving blocked clients needs slot locks. All worker threads share one place in the lock queue for this job, because any of them may
+    // make the next attempt.
     let posted_turn = &thread.node.services().turns.posted_keys;
     let mut turn: Turn = std::mem::take(&mut posted_turn.lock());
     let (mut missed, mut wait_max) = (Vec::new(), turn::wait_max(thread, &turn));

@@ -1,7 +1,8 @@
 //! Decides whether a request may try to lock its slots now, and how long its thread may wait for them.
 //!
-//! A request that does not get its slots is put off, and keeps its place in the keyspace's lock queue. After a short time it claims the
-//! slots, and later requests must yield to it. It loses its place if it has to wait for anything else (`session/lock_wait.rs`).
+//! A request that cannot lock its slots is tried again later, and keeps its place in the keyspace's lock queue. After a short time it
+//! *claims* (reserves) the slots, and later requests must let it go first. The request loses its place if it has to wait for anything other
+//! than locks (`session/lock_wait.rs`).
 
 use super::batch::Batch;
 use super::lock::{Plan, stand_in_slot};
@@ -14,15 +15,16 @@ use crate::session::Session;
 use eagle_core::store::{Access, Turn};
 use std::time::{Duration, Instant};
 
-/// After a wait for slots has timed out, the thread avoids waiting for a while. That time is the length of a wait, multiplied by this
-/// factor. Otherwise clients that keep waiting for a slot would delay the thread's other clients again and again.
+/// After a wait for slot locks has timed out, the thread avoids such waits for this many times the length of one wait. Otherwise clients
+/// that keep waiting for a slot would delay the thread's other clients again and again.
 const REST_FACTOR: u32 = 5;
 
-/// How long a request that has claimed its slots waits for their locks. The wait can be short, because only background work ignores claims,
-/// and it holds a slot only briefly.
+/// How long a request waits for the locks of slots that it has reserved (*claimed*). The wait can be short: only background work ignores
+/// reservations, and it locks a slot only briefly.
 const CLAIMANT_WAIT_MAX: Duration = Duration::from_millis(1);
 
-/// The shortest wait that is not zero. Zero cannot be used, because it tells a read that it must not lock a claimed slot.
+/// The shortest possible wait for a slot lock. It is not zero, because zero has a special meaning: a read with that value must not lock a
+/// slot that another request has reserved.
 const LEAST_WAIT: Duration = Duration::from_nanos(1);
 
 /// Returns how long a request may wait for its slots while other requests are queued for locks. Returns `None` if it must let an earlier
@@ -36,8 +38,8 @@ pub(super) fn ask(
 ) -> Option<Duration> {
     let (node, turn) = (&*batch.thread.node, session.lock_wait.turn());
     let wait_max = wait_max(batch.thread, turn);
-    // A request that is replayed from a file never gives way to a claim. The request that has the claim may be the one that replays the
-    // file, on this same thread.
+    // A request that is replayed from a file ignores the slot reservations (*claims*) of other requests. The reservation may belong to the
+    // command that is loading the file on this same thread, so the wait would never end.
     if !node.keyspace.has_claims() || session.is_file {
         return Some(wait_max);
     }
@@ -47,14 +49,15 @@ pub(super) fn ask(
     let must_yield = |access: Access<'_>| node.keyspace.must_yield(turn, access);
     let yields = !continues_run
         && match request.is(Traits::USES_VARIABLES) {
-            // Give way to a claim on any slot. This request may lock any other slot later, and at that point it can no longer give way.
+            // Let an earlier request go first, whichever slot it has reserved. This request may lock any slot while it runs, and it cannot
+            // step back then.
             true => must_yield(Access::All),
             false => with_slots(node, session.info.id, request, plan, must_yield),
         };
     match yields {
         false => Some(wait_max),
-        // Let a lock-free read run in spite of the claim, because it delays no other request. The wait of zero stops it if it has to lock a
-        // large string.
+        // A read that takes no lock may run although another request has reserved its slot, because it delays nobody. If it needs the lock
+        // after all, for a large string, the zero wait makes it give up.
         true if plan.is_lock_free() && !section::goes_on(batch, slot_in_run, request) => {
             Some(Duration::ZERO)
         }
@@ -62,8 +65,8 @@ pub(super) fn ask(
     }
 }
 
-/// Puts a request into the lock queue after it has given way to a claim, or has waited for its slots without getting them. `waited` is how
-/// long it has waited.
+/// Puts a request into the lock queue. Call it after the request has let an earlier one go first, or has failed to lock its slots. `waited`
+/// is how long it has waited.
 #[cold]
 pub(super) fn miss(
     thread: &Thread,

@@ -173,7 +173,8 @@ fn lacks_base(node: &Node) -> bool {
     node.config.load().persistence.appendonly
         && fsync_claim::fsyncs_always(node)
         && log.on_disk.position().is_none()
-        // Do not wait for a base file in these cases. Writes then either continue or are refused, and the health report shows the problem.
+        // Do not wait for the base of the append-only files if a file is missing, writing fails, or the pool is damaged. Writes then either
+        // continue or are refused, and the health report shows the problem.
         && !(log.is_file_missing() || log.is_failing() || node.is_damaged())
 }
 

@@ -8,8 +8,8 @@
 //!                                                     file has lost its name, a snapshot is written instead
 //! ```
 //!
-//! With SHUTDOWN FAILOVER, a primary hands over to a replica before it writes that snapshot, so that clients do not have to wait for the
-//! snapshot.
+//! With SHUTDOWN FAILOVER, a primary hands over to a replica before it writes its last snapshot, so that clients do not have to wait for
+//! the snapshot.
 //!
 //! If a snapshot fails the server goes on, as redis-server does, unless the pool has everything and nobody has asked for
 //! that snapshot in particular. SHUTDOWN NOSAVE and FORCE end it in any case.
@@ -123,8 +123,8 @@ fn try_to_end(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bo
     } else if saves {
         save(node, scheduled, request);
     }
-    // This node did not hand over before the snapshot, but it may have to now: it may have been a replica that won an election while it was
-    // saving.
+    // Hand over now if that did not happen before the snapshot. This node may have been a replica then, and have won an election while it
+    // was saving.
     if request.failover && !hands_over && shutdown.stands(scheduled) {
         step_down::hand_over(node, scheduled);
     }

@@ -4,8 +4,8 @@
 //! by `maxmemory-policy`, and deletes it; logged deletions share a commit. After the time that
 //! `maxmemory-eviction-tenacity` allows, the command runs, and the keyspace thread goes on in the background.
 //!
-//! A thread that serves clients also stops evicting when the slot of the chosen key stays locked. The keyspace thread then claims such
-//! slots. If the data still grow, writes wait (`holds_writes`).
+//! A thread that serves clients stops evicting if it cannot lock the slot of the chosen key in time. The keyspace thread then reserves such
+//! slots, and evicts the keys. If the data still grow, writes must wait (`holds_writes`).
 
 pub(crate) mod clocks;
 
@@ -73,8 +73,8 @@ const VICTIM_WAIT_MAX: Duration = Duration::from_millis(1);
 /// The approximate bytes that a key takes in its slot's table and for its access time.
 const RECORD_BYTES: u64 = 20;
 
-/// While eviction cannot keep up, the data may grow by 1/N of `maxmemory` before writes must wait. N is this constant. `GROWTH_BYTES_MIN`
-/// is the lower bound of that growth.
+/// While eviction cannot keep up, the data may grow by 1/`GROWTH_SHARE` of `maxmemory`, but at least by `GROWTH_BYTES_MIN`. Beyond that,
+/// writes must wait.
 const GROWTH_SHARE: u64 = 16;
 const GROWTH_BYTES_MIN: u64 = 1 << 20;
 
@@ -121,7 +121,8 @@ impl Evictor<'_> {
         if memory.maxmemory_policy == EvictionPolicy::NoEviction || memory.import_mode {
             return self.free_deleted(bytes_max);
         }
-        // Do not evict until the access times are restored: before that, the most popular keys may look like the oldest.
+        // Do not evict until the keys' access times have been restored after the start. Before that, the most popular keys may look like
+        // the oldest.
         if self.node.pressure.awaits_access_times.load(Relaxed) {
             return self.fall_behind();
         }
@@ -181,11 +182,12 @@ impl Evictor<'_> {
         Room::Making
     }
 
-    /// Corrects the count of used bytes before any key is evicted. After a start the count is too high, because each slab counts as full
-    /// until it has been indexed. Returns `None` if the count is exact and the data still does not fit.
+    /// Corrects the count of used bytes, so that no key is evicted needlessly. After a start the count is too high, because each slab
+    /// (group of equal blocks) counts as full until the allocator has scanned it. Returns `None` if the count is exact and the data still
+    /// does not fit.
     fn count_exactly(&self, bytes_max: u64) -> Option<Room> {
         const SLABS: usize = 64;
-        /// A write spends at most this long on indexing slabs, because the keyspace thread indexes them too.
+        /// A write spends at most this long on scanning slabs for free blocks. The keyspace thread scans the rest.
         const PATIENCE: Duration = Duration::from_millis(1);
         let keyspace = &self.node.keyspace;
         let mut started = None;
@@ -311,8 +313,8 @@ impl Evictor<'_> {
         if self.candidates.coming().is_empty() {
             sampled += self.sample(config, now_ms)?;
         }
-        // Under a density policy, take more samples while the candidates are recently written keys. Skip that for a paged pool, where each
-        // sample may read the disk.
+        // Under a `*-density` eviction policy, sample more keys while the best candidate is a recently written key. Do not do that if the
+        // pool is larger than memory, because each sample may then read the disk.
         if density.is_on() && !keyspace.is_paging() && self.candidates.coming().last()?.is_fresh() {
             let keys = (0..config.databases() as u8).map(|db| evictable_keys(keyspace, config, db));
             let keys = keys.sum();
@@ -362,8 +364,8 @@ impl Evictor<'_> {
         // Collect the large keys here. Their size is measured later, because that needs the locks of their slots.
         let mut large = Vec::new();
         for db in (first..databases).chain(0..first) {
-            // A density policy gives each key the same chance, so a database gets samples in proportion to its keys. The other policies
-            // take the same number of samples from each database, as Redis does.
+            // Under a `*-density` eviction policy, each database gets samples in proportion to its number of keys, so that all keys have
+            // the same chance. The other policies take the same number of samples from each database, as Redis does.
             let count = match keys_of(db) {
                 own @ 1.. if round.is_some() && own < keys => {
                     ((samples as u64 * own + rng.random_range(0..keys)) / keys) as usize
@@ -485,7 +487,7 @@ fn is_random(policy: EvictionPolicy) -> bool {
     )
 }
 
-/// Estimates the memory of a key. A value that is stored outside its entry is included only if the view has locked its slot.
+/// Estimates the memory of a key. A large value that is stored separately from its key is counted only if `view` has locked the key's slot.
 #[inline]
 fn rough_bytes(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> u64 {
     let is_measured = entry.is_apart() && view.may_write();

@@ -1,9 +1,9 @@
 //! Handles keys that this node has in the slots of other shards, although no slot migration explains them. This node may have the only copy
 //! of such keys.
 //!
-//! While such keys exist, the health report lists their slots as *stray*. Before the keys are deleted, they are written to a separate
-//! snapshot file, a [kept copy](super::replication::kept_copy). Until that file is complete, an empty marker file tells a restarted server
-//! not to delete the keys yet.
+//! The health report lists the slots of such keys as *stray*. Before the keys are deleted, they are written to a separate snapshot file, a
+//! [kept copy](super::replication::kept_copy). Until that file is complete, an empty marker file tells a restarted server not to delete the
+//! keys.
 
 use super::moves::has_keys;
 use super::replication::ancestry::{beside_snapshot, is_pure_cache};
@@ -66,8 +66,8 @@ pub(crate) fn start(node: &Arc<Node>) {
         }
     }
     if topology.my_primary().is_some() && node.opened.0.created {
-        // This replica has loaded its files, so save any keys of other shards before they are deleted. The files may be older than a slot
-        // migration, and the target of that migration may have lost the keys too.
+        // This replica has loaded its files. If they contain keys of other shards, save those keys before deleting them. The keys may have
+        // been migrated after the files were written, and the shard that received them may have lost them.
         hold(node, &of_other_shards(&topology));
         keeper::wake(cluster);
     }
@@ -98,8 +98,10 @@ fn hold(node: &Node, slots: &SlotSet) {
     }
 }
 
-/// Protects this node's keys in the slots of other shards until they are saved to a file. Call this when this primary becomes a replica. If
-/// it stays in its shard, the other nodes of the shard have these keys too, so they are saved only if they were loaded from files.
+/// Protects this node's keys in the slots of other shards until they are saved to a file. Call this when this primary becomes a replica.
+///
+/// If the node stays in its shard, only keys that were loaded from files are protected, because the other nodes of the shard have the rest
+/// too.
 pub(super) fn hold_strays(node: &Node, stays_in_shard: bool) {
     let Some(cluster) = &node.cluster else {
         return;
@@ -164,8 +166,8 @@ fn save(node: &Node) {
     let (Some(cluster), state) = (&node.cluster, &node.services().foreign_keys) else {
         return;
     };
-    // Read the protected slots and the topology together under the cluster's lock, so that the topology already shows the loss of each of
-    // these slots.
+    // Read the slots whose keys must be saved, and the topology, under one lock. That way the topology already shows the new owner of each
+    // of these slots.
     let (held, topology) = cluster.look(|_| (state.lock().held.clone(), cluster.topology()));
     let foreign: SlotSet = held.iter().filter(|it| !topology.is_mine(*it)).collect();
     if try_undamaged(|| has_live_keys(node, &foreign)).unwrap_or(true) {
@@ -205,7 +207,8 @@ fn unhidden(node: &Node, topology: &Topology) -> SlotSet {
     filled(node, &of_other_shards(topology))
 }
 
-/// The slots that belong to other shards, except those in which this node has copies from a slot move.
+/// Returns the slots that belong to other shards. It leaves out slots whose keys this node has only because they are being migrated, or
+/// just were.
 fn of_other_shards(topology: &Topology) -> SlotSet {
     let is_foreign = |slot: &u16| topology.owner(*slot).is_some() && !topology.is_my_shards(*slot);
     let mut foreign: SlotSet = (0..SLOT_COUNT).filter(is_foreign).collect();
@@ -214,7 +217,7 @@ fn of_other_shards(topology: &Topology) -> SlotSet {
 }
 
 /// Updates the set of *stray* slots, which are slots of other shards in which this node has keys. Call this once a second. Also call it
-/// before slots are migrated away, because this node may stop being a primary afterwards.
+/// before slots are migrated away, because the migration may turn this node into a replica.
 ///
 /// A slot is reported only when it is found twice in a row, because its keys may be in the middle of being deleted.
 pub(in crate::command) fn measure(node: &Node) {

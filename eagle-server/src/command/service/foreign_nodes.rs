@@ -1,7 +1,8 @@
 //! Handles the period in which nodes of Redis or Valkey (*foreign* nodes) belong to the cluster, for example during `eagledb move`.
 //!
-//! Such nodes cannot prove a bus secret, and do not support lossless failover. After CLUSTER ADMIT-FOREIGN, this node suspends both
-//! features, regardless of its directives, until the last foreign node has left. A marker file preserves that state across restarts.
+//! Redis and Valkey nodes support neither the secret of the cluster bus nor lossless failover. After CLUSTER ADMIT-FOREIGN, this node
+//! suspends both features, regardless of its configuration, until the last foreign node has left. A marker file preserves that state across
+//! restarts.
 
 use super::lossless_settings;
 use super::sharing::secret;

@@ -15,8 +15,8 @@
 //! Those who write do this in short steps before their commands, as they evict, and so does the keyspace thread. A
 //! write that finds the pool full all the same [waits](Evictor::meet) and is run again.
 //!
-//! A cache also has a *soft ceiling* a little above `maxmemory`, which limits the memory lost to fragmentation. Steps 1 to 3 keep free
-//! pages below that ceiling. If they cannot, the pool grows beyond it.
+//! A cache also has a *soft ceiling*: a target for the size of its pool, a little above `maxmemory`. It limits the memory lost to
+//! fragmentation. Steps 1 to 3 try to provide free pages without exceeding that size. If they cannot, the pool grows beyond it.
 
 use super::evict::{Attempt, Evictor, can_evict};
 use crate::memory::pressure::Demand;
@@ -71,15 +71,16 @@ pub fn target(node: &Node) -> u64 {
     margin.max(pressure.asked()).max(pressure.walk.lead())
 }
 
-/// Fragmentation in a cache may take 1/N of `maxmemory`, where N is this number.
+/// Fragmentation in a cache may take 1/`GAPS_SHARE` of `maxmemory`.
 pub(crate) const GAPS_SHARE: u64 = 10;
 
 /// Returns the *soft ceiling* of a cache: the total size of pages that its pool should not exceed. Returns `None` if the node is not a
 /// cache, or if it has search indexes, whose blocks cannot be moved to reduce fragmentation.
 pub(crate) fn soft_ceiling(node: &Node) -> Option<u64> {
-    /// If the data exceed `maxmemory`, fragmentation may also take 1/N of the data, where N is this number.
+    /// If the data exceed `maxmemory`, fragmentation may also take 1/`GAPS_SHARE_ABOVE` of the size of the data.
     const GAPS_SHARE_ABOVE: u64 = 16;
-    /// The minimum number of bytes that are allowed for partly filled slabs. Each size class has such slabs.
+    /// The minimum allowance for the unused space in partly filled slabs. The allocator has such slabs for each block size, even in a small
+    /// cache.
     const BEGUN_BYTES_MIN: u64 = 16 << 20;
     let (keyspace, memory) = (&node.keyspace, &node.config.load().memory);
     let (limit, policy) = (memory.maxmemory, memory.maxmemory_policy);
@@ -94,7 +95,8 @@ pub(crate) fn soft_ceiling(node: &Node) -> Option<u64> {
     Some(with_gaps.saturating_add(begun + keyspace.uncounted_bytes()))
 }
 
-/// Sets the pool's soft ceiling. There is none while the pool is paged, or while a request is waiting for room.
+/// Sets the size that a cache's pool should not exceed (its *soft ceiling*). There is no such limit while the pool is larger than memory,
+/// or while a request is waiting for free space.
 pub(crate) fn follow_soft_ceiling(node: &Node) {
     let applies = !node.keyspace.is_paging() && node.pressure.asked() == 0;
     let ceiling = soft_ceiling(node).filter(|_| applies);
@@ -105,7 +107,7 @@ pub(crate) fn follow_soft_ceiling(node: &Node) {
 pub fn demand(node: &Node, bytes: u64, before: Option<Demand>) -> Demand {
     /// Beyond its own size, a request may claim one part in this many of the pool.
     const SHARE_MAX: u64 = 4;
-    /// About 1/N of the pool's space outside the replication backlog stays in use even when there are no keys. N is this constant.
+    /// Even without keys, about 1/`FIXED_SHARE` of the pool stays in use. The replication backlog is not part of this calculation.
     const FIXED_SHARE: u64 = 32;
     let room = node.keyspace.headroom();
     let beside_backlog = room.ceiling.saturating_sub(node.keyspace.ring_bytes());

@@ -101,8 +101,8 @@ fn remove_interrupted_snapshots(config: &Config) {
 /// Refreshes the node's list of leftover files. This may wait for a disk.
 pub(super) fn measure(node: &Node) {
     let config = node.config.snapshot();
-    // Keep interrupted snapshots if the pool was newly created and the append-only file is not on. The old pool may have been lost, and
-    // then even a partial snapshot may have keys that no other file has.
+    // Do not delete interrupted snapshots if the pool is new and the append-only file is off. The old pool may have been lost, and then
+    // even a partial snapshot may have keys that no other file has.
     if !node.opened.0.created || node.append_log.figures().mode == Mode::On {
         remove_interrupted_snapshots(&config);
     }

@@ -1,4 +1,4 @@
-//! Work that concerns the whole node, and that the node does by itself or on a command: eviction, snapshots, replication and shutdown.
+//! Work that concerns the whole node: eviction, snapshots, replication and shutdown. The node starts this work by itself, or on a command.
 
 pub mod append_log;
 pub(crate) mod backup;

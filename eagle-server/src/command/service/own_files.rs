@@ -1,13 +1,13 @@
 //! Decides whether the node's snapshot or append-only files may be loaded in place of a damaged pool. They must contain every write, and
 //! match their checksums.
 //!
-//! | files | have every write if | checksum |
+//! | files | they have every write if | their checksum is |
 //! |---|---|---|
-//! | append-only | they reach the end of the pool's stream, and no write has bypassed that | the base's own; the pool has that of the incremental files |
-//! | snapshot | nothing was changed or loaded since it was written | its own |
+//! | append-only | they reach the end of the replication stream, and no write bypassed it | in the base; in the pool for the rest |
+//! | snapshot | no data was changed or loaded since the snapshot was written | at the end of the snapshot |
 //!
-//! At a clean shutdown, the pool records the [`digest`] of such files. So the next start can recognise them even if it cannot open the
-//! pool.
+//! At a clean shutdown, the pool records the [`digest`] of the files if they have every write. So the next start can recognise those files
+//! even if the rest of the pool is damaged.
 
 use super::pool_file::{self, Loss};
 use super::saving;
@@ -25,8 +25,8 @@ use std::io;
 use std::path::Path;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
-/// The seed of the digest. It differs from the seed 0 of release 0.3.0, so that a digest of that release never matches. Such a digest may
-/// have stayed in the pool after later writes, and so proves nothing.
+/// The seed for the digest of the files. Release 0.3.0 used the seed 0, and its digests must never match. That release could leave a digest
+/// in the pool after later writes, so its digest does not prove that the files are complete.
 const DIGEST_SEED: u64 = 1;
 
 /// The reason why the snapshot or the append-only files cannot be loaded in place of a damaged pool.
@@ -98,8 +98,8 @@ pub(crate) fn note_snapshot(node: &Node, config: &Config, loads: u64) {
     node.services().files.set_snapshot(saved);
 }
 
-/// Records the path of the snapshot file at startup. A later change of that path shows that a restart would look for the pool and the files
-/// elsewhere.
+/// Records the path that the snapshot file has at startup. If CONFIG SET later changes that path, a restart would look for the pool and the
+/// files in another place.
 pub(crate) fn note_place(node: &Node) {
     let file = saving::file(&node.config.load());
     node.repair().first_snapshot.get_or_init(|| file);

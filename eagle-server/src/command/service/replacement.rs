@@ -1,4 +1,5 @@
-//! Completes or abandons the replacement of a pool by a new one. Until then, the [old pool](eagle_persist::old_pool) stays on the disk.
+//! Completes or abandons the replacement of a pool by a new one. The [old pool](eagle_persist::old_pool) stays on the disk meanwhile, so
+//! that the server can go back to it.
 
 use super::libraries::load_libraries;
 use super::{append_log, own_files, saving};
@@ -30,7 +31,8 @@ pub(crate) fn after_loading(node: &Node) -> Result<(), String> {
     complete(node).map_err(|error| format!("Can't complete the new pool: {error}"))?;
     if matches!(origin, Some(Origin::Flushed(_))) && !node.config.load().persistence.save.is_empty()
     {
-        // Save again, because the snapshot still has the flushed keys. The log and the health report show any error.
+        // Write a new snapshot, because the existing one still has the keys that FLUSHALL removed. An error is ignored here: the log and
+        // the health report show it.
         let _ = saving::now(node);
     }
     Ok(())
@@ -77,8 +79,8 @@ fn complete(node: &Node) -> io::Result<()> {
     let finish = |replacement: &Replacement| {
         let (path, found) = &replacement.snapshot;
         if let Some(Origin::Primary | Origin::Flushed(_)) = replacement.origin {
-            // Record in the new pool that the existing snapshot file is already known. Otherwise the next start would assume that an
-            // operator has put the file there to be loaded.
+            // Record the existing snapshot file in the new pool as already seen. Otherwise the next start would assume that an operator has
+            // put the file there, and would load it.
             let fingerprint = found.as_ref().map(|(fingerprint, _)| *fingerprint);
             node.keyspace.set_origin(fingerprint.unwrap_or_default())?;
         }

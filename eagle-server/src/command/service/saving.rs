@@ -93,8 +93,8 @@ pub(super) fn write(node: &Node, guard: SaveGuard<'_>, at_cut: impl FnOnce()) ->
     if node.is_replacing_pool() {
         return Err(io::Error::other("the pool does not have its data yet"));
     }
-    // Save the current replication ID in the ancestry file first. A snapshot made without a backlog has no replication ID, and is later
-    // assumed to be no newer than the IDs in that file.
+    // First save the current replication ID in the ancestry file (the record of where the data came from). A snapshot that is made without
+    // a backlog contains no replication ID, so a later start relies on that file to judge the snapshot's age.
     ancestry::note_term(node);
     let started = Instant::now();
     let written = snapshot::write(

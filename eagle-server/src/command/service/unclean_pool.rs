@@ -1,8 +1,8 @@
 //! Manages the *unclean pool*: the pool file that a power cut has left behind, renamed to `<pool>.unclean-N`. It is as large as the data,
 //! so only one such file is kept, and even that one is deleted when its disk runs short of space.
 //!
-//! If the server found no files to load at its start, the unclean pool may be the only copy of the data. The file is then made read-only,
-//! which tells later starts the same, and it is never deleted to free space.
+//! If the server found no files to load at its start, the unclean pool may be the only copy of the data. The server then makes the file
+//! read-only, as a mark for later starts. A read-only unclean pool is never deleted to free space.
 
 use super::leftovers::{self, stored_bytes};
 use crate::node::Node;
@@ -37,7 +37,8 @@ pub(crate) fn is_cache(config: &Config) -> bool {
     config.memory.maxmemory != 0 && policy != EvictionPolicy::NoEviction && !policy.is_volatile()
 }
 
-/// Marks the most recent unclean pool next to `home` as the only copy of its data, by making it read-only.
+/// Marks the newest pool that a power cut has left next to `home` (an *unclean pool*) as the only copy of its data, by making the file
+/// read-only.
 pub(crate) fn protect(home: &Path) {
     let last = all(home).into_iter().max_by_key(|pool| used_at(pool));
     let Some(pool) = last.filter(|pool| !is_only_copy(pool)) else {
@@ -55,7 +56,8 @@ pub(crate) fn protect(home: &Path) {
     }
 }
 
-/// Returns the disk space of the largest unclean pool that may be deleted to free space, or `None` if there is no such pool.
+/// Returns the disk space of the largest pool that a power cut has left behind and that may be deleted. Returns `None` if there is no such
+/// pool.
 pub(crate) fn deletable_bytes(home: &Path) -> Option<u64> {
     let pools = all(home).into_iter().filter(|pool| !is_only_copy(pool));
     pools.map(|pool| stored_bytes(&pool)).max()
@@ -70,7 +72,8 @@ pub(crate) fn lacks_room(home: &Path, bytes: u64) -> bool {
     })
 }
 
-/// Deletes all unclean pools except those that are marked as the only copy of their data. Returns true if it has deleted any.
+/// Deletes the pools that power cuts have left behind, except those that are marked as the only copy of their data. Returns true if it has
+/// deleted any.
 pub(crate) fn delete_for_room(home: &Path) -> bool {
     let pools = all(home).into_iter().filter(|pool| !is_only_copy(pool));
     let deleted = pools.filter(|pool| delete(pool, "its disk is short of room"));
@@ -87,8 +90,8 @@ fn delete(pool: &Path, reason: &str) -> bool {
     deleted.is_ok()
 }
 
-/// Deletes all unclean pools but one. Call this once the data is loaded. If some are marked as the only copy of their data, it keeps the
-/// largest of those, and otherwise the most recent pool.
+/// Deletes all but one of the pools that power cuts have left behind. Call this once the data is loaded. It keeps the largest pool that is
+/// marked as the only copy of its data. If none is marked, it keeps the newest.
 pub(super) fn keep_one(node: &Node) {
     let Some(home) = leftovers::pool_home(node) else {
         return;
@@ -108,8 +111,8 @@ pub(super) fn keep_one(node: &Node) {
     *node.services().files.deletable_pool() = kept.filter(|pool| !is_only_copy(pool));
 }
 
-/// Deletes the unclean pool if its disk space is needed for writes, or for the next snapshot or rewrite. Returns quickly if there is no
-/// such pool.
+/// Deletes the pool that a power cut has left behind if its disk space is needed for writes, or for the next snapshot or rewrite. Returns
+/// quickly if there is no such pool.
 pub(in crate::command) fn give_way(node: &Node) {
     let mut deletable = node.services().files.deletable_pool();
     let Some(pool) = deletable.as_ref().filter(|_| node.is_serving.load(Acquire)) else {

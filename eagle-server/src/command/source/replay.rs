@@ -108,8 +108,8 @@ pub fn adopt(node: &Node, place: &AofPlace, manifest: &Manifest) -> io::Result<(
     )
 }
 
-/// Like [`adopt`], but the new replication stream continues at the offset that the files have reached. So no node of the shard that has
-/// older data can have a higher offset.
+/// Like [`adopt`], but the new replication stream continues at the offset that the files have reached. Otherwise a node of the shard with
+/// older data could have a higher offset, and look more up to date.
 pub(crate) fn adopt_at(
     node: &Node,
     place: &AofPlace,
@@ -321,8 +321,8 @@ impl Replay<'_> {
                         return Ok((whole, Some(Fault::Cut)));
                     }
                     Ok(false) => {
-                        // Ignore a final offset of 0, and keep the offset from before it. A 0 only marks that a full synchronisation came
-                        // next, and the files still contain the data from before that.
+                        // If the files end with the offset 0, use the offset before it. The 0 only marks that a full synchronisation began
+                        // there, and the files still contain the data from before that synchronisation.
                         let reached = offset::reached(requests);
                         let reached = reached.filter(|at| *at != 0 || self.end.offset.is_none());
                         self.end.offset = reached.or(self.end.offset);

@@ -15,8 +15,8 @@ type Event = (Tone, String);
 /// Health reasons that get no event of their own, as other events report them better.
 const UNMARKED: [Reason; 3] = [Reason::Starting, Reason::ShuttingDown, Reason::NodeFailed];
 
-/// While one of these findings is present, a lost replica is not reported. So the finding about the replica can disappear although the
-/// replica has not come back.
+/// While one of these health findings is present, the health report does not mention a lost replica. So the finding about a lost replica
+/// can disappear although the replica has not come back.
 const HIDE_LOST_REPLICAS: [Reason; 2] = [Reason::ClusterDown, Reason::SlotsUnserved];
 
 pub(super) fn start(node: &Node) -> Event {
@@ -90,7 +90,8 @@ fn health(before: &Judgement, now: &Judgement) -> Vec<Event> {
     let is_marked = |reason| !UNMARKED.contains(&reason);
     let is_new =
         |found: &Finding| before.find(found.reason).map(|was| was.level) != Some(found.level);
-    // Do not report a finding as resolved if it ends just as an equal or worse one begins. The new finding may only be hiding it.
+    // Do not report a health finding as resolved if an equally bad or worse finding begins at the same moment. The new finding may only be
+    // hiding the old one.
     let has_given_way = |was: &Finding| {
         let hides = |found: &Finding| {
             was.reason == Reason::ShardWithoutReplica && HIDE_LOST_REPLICAS.contains(&found.reason)

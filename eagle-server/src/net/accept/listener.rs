@@ -187,8 +187,8 @@ fn has_room(node: &Node, pool: &Pool, socket: &Socket) -> bool {
         return false;
     }
     let clients_max = node.config.load().clients.maxclients as usize;
-    // A descriptor number below `maxclients` proves that there is room. Count the waiting connections only otherwise, because that takes
-    // one lock for each worker.
+    // The system gives out the lowest free descriptor, so a descriptor below `maxclients` proves that there is room. Only for a higher one,
+    // count the connections that wait for a worker, which takes one lock for each worker.
     (socket.as_raw_fd() as usize) < clients_max
         || pool.arrivals() < SPARE + clients_max.saturating_sub(node.clients.len())
 }

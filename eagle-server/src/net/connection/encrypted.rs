@@ -80,8 +80,8 @@ impl AsyncWrite for EncryptedStream {
         plain: &[u8],
     ) -> Poll<io::Result<usize>> {
         let (socket, records) = self.get_mut().parts();
-        // Drop the encrypted bytes if the client has closed the connection. If they stayed unsent, they would also stop us from reading its
-        // remaining requests.
+        // If the client has closed the connection, discard the encrypted output. Unsent output would stop us from reading the requests that
+        // the client sent before it closed.
         let write =
             |bytes: &[u8]| drop_if_closed(now(Pin::new(&mut *socket).poll_write(cx, bytes)), bytes);
         later(records.write(write, plain))

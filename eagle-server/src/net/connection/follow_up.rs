@@ -105,7 +105,8 @@ impl Connection {
                     if let Event::Sent(count) = event {
                         self.count_sent(count);
                     }
-                    // Record which pause held the request, because the request is tried again before that pause has ended.
+                    // Remember which pause has delayed the request. The request is about to be tried again, although that pause has not
+                    // ended.
                     break self.session.held_by.set(held_by);
                 }
             }

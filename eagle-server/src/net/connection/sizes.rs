@@ -100,8 +100,8 @@ impl Connection {
     /// Whether further requests should wait until `unsent` bytes of replies are written, because more replies would make a cache evict
     /// keys.
     ///
-    /// There are two exceptions. Requests that take more memory than the replies do not wait, because the client may not read before it has
-    /// sent them all. And requests do not wait if a memory limit is set for clients, because that limit closes slow readers.
+    /// There are two exceptions. The requests do not wait if they take more memory than the replies, because the client may read nothing
+    /// until it has sent them all. They also do not wait if clients have a memory limit, because that limit closes slow readers.
     #[inline(never)]
     pub(super) fn must_spare_replies(&self, unsent: usize) -> bool {
         let (info, node) = (&self.session.info, &self.thread.node);
@@ -114,7 +114,8 @@ impl Connection {
                 && node.clients.counted_memory() + self.out.len() as u64
                     > memory.maxmemory / MUCH_SHARE
         });
-        // Under the eviction policies of Redis, replies may use memory freely until the first key is evicted, as they do in Redis.
+        // With one of Redis's own eviction policies, do not limit replies until the first key has been evicted. Redis does not limit them
+        // either.
         is_short
             && (node.keyspace.density().is_on() || node.stats.evicted_keys.value() > 0)
             && info.kind() == ClientKind::Normal

@@ -276,8 +276,8 @@ impl Connection {
         }
     }
 
-    /// Waits for an event on a connection that has unsent replies, a partial request, or no read buffer. In these states, the hook of a
-    /// slow script cannot serve the connection. Bytes that arrive are read into `input`.
+    /// Waits for an event on a connection that has unsent replies, a partial request, or no read buffer. Bytes that arrive are read into
+    /// `input`. While a slow script runs, the thread serves idle connections from inside the script, but not a connection that waits here.
     async fn wait_busy<S: ClientStream>(
         &mut self,
         stream: &mut S,

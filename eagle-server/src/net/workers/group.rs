@@ -11,20 +11,21 @@
 //! The worker keeps these lists here, and not on its stack, so that the [watchdog](crate::net::workers::watchdog) can give them to
 //! another worker while a slow command runs.
 //!
-//! Each socket is registered with its worker's runtime, so one system call finds all ready sockets. But no other thread can poll that
-//! runtime. So the group also registers the sockets in its own `epoll`, which is polled only while the worker is stalled.
+//! Each socket is registered with its worker's async runtime, so one system call finds all ready sockets. But no other thread can poll that
+//! runtime. So the group also registers the sockets in its own `epoll` instance, which another thread polls while the worker is stalled in
+//! a slow command.
 //!
 //! Rules:
 //!
 //! 1. A thread takes a connection out of its [`Place`] to serve it, and puts it back. A thread that finds the place
 //!    empty does not wait: the thread that puts the connection back queues it again. So an entry of a list may be stale
 //!    or a duplicate, but nothing is lost.
-//! 2. A socket belongs to one group or to one task. Only the thread that has taken the connection changes
-//!    that.
-//! 3. Both polls are edge-triggered: they report arriving bytes once. Registering a socket again reports bytes that are
+//! 2. A socket belongs to one group or to one task. Only the thread that has taken the connection out of its place may change
+//!    the socket's owner.
+//! 3. The runtime and `epoll` are edge-triggered: they report arriving bytes once. Registering a socket again reports bytes that are
 //!    still unread.
-//! 4. While `ready` has entries, the worker has been woken or is working through them.
-//! 5. The locks of places and lists are held only briefly, and no other lock of ours is taken under them.
+//! 4. While the list `ready` has connections, the worker has been woken or is serving them.
+//! 5. A thread holds the lock of a place or a list only briefly, and takes no other lock of the server meanwhile.
 
 use crate::net::connection::idle::Detached;
 use parking_lot::{Mutex, MutexGuard};
@@ -73,14 +74,14 @@ struct Lists {
 pub(in crate::net) struct Visit {
     pub(in crate::net) place: Arc<Place>,
     pub(in crate::net) cause: Cause,
-    /// The time at which the watchdog first saw this visit waiting, or `u64::MAX` if it has not seen it. The value 0 marks replies that a
-    /// stalled worker has left unsent.
+    /// The time at which the watchdog thread first saw this connection waiting to be served, or `u64::MAX` if it has not seen it yet. The
+    /// value 0 means that a stalled worker has left replies of the connection unsent.
     met_ns: u64,
 }
 
 impl Visit {
-    /// Returns true if a stalled worker has left replies of this connection unsent. They must be sent before another connection is served,
-    /// because that may stall too.
+    /// Returns true if a worker that is stalled in a slow command has left replies of this connection unsent. Send them before serving
+    /// another connection, because that connection may have a slow command too.
     #[inline]
     pub(in crate::net) fn has_late_replies(&self) -> bool {
         self.met_ns == 0
@@ -118,8 +119,9 @@ struct PlaceState {
     /// True if the connection is already queued to have its socket read. Queuing it a second time would give this client more turns than
     /// others.
     is_queued: bool,
-    /// The group that owns the socket. The next field is the socket's registration with that group's runtime.
+    /// The group of connections that owns the socket.
     group: Arc<Group>,
+    /// The socket's registration with the async runtime of `group`.
     watched: Option<AsyncFd<RawFd>>,
     /// The number of the last split that has considered this connection.
     split: u64,
@@ -312,8 +314,8 @@ impl Group {
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// Takes over the queued connections of a stalled worker, and sorts them into this group's queue by their waiting time. At the back of
-    /// the queue, they could starve while one worker after another stalls.
+    /// Takes over the queued connections of a worker that is stalled in a slow command. They are sorted into this group's queue by how long
+    /// they have waited. If they went to the back of the queue, they might never be served while one worker after another stalls.
     pub(in crate::net) fn take_over(&self, visits: Vec<Visit>, now_ns: u64) {
         if visits.is_empty() {
             return;

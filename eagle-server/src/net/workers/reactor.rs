@@ -19,7 +19,7 @@
 //!
 //! 1. The group reports arriving bytes once. So the reactor reads until a read does not fill the buffer, or gives the
 //!    connection a task.
-//! 2. The runtime polls the sockets and runs the other tasks between two rounds of visits.
+//! 2. After each round of serving the ready connections, the runtime polls the sockets and runs the other tasks.
 //! 3. Requests are [received together](crate::net::workers::receiving) if several sockets are ready. Replies are
 //!    [sent together](crate::net::workers::sending), once all sockets that were ready have been served, or
 //!    the first reply has waited too long.
@@ -48,8 +48,8 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// The maximum number of connections that are still served in a round although they became ready after its start. The limit is needed
-/// because other threads may keep queuing more.
+/// A round serves at most this many connections that became ready after the round began. Without the limit, a round might never end,
+/// because other threads may keep queuing connections.
 const LATE_VISITS_MAX: usize = EVENTS_MAX;
 
 /// Once a round of serving connections has taken this long, no client is served a second time before the other tasks and new connections
@@ -80,7 +80,8 @@ pub(in crate::net) struct Reactor {
     pub(in crate::net) timeouts: Arc<Timeouts>,
     /// The queue in which this thread's new TLS handshakes run one at a time, so that they do not delay the serving of clients.
     pub(in crate::net) new_handshakes: HandshakeQueue,
-    /// A semaphore with one permit. It makes the TLS handshakes that the server has already answered run one at a time too.
+    /// Makes the later steps of TLS handshakes run one at a time on this thread. It applies once the server has answered the client's first
+    /// message. The semaphore has one permit.
     pub(in crate::net) answered_handshakes: Semaphore,
 }
 

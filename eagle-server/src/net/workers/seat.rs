@@ -13,8 +13,8 @@ use rustix::time::{ClockId, clock_gettime};
 use std::cell::Cell;
 use std::sync::Arc;
 
-/// If a worker was busy for less than this share of a measuring window, it does not ask the system for its processor time and for the time
-/// that it waited for a core.
+/// A worker that was busy for less than this fraction of the last measuring period skips a measurement. It does not ask the system how long
+/// it has run, and how long it has waited for a core.
 const BUSY_LITTLE: f32 = HINDERED;
 
 pub(in crate::net) struct Seat {

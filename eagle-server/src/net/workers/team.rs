@@ -69,8 +69,8 @@ impl Member {
         self.arrivals.lock().pop_front()
     }
 
-    /// Takes over the new connections of a stalled worker. A connection moves a second time only to an idle worker. Otherwise it could keep
-    /// moving to workers that have just begun a slow command.
+    /// Takes over the new connections of a worker that is stalled in a slow command. A connection that was already taken over once moves
+    /// only to an idle worker. Otherwise it could keep moving to workers that have just begun a slow command.
     pub(in crate::net) fn take_over_arrivals(&self, stalled: &Member) {
         if self.is_stuck()
             || stalled.has_old_arrivals.load(Ordering::Relaxed) && !self.heartbeat.is_idle()
@@ -97,7 +97,8 @@ pub(in crate::net) struct Team {
     /// The round-robin counter that picks the worker for the next task.
     next: AtomicUsize,
     pub(in crate::net) spare: Spare,
-    /// True if workers are likely to wait for the disk. The watchdog then checks them by elapsed time, and not only by processor time.
+    /// True if workers are likely to wait for the disk. Such a wait uses no processor time, so the watchdog must then also look for stalled
+    /// workers at fixed intervals.
     pub(in crate::net) expects_waits: AtomicBool,
 }
 

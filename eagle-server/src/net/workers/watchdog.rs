@@ -4,11 +4,11 @@
 //! idle worker costs nothing. A worker that stalls in a wait, as for the disk, uses no processor time. The main thread's tick detects that
 //! case.
 //!
-//! While a worker is stalled, the watchdog waits for that worker's sockets in its place, and queues the ready connections for a free
-//! worker. The connections stay in their group, so nothing has to be undone when the slow command ends.
+//! While a worker is stalled, the watchdog polls that worker's sockets, and queues the ready connections for a free worker. The connections
+//! keep their owner, so nothing has to be undone when the slow command ends.
 //!
-//! Each round begins by checking which workers are stalled. A wrong answer does no harm,
-//! as any worker may serve any parked connection.
+//! In each round, the watchdog first checks which workers are stalled. A wrong result does no harm, because any worker may serve any
+//! connection that waits for a request.
 
 use crate::net::workers::heartbeat::{STALL_NS, now_ns};
 use crate::net::workers::team::Team;
@@ -22,8 +22,10 @@ use std::time::Duration;
 
 const RUN_PERIOD: Duration = Duration::from_millis(2);
 
-/// While a worker is stalled, the watchdog checks at least this often, because no event reports that the worker has resumed or that another
-/// worker has become free. Stalls come in bursts, so after a stall the interval doubles up to `WAIT_MAX` before the timed checks stop.
+/// While a worker is stalled, the watchdog checks at least this often. It must poll, because no event reports that a worker is free again.
+///
+/// After a stall has ended, the checks go on for a while, because stalls come in bursts. Their interval doubles until it reaches
+/// `WAIT_MAX`.
 const LOOK: Duration = Duration::from_nanos(STALL_NS);
 const WAIT_MAX: Duration = Duration::from_millis(64);
 

@@ -13,7 +13,7 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    /// The digest of the snapshot file that the node last wrote or loaded, and the node's count of loads at that time.
+    /// Returns the digest of the snapshot file that the node last wrote or loaded, and how many times the node had loaded data by then.
     pub fn snapshot(&self) -> Option<(u64, u64)> {
         *self.snapshot.lock()
     }

@@ -26,7 +26,7 @@ pub(crate) struct Forecast {
     pub blocked: Option<Finding>,
     pub harmful: Option<Finding>,
     pub has_synchronous_replica: bool,
-    /// True if the prediction was made while this node was a replica. It is invalid after a change of role.
+    /// True if the failover prediction was made while this node was a replica. A prediction is invalid after a change of role.
     pub is_of_replica: bool,
 }
 
@@ -86,7 +86,7 @@ impl Measurements {
         self.compares_data.store(compares, Relaxed);
     }
 
-    /// Locks and returns the slots whose owner, according to this node, does not claim them itself.
+    /// Locks and returns the slots that this node assigns to an owner which does not report them as its own.
     pub fn unclaimed_slots(&self) -> MutexGuard<'_, LastingSlots> {
         self.unclaimed_slots.lock()
     }

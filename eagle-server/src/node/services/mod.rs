@@ -1,7 +1,7 @@
-//! Holds the state of a node that cannot be a field of [`Node`], because that struct is released and cannot grow. The state is grouped by
-//! the part of the server that owns it.
+//! Holds the state of a node that cannot be a field of [`Node`]. That struct is part of the released API, so it cannot get new fields. The
+//! state is grouped by the part of the server that owns it.
 //!
-//! New state goes into the group of its owner, as a private member with methods that hide its lock.
+//! Add new state to the group of the part that owns it. Make it a private member, with methods that hide its lock.
 
 mod files;
 mod foreign_keys;
@@ -78,17 +78,17 @@ pub(crate) enum Admission {
     Open,
 }
 
-/// The places in the lock queue for jobs that need slot locks. They are stored here because different threads may make the next attempt at
-/// the same job.
+/// Each of these jobs needs slot locks, and has its own place in the queue for those locks. The places are stored here because the next
+/// attempt at a job may run on another thread.
 #[derive(Default)]
 pub(crate) struct Turns {
-    /// The place for changing this node's role to the one that the cluster has assigned.
+    /// The place in the lock queue for changing this node's role to the one that the cluster has assigned.
     pub role: Mutex<Turn>,
-    /// The place for waiting until running writes have finished, during CLUSTER FAILOVER.
+    /// The place in the lock queue that CLUSTER FAILOVER uses to wait until running writes have finished.
     pub failover: Mutex<Turn>,
-    /// The place for waiting until running writes have finished, during FAILOVER.
+    /// The place in the lock queue that FAILOVER uses to wait until running writes have finished.
     pub handover: Mutex<Turn>,
-    /// The place for serving blocked clients whose keys have become ready.
+    /// The place in the lock queue for serving blocked clients whose keys have become ready.
     pub posted_keys: Mutex<Turn>,
 }
 
@@ -109,15 +109,17 @@ pub(crate) struct SlotsAudience {
 }
 
 impl Node {
-    /// The behaviours of the dialect. Unlike the configuration's `manners`, this distinguishes Redis 8.8 from 8.0.
+    /// Returns the behaviours of the server that `dialect` imitates. Unlike `Config::manners`, the result distinguishes Redis 8.8 from
+    /// Redis 8.0.
     #[inline]
     pub(crate) fn dialect(&self) -> &'static Differences {
         Differences::served_by(&self.config)
     }
 
-    /// Returns the node's additional state. It is not a field of `Node`, because all fields of `Node` are public and released, so a new
-    /// field would break programs that build or destructure a `Node`. It is stored in `Paging` only because that struct has private fields,
-    /// and so may grow.
+    /// Returns the node's additional state.
+    ///
+    /// This state cannot be a field of `Node`: all fields of `Node` are public, so a new one would break programs that build or destructure
+    /// a `Node`. It is stored in `Paging` only because that struct has private fields, and so can get new ones.
     pub(crate) fn services(&self) -> &Services {
         &self.paging.services
     }

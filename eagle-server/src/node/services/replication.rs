@@ -1,4 +1,4 @@
-//! Replication state that is stored here because the released types in `repl` cannot get new fields.
+//! Replication state that is stored here because the types in `repl` are part of the released API, and cannot get new fields.
 
 use crate::repl::ancestry::Ancestry;
 use crate::repl::setup::OwnSetup;
@@ -20,7 +20,7 @@ pub(crate) struct Replication {
 #[derive(Default)]
 pub(crate) struct AncestryFile {
     pub own: Ancestry,
-    /// The ancestry as the file currently has it, or `None` if there is no readable file.
+    /// The content of the ancestry file (the record of where the data came from), or `None` if there is no readable file.
     pub saved: Option<Ancestry>,
     /// True if the last attempt to write the file has failed. That failure has already been logged.
     pub has_failed: bool,

@@ -37,8 +37,8 @@ impl Search {
         self.definitions_file.lock()
     }
 
-    /// Locks and returns the version of the pool's index definitions that was last compared with the cluster's definitions. Take this lock
-    /// before any slot lock.
+    /// Locks and returns the version that the pool's search index definitions had when they were last compared with those of the cluster.
+    /// Take this lock before any slot lock.
     pub fn compared_version(&self) -> MutexGuard<'_, Option<u64>> {
         self.compared_version.lock()
     }
@@ -54,9 +54,9 @@ pub(crate) struct Shared {
     pub schemas: BTreeMap<(u8, Vec<u8>), Arc<Schema>>,
     /// The aliases of indexes. Each entry has the database, the alias and the name of the index.
     pub aliases: BTreeSet<(u8, Vec<u8>, Vec<u8>)>,
-    /// The indexes whose latest definition may not be in the file yet. `unapplied` has those whose latest definition may not be in the pool
-    /// yet.
+    /// The search indexes whose latest definition may not be saved in the file of definitions yet.
     pub unstored: IndexNames,
+    /// The search indexes whose latest definition may not be applied to the pool yet.
     pub unapplied: IndexNames,
 }
 

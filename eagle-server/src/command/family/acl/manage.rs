@@ -227,8 +227,8 @@ fn load(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         if outcome.is_ok() {
             note_read(node, state, &[Kind::User]);
         }
-        // Apply the users that the cluster shares again. They take precedence over the users in the ACL file, except for those that were
-        // edited in the file.
+        // After loading the ACL file, apply the cluster-wide users again. They override the users in the file, unless a user was edited in
+        // the file.
         state.applied.retain(|key, _| key.0 != Kind::User);
         kills_itself |= apply_values(node, state, Some(own));
     }

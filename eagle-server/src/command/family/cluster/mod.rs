@@ -92,8 +92,8 @@ fn cluster<'a>(cx: &Context<'a>) -> Result<&'a Arc<Cluster>, CommandError> {
     cx.node.cluster.as_ref().ok_or(errors::CLUSTER_DISABLED)
 }
 
-/// Like `cluster`, but also fails if this connection is shown a single server. It is used for the commands with which client libraries
-/// detect a cluster.
+/// Like `cluster`, but also fails if the node hides its cluster from this client (`cluster-sentinel-port`). Use it for the commands with
+/// which client libraries detect a cluster.
 fn shown_cluster<'a>(cx: &Context<'a>) -> Result<&'a Arc<Cluster>, CommandError> {
     match cx.session.info.sees_single_server() {
         true => Err(errors::CLUSTER_DISABLED),

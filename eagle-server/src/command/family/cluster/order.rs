@@ -14,7 +14,8 @@ use std::time::Duration;
 const O_SLOTS: &str = "O(N) for N slots";
 const O_RANGE: &str = "O(N) for N slots in the ranges";
 
-/// How often a waiting command checks whether the keys of lost slots have been saved to a file.
+/// A command that assigns slots waits while keys of slots that this node has lost are being saved to a file. It checks this often whether
+/// the saving has finished.
 const KEEPING_LOOK_MS: u64 = 20;
 
 /// The row of a subcommand that changes something.
@@ -177,8 +178,9 @@ fn flushslots(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     reply_done(cx, done)
 }
 
-/// Runs `change`, which changes the owner of some slots, while all slots are locked. Before that, it deletes the keys that are left over in
-/// slots that other nodes have taken. If such keys are being saved to a file, the command waits. Keys that cannot be saved are not deleted.
+/// Runs `change`, which changes the owner of some slots, while all slots are locked. First it deletes the keys that this node still has in
+/// slots that other nodes have taken. If those keys must be saved to a file, the command waits for that. It never deletes keys that could
+/// not be saved.
 pub(super) fn take_slots(
     cx: &mut Context<'_>,
     change: impl FnOnce(&mut ClusterState, &View<'_>, u64) -> Result<(), AdminError>,

@@ -1,8 +1,8 @@
 //! The arguments of the commands on expiring fields, which the two families read differently.
 //!
-//! Redis expects each option at its place, and mostly checks the key's type first. Valkey searches for `FIELDS`, reads
-//! what stands before it like the options of SET or EXPIRE, and looks at the key last. They accept nearly the same
-//! requests, but their errors differ. Redis 8.8 takes `FIELDS` with its fields as one option among the others.
+//! Redis and Valkey accept nearly the same requests, but return different errors. Redis expects each option at a fixed place, and mostly
+//! checks the key's type first. Valkey searches for `FIELDS`, parses the arguments before it like the options of SET or EXPIRE, and looks
+//! at the key last. Redis 8.8 treats `FIELDS` and its list as one more option.
 //!
 //! Requests of a primary or an append-only file are read in one way in all dialects, which takes the forms of both
 //! families. That includes options after the fields, which Redis 8.8 accepts and propagates.

@@ -34,8 +34,8 @@ pub(super) fn health(report: &mut Report, cx: &Context<'_>) {
     for found in &judgement.findings {
         let name = found.reason.name();
         finding(report, name, found.reason.summary(), found);
-        // Remove only the equals signs from the advice, and keep its commas. Client libraries treat a value without an equals sign as plain
-        // text.
+        // Remove equals signs from the advice text, but keep its commas. Client libraries split an INFO value at commas only if it contains
+        // an equals sign.
         let text = format!("{} {}", found.detail, advice(found.reason, found.level));
         report.field(&format!("advice_{name}"), text.replace('=', " "));
     }

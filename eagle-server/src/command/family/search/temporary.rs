@@ -1,8 +1,8 @@
 //! Drops TEMPORARY indexes with their keys, when they have not been used for their time.
 //!
-//! In a cluster, the owner of the index's first slot decides when the index expires, because each query reaches that node. The other nodes
-//! treat the index as in use, so the idle time starts again after a failover or a slot move. A standby never expires an index: its source
-//! does.
+//! In a cluster, one node decides when a temporary index expires: the owner of the index's first slot, because every query reaches that
+//! node. The other nodes treat the index as in use. So its idle time starts again after a failover or a slot migration. A standby never
+//! expires an index itself; it follows its source.
 
 use super::define::drop_with_keys_aside;
 use super::message::Search;

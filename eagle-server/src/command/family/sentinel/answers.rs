@@ -68,9 +68,11 @@ impl Asker<'_> {
         Ok(())
     }
 
-    /// Replies with the primary's address, or with null, which makes the client ask the next sentinel. Like Sentinel, a node that reaches a
-    /// majority keeps returning the address of a dead primary until another one is elected. This is needed for ioredis, which gives up
-    /// permanently if `+switch-master` arrives while it is still asking for the address.
+    /// Replies with the primary's address, or with null, which makes the client ask the next sentinel.
+    ///
+    /// If the primary is dead and this node reaches a majority, it returns the dead primary's address until a new one is elected, as
+    /// Sentinel does. The library ioredis needs this: it stops for good if `+switch-master` arrives while it is still asking for the
+    /// address.
     fn address(&self, service: Option<Service>, out: &mut Writer) {
         let Some(service) = service.filter(|service| !service.is_in_doubt()) else {
             return out.null_array();
@@ -81,8 +83,9 @@ impl Asker<'_> {
         out.bulk(port.to_string());
     }
 
-    /// Replies to SENTINEL MASTER. A node that is unsure of the primary replies with an error, because clients treat a description as
-    /// final. With `cluster-sentinel-port`, a node that reaches a majority also describes a dead primary, as Sentinel does.
+    /// Replies to SENTINEL MASTER. If this node is not sure which node is the primary, it replies with an error, because a client that gets
+    /// a description asks no other sentinel. With `cluster-sentinel-port`, a node that reaches a majority describes even a dead primary, as
+    /// Sentinel does.
     fn primary(&self, service: &Service, out: &mut Writer) -> Result<(), CommandError> {
         let is_unknown = match has_port(self.node) {
             true => service.is_in_doubt(),

@@ -48,8 +48,8 @@ impl<'a> Options<'a> {
             store: None,
         };
         let may_look_up = |option: &str, pattern: &[u8]| {
-            // The patterns are not checked if a primary has already run the request, or if this shard serves Sentinel clients and so has
-            // all slots.
+            // In a cluster, BY and GET patterns may refer to keys in other slots, so they must be checked. Skip the check if a primary has
+            // already run the request, or if this shard has all slots because it serves Sentinel clients.
             let has_slots = cx.is_clustered()
                 && cx.session.namespace().is_none()
                 && !cx.origin().has_run_before()

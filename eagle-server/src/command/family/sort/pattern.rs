@@ -1,7 +1,7 @@
 //! Looks up the values for BY and GET patterns: `weight_*`, `object_*->field`, or `#` for the element itself.
 //!
-//! A long string is stored in chunks, or compressed. To reply with it or to compare it, the chunks are read one by one rather than joined,
-//! because many elements may have such values.
+//! A long string is stored in chunks, or compressed. SORT reads such a string chunk by chunk when it compares it or replies with it.
+//! Joining the chunks would take too much memory, because many elements may have such values.
 
 use super::number;
 use crate::command::request::context::Context;

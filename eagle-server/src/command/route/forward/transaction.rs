@@ -111,9 +111,9 @@ pub(in crate::command) fn queue(
 /// Whether a command without keys may be part of a transaction elsewhere.
 fn keyless(entry: &Entry, at: &str) -> Result<(), CommandError> {
     use Forwarding::{Anywhere, Owner, Split, Transaction, Wait};
-    // These kinds of commands may be forwarded inside a transaction. The only `Transaction` command that gets queued is UNWATCH, which has
-    // no effect there, because EXEC forgets the watched keys anyway. An `Owner`, `Split` or `Wait` command has no keys only if its
-    // arguments are wrong. It then fails on any node, and that must not abort the transaction.
+    // Commands of these kinds may be part of a forwarded transaction. The only queued `Transaction` command is UNWATCH, which has no effect
+    // there. An `Owner`, `Split` or `Wait` command lacks keys only if its arguments are wrong. Such a command fails on any node, and must
+    // not abort the transaction.
     if let Anywhere | Transaction | Owner | Split { .. } | Wait(_) = entry.command.forwarding() {
         return Ok(());
     }

@@ -1,8 +1,8 @@
 //! `REPLCONF clocks CURSOR`: a replica fetches the access times of its primary's keys, because reads are not in the replication stream.
 //!
-//! The reply is an array of four items: the next cursor, the kind of access data, the current tick, and a string with the keys. For each
-//! key, the string has its access data (four bytes), its length (two bytes), both little-endian, and its name. A cursor is a SCAN cursor
-//! with the database in the upper 32 bits. The cursor 0 begins and ends the scan.
+//! The reply is an array of four items: the next cursor, the kind of access data, the current time of the eviction clock, and a string that
+//! lists keys. For each key, the string has its access data (four bytes), the length of its name (two bytes), and the name. Numbers are
+//! little-endian. A cursor is a SCAN cursor with the database in the upper 32 bits. The cursor 0 begins and ends the scan.
 
 use crate::command::notify::clock::{counts_uses, idle_s};
 use crate::command::request::args::parse_integer;
@@ -18,12 +18,13 @@ use eagle_core::store::{Access, DATABASES_MAX, Density, PREFETCH_MAX};
 const KEYS: usize = 512;
 const KEY_BYTES_MAX: usize = 1024;
 
-/// Whether the eviction policy uses access times or counters that reads change.
+/// Returns true if the eviction policy depends on reads, which update the keys' access times or counters.
 pub(crate) fn are_needed(node: &Node) -> bool {
     counts_uses(node.config.load().memory.maxmemory_policy)
 }
 
-/// Whether the node exchanges access times with its primary or replicas. The exchange reads all keys, which is too slow for a paged pool.
+/// Returns true if the node exchanges access times with its primary or replicas. It does not if its pool is larger than memory, because the
+/// exchange reads all keys.
 pub(crate) fn are_shared(node: &Node) -> bool {
     are_needed(node)
         && !node.monitors.is_on(Observer::Modifications)

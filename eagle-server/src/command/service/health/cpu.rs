@@ -1,7 +1,7 @@
 //! Detects that the server lacks processor time, because the quota of its cgroup is used up or because other programs keep it from running.
 //!
-//! Both conditions are read from the kernel's counters. So nothing is reported for a stopped process, a slow disk or a machine that is
-//! merely busy.
+//! Both conditions are read from the kernel's counters. So other delays are not mistaken for them, such as a suspended process or a slow
+//! disk. A machine that is merely busy is not reported either.
 
 use super::Case;
 use crate::node::Node;
@@ -43,7 +43,7 @@ impl Sample {
     }
 
     /// Takes the next sample if it is due, and records whether processor time was short since the last one. Always call this on the same
-    /// thread, and that thread must sleep most of the time.
+    /// thread, because it measures that thread's wait for a processor. The thread must sleep most of the time.
     pub(super) fn renew(&mut self, node: &Node) {
         if self.at.elapsed() >= WINDOW {
             let before = std::mem::replace(self, Sample::take());
@@ -74,7 +74,7 @@ fn periods() -> Option<(u64, u64)> {
     let membership = read_to_string("/proc/self/cgroup").ok()?;
     membership.lines().find_map(|line| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        // Accept the `cpu` controller of cgroup version 1, or the empty name, which a line of cgroup version 2 has.
+        // Find the line of the `cpu` controller (cgroup version 1), or the line without a controller name (cgroup version 2).
         let mount = controllers
             .split(',')
             .find(|name| ["", "cpu"].contains(name))?;

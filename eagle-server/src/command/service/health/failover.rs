@@ -1,5 +1,5 @@
-//! Predicts for the health report of a cluster primary whether a failover would work. If this node or a zone failed now, would a replica be
-//! elected, and would that replica accept the clients?
+//! Predicts whether a failover would work, for the health report of a cluster primary. If this node or a zone failed now, would a replica
+//! be elected, and would that replica accept the clients?
 
 use super::replication::complete_copies;
 use super::setup::{self, Users};

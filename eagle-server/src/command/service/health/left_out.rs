@@ -1,4 +1,4 @@
-//! Health checks for writes that exist only in a file or on a node where clients cannot read them.
+//! Health checks for writes that still exist but that clients cannot read, because they are only in a set-aside file or on another node.
 
 use super::Case;
 use crate::command::service::{foreign_keys, leftovers};

@@ -165,7 +165,8 @@ fn append_log(case: &Case<'_>) -> Option<Finding> {
     let detail = "The last rewrite failed. The log has the cause.";
     let (persistence, figures) = (&case.config.persistence, log.figures());
     let percentage = u64::from(persistence.auto_aof_rewrite_percentage);
-    // Report a failed rewrite only if it is needed. Otherwise the files work without it, and the server does not retry it.
+    // Report a failed rewrite only if the append-only files need a rewrite. Otherwise the failure is harmless, and the server does not
+    // retry.
     let is_needed = || {
         figures.mode != eagle_persist::aof::Mode::On
             || figures.has_grown(percentage, persistence.auto_aof_rewrite_min_size)

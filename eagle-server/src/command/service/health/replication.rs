@@ -68,7 +68,7 @@ fn is_server(replica: &Replica) -> bool {
     replica.acknowledges && replica.offer.port != 0
 }
 
-/// Returns the replicas that are online, and from whose replication stream nothing had to be left out.
+/// Returns the replicas that are online and have all data. It omits a replica to which some data could not be sent.
 pub(crate) fn complete_copies(node: &Node) -> Vec<Arc<Replica>> {
     let mut replicas = node.replicas.all();
     replicas.retain(|replica| {

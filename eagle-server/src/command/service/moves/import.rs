@@ -53,8 +53,8 @@ pub(super) fn run(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) {
 
 /// Asks the source to pause and then to grant the slots, and begins to claim them. Their writers wait from then on.
 fn claim(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) -> Result<(), Failure> {
-    // Write a mark into the replication stream, so that the archive records this migration. Empty slots arrive without any write, and
-    // without the mark a standby would have to be reloaded.
+    // Write a time mark into the replication stream, so that the archive notices this migration. Migrating empty slots causes no write. If
+    // the archive missed the migration, a standby that follows the archive would need a full reload.
     if node.config.added().load().archive.archive_mode {
         node.mark_idle_stream(MARK_WAIT_MAX);
     }

@@ -1,5 +1,7 @@
-//! Determines why this node takes each new replication ID (the *cause* of a term), and keeps the node's [ancestry](crate::repl::ancestry)
-//! up to date. The ancestry records where the node's data came from. Its file exists once the node has had a primary or an EagleDB replica.
+//! Keeps the node's [ancestry](crate::repl::ancestry) up to date, which is the record of where its data came from. The ancestry file exists
+//! once the node has had a primary or an EagleDB replica.
+//!
+//! This module also determines the *cause* of each new replication ID, such as a restart, a failover or a loss of data.
 
 use crate::command::service::saving;
 use crate::node::Node;
@@ -64,7 +66,8 @@ pub(crate) fn restore(node: &Node) {
     };
 }
 
-/// Returns the cause to encode in the new replication ID when this replica becomes a primary.
+/// Returns the reason for this replica's promotion: an ordinary failover, a lossless one, or one after a loss of data. The reason is
+/// encoded in the node's new replication ID.
 pub(super) fn cause_of_promotion(node: &Node) -> Cause {
     let cluster = node.cluster.as_ref();
     let by_rules = cluster.and_then(|cluster| cluster.look(Rules::promotion_cause));
@@ -80,8 +83,8 @@ pub(crate) fn begin_new_pool(node: &Node, source: DataSource, is_restore: bool) 
     let has_all =
         || (node.cluster.as_ref()).is_some_and(|it| it.look(Rules::claims_complete_files));
     let cause = match source {
-        // A replica records no loss here, because it begins its own term only when it is promoted. The repair of a pool loses no writes
-        // either.
+        // Do not record a loss of data for a replica. It gets its own replication ID only when it is promoted, and the cause is decided
+        // then.
         _ if node.following.is_replica() => Cause::Restart,
         _ if is_restore => Cause::Restore,
         _ if node.is_replacing_pool() => Cause::Restart,
@@ -96,8 +99,8 @@ pub(in crate::command) fn cause_of_start(node: &Node) -> Cause {
     node.services().start.cause().unwrap_or(Cause::Restore)
 }
 
-/// Records the replication position of the files that were loaded at startup. Returns that position, extended by the earlier replication
-/// IDs from the ancestry file.
+/// Records the replication position of the files that were loaded at startup. Returns that position together with the node's earlier
+/// replication IDs, which are saved in the ancestry file.
 pub(in crate::command) fn note_loaded(node: &Node, position: Position) -> Position {
     let end = position.end();
     let position = position.with_history(&own(node).position).until(end);
@@ -105,8 +108,8 @@ pub(in crate::command) fn note_loaded(node: &Node, position: Position) -> Positi
     position
 }
 
-/// Returns the replication position that the data had at startup. The replication stream may be longer by now, because expired keys have
-/// been deleted since.
+/// Returns the replication position that the data had at startup. The current offset may be higher, because the deletion of expired keys
+/// advances it.
 pub(crate) fn position_at_start(node: &Node, source: DataSource) -> Position {
     let loaded = node.services().start.loaded_position().cloned();
     let position = match source {
@@ -116,8 +119,8 @@ pub(crate) fn position_at_start(node: &Node, source: DataSource) -> Position {
     plain(node, position)
 }
 
-/// Normalizes a position that has no replication ID or no writes. Such a node gets the default position if it has no keys, and
-/// `Position::UNKNOWN` if it has keys but no replication ID.
+/// Normalizes a position for comparisons. A node without keys gets the default position, unless it has a replication ID and has had writes.
+/// A node that has keys but no replication ID gets `Position::UNKNOWN`.
 fn plain(node: &Node, position: Position) -> Position {
     match (position.terms.is_empty(), node.keyspace.is_empty()) {
         (is_unnamed, true) if is_unnamed || position.written == 0 => Position::default(),
@@ -132,8 +135,8 @@ pub(crate) fn report(node: &Node) -> Option<Report> {
     if node.loading.is_shown() && node.following.is_replica() {
         return None;
     }
-    // Call `is_replacing_pool`, which needs no lock, before taking the lock of `repair`. The thread that completes a new pool holds that
-    // lock while it waits for the disk.
+    // Take the lock of `repair` only if the pool is being replaced, which `is_replacing_pool` tells without a lock. Otherwise this could
+    // block, because the thread that completes a new pool holds that lock while it waits for the disk.
     let can_go_back = (node.is_replacing_pool()).then(|| node.repair().with(|new| new.can_go_back));
     match can_go_back.flatten() {
         Some(can_go_back) => (!can_go_back).then_some(Report::UNREADABLE),
@@ -147,7 +150,8 @@ pub(crate) fn report(node: &Node) -> Option<Report> {
     }
 }
 
-/// Saves the node's replication IDs in the ancestry file if they have changed. Call this when the data is loaded, and then periodically.
+/// Saves the node's replication IDs in the ancestry file (the record of where its data came from) if they have changed. Call this when the
+/// data is loaded, and then periodically.
 pub(crate) fn note_term(node: &Node) {
     let is_loaded = node.is_serving.load(Acquire);
     if !is_loaded || node.services().replication.ancestry().saved.is_none() || node.is_damaged() {
@@ -157,8 +161,8 @@ pub(crate) fn note_term(node: &Node) {
         node.history.at_last_term(&node.keyspace),
         own(node).position,
     );
-    // Do not overwrite the saved replication IDs if the loaded files are older than all of them. Keep them until this node serves clients
-    // with the old data, or has replaced that data.
+    // If the data shares no replication ID with the saved ones, as after loading old files, do not overwrite the saved IDs yet. Overwrite
+    // them only once this node serves clients as a primary, or has replaced its data.
     let serves = || !node.following.is_replica() && !node.may_lack_writes();
     if position == saved || position.has_lost_since(&saved).is_some() || serves() {
         change(node, |own| own.position = position);
@@ -178,7 +182,8 @@ pub(super) fn forget(node: &Node) {
     note_term(node);
 }
 
-/// Saves this node's current replication position in the ancestry file. Call this before an EagleDB replica gets data from this node.
+/// Saves this node's replication IDs in the ancestry file (the record of where its data came from). Call this before an EagleDB replica
+/// gets data from this node.
 pub(in crate::command) fn note_replica(node: &Node) {
     let position = node.history.at_last_term(&node.keyspace);
     change(node, |own| {
@@ -186,8 +191,10 @@ pub(in crate::command) fn note_replica(node: &Node) {
     });
 }
 
-/// Records that this node's data was saved to a separate snapshot (a *kept copy*), or needs none. This is written to the ancestry file,
-/// because a damaged pool is replaced only after a restart, and then only that file tells which position was compared.
+/// Records that this node's data may be replaced, because it was saved to a separate snapshot or needs no saving.
+///
+/// If the pool is damaged, it also saves the position of `primary` in the ancestry file. Such a pool is replaced only after a restart, and
+/// the restarted node must know that the comparison with this primary was already made.
 pub(super) fn note_kept(node: &Node, primary: Option<&Ancestry>) {
     change(node, |own| {
         own.must_keep = false;
@@ -218,7 +225,7 @@ fn has_lost_slots(node: &Node) -> bool {
     is_deposed && jobs.is_some_and(|it| it.iter().all(|job| Some(job.peer) != primary_id(node)))
 }
 
-/// Adopts the primary's ancestry as this node's own. Call this once this node has received the primary's data.
+/// Adopts the primary's record of where the data came from (its *ancestry*). Call this once this node has received the primary's data.
 pub(in crate::command) fn inherit(node: &Node, link: &Link, primary: Option<&Ancestry>) {
     node.services().replication.set_deposed(false);
     if let Some(primary) = primary {
@@ -246,8 +253,8 @@ fn shard_hash(node: &Node) -> Option<u128> {
     Some(xxh3_128(primary.shard.as_bytes()))
 }
 
-/// Records the ID of this replica's shard in the ancestry. This is a separate step, because a replica may learn that ID only after its
-/// replication link is up.
+/// Saves the ID of this replica's shard in the ancestry file. This is separate from `inherit`, because a replica may learn that ID only
+/// after its replication link is up.
 pub(in crate::command) fn note_shard(node: &Node) {
     if let (Some(shard), Some(link)) = (shard_hash(node), node.following.link())
         && link.is_up()
@@ -275,16 +282,17 @@ pub(super) fn position(node: &Node) -> Position {
         .unwrap_or(report.position)
 }
 
-/// Returns true if this node's data, which is at `position`, must be saved to a file before the primary's data replaces it. That is the
-/// case if it has writes that the primary lacks, and that no failover or administrator has given up.
+/// Returns true if this node's data, which is at `position`, must be saved to a file before the primary's data replaces it. That is needed
+/// if this node has writes that the primary lacks, unless a failover or an administrator has deliberately discarded them.
 pub(super) fn must_keep(node: &Node, link: &Link, position: &Position, primary: &Ancestry) -> bool {
     let own = own(node);
     let may_replace = primary.position.may_replace(position).or_else(|| {
-        // The loaded data shares no replication ID with the primary, so use the IDs in the ancestry file. Data that is older than those IDs
-        // may be replaced, unless the primary has lost writes since then.
+        // This node's data shares no replication ID with the primary. So compare the primary with the IDs that this node saved earlier in
+        // its ancestry file. If the data is no newer than those IDs, it may be replaced, unless the primary has lost writes since then.
         let has_lost = primary.position.has_lost_since(&own.position)?;
-        // A snapshot that was written without a replication backlog has no replication ID. It may contain writes made under the last saved
-        // ID. If the primary knows that ID, `has_lost` already covers those writes.
+        // Data without any replication ID comes from a snapshot that was written while there was no replication backlog. It may have
+        // further writes under the last saved ID, so assume that it does. This is needed only if the primary does not know that ID, because
+        // `has_lost` covers the other case.
         let is_known =
             |(id, _): &(String, u64)| primary.position.terms.iter().any(|it| it.0 == *id);
         let mut latest = own.position.clone();
@@ -294,8 +302,9 @@ pub(super) fn must_keep(node: &Node, link: &Link, position: &Position, primary: 
             && primary.position.may_replace(&latest) == Some(false);
         (position.number() <= own.position.number()).then_some(!has_lost && !may_be_later)
     });
-    // If the two nodes share no replication ID, either the primary has lost its directory, or an administrator has chosen an unrelated
-    // server as the primary. Only the first case needs a copy, so check whether the nodes are related.
+    // The two nodes may share no replication ID at all. Then either the primary has lost its directory, or an administrator has chosen an
+    // unrelated server as the primary. This node's data must be saved only in the first case, so look for other signs that the nodes are
+    // related.
     let is_related = own.family == primary.family
         || own.primary == primary_hash(node, link)
         || own.primary != 0 && own.primary == primary.primary

@@ -1,17 +1,18 @@
 //! With lossless failover, a node records in `nodes.conf` that its append-only files contain every write that it has acknowledged. This
 //! module sets and withdraws that *claim*.
 //!
-//! After a power cut, lossless failover trusts this claim. So it is safe to set the claim late. But its withdrawal must be on the disk
-//! before the first write that the files could lack.
+//! After a power cut, lossless failover trusts this claim. Setting the claim late is therefore safe, but withdrawing it late is not. The
+//! withdrawal must be on the disk before the node acknowledges a write that the files could lack.
 
 use crate::node::Node;
 use eagle_base::config::Fsync;
 use eagle_cluster::lossless;
 
-/// The directives whose change can allow a reply to be sent before its write is on the disk.
+/// The directives that decide whether a write is fsynced before its reply is sent.
 pub(crate) const DIRECTIVES: &[&str] = &["appendonly", "appendfsync", "no-appendfsync-on-rewrite"];
 
-/// Sets the claim if the append-only files contain all acknowledged writes, and clears it otherwise. Call this periodically.
+/// Updates the node's *claim* that its append-only files contain all acknowledged writes: sets it if that is true, and clears it otherwise.
+/// Call this periodically.
 pub(crate) fn renew(node: &Node) {
     let Some(gate) = node.cluster.as_deref().map(lossless::gate) else {
         return;
@@ -19,11 +20,11 @@ pub(crate) fn renew(node: &Node) {
     let (log, mut earlier_end) = (&node.append_log, node.services().replication.fsynced_from());
     let waits =
         gate.is_on() && log.durable.is_awaited() && fsyncs_always(node) && !log.lacks_writes();
-    // Use `on_disk`, not `durable`, because `on_disk` has no position while the files still belong to a replication stream that was
-    // replaced.
+    // Read the fsynced offset from `on_disk`, not from `durable`. After a full synchronisation, `on_disk` has no offset until the files
+    // contain the new data.
     let on_disk = log.on_disk.position().filter(|_| waits);
-    // The claim holds only once the files are synced up to `earlier_end`. Writes before that offset may have been acknowledged without
-    // waiting for an fsync.
+    // Report the files as complete only once they are fsynced up to the offset `earlier_end`. Writes before that offset may have been
+    // acknowledged without waiting for an fsync.
     let has_all = earlier_end
         .zip(on_disk)
         .is_some_and(|(end, on_disk)| on_disk >= end);
@@ -42,8 +43,8 @@ pub(crate) fn withdraw(node: &Node) {
     node.append_log.doubt_on_disk();
     lossless::gate(cluster).set_fsynced(false);
     drop(earlier_end);
-    // Run an empty action to save `nodes.conf`. Every action on the cluster state first reads the gate, and saves any change that it finds
-    // there.
+    // Run an empty action on the cluster state, so that `nodes.conf` is saved. Every action first reads the flag that was just cleared, and
+    // saves the file if the flag has changed.
     cluster.act(|_, _| ());
 }
 

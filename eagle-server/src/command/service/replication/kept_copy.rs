@@ -1,7 +1,8 @@
-//! Saves this node's data in a separate snapshot file, a *kept copy*, before a primary that has lost data replaces them.
+//! Saves this node's data in a separate snapshot file, a *kept copy*. That happens before a full synchronisation from a primary that has
+//! lost writes which this node still has.
 //!
-//! This happens regardless of how that primary was chosen. Health reports each file until an administrator removes it. The file's name
-//! contains the replication ID and the offset, so the same data are saved only once.
+//! It does not matter how that primary was chosen. The health report lists each kept copy until an administrator removes it. The file's
+//! name contains the replication ID and the offset, so the same data are saved only once.
 
 use super::ancestry::{self, beside_snapshot};
 use crate::command::service::saving;
@@ -22,10 +23,12 @@ const KEPT: &str = "kept-";
 pub(in crate::command) const OF_SLOTS: &str = "kept-slots-";
 const TEMPORARY: &str = "keeping";
 
-/// The pause between two attempts to write a kept copy. It is long, because each failed attempt may fill the disk for a moment.
+/// The pause between two attempts to save this node's data before a full synchronisation. It is long, because each failed attempt may fill
+/// the disk for a moment.
 pub(in crate::command) const RETRY_PAUSE: Duration = Duration::from_secs(60);
 
-/// When this many kept copies exist, the node writes no more, and waits for an administrator.
+/// The maximum number of snapshots of replaced data (*kept copies*). A node that has this many and needs another one refuses to
+/// synchronise, and waits for an administrator.
 const COPIES_MAX: usize = 4;
 
 /// The error returned when this node's data could not be saved to a file. The caller must then not replace that data.
@@ -47,7 +50,7 @@ pub(crate) fn find(node: &Node) {
     node.services().files.set_kept_copies(kept.collect());
 }
 
-/// Updates the list of kept copies for the health report, by dropping the files that an administrator has deleted.
+/// Updates the health report's list of snapshots of replaced data (*kept copies*), by dropping the files that an administrator has deleted.
 pub(in crate::command) fn forget_removed(node: &Node) {
     let listed = node.services().files.kept_copies();
     for path in listed {
@@ -62,8 +65,8 @@ fn path_for(node: &Node, own: &Position) -> PathBuf {
     beside_snapshot(node, &format!("{KEPT}{id:.12}-{}", own.written))
 }
 
-/// Returns the path of the kept copy that this replica has failed to write, or `None` if there is no such failure. Until that file exists,
-/// the replica may have the only copy of some writes.
+/// If this replica has failed to save its data before a full synchronisation, returns the path of the file that it tried to write. Until
+/// that file exists, the replica may have the only copy of some writes.
 pub(in crate::command) fn unwritten(node: &Node) -> Option<PathBuf> {
     let is_due = ancestry::is_not_kept(node) && !node.keyspace.is_empty();
     is_due

@@ -4,7 +4,9 @@
 //! - `primary`: a primary's periodic work for its replicas.
 //! - `follow`: becoming a replica, and a primary again.
 //! - `failover`: the command FAILOVER.
-//! - `ancestry`, `kept_copy`, `fsync_claim`: how good this node's copy is, and saving it before it is replaced.
+//! - `ancestry`: records where this node's data came from, and decides whether a primary may overwrite it.
+//! - `kept_copy`: saves this node's data to a file before a primary that has lost writes overwrites it.
+//! - `fsync_claim`: records whether the append-only files contain all acknowledged writes.
 //! - `older_replicas`: replicas of other versions.
 
 pub(crate) mod ancestry;

@@ -6,7 +6,8 @@ use eagle_base::process::threads::offload;
 use std::sync::{Arc, LazyLock};
 use tokio::sync::Semaphore;
 
-/// Limits the number of search threads, because each thread takes one of the pool's writers, and there are only a limited number of those.
+/// Limits the number of search threads. Each thread needs its own writer handle for the pool, and the pool has only a fixed number of
+/// those.
 static THREADS: LazyLock<Semaphore> = LazyLock::new(|| {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     Semaphore::new(cores.clamp(2, 64))

@@ -10,15 +10,15 @@ use eagle_cluster::{Entrance, NodeIndex, Topology};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A client whose request was refused is disconnected only if it has been connected for at least this long. Otherwise it would reconnect in
-/// a tight loop until the election is over.
+/// A Sentinel client whose request was refused is disconnected, but not before it has been connected for this long. Otherwise it would
+/// reconnect in a tight loop until the election is over.
 const STAY_MIN_MS: u64 = 1000;
 
 /// Tells Sentinel clients of changes in the shard, by publishing events and closing outdated connections. It is called several times a
 /// second.
 pub(crate) fn follow(node: &Node) {
-    // Read the next client ID before the topology, so that later clients are not closed. A later client may have connected because another
-    // sentinel has already named this node as the primary.
+    // Read the next client ID before reading the topology. Only clients with a lower ID may be closed below. A newer client may have
+    // connected because another sentinel has already named this node as the primary.
     let next_id = node.clients.upcoming_id();
     let Ok(now) = Service::of(node) else {
         return;
@@ -69,9 +69,9 @@ pub(crate) fn note_new_role(node: &Node) {
     }
 }
 
-/// Returns true if a client uses the data, and so must move to the new primary. That includes subscribers, because only the primary has all
-/// keyspace events and counts subscriptions. There is one exception if the sentinel has no port of its own: a subscriber of Sentinel's
-/// channels stays connected, because it is waiting for the next `+switch-master`.
+/// Returns true if a client must be disconnected so that it moves to the new primary. That includes subscribers, because only the primary
+/// publishes all keyspace events. The exception is a client that subscribes to Sentinel's channels on a data port: it stays connected to
+/// receive the next `+switch-master`.
 fn uses_data(client: &ClientInfo, has_port: bool) -> bool {
     match client.kind() {
         ClientKind::Normal => true,
@@ -157,8 +157,8 @@ pub(crate) fn send_away(node: &Node, client: &ClientInfo) {
     }
 }
 
-/// Handles a write that this node has refused because it is a replica. If the clients have not been told of that new role yet, all their
-/// connections are closed now, so that this client does not get the error.
+/// Handles a write that this node has refused because it has become a replica. If Sentinel clients have not been told of the new role yet,
+/// this closes their connections now. The writing client then reconnects instead of getting the error.
 pub(crate) fn refuse_write(node: &Node) {
     if node.services().sentinel_clients.lock().is_served_here {
         follow(node);

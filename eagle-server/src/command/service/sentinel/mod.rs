@@ -1,11 +1,12 @@
 //! Presents one shard to clients of Redis Sentinel (`cluster-sentinel-name`).
 //!
-//! The cluster bus elects the primary, and each node reports its own view of the result. A Sentinel client stays connected to the primary
-//! that it was given. It asks again only after an event, or when its connection ends. So a node that can no longer serve as the primary
-//! closes its clients' connections, and a node that is cut off from the majority names no primary.
+//! The cluster elects the primary as usual, and each node reports its own view of the result.
 //!
-//! With `cluster-sentinel-port`, the sentinel answers on that port, and the other ports look like a single server. Without it, each port
-//! does both jobs.
+//! A Sentinel client asks for the primary again only after an event, or when its connection ends. So a node that is no longer the primary
+//! closes its clients' connections. A node that is cut off from the majority names no primary.
+//!
+//! With `cluster-sentinel-port`, the node answers as a sentinel on that port, and looks like a single server on its other ports. Without
+//! that directive, each port serves both data and Sentinel requests.
 
 mod clients;
 mod events;
@@ -78,8 +79,8 @@ impl Service {
             .contains(NodeFlags::FAIL)
     }
 
-    /// Returns the number of nodes that this node believes to be working, and the number of nodes that make a majority. All nodes are
-    /// counted, because with a witness all nodes vote.
+    /// Returns the number of nodes that this node believes to be working, and the number of nodes that make a majority. Replicas are
+    /// counted too, because in a cluster with a witness (a node that only votes) every node has a vote.
     pub fn votes(&self) -> (usize, usize) {
         let failed = |index: &NodeIndex| self.is_silent(*index);
         let count = self.others().count() + 1;

@@ -1,4 +1,5 @@
-//! Tracks the cluster-wide settings, and the default user, whose value was changed on individual nodes by CONFIG SET or in a file.
+//! Tracks cluster-wide settings that were changed on single nodes, by CONFIG SET or in a file. Changes of the user `default` are tracked in
+//! the same way.
 //!
 //! Each node reports its own changes in its status. Once all running nodes report the same change, it becomes the shared value, so that
 //! nodes that join later get it too.
@@ -30,8 +31,8 @@ pub(super) fn own_value(node: &Node, state: &State, key: &Key) -> Option<Vec<u8>
         .acl
         .rules_of(&key.1)
         .filter(|_| key.1 == DEFAULT_USER)?;
-    // Compare only the passwords of the default user. Releases and dialects write the other rules differently, so a difference in those
-    // counts only if the file was edited.
+    // For the default user, compare only the passwords. Different releases and dialects write the other ACL rules differently, so those
+    // rules count as changed only if the file was edited.
     let passwords = |rules: &[u8]| {
         let words = rules
             .split(|byte| *byte == b' ')

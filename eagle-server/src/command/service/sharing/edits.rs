@@ -1,9 +1,11 @@
 //! Detects edits of this node's own configuration and ACL files. Such an edit takes precedence over an older value that the cluster shares.
 //!
-//! The node stores a digest of each user and setting as its files last defined them. If a start or ACL LOAD finds a different value, the
-//! file was edited. An edited user is shared at once, as by ACL SETUSER or DELUSER. An edited setting or password applies only to this
-//! node, as after CONFIG SET. If a new password reached the other nodes before their own files were edited, those nodes could no longer log
-//! in.
+//! The node stores a digest of each user and setting as last read from its files. If a start or ACL LOAD finds a different value, the file
+//! was edited.
+//!
+//! An edited user is sent to all nodes at once, as after ACL SETUSER or DELUSER. An edited setting or password applies only to this node,
+//! as after CONFIG SET. The reason is that other nodes could no longer log in if they got a new password before their own files were
+//! edited.
 
 use super::values::is_on;
 use crate::node::{Node, unix_ms};
@@ -62,7 +64,8 @@ fn digests(node: &Node, kind: Kind) -> BTreeMap<Key, Bytes> {
         let of_user = |name: &[u8]| {
             let rules = node.acl.rules_of(name).unwrap_or_default();
             let mut words = Vec::from_iter(rules.split(|byte| *byte == b' '));
-            // Leave the password out: `requirepass` has its own digest, so that editing it does not replace the user's shared rules.
+            // Leave the default user's password out of this digest, because `requirepass` has a digest of its own. Otherwise editing
+            // `requirepass` would count as editing the user, and would replace the user's cluster-wide rules.
             words.retain(|word| !(has_requirepass && name == DEFAULT_USER && is_password(word)));
             words.retain(|word| !word.ends_with(b"sanitize-payload"));
             words.sort_unstable();

@@ -1,5 +1,6 @@
 //! Changes the secret of the cluster bus without breaking links. A preset derives that secret from the password, and the nodes get a new
-//! password one at a time. So each node goes through these steps:
+//! password one at a time. A node authenticates with (*proves*) one secret, but can accept a second one from its peers. Each node goes
+//! through these steps:
 //!
 //! ```text
 //!                                            proves   also accepts
@@ -8,7 +9,8 @@
 //!   no peer proves the old secret any more   new
 //! ```
 //!
-//! The node stores the secret that it proves in a file. So if it restarts with the new password, it continues with the first step.
+//! The node saves the secret that it authenticates with in a file. So if it restarts with the new password, it still uses the old secret,
+//! as in the first step.
 
 use super::edits::DEFAULT_USER;
 use super::peers;
@@ -110,8 +112,8 @@ fn file(settings: &Settings) -> PathBuf {
     Path::new(&config.process.dir).join(format!("{}.secret", config.cluster.cluster_config_file))
 }
 
-/// Passes the current secrets to the cluster bus. If `switches` is true, the node stops proving its old secret and proves the configured
-/// one from now on.
+/// Passes the current secrets to the cluster bus. If `switches` is true, the node authenticates with the configured secret from now on,
+/// instead of its old one.
 pub(in crate::command) fn apply(
     node: &Node,
     cluster: &Cluster,
@@ -203,8 +205,10 @@ pub(super) fn follow(node: &Node, cluster: &Cluster) {
     });
 }
 
-/// Returns true if the other nodes accept the configured bus secret. That is the case if all running nodes report the same secret. It is
-/// also the case if no peer proves the old secret any more, and some peers prove the new one or reject the old one.
+/// Returns true if the other nodes accept the configured bus secret. Either of two signs is enough:
+///
+/// - All running nodes report that they have this secret.
+/// - No peer authenticates with the old secret any more, and some peer uses the new secret or rejects the old one.
 fn is_accepted_by_all(cluster: &Cluster) -> bool {
     let [old_proofs, new_proofs] = secret::count_proofs(cluster);
     let running = peers::running(cluster);

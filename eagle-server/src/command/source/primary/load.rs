@@ -5,7 +5,7 @@
 //!
 //! | `repl-diskless-load` | the snapshot | what is served meanwhile | what is left if it fails |
 //! |---|---|---|---|
-//! | `disabled` | is in a file before anything is changed | nothing, if it is long | the old data, if there is room for both |
+//! | `disabled` | is in a file before anything is changed | nothing, if the file is large | the old data, if there is room for both |
 //! | `on-empty-db` | is read from the link, if there is no data | nothing | nothing |
 //! | `swapdb` | is read from the link | the old data, if the primary has the same history | the old data |
 //!

@@ -23,8 +23,8 @@ pub(super) fn is_on(node: &Node) -> bool {
         .is_some_and(|cluster| lossless::gate(cluster).is_on())
 }
 
-/// Waits until the primary holds a lossless term that this replica may follow (rule 6 of `docs/lossless-protocol.md`), and returns that
-/// term. Returns `None` if the primary has lossless failover turned off.
+/// Waits until the primary reports a *term* (its period as the primary under lossless failover) that is not older than the last term this
+/// replica knows. Returns that term, or `None` if the primary has lossless failover turned off. See rule 6 of `docs/lossless-protocol.md`.
 pub(super) fn agree(node: &Node, wire: &mut Wire) -> io::Result<Option<Term>> {
     let Some(cluster) = &node.cluster else {
         return Ok(None);
@@ -65,8 +65,8 @@ pub(super) fn agree(node: &Node, wire: &mut Wire) -> io::Result<Option<Term>> {
 /// it with `deletes` set before the old data is deleted (rule 7 of `docs/lossless-protocol.md`).
 pub(super) fn note_full_sync(node: &Node, deletes: bool) {
     if let Some(cluster) = &node.cluster {
-        // If this node is the primary of its shard and copies a server outside the cluster, the deletion loses no acknowledged writes. An
-        // administrator is replacing the data, and the shard's replicas will copy the new data.
+        // Do not report the deletion as a loss if this node is the primary of its shard and replicates from a server outside the cluster.
+        // An administrator is then replacing the data on purpose, and the shard's replicas will copy the new data.
         let deletes = deletes && !node.following.link().is_some_and(|it| it.leaves_cluster());
         fsync_claim::withdraw(node);
         cluster.act(|state, _| state.note_full_sync(deletes));

@@ -39,7 +39,8 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
     let mut shortage = Shortage::default();
     let (mut refused_snapshots, mut attempts) = (0, 0);
     let mut failures = Failures::default();
-    // Before connecting, wait until the keys of lost slots are saved to a file, because the primary's stream or snapshot would delete them.
+    // This node may still have keys of slots that it has lost. Do not connect until those keys are saved to a file, because replication
+    // would delete them.
     while foreign_keys::are_held(node) && !is_over() {
         std::thread::sleep(LOOK);
     }
@@ -264,8 +265,8 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     link.set_obstacle(None);
     link.set_phase(LinkPhase::Connected);
     if let Some(cluster) = &node.cluster {
-        // Run an empty action on the cluster state, because every action reads the link's new phase and saves the result. The node must
-        // have saved that it has this shard's data before it acknowledges a write.
+        // Run an empty action on the cluster state. Every action notices that the link is now up, and saves the change in `nodes.conf`.
+        // That file must say that this node has its shard's data before the node acknowledges a write.
         cluster.act(|_, _| ());
     }
     node.replicas.accounts.note_primary(wire.ends()?.0);

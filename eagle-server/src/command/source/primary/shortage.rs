@@ -94,8 +94,8 @@ impl Shortage {
             (None, _) => Course::GoOn,
             (Some((count, at)), Some(true)) if at.elapsed() >= rest(count) => Course::StartOver,
             (Some((_, at)), _) if at.elapsed() < REST_MAX => Course::Wait,
-            // The primary's data seems too large, but try anyway. The primary may be another kind of server, which needs more memory for
-            // the same keys.
+            // The primary's data seems too large for this replica, but try to synchronise anyway. The primary may be Redis or Valkey, where
+            // the same keys can take more memory than here.
             (Some(_), Some(false)) => Course::KeepData,
             (Some(_), _) => Course::StartOver,
         })

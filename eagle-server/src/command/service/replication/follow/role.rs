@@ -61,8 +61,8 @@ pub fn follow_cluster(node: &Arc<Node>) {
     let Some(mut turn) = node.services().turns.role.try_lock_for(SLOTS_WAIT_MAX) else {
         return;
     };
-    // Check again, because another thread may have changed the role meanwhile. In that case we must not join the lock queue, because no
-    // later call would remove us from it.
+    // Check again that the change of role is still pending, because another thread may have made it meanwhile. If we joined the lock queue
+    // after that, nothing would remove us from the queue again.
     if !node.following.is_recast() {
         return;
     }
@@ -154,8 +154,8 @@ pub fn start(node: &Node) {
 /// Starts a thread that follows `link`, once the previous one has ended.
 pub fn begin(node: &Arc<Node>, link: Arc<Link>) {
     node.following.keep_thread(|before| {
-        // Share the handle of the previous thread with the new thread instead of moving it. If the new thread cannot be started, a later
-        // thread can then still wait for the previous one.
+        // The new thread first waits for the previous replication thread. Give it shared access to that thread's handle instead of moving
+        // the handle. If the new thread cannot be started, the handle is then still there for the next attempt.
         let before = Arc::new(Mutex::new(before));
         let (own, previous) = (node.clone(), before.clone());
         let started = threads::start("replica", move || {
@@ -193,8 +193,8 @@ pub(crate) fn begin_again(node: &Arc<Node>) {
 /// Stops following a primary: the data is this node's own from now on. The caller has locked all slots.
 pub fn become_primary(node: &Node, guard: &Guard) {
     if node.is_replacing_pool() {
-        // Abandon the replacement of the pool, because the old pool has data and the new one has none yet. The node restarts, and then gets
-        // its role from the cluster.
+        // This node cannot be promoted while its new pool is incomplete. So abandon the replacement of the pool: the node restarts with the
+        // old pool, and then gets its role from the cluster.
         return replacement::give_up(node);
     }
     node.following.stop();
