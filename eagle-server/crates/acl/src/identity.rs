@@ -18,8 +18,8 @@ pub struct Identity {
     is_open: AtomicBool,
     /// The user was deleted. Connections that still hold it may do nothing.
     is_gone: AtomicBool,
-    /// For each client that is logged in as this user, its client id and the number of its `Login` values. The default user has no such
-    /// list, because every new connection would have to lock it.
+    /// The clients that are logged in as this user. It maps each client ID to the number of `Login` values that the client holds. The
+    /// default user has no such map, because every new connection would have to lock it.
     pub(super) logins: Option<Mutex<BTreeMap<u64, u32>>>,
 }
 

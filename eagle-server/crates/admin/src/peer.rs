@@ -452,8 +452,8 @@ impl Info {
     }
 
     pub fn is_cluster(&self) -> bool {
-        // A node with `cluster-sentinel-port` presents itself as a single server. It reports `cluster_hidden` instead of `cluster_enabled`
-        // once the connection has left its namespace.
+        // A node with `cluster-sentinel-port` presents itself as a single server, and so does not report `cluster_enabled:1`. It reports
+        // `cluster_hidden:1` instead, to a connection that has left its namespace.
         self.text("cluster_enabled") == "1" || self.text("cluster_hidden") == "1"
     }
 

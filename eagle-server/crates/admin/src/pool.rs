@@ -215,8 +215,8 @@ fn salvage(file: &Path, snapshot: &Path) -> ExitCode {
     }
 }
 
-/// Runs a full check of the pool, and returns true if it finds faults that the salvage has not reported. If the server was killed, only the
-/// full check can detect damage to the pool's root structures.
+/// Runs a full check of the pool, and returns true if it finds faults that the salvage has not reported. The salvage cannot see all damage:
+/// after a kill, the pool's top-level structures have no checksum.
 fn has_other_faults(pool: Salvage, file: &Path) -> bool {
     let reported = pool.faults().to_vec();
     drop(pool);

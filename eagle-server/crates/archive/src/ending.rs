@@ -1,8 +1,9 @@
 //! Reads the *ending* of a track, which is the last bytes of a shard's archived replication stream. If a node has forgotten the track's
 //! replication ID, the same bytes in its backlog prove that it continues this stream.
 //!
-//! A node remembers only three replication IDs, and takes a new one at each start, but its backlog survives restarts. The proof is safe
-//! because the stream contains time marks. No other stream has the same time marks and writes at the same offsets.
+//! A node remembers only three replication IDs, and takes a new one at each start, but its backlog survives restarts. Equal bytes are a
+//! safe proof because the stream contains time marks (timestamps that the primary inserts). No other stream has the same time marks and
+//! writes at the same offsets.
 
 use crate::catalogue::Track;
 use crate::log::Log;
@@ -27,8 +28,8 @@ impl Log {
     pub fn ending(&mut self, track: &Track) -> io::Result<Option<Vec<u8>>> {
         let rewound = track.rewinds.last().map_or(0, |rewind| rewind.segment);
         let first = track.first_segment.max(rewound);
-        // Find the last segment that has bytes of this track by binary search. It may be far from the end of the log, because other tracks
-        // may have kept growing.
+        // Use a binary search to find the last segment of the archive that has bytes of this shard's stream (*track*). That segment may be
+        // far from the end of the archive, because the streams of other shards may have kept growing.
         let (mut last, mut too_early) = (self.state.head, first);
         while too_early < last {
             let middle = too_early.midpoint(last);

@@ -9,7 +9,7 @@
 //!   recorder   decides which node continues which track, and makes the segments; without I/O
 //!   log        an archive's objects, and a cache of segments for readers
 //!   cursor     reads the requests of one track
-//!   ending     the last bytes of a track, by which a node is known again
+//!   ending     the last bytes of a track, which show whether a restarted node continues it
 //!   losses     the objects that a reader has found missing or damaged
 //!   audit      the archiver's search for such objects
 //!   retention  the objects that are no longer needed

@@ -470,7 +470,7 @@ fn slots_that_an_ended_track_has_not_given_away_begin_a_timeline() {
     for (ending, taking, is_lost) in [
         ("@200", "@5000 3:0-16383", true),
         ("@200 1: @300", "@5000 3:0-16383", false),
-        // In this case, the source node became a replica before it could record the end of a slot migration.
+        // In the next case, the old owner of the slots became a replica before it could record the end of their migration.
         ("@100 1:0-9 @200", "@300 3:0-16383 @5000", false),
         ("@100 1:0-9 @200", "@300 2:10-16383 @50000 3:0-16383", true),
     ] {

@@ -34,7 +34,7 @@ impl Ticks {
             return tokio::time::sleep(self.period).await;
         };
         while let Ok(mut ready) = timer.readable().await {
-            // One read consumes all pending ticks.
+            // Wait for readiness again without a second read, because one read consumes all pending ticks.
             ready.clear_ready();
             if rustix::io::read(timer, &mut [0; 8]).is_ok() {
                 return;

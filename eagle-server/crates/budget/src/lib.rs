@@ -187,8 +187,8 @@ impl Account {
                 static SMALL_HEAP: Once = Once::new();
                 SMALL_HEAP.call_once(keep_heap_small);
             }
-            // Return freed heap memory to the system whenever the usage reaches a new power of two. Blocks that earlier commands and
-            // growing buffers have freed stay resident, but the budget does not count them.
+            // Return freed heap memory to the system whenever the command's memory use reaches a new power of two. Freed blocks otherwise
+            // stay resident, so the process could use much more memory than the budget counts.
             if bytes >= GIVEN_BACK_BYTES_MIN && bytes.checked_ilog2() > self.peak.checked_ilog2() {
                 give_back_heap();
             }

@@ -1,7 +1,8 @@
 //! A spare file for `nodes.conf`, so that a save needs neither free disk space nor a new descriptor.
 //!
 //! The spare stays open, and disk blocks are reserved for both files. If an ordinary save fails, the content is written to the spare, and
-//! the two files exchange their names. So the old file becomes the next spare. Until its first use, the spare has no name.
+//! the two files exchange their names. So the old file becomes the next spare. Until its first use, the spare is an open file without a
+//! name in the directory.
 
 use rustix::fs::{self, AtFlags, CWD, FallocateFlags, Mode, OFlags, RenameFlags};
 use std::fs::File;

@@ -144,8 +144,10 @@ impl Leftovers {
     }
 
     /// Deletes the keys of all slots that are marked for deletion, except for keys that must be saved first. `view` must have locked all
-    /// slots. Call this before slots are assigned to this node, so that stale keys in those slots do not reappear. The slots stay marked,
-    /// because the view may still be rolled back.
+    /// slots.
+    ///
+    /// Call this before slots are assigned to this node, so that stale keys in those slots do not reappear. The slots stay marked, because
+    /// the deletion may still be rolled back.
     pub fn empty_all(
         &self,
         topology: &Topology,

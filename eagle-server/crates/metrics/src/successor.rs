@@ -7,7 +7,7 @@ pub enum Rejects {
     Never,
     /// Requests are rejected if the new primary has a lower value.
     IfLower,
-    /// Requests are rejected if the new primary has any other value, unless the current primary has the default value.
+    /// Requests are rejected if the current primary has a value other than the default, and the new primary does not have that same value.
     IfLost,
 }
 

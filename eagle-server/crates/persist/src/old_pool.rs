@@ -5,8 +5,8 @@
 //!   POOL <--restore--/
 //! ```
 //!
-//! A new pool serves no client before it has [recorded which snapshot file belongs to it](crate::lineage::follow). So after a crash, a new
-//! pool without that record can be deleted, and a new pool with that record is complete.
+//! A new pool counts as complete once it has [recorded which snapshot file belongs to it](crate::lineage::follow), and it serves no client
+//! before that. So after a crash, a new pool without that record can safely be deleted.
 
 use crate::shm_pool::{self, Found, ShmPool};
 use eagle_base::whole_file::sync_folder;
@@ -21,7 +21,7 @@ pub enum Reason {
     Damaged,
     /// An operator has put other snapshot or append-only files in place, and these are loaded instead of the pool.
     Replaced,
-    /// The pool is ahead of its own append-only files, which may have been shortened on purpose.
+    /// The pool has more writes than its own append-only files, which an operator may have shortened on purpose.
     Ahead,
 }
 

@@ -84,7 +84,7 @@ pub fn write(
     Ok(salvaged)
 }
 
-/// Like [`Encoder::whole`], for a key of which only some elements can be read.
+/// Like [`Encoder::whole`], but for a damaged key: it encodes only the elements that can still be read.
 fn encode_remains<'b>(
     buffer: &'b mut Vec<u8>,
     view: &View<'_>,

@@ -309,8 +309,8 @@ fn walk<W: Write>(
             sink.make_room()?;
         }
         drop(snapshot);
-        // Verify the checksums of all pages after they were copied, unless paging has verified each page when it was used. Since a page was
-        // last checked, the system may have dropped it from memory and read it from the disk again.
+        // After copying the data, verify the checksums of all pages. The system may have dropped a page from memory since its last check,
+        // and read it back with damage. Skip this if the pool is paged to disk and each page was verified when it was used.
         let is_checked = is_checked_on_use && keyspace.is_paging();
         let mut next = (form.parts.data && !is_checked).then_some(0);
         while let Some(at) = next.filter(|_| seals.damage().is_none()) {

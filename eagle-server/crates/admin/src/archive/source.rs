@@ -239,7 +239,8 @@ struct Source<'a> {
     name: &'a str,
     peer: Peer<'a>,
     reading: Option<Reading>,
-    /// A new timeline has ended this source's track, but its replication stream has continued.
+    /// True if the archive has stopped recording this node's replication stream only because a new timeline has begun. The node is still
+    /// the source, and gets a new recording (*track*).
     is_between_tracks: bool,
     surveys: u64,
     /// The end of its successor's track, and since when each survey has found the node serving and that end the same.
@@ -462,9 +463,10 @@ impl Source<'_> {
         Ok(())
     }
 
-    /// Returns the replication IDs that the primary knows. The primary may have forgotten the ID of the stream that the archive has
-    /// recorded from it (the track). That ID is added to the result if the primary's backlog still contains the track's last bytes. Returns
-    /// `None` if this cannot be decided yet.
+    /// Returns the replication IDs that the primary knows, or `None` if that cannot be decided yet.
+    ///
+    /// The primary may have forgotten the ID under which the archive has recorded its stream. That ID is added to the result if the
+    /// primary's backlog contains the last bytes that the archive has recorded.
     fn proven_histories(
         &mut self,
         primary: &Primary<'_>,

@@ -157,7 +157,7 @@ impl Stored {
     }
 }
 
-/// Returns the words for a message about a backup: `is complete` if `gaps` is empty, and otherwise a description of the missing slots.
+/// Returns the end of a message about a backup: `is complete` if `gaps` is empty, and otherwise a description of the missing slots.
 pub fn wholeness(gaps: &SlotSet) -> String {
     match gaps.is_empty() {
         true => "is complete".to_owned(),

@@ -15,8 +15,8 @@ pub(super) fn lines(overview: &Overview, primary: &Entry) -> Vec<String> {
     let is_in_shard = |node: &&Entry| {
         node.line.id == primary.line.id || node.line.primary == Some(primary.line.id)
     };
-    // A primary that was replaced while it was down is listed as a primary without slots until it is back. So any such node may belong to
-    // this shard.
+    // A primary that was replaced while it was down is listed as a primary without slots until it is back. So any such node may be a former
+    // primary of this shard, and have a copy of its data.
     let may_be_former = |node: &&Entry| {
         node.answer.is_err()
             && node.line.slots.is_empty()

@@ -192,9 +192,10 @@ fn load(folder: &Path, lines: &[u8]) -> Result<(Startup, Added), String> {
     })
 }
 
-/// Chooses the signal for stopping the whole cluster. It is SIGINT if the nodes treat SIGINT like SIGTERM except that they skip the
-/// failover, and SIGTERM otherwise. A failover is useless when all nodes stop, because no replica can take over. Attempting one would leave
-/// each primary marked as failed at the next start.
+/// Chooses the signal for stopping the whole cluster. It is SIGINT if the nodes treat SIGINT like SIGTERM but without a failover. Otherwise
+/// it is SIGTERM.
+///
+/// A failover is useless when all nodes stop, and an attempt would leave each primary marked as failed at the next start.
 fn signal_for_all(startup: &Startup) -> Signal {
     let process = &startup.config.process;
     let mut request = process.shutdown_on_sigterm;

@@ -229,8 +229,8 @@ fn lossless(overview: &Overview) -> Vec<String> {
             .then(|| format!("Lossless failover {text} {}. {effect}", listed(&names)))
     };
     let mut lines: Vec<String> = exceptions.into_iter().filter_map(line).collect();
-    // Warn if a primary does not answer. Its replicas may wrongly report that they are synchronous: a replica that was down does not know
-    // that the primary has stopped waiting for it.
+    // If a primary does not answer, warn that its replicas may lack writes even if they report that they are synchronous. A replica that
+    // was down does not know that the primary has stopped waiting for it.
     if (overview.nodes.iter()).any(|node| node.answer.is_err() && !node.line.slots.is_empty()) {
         lines.push(
             "Lossless failover replaces a silent primary only by a replica that was synchronous until then. If none is elected, \
@@ -303,7 +303,7 @@ fn changes(overview: &Overview) -> Vec<String> {
 }
 
 /// Returns true if the queried node lists `node` as the owner of a slot, but no node reports that slot as its own. Returns false while any
-/// slot is migrating, because the nodes did not answer at the same instant.
+/// slot is migrating: the nodes answered at different times, so their answers may differ for that reason alone.
 fn disowns_slots(overview: &Overview, node: &Entry) -> bool {
     let mut unclaimed = node.line.slots.clone();
     for claimed in overview

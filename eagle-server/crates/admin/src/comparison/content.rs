@@ -26,7 +26,7 @@ pub(super) enum Part {
     Members(String),
     Scores(usize),
     Fields(String),
-    /// The expiry times of some hash fields. Each item is a field's name, and the hash of the field's name and value.
+    /// This part has the expiry times of some hash fields. Each item is a field's name, and the hash of that field's name and value.
     FieldExpiries(Vec<(Vec<u8>, u128)>),
     Entries(String),
     Stream,
@@ -37,15 +37,15 @@ pub(super) enum Part {
     Samples(u64),
     Series,
     VectorNames(Vec<u8>),
-    /// All element names of a vector set at once. This is for Redis before 8.4, which has no VRANGE.
+    /// This part has all element names of a vector set at once. It is used for Redis before 8.4, which has no VRANGE.
     AllVectorNames,
     Vectors(Vec<Vec<u8>>),
     Json,
-    /// The reply to the command with this name, called with the key as its argument.
+    /// This part is the reply to the command with this name, called with the key as its argument.
     Answer(&'static str),
-    /// All fields of the DUMP payload.
+    /// This part has all fields of the value's DUMP payload.
     Payload,
-    /// Only the string fields of the DUMP payload, which are the tables of a filter or a sketch.
+    /// This part has only the string fields of the value's DUMP payload. They are the tables of a filter or a sketch.
     Tables,
 }
 
@@ -148,8 +148,8 @@ impl Content {
             _ if terms.is_exact => vec![Part::Payload],
             "MBbloom--" | "bloomfltr" => vec![Part::Tables, Part::Answer("BF.CARD")],
             "CMSk-TYPE" => vec![Part::Tables, Part::Answer("CMS.INFO")],
-            // The contents of the following types cannot be compared, because equal commands can give different bytes. The modules place
-            // items at random, merge centroids on reads, or save items in their own order.
+            // The contents of the following module types cannot be compared, because the same commands can produce different bytes. For
+            // example, a cuckoo filter places items at random, and a t-digest changes when it is read.
             "MBbloomCF" | "TDIS-TYPE" => only(Part::Answer("EXISTS")),
             "TopK-TYPE" => only(Part::Answer("TOPK.INFO")),
             "trietype0" => only(Part::Answer("FT.SUGLEN")),
@@ -286,8 +286,8 @@ impl Content {
                 None
             }
         };
-        // Queue the next page. If this page has added a part for field expiry times, that part must be read first, so that such parts do
-        // not pile up.
+        // Queue the next page of the value. If this page has queued a read of the expiry times of its fields, that read must come first.
+        // Otherwise such reads would pile up.
         if let Some(next) = next {
             let has_added = matches!(self.parts.last(), Some(Part::FieldExpiries(_)));
             (self.parts).insert(self.parts.len() - usize::from(has_added), next);
@@ -327,8 +327,8 @@ impl Content {
             (self.groups).add_hash(hash_of_fields(group, &common, &["entries-read"], terms));
             let name = field_of(group, "name").map_or(&[][..], bytes_of);
             (self.parts).push(Part::Pending(name.to_vec(), "-".to_owned()));
-            // Compare the consumers only if both sides should be exactly equal. Redis does not always replicate a consumer that has no
-            // entries.
+            // Compare the consumers of a group only if both servers should store exactly the same bytes. Redis does not always replicate a
+            // consumer that has no pending entries.
             if terms.has_same_bytes() {
                 self.parts.push(Part::Consumers(name.to_vec()));
             }

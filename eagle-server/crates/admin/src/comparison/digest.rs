@@ -5,8 +5,8 @@
 
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-/// The tolerance for floating-point numbers, in units in the last place (ULPs). It is a relative error of about 1e-13. Two different server
-/// products may print or compute a number differently by this much.
+/// The tolerance for comparing floating-point numbers, in units in the last place (ULPs). It is a relative error of about 1e-13. Redis,
+/// Valkey and EagleDB may print or compute the same number differently by this much.
 const ULPS_MAX: u128 = 512;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -15,9 +15,10 @@ pub(super) struct Digest {
     items: u128,
     /// The sum of the hashes of the floating-point numbers. This sum changes if any bit of any number differs.
     floats: u128,
-    /// `rough` is a weighted sum of the bit patterns of the floating-point numbers, and `weights` is the sum of the weights. `rough`
-    /// changes only a little if the numbers differ only in their last digits, so it allows a comparison with a tolerance.
+    /// A weighted sum of the bit patterns of the floating-point numbers. It changes only a little if the numbers differ only in their last
+    /// digits, so it allows a comparison with a tolerance.
     rough: u128,
+    /// The sum of the weights that were used for `rough`.
     weights: u128,
 }
 

@@ -70,8 +70,8 @@ struct Comparison<'r, 'a, 'c> {
     terms: Terms,
     /// The keys that seemed to differ, perhaps because the replica was behind.
     suspects: Vec<Vec<u8>>,
-    /// The keys with large values that seem to differ. Their next comparison already runs under WATCH, so that they are read as rarely as
-    /// possible.
+    /// The keys with large values that seem to differ between the servers. Their second comparison is made under WATCH at once, which saves
+    /// reading them one more time.
     large_suspects: Vec<Vec<u8>>,
     found: Findings,
 }

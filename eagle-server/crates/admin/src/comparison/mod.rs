@@ -143,8 +143,8 @@ pub fn of_scanned<'r, 'a>(
     };
     let found = keys::compare(old, new, Extent::FirstKeys, method, Some(follower))?;
     demand_no_difference(&found, old_name, new_name)?;
-    // Fail if a server has refused to read a key, even in an early comparison. The server would refuse again in the final comparison, and a
-    // failure there costs more, because the writers are stopped by then.
+    // Fail if a server has refused to read a key, even in a comparison before the final one. The server would refuse again in the final
+    // comparison, and a failure then would cost more, because the clients have stopped writing.
     if found.refused.count > 0 || have_writers_stopped && found.busy.count > 0 {
         warn_of_unread(&found);
         return fail("not all keys could be compared. --no-compare moves without that proof");

@@ -10,8 +10,9 @@ use crate::waiting;
 use eagle_base::clock::unix_ms;
 use eagle_core::resp::Reply;
 
-/// One pipeline reads a page from each of at most `PAGES_MAX` values. A value that cannot be read in pages counts as `UNPAGED_COST` values.
+/// One pipeline reads one page from each of at most this many values.
 const PAGES_MAX: usize = 256;
+/// A value that cannot be read in pages counts as this many values towards `PAGES_MAX`.
 const UNPAGED_COST: usize = 32;
 /// A value counts as large if reading it takes more than this many round trips. The comparison reads a large value as rarely as possible.
 const SMALL_ROUNDS_MAX: usize = 8;
@@ -34,8 +35,9 @@ pub(super) struct Summary {
 struct Expiry {
     /// The expiry time by the server's clock, if the server reports it.
     at_ms: Option<u64>,
-    /// The earliest and the latest possible expiry time, by this machine's clock.
+    /// The earliest possible expiry time of the key, by this machine's clock.
     earliest_ms: u64,
+    /// The latest possible expiry time of the key, by this machine's clock.
     latest_ms: u64,
     is_soon: bool,
 }

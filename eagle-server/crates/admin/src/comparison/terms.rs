@@ -67,7 +67,8 @@ impl Terms {
         })
     }
 
-    /// Sets `horizon_ms` from the current time. Call this before keys are read from the two servers.
+    /// Updates `horizon_ms`, the time before which expiring hash fields are not compared. Call this before keys are read from the two
+    /// servers.
     pub fn renew_horizon(&mut self) {
         self.horizon_ms = unix_ms().saturating_add_signed(self.clock_ahead_ms) + EXPIRY_MARGIN_MS;
     }

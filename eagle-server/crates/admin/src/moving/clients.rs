@@ -1,8 +1,8 @@
 //! Checks whether a new server would reject the clients of the old server. Clients that follow a cluster redirection or their sentinels
 //! arrive at the new server with unchanged logins and settings.
 //!
-//! A server's health report makes the same check for each of its replicas. But only an EagleDB replica reports its settings to its primary,
-//! so this module asks both servers directly.
+//! The health report of a primary makes the same check for its replicas, but only for EagleDB replicas, which report their settings. A move
+//! may involve Redis or Valkey, so this module asks both servers directly.
 
 use super::checks::Findings;
 use super::command::Move;

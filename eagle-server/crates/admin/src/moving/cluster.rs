@@ -203,7 +203,8 @@ fn newcomers(
             peer.section("keyspace")?.keys(),
         ));
     }
-    // After an interrupted or abandoned move, new nodes may know each other and replicate, although the cluster does not know them.
+    // The new nodes may already know each other and replicate, if an earlier move was interrupted. So only a node that is neither in --to
+    // nor in the cluster counts as a stranger.
     let named = Vec::from_iter(answers.iter().map(|(_, own, _)| own.myself().line.id));
     let is_stranger =
         |other: &Member| !named.contains(&other.line.id) && layout.find(other.line.id).is_none();
@@ -479,9 +480,9 @@ fn tell_the_way_back(options: &Move, layout: &Layout, shards: &[Shard]) {
         .iter()
         .filter(|member| !is_new(member))
         .collect();
-    // If the cluster mixes products, only the nodes of another product than the new primaries count as old. The other replicas stay,
-    // because after a move back they are the operator's original replicas. A replica that does not answer stays too. If all nodes run the
-    // same product, every node that --to does not name counts as old.
+    // Decide which nodes the operator should remove. In a cluster that mixes products (Redis, Valkey, EagleDB), these are the nodes that
+    // run another product than the new primaries. Other nodes stay: after a move back, they are the original replicas. A node that does not
+    // answer stays too. If all nodes run the same product, every node that --to does not name should be removed.
     let product = |member: &Member| product_of(member, &options.access);
     let new_product = product(&shards[0].newcomers[0]);
     let is_other = |member: &&Member| product(member).is_some_and(|it| Some(it) != new_product);

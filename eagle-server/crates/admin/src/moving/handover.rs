@@ -175,8 +175,8 @@ fn by_hand(old: &mut Peer<'_>, new: &mut Peer<'_>, new_at: &Address) -> Result<(
     replicate(old, new_at)
 }
 
-/// Waits until a FAILOVER has ended that an earlier, killed run of this command has started. Until then, it is not known which server will
-/// be the primary.
+/// Waits for the end of a FAILOVER that an earlier, killed run of `eagledb move` has started. Until it ends, it is not known which server
+/// will be the primary.
 pub fn wait_for_earlier(old: &mut Peer<'_>) -> Result<(), Failure> {
     let mut state = || {
         Ok::<_, Failure>(

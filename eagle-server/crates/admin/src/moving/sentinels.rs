@@ -215,8 +215,8 @@ impl<'a> Sentinel<'a> {
         Ok(())
     }
 
-    /// Like [`Sentinel::announce`], but for the case that the old replicas refuse REPLICAOF. It lowers the sentinel's `failover-timeout`
-    /// for a while. Otherwise the sentinel would wait that long for those replicas, and SENTINEL MASTERS would still name the old primary.
+    /// Like [`Sentinel::announce`], for old replicas that refuse REPLICAOF. The sentinel would wait a whole `failover-timeout` for those
+    /// replicas, and SENTINEL MASTERS would name the old primary meanwhile. So this function lowers that timeout for a while.
     pub fn announce_without_replicas(
         &mut self,
         new: &mut Peer<'_>,

@@ -1,8 +1,8 @@
 //! Handles a move between single servers in which one side is a *service*: a cluster with one shard that serves Sentinel clients
 //! (`cluster-sentinel-name`).
 //!
-//! The primary of that shard plays the part of the single server. It replicates from the other side or hands over to the other side, and it
-//! stays the primary of its shard all the time.
+//! The primary of that shard takes the place of the single server in the move. It either replicates from the other side, or hands over to
+//! it. In its own cluster, it stays the primary of its shard all the time.
 
 use super::follow;
 use crate::address::Address;

@@ -366,8 +366,8 @@ impl Single<'_> {
         })
     }
 
-    /// After a failed move, stops the sentinels from promoting the new server. This is needed only if one side is a shard that serves
-    /// Sentinel clients. There, such a promotion would leave two primaries, or none.
+    /// After a failed move, stops the sentinels from promoting the new server. This is needed only if one side of the move is a cluster
+    /// shard that serves Sentinel clients. In that case, such a promotion would leave two primaries, or none.
     fn hold_back_after(&mut self, failure: Failure) -> Failure {
         let (Some(sentinel), Ends::Into(_) | Ends::OutOf(_)) = (&self.sentinel, &self.ends) else {
             return failure;
@@ -436,8 +436,8 @@ impl Single<'_> {
             sentinels::allow_promotion(&mut connect(node), is_into)?;
         }
         for other in others {
-            // When moving out of a shard, point this replica at the new primary ourselves. The sentinel may have timed out on the shard's
-            // nodes before it reconfigured this replica.
+            // When moving out of a cluster shard, send REPLICAOF to this replica ourselves. The sentinel may have run out of time on the
+            // shard's nodes, which refuse that command, before it reached this replica.
             if let Some(port) = port.parse().ok().filter(|_| !is_into) {
                 let mut replica = Peer::new(&other.1, self.old.access);
                 sentinels::repeat(|| handover::replicate(&mut replica, &Address::new(host, port)))?;

@@ -57,8 +57,8 @@ impl User {
         decision.unwrap_or(false)
     }
 
-    /// Describes the first permission that `self` has and `other` lacks, or returns `None`. Of the commands, only those in `used` are
-    /// compared.
+    /// Describes the first permission that the user `self` has and the user `other` lacks, or returns `None`. Permissions for commands are
+    /// compared only for the commands in `used`.
     fn first_loss(&self, other: &User, used: &[Used]) -> Option<String> {
         let lacks = |marks: &[u8], all: &[u8]| {
             let is_marked = |word: &[u8]| word.first().is_some_and(|mark| marks.contains(mark));
@@ -138,8 +138,8 @@ fn lacks(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<Option<Vec<Lack>>, Fa
     Ok(Some(before.into_iter().filter_map(lack).collect()))
 }
 
-/// Returns a message for each ACL user of `old` whose clients `new` would reject. `will_copy` is true if the users will be copied before
-/// the handover.
+/// Returns a message for each ACL user of the server `old` whose clients the server `new` would reject. `will_copy` is true if the users
+/// will be copied before the handover.
 pub fn rejections(
     old: &mut Peer<'_>,
     new: &mut Peer<'_>,

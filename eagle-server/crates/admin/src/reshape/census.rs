@@ -260,8 +260,8 @@ impl Census {
         Ok(steps)
     }
 
-    /// Fails if a node has stray keys, which are keys in slots that another node owns. Merging such keys into the slot may bring deleted
-    /// keys back, and removing their node may lose the only copy of them.
+    /// Fails if a node has *stray* keys, which are keys in slots that another node owns. Reshaping is unsafe then. Moving such a slot to
+    /// that node may bring deleted keys back, and removing the node may lose the only copy of the keys.
     pub fn check_stray_slots(&self) -> Result<(), Obstacle> {
         let marks = self.reports.iter().flat_map(|report| &report.open_slots);
         let migrating: SlotSet = marks

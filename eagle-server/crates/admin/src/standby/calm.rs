@@ -11,13 +11,14 @@ const BEHIND_MS_MAX: u64 = 600_000;
 /// A reload is not delayed if the archive's next restore point is overdue by this much, because the source or the archiver may be down.
 const OVERDUE_MS_MAX: u64 = 10_000;
 
-/// Holds the time of the archive's latest restore point, and the moment at which the standby's follower first saw that point.
+/// The time of the archive's latest restore point, and the moment at which the standby first saw that point. They show whether the archive
+/// is still growing.
 #[derive(Default)]
 pub(super) struct Calm(Option<(Option<u64>, Instant)>);
 
 impl Calm {
-    /// Returns true if the reload should be delayed. That is the case if the source has migrated slots key by key shortly before or after
-    /// the restore point `next`, unless the standby lags too far behind or the archive has stopped growing.
+    /// Returns true if the standby should delay its reload, because the source has migrated slots key by key at about the time of the
+    /// restore point `next`. It returns false if the standby already lags too far behind, or if the archive has stopped growing.
     pub(super) fn is_awaited(&mut self, follower: &Follower<'_>, next: Point) -> bool {
         let state = &follower.log.state;
         let current = &state.catalogue.current;

@@ -101,8 +101,8 @@ pub(super) struct Follower<'a> {
     pub owners: Vec<usize>,
     pub stage: Stage,
     pub repetitions: Trouble,
-    /// The archive and the timeline number that this process last found in the standby's stored positions. They are used in place of those
-    /// positions if all primaries of the standby have lost their data.
+    /// The archive and the timeline that the standby was following when this process last read the positions that its primaries store. They
+    /// are used if all primaries of the standby lose their data, and with it those positions.
     pub remembered: Option<(String, u32)>,
     /// It doubles while rounds find nothing: a clock may have jumped by years.
     round_ms: u64,
@@ -235,8 +235,8 @@ impl<'a> Follower<'a> {
         let own = self
             .positions()
             .filter(|it| it.archive == self.log.state.archive);
-        // Find the latest position that any primary still has. If only some primaries have lost their data, the others keep their data
-        // until the archive has a restore point that is at least as new as that position.
+        // Find the latest point of the archive that any primary of the standby has reached. The standby must not be reloaded from an
+        // earlier point, because the primaries that still have their data would then lose writes.
         let kept = own.filter(|_| self.accepted().is_none()).map(|it| Point {
             timeline: it.timeline.max(1),
             instant_ms: it.instant_ms,
@@ -326,8 +326,8 @@ impl<'a> Follower<'a> {
             return Ok(Step::Stop("Its data are of another archive.".to_owned()));
         }
         let point = match (self.obstacle(&state), self.point()) {
-            // A reason to stop comes before a reload, even if one primary has lost its data. A reload would also discard the data of the
-            // other primaries.
+            // If there is a reason to stop, stop instead of reloading, even if one primary has lost its data. A reload would also discard
+            // the data of the other primaries.
             (Some(step @ Step::Stop(_)), _) if self.accepted().is_none() => {
                 self.note_lead(&state)?;
                 return Ok(step);

@@ -1,16 +1,16 @@
 //! `eagledb standby`: a second server or cluster that follows an archive.
 //!
 //! ```text
-//!   position     how far each primary has come; it is stored with the data
+//!   position     how far each primary has applied the archive; stored with its data
 //!   follower     applies the archive from one instant to a later one
 //!   router       gives each command to the primaries that need it
-//!   round        the tracks between two instants, and whether they can be applied as they are
-//!   reload       replaces all data by those of an instant, where they cannot
-//!   taken_slots  keeps a load from dropping the keys of slots that have moved without them
-//!   follow       the command that keeps doing that
-//!   accept       the command that lets it go on where it has stopped to keep the data
-//!   old_site     stops the writes of the site that is left, and proves that the archive has them all
-//!   promote      the command that ends it
+//!   round        the archived commands between two instants, and whether they can be applied directly
+//!   reload       replaces all data by those of one instant, if the commands cannot be applied
+//!   taken_slots  keeps a reload from dropping the keys of slots that got a new owner without a migration
+//!   follow       the command that keeps the standby up to date
+//!   accept       the command that accepts a loss of data, so that a stopped standby goes on
+//!   old_site     stops writes at the former site, and checks that the archive has all of them
+//!   promote      the command that stops following, so that the standby can serve clients
 //! ```
 
 mod accept;

@@ -1,9 +1,10 @@
 //! A round: the commands of all tracks between two settled instants.
 //!
-//! The standby has one copy of each slot. It applies a command only if the shard that logged the command owned the slot at that point of
-//! its replication stream. So the commands with which an atomic migration copies and deletes keys are skipped. This is correct only if the
-//! new owner has received exactly what the old owner had written. If the recorded slot claims do not prove that, the round is refused, and
-//! the standby is reloaded.
+//! The standby applies a command only if the shard that logged the command owned the command's slot at that moment. So it skips the
+//! commands with which an atomic slot migration copies and deletes keys: the standby already has those keys.
+//!
+//! This is correct only if the new owner has received exactly what the old owner had written. If the archive's records of slot owners do
+//! not prove that, the standby is reloaded instead.
 
 use eagle_archive::catalogue::{Place, Timeline, Track};
 use eagle_archive::cursor::Cursor;

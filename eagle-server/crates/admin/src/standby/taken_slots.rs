@@ -1,7 +1,7 @@
 //! Detects slots that one shard of the source took from a running shard without a migration, for example by CLUSTER DELSLOTS and ADDSLOTS.
 //!
-//! In the replication stream, this looks like the migration of an empty slot, so the archiver begins no new timeline. Only the standby
-//! knows whether the slots had keys.
+//! In the replication stream, such a change looks like the migration of an empty slot, so the archiver does not notice a loss of data. Only
+//! the standby knows whether the slots had keys.
 
 use super::follower::{Follower, Target};
 use crate::archive::choice::Point;
@@ -17,9 +17,10 @@ use eagle_core::store::key_slot;
 const MIGRATION_MS: u64 = 10_000;
 
 impl Follower<'_> {
-    /// Returns a reason to stop if a reload would drop the keys of slots that changed their owner without a migration. Call this before a
-    /// reload. Such slots are saved in the standby's positions, so that they are still known after the archive has deleted its old records
-    /// of slot owners.
+    /// Returns a reason to stop the standby if a reload would drop the keys of slots that changed their owner without a migration. Call
+    /// this before a reload.
+    ///
+    /// It also saves those slots in the standby, so that they are still known after the archive has deleted its old records of slot owners.
     pub fn guard_taken_slots(&mut self, next: Point) -> Result<Option<String>, Failure> {
         let Some(own) = self.point() else {
             return Ok(None);

@@ -1,8 +1,8 @@
 //! Decides how a primary's stream goes on in the archive. Only replication IDs, offsets and epochs count; no clock does.
 //!
-//! The primary is compared with the last track of its shard. If they share a replication ID, their streams are equal up to the lower of
-//! their two end offsets for that ID. If the primary has forgotten the track's IDs, the caller can prove the match with the track's last
-//! bytes.
+//! The primary is compared with the last recorded stream (*track*) of its shard. If both know the same replication ID, their streams are
+//! equal up to the lower of their two end offsets for that ID. If the primary has forgotten the track's IDs, the caller can instead look
+//! for the track's last bytes in the primary's backlog.
 //!
 //! | the primary | result |
 //! |---|---|
@@ -57,8 +57,8 @@ impl Recorder {
             })
     }
 
-    /// Returns the track that `primary` may be continuing although it knows none of the track's replication IDs. That happens if the
-    /// primary has restarted several times. Also returns the track's bytes that are not stored in a segment yet.
+    /// Returns the recorded stream (*track*) that `primary` may be continuing, although the primary knows none of its replication IDs. A
+    /// primary forgets its IDs after several restarts. Also returns the track's bytes that are not stored in the archive yet.
     pub fn forgotten_track(&self, primary: &Primary<'_>) -> Option<(&Track, &[u8])> {
         let last = self.last_track_of(primary)?;
         let [_, _, .., (_, oldest_end)] = primary.histories else {

@@ -1,20 +1,20 @@
 //! Finds slots that have got a new owner without their keys, as when a dead shard is forgotten and another node takes its slots.
 //!
-//! A running shard records in its own replication stream that it has given slots away. So only a track that has ended needs this check. If
-//! other tracks own the slots that the ended track had last, one of these explanations must hold:
+//! A running shard records in its own replication stream that it has given slots away. So this check is needed only for a shard whose
+//! recorded stream (*track*) has ended. If other shards now own the slots that it had last, one of these explanations must hold:
 //!
-//! | explanation | proof |
-//! |---|---|
-//! | The shard goes on in a later track. | That track began with some of the slots, and [`Recorder::attach`] has checked its history. |
-//! | The shard has given away its last slots, and has become a replica before it could mark that. | The new owner claimed them at about the track's end, and a migration was under way. |
+//! - The shard continues in a later track. The proof is that this track began with some of the slots, and that [`Recorder::attach`] has
+//!   checked its history.
+//! - The shard gave away its last slots, and became a replica before it could record that. The proof is that a migration was running, and
+//!   that the new owner took the slots at about the time when the track ended.
 
 use super::{Lineage, Recorder};
 use crate::catalogue::{ClaimAt, Fork, Timeline, Track, Untimed};
 use crate::timeline::{SILENCE_MS, common};
 use eagle_cluster::SlotSet;
 
-/// The longest accepted time between a shard's last time mark and the end of its last slot migration. The two times come from the clocks of
-/// different nodes.
+/// A shard's last slots count as migrated only if the migration ended within this time of the last timestamp in the shard's stream. The
+/// tolerance is needed because the two times come from the clocks of different nodes.
 const HANDOVER_MS_MAX: u64 = 10_000;
 
 impl Recorder {
@@ -32,8 +32,8 @@ impl Recorder {
         });
         if let Some(track) = lost {
             let (cause, after_ms) = (cause(track), track.reach_ms().max(self.listed_ms));
-            // Make all times after `after_ms` unrestorable in the current timeline. Its last restore point must not be one at which the
-            // lost keys are already missing.
+            // Forbid restoring the current timeline to any time after `after_ms`. Otherwise its last restore point could be one at which
+            // the lost keys are already missing.
             for track in &mut self.edit().current.tracks {
                 track.untimed.push(Untimed {
                     offset: track.end.offset,
@@ -65,8 +65,8 @@ impl Recorder {
         tracks.find(|track| self.is_lost(track)).map(cause)
     }
 
-    /// Returns true if the keys of the track `ended` are lost. They are lost if no later track continues the shard, and some of its slots
-    /// were not migrated to another shard.
+    /// Returns true if the keys of the shard whose recorded stream is `ended` are lost. They are lost if no later stream continues the
+    /// shard, and some of its slots were not migrated to another shard.
     fn is_lost(&self, ended: &Track) -> bool {
         let mut slots = ended.last_claim().owned;
         let goes_on_in = |track: &Track| {
@@ -85,7 +85,7 @@ impl Recorder {
     }
 }
 
-/// Returns the slots that the shard of `taker` has received by a migration at about the time when the track `ended` ended.
+/// Returns the slots that the shard of `taker` has received by a migration at about the time when the recorded stream `ended` stopped.
 fn handed_over(ended: &Track, taker: &Track) -> SlotSet {
     let end_ms = ended.reach_ms();
     let (mut owned, mut awaited) = (SlotSet::new(), SlotSet::new());
@@ -96,16 +96,16 @@ fn handed_over(ended: &Track, taker: &Track) -> SlotSet {
         awaited.union_with(&claim.arriving);
         awaited.union_with(&claim.importing);
     }
-    // If the ended shard was giving slots away, accept all slots that `taker` owns. An empty slot can migrate so quickly that the stream of
-    // `taker` never records it as being imported.
+    // If the shard that ended was giving slots away, count all slots of `taker` as migrated. An empty slot can migrate so quickly that the
+    // archive never sees it being imported.
     match was_giving_away(ended) {
         true => owned,
         false => common(&owned, &awaited),
     }
 }
 
-/// Returns true if the shard was giving slots away shortly before the end of its track. That is the case if its last record of owned slots
-/// is recent, and either has migrating slots or lacks slots of the record before.
+/// Returns true if the shard was giving slots away shortly before its recorded stream ended. The evidence is its last record of owned
+/// slots. That record must be recent, and must either show a migration or have fewer slots than the record before.
 fn was_giving_away(track: &Track) -> bool {
     let [.., before, last] = &track.claims[..] else {
         return false;

@@ -405,8 +405,8 @@ impl Recorder {
         if !is_passed {
             return false;
         }
-        // A failover may have rewound the track while the snapshot request was waiting. The stream that follows the snapshot then begins in
-        // the segment of that rewind, not earlier.
+        // A failover may have cut back (*rewound*) the recorded stream while the snapshot request was waiting. The commands that follow the
+        // snapshot then begin in the segment of that rewind, and not in an earlier one.
         let passed = track.rewinds.iter().filter(|it| it.offset < offset);
         snapshot.place.segment =
             (passed.map(|it| it.segment)).fold(snapshot.place.segment, u64::max);

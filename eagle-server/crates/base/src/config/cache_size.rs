@@ -26,8 +26,8 @@ impl CacheSize {
     /// Returns the cache size for the pool of `config`. Later calls return the result of the first call, or less if the memory limit has
     /// been lowered since.
     ///
-    /// The disk is measured only once. Its free space changes all the time, but the default must stay stable for CONFIG REWRITE to
-    /// recognise it.
+    /// The disk is measured only once, although its free space keeps changing. CONFIG REWRITE omits default values, so the default must
+    /// stay the same for it to be recognised.
     pub fn of(config: &Config) -> CacheSize {
         static FIRST: Mutex<BTreeMap<PathBuf, CacheSize>> = Mutex::new(BTreeMap::new());
         let memory = CacheSize::within("memory", memory_bytes());

@@ -252,9 +252,9 @@ mod tests {
                 false => vec![&shown],
             };
             let mut again = config.clone();
-            // Two directives are not set to the value that they show. Without a primary, `replicaof` is shown as an empty string, which
-            // cannot be set; that does not matter, because the directive is immutable. `cluster-lossless` is shown as `no` by default, but
-            // an explicit `no` differs from the default, because it overrides the shard's mode.
+            // Skip two directives, whose shown value cannot be assigned back. An unset `replicaof` is shown as an empty string, which is
+            // not a valid value. An unset `cluster-lossless` is shown as `no`, but an explicit `no` means something else: it overrides the
+            // shard's mode.
             if !["replicaof", "cluster-lossless"].contains(&directive.name) {
                 again
                     .assign(directive, &words)

@@ -28,7 +28,7 @@ const TERMS_MAX: usize = 64;
 /// How far a copy of the data has come in the replication stream. The default value describes a node without data.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Position {
-    /// The replication offset at which the copy's last write ends, at the latest. No write begins at this offset or later.
+    /// An upper bound for the replication offset of the copy's last write. No write begins at this offset or later.
     pub written: u64,
     /// The replication IDs (*terms*) in the history of this copy, oldest first. Each comes with the offset at which it ends in this copy.
     pub terms: Vec<(String, u64)>,
@@ -62,8 +62,8 @@ impl Position {
             None => self.terms.push((id.to_owned(), offset)),
         }
         if self.terms.len() > TERMS_MAX {
-            // To make room, prefer to drop a term that began with a restart and has no bytes. Otherwise a restart loop would push out the
-            // replication IDs that the replicas know.
+            // The list of replication IDs is full. If possible, drop an ID that a restart has created and under which nothing was written.
+            // Otherwise many restarts in a row would push out the IDs that the replicas know.
             let is_idle = |pair: &[(String, u64)]| {
                 pair[0].1 == pair[1].1 && Cause::of(&pair[1].0) == Some(Cause::Restart)
             };
@@ -82,8 +82,8 @@ impl Position {
         self
     }
 
-    /// Returns this position with the earlier terms of `history` added in front. This is needed because a pool or a file records only its
-    /// last few replication IDs.
+    /// Returns this position with the earlier replication IDs of `history` added in front. This is needed because a pool or a file records
+    /// only its last few replication IDs.
     pub fn with_history(self, history: &Position) -> Position {
         let Some((own, shared)) = self.last_shared(history) else {
             return self;
@@ -95,8 +95,9 @@ impl Position {
         }
         let written = longer.written.min(self.written);
         longer.terms[shared].1 = self.terms[own].1;
-        // If this position has a term after the shared one, cut the history where the shared term ends here. A replica adopts its primary's
-        // new replication ID while it is still receiving the end of the previous term.
+        // If this position continues under a later replication ID, cut `history` at the offset where this position leaves the shared ID.
+        // The two offsets can differ, because a replica adopts its primary's new ID while it is still receiving the last bytes of the old
+        // ID.
         if own + 1 < self.terms.len() {
             longer = longer.until(self.terms[own].1);
         }
@@ -115,8 +116,8 @@ impl Position {
         }
     }
 
-    /// Returns true if a shard should prefer this copy of its data to `other`. If the two have diverged, the copy whose last write is in
-    /// the later term wins.
+    /// Returns true if a shard should prefer this copy of its data to `other`. If each copy has writes that the other lacks, the copy wins
+    /// whose last write was made under the more recently promoted primary.
     pub fn is_better_than(&self, other: &Position) -> bool {
         match self.compare(other) {
             Order::Diverged => (self.number(), self.written) > (other.number(), other.written),
@@ -124,9 +125,9 @@ impl Position {
         }
     }
 
-    /// Returns whether this primary's data may overwrite the copy `other` without a backup of `other`. It may if it has all writes of
-    /// `other`, or if a failover or an administrator has deliberately given up the missing writes. Returns `None` if the two copies have no
-    /// replication ID in common.
+    /// Returns whether this primary's data may overwrite the copy `other` without saving `other` first. It may if it has all writes of
+    /// `other`, or if a failover or an administrator has deliberately discarded the missing writes. Returns `None` if the two copies have
+    /// no replication ID in common.
     pub fn may_replace(&self, other: &Position) -> Option<bool> {
         let is_later_restore = |((id, _), number): (&(String, u64), u64)| {
             Cause::of(id) == Some(Cause::Restore) && number > other.number()
@@ -136,8 +137,9 @@ impl Position {
         }
         let (own, shared) = self.last_shared(other)?;
         let mut causes = self.causes_after(own);
-        // If only restarts follow the shared term, also accept a lossless failover that comes after them. A restarted primary may expire
-        // keys before it learns that it was replaced, and may later take over from its successor again.
+        // If this copy left the shared history only through restarts, look at its first change after those restarts. If that is a lossless
+        // failover, `other` may be overwritten too. The case: a restarted primary expires keys before it learns that it was replaced, and
+        // later takes over again.
         if causes.iter().all(|cause| *cause == Some(Cause::Restart)) {
             let mut later = self.terms[own + 1..].iter().map(|(id, _)| Cause::of(id));
             let next = later.find(|cause| *cause != Some(Cause::Restart));
@@ -146,9 +148,9 @@ impl Position {
         let written = other.terms.iter().take(other.last_written() + 1);
         let is_of_one_primary = (written.skip(shared + 1))
             .all(|(id, _)| Cause::of(id).is_some_and(Cause::keeps_primary));
-        // If both copies continued under new primaries, a data loss may have brought back the older of the two branches. This copy belongs
-        // to the older branch if, after the fork, it has a term that began with a loss before it has any term that is later than the other
-        // copy's.
+        // After the point where they diverge, both copies may have had new primaries. A loss of data may then have brought back the older
+        // of the two branches. This copy counts as the older branch if it had a loss before any of its primaries was promoted later than
+        // the other copy's.
         let mut after_fork = self.terms.iter().zip(self.numbers()).skip(own + 1);
         let is_older_branch = after_fork
             .find(|((id, _), number)| is_loss(&Cause::of(id)) || *number > other.number())
@@ -161,8 +163,8 @@ impl Position {
         Some(causes.is_empty() || !causes.iter().any(is_loss) && causes.iter().any(gives_up))
     }
 
-    /// Returns whether this copy branches off from `history` with a term that began after a data loss. Returns `None` if the two have no
-    /// replication ID in common.
+    /// Returns whether this copy has lost data at the point where it stops following `history`. The cause that is encoded in its next
+    /// replication ID tells that. Returns `None` if the two have no replication ID in common.
     pub fn has_lost_since(&self, history: &Position) -> Option<bool> {
         let (own, _) = self.last_shared(history)?;
         Some(self.causes_after(own).iter().any(is_loss))
@@ -173,7 +175,8 @@ impl Position {
         (self.terms.get(self.last_written())).map(|(id, _)| id.as_str())
     }
 
-    /// Returns the number of the term in which the copy was last changed. A term that a later primary began has a higher number.
+    /// Returns the number of the term (one primary's part of the stream) in which the copy was last changed. A primary that was promoted
+    /// later has a higher number.
     pub fn number(&self) -> u64 {
         self.numbers().nth(self.last_written()).unwrap_or(0)
     }
@@ -231,8 +234,8 @@ impl Position {
         own.find_map(|(own, (id, _))| Some((own, other.terms.iter().position(|(it, _)| it == id)?)))
     }
 
-    /// Returns the causes of all terms that begin exactly where the term at index `place` ends. There are several such terms if some of
-    /// them have no bytes.
+    /// Returns the reasons (restart, failover and so on) for the replication IDs that begin exactly where the ID at index `place` ends.
+    /// Several IDs begin there if nothing was written under some of them.
     fn causes_after(&self, place: usize) -> Vec<Option<Cause>> {
         let fork = self.terms[place].1;
         let pairs = self.terms[place..].windows(2);
@@ -241,8 +244,8 @@ impl Position {
     }
 }
 
-/// Returns true if a term may have begun with a data loss. The cause is `None` for a term of another server or an earlier release, and a
-/// loss cannot be ruled out for such a term.
+/// Returns true if a replication ID with this cause may have followed a loss of data. The cause is `None` for an ID of Redis, Valkey or an
+/// earlier release, and a loss cannot be ruled out then.
 fn is_loss(cause: &Option<Cause>) -> bool {
     matches!(cause, Some(Cause::Loss) | None)
 }

@@ -33,9 +33,11 @@ impl Position {
     }
 }
 
-/// Returns the offset at which the last write before `head` ends. It goes backwards through the backlog and skips the requests that change
-/// no data, such as PING. The last bytes of a write may look like such a request and be skipped too, but the result is then still after the
-/// start of that write.
+/// Returns the offset at which the last write before `head` ends. It goes backwards through the backlog, and skips the requests that change
+/// no data, such as PING.
+///
+/// The last bytes of a write may look like such a request, and be skipped too. The result is then too low, but still after the start of
+/// that write.
 pub fn end_of_writes(keyspace: &Keyspace, head: u64) -> u64 {
     let start_of = |request: &[u8], end: u64| {
         let start = end.checked_sub(request.len() as u64)?;

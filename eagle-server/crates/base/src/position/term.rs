@@ -1,5 +1,5 @@
-//! Encodes in a replication ID when and why its *term* began. A term is the part of the replication stream that has this ID. The pool, the
-//! files and other servers store and forward the ID, so they pass both facts on without having to understand them.
+//! Encodes two facts in a replication ID: when and why its *term* began. A term is the part of the replication stream that has this ID. The
+//! pool, the files and other servers already store and forward the ID, so they carry both facts without knowing of them.
 //!
 //! ```text
 //!   20 hex digits   random
@@ -36,13 +36,14 @@ impl Cause {
         parse(id).map(|(_, cause)| cause)
     }
 
-    /// Returns true if the same node stays the primary in a term with this cause. Such a term keeps the number of the previous term. So a
-    /// primary that was replaced cannot outrank its successor by restarting.
+    /// Returns true if this cause leaves the same node as the primary, as a restart does. The new term then keeps the number of the
+    /// previous one. So a primary that was replaced cannot make its data look newer than its successor's by restarting.
     pub(super) fn keeps_primary(self) -> bool {
         matches!(self, Cause::Restart | Cause::Gap)
     }
 
-    /// Returns true if the data may change at the start of a term with this cause, so that the start itself counts as a write.
+    /// Returns true if this cause may itself change the data, without a command in the replication stream. The start of the new term then
+    /// counts as a write.
     pub(super) fn changes_data(self) -> bool {
         matches!(self, Cause::Gap | Cause::Restore)
     }

@@ -1,7 +1,8 @@
 use super::*;
 
 /// Parses a short notation for a position, such as `50,a:50,F2:64`. The first number is the offset at which the writes end. Each further
-/// part is a term with its end offset. The term `a` is one of Redis, and `F2` has the cause `Failover` and the number 2.
+/// part is a replication ID with its end offset. `a` stands for an ID made by Redis. `F2` stands for an EagleDB ID with the cause
+/// `Failover` and the term number 2.
 fn position(text: &str) -> Position {
     let mut parts = text.split(',');
     let mut position = Position {

@@ -1,7 +1,8 @@
 //! The gate between the state machine and the threads that serve clients: a reply leaves only when the gate confirms it.
 //!
-//! A request takes a [`Ticket`] before it runs. Its reply is confirmed when all awaited replicas have received the stream up to where it
-//! ended at that time, and the lease is valid (rules 1 and 8). If the node stops being its shard's primary before that, the ticket is void.
+//! A request takes a [`Ticket`] before it runs. Its reply is *confirmed* once the synchronous replicas have acknowledged all writes up to
+//! that reply, while the primary has a valid lease from each of them (rules 1 and 8 of `docs/lossless-protocol.md`). If the node stops
+//! being its shard's primary before that, the reply is never confirmed.
 //!
 //! Requests read only atomics. The state machine and acknowledgements of replicas take a short lock.
 
@@ -133,7 +134,8 @@ impl Gate {
     }
 
     /// Returns true if this node may have lost writes and has not yet compared its data with its replicas. Until then it must make no
-    /// writes of its own. Such writes would belong to a later term, and so would make its data look newer than that of the replicas.
+    /// writes of its own, not even expire keys. Such writes would get a new replication ID, and so would make its data look newer than that
+    /// of the replicas.
     #[inline]
     pub fn may_lack_writes(&self) -> bool {
         self.may_lack_writes.load(Relaxed)

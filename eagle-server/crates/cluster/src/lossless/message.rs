@@ -37,8 +37,8 @@ pub enum Message {
     Resign { shard: NodeId, is_chosen: bool },
     /// The answer to that.
     Standing { is_complete: bool },
-    /// Tells a replica that no node has all acknowledged writes. It is sent to the replica with the best copy of the data, if that replica
-    /// is not a synchronous member of the shard. The replica answers with its state.
+    /// Tells a replica that no node has all acknowledged writes, so that it must record that it may lack some too. A primary sends this to
+    /// the replica with the best copy of the data, before it makes that replica electable. The replica answers with `Standing`.
     Incomplete,
     /// A primary that may have lost writes sends this to ask its replicas for their replication positions.
     Compare,

@@ -349,7 +349,7 @@ impl<'a> Wire<'a> {
             self.held = None;
             self.lane.fail(request, Fate::NotRun, UNCONFIRMED);
         }
-        // Keep `held` set while requests are queued. The connection checks whether it may send them only as long as `held` is set.
+        // Keep `held` set as long as requests are waiting in the queue. The connection retries sending them only while `held` is set.
         if !queue.is_empty() {
             self.held.get_or_insert((now, queue.len()));
         }

@@ -6,8 +6,9 @@
 //!     ^                          |                                                         |
 //!     +------- answer -----------+   answer; a voter also waits until 2T after the FAIL  --+
 //! ```
-//! A failed voter waits because one of its replicas may be in the middle of an election. The wait is 2 s if that replica is
-//! synchronous, or if the mark is from `nodes.conf`: primaries that all shut down with a failover leave such marks.
+//! A voter that answers again keeps its FAIL mark for a while, because one of its replicas may be in the middle of an election. That
+//! wait is only 2 s if the replica is synchronous. It is also 2 s if the mark was loaded from `nodes.conf`, because such marks are left
+//! when all primaries shut down with a failover.
 
 use super::effect::LogLevel;
 use super::node::{FailureReport, NodeKey};

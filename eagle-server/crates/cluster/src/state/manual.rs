@@ -8,8 +8,8 @@
 //! ```
 //!
 //! Bus messages have offsets but no replication IDs. So a replica with different data may happen to be at the primary's offset. To rule
-//! that out, the primary adds a PING to its stream when it pauses. The final offset is then one that the replica did not have when it asked
-//! for the failover. The replica can reach that offset only through its replication link, whether it is EagleDB, Redis or Valkey.
+//! that out, the primary adds a PING to its replication stream when it pauses writes. That advances the offset, and the replica can reach
+//! the new offset only by really replicating from this primary. This also works for replicas that run Redis or Valkey.
 //!
 //! With FORCE the primary is not asked. With TAKEOVER no other node is asked.
 
@@ -173,8 +173,9 @@ impl ClusterState {
     pub(super) fn note_paused(&mut self, sender: NodeKey, header: &Header) {
         let is_final = header.message_flags.contains(MessageFlags::PAUSED);
         let is_my_primary = self.me().primary == Some(sender);
-        // Require a working replication link, and at offset 0 also a completed synchronisation. Equal offsets alone prove nothing with a
-        // Redis or Valkey primary: it adds no PING when it pauses, and its offset does not advance while it has no backlog.
+        // Equal offsets do not prove that this replica has the data of a Redis or Valkey primary. Such a primary adds no PING when it
+        // pauses, and its offset does not advance while it has no backlog. So also require a working replication link, and at offset 0 a
+        // completed synchronisation.
         let has_copy =
             self.is_linked && (header.offset != 0 || self.replication.data_age_ms.is_some());
         if let Manual::Takes { is_ready, .. } = &mut self.manual

@@ -86,8 +86,8 @@ pub(super) struct Node {
     pub offers_to_vote: bool,
     /// How many connections to it have ended or failed since it was last heard.
     pub refusals: u32,
-    /// True if the node's FAIL flag may be cleared early, because no slow election depends on the flag. That is the case if the node had a
-    /// synchronous replica when it failed, or if the flag was loaded from `nodes.conf`.
+    /// True if this node's FAIL flag may be cleared after a short wait. The usual long wait leaves time for a slow election. It is not
+    /// needed if the node had a synchronous replica when it failed, or if the flag was loaded from `nodes.conf`.
     pub fails_briefly: bool,
     pub outbound: Option<LinkId>,
     pub inbound: Option<LinkId>,

@@ -12,8 +12,9 @@ use crate::bus::{Body, Header, MessageFlags};
 impl ClusterState {
     /// Handles a replica's request for this node's vote. `force`: its primary need not have failed (manual failover).
     pub(super) fn on_auth_request(&mut self, candidate: NodeKey, header: &Header, force: bool) {
-        // A node that may be a voting replica votes even if it is not sure of that. A new node cannot be sure if it has never heard from
-        // the failed primary. The extra vote does no harm, because the candidate counts only the votes of real voters.
+        // A replica with `cluster-replicas-vote` votes even if it is not sure that it counts as a voter. A new node cannot be sure, if it
+        // has never heard from the failed primary. A needless vote does no harm, because the candidate counts only the votes of real
+        // voters.
         let may_be_voting_replica = self.me().offers_to_vote && self.has_few_shards();
         if !self.me().is_voter() && !may_be_voting_replica {
             return;

@@ -170,13 +170,13 @@ impl Checks {
     /// A host's view has changed. No owner loses a slot but to a greater epoch, or because the host was told last that
     /// it does not claim the slot.
     ///
-    /// What it was told last need not be the owner's last word. A pair of nodes shares two connections, and a heartbeat
-    /// on one may overtake an older one on the other; a bystander that reads the old one last takes a slot that has just
-    /// been moved for given up, and may hand it back to the former owner if that claims it still. Redis does the same.
-    /// The next heartbeat on either connection repairs it, and nothing is lost meanwhile: the bystander serves nothing of
-    /// the slot, a client it sends astray is sent on, and the owners themselves cannot be deceived, since no node takes
-    /// its own slots for given up. (Its vote for a replica of the former owner would be wrong, but it votes only after
-    /// a node timeout without that owner's claims, in which the new owner's come.)
+    /// A host may act on an outdated message, as in Redis. Two nodes share two connections, so a newer heartbeat may overtake an older one.
+    /// A third node that reads the older heartbeat last concludes that a slot's new owner has given the slot up. It may then assign the
+    /// slot to the former owner, if that node still claims it.
+    ///
+    /// The next heartbeat corrects this, and nothing is lost meanwhile. The third node does not serve the slot, and a client that it
+    /// redirects wrongly is redirected again. The owners are not misled, because each node knows its own slots. The third node also casts
+    /// no wrong vote: it votes only after a node timeout, and the new owner's claim arrives within that time.
     pub fn on_topology(
         &mut self,
         hosts: &[Host],

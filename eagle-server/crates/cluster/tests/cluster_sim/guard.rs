@@ -14,9 +14,9 @@ pub struct Guard {
     pub copy: Report,
     /// Whether the replication link is up. It is `None` in a run that does not simulate the link.
     pub is_linked: Option<bool>,
-    /// `has_new_pool` says that the node has started from its files. `claims_files` says that, at the last such start, the node claimed
-    /// that the files have all acknowledged writes.
+    /// True if the node has started from its files, and not from its pool.
     pub has_new_pool: bool,
+    /// True if, at its last start from files, the node claimed that those files have all acknowledged writes.
     pub claims_files: bool,
     /// The speed of the clock that this host uses for leases, in percent of the true speed.
     pub clock_percent: u64,

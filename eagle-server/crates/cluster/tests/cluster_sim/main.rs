@@ -71,19 +71,20 @@ fn with_replicas_that_vote_and_follow_their_shard_one_order_explains_all_replies
     );
 }
 
-/// In this run, both replicas are replaced, and the new nodes lose their primary before its record has reached them.
+/// In this simulation run, both replicas are replaced by new nodes. Their primary then fails before they have received the shard's record
+/// (the list of synchronous members).
 #[test]
 fn new_voters_do_not_take_their_shard_for_a_new_one() {
     moves::run(1_001_999..1_002_000, true);
 }
 
-/// In this run, replies still wait at a replaced primary when it starts a new shard with its imported slots.
+/// In this simulation run, a replaced primary still holds back replies when it starts a new shard with the slots that it has imported.
 #[test]
 fn a_new_shard_confirms_no_reply_of_the_former_one() {
     moves::run(1_003_503..1_003_504, true);
 }
 
-/// In this run, a replaced primary restarts while it withholds its slots from a successor that lacks writes.
+/// In this simulation run, a replaced primary refuses to give its slots to a successor that lacks writes, and restarts during that time.
 #[test]
 fn a_restarted_primary_still_knows_its_successor() {
     moves::run(1_003_973..1_003_974, true);
@@ -109,7 +110,7 @@ fn a_move_that_replaces_a_voter_gives_no_quorum_to_both_sides() {
     moves::run(9408..9409, false);
 }
 
-/// `CLUSTER_SIM_OUTAGES_SECONDS` makes it a long run with new seeds.
+/// Set `CLUSTER_SIM_OUTAGES_SECONDS` to run this test for longer, with new seeds.
 #[test]
 fn after_any_outage_a_shard_returns_with_its_best_copy() {
     let count = if number("CLUSTER_SIM_SEED").is_some() {
@@ -136,20 +137,20 @@ fn after_any_outage_a_shard_returns_with_its_best_copy() {
 #[test]
 fn rare_outages_end_with_the_best_copy_too() {
     for seed in [
-        // A complete member has missed the record that lists it.
+        // With this seed, a replica that has all writes misses the record that lists it as synchronous.
         7_544_505_890,
         7_544_506_782,
-        // A replaced primary lets keys expire before it takes over again.
+        // With this seed, a replaced primary lets keys expire before it takes over again.
         13_063_160_845,
-        // A replica has missed a failover, and follows a node that has become a replica meanwhile.
+        // With this seed, a replica misses a failover, and follows a node that has become a replica meanwhile.
         13_063_161_163,
-        // A power cut brings back the files of a replaced primary.
+        // With this seed, a power cut brings back the old files of a replaced primary.
         2_632_975_705,
-        // A key expires just after a promotion.
+        // With this seed, a key expires just after a promotion.
         22_564_308_622,
-        // A promoted node loses power before it has written new files.
+        // With this seed, a promoted node loses power before it has written new files.
         22_564_311_331,
-        // A node crashes between its election and the start of its term.
+        // With this seed, a node crashes after its election, and before it has taken a new replication ID.
         24_206_378_427,
     ] {
         outages::run(seed, &mut outages::Counts::new()).unwrap_or_else(|trace| panic!("{trace}"));

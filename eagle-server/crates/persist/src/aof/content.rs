@@ -4,10 +4,10 @@
 //! pool, so that they may be loaded in place of a damaged pool.
 //!
 //! ```text
-//! bit 0       0, which tells the word from the hash of a manifest
-//!     1       1
+//! bit 0       always 0, to distinguish this word from the hash of a manifest
+//!     1       always 1
 //!     2..34   CRC-32C of the last file
-//!     34..64  the same for the earlier files, folded
+//!     34..64  the CRC-32C values of the earlier files, combined into 30 bits
 //! ```
 
 use super::manifest::{AofPlace, Manifest};

@@ -1,8 +1,8 @@
 //! Writing the append-only files: the last incremental file grows, and a rewrite changes the manifest.
 //!
 //! An incremental file holds the replication stream, byte for byte as it is in the backlog. It must begin with a SELECT. A primary's stream
-//! has a SELECT at that point. A replica's stream, copied from its primary, may not, so a SELECT is written first. Time stamps,
-//! [offsets](super::offset) and [checksums](super::sum) are written between two records.
+//! already has one at that point, but a replica's may not, so a replica writes a SELECT first. Lines with time stamps,
+//! [offsets](super::offset) and [checksums](super::sum) are inserted between commands.
 
 use super::content::Checksum;
 use super::growing::GrowingFile;
@@ -24,7 +24,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// If a write has at most this many bytes, it is copied behind its checksum line, so that one system call writes both.
+/// A write of at most this many bytes is copied into one buffer with its checksum line, so that one system call writes both.
 const COPIED_BYTES_MAX: usize = 1 << 20;
 
 /// Why bytes were not appended.
@@ -191,8 +191,8 @@ impl Files {
         Some(path)
     }
 
-    /// Records in the pool the replication ID that the files belong to. If the files are unusable, it records an empty ID, which matches no
-    /// stream, so that the server does not append to them after a restart.
+    /// Records in the pool the replication ID that the append-only files belong to. If the files are unusable, it records an empty ID. That
+    /// ID matches no stream, so the server will not append to the files after a restart.
     fn note_history(&mut self) {
         let id = self.watch.unusable.as_ref().map_or(&*self.history, |_| "");
         self.ledger.rename(&self.keyspace, id);

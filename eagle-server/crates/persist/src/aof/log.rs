@@ -191,7 +191,10 @@ impl AppendLog {
     }
 
     /// Records that the append-only files lack a write of the pool. Until the next rewrite, they cannot be loaded in place of a damaged
-    /// pool. Call this before committing a write that will not be in the replication stream, either with a slot locked or during a load.
+    /// pool.
+    ///
+    /// Call this before committing a write that will not be in the replication stream. The caller must have a slot locked, or be loading
+    /// data.
     pub fn note_unlogged_write(&self) {
         if !self.lacks_writes() {
             let mut files = self.files.lock();

@@ -8,8 +8,10 @@
 //!
 //! These lines stand at the beginning of each file, and wherever the server was restarted or the replication ID changed. The requests after
 //! them are the replication stream, byte for byte. So a node that has loaded its files knows its offset, and can tell whether a replica has
-//! more data. A base file has its offset in an auxiliary field. When a full synchronisation replaces the stream, the old files get a last
-//! line with the offset 0, so that earlier releases do not use their offset in a comparison.
+//! more data. A base file has its offset in an auxiliary RDB field instead.
+//!
+//! After a full synchronisation, the offset in the old files is no longer valid. They then get a last line with the offset 0, so that
+//! earlier releases do not use their offset in a comparison.
 
 use super::AppendLog;
 use super::read::Requests;

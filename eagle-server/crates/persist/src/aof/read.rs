@@ -26,7 +26,8 @@ const REMARK_BYTES_MAX: usize = 1024;
 /// How far to search for further requests after an argument that seems to extend beyond the end of the file.
 const FOLLOWERS_BYTES_MAX: usize = 1 << 20;
 
-/// After damaged bytes, the reader searches at most this far for a checksum line which proves that these bytes were already synced to disk.
+/// When the reader finds damaged bytes, it looks for a later checksum line which says that those bytes were already synced to disk. That
+/// would rule out a power cut as the cause. It searches at most this many bytes.
 const SEARCH_BYTES_MAX: u64 = 64 << 20;
 
 /// Why there is no next request.
@@ -237,9 +238,10 @@ impl<R: Read> Requests<R> {
         }
         let complete = complete_len(summed);
         let ends_early = complete < len && matches!(summed.get(complete), None | Some(b'#'));
-        // Accept fewer requests than the checksum line announces in two cases. If there are none, a failed write has left only its checksum
-        // line. If the write was smaller than a sector, an operator may have removed a request such as FLUSHALL. A hole from a power cut is
-        // not the cause there, because it would have left a broken request.
+        // The file has fewer requests than its last checksum line announces. Accept that in two cases:
+        // - No request follows the line. A failed write has then left only its checksum line.
+        // - The write was smaller than a sector. An operator may then have removed a request such as FLUSHALL. A power cut cannot be the
+        //   cause, because it would have left a broken request.
         if ends_early && (complete == 0 || sum.bytes < SECTOR_BYTES) {
             return Ok(());
         }
@@ -258,9 +260,9 @@ impl<R: Read> Requests<R> {
         Err(io::Error::new(io::ErrorKind::InvalidData, text).into())
     }
 
-    /// Finds the kind of fault for a file that ends in the middle of its last checksummed write. The loader gets no request of that write,
-    /// and may truncate the file only if the write is intact apart from its missing end. The first `complete` bytes of the write are
-    /// complete requests.
+    /// Classifies the fault of a file that ends in the middle of its last checksummed write. The loader gets no request of that write. It
+    /// may truncate the file only if the write is intact apart from its missing end. The first `complete` bytes of the write are complete
+    /// requests.
     fn cut_write(&mut self, complete: usize) -> io::Result<Fault> {
         self.at += complete;
         self.scanner.scan(&self.window[self.at..]);

@@ -26,8 +26,8 @@ use std::time::{Duration, Instant};
 
 /// After this many failures in a row, the next rewrite is delayed.
 const FAILURES_FREE: u64 = 3;
-/// The longest delay before a failed rewrite is retried. The unit is normally minutes. It is seconds while the server refuses writes, or
-/// cannot log them, until a rewrite succeeds.
+/// The longest delay before a failed rewrite is retried, in minutes. The same number counts as seconds if only a successful rewrite lets
+/// the server accept or log writes again.
 const DELAY_MAX: u64 = 60;
 
 /// The settings of a rewrite.

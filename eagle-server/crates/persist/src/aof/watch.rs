@@ -41,7 +41,8 @@ impl Stamp {
 /// Describes an append-only file that the server could not load at its next start, or that lacks writes.
 pub(super) struct Unusable {
     pub path: PathBuf,
-    /// The number of the last incremental file when the problem was found. The problem is repaired once a new base replaces that file.
+    /// The sequence number of the last incremental file at the time when the problem was found. The problem is over once a rewrite has
+    /// replaced that file.
     last_seq: u64,
     /// True if the folder has content that this server did not write. That content may be a backup.
     pub is_foreign: bool,

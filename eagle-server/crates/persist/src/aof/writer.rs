@@ -313,7 +313,7 @@ impl AofWriter<'_> {
             Err(_) => {}
         }
         if syncs_at_once && !self.lacks_offset {
-            // Force a sync of the offset line. If a power cut removed that line, the file would look as if the disk had lost all its
+            // Sync the `#OFFSET` line to the disk. If a power cut removed that line, the file would look as if the disk had lost all its
             // content.
             self.synced = None;
         }

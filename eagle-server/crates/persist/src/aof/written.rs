@@ -2,11 +2,11 @@
 //!
 //! ```text
 //! word 0   files      hash of the names and contents of the files in use, except for the last one's content
-//!      1   other      the same for the files of the next manifest, while it is being written; else the
+//!      1   other      the same hash for the files of the next manifest, while that is being written; otherwise the
 //!                     [checksum](super::content) of the incremental files, or 0
 //!      2   bytes      length of the last file; the highest bit is set if it ends between two records
 //!      3   end        hash of its last bytes
-//!      4   position   the position in the log ring up to which the files have the stream
+//!      4   position   the position in the replication backlog up to which the files have the stream
 //!      5   history    hash of the replication ID for that position; 0: the files cannot be continued
 //! ```
 //!
@@ -317,9 +317,9 @@ pub struct Resume {
 }
 
 impl Resume {
-    /// Finds the point at which the server can resume appending to files whose writes [are all in the pool](Standing::Held). `histories`
-    /// are the replication IDs that the backlog continues, each with its last offset. Returns `None` if the files must be rewritten
-    /// instead.
+    /// Finds the point at which the server can resume appending to its append-only files. All their writes must [be in the
+    /// pool](Standing::Held). `histories` are the replication IDs of the backlog, each with its last offset. Returns `None` if the files
+    /// must be rewritten instead.
     pub fn of(
         keyspace: &Keyspace,
         place: &AofPlace,

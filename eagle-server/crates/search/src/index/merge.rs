@@ -77,8 +77,8 @@ impl Index {
         self.reserve(run, builds_graphs)
     }
 
-    /// Plans to rewrite the segment whose deleted documents take the most bytes. If `keeps_graphs` is false, the rewrite is far faster, and
-    /// a later merge builds the vector graphs again.
+    /// Plans to rewrite the index segment whose deleted documents take the most bytes, without those documents. If `keeps_graphs` is false,
+    /// the vector graphs are dropped. That makes the rewrite far faster, and a later merge builds them again.
     pub fn plan_purge(&self, keeps_graphs: bool) -> Option<Merge> {
         let (at, has_graph) = policy::most_deleted(&self.segments)?;
         self.reserve(at..at + 1, has_graph && keeps_graphs)

@@ -1,7 +1,8 @@
 //! Queues the new TLS handshakes of one thread. The queue alternates between running the oldest and the newest waiting handshake.
 //!
 //! Under overload, the oldest client is about to time out, so serving only the oldest would complete no handshake. The newest client has
-//! its whole timeout left. No client starves: with N others before it, it waits for at most 2N + 1 turns.
+//! its whole timeout left. Alternating also serves every client in the end: with N others before it, a client waits for at most 2N + 1
+//! turns.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

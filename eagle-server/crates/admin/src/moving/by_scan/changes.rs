@@ -83,8 +83,8 @@ impl<'a> Changes<'a> {
     pub fn check_complete(&mut self, old: &mut Peer<'_>) -> Result<(), Failure> {
         let now = sweeps(old)?;
         let before = std::mem::replace(&mut self.sweeps, now);
-        // Ignore a call count of 0, because CONFIG RESETSTAT sets all counts to 0. If such a reset hides a call, the comparison of the two
-        // sides still finds the effect of that call.
+        // A command's call count has changed if the command was called, or if CONFIG RESETSTAT has set it to 0. Ignore the second case. If
+        // the reset hides a call, the comparison of the two sides still finds the effect of that call.
         match (0..SWEEPING.len()).find(|at| ![0, before[*at]].contains(&self.sweeps[*at])) {
             Some(at) => self.swept(&SWEEPING[at].to_uppercase()),
             None => Ok(()),

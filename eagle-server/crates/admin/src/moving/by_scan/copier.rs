@@ -78,8 +78,8 @@ impl<'s, 'a> Copier<'s, 'a> {
         Ok(copied)
     }
 
-    /// Reads the reports of changed keys from each old primary whose interval has passed, so that the reports do not pile up in that
-    /// server. Copies the changed keys if too many are waiting.
+    /// Reads the pending reports of changed keys from each old primary that is due, so that the reports do not pile up in that server's
+    /// output buffer. If too many changed keys are waiting, it also copies them.
     fn collect_reports(&mut self) -> Result<(), Failure> {
         for old in self.old.iter_mut().filter(|old| old.is_due()) {
             if old.collect()? > WAITING_KEYS_MAX {
@@ -89,8 +89,8 @@ impl<'s, 'a> Copier<'s, 'a> {
         self.check_sides_if_due()
     }
 
-    /// Copies the changed keys of the old primaries that `wanted` selects. Returns a `Write` if a client has written to one of these
-    /// primaries since the last call.
+    /// Copies the changed keys of the old primaries that `wanted` selects. If a client has written to one of these primaries since the last
+    /// call, it returns a description of that write.
     fn copy_changed(
         &mut self,
         wanted: impl Fn(&OldPrimary<'_>) -> bool,

@@ -1,7 +1,7 @@
 //! Defers the copy of large keys that keep changing. A key is copied whole, and its next change would make that copy useless.
 //!
-//! A large key is copied at once after its first change. After a later change it is *deferred*: it is copied only when it has stayed
-//! unchanged for a delay (`rests`). Each copy doubles the delay, so a key that changes at any fixed rate is copied only a few times.
+//! A large key is copied at once after its first change. After a later change its copy is *deferred* until the key has stayed unchanged for
+//! some time. Each copy doubles that time, so a key that changes at any fixed rate is copied only a few times.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};

@@ -29,13 +29,13 @@ const SILENT_ROUNDS_MAX: u64 = 3;
 pub(super) struct OldPrimary<'a> {
     pub peer: Peer<'a>,
     slots: SlotSet,
-    /// The databases that were to be scanned at the start of the move.
+    /// The databases that had to be scanned when the move began.
     first_databases: BTreeSet<u64>,
     changes: Changes<'a>,
     collected_at: Instant,
     witness: Witness,
-    /// The number of copying rounds in which the server has counted writes but has reported no changed key. `None` once the reports are
-    /// known to work.
+    /// The number of copying rounds in which the server has counted writes but has reported no changed key. It becomes `None` once the
+    /// server has shown that it reports changes.
     silent_rounds: Option<u64>,
     pub hot_keys: HotKeys,
     /// The database and key of each stream. Streams are copied again at the end, because no server reports all changes of consumer groups.
@@ -113,8 +113,8 @@ impl<'a> OldPrimary<'a> {
         self.witness.warn_of_lost_replicas(&mut self.peer)
     }
 
-    /// Copies every key that was changed by a write acknowledged before this call, except for large keys whose copy is delayed. Returns a
-    /// `Write` if a client has written since the last call. Expiry and eviction do not count as writes.
+    /// Copies every key that was changed before this call, except for large keys whose copy is delayed. If a client has written since the
+    /// last call, it returns a description of that write. Expiry and eviction do not count as writes.
     pub fn copy_changed(&mut self, new: &mut NewPrimaries<'_>) -> Result<Option<Write>, Failure> {
         // After a failure, also check the connection that receives the reports of changed keys. If that connection is lost too, return its
         // error instead.
@@ -125,8 +125,8 @@ impl<'a> OldPrimary<'a> {
     fn copy_reported(&mut self, new: &mut NewPrimaries<'_>) -> Result<Option<Write>, Failure> {
         waiting::go_on()?;
         new.finish()?;
-        // Read the write counters before the reports of changed keys. Then the reports include every counted write, except for kinds of
-        // writes that the server never reports.
+        // Read the server's write counters first, and the reports of changed keys afterwards. In this order, every counted write has its
+        // report, unless it is of a kind that the server never reports.
         let before = self.witness.count(&mut self.peer)?;
         let mut databases = new.inspect(&self.slots)?;
         self.collect()?;
@@ -158,8 +158,9 @@ impl<'a> OldPrimary<'a> {
         Ok(write)
     }
 
-    /// Counts the rounds that had writes but no keyspace event, and fails if events seem to be turned off. It does not fail if the server
-    /// has streams, because consumer groups change without events. In that case, only the later comparison can detect missed changes.
+    /// Counts the copying rounds that had writes but no keyspace notification, and fails if notifications seem to be turned off. It does
+    /// not fail if the server has streams, because consumer groups change without notifications. Then only the final comparison can detect
+    /// missed changes.
     fn note_silence(&mut self, has_writes: bool, is_rehearsal: bool) -> Result<(), Failure> {
         if let Some(rounds) = &mut self.silent_rounds {
             *rounds += u64::from(has_writes);

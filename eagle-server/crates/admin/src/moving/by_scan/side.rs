@@ -51,8 +51,8 @@ impl<'a> Side<'a> {
             });
             return Ok(side);
         }
-        // Refuse a user that has a namespace. A CLUSTER command makes the connection leave its namespace, and --replace would then delete
-        // the keys of all other namespaces.
+        // Refuse a user that is confined to a namespace (a key prefix). A CLUSTER command makes the connection leave its namespace, and
+        // --replace would then delete the keys of all other namespaces.
         if let Ok(Reply::Bulk(_)) = seed.try_call(&["CLIENT", "NAMESPACE"])? {
             return fail(format!(
                 "the user at {} has a namespace; use `backup` and `restore`",
@@ -69,12 +69,12 @@ impl<'a> Side<'a> {
         // so that the address it announces is unreachable.
         let has_all_slots = layout.myself().line.slots.len() == usize::from(SLOT_COUNT);
         for member in layout.primaries() {
-            // But prefer the announced address if it reaches the same node. The operator's address may be a DNS name for all nodes of the
-            // shard, so that the next connection could reach a replica.
+            // Use the address that the node announces if it reaches the same node. The operator's address may be a DNS name for all nodes
+            // of the shard, so the next connection to it could reach a replica.
             let is_reached_directly = || {
                 let own = || Layout::of(&mut Peer::new(&member.address, seed.access));
-                // Count all members, not only the known replicas of this primary. A primary learns of a new node a moment before it learns
-                // which primary that node replicates.
+                // Check whether the cluster has any other node, not whether this primary has a replica. A primary learns of a new node a
+                // moment before it learns that this node is its replica.
                 layout.members.len() > 1
                     && own().is_ok_and(|own| own.myself().line.id == member.line.id)
             };

@@ -117,8 +117,8 @@ fn check(options: &Move, old: &Side<'_>, new: &Side<'_>) -> Result<(Vec<Info>, b
             }
         }
     }
-    // Read the libraries only after the check of the commands that clients use. That check would mistake our FUNCTION DUMP for a command of
-    // a client.
+    // Read the function libraries only after checking which commands the clients use. That check reads the command statistics, and would
+    // mistake our FUNCTION DUMP for a command of a client.
     let mut libraries = Libraries::default();
     for peer in &mut old_peers {
         libraries.add(peer)?;

@@ -30,8 +30,8 @@ pub(super) struct Witness {
     old: Info,
     /// The counters as they were just before the reports of changed keys were last read.
     last: Counters,
-    /// The number of write calls one round before `last`. The counts of calls and of changes are not read at the same instant, so a call
-    /// may be counted one round before its change.
+    /// The number of calls of write commands, one reading before `last`. It is needed because a call may be counted one reading earlier
+    /// than the change that it makes: the two counters are not read at the same instant.
     earlier_calls: Option<u64>,
     /// Maps the name of each command in the old server's statistics to whether that command may write.
     may_write: BTreeMap<String, bool>,
@@ -82,9 +82,10 @@ impl Witness {
         })
     }
 
-    /// Returns true if a client has written since the last call. `before` are the counters from before the reports of changed keys were
-    /// read. `after` are the counters from afterwards, or `None` if no key was reported. A reported key counts as a write unless expiry or
-    /// eviction explains it, even if the counter of changes is unchanged.
+    /// Returns true if a client has written since the last call.
+    ///
+    /// `before` and `after` are the server's counters from before and after the reports of changed keys were read. `after` is `None` if no
+    /// key was reported. A reported key counts as a write unless expiry or eviction explains it.
     pub fn has_writes(&mut self, before: Counters, after: Option<Counters>) -> bool {
         let last = std::mem::replace(&mut self.last, before);
         let has_changed = before.changes > last.changes
@@ -128,7 +129,8 @@ pub(super) fn check_new(new: &mut Peer<'_>, first: &Info) -> Result<Info, Failur
 pub(super) fn same_primary(peer: &mut Peer<'_>, first: &Info) -> Result<Info, Failure> {
     let (info, address) = (peer.info()?, &peer.address);
     // Detect a server that was a replica for a while and was then promoted. A promotion stores the former replication ID in
-    // `master_replid2`. A value of all zeros is no promotion: the server also clears the field when it creates a new backlog.
+    // `master_replid2`. A change of that field to all zeros does not count, because the server also clears it when it creates a new
+    // backlog.
     let former = info.text("master_replid2");
     let was_promoted = former != first.text("master_replid2") && former.contains(|it| it != '0');
     if info.text("run_id") != first.text("run_id") {

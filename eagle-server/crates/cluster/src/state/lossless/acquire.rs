@@ -216,8 +216,9 @@ impl ClusterState {
             return;
         }
         let is_fit = latest.members.is_empty() || self.is_complete_in(&latest);
-        // Even a node that the shard's record allows to serve must first compare its data if it may have lost writes. A replica may have
-        // more data, because the shard may not have been lossless yet, or because the disk may have lost fsynced writes.
+        // A node that may have lost writes must compare its data with its replicas before it serves, even if the shard's record lists it as
+        // having all writes. A replica may have more data: the shard may not have been lossless at the time, or the disk may have lost
+        // fsynced writes.
         let must_compare = self.lossless.comparison.lost_at.is_some();
         if is_fit && !must_compare || !self.is_lossless() {
             return self.begin_term(term, latest);
@@ -235,8 +236,8 @@ impl ClusterState {
         record.members.contains(&self.my_id()) && self.is_complete()
     }
 
-    /// Returns true if the shard is known to have a record, but none of the voters that answered `attempt` has it. Those voters may all be
-    /// new, so their answers do not prove that the shard is new (rule 4 of `docs/lossless-protocol.md`).
+    /// Returns true if this shard must have a record (the list of its synchronous members), but no voter that has answered `attempt` has
+    /// it. Those voters may all be new, so the primary must not conclude that the shard is new (rule 4 of `docs/lossless-protocol.md`).
     fn misses_record(&self, attempt: &Attempt) -> bool {
         attempt.latest.is_none() && self.lacks_record() && !self.lossless.is_forced
     }
@@ -286,15 +287,15 @@ impl ClusterState {
         matches!(self.lossless.phase, Phase::Unfit(_))
     }
 
-    /// Returns true if this primary may not begin a term (`Phase::Unfit`), and the latest record of the shard lists members, but not the
-    /// node `id`.
+    /// Returns true if the node `id` is not among the synchronous members in the shard's latest record. Always returns false if that record
+    /// lists no members, or if this primary is not in `Phase::Unfit` (waiting because it may lack writes).
     pub(super) fn is_outsider(&self, id: &NodeId) -> bool {
         matches!(&self.lossless.phase, Phase::Unfit(Unfit { latest, .. })
             if !latest.members.is_empty() && !latest.members.contains(id))
     }
 
-    /// Returns the other members of the shard that have all acknowledged writes, or have not answered yet. These are the only nodes for
-    /// which the primary waits without a time limit.
+    /// Returns the other synchronous members of the shard that have all acknowledged writes, or have not answered yet. The primary waits
+    /// for these nodes without a time limit. `must_hear_all` is the only case in which it also waits like that for other nodes.
     fn possibly_complete(&self, unfit: &Unfit) -> BTreeSet<NodeId> {
         let mut members = unfit.latest.members.clone();
         members.retain(|id| {
@@ -305,9 +306,11 @@ impl ClusterState {
         members
     }
 
-    /// Returns true if this primary must wait for the answers of all replicas, without a time limit. With `appendfsync always`, the files
-    /// of some node contain every acknowledged write. If no current member has such files, because a promoted node had not written its new
-    /// files yet, then a former member must have them.
+    /// Returns true if this primary must wait for the answers of all replicas, without a time limit. That is the case with `appendfsync
+    /// always` if no synchronous member has all acknowledged writes.
+    ///
+    /// With that setting, the files of some node must have every acknowledged write. If no current member has them, as when a promoted node
+    /// loses power before it has new files, then a former member has them.
     pub(super) fn must_hear_all(&self) -> bool {
         matches!(&self.lossless.phase, Phase::Unfit(unfit) if self.lossless.progress.is_fsynced
             && !self.is_complete_in(&unfit.latest)
@@ -321,8 +324,8 @@ impl ClusterState {
         };
         let (term, record) = (unfit.term, unfit.latest.clone());
         if self.is_complete_in(&record) {
-            // This node's fsynced files should have all acknowledged writes, but the disk may have lost the end of the files. So begin the
-            // term only if no other member reports more data.
+            // This node's fsynced files should have all acknowledged writes, but the disk may have lost the end of the files. So serve as
+            // the primary only if no other synchronous member reports more data.
             return match self.is_outdone_by(&record.members) {
                 Some(true) => self.lose_completeness(),
                 Some(false) => self.begin_term(term, record),
@@ -337,8 +340,8 @@ impl ClusterState {
             (members.iter()).partition(|id| unfit.standings.contains_key(id));
         let is_given_up = |id| self.lookup(id).is_none_or(|key| self.is_given_up(key));
         let mut fit = self.best_of(&complete, silent.iter().all(is_given_up));
-        // Also accept a member that has all writes and serves slots. It is an old primary that was replaced for only some of its slots.
-        // Such a node does not become a replica, and so never reports its position.
+        // A member that has all writes and already serves slots may take over too. It is an old primary that was replaced for only some of
+        // its slots. `best_of` omits it, because only replicas report their position.
         let is_successor = |id: &&NodeId| {
             self.lookup(id)
                 .is_some_and(|key| self.node(key).serves_slots())
@@ -354,9 +357,11 @@ impl ClusterState {
             );
             self.log(LogLevel::Warning, text);
         }
-        // Send the shard's record to the chosen member again, because a member that has missed the record that lists it does not start an
-        // election. Do not send it if an old primary was replaced for only some of its slots. That primary would mistake the new record for
-        // the start of this node's term.
+        // If the chosen member has not taken over in its first turn, send it the shard's record again. It may have missed the record that
+        // lists it as a member, and it starts no election without that.
+        //
+        // Do not send the record if a member still serves slots as an old primary. That node would conclude that this node has begun to
+        // serve.
         if let Some(id) = chosen.filter(|_| turn > 0 && !has_rival) {
             self.store_again(*id);
         }
@@ -370,8 +375,8 @@ impl ClusterState {
         }
     }
 
-    /// Lets the node with the best copy of the data become the primary, with a new record for the shard. Call this when no member has all
-    /// acknowledged writes, so that some of them may be lost.
+    /// Lets the node with the best copy of the data become the primary. Call this when no synchronous member has all acknowledged writes,
+    /// so that some of those writes may be lost.
     fn go_on_with_best_copy(&mut self, term: Term, mut record: Record) {
         if self.awaits_answers() {
             return;
@@ -381,8 +386,8 @@ impl ClusterState {
             return self.yield_to(replica);
         }
         if record.term == term {
-            // Give up this term and try again in a new one. A record was already stored in this term, for a replica that has stopped
-            // answering since.
+            // This node has already stored a record in this term, to make a replica electable, but that replica has stopped answering. The
+            // term cannot be used for a second purpose, so give it up and try again with a new one.
             return self.leave_term();
         }
         record.members.clear();
@@ -392,8 +397,8 @@ impl ClusterState {
         self.begin_term(term, record);
     }
 
-    /// Adds the replica `id`, which has the best copy of the data, to the members in the shard's record, because the voters elect only
-    /// members. Before that, the replica must have saved that it may lack acknowledged writes.
+    /// Makes the replica `id` electable by adding it to the members in the shard's record, because the voters elect only members. A member
+    /// is normally trusted to have all acknowledged writes. So the replica must first confirm that it has saved that it may lack some.
     fn make_electable(&mut self, id: NodeId) {
         let (is_outsider, my_id) = (self.is_outsider(&id), self.my_id());
         let Phase::Unfit(unfit) = &mut self.lossless.phase else {
@@ -402,14 +407,16 @@ impl ClusterState {
         if is_outsider && unfit.standings.get(&id) != Some(&false) {
             return self.tell(id, &Message::Incomplete);
         }
-        // Also send the record again if this node wrote it in an earlier attempt, because the quorum members may not have received it.
+        // Send the record if the replica must be added to it. Also send it if this node wrote it in an earlier attempt, because the quorum
+        // members may not have received it then.
         let record = &unfit.latest;
         if is_outsider || record.term.primary == Some(my_id) && !record.members.is_empty() {
             self.store_again(id);
         }
     }
 
-    /// Adds the replica `id` to the latest record, and sends that record in this node's term to the quorum members and to the replica.
+    /// Adds the replica `id` to the members in the shard's latest record. Then sends that record, under this node's term, to the quorum
+    /// members and to the replica.
     fn store_again(&mut self, id: NodeId) {
         let Phase::Unfit(unfit) = &mut self.lossless.phase else {
             return;

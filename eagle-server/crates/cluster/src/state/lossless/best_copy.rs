@@ -1,8 +1,10 @@
 //! A primary that may lack writes serves only after it has compared its [position](eagle_base::position) with those of its replicas.
 //!
-//! If a replica has a better copy, the primary [asks it to take over](crate::state::succession). With lossless failover, the shard's record
-//! decides first which node may serve. The comparison then has two uses. It checks that the fsynced files of a member have not lost their
-//! end, and it selects the primary if no member has all acknowledged writes (`acquire.rs`).
+//! If a replica has a better copy, the primary [asks it to take over](crate::state::succession).
+//!
+//! With lossless failover, the list of synchronous members in the shard's record normally decides which node may serve. The comparison is
+//! then needed in two cases (`acquire.rs`). It checks that the fsynced files of a member have not lost their end. And it selects the
+//! primary if no member has all acknowledged writes.
 //!
 //! An election does not consider these positions. So if a replica that has lost data wins an election, it also compares its data before it
 //! serves.
@@ -17,22 +19,22 @@ use crate::state::open::ClusterState;
 use eagle_base::position::Position;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The comparison waits this many node timeouts for a node that does not answer, because that node may be restarting too.
+/// A primary that compares its data with its replicas waits this many node timeouts for a node that does not answer. That node may be
+/// restarting too.
 const SILENT_TIMEOUTS: u64 = 4;
 
-/// The comparison waits only this long for a node that is known to have missed writes, because it was marked as failed or is not listed in
-/// the shard's record.
+/// A primary that compares its data with its replicas waits only this long for a node that is known to have missed writes. Such a node was
+/// marked as failed, or is not a synchronous member of the shard.
 const SHORT_WAIT_MS: u64 = 2000;
 
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
-    /// The position at which this node found that it may have lost writes. It is saved in `nodes.conf`, and kept until the node serves
-    /// clients or has replaced its data. Writes that reach the node meanwhile have no guarantee, so they do not count when copies are
-    /// compared.
+    /// Set while this node may have lost writes. It is the replication position that the data had when the node found that out. Comparisons
+    /// with other copies use this position, so that writes which arrive later do not count. It is saved in `nodes.conf`, and cleared when
+    /// the node serves clients or has replaced its data.
     pub lost_at: Option<Position>,
-    /// The shard whose data this replica still has after a change of its primary. It is saved in `nodes.conf`, and kept until the link to
-    /// the new primary is up. At the time of the change, the new primary's shard may be unknown, and it may later turn out to be the same
-    /// shard.
+    /// Set after this replica got a new primary: the ID of the shard that its data came from. If the new primary turns out to be in another
+    /// shard, the data does not count in comparisons. The ID is saved in `nodes.conf`, and cleared when the link to the new primary is up.
     pub data_shard: Option<NodeId>,
     /// The replication offset at which this node was promoted. It is saved in `nodes.conf`, and kept until all nodes of the shard replicate
     /// from this primary.
@@ -42,12 +44,13 @@ pub(super) struct Comparison {
     pub own: Option<Report>,
     /// True if this replica's primary has asked for a report on this node's data, and has not got it yet.
     is_asked: bool,
-    /// The nodes that report their position with its replication IDs. Nodes of earlier releases report only an offset.
+    /// The nodes that have reported their replication IDs as well as their offset. Nodes of earlier releases report only an offset.
     exact: BTreeSet<NodeId>,
-    /// The tick at which the comparison began. The next fields list the nodes that were marked as failed, or were this node's replicas, at
-    /// that time.
+    /// The tick at which this primary began to compare its data with its replicas.
     began_tick: u64,
+    /// The nodes that were marked as failed when the comparison began.
     failed: BTreeSet<NodeId>,
+    /// The replicas of this node when the comparison began, except those that were marked as failed.
     replicas: BTreeSet<NodeId>,
     /// The replica that was last asked to take over.
     heir: Option<NodeKey>,
@@ -59,13 +62,13 @@ impl ClusterState {
     pub(super) fn note_position(&mut self, loaded: Loaded, has_kept: bool) {
         let position = loaded.position;
         let lost_at = match self.lossless.comparison.lost_at.take() {
-            // Release 0.4.0 saves only the offset of the loss. Take the replication IDs from the loaded data.
+            // Release 0.4.0 saves only the offset that the data had at a loss, without replication IDs. Take the IDs from the loaded data.
             Some(former) if former.terms.is_empty() && former.written > 1 => {
                 position.until(former.written)
             }
             Some(former) if loaded.source == DataSource::Pool && has_kept => former,
-            // Keep the saved position if the loaded files continue it. They may also have writes that arrived during the earlier
-            // comparison, and those must not count.
+            // An earlier run has already lost data, and saved its position at that time. Keep that position if the loaded files contain it.
+            // The files may also have writes that arrived after the loss, and those must not count.
             Some(former) if (former.terms.last()).is_some_and(|it| position.terms.contains(it)) => {
                 former
             }
@@ -92,8 +95,8 @@ impl ClusterState {
         self.save(true);
     }
 
-    /// Begins to compare this primary's data with its replicas, although it has lost no data. This is needed when the shard's record does
-    /// not allow this node to begin a term.
+    /// Begins to compare this primary's data with that of its replicas, unless a comparison is already running. This is for a primary that
+    /// has lost no data itself, but may not serve because the shard's record does not show that it has all writes.
     pub(super) fn doubt_own_copy(&mut self) {
         let comparison = &self.lossless.comparison;
         if let Some(own) = (comparison.own.clone()).filter(|_| comparison.lost_at.is_none()) {
@@ -118,7 +121,8 @@ impl ClusterState {
         self.save(true);
     }
 
-    /// Records that this replica was promoted. `must_compare` is true if it is not proved to have the best copy of the shard's data.
+    /// Records that this replica was promoted. If it has lost data earlier and `must_compare` is true, it compares its data with that of
+    /// the other nodes before it serves.
     pub(super) fn note_promotion(&mut self, must_compare: bool) {
         let comparison = &mut self.lossless.comparison;
         let lost_at = comparison.lost_at.clone();
@@ -133,8 +137,8 @@ impl ClusterState {
     /// Returns the other nodes that may have a copy of the shard's data. These are this primary's replicas, and the nodes that may have
     /// been in its shard when it was promoted and do not replicate from it yet.
     fn other_copies(&self) -> impl Iterator<Item = NodeKey> {
-        // A node whose shard is unknown counts too. `nodes.conf` does not record the shards of other nodes, so they are unknown after a
-        // restart.
+        // Count a node whose shard is unknown too. After a restart that applies to all other nodes, because `nodes.conf` does not record
+        // their shards.
         let is_left_behind = |(key, node): &(&NodeKey, &Node)| {
             **key != self.myself
                 && !node.is_witness()
@@ -169,7 +173,7 @@ impl ClusterState {
         self.lossless.comparison.is_asked |= self.me().primary == Some(sender) && knows_shard;
     }
 
-    /// Stores the server's report on this node's copy, and sends it to the primary if the primary has asked.
+    /// Stores the description of this node's own copy of the data, and sends it to the primary if the primary has asked for it.
     pub(super) fn take_own_report(&mut self, report: Option<Report>) {
         let own = report.map(|report| self.as_compared(report));
         let is_asked = std::mem::take(&mut self.lossless.comparison.is_asked);
@@ -203,8 +207,8 @@ impl ClusterState {
         }
     }
 
-    /// Handles a replica's report in the format of earlier releases, which has only an offset. Later releases send this report too, after
-    /// their exact position, and it is ignored for them.
+    /// Handles a replica's report on its data in the format of earlier releases, which has an offset but no replication IDs. A current
+    /// replica sends both formats, so this report is ignored if the sender has already sent the exact one.
     pub(super) fn on_holds(&mut self, sender: NodeId, is_intact: bool, offset: u64, keys: u64) {
         if !self.lossless.comparison.exact.contains(&sender)
             && let Some(report) = self.report_of_offset(&sender, is_intact, offset, keys)
@@ -221,9 +225,10 @@ impl ClusterState {
         }
     }
 
-    /// Builds a report for a node that has told only its replication offset. The offset is assumed to belong to this node's own replication
-    /// history. But a node that was not a replica of this primary may have writes that the shard has abandoned. The offset of such a node
-    /// counts only up to the point where this primary was promoted.
+    /// Builds a report for a node that has told only its replication offset, by assuming that it has the same replication IDs as this node.
+    ///
+    /// A node that was not a working replica of this primary may have writes of the old primary that the shard has discarded. So its offset
+    /// counts only up to the offset at which this primary was promoted.
     fn report_of_offset(
         &self,
         id: &NodeId,
@@ -266,8 +271,8 @@ impl ClusterState {
         Some(report)
     }
 
-    /// Returns the reports of the replicas, except of those that have been silent for too long. A report of an unreadable pool stays valid
-    /// even then, because an administrator may have stopped that node for a repair.
+    /// Returns the replicas' reports on their data. It omits replicas that have been silent for too long, unless they have reported that
+    /// they cannot open their pool. An administrator may have stopped such a node to repair it.
     fn reports(&self) -> impl Iterator<Item = (NodeKey, Report)> {
         let replicas = self.me().replicas.iter();
         let reports = replicas.filter_map(|key| Some((*key, self.report_of(*key)?)));
@@ -307,9 +312,11 @@ impl ClusterState {
         }
     }
 
-    /// Returns those of `members` that may take over as the primary. All `members` are believed to have every acknowledged write. But a
-    /// member that has loaded its files may lack the end of those files, so it qualifies only if no other member has a better copy.
-    /// `has_all_states` is true if no further member can still report that it has all writes.
+    /// Returns those of `members` that may take over as the primary. All `members` claim to have every acknowledged write.
+    ///
+    /// A member whose copy is intact qualifies at once. A member that has loaded its files may lack the end of those files. It qualifies
+    /// only when all answers are in, and no other member has a better copy. `has_all_states` is false while a silent member may still
+    /// answer.
     pub(super) fn best_of(&self, members: &[NodeId], has_all_states: bool) -> Vec<NodeId> {
         let is_named = |(key, _): &(NodeKey, Report)| members.contains(&self.node(*key).id);
         let reports = Vec::from_iter(self.reports().filter(is_named));
@@ -339,8 +346,8 @@ impl ClusterState {
         };
         // Measure the wait in ticks, so that the time during which this node was loading or paused does not count.
         let mut silent_ms = (self.ticks - comparison.began_tick) * TICK_MS;
-        // If the node is our replica, measure the wait from its last message. Messages of other nodes do not extend the wait, because a
-        // node that does not become our replica never answers.
+        // For one of our replicas, count the wait from its last message, because it is alive and will answer. Do not do that for any other
+        // node: it answers only as our replica, so its messages could extend the wait for ever.
         if node.primary == Some(self.myself) {
             silent_ms = silent_ms.min(self.now_ms.saturating_sub(node.data_received_ms));
         }
@@ -350,8 +357,9 @@ impl ClusterState {
             && !self.must_hear_all()
     }
 
-    /// Clears the saved doubts about this node's data once they no longer apply, mainly when a replica has synchronised with its primary.
-    /// Call this before the replica acknowledges any write on a new replication link.
+    /// Clears two saved facts once this replica has synchronised with its primary: that it may have lost writes, and that its data may
+    /// belong to another shard. The second is also cleared on a primary. Call this before the replica acknowledges any write on a new
+    /// replication link.
     pub(super) fn note_own_data(&mut self) {
         let is_linked = self.is_linked && self.replication.data_age_ms.is_some();
         if is_linked && self.me().is_replica() {
@@ -400,8 +408,8 @@ impl ClusterState {
             self.log(LogLevel::Warning, text);
         }
         let better = self.better_replica();
-        // If the best replica has an intact copy, wait only briefly for nodes that do not answer. Such a copy is as good as the result of
-        // any ordinary failover.
+        // If the best replica has an intact copy, wait only briefly for the nodes that do not answer. Promoting that replica loses no more
+        // writes than an ordinary failover would.
         let is_intact = (better.and_then(|key| self.report_of(key))).is_some_and(|it| it.is_intact);
         if self.awaits_answers() && !(is_intact && waited_ticks * TICK_MS > SHORT_WAIT_MS) {
             return;

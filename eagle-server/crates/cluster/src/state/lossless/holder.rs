@@ -338,8 +338,8 @@ impl ClusterState {
             .filter(is_late)
             .copied()
             .collect();
-        // During a shutdown, keep at least one replica as a member, so that it can be elected if this node never returns. When all nodes
-        // shut down together, the replicas exit first, and would otherwise all be dropped as late.
+        // During a shutdown, keep at least one replica synchronous, so that it can be elected if this node never returns. When all nodes
+        // shut down together, the replicas exit first. Without this rule, they would all be dropped for not acknowledging.
         let kept =
             (self.lossless.settings.replicas_min).max(self.lossless.progress.is_ending.into());
         let spare = members.len().saturating_sub(1 + kept);

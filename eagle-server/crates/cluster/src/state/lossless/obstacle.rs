@@ -14,8 +14,8 @@ impl ClusterState {
     pub(super) fn find_obstacle(&self) -> Option<Obstacle> {
         let me = self.me();
         if let Some(primary) = me.primary.map(|key| self.node(key)) {
-            // A replica reports an obstacle only if its primary is not EagleDB. An EagleDB primary reports the obstacles of its shard
-            // itself.
+            // A replica predicts a failed failover only if its primary is not EagleDB. An EagleDB primary makes that prediction for its
+            // shard itself.
             let is_blocked = self.lossless.settings.replicas_vote
                 && primary.serves_slots()
                 && primary.is_foreign()
@@ -44,9 +44,9 @@ impl ClusterState {
                 return Some(Obstacle::ChangingQuorum);
             }
         }
-        // Check the loss of a zone only if the shard has a replica in another zone. A shard within one zone is not expected to survive the
-        // loss of that zone. Otherwise check every zone that has voters, because this node would also stop serving without the votes of
-        // another zone.
+        // Check the loss of whole zones only if the shard has a replica in another zone, because only then is it expected to survive one.
+        // In that case, check every zone that has voters, not only this node's zone. Without the votes of another zone, this node could
+        // lose its majority.
         let is_spread = heirs
             .iter()
             .any(|node| node.details.zone != me.details.zone);

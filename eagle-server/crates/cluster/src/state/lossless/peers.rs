@@ -192,9 +192,12 @@ impl ClusterState {
     /// In a cluster with a witness, every node votes that can. So the witness decides between two machines, wherever the
     /// primaries are.
     ///
-    /// Decides which replicas vote in elections. If the cluster has a witness, all EagleDB nodes vote. If it has one or two shards, the
-    /// nodes with `cluster-replicas-vote` vote, provided that there are at least three of them and that every primary has this setting. A
-    /// primary without the setting would not count the votes of replicas, and would go on serving after they had replaced it.
+    /// Decides which replicas vote in elections:
+    ///
+    /// - If the cluster has a witness (a node without data), all EagleDB nodes vote.
+    /// - If it has one or two shards, the nodes with `cluster-replicas-vote` vote. There must be at least three of them, and every primary
+    ///   must have the setting. A primary without it would not count the votes of replicas, and would go on serving after they had replaced
+    ///   it.
     pub(super) fn count_seats(&mut self) {
         let has_witness = self.nodes.values().any(Node::is_witness);
         let is_willing = |node: &Node| node.offers_to_vote && !node.in_handshake();

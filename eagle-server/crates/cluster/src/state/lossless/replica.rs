@@ -25,8 +25,8 @@ impl ClusterState {
     }
 
     pub(super) fn on_probe(&mut self, sender: NodeKey, header: &Header, term: Term, sent_ms: u64) {
-        // Ignore the probe if lossless failover is off on this node. Only the handshake of the replication link may turn it on, because a
-        // probe may be older than that link.
+        // Ignore the primary's request for a lease (*probe*) if lossless failover is off on this node. Only the handshake of the
+        // replication link may turn it on, because the probe may have been sent before that link was opened.
         if !self.is_lossless() || self.me().primary != Some(sender) || !self.follow_term(term) {
             return;
         }
@@ -76,8 +76,8 @@ impl ClusterState {
         }
     }
 
-    /// Handles the primary's message that no member of the shard has all acknowledged writes. This replica must then record that it may
-    /// lack some too, although it has lost nothing itself. The primary is about to make it a member.
+    /// Handles the primary's message that no node of the shard has all acknowledged writes. This replica records that it may lack some too,
+    /// although it has lost nothing itself. The primary then makes it electable.
     pub(super) fn on_incomplete(&mut self, sender: NodeKey) {
         if self.me().primary == Some(sender) {
             self.lose_completeness();
@@ -103,12 +103,14 @@ impl ClusterState {
         is_on.then(|| self.is_complete() && is_allowed())
     }
 
-    /// Whether this node knows that its shard has a record, because it has followed a term, but has not received that record.
+    /// Returns true if this node has replicated or served under lossless failover, but does not have its shard's record (the list of
+    /// synchronous members). The record must then exist on other nodes.
     pub(super) fn lacks_record(&self) -> bool {
         self.lossless.is_on_in_shard && self.standing().is_some() && self.own_record().is_none()
     }
 
-    /// Returns the newest record of this node's shard, from those that this node has stored and those that a quorum member has sent it.
+    /// Returns the newest known record of this node's shard (the list of its synchronous members). It considers the record that this node
+    /// stores, and any that a quorum member has sent.
     pub(super) fn latest_record(&self) -> Option<&Record> {
         let heard = self.lossless.heard_record.iter();
         let heard = heard.filter(|record| record.shard == self.my_shard());
@@ -117,8 +119,8 @@ impl ClusterState {
             .max_by_key(|record| record.version())
     }
 
-    /// Remembers a newer record of the shard that a quorum member has sent. A replica may have been dropped from the synchronous replicas
-    /// while it was down. It learns of that from such a record when it starts an election.
+    /// Remembers a newer list of the shard's synchronous members (a *record*) that a quorum member has sent. This is how a replica learns,
+    /// when it starts an election, that it was dropped from that list while it was down.
     pub(super) fn note_record(&mut self, record: Option<&Record>) {
         let known = self.latest_record().map(Record::version);
         let is_news = |record: &&Record| self.me().is_replica() && Some(record.version()) > known;

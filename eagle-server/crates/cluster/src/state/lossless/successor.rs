@@ -47,7 +47,8 @@ impl ClusterState {
         claimed: &SlotSet,
     ) -> bool {
         let (me, node) = (self.me(), self.node(claimant));
-        // Compare node IDs, because after a restart this node may know its successor only by the ID that it has saved.
+        // Recognise the node that has replaced this primary by its ID. After a restart, the ID saved in `nodes.conf` may be all that this
+        // node knows of it.
         let is_known = (self.lossless.successor.as_ref()).is_some_and(|known| known.id == node.id);
         let is_successor = self.is_lossless()
             && config_epoch >= me.config_epoch

@@ -179,8 +179,8 @@ impl ClusterState {
         self.moves.copies.doomed = (!doomed.is_empty()).then_some((doomed, round));
     }
 
-    /// Handles the loss of this primary's slots to the node `claimant`. The keys of slots that were being migrated are kept, and marked as
-    /// copies. The keys of the other slots are saved to a file, and then deleted.
+    /// Handles the loss of this primary's slots to the node `claimant`. The keys of slots that were being migrated are kept for now, and
+    /// marked as copies of the new owner's keys. The keys of the other slots are saved to a file, and then deleted.
     pub(super) fn note_lost(&mut self, mut lost: SlotSet, claimant: NodeKey) {
         let mut moving = self.moves.slots_in(Stage::Granted);
         moving.union_with(&self.moves.slots_in(Stage::Import));
@@ -214,8 +214,8 @@ impl ClusterState {
         }
     }
 
-    /// Records that no migration has copied the keys of `slots` to another node. Call this before the slots are marked as copies. Slots
-    /// that already have that mark belong to a migration, and are skipped.
+    /// Records that this node may have the only copy of the keys of `slots`, because no migration has sent them to another node. Call this
+    /// before the slots are marked as copies. Slots that already have that mark belong to a migration, and are skipped.
     pub(super) fn note_unmoved(&mut self, slots: &SlotSet) {
         let mut unmoved = slots.clone();
         unmoved.subtract(self.copies());

@@ -46,10 +46,10 @@ pub(super) struct Moves {
     taken: Vec<Taken>,
     copies: Copies,
     raise: Raise,
-    /// The slots that are marked as copies, although no migration is known to have copied their keys to another node. The set is saved in
-    /// `nodes.conf`.
+    /// The slots of other shards in which this node may have the only copy of the keys, because no migration is known to have sent them to
+    /// another node. The set is saved in `nodes.conf`.
     unmoved: SlotSet,
-    /// The slots whose deletion is about to begin, and whose keys the [keeper](crate::keeper) must save to a file first.
+    /// The slots whose deletion is about to begin, and whose keys must be [saved to a file](crate::keeper) first.
     to_hold: Option<SlotSet>,
 }
 

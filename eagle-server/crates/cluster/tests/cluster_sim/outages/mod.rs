@@ -3,13 +3,13 @@
 //! The simulation uses the server's real code for the state machines, for the gate that holds back replies, and for comparing replication
 //! positions. [`store`] simulates the data, the files and replication. These laws must hold:
 //!
-//! 1. Once all nodes are back, the shard serves, and all its replicas follow.
-//! 2. A primary that may lack writes waits without a limit only for members of its record, unless each write was fsynced and it lacks
-//!    some all the same.
-//! 3. It goes on with its own data only if no node that is there has a later acknowledged write.
-//! 4. No node gives up an acknowledged write without keeping a copy, unless an ordinary failover has lost that write.
-//! 5. A copy is kept only if it has a write that the shard lacks. With lossless failover, none is kept unless an acknowledged write is
-//!    lost, or the shard had to go on after a loss while that node was away.
+//! 1. Once all nodes are back, the shard serves, and all its replicas follow the primary.
+//! 2. A primary that may lack writes waits without a time limit only for the shard's synchronous members. The exception is a primary that
+//!    lacks writes although each write was fsynced.
+//! 3. Such a primary serves its own data only if no reachable node has a later acknowledged write.
+//! 4. A node saves a copy of its data before it discards an acknowledged write, unless an ordinary failover has lost that write.
+//! 5. A node saves a copy only if it has a write that the shard lacks. With lossless failover, it saves none unless an acknowledged write
+//!    is lost, or the shard has resumed after a loss while the node was away.
 
 mod store;
 

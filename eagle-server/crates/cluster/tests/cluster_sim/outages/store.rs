@@ -45,7 +45,8 @@ pub(super) struct Store {
     new_files_ms: u64,
     /// The copies of its old data that the node has saved. Each copy is identified by its last write.
     kept: BTreeSet<Option<usize>>,
-    /// Whether the node has saved a copy of its data although it was present each time the shard resumed after a loss.
+    /// True if the node has saved a copy of its data although it was never away when the shard resumed after a loss. With lossless
+    /// failover, such a copy is justified only if an acknowledged write is lost.
     has_kept_without_doubt: bool,
     /// Whether the shard has resumed after a loss while this node was away. In that case, no node can tell which of this node's writes were
     /// acknowledged.
@@ -258,8 +259,8 @@ impl Run {
         self.gate(host).set_fsynced(is_fsynced && self.is_lossless);
     }
 
-    /// Simulates a write at `host`. Expiry writes even while the host serves no client, but not while the nodes compare their copies. In
-    /// some seconds nothing is written.
+    /// Simulates a write at `host`. The expiry of keys also writes, even while the host serves no client, but not while the nodes compare
+    /// their copies. During some seconds, the simulation writes nothing.
     fn write(&mut self, host: HostIndex) {
         let (gate, store) = (self.gate(host), &self.stores[host]);
         let waits_for_files = self.files == Files::Always && self.world.now_ms < store.new_files_ms;
@@ -403,7 +404,8 @@ impl Run {
                 ));
             }
             self.note(host, &format!("keeps {position} from {}", theirs.position));
-            // The server names a saved copy after its last write. So it saves the same data only once, and this set does the same.
+            // The server names a saved copy after its last write, so it saves the same data only once. The simulation does the same by
+            // keeping the copies in a set.
             let store = &mut self.stores[host];
             let is_new = store.kept.insert(own.last_write);
             store.has_kept_without_doubt |= is_new && !store.was_left_out;
