@@ -17,7 +17,7 @@ pub struct Access {
     pub is_collection: bool,
     /// Whether a miss is counted. It is not counted during the warm-up, or for a key that is never read again.
     pub counts: bool,
-    /// Whether the key is new: since it was written, less than a twentieth of the cache's size has been written.
+    /// True if the key is new: less than a twentieth of the cache's size has been written since the key was written.
     pub is_fresh: bool,
 }
 
@@ -75,7 +75,7 @@ impl Script {
         keys
     }
 
-    /// Writes keys of `bytes` bytes that are never read. Together they fill `per_mille` thousandths of the cache.
+    /// Writes keys of `bytes` bytes that are never read. Their total size is `per_mille` thousandths of the cache's size.
     fn litter(&mut self, per_mille: u64, bytes: u64) {
         for _ in 0..self.cache_bytes * per_mille / 1000 / bytes {
             let access = self.new_key(bytes);

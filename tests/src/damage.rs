@@ -61,7 +61,8 @@ impl PoolImage {
         (table, heap)
     }
 
-    /// Returns the offset of each frame of the heap that has a checksum and is not all zeros. See "Seals" in FORMAT.md.
+    /// Returns the offset of each frame (the unit that one checksum covers) of the heap that has a checksum and is not all zeros. See
+    /// "Seals" in FORMAT.md.
     pub fn sealed_frames(&self) -> Vec<u64> {
         const FRONTIER_AT: u64 = 8192;
         const REGION_FRAMES: u64 = PAGE_BYTES / 4;
@@ -144,7 +145,7 @@ pub fn reboot(pool: &Path) {
     }
 }
 
-/// Fills the frame that contains the offset `at` with zeros.
+/// Fills the frame (the unit that one checksum covers) that contains the offset `at` with zeros.
 pub fn zero_frame(path: &Path, at: u64) {
     let file = File::options().write(true).open(path);
     let (file, zeros) = (file.expect("the file exists"), [0; FRAME_BYTES as usize]);

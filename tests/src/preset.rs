@@ -4,9 +4,11 @@
 //! rounds, or if it needs to prefer or exclude a preset.
 //!
 //! The choice depends on the test's name, its round and `EAGLEDB_PRESET_SEED`. Three consecutive seeds give a test all three presets. Set
-//! `EAGLEDB_PRESET` to force one preset. The file `tests/cases/preset-faults` lists pairs of a test and a preset that are known to fail,
-//! and these pairs are normally avoided. If such a pair is forced, the test first runs in a child process, where it must fail with the
-//! listed message. Then it runs without a preset.
+//! `EAGLEDB_PRESET` to force one preset.
+//!
+//! The file `tests/cases/preset-faults` lists the presets under which a test is known to fail, and these are normally avoided. If such a
+//! preset is forced, the test first runs with it in a child process, where it must fail with the listed message. Then the test runs without
+//! a preset.
 
 use std::cell::Cell;
 use std::io::Write;
@@ -115,7 +117,7 @@ impl Rotation {
         rotation
     }
 
-    /// Makes `preset` the choice for round 0. This holds for the default seed: another seed shifts the rotation.
+    /// Makes `preset` the choice for round 0, if `EAGLEDB_PRESET_SEED` has its default value. Another seed shifts the order of the presets.
     pub fn first(self, preset: Preset) -> Rotation {
         Rotation {
             first: Some(preset),

@@ -225,7 +225,8 @@ mod tests {
     fn few_draws_cover_all_pairs_and_each_can_be_repeated_by_its_text() {
         let mut coverage = Coverage::default();
         let mut rng = SmallRng::seed_from_u64(1);
-        // At least 16 draws are needed, just to combine each of the four dialects with each of the four thread counts.
+        // Allow 26 random draws. The minimum is 16, which is needed to combine each of the four dialects with each of the four thread
+        // counts.
         for _ in 0..26 {
             let settings = coverage.draw(&mut rng);
             assert_eq!(Settings::parse(&settings.to_string()), Some(settings));

@@ -12,8 +12,9 @@
 //! - A blocked client is served as part of the command that adds its element. The client that has waited longest
 //!   comes first. Keys may expire before each client is served, as in Redis.
 //! - A client gets nothing after the server has closed its connection.
-//! - A key expires once, for all clients, at a moment allowed by its TTL and the clock. No request that is sent later
-//!   finds it. Unlike in Redis, one that was sent earlier may find it after such requests, if their results do not depend on the key.
+//! - A key expires once, for all clients, at a moment allowed by its TTL and the clock. A request that is sent after that
+//!   moment never finds the key. Unlike in Redis, a request that was sent earlier may still find the key after later requests have run,
+//!   provided that their results do not depend on the key.
 //! - All subscribers receive messages in the order in which they were published.
 //!
 //! If there is no order, `shrink` removes everything that does not matter.

@@ -171,7 +171,7 @@ impl State {
         // An operation that started after this moment cannot come before it.
         let now = open.iter().map(|(_, op)| op.end).min();
         let now = now.unwrap_or(Nanos::MAX);
-        // If each open operation started after some key was due to expire, that key must expire before any of the operations can run.
+        // If every pending operation started after a key was due to expire, that key must expire before any of them can run.
         let must_expire = open.iter().all(|(_, op)| self.model.is_overdue(op.start));
         open.retain(|(_, op)| op.start <= now && !must_expire);
         (now, open)
@@ -183,8 +183,8 @@ impl State {
             let (_, open) = self.open(history);
             let mut idle = open.into_iter().filter(|(_, op)| op.is_idle());
             let passed = idle.find(|(_, op)| match op.action.is_read() {
-                // This operation started after a key was due to expire. Do not pass it here, because only `after` checks that its result
-                // does not depend on that key.
+                // This operation started after a key was due to expire, so do not take the shortcut for it. It must go through `after`,
+                // which checks that its result does not depend on that key.
                 _ if self.model.is_overdue(op.start) => false,
                 true => self.model.run_all(op, &history.heard),
                 // It may still change something here, and then this is not its place.

@@ -98,7 +98,7 @@ fn a_primary_whose_disk_is_full_hands_over() {
 fn a_primary_hands_over_only_when_a_replica_can_write() {
     let nodes = shard(Preset::Durable.launch());
     nodes.iter().rev().for_each(break_snapshots);
-    // Wait long enough to see a wrong handover: it would happen after three seconds.
+    // Wait for more than three seconds, because an unwanted failover would have begun by then.
     let uptime = || {
         nodes[0]
             .client()

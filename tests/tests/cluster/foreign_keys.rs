@@ -84,7 +84,8 @@ fn keys_that_cannot_be_saved_outlast_commands_and_a_kill() {
     send(loser, "CLUSTER SETSLOT 0 STABLE");
     assert!(call(&mut loser.client(), "CLUSTER RESET").error().is_some());
     loser.kill9();
-    // Delete the marker file, to simulate a disk without free inodes, on which the server could not have created it.
+    // Delete the marker file that protects the keys from deletion. This simulates a disk without free inodes, on which the server could not
+    // have created that file.
     fs::remove_file(loser.dir().join("dump.rdb.holding")).unwrap();
     fs::remove_dir(draft).unwrap();
     loser.start();
@@ -240,7 +241,7 @@ fn stray_keys_are_merged_only_when_their_owner_migrates_the_slot() {
 fn moved_keys_in_the_snapshot_of_a_present_or_future_replica_are_kept() {
     for (older, newer) in [(3, 0), (0, 3)] {
         let mut cluster = with_replica(Launch::eagledb());
-        // Write a key to raise the replication offset. When the nodes compare their copies, offset 0 counts as no offset at all.
+        // Write a key, so that the replication offset is above 0. When the nodes compare their data, they treat the offset 0 as unknown.
         send(&cluster.nodes[0], "SET b replicated");
         send(&cluster.nodes[older], "SAVE");
         cluster.move_slot(SLOT, 0, 1);

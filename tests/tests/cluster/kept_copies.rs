@@ -406,8 +406,8 @@ fn no_copy_is_kept_after_a_power_cut_with_equal_data() {
             let mut client = nodes[PRIMARY].client();
             client.call(&["SET", "bar", "equal"]).ok();
             client.call(&["SAVE"]).ok();
-            // WAIT and WAITAOF send a request for an acknowledgement through the replication stream. So the replica ends up with a higher
-            // offset than the primary's files.
+            // Make the replica's offset higher than the offset in the primary's files, without a write. WAIT and WAITAOF do that, because
+            // they add a request for an acknowledgement to the replication stream.
             match has_log {
                 true => client.call(&["WAITAOF", "1", "1", "0"]),
                 false => client.call(&["WAIT", "1", "0"]),

@@ -155,7 +155,8 @@ fn a_cluster_that_has_lost_a_directory_keeps_running_for_its_repair() {
     let port = base.to_string();
     LocalCluster::start(dir.path(), base, &["--base-port", &port]).stop_by(Signal::INT);
     fs::remove_dir_all(dir.path().join(&port)).unwrap();
-    // The advice that the command prints must name a node that still knows the cluster.
+    // Start the cluster again without the first node's directory. The advice that the command prints must name a node that still knows the
+    // cluster.
     let local = LocalCluster::start(dir.path(), base + 1, &[]);
     let mut client = Client::connect(base + 1).unwrap();
     assert_eq!(client.cluster_info("cluster_known_nodes"), "3");

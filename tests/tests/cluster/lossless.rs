@@ -74,7 +74,7 @@ pub fn has_full_record(node: &Server) -> bool {
     has_record(node, 2)
 }
 
-/// Returns whether the node's `nodes.conf` has a record of lossless failover with `members` members and three voters.
+/// Returns whether the node's `nodes.conf` lists `members` synchronous members and three voters for lossless failover.
 pub fn has_record(node: &Server, members: usize) -> bool {
     let dir = node.client().call(&["CONFIG", "GET", "dir"]).items()[1].text();
     let file = std::fs::read_to_string(format!("{dir}/nodes.conf")).unwrap();

@@ -185,8 +185,8 @@ fn a_lossless_primary_goes_on_with_intact_fsynced_files() {
     assert!(!nodes[PRIMARY].log().contains("may be lost"));
 }
 
-/// Returns a shard whose replica is stopped. One bit is flipped in the replica's pool, in a value other than `bar`. The bit is not at the
-/// end of the replication backlog either.
+/// Returns a shard whose replica is stopped and has one flipped bit in its pool. The bit is in a value other than `bar`, and not at the end
+/// of the replication backlog.
 fn with_damaged_replica() -> Vec<Server> {
     let mut nodes = cluster(Launch::eagledb(), 1, 1);
     let padding = "-".repeat(100_000);

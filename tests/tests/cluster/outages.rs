@@ -222,8 +222,8 @@ fn a_replica_with_fsynced_files_does_not_wait_long_for_the_primary_that_it_repla
     site.nodes[..2]
         .iter_mut()
         .for_each(|it| cut_power(it, None));
-    // With this node timeout, a replica that waited four timeouts for its old primary would fail the test. The other nodes keep their short
-    // timeout, and report the primary's failure.
+    // Give this replica a long node timeout, so that the test fails if the replica waits four node timeouts for its old primary. The other
+    // nodes keep their short timeout, and so report the primary's failure quickly.
     site.nodes[1].set_option("cluster-node-timeout", "20000");
     site.nodes[1].start();
     assert_eq!(served(&site.nodes[1], &["GET", "bar"]).text(), "fsynced");
@@ -236,8 +236,8 @@ enum Mishap {
     PowerCut,
 }
 
-/// Takes all nodes of the shard down and up again, in random orders, while a client adds members to a set.
-/// Afterwards the shard must have each acknowledged member, unless all files that had it were shortened.
+/// Stops and starts all nodes of the shard in random order, while a client adds elements to a set. Afterwards the set must have each
+/// acknowledged element, unless every file that had the element was shortened.
 fn outage(site: &mut Site, rng: &mut SmallRng, is_always: bool) {
     let ports = Vec::from_iter(site.nodes[..site.copies].iter().map(Server::port));
     let (is_over, prefix) = (AtomicBool::new(false), rng.random::<u32>());

@@ -145,8 +145,8 @@ fn a_node_that_has_missed_the_change_joins_once_its_file_has_the_password() {
             .iter()
             .all(|node| secret(node) != secret(&nodes[2]))
     });
-    // Suspend the other nodes, so that this node can reach only itself. It is in its own list of seed addresses, and it accepts its own old
-    // bus secret. That link must not count as proof that the cluster still uses the old secret.
+    // Suspend the other nodes, so that this node can connect only to itself, through its own address in its list of seeds. It accepts its
+    // own old bus secret on that link. It must not take that as proof that the cluster still uses the old secret.
     nodes[..2].iter().for_each(|node| node.signal(Signal::STOP));
     write_new_password(&nodes[2]);
     nodes[2].start();

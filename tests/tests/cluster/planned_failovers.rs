@@ -152,8 +152,8 @@ fn a_primary_that_ends_chooses_no_replica_that_is_ahead_in_another_history() {
     old_pool.write(&pool);
     primary.start();
     served(&primary, &["SET", "later", "1"]).ok();
-    // Add an up-to-date replica with `cluster-replica-no-failover yes`. That setting would normally make the primary prefer the other
-    // replica.
+    // Add an up-to-date replica with `cluster-replica-no-failover yes`. Because of that setting, the primary would normally choose the
+    // other replica, which lacks writes.
     let launch = Launch::eagledb().option("cluster-replica-no-failover", "yes");
     let heir = start_replica(launch, &primary);
     catch_up(&primary, &heir);

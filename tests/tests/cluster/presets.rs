@@ -34,7 +34,7 @@ fn assert_settings(server: &Server, expected: &str) {
     }
 }
 
-/// The values in this test have been released, so users depend on them.
+/// The preset values in this test are part of a release. Users depend on them, so they must not change.
 #[test]
 fn a_preset_changes_only_defaults() {
     for (file, expected) in [

@@ -502,7 +502,7 @@ fn a_redis_node_serves_what_takes_more_than_one_request() {
     assert_eq!(client.receive().unwrap().items()[1].text(), "x");
 }
 
-/// A long pipeline is a special case, because at most 4,096 forwarded requests may be unanswered at the same time.
+/// This test uses a long pipeline, because a node forwards at most 4,096 requests without a reply. The rest must wait, and must still run.
 #[test]
 fn a_long_pipeline_without_replies_runs_after_its_client_has_closed() {
     let cluster = Cluster::forwarding().without_failures();

@@ -1,6 +1,8 @@
-//! Tests a fault that happens while a standby is being loaded from the archive. Afterwards, the standby must have each acknowledged key, or
-//! return an error for it. If the source has lost keys, the standby must keep them, and health must report that, until the operator accepts
-//! the loss. The archive must keep those keys too.
+//! Tests a fault that happens while a standby is being loaded from the archive. Afterwards, reading an acknowledged key from the standby
+//! must give its value or an error.
+//!
+//! If the source has lost keys, the standby must keep them and report that, until the operator accepts the loss. The archive must keep
+//! those keys too.
 //!
 //! Each seed selects one fault and the step at which it happens. Set `EAGLEDB_FAULT_SECONDS` to run more seeds, and `EAGLEDB_FAULT_SEED` to
 //! choose the first seed.
@@ -68,7 +70,7 @@ struct Sites {
     second: Cluster,
     /// A time at which all keys had been written to the source.
     written_ms: u64,
-    /// A time that the standby can reach only by a full load from the archive.
+    /// A point in time that the standby cannot reach by applying commands, but only by a full load from the archive.
     moved_ms: u64,
     archive: TempDir,
     work: TempDir,

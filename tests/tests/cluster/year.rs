@@ -1,7 +1,7 @@
 //! Simulates a year of an administrator's work: all routine tasks on a cluster with a preset, in random order, while clients write.
 //!
-//! The simulated administrator knows Redis, and does each task as in Redis if Redis has a way to do it. After each step, the test checks
-//! that no write is lost, that exactly the intended logins work, that health is ok, and that no unneeded file is left.
+//! The simulated administrator knows Redis, and does each task in the Redis way if there is one. After each step, the test checks that no
+//! write is lost, that exactly the intended logins work, that health is ok, and that no unneeded file is left.
 //!
 //! By default, each of the four clusters runs a quarter of the steps. With `EAGLEDB_ALL=1`, each runs all steps. Set `EAGLEDB_YEAR_SEED` to
 //! get another order.
@@ -209,7 +209,7 @@ impl Site {
     }
 
     fn start_writers(&self) -> Ledger {
-        /// A placeholder for a port. A writer that is given this port connects to a random node.
+        /// A special port number. A writing client that is given this port connects to a random node instead.
         const SEED: u16 = 0;
         let names = || (0..).map(|number| format!("list:{number}"));
         let moving = names().filter(|key| key_slot(key.as_bytes()) < MOVED_SLOTS);

@@ -1,9 +1,11 @@
 //! The work of a command or a background job does not grow with the keys and clients that it has nothing to do with.
 //!
 //! Checks that a command does not get slower on a server with more keys and clients. Two servers run the commands in `tests/cases/growth`.
-//! One has 1,000 unrelated keys and 100 idle clients, and the other has 20,000 keys and 10,000 clients. The keys are either spread over the
-//! slots, or all in the namespace that the commands use. The tests count steps instead of time: see `eagledb_tests::steps`. Without
-//! `EAGLEDB_ALL=1`, each of the two layouts of keys is tested with a different eighth of the commands.
+//! One has 1,000 unrelated keys and 100 idle clients, and the other has 20,000 keys and 10,000 clients. The tests count the server's steps
+//! instead of measuring time: see `eagledb_tests::steps`.
+//!
+//! The keys are either spread over the slots, or all in the namespace that the commands use. Without `EAGLEDB_ALL=1`, each of these two
+//! layouts is tested with a different eighth of the commands.
 
 use std::net::TcpStream;
 use std::time::{Duration, Instant};

@@ -19,7 +19,7 @@ fn launch() -> Launch {
         .on_all_threads()
 }
 
-/// This is a documented difference from Redis. In Redis, the second client would have to wait until the script has ended.
+/// This test shows a documented difference from Redis, where the second client would have to wait until the script has ended.
 #[test]
 fn a_slow_script_finds_a_key_after_requests_that_were_sent_past_its_expiry() {
     let clock = Clock::ahead(0);
@@ -83,7 +83,8 @@ fn the_rest_of_a_pipeline_does_not_keep_the_time_of_a_slow_script() {
     }
 }
 
-/// KEYS hides an expired key, but does not delete it. So a read that began before the expiry could wrongly still find the key.
+/// KEYS hides an expired key, but does not delete it. This test checks that a read which began before the expiry does not see both that key
+/// and a write that was made after KEYS.
 #[test]
 fn a_long_read_does_not_find_a_key_beside_a_write_that_followed_its_expiry() {
     let server = launch().start();

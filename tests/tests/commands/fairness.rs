@@ -16,8 +16,8 @@ use eagledb_tests::{Client, Cluster, Launch, Reply, Server, wait_until};
 const LONG: Duration = Duration::from_secs(120);
 const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
-/// How many replies the busy clients may get while the request under test waits. The lock queue lets each client overtake a few times. The
-/// rest of the allowance covers the time that the request and its reply spend in transit.
+/// How many replies the busy clients may get while the request under test waits. The server's lock queue lets each client overtake a few
+/// times. The limit is higher than that, because more replies arrive while the request and its own reply are on the network.
 const OVERTAKEN_MAX: usize = 30 * KEYS.len();
 
 /// Lua code that takes about 20 ms.

@@ -9,8 +9,8 @@
 //!   EAGLEDB_GROWTH_SIZE=2000 tests/run.sh one growth:: --nocapture
 //! ```
 //!
-//! Set `EAGLEDB_GROWTH` to a text to run only the cases that contain it. With that variable or with `EAGLEDB_ALL=1`, each case is repeated
-//! in both ways. Otherwise the steps are counted for only one case in eight, and the memory for one case in two.
+//! Set `EAGLEDB_GROWTH` to a text to run only the cases that contain it. With that variable or with `EAGLEDB_ALL=1`, each case is checked
+//! for both its steps and its memory. Otherwise the steps are counted for only one case in eight, and the memory for one case in two.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};

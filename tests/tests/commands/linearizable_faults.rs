@@ -222,9 +222,10 @@ fn only_a_request_that_was_sent_in_time_finds_an_expired_key() {
         let [in_time, late] = [5, 20].map(|start| format!("1, {start}, 50: {slow}"));
         let earlier = &format!("2, 30, 31: {earlier}");
         right(&[set, &in_time, earlier]);
-        // The late request is still wrong if another client has been blocked since before the key expired.
+        // A request that was sent after the expiry must not find the key, even if another client has been blocked since before the expiry.
         faulty(&[set, &late, earlier, "3, 0, 60: wait|BLPOP l 0 -> nil"]);
-        // Between the expiry and the slow request, no other request may find the key, or see that it is gone.
+        // If a slow request finds the key after its expiry time, then no request that ran in between may have found the key, or seen that
+        // it is gone.
         for other in [
             "GET k -> v",
             "GET k -> nil",

@@ -10,9 +10,8 @@ use eagledb_tests::{Client, Launch, Reply, Server, check_deadline};
 
 const MIB: u64 = 1 << 20;
 
-/// How much memory may stay in use besides the data. About 16 MB are free pages that the pool keeps for its next writes, plus a few clients
-/// and their threads. Another 16 MB may be fragmentation: that amount is too small to start a defragmentation, and it remains if a
-/// defragmentation ended in the middle of the deletions.
+/// How much memory may stay in use besides the data. About 16 MB are for the free pages that the pool keeps for its next writes, and for a
+/// few clients and their threads. Another 16 MB are for fragmentation, because so little fragmentation does not start a defragmentation.
 const KEPT_BYTES: u64 = 36 * MIB;
 
 /// Bytes counted for `maxmemory`, resident bytes, and bytes that the pool occupies on disk.

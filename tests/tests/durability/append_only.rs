@@ -272,8 +272,8 @@ fn a_new_time_of_modification_is_no_damage() {
     client.call(&["SET", "key", "value"]).ok();
     let rewrites = client.info("aof_rewrites");
     let mut last_touch = None;
-    // The writer thread checks the files once a second. On an idle server, at least every second step of that thread includes a check, so
-    // the test counts the steps.
+    // Wait until the writer thread has checked the files, which it does once a second. On an idle server, at least every second round of
+    // that thread includes a check. So count the rounds (*steps*).
     let steps = |client: &mut Client| -> u64 {
         let jobs = client.call(&["INFO", "jobs"]).text();
         let (_, rest) = jobs.split_once("job_append:steps=").unwrap();

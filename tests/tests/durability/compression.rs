@@ -12,9 +12,9 @@ use eagledb_tests::replicas::{LONG, assert_same, digest, follow, generate, numbe
 use eagledb_tests::server::check_pool;
 use eagledb_tests::{Client, Cluster, Launch, Server, admin, preset, wait_until};
 
-/// Two offsets in the pool file. `LAYOUT_AT` has the layout version. `COPY_AT` has the word that points to the first copy of the first
-/// dictionary.
+/// The offset of the layout version in the pool file.
 const LAYOUT_AT: usize = 12288;
+/// The offset in the pool file of the pointer to the first copy of the first compression dictionary.
 const COPY_AT: usize = LAYOUT_AT + 1680;
 
 fn launch(mode: &str) -> Launch {

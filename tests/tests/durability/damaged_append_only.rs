@@ -248,8 +248,8 @@ fn a_tail_that_is_cut_off_is_kept_beside_the_file() {
     }
 }
 
-/// Cuts off the end of the append-only file that belongs to the pool. Wherever the cut is, the server must either serve the pool, or report
-/// the loss in health until the old pool is deleted.
+/// This test truncates the server's own append-only file at various points. Each time, the server must either serve the pool, which has all
+/// keys, or report the loss in its health until the old pool is deleted.
 #[test]
 fn a_file_that_has_lost_its_end_takes_no_key_without_a_finding() {
     let launch = (Launch::eagledb().option("appendonly", "yes")).option("save", "3600 1");
@@ -285,7 +285,8 @@ fn a_file_that_has_lost_its_end_takes_no_key_without_a_finding() {
             assert_eq!(keys(&mut server), "abc", "{lost}");
             continue;
         }
-        // Here the server must follow the shortened file, because operators undo a FLUSHALL by cutting it off the end of the file.
+        // In this case the server must load the shortened file instead of using its pool. Operators undo a FLUSHALL by cutting it off the
+        // end of the file.
         server.start();
         assert!(is_reported(&server));
         server.kill9();

@@ -1,7 +1,9 @@
-//! Applies random damage to the pool of a stopped server. The pool has all data types and a search index. The damage is a flipped bit, a
-//! frame filled with zeros, a frame from an older copy, or a truncated file. Afterwards no reply may be wrong, no snapshot may be corrupt,
-//! and salvage must account for every key. The same is tested for a server that is running or was killed, with damage in frames that
-//! already have checksums. For such a server, the rules hold from the time at which it finds the damage.
+//! Applies random damage to a pool that has all data types and a search index. The damage is a flipped bit, a frame (the unit that one
+//! checksum covers) filled with zeros, a frame from an older copy, or a truncated file. Afterwards no reply may be wrong, no snapshot may
+//! be corrupt, and salvage must account for every key.
+//!
+//! The server is stopped, running or killed. In the last two cases, only frames that already have checksums are damaged, and the rules hold
+//! from the time at which the server finds the damage.
 //!
 //! `EAGLEDB_DAMAGES=1000` sets their number, and `EAGLEDB_DAMAGE_SEED` the first seed.
 
@@ -326,8 +328,8 @@ fn no_damage_gives_a_wrong_reply_or_a_bad_copy() {
     assert!(served >= count / 4, "{outcomes:?}");
 }
 
-/// Starts a server on the original pool, and waits until every frame that has a checksum in `original` has one again. A first start with
-/// `pool-checksums no` removes the old checksums, so the new ones come from the running server.
+/// Starts a server on the original pool, and waits until the running server has computed a checksum for every frame that had one in
+/// `original`. To remove the old checksums, it first starts the server once with `pool-checksums no`.
 fn rested(original: &Original) -> Server {
     let mut server = launch().option("pool-checksums", "no").settle();
     let pool = server.dir().join("eagle.pool");

@@ -86,7 +86,7 @@ fn a_cache_spends_at_most_a_tenth_on_spare_space() {
         .start();
     let mut client = server.client();
     let value = "v".repeat(1100);
-    // Overwrite 30 % of the keys, spread evenly. That leaves gaps in all slabs, but replaces less than a third of the pool.
+    // Overwrite 30 % of the keys, spread evenly. That leaves gaps all over the pool, but replaces less than a third of it.
     let overwritten = (0..KEYS * 3 / 10).map(|number| number * 7919 % KEYS);
     let keys = Vec::from_iter((0..KEYS).chain(overwritten).map(|key| key.to_string()));
     for keys in keys.chunks(10) {

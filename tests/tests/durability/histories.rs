@@ -6,9 +6,9 @@
 use eagledb_tests::Seeds;
 use eagledb_tests::histories::{self, World};
 
-/// How many times each kind of step runs before the test starts again with new servers. The first value is for the short run, and the
-/// second for a long run.
+/// How many times each kind of step runs in a short run, before the test starts again with new servers.
 const ROUNDS: usize = 1;
+/// How many times each kind of step runs in a long run, before the test starts again with new servers.
 const ROUNDS_LONG: usize = 5;
 
 #[test]

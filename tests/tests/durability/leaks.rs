@@ -81,8 +81,9 @@ fn resources(server: &Server) -> [usize; 3] {
 }
 
 /// Repeats `cycle` in rounds, and looks for a leak. Returns `None` if the resources in use grew only a little during `ROUNDS` consecutive
-/// rounds. Otherwise returns a text with the resources after each round. The heap is measured as resident memory, which grows in steps
-/// until all threads have filled their caches.
+/// rounds. Otherwise returns a text with the resources after each round.
+///
+/// Early rounds may show growth without a leak, because resident memory grows until all threads have filled their allocation caches.
 fn leak(cycle: &str) -> Option<String> {
     const SLACK: [usize; 3] = [128 << 10, 2, 4];
     let servers = [(); 2].map(|()| {

@@ -201,8 +201,8 @@ fn a_move_with_a_fault_has_each_write_or_fails() {
             for &seed in batch {
                 let fault = FAULTS[seed as usize % FAULTS.len()];
                 let is_by_scan = seed % CASES < CASES / 2;
-                // For a move by scan, the first seeds cause the fault at step 2, the question. The command waits there, so the fault is
-                // certain to hit that step.
+                // Choose the step at which the fault happens. For a move by scan, the first seeds choose step 2, where the command waits
+                // for the operator's answer. So the fault is certain to hit that step.
                 let step = (2 + seed / CASES + if is_by_scan { 0 } else { seed }) as usize % 3;
                 if is_by_scan || fault != Fault::EventsOff {
                     let preset = presets.choose_for(seed);

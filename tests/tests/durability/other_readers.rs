@@ -252,8 +252,8 @@ fn a_replica_gets_the_version_that_its_handshake_shows() {
         assert!(snapshot.starts_with(signature), "{options}");
         let key = snapshot.windows(6).find(|key| key.ends_with(b"\x04hash"));
         assert_eq!(key.unwrap()[0], kind, "{options}");
-        // Type 16 is a hash without the expiry times of its fields. A replica that gets this type must also get a CONFIG command that
-        // prevents its promotion.
+        // The RDB type 16 is a hash without the expiry times of its fields. A replica that gets this type lacks data, so it must also get a
+        // CONFIG command that prevents its promotion.
         if kind == 16 {
             next_request(&mut stream, "CONFIG");
         }

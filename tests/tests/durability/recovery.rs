@@ -25,8 +25,8 @@ use tempfile::TempDir;
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The minimum duration of a shortage. It lasts longer if health has not reported it yet.
 const SHORTAGE: Duration = Duration::from_secs(4);
-/// How long a trial waits before it repeats the commands of the duty's stage called `again`. With a shorter pause, the repeated commands
-/// would interrupt the previous attempt.
+/// How long the test waits before it repeats the commands that `tests/cases/duties` lists under `again`. With a shorter pause, the repeated
+/// commands would interrupt the previous attempt.
 const REPEAT_PERIOD: Duration = Duration::from_secs(6);
 /// How many trials run in parallel. They spend most of their time waiting, because some health findings take 15 s to clear.
 const TRIALS_AT_ONCE: usize = 8;
@@ -62,7 +62,7 @@ struct Case<'a> {
 }
 
 impl Case<'_> {
-    /// Returns whether, in this duty, a primary may close its client connections when it is replaced.
+    /// Returns whether a primary may close its client connections when it is replaced in this scenario (*duty*).
     fn closes_connections(&self) -> bool {
         self.site == "sentinel" || self.name.contains("lossless")
     }
@@ -298,7 +298,7 @@ impl<'a> Trial<'a> {
                 _load = start_load(&self.nodes[victim]);
             }
             if named.is_err() && shortage == Shortage::Threads {
-                // The duty did not need a new thread, so health has nothing to report. Send BGSAVE, which needs one.
+                // The tested task did not need a new thread, so health has no shortage to report. Send BGSAVE, which needs a thread.
                 call(&mut self.clients[victim], "BGSAVE");
             }
             named
@@ -308,8 +308,8 @@ impl<'a> Trial<'a> {
 
     fn run(mut self) {
         self.wait_stage("prepare");
-        // In the duties that test synchronisation, write only to the first node. The replica is a primary for a while, and loses the writes
-        // that it accepts during that time.
+        // In the scenarios that test synchronisation, write only to the first node. There the replica is a primary for a while, and loses
+        // the writes that it accepts during that time.
         let written = if self.case.name.contains("synchronisation") {
             &self.nodes[..1]
         } else {
@@ -437,8 +437,8 @@ fn cases(duties: &str, shortage: Shortage) -> Vec<Case<'_>> {
 }
 
 fn recovers_from(shortage: Shortage) {
-    // Try to create a disk and a cgroup here, before any trial starts. If that fails, the test is skipped, and a skip must be reported from
-    // the test's own thread, which has the test's name.
+    // Check now that a disk and a cgroup can be created, and skip the test if not. The check cannot wait for the trials: they run on other
+    // threads, and a skip must be reported from the test's own thread.
     if Disk::mount("64k").is_none() || shortage == Shortage::Cpu && ControlGroup::create().is_none()
     {
         return;

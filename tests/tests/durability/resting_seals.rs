@@ -75,7 +75,8 @@ fn the_check_goes_on_after_the_first_damage() {
     );
 }
 
-/// The background check never reaches the page, so the code that makes the copy must find the damage itself.
+/// In this test, the background check of checksums never reaches the damaged page. So the code that makes the snapshot or other copy must
+/// find the damage itself.
 #[test]
 fn a_damaged_page_gets_into_no_copy() {
     let copy = |(how, memory): (&str, &str)| {
@@ -137,8 +138,8 @@ fn a_write_to_a_damaged_page_does_not_hide_its_damage() {
     set_period(&server, 3600);
     let pool = server.pool_path().unwrap();
     flip(&pool, at);
-    // Deleting `balance` writes to the damaged frame. The value is the first block of its slab, so the same frame also has the bit that
-    // marks the block as used.
+    // Make the server find the damage, by deleting `balance`. That writes to the damaged part of the pool, because the allocator's bit for
+    // this value is stored next to the value.
     let _ = server.client().try_call(&["DEL", "balance"]);
     let mut client = server.client();
     assert_eq!(number(&mut client, "pool_damaged_bytes"), FRAME_BYTES);
@@ -178,7 +179,8 @@ fn kills_amid_sealing_raise_no_alarm() {
 fn damage_in_free_space_stops_nothing() {
     let mut server = Launch::eagledb().start();
     let (pool, mut client) = (server.pool_path().unwrap(), server.client());
-    // Write three values, and delete two of them. The key `first` remains, so their slab stays allocated and has free blocks.
+    // Write three values, and delete two of them. The key `first` remains, so their part of the pool (*slab*) stays allocated and has free
+    // blocks.
     let [first, second, third] = ["first", "other", "third"].map(|text| text.repeat(1800));
     let request = ["MSET", "first", &first, "other", &second, "third", &third];
     client.call(&request).ok();

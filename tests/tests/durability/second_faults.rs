@@ -134,8 +134,9 @@ struct Trial {
     server: Server,
     /// The second server. It is the primary of `server`. If the repair uses files, it is the replica of `server` instead.
     other: Server,
-    /// `dir` is the folder of the snapshot and the append-only files. `pool_dir` is the folder of the pool.
+    /// The folder of the snapshot and the append-only files.
     dir: PathBuf,
+    /// The folder of the pool.
     pool_dir: PathBuf,
     /// The file and the offset at which the second fault has flipped a bit, if it has.
     flipped: Option<(PathBuf, u64)>,

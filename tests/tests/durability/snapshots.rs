@@ -356,8 +356,8 @@ fn the_file_of_a_snapshot_that_a_crash_has_interrupted_is_deleted() {
     client.call(&["SAVE"]).ok();
     let snapshot = fs::read(server.dir().join("dump.rdb")).unwrap();
     server.kill9();
-    // No running process has the IDs in these names. Only the first file may be deleted. The second is so new that a process may still be
-    // writing it, and the third was not written by EagleDB.
+    // These temporary files have the IDs of processes that are not running. The server may delete only the first file. The second is so new
+    // that a process may still be writing it, and the third was not written by EagleDB.
     let files = [
         ("temp-4200001.rdb", &snapshot[..snapshot.len() / 2], 3600),
         ("temp-4200002.rdb", &snapshot[..snapshot.len() / 2], 0),

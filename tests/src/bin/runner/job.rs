@@ -14,8 +14,8 @@ use crate::supervisor;
 
 /// A job that hangs is ended after this time, and fails.
 const SECONDS_MAX: u64 = 1800;
-/// The longer time limit. It applies when all cases are run, because `extremes` then has about 70 times as many cases. It also applies to
-/// jobs with low priority, which may have to wait for all other jobs.
+/// The time limit for slow jobs. It applies when all test cases are run, because the test `extremes` then has about 70 times as many. It
+/// also applies to jobs with low priority, which may have to wait for all other jobs.
 const LONG_SECONDS_MAX: u64 = 10800;
 
 /// A script exits with this code if all its failures were timeouts.
@@ -49,7 +49,7 @@ pub struct Job {
 pub enum Kind {
     /// A Rust test with this name.
     Test(String),
-    /// A command whose exit code gives its result. It finds a number in the variable `TEST_LANE` that no other running job has.
+    /// A command whose exit code gives its result. The variable `TEST_LANE` gives it a number that no other running job has.
     Script,
 }
 

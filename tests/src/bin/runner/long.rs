@@ -38,8 +38,8 @@ impl LongTests {
             .copied()
     }
 
-    /// Returns the tests of a quick run: all tests that the list marks with `+`, and, from each module without such a test, the first test
-    /// that is not listed as long.
+    /// Returns the tests of a quick run. These are all tests that the list marks with `+`. From each module that has no marked test, it
+    /// adds the first test that is not listed as long.
     pub fn quick_set<'t>(&self, program: &str, tests: &'t [String]) -> BTreeSet<&'t str> {
         let names = tests.iter().map(String::as_str);
         let (mut chosen, short): (BTreeSet<_>, _) = names

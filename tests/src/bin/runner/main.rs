@@ -1,7 +1,11 @@
 //! Runs the jobs of `tests/run.sh` from one queue: Rust tests, files of Redis's suites, and checks such as the lints.
 //!
-//! Unlike `cargo test`, it gives each test a process of its own, measures the test together with its servers, keeps the machine
-//! busy without overloading it, repeats only timeouts, and leaves out the jobs that have passed on the same inputs.
+//! The runner differs from `cargo test` in these ways:
+//!
+//! - It runs each test in its own process, and measures the test together with the servers that it starts.
+//! - It keeps the machine busy without overloading it.
+//! - It repeats a failed job only if the failure was a timeout.
+//! - It skips the jobs that have already passed with the same inputs.
 //!
 //! ```text
 //! runner quick|all LANES REPORT SETTINGS <JOBS
@@ -114,7 +118,7 @@ impl Run {
         }
         self.report.add(job, start, &ended, &judged);
         match judged.verdict {
-            // A pass in a repetition is not recorded, because an earlier attempt may have failed.
+            // When tests are repeated on purpose, do not record a pass, because another repetition of the same test may have failed.
             Verdict::Passed if self.is_repetition => {}
             Verdict::Passed => self.passed.add(&job.title, job.digest, &ended.output),
             _ => self.passed.remove(&job.title),

@@ -94,7 +94,8 @@ impl Lists {
             digest: 0,
             priority: priority(WAITING_PHASES.contains(&phase)),
             cost: self.costs.of(command),
-            // Every script may be repeated, because it reports a timeout with a special exit code.
+            // Every script may be run again after a timeout. A script reports a timeout with a special exit code, so other failures are not
+            // repeated.
             is_repeatable: true,
         }
     }

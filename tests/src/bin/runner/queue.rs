@@ -11,8 +11,8 @@ use crate::job::{Job, Priority};
 
 /// While jobs with low priority are running, the jobs with normal priority may use this fraction of the cores.
 const LOAD_BESIDE_LOW: f64 = 0.8;
-/// While no job with low priority is running, the jobs with normal priority may use this fraction of the cores. It is above 1 because the
-/// jobs do not all compute at the same moment.
+/// While no job with low priority is running, the jobs with normal priority may use this many times the number of cores. The value is above
+/// 1 because the jobs do not all compute at the same moment.
 const LOAD_ALONE: f64 = 1.3;
 
 /// The properties of a job that decide when it may start.

@@ -2,11 +2,11 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `times` | the seconds of each job, by the clock and of the processor |
+//! | `times` | the elapsed seconds and the processor seconds of each job |
 //! | `passing-times` | the same for the jobs that have passed |
-//! | `phases` | a row for each phase |
+//! | `phases` | one row of totals for each phase of the run |
 //! | `counts` | the numbers of passed, failed, skipped, unchanged and left-out jobs |
-//! | `notes`, `failures` | lines for the end of the run |
+//! | `notes`, `failures` | lines to print in the summary at the end of the run |
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};

@@ -1,5 +1,5 @@
-//! Scripts of many small statements, for the parts of Lua's interpreter that the server changes at build time: reading and writing
-//! tables with and without metatables, comparing values, and converting whole numbers to and from text.
+//! Generates Lua scripts of many small statements. They test the parts of Lua's interpreter that the server's build patches: reading and
+//! writing tables with and without metatables, comparing values, and converting whole numbers to and from text.
 
 use super::{LuaScript, Scripts};
 use rand::RngExt;
@@ -24,7 +24,7 @@ const METATABLES: &[&str] = &[
     "{__index = function(_, key) return key end}", "{__newindex = function(_, key) log[#log + 1] = all(key) end}",
 ];
 
-/// Values around the limits of the shorter paths.
+/// Numbers and strings near the limits at which the patched interpreter leaves its fast paths.
 #[rustfmt::skip]
 const OPERANDS: &[&str] = &[
     "0", "-(0 * ARGV[1])", "-1", "9", "10", "0.5", "0/0", "1/0", "1e14 - 1", "1e14", "1 - 1e14", "-1e14", "2^53", "2^63", "''", "'0'", "'007'",
@@ -33,7 +33,7 @@ const OPERANDS: &[&str] = &[
 ];
 
 impl Scripts {
-    /// A script that returns the log of its statements, and then its tables.
+    /// Generates a script that runs random statements, and returns the log of their results and the final content of its tables.
     pub(super) fn steps(&mut self) -> LuaScript {
         let steps = (0..20).map(|_| format!("try(function() {} end)\n", self.step()));
         let steps: String = steps.collect();

@@ -1,4 +1,4 @@
-//! The density policies: uses per byte, which age with evictions.
+//! Tests of the `*-density` eviction policies. They rank keys by their uses per byte, and old uses count less as other keys are evicted.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -10,7 +10,7 @@ use eagledb_tests::{Client, Launch, Server, wait_until};
 
 use super::{each, figure};
 
-/// A full cache of about 1,500 keys, and the value that each has.
+/// Starts a cache and fills it with about 1,500 keys. Returns the server, a client, and the value that each key has.
 fn full() -> (Server, Client, String) {
     let launch = Launch::eagledb().option("maxmemory-policy", "allkeys-density");
     let server = launch
@@ -22,8 +22,9 @@ fn full() -> (Server, Client, String) {
     (server, client, value)
 }
 
-/// Scans 2,000 new keys, which is more than the cache holds. Meanwhile it reads 200 popular keys once, and writes the missing ones.
-/// `rounds` are twentieths of that. Returns the hits.
+/// Simulates a scan that competes with 200 popular keys, and returns how many reads of popular keys were hits. Each round writes 100 new
+/// keys, reads 10 popular keys, and writes those of them that are missing. So 20 rounds write more keys than the cache holds, and read each
+/// popular key once.
 fn scan(client: &mut Client, rounds: Range<usize>, value: &str) -> i64 {
     let round = |round: usize| {
         each(
@@ -67,7 +68,7 @@ fn slow_readers_of_large_replies_evict_few_keys() {
     while figure(client, "memory", "mem_clients_normal") < 16 << 20 {
         let mut reader = TcpStream::connect(server.address()).unwrap();
         reader.write_all(request.as_bytes()).unwrap();
-        // Wait for the reply's first byte. The sum of the buffers need not rise, because the kernel may take most of a reply.
+        // Wait for the first byte of the reply. Do not wait for the server's buffers to grow, because the kernel may take most of a reply.
         reader.set_read_timeout(Some(LONG)).unwrap();
         assert_eq!(reader.peek(&mut [0]).unwrap(), 1);
         readers.push(reader);
@@ -81,14 +82,14 @@ fn slow_readers_of_large_replies_evict_few_keys() {
     assert!(after >= before - before / 10, "{after} of {before}");
 }
 
-/// Writes a twentieth of a turnover to a [`full`] cache.
+/// Writes 75 keys, which is a twentieth of what a [`full`] cache holds.
 fn write_a_twentieth(client: &mut Client, value: &str) {
     each(client, "SET", "later", 0..75, &[value]);
 }
 
 #[test]
 fn written_keys_outlast_those_that_were_all_used_just_before() {
-    // So many reads make a key one in constant use.
+    // After this many reads, a key counts as being in constant use.
     const MANY: usize = 300;
     for (command, times) in [("TOUCH", 1), ("TOUCH", MANY), ("SETRANGE", 1)] {
         let (_server, mut client, value) = full();
@@ -153,7 +154,7 @@ fn a_large_key_in_constant_use_stays() {
     let (_server, mut client, _) = full();
     client.call(&["SET", "hot", &"v".repeat(300_000)]).ok();
     for round in 0..1500 {
-        // At first the key has no uses yet.
+        // In the first rounds, the key has too few uses to be safe from eviction. So write it again in each of them.
         if round < 500 {
             client.call(&["SETRANGE", "hot", "299999", "v"]);
         }
@@ -202,7 +203,8 @@ fn an_evicted_key_comes_back_with_its_uses() {
     let client = &mut client;
     let payload = client.call(&["DUMP", "first:1999"]);
     let mut round = 0;
-    // A ghost may be replaced by another.
+    // An evicted key that is written again gets its usage count back, unless the server's record of it was overwritten. So try several
+    // keys.
     wait_until("a key to have its uses again", LONG, || {
         round += 1;
         let key = format!("key{round}");
@@ -239,7 +241,7 @@ fn uses_survive_a_snapshot_and_a_crash_without_saved_clocks() {
     server.start();
     let client = &mut server.client();
     assert_eq!(must(client, "OBJECT FREQ k").int(), uses);
-    // The keys from before are older than new ones.
+    // After the restart, the restored keys must count as older than new keys, so most of the new keys must survive.
     each(client, "SET", "new", 0..800, &[&value]);
     assert!(each(client, "EXISTS", "new", 0..800, &[]) > 740);
     must(client, "CONFIG SET maxmemory-policy allkeys-lfu");

@@ -9,7 +9,8 @@ use super::{each, figure};
 fn a_cache_whose_values_grow_fits_its_container() {
     const MAXMEMORY: usize = 128 << 20;
     const LIMIT: u64 = MAXMEMORY as u64 * 115 / 100 + (64 << 20);
-    // The manual's formula for the container's size allows extra memory for each worker thread beyond 64, so ask for the number of workers.
+    // Ask the server for its number of worker threads. The manual's formula for the container's size needs it, because each thread beyond
+    // 64 adds memory.
     let setting = Launch::eagledb()
         .start()
         .client()
