@@ -7,9 +7,9 @@ use std::path::{Component, Path, PathBuf};
 
 /// A test declares an input by printing a line that begins with this prefix.
 pub const MARK: &str = "[input]";
-/// The name of the input that means the server under test.
+/// A test declares this input if it depends on the server under test.
 pub const SERVER: &str = "<server>";
-/// The name of the input that means all files of the checkout.
+/// A test declares this input if it depends on all files of the checkout.
 pub const CHECKOUT: &str = ".";
 
 /// Returns the full path of a file or a folder of the checkout, and declares that the test depends on it. A folder does not include its

@@ -77,7 +77,7 @@ impl Preset {
     }
 }
 
-/// The presets that one test takes in turn.
+/// The list of presets that one test uses, one for each of its rounds.
 #[derive(Debug)]
 pub struct Rotation {
     test: String,

@@ -7,7 +7,7 @@ use crate::node::quiet::Level;
 use std::mem::replace;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// A node lets its background threads wake less often only after this many consecutive checks have found little activity.
+/// Background threads begin to sleep longer only after this many consecutive checks have found little activity on the node.
 const LOOKS_MIN: u32 = 20;
 
 /// A node counts as *steady* (lightly loaded) only if it runs at most this many commands between two checks. With more commands, the

@@ -13,7 +13,7 @@ const PERIOD: Duration = Duration::from_secs(2);
 /// Tracks the `maxmemory` that `preset cache` has chosen, so that it can be adjusted when the memory limit changes.
 pub(super) struct Follower {
     size: CacheSize,
-    /// The configuration at startup. It determines the path of the pool.
+    /// The configuration at startup. It is kept because it gives the path of the pool, whose disk may limit the size of the cache.
     config: Arc<Config>,
     checked_at: Instant,
 }

@@ -46,7 +46,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 struct Schedule {
     copied_at: Instant,
     pause: Duration,
-    /// The total number of bytes that had been allocated in the pool at `copied_at`.
+    /// The total number of bytes that had been allocated in the pool when the access times were last copied.
     written: u64,
 }
 
@@ -132,7 +132,7 @@ fn restore(node: &Node, path: &Path) -> io::Result<()> {
 fn save(node: &Node, path: &Path) -> io::Result<()> {
     let draft = path.with_extension("clocks-new");
     let _ = fs::remove_file(&draft);
-    // Do not save if disk space is short: the pool needs it more.
+    // Do not save the access times if disk space is short, because the pool needs the space more.
     let needed = 2 * node.keyspace.clock_bytes();
     if crate::opening::free_bytes(&node.config.load()).is_some_and(|free| free < needed) {
         return Err(ErrorKind::StorageFull.into());
@@ -185,7 +185,7 @@ fn is_followed(node: &Node, link: &Link) -> bool {
     link.is_up() && !link.has_ended() && clocks::are_shared(node)
 }
 
-/// The primary has refused the request for its access times, because it is Redis, Valkey or an older release of EagleDB.
+/// This error means that the primary does not send access times, because it is Redis, Valkey or an older release of EagleDB.
 struct Refused;
 
 /// Copies the access times of all keys, over a separate connection. Any failure ends the copy.

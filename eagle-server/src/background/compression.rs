@@ -44,8 +44,8 @@ const GAIN_SHARE: u64 = 16;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_PER_KEY_US: u64 = 20;
 
-/// Reads of compressed strings are counted over this period. Strings with many reads then stay uncompressed for a while, up to a fixed
-/// share of the data.
+/// The period over which reads of compressed strings are counted. Strings with many reads in a period are then kept uncompressed for a
+/// while, up to a fixed share of the data.
 const READS_PERIOD: Duration = Duration::from_secs(1);
 const HOT_TIME: Duration = Duration::from_secs(60);
 const HOT_SHARE: u64 = 32;

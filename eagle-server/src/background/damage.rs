@@ -83,9 +83,9 @@ fn log_harmless_damage(logged: &mut u64, bytes: u64) {
 /// Walks over the whole pool in small steps, again and again, with a pause of one period after each round. The steps run only when the
 /// thread is awake anyway.
 struct Rounds {
-    /// The time that the steps may take in one period.
+    /// The time that the steps may take in one `pool-checksum-period`.
     allowance: Duration,
-    /// The seconds of `allowance` that are still unused. The value is negative after a long step.
+    /// The seconds of `allowance` that the steps have not used yet. The value is negative after a step that took longer than was left.
     credit: f64,
     credited_at: Instant,
     /// The position in the pool at which the next step begins, or `None` between two rounds.

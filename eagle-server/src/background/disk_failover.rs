@@ -25,7 +25,8 @@ pub(super) async fn run(node: Arc<Node>) {
             () = node.shutdown.requested() => return,
             () = ticks.next() => {}
         }
-        // Do nothing if the disk works, or on a replica. Also do nothing for a damaged pool, because its repair starts its own failover.
+        // No failover is needed if the disk works, or if this node is a replica. A damaged pool needs none either, because its repair
+        // starts its own failover.
         if step_down::can_write(&node) || node.is_damaged() || node.following.is_replica() {
             failing_since = None;
             continue;

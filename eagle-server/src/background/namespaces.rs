@@ -7,7 +7,7 @@ use eagle_core::store::Worker;
 /// The number of keys that are counted in one step, while their slot is locked.
 const BUDGET: usize = 1024;
 
-/// The number of rounds of the keyspace thread between two checks of all namespaces.
+/// The keys of all namespaces are checked once in this many rounds of the keyspace thread.
 const ROUNDS: u32 = 10;
 
 #[derive(Default)]

@@ -120,8 +120,8 @@ impl Repair {
             return match answer {
                 Probe::Accepted => Ok(Some(Origin::Primary)),
                 Probe::Refused(why) => Err(format!("the primary refuses to send its data: {why}")),
-                // Ask the primary whether it would send its data only after all other checks have passed, because the question may make it
-                // begin a snapshot.
+                // Ask the primary last whether it would send its data, after all other checks have passed. The question may make the
+                // primary begin a snapshot.
                 Probe::Unwanted if self.replacements.is_due() => {
                     *node.repair().probe.lock() = Probe::Wanted;
                     Ok(None)
@@ -143,8 +143,8 @@ impl Repair {
             return Ok((flushed_at.elapsed() >= PERIOD).then_some(Origin::Flushed(catalogue)));
         }
         if self.failovers.is_due() && step_down::yield_slots(node, "the pool is damaged") {
-            // Count the attempt as failed, so that the next one is delayed. If the failover succeeds, the next check finds that this node
-            // is a replica.
+            // Count the failover request as failed, so that the next request is delayed. If the failover does succeed, the next check finds
+            // that this node is a replica.
             self.failovers.note_failure();
             return Ok(None);
         }

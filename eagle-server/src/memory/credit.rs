@@ -67,7 +67,7 @@ struct Victims {
 struct Books {
     tick: u16,
     credit: f64,
-    /// The total size of the sampled keys, grouped by their age in ticks. The last entry includes all older keys.
+    /// The total size of the sampled keys, grouped by their age in ticks of the eviction clock. The last entry includes all older keys.
     sampled_bytes: [f64; TICKS + 1],
     sampled_keys: f64,
 }
@@ -101,8 +101,7 @@ pub(crate) struct Evictable {
     pub data_bytes: u64,
 }
 
-/// One round of sampling keys for eviction. If several threads sample at the same time, only the samples of one thread enter the
-/// statistics.
+/// One round of sampling keys for eviction. If several threads sample at the same time, the statistics use the samples of only one thread.
 pub(crate) struct Round<'a> {
     credit: &'a Credit,
     density: &'a Density,
@@ -127,7 +126,8 @@ impl Credit {
         }
     }
 
-    /// Begins a round of sampling keys for eviction. If the density clock has advanced, it first updates the comparison with LRU.
+    /// Begins a round of sampling keys for eviction. If the eviction clock has advanced, it first decides again whether ranking by density
+    /// does better than LRU.
     pub(crate) fn begin_round<'a>(
         &'a self,
         density: &'a Density,

@@ -30,7 +30,7 @@ const TURNOVER_BYTES_MIN: u64 = 16 << 20;
 /// were written just before the measurement.
 const GROWTH_TICKS_MAX: u64 = 4;
 
-/// Returns the bytes to allocate for the records of evicted keys (*ghosts*) in a full cache.
+/// Returns the bytes to allocate for the table in which a full cache remembers its evicted keys (*ghosts*).
 pub(super) fn ghost_bytes(keys: u64, maxmemory: u64) -> u64 {
     (GHOST_BYTES_PER_KEY * keys).min(maxmemory / GHOST_SHARE)
 }
@@ -95,7 +95,7 @@ fn newest_tick(keyspace: &Keyspace) -> Option<u16> {
     ticks.iter().copied().min_by_key(ages)
 }
 
-/// Advances the density clock while the data grows. In a full cache, evictions advance it instead.
+/// Advances the clock of the `*-density` eviction policies while the data grows. In a full cache, evictions advance that clock instead.
 #[derive(Default)]
 pub(crate) struct Upkeep {
     /// The largest recent size of the data. Only growth beyond this size advances the eviction clock. Smaller changes do not count, because

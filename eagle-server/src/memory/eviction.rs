@@ -39,7 +39,8 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    /// Returns true if the key had been used within the last `FRESH_TICKS` ticks when a density policy gave it its score.
+    /// Returns true if the key was recently used at the time when it was sampled, that is, within the last `FRESH_TICKS` ticks of the
+    /// eviction clock.
     pub(crate) fn is_fresh(&self) -> bool {
         self.score < Density::least_score_at(FRESH_TICKS)
     }

@@ -65,7 +65,7 @@ impl Node {
         Compressor::train(&self.keyspace);
     }
 
-    /// Applies `string-compression`. Call it when a load has begun or ended, and periodically.
+    /// Applies the directive `string-compression`. Call this when a load of data has begun or ended, and periodically.
     ///
     /// With `string-compression yes`, a write normally leaves compression to the background thread. It compresses its string at once in two
     /// cases:

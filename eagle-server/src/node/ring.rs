@@ -50,11 +50,11 @@ impl Node {
         match config.pool.pool_log {
             // A replica needs the backlog, because its replication offset is stored there.
             _ if self.following.is_replica() => true,
-            // The append-only files are written from the backlog.
+            // The backlog is needed, because the append-only files are written from it.
             _ if is_logged => true,
-            // An archive is written from the backlog too.
+            // The backlog is needed, because the archive is written from it.
             _ if self.config.added().load().archive.archive_mode => true,
-            // A slot migration sends the changes of its slots from the backlog.
+            // The backlog is needed, because a slot migration reads the changes of its slots from it.
             _ if self
                 .cluster
                 .as_ref()

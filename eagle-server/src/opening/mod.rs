@@ -163,7 +163,8 @@ fn choose(
         let old = OldPool::begin(home, shm.as_deref(), reason).map_err(not_aside)?;
         Ok::<_, String>((open_pool(settings, pool.as_deref())?, Some(old)))
     };
-    // Read the digest of the files that the pool recorded at its last shutdown. It must be read now, because opening the pool clears it.
+    // At its last shutdown, the pool recorded a digest of the snapshot or the append-only files. Read that digest now, because opening the
+    // pool clears it.
     let closed_with = pool.as_deref().map_or(0, closing_note);
     let can_go_back = repair.is_some();
     let tried = (!can_go_back).then(|| try_pool(settings, pool.as_deref()));
@@ -287,7 +288,8 @@ fn choose(
             }));
         }
     }
-    // If this pool replaces an old one, do not record the snapshot file yet. That is done once the new pool is complete.
+    // If this pool replaces an old one, do not record in it yet which snapshot file belongs to it. That record marks the new pool as
+    // complete.
     if is_followed && old.is_none() {
         lineage::follow(&keyspace, &path, marks)
             .map_err(|error| format!("Can't write the pool: {error}"))?;

@@ -242,7 +242,8 @@ impl History {
         *known = std::mem::take(&mut *known).with_history(history);
     }
 
-    /// Adopts the replication IDs of this replica's primary. `position` is the position that the primary reported when the link began.
+    /// Adopts the replication IDs of this replica's primary. `position` is the position that the primary reported when the replica
+    /// connected.
     pub(crate) fn follow_terms(&self, keyspace: &Keyspace, position: &Position) {
         let identity = self.identity.lock();
         let own = self.position_in(keyspace, &identity);
@@ -350,8 +351,8 @@ impl History {
         }
     }
 
-    /// Takes a new replication ID for data that was loaded at `position`. No replica can continue from that position with a partial
-    /// synchronisation.
+    /// Takes a new replication ID for data that was loaded from files at `position`. Replicas cannot continue from that position, and need
+    /// a full synchronisation.
     pub(crate) fn begin_after(&self, keyspace: &Keyspace, position: Position, cause: Cause) {
         let mut identity = self.identity.lock();
         *identity = Identity::followed(next_term(&position, cause));

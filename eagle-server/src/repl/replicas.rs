@@ -185,7 +185,7 @@ impl Replica {
         self.unsent.lock().held_bytes()
     }
 
-    /// The part of this replica's client memory that is in the replication backlog, which all replicas share.
+    /// Returns how much of the memory that is counted for this replica lies in the replication backlog, which all replicas share.
     pub(crate) fn shared_bytes(&self) -> u64 {
         let counted = self.client.counted_bytes() as u64;
         let unsent = self.unsent.lock();

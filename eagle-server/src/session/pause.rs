@@ -47,7 +47,8 @@ pub struct Pause {
 const HOLD: usize = 3;
 /// The place of the pause in which a starting node gets the shared users.
 const START: usize = 4;
-/// The index of the write pause that lasts until a promoted node has completed the base of its append-only files.
+/// The index in `pauses` of the write pause after a promotion. That pause lasts until the node has completed the base file of its
+/// append-only files.
 const BASE: usize = 5;
 
 /// The longest wait if no pause is in force: the client then waits only for slot locks.

@@ -98,7 +98,7 @@ pub struct ClientInfo {
     pub follows_slots: AtomicBool,
     /// Another node forwards commands on this connection, or subscribes for its clients.
     is_node: AtomicBool,
-    /// True while the node hides its cluster from this client. See [`ClientInfo::sees_single_server`].
+    /// True while the node presents itself to this client as a single server. See [`ClientInfo::sees_single_server`].
     sees_single_server: AtomicBool,
     /// The connection does not count toward `maxclients`.
     is_uncounted: AtomicBool,

@@ -641,7 +641,7 @@ pub(super) const KNOWN: &[Known] = &[
         references: ALL,
         part: Part::Served,
         requests: BLOCKING,
-        // The WRONGTYPE error in this list comes from the destination key of BLMOVE.
+        // The WRONGTYPE error is expected here, because the destination key of BLMOVE may have another type.
         ours: &["[*]", "\"*\"", WRONG_TYPE],
         theirs: &["+waits"],
         condition: |case| {

@@ -29,7 +29,7 @@ fn with_fixed_settings() {
     let settings = given_settings().unwrap_or_default();
     let mut running: Option<Site> = None;
     for pass in 0.. {
-        // Each pass shifts the presets by one, so that each kind of fault is tested with a different preset in the next pass.
+        // Each pass starts with the next preset. So each kind of fault is tested under a different preset in each pass.
         for (turn, kinds) in (pass..).zip(Kind::FAULTS.chunks(ROUNDS_PER_PRESET)) {
             let preset = presets.choose_for(turn);
             running.take_if(|site| site.preset != preset);

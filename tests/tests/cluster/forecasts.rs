@@ -1,8 +1,9 @@
 //! Tests this promise: while `INFO health` reports ok, any one node may be killed, and the clients still work and find their data.
 //!
-//! The test gives the nodes different settings. Health must report each harmful difference, and must not report a harmless one. It must
-//! report a difference again if CONFIG SET has repaired it and a restart has undone that repair. `EAGLEDB_FORECAST_SECONDS` sets the
-//! duration of a long run, and `EAGLEDB_FORECAST_SEED` sets the first seed.
+//! The test gives the nodes different settings. Health must report each harmful difference, and must not report a harmless one. If CONFIG
+//! SET repairs a difference and a restart undoes the repair, health must report it again.
+//!
+//! `EAGLEDB_FORECAST_SECONDS` sets the duration of a long run, and `EAGLEDB_FORECAST_SEED` sets the first seed.
 
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::sketches::must;

@@ -639,8 +639,8 @@ fn an_elected_replica_waits_for_the_other_through_a_second_power_cut() {
         served(&nodes[place], &["SAVE"]);
     }
     nodes.iter_mut().for_each(cut_power);
-    // Start and kill the replica once, so that it has a pool. Without lossless failover, a replica takes part in an election only if it has
-    // started from its pool.
+    // Start and kill the replica once, so that it has a pool at its next start. Without lossless failover, a replica that has loaded files
+    // instead of its pool takes no part in an election.
     nodes[1].set_option("cluster-replica-validity-factor", "0");
     nodes[1].start();
     nodes[1].kill9();

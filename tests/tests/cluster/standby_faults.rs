@@ -30,7 +30,7 @@ enum Fault {
     StandbyKilled,
     StandbyRebooted,
     StandbyFailsOver,
-    /// The follower's work directory disappears, so the follower has no place to rebuild the data.
+    /// The work directory of `eagledb standby follow` disappears, so that command has no place to rebuild the data.
     WorkDirGone,
     ArchiveDamaged,
     SourceRebooted,
@@ -141,7 +141,7 @@ impl Sites {
         self.follower = start_follower(self.standby(), text(self.archive.path()), &options);
     }
 
-    /// Forces the follower to do a full load, and suspends the follower when that load reaches `step`.
+    /// Forces `eagledb standby follow` to do a full load, and suspends that process when the load reaches `step`.
     fn hold_at(&mut self, step: Step) {
         self.follower.signal(Signal::STOP);
         let slot = must(&mut self.source.nodes[0].client(), "CLUSTER KEYSLOT 3").int();
@@ -194,7 +194,7 @@ impl Sites {
         assert_eq!(count_keys(self.standby()).1, 0);
     }
 
-    /// Causes `fault`, and lets the follower run into it. If the fault is temporary, this function also ends it.
+    /// Causes `fault`, and lets `eagledb standby follow` run into it. If the fault is temporary, this function also ends it.
     fn strike(&mut self, fault: Fault) {
         match fault {
             Fault::FollowerKilled => self.restart_follower(),

@@ -231,7 +231,8 @@ fn a_large_key_that_keeps_changing_is_copied_only_a_few_times() {
     let figures = client.call(&["INFO", "commandstats"]).text();
     let (_, calls) = figures.split_once("cmdstat_dump:calls=").unwrap();
     let dumps: u64 = calls.split(',').next().unwrap().parse().unwrap();
-    // The move may DUMP each key once, and the changing stream twice. It looks for a changed key in both databases.
+    // The move may DUMP each key once, and the changing stream twice. Each DUMP of a changed key counts double, because the move looks for
+    // that key in both databases.
     assert!(dumps <= 5008 + 2 * 6, "{dumps}");
 }
 

@@ -2,9 +2,11 @@
 //! *duty*, which is a background task or a change of roles. During the shortage, health must report it. Afterwards everything must work
 //! without a restart.
 //!
-//! The duties are listed in `tests/cases/duties`. A shortage starts either before a duty or in the middle of it. Without `EAGLEDB_ALL=1`,
-//! each node of a duty gets only one shortage, at one of these two moments. Set `EAGLEDB_DUTY` to run only the duties whose names contain
-//! that text.
+//! The duties are listed in `tests/cases/duties`. A shortage starts either before a duty or in the middle of it. Set `EAGLEDB_DUTY` to run
+//! only the duties whose names contain that text.
+//!
+//! Without `EAGLEDB_ALL=1`, the test does not try all combinations: for each duty, each node gets only one shortage, at one of the two
+//! moments.
 
 use std::sync::Mutex;
 use std::sync::mpsc::{self, RecvTimeoutError};

@@ -1,4 +1,5 @@
-//! Tests that a server which is never stopped still gives its data checksums, and that it keeps serving if damage affects no key.
+//! Tests that a running server computes checksums for its data without having to stop. Also tests that it keeps serving if damage affects
+//! no key.
 //!
 //! The tests damage the pool by writing to its file. That simulates a page that the kernel has dropped from memory, and has then read back
 //! with damage.

@@ -278,7 +278,7 @@ impl Trial {
             count_right(&self.other);
             let right = count_right(&self.server);
             let info = try_call(&self.server, "INFO everything").unwrap_or_default();
-            // If the pool was truncated, the server has no older pool to go back to. So it may keep waiting for its primary.
+            // If the pool was truncated, the server cannot open it and serve it again. So it is allowed to keep waiting for its primary.
             let waits = damage == Damage::Cut && info.contains("master_link_status:down");
             let keeps = info.contains("The pool is not replaced") && right > KEYS - 5;
             !self.is_running() || waits || keeps || self.is_repaired()

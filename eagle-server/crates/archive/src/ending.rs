@@ -10,21 +10,21 @@ use crate::log::Log;
 use eagle_cluster::marks::Mark;
 use std::io;
 
-/// The minimum number of bytes that are read from the end of a track, if the track is that long. More are read until they contain a time
-/// mark.
+/// The minimum number of bytes that are read from the end of a shard's archived stream, if it is that long. More bytes are read until they
+/// contain a time mark (a timestamp that the primary has inserted).
 const BYTES_MIN: usize = 4 << 10;
 const BYTES_MAX: usize = 2 << 20;
 const SEGMENTS_MAX: u64 = 64;
 
-/// Returns true if these bytes of a replication stream contain a time mark.
+/// Returns true if these bytes of a replication stream contain a time mark, which is a timestamp that the primary has inserted.
 fn has_mark(bytes: &[u8]) -> bool {
     let mut lines = bytes.split(|byte| matches!(byte, b'\r' | b'\n'));
     lines.any(|line| matches!(Mark::parse(line), Some(Mark::Time(_))))
 }
 
 impl Log {
-    /// Returns the last archived bytes of a track's replication stream. Returns `None` if they contain no time mark, because such bytes
-    /// cannot identify the stream.
+    /// Returns the last archived bytes of a shard's replication stream. Returns `None` if they contain no timestamp of the primary (*time
+    /// mark*), because such bytes cannot identify the stream.
     pub fn ending(&mut self, track: &Track) -> io::Result<Option<Vec<u8>>> {
         let rewound = track.rewinds.last().map_or(0, |rewind| rewind.segment);
         let first = track.first_segment.max(rewound);

@@ -41,7 +41,7 @@ pub fn available_bytes() -> Option<u64> {
     available_below(Path::new("/sys/fs/cgroup"), &membership)
 }
 
-/// The smallest limit of any cgroup of this process, in bytes.
+/// The lowest memory limit among the cgroups of this process, in bytes.
 pub(crate) fn limit_bytes() -> Option<u64> {
     let membership = std::fs::read_to_string("/proc/self/cgroup").ok()?;
     least_below(Path::new("/sys/fs/cgroup"), &membership, limit_of)

@@ -7,7 +7,7 @@ pub trait Keeper: Send + Sync {
     /// Protects the keys of `slots` from deletion until they are saved to a file. This is called under the cluster's lock, before
     /// `nodes.conf` records the loss of the slots.
     fn hold(&self, slots: &SlotSet);
-    /// The slots whose keys must not be deleted yet.
+    /// Returns the slots whose keys must not be deleted yet, because they have not been saved to a file.
     fn held(&self) -> SlotSet;
     /// Tries to save the protected keys to a file. The slot cleaner calls this once a second, and holds no lock during the call.
     fn save(&self);
@@ -17,8 +17,8 @@ pub fn install(cluster: &Cluster, keeper: Box<dyn Keeper>) {
     let _ = cluster.leftovers().keeper.set(keeper);
 }
 
-/// Wakes the slot cleaner. Call this after the server itself, not the cluster bus, has protected keys from deletion, so that they get
-/// saved.
+/// Wakes the thread that saves and deletes the keys of lost slots. Call this after the server, and not the cluster bus, has protected keys
+/// from deletion, so that they get saved.
 pub fn wake(cluster: &Cluster) {
     cluster.cleaner.clean(&SlotSet::new());
 }

@@ -126,8 +126,8 @@ impl Leftovers {
         self.keeper.get().map(|it| it.held()).unwrap_or_default()
     }
 
-    /// Returns the slots whose keys may be deleted now: those that are marked for deletion, except those whose keys must be saved first
-    /// (*held* slots). A slot is always held before it is marked.
+    /// Returns the slots whose keys may be deleted now. These are the slots that are marked for deletion, except those whose keys must be
+    /// saved to a file first. A slot gets that protection before it is marked, so it cannot be deleted in between.
     fn due(&self) -> SlotSet {
         let mut slots = self.slots.lock().clone();
         slots.subtract(&self.held());

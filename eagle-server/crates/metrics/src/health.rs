@@ -104,8 +104,8 @@ reasons! {
     Paused "paused" "clients are paused",
 }
 
-/// The general name for all findings for which [`Reason::leaves_writes_out`] is true. Release 0.4.0 reports only this name. INFO and the
-/// metrics report it in addition to the exact names.
+/// The general name for all health findings for which [`Reason::leaves_writes_out`] is true. Release 0.4.0 reports only this name, so INFO
+/// and the metrics still report it in addition to the specific names.
 pub const WRITES_LEFT_OUT: &str = "writes_left_out";
 
 impl Reason {

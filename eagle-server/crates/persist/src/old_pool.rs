@@ -100,7 +100,8 @@ impl OldPool {
             Found::Lost(lost) => fs::remove_file(lost.set_aside()?)?,
             Found::NoMarker if !self.home.try_exists()? => {}
             Found::NoMarker if is_complete(&self.home)? => return self.release().map(Some),
-            // Rename before deleting: renaming takes the pool's lock, and so fails if another server holds it.
+            // Rename the incomplete new pool before deleting it. Renaming takes the pool's lock, and so fails if another server is using
+            // the pool.
             Found::NoMarker => fs::remove_file(pmem::set_aside(&self.home, "partial")?)?,
         }
         pmem::rename(&self.path(), &self.home).map_err(io::Error::other)?;

@@ -139,8 +139,8 @@ fn write_later_fields(client: &ClientInfo, manners: &Differences, text: &mut Str
     if manners.client_line_has_totals || manners.reports_as_redis_8_8 {
         number(text, " tot-net-in=", client.bytes_in.value());
         number(text, " tot-net-out=", client.bytes_out.value());
-        // Outside Valkey's dialect, `tot-cmds` counts only the client's own requests. Also counting the commands inside scripts and
-        // transactions would slow down every command.
+        // Only with Valkey's dialect does `tot-cmds` include the commands inside scripts and transactions. The other dialects leave them
+        // out, because counting them would slow down every command.
         let commands = match manners.client_line_has_totals {
             true => &client.commands,
             false => &client.requests,

@@ -235,8 +235,8 @@ fn call_within_budget(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
     })
 }
 
-/// Charges all strings that a transaction or script has decompressed so far to one memory budget, and aborts if they exceed it. The budget
-/// is needed because no key is evicted before the transaction or script ends.
+/// Adds up the strings that a transaction or script has decompressed so far, and aborts it if they exceed its memory limit. The limit is
+/// needed because no key is evicted before the transaction or script ends.
 #[cold]
 fn charge_expansions(cx: &mut Context<'_>) -> Result<(), CommandError> {
     if !cx.may_abort() {

@@ -248,7 +248,7 @@ fn may_share(node: &Node, request: &Request<'_>) -> bool {
 }
 
 /// Returns the slot to lock for a script that declares no keys. Such a script must lock some slot, so that a thread that locks all slots
-/// waits for the script to end. Any slot works, and deriving it from the client ID gives most clients different slots.
+/// waits for the script to end. Any slot works. It is derived from the client ID, so that different clients rarely wait for each other.
 pub(super) fn stand_in_slot(client_id: u64) -> u16 {
     (client_id % SLOTS as u64) as u16
 }

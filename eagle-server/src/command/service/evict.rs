@@ -45,9 +45,9 @@ pub enum Room {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Attempt {
     Evicted,
-    /// The key was already gone, or has been used since it was sampled.
+    /// The key was not evicted, because it was already gone, or has been used since it was sampled.
     Spared,
-    /// The key's slot could not be locked in time.
+    /// The key was not evicted, because its slot could not be locked in time.
     Locked,
     NoCandidate,
 }
@@ -361,7 +361,7 @@ impl Evictor<'_> {
             };
             (node.services().density_credit).begin_round(density, evictable)
         });
-        // Collect the large keys here. Their size is measured later, because that needs the locks of their slots.
+        // Only collect the large keys here. Their size is measured after the sampling, because that needs the locks of their slots.
         let mut large = Vec::new();
         for db in (first..databases).chain(0..first) {
             // Under a `*-density` eviction policy, each database gets samples in proportion to its number of keys, so that all keys have
@@ -449,7 +449,8 @@ fn remove(node: &Node, config: &Config, view: &mut View<'_>, victim: &Candidate)
     bytes.inspect(|_| (node.indexes()).note_eviction(&node.keyspace, db, key, memory.maxmemory))
 }
 
-/// Returns true if writes must wait because the data grows faster than keys are evicted. Call this only in the state [`Room::Making`].
+/// Returns true if writes must wait because the data grows faster than keys are evicted. Call this only while eviction is still in progress
+/// ([`Room::Making`]).
 ///
 /// Only the growth of the data counts, not its excess over `maxmemory`. So writes continue while eviction shrinks the data to a limit that
 /// was lowered.

@@ -199,7 +199,7 @@ fn save(node: &Node) {
     }
 }
 
-/// Returns the slots of other shards in which this primary has keys, except for keys that are copies from a slot migration.
+/// Returns the slots of other shards in which this primary has keys. It leaves out slots whose keys are here because of a slot migration.
 fn unhidden(node: &Node, topology: &Topology) -> SlotSet {
     if node.following.is_replica() || node.is_damaged() {
         return SlotSet::new();
@@ -219,7 +219,7 @@ fn of_other_shards(topology: &Topology) -> SlotSet {
 /// Updates the set of *stray* slots, which are slots of other shards in which this node has keys. Call this once a second. Also call it
 /// before slots are migrated away, because the migration may turn this node into a replica.
 ///
-/// A slot is reported only when it is found twice in a row, because its keys may be in the middle of being deleted.
+/// A slot is reported only if two checks in a row find keys in it, because its keys may be in the middle of being deleted.
 pub(in crate::command) fn measure(node: &Node) {
     let Some(cluster) = (node.cluster.as_ref()).filter(|_| node.is_serving.load(Acquire)) else {
         return;
@@ -278,8 +278,8 @@ fn measure_open_slots(node: &Node, cluster: &Cluster) {
     state.imported = imported;
 }
 
-/// Returns the health message about stalled key-by-key migrations, if there are any. Slots that are reported as stray are left out, because
-/// they need a different remedy.
+/// Returns the health message about stalled key-by-key migrations, if there are any. It leaves out slots that the health report already
+/// lists for having keys of another shard, because those need a different remedy.
 pub(super) fn stalled(node: &Node) -> Option<String> {
     let state = node.services().foreign_keys.lock();
     let mut slots = state.open.lasting(&node.config.load());

@@ -52,7 +52,7 @@ pub(crate) fn find(config: &Config, home: Option<&Path>) -> Vec<(PathBuf, u64)> 
     let mut pools = home.map_or_else(Vec::new, |home| {
         beside(home, &["unclean", "damaged", "replaced"])
     });
-    // Do not list an old pool whose replacement is still incomplete, because it may be the only copy of the data.
+    // Do not list an old pool as a leftover while the new pool is incomplete, because the old pool may be the only copy of the data.
     pools.retain(|pool| {
         let extension = pool.extension().unwrap_or_default();
         !extension.to_string_lossy().contains("-pending-")
@@ -121,7 +121,7 @@ pub(crate) fn unused_snapshot_advice(config: &Config, kept: &Path) -> String {
     )
 }
 
-/// The advice for the first unused snapshot in the node's list of leftover files, if there is one.
+/// Returns the advice for the operator about the first snapshot file that the server has set aside without loading it, if there is one.
 pub(super) fn unused_snapshot(node: &Node, config: &Config) -> Option<String> {
     let start = format!("{}.unused-", config.persistence.dbfilename);
     let is_snapshot = |path: &Path| {

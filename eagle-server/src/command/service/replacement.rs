@@ -15,8 +15,8 @@ use std::sync::atomic::Ordering::Relaxed;
 /// A replica gives up the repair and reopens its damaged pool after this many connections to its primary have ended without a snapshot.
 const CONNECTIONS_MAX: u64 = 3;
 
-/// Completes the replacement of the pool, unless the new pool gets its data from the primary. Call this at startup after loading the files,
-/// even if there were no files to load.
+/// Completes the replacement of an old pool by a new one, if the new pool was filled from files. A new pool that waits for the primary's
+/// data is completed later. Call this at startup after loading the files, even if there were none.
 pub(crate) fn after_loading(node: &Node) -> Result<(), String> {
     let Some(origin) = node.repair().with(|it| it.origin.clone()) else {
         return Ok(());

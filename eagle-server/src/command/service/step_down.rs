@@ -33,7 +33,7 @@ pub(crate) fn can_write(node: &Node) -> bool {
         let figures = node.append_log.figures();
         figures.mode == Mode::First && figures.past.has_failed
     };
-    // A cache can evict keys to make room, so its disk counts as full only if a write was recently refused for lack of room.
+    // A cache can evict keys to make room. So its disk counts as full only if a write was recently refused for lack of room.
     let is_full = || {
         node.keyspace.lack() == Lack::Disk
             && node.keyspace.headroom().is_short()

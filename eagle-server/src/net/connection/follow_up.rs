@@ -22,7 +22,7 @@ const UNREAD_MAX: Duration = Duration::from_secs(1);
 pub(in crate::net) enum Next {
     /// Another turn, without waiting.
     Turn,
-    /// Wait for the socket. The number is how many bytes the read buffer should have room for.
+    /// The connection must wait for its socket. The number says how many bytes the read buffer should have room for.
     Wait(usize),
     End,
 }

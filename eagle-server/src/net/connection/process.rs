@@ -11,7 +11,8 @@ use zeroize::Zeroize;
 
 /// With more unsent reply bytes than this, no more requests run until some are written.
 const OUTPUT_BYTES_HIGH: usize = 16 * 1024 * 1024;
-/// A lower limit for a client's unsent replies. It applies while [the memory for replies is short](Connection::must_spare_replies).
+/// A lower limit for the unsent replies of a client. It replaces the usual limit while [the memory for replies is
+/// short](Connection::must_spare_replies).
 const SPARING_OUTPUT_BYTES_HIGH: usize = 64 * 1024;
 /// The most requests that run before other connections of the thread get their turn.
 const BATCH_MAX: usize = 4096;

@@ -10,7 +10,7 @@ use eagle_base::clock::unix_ms;
 use eagle_base::config::{Config, EvictionPolicy};
 use std::sync::atomic::Ordering;
 
-/// The buffers of all clients count as large once they take 1/N of `maxmemory`, where N is this constant.
+/// Client buffers count as large once they take 1/`MUCH_SHARE` of `maxmemory` in total.
 const MUCH_SHARE: u64 = 32;
 
 /// How many bytes of replies may wait for a client that has not logged in; as in Redis.
@@ -141,8 +141,8 @@ impl Connection {
         }
     }
 
-    /// Adds the replies that are not queued for sending yet to the client's counted memory. This is done at once, because other connections
-    /// may build their replies before this connection's task runs again.
+    /// Adds the replies that are not queued for sending yet to the client's counted memory. This cannot wait until the replies are queued,
+    /// because other connections must see that memory before they build their own replies.
     #[cold]
     pub(super) fn count_unsent(&self) {
         let bytes = self.out.len() + self.replies.len();

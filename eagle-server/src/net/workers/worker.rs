@@ -84,7 +84,7 @@ impl Pool {
         self.team.assign(Arrival::New(incoming));
     }
 
-    /// Wakes the watchdog if a worker is stalled, or is likely to wait for the disk. Call it periodically.
+    /// Wakes the watchdog thread if a worker is stalled in a slow command, or is likely to wait for the disk. Call it periodically.
     pub(crate) fn look_for_stalls(&self, expects_waits: bool) {
         self.team.expects_waits.store(expects_waits, Relaxed);
         if expects_waits || self.team.stalled(now_ns()).next().is_some() {

@@ -39,13 +39,13 @@ impl ForeignKeys {
 pub(crate) struct ForeignSlots {
     /// The slots whose keys must be saved in a file before they are deleted.
     pub held: SlotSet,
-    /// The time, the file and the error of the last attempt to save the keys of the `held` slots, if that attempt has failed.
+    /// If the last attempt to save the keys of the `held` slots to a file has failed: its time, the path of the file, and the error.
     pub failure: Option<(std::time::Instant, PathBuf, String)>,
     /// The slots of other shards in which the last check has found keys that are not being deleted.
     pub suspected: SlotSet,
     /// The slots of other shards in which both of the last two checks have found keys. The health report lists these as stray.
     pub stray: SlotSet,
-    /// The slots that are imported key by key, and have keys.
+    /// The slots that are being imported key by key, and that already have keys on this node.
     pub imported: SlotSet,
     /// The slots that are being imported or migrated key by key, each with the time since which no key has moved.
     pub open: LastingSlots,

@@ -60,7 +60,8 @@ impl Replication {
         self.lacks_follower.swap(lacks, Relaxed)
     }
 
-    /// Locks and returns the replication offset from which every reply has waited for an fsync of the current append-only files.
+    /// Locks and returns the replication offset since which the node has fsynced each write to its current append-only files before the
+    /// reply.
     pub fn fsynced_from(&self) -> MutexGuard<'_, Option<u64>> {
         self.fsynced_from.lock()
     }

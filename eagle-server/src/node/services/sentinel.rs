@@ -8,7 +8,7 @@ use tokio::sync::broadcast;
 pub(crate) struct SentinelClients {
     /// The topology and the primary that were last announced to subscribers.
     pub view: Option<SentinelView>,
-    /// The topology and the primary at the last check, even if the primary was down, and the other sentinels at that time.
+    /// The topology, the primary and the other sentinels at the last check. Unlike `view`, it is also updated while the primary is down.
     pub health: Option<(SentinelView, Vec<NodeIndex>)>,
     /// The channel that sends events to the clients of `cluster-sentinel-port`.
     pub port: Option<broadcast::Sender<SentinelEvent>>,

@@ -19,7 +19,8 @@ pub(crate) struct FilesEnd {
 }
 
 impl Start {
-    /// Returns the cause that is encoded in the node's first replication ID, if the node has started with a new pool.
+    /// If the node has started with a new pool, returns the reason, such as a loss of data or a restore. That reason is encoded in the
+    /// node's first replication ID.
     pub fn cause(&self) -> Option<Cause> {
         self.cause.get().copied()
     }

@@ -125,7 +125,7 @@ pub(crate) fn introduce(
     wire.line().map(|_| announcement)
 }
 
-/// Asks for the primary's description of its data again.
+/// Asks the primary again for its replication history (its *ancestry*).
 pub(crate) fn ask_ancestry(wire: &mut Wire) -> io::Result<Option<Ancestry>> {
     wire.send(&[&[b"REPLCONF", b"capa", ancestry::CAPABILITY]])?;
     Ok(Ancestry::parse_reply(&wire.line()?))

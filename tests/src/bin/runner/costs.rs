@@ -7,8 +7,8 @@ use std::fmt;
 /// The file with the recorded times. `tests/run.sh record` writes it.
 const PATH: &str = "tests/cases/times";
 
-/// The cost that is assumed for a job without a recorded time. Such a job is short or new. Most short jobs start a server, and then spend
-/// little time waiting.
+/// The time that is assumed for a job that has no recorded time, because it is short or new. The value fits a typical short job, which
+/// starts a server and spends little time waiting.
 const UNLISTED: Cost = Cost {
     wall_s: 1.0,
     cpu_s: 0.5,
@@ -21,7 +21,7 @@ pub struct Cost {
 }
 
 impl Cost {
-    /// The part of a core that the job uses on average.
+    /// Returns the fraction of a core that the job uses on average.
     pub fn share(self) -> f64 {
         self.cpu_s / self.wall_s
     }

@@ -19,7 +19,7 @@ const LOAD_ALONE: f64 = 1.3;
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Demand {
     priority: Priority,
-    /// The part of a core that the job uses on average.
+    /// The fraction of a core that the job uses on average.
     share: f64,
 }
 

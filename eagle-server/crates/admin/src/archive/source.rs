@@ -487,7 +487,8 @@ impl Source<'_> {
                 Err(error) if is_loss(&error) => None,
                 ending => ending?,
             },
-            // The last bytes of the recorded stream are in a segment that is still being stored, so the comparison has to wait.
+            // The last bytes that the archive has recorded from this node are still being stored. So they cannot be compared with the
+            // node's backlog yet.
             None if state.head + 1 < self.archiver.recorder.lock().next_segment() => {
                 return Ok(None);
             }

@@ -115,8 +115,8 @@ fn is_down(node: &Entry) -> bool {
         .is_err_and(|silence| !silence.is_denial)
 }
 
-/// Returns true if this primary refuses requests because of its own state. Other primaries may refuse requests too, but only because the
-/// slots of this primary are not served.
+/// Returns true if this primary refuses requests because it may lack writes or cannot confirm them. Other primaries may refuse requests
+/// too, but only because the slots of this primary are not served.
 fn lacks_writes(primary: &Entry) -> bool {
     primary.answer.as_ref().is_ok_and(|answer| {
         let is_comparing = |found: &Finding| found.detail.contains("this primary has lost data");

@@ -19,7 +19,8 @@ const PAGE_BYTES: usize = 64 << 10;
 /// The name of the consumer to which EagleDB assigns the pending entries that XNACK has released. In Redis, such entries have no consumer.
 const RELEASED: &[u8] = b"__eagledb_released__";
 
-/// A part of a value that is read in one round trip, usually one page. The fields of a variant say where that page begins.
+/// A part of a value that the comparison reads in one round trip, usually one page of elements. The fields of a variant say where that page
+/// begins.
 pub(super) enum Part {
     Bytes(usize),
     Elements(usize),
@@ -56,7 +57,7 @@ pub(super) struct Content {
     pub field_expiry: Digest,
     /// The digest of a stream's consumer groups and last ID.
     pub groups: Digest,
-    /// True if a part of the value was left out of the digests, because two different server products may store that part differently.
+    /// True if a part of the value was left out of the digests, because Redis, Valkey and EagleDB may store that part differently.
     pub is_partial: bool,
     /// The parts that are still to be read.
     pub parts: Vec<Part>,
@@ -273,7 +274,7 @@ impl Content {
                 None
             }
             Part::Answer("TOPK.INFO") => {
-                // Leave out the last field of TOPK.INFO. It is a number that different server products print differently.
+                // Leave out the last field of TOPK.INFO. It is a number that Redis and EagleDB may print differently.
                 (items.iter().take(6)).for_each(|item| self.value.add_hash(hash_of(item)));
                 None
             }

@@ -36,7 +36,8 @@ pub struct Findings {
     /// The keys that kept changing, and those that a server did not show.
     pub busy: SomeKeys,
     pub refused: SomeKeys,
-    /// Keys in which no difference was found, but which could be compared only in part, because the two servers are different products.
+    /// The keys in which no difference was found, but which could be compared only in part, because the servers are different products,
+    /// such as Redis and EagleDB.
     pub partial: SomeKeys,
     /// The first keys that differ, and how.
     pub differences: Vec<String>,

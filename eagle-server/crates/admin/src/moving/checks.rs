@@ -363,8 +363,8 @@ pub fn introduce(role: &str, peer: &Peer<'_>, info: &Info) {
     ));
 }
 
-/// Makes the last check before a handover. It looks for data losses that a comparison of the two servers cannot show. `run_id` is the run
-/// ID that `old` had at the start of the move.
+/// Makes the last check before a handover. It looks for losses of data that a comparison of the two servers cannot show, such as a restart
+/// of `old`. `run_id` is the run ID that `old` had at the start of the move.
 pub(super) fn before_handover(
     old: &mut Peer<'_>,
     new: &mut Peer<'_>,

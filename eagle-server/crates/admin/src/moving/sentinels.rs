@@ -148,7 +148,7 @@ impl<'a> Sentinel<'a> {
             || {
                 let primary = fields(&self.peer.call(&["SENTINEL", "MASTER", &self.service])?);
                 let replicas = self.replicas_besides(&run_id)?;
-                // Accept `new` among the sentinel's replicas only if it has the preferred `replica-priority`. Without that priority, a
+                // Accept `new` as one of the sentinel's replicas only if its `replica-priority` makes it the preferred one. Otherwise a
                 // failover might choose another replica.
                 let mut servers = [&primary]
                     .into_iter()

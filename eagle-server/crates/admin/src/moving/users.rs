@@ -22,7 +22,7 @@ struct Used {
 struct Lack {
     name: Vec<u8>,
     user: User,
-    /// Describes the difference, for a message. `None` if the missing user is disabled anyway, so that no client notices the difference.
+    /// A text that describes the missing permission. It is `None` if the user is disabled anyway, so that no client notices the difference.
     effect: Option<String>,
 }
 

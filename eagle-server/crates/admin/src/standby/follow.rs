@@ -240,7 +240,8 @@ impl Follow {
         };
         if let Err(failure) = follower.check_fit(&replayed) {
             waiting::go_on()?;
-            // If a primary is only unreachable, return an ordinary error. That is no reason to stop following the archive.
+            // If a primary of the standby is only unreachable, return an ordinary error. That is no reason to stop following the archive
+            // for good.
             if failure.is_down() {
                 return Err(failure);
             }

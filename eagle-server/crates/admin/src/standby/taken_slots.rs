@@ -58,8 +58,8 @@ pub(super) fn reason(slots: &str) -> String {
     format!("At the source, the slots {slots} got a new owner without their keys.")
 }
 
-/// Returns the slots that the shard of `track` gained between `from_ms` and `to_ms` without a migration, that is, while it was not
-/// importing any slot.
+/// Returns the slots that the shard of `track` gained between `from_ms` and `to_ms` without a migration. These are the slots that it gained
+/// while it was not importing any slot.
 fn taken_by(track: &Track, from_ms: u64, to_ms: u64) -> SlotSet {
     let mut taken = SlotSet::new();
     for index in track.claims_before(from_ms).max(1)..track.claims_before(to_ms) {

@@ -18,8 +18,8 @@ use eagle_cluster::SlotSet;
 const HANDOVER_MS_MAX: u64 = 10_000;
 
 impl Recorder {
-    /// Begins a new timeline if slots have got a new owner without their keys. Call this before new restore points are listed and before
-    /// old tracks are removed.
+    /// Begins a new timeline (a separate history of restore points) if slots have got a new owner without their keys. Call this before new
+    /// restore points are listed and before old tracks are removed.
     pub(super) fn fork_at_lost_slots(&mut self) {
         let (current, whole_ms) = (&self.catalogue.current, self.whole_ms());
         if whole_ms == self.listed_ms {
@@ -50,8 +50,8 @@ impl Recorder {
         }
     }
 
-    /// Returns a description of the loss if a shard of the previous timeline has no successor in the new timeline. This is checked only
-    /// until the new timeline lists its first restore point.
+    /// Returns a description of the loss if a shard of the archive's previous timeline does not continue in the new timeline. This is
+    /// checked only until the new timeline has its first restore point.
     fn lost_between_timelines(&self) -> Option<String> {
         if self.listed_ms > 0 {
             return None;

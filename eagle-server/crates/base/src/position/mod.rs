@@ -181,7 +181,8 @@ impl Position {
         self.numbers().nth(self.last_written()).unwrap_or(0)
     }
 
-    /// Creates the replication ID for a new term that continues this position. The ID encodes `cause` and the number of the term.
+    /// Creates the replication ID with which a primary continues from this position. The ID encodes the reason for the change (`cause`),
+    /// and a number that orders the primaries by the time of their promotion.
     pub fn next_term(&self, cause: Cause, now_ms: u64, random: u128) -> String {
         let last = self.numbers().last().unwrap_or(0);
         let number = match cause.keeps_primary() {
@@ -219,8 +220,8 @@ impl Position {
         (self.terms.windows(2).rposition(is_written)).map_or(0, |before| before + 1)
     }
 
-    /// Returns the number of each term, oldest first. A replication ID made by another server or an earlier release encodes no number. Such
-    /// a term gets the number of the previous term plus one.
+    /// Returns the number that each replication ID encodes, oldest first. A higher number means a later primary. An ID made by Redis,
+    /// Valkey or an earlier release encodes no number, and gets the previous number plus one.
     fn numbers(&self) -> impl Iterator<Item = u64> {
         self.terms.iter().scan(0, |last, (id, _)| {
             *last = term::parse(id).map_or(*last + 1, |(number, _)| number);

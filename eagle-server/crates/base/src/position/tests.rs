@@ -35,7 +35,7 @@ fn position(text: &str) -> Position {
 #[test]
 fn copies_compare_by_their_writes_and_diverged_ones_by_their_terms() {
     use Order::{Ahead, Diverged, Equal};
-    // In each row, the first copy is at least as good as the second.
+    // Each row has two positions and their expected order. The first position is always at least as good as the second.
     for (one, other, order) in [
         ("50,a:50", "50,a:64", Equal),
         ("50,a:50,F2:64", "50,a:90", Equal),

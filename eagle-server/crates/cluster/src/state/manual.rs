@@ -41,8 +41,8 @@ pub(super) enum Manual {
     Yields {
         replica: NodeKey,
         until_ms: u64,
-        /// The offset that the replica had when it requested the failover, if that was ahead of this node's offset. Such an offset belongs
-        /// to another replication history.
+        /// If the replica was ahead of this primary when it requested the failover, this is its offset. A replica cannot be ahead of its
+        /// own primary, so its data must come from another replication history.
         foreign_offset: Option<u64>,
     },
     /// This replica will take over. `is_heir`: its primary has asked for that.

@@ -65,7 +65,7 @@ impl ClusterState {
         let has_all = |key: &NodeKey| {
             let node = self.node(*key);
             node.data_received_ms >= departure.since_ms
-                // Exclude a replica whose offset is ahead of this node's, because it must have another replication history.
+                // Exclude a replica whose offset is ahead of this primary's, because its data must come from another replication history.
                 && (departure.offset..=self.replication.offset).contains(&node.offset)
                 && node.outbound.is_some()
                 && self.is_electable(*key)

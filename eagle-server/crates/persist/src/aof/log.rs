@@ -316,8 +316,8 @@ impl AppendLog {
         if let Some(files) = self.files.lock().take() {
             files.give_up();
         }
-        // Clear the error flags, which refer to the old file. The next writer thread does not know of these errors, and would never clear
-        // them.
+        // Clear the error flags, because they refer to the old file. The next writer thread does not know of these errors, and would never
+        // clear the flags.
         self.trouble.store(0, Relaxed);
     }
 

@@ -300,8 +300,8 @@ impl RewriteGuard {
             && state.mode == Mode::First
             && state.rewrite.as_ref().is_some_and(is_present)
         {
-            // Stop this rewrite's writer and remove its file before the rewrite is marked as ended, so that the next rewrite cannot begin
-            // earlier.
+            // Stop this rewrite's writer and remove its file first. Only then mark the rewrite as ended, so that the next rewrite cannot
+            // begin during this cleanup.
             MutexGuard::unlocked(&mut state, || self.log.drop_first());
         }
         let Some(rewrite) = state.rewrite.take_if(|rewrite| is_present(rewrite)) else {

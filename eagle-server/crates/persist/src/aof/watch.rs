@@ -44,7 +44,7 @@ pub(super) struct Unusable {
     /// The sequence number of the last incremental file at the time when the problem was found. The problem is over once a rewrite has
     /// replaced that file.
     last_seq: u64,
-    /// True if the folder has content that this server did not write. That content may be a backup.
+    /// True if the folder has content that this server did not write. That content must not be overwritten, because it may be a backup.
     pub is_foreign: bool,
     /// True if a copy of the content that this server did not write has been saved in another folder.
     pub is_kept: bool,

@@ -271,8 +271,8 @@ impl AofWriter<'_> {
             return self.pending.is_empty() || self.failed_at.is_none();
         }
         if !files.is_between() && self.failed_at.is_none() {
-            // A crash has left half a request at the end of the file, so the following bytes get no checksum line. Schedule a rewrite to
-            // replace them.
+            // A crash has left half a request at the end of the file. The bytes that complete it cannot get a checksum line, so schedule a
+            // rewrite that replaces them.
             self.log.schedule_rewrite(false);
         }
         let stamped = self.stamp(files, terms);

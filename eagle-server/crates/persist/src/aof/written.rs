@@ -184,8 +184,8 @@ pub fn standing(
     })
 }
 
-/// Returns true if the files have the names and lengths that the pool has recorded, but the last file ends with different bytes. That
-/// indicates disk corruption, because no program that writes or restores the files has this effect.
+/// Returns true if the append-only files have the names and lengths that the pool has recorded, but the last file ends with different
+/// bytes. That indicates a faulty disk, because neither writing nor restoring the files has this effect.
 pub fn is_altered(keyspace: &Keyspace, place: &AofPlace, manifest: &Manifest) -> io::Result<bool> {
     let (Some(written), Some(last)) = (Written::of(keyspace), manifest.increments.last()) else {
         return Ok(false);

@@ -15,7 +15,7 @@ const ACCEPT_WAIT_MAX: Duration = Duration::from_secs(5);
 
 const UNKNOWN_NAME: CommandError = CommandError::new("ERR No such master with that name");
 
-/// The context of a SENTINEL request: the node that answers, and the way in which the client has connected to it.
+/// The context of a SENTINEL request: the node that answers, and how the client has connected to that node.
 pub(super) struct Asker<'a> {
     pub node: &'a Node,
     pub entrance: Entrance,

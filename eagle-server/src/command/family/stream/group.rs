@@ -80,7 +80,8 @@ fn entries_read(
     key: &[u8],
     given: Option<u64>,
 ) -> Result<Option<u64>, CommandError> {
-    // Do not limit a count that comes from an EagleDB primary, because that primary sends the count that it has stored.
+    // Do not limit an `ENTRIESREAD` count that comes from an EagleDB primary. That primary has already applied its own limit, and sends the
+    // count that it has stored.
     let is_final = cx.origin().has_run_before() && cx.node.following.is_from_eagledb();
     if is_final || !cx.node.dialect().limits_entries_read {
         return Ok(given);
@@ -92,8 +93,8 @@ fn entries_read(
     Ok(given.map(|given| given.min(added)))
 }
 
-/// If the `ENTRIESREAD` count was lowered, replicates the command with the stored count instead of the given one. A replica with another
-/// dialect would not lower the count itself.
+/// If this node has lowered the `ENTRIESREAD` count, replicates the command with the lower count instead of the given one. A replica with
+/// another dialect would not lower the count itself.
 fn replicate_lowered(
     cx: &mut Context<'_>,
     argv: &[&[u8]],

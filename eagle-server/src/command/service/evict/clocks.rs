@@ -105,7 +105,8 @@ pub(crate) fn take(node: &Node, cursor: u64, reply: &[u8]) -> Option<u64> {
     if !keys.is_empty() {
         keyspace.density().set_tick(*tick as u16);
     }
-    // Keep the replica's own value if it shows a more recent or more frequent use, because the replica's own clients read keys too.
+    // Keep the replica's own access time or counter if it shows a more recent or more frequent use than the primary's. Clients read keys on
+    // the replica too.
     let uses = |clock: u32| match keyspace.density().is_on() {
         true => Density::counter(clock),
         false => clock as u8,

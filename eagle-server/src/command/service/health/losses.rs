@@ -69,7 +69,7 @@ fn beyond_present_files(node: &Node, config: &Config) -> Loss {
     }
 }
 
-/// The writes that a power cut would lose, judged by the settings alone.
+/// Returns the writes that a power cut would lose. It looks only at the configuration, and not at the state of the files.
 pub(super) fn by_power_cut(node: &Node, config: &Config) -> Loss {
     match node.opened.0.medium {
         MediumKind::Dax => Loss::Nothing,

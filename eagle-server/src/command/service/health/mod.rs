@@ -230,7 +230,7 @@ fn clients(case: &Case<'_>) -> Option<Finding> {
         return Some(Finding::critical(Reason::MaxclientsNear, detail));
     }
     let count = (case.node.clients.len()).saturating_sub(case.node.clients.uncounted()) as u64;
-    // Check the port that has more clients, because `maxclients` applies to the sentinel port and to the data ports separately.
+    // `maxclients` applies to the sentinel port and to the data ports separately. So check whichever has more clients.
     let (count, port) = match case.node.services().measured.sentinel_port_clients() {
         more if more > count => (more, " to the sentinel's port"),
         _ => (count, ""),

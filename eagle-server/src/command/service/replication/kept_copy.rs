@@ -18,8 +18,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const KEPT: &str = "kept-";
-/// The part of the file name that marks a copy of only [some slots](crate::command::service::foreign_keys). The number of such files needs
-/// no limit, because their keys are deleted from the pool afterwards.
+/// This part of a file name marks a saved copy of only [some slots](crate::command::service::foreign_keys). The number of such files needs
+/// no limit: the saved keys are deleted from the pool afterwards, so they are not saved again.
 pub(in crate::command) const OF_SLOTS: &str = "kept-slots-";
 const TEMPORARY: &str = "keeping";
 

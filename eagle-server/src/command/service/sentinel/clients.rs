@@ -24,7 +24,8 @@ pub(crate) fn follow(node: &Node) {
         return;
     };
     let (mut told, has_port) = (node.services().sentinel_clients.lock(), has_port(node));
-    // Delay the announcement until this node has completed its change of role, so that a client that reconnects at once finds the new role.
+    // Delay the event until this node has completed its change of role, so that a client that reconnects at once finds the node in its new
+    // role.
     if has_port && now.is_served_here() && node.following.is_recast() {
         return;
     }
@@ -35,8 +36,8 @@ pub(crate) fn follow(node: &Node) {
     } else {
         0
     });
-    // Close connections only after the event is published: ioredis gives up permanently if the event arrives while it is asking for the
-    // primary.
+    // Close the connections only after the event has been published. A closed client asks for the primary again, and the library ioredis
+    // stops for good if the event arrives during that question.
     let has_ended =
         std::mem::replace(&mut told.is_served_here, now.is_served_here()) && !now.is_served_here();
     if has_ended {

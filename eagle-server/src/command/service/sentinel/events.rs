@@ -76,8 +76,8 @@ pub(super) fn of_health(
     events
 }
 
-/// Returns the channels on which a change of one node is announced. `was_down` is `None` if the node is new in its role, which is announced
-/// on the channel `new`.
+/// Returns the channels on which a change of one node is announced. `was_down` is `None` if the node is new in its role. The parameter
+/// `new` is the channel for that case.
 fn channels(new: &'static str, was_down: Option<bool>, is_down: bool) -> Vec<&'static str> {
     match (was_down, is_down) {
         (None, false) => vec![new],

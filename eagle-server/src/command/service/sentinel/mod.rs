@@ -103,8 +103,8 @@ impl Service {
         })
     }
 
-    /// Returns the other nodes that a client of this node can use as sentinels. If this node has a separate sentinel port, only nodes that
-    /// have one too are returned, because such a port has a different password than a data port.
+    /// Returns the other nodes that a client of this node can use as sentinels. If this node has a separate sentinel port, it returns only
+    /// nodes that have one too. The client would need another password for the data port of any other node.
     pub fn sentinels(&self, node: &Node) -> Vec<NodeIndex> {
         let has_port = has_port(node);
         let is_usable =

@@ -43,8 +43,8 @@ pub(super) fn own_value(node: &Node, state: &State, key: &Key) -> Option<Vec<u8>
     (is_edited || passwords(&own) != passwords(shared)).then_some(own)
 }
 
-/// Returns the status text for a value that was changed on this node. The text has a short digest of the value, so that different changes
-/// can be told apart.
+/// Returns the text with which this node tells other nodes that it has changed a value locally. The text has a short digest of the value,
+/// so that different changes can be told apart.
 pub(super) fn describe(value: &[u8]) -> String {
     format!("{CHANGED_HERE} (digest {:06x})", xxh3_64(value) >> 40)
 }
@@ -74,7 +74,7 @@ pub(super) fn settle(node: &Node, cluster: &Cluster, state: &mut State) {
     }
     let keys = Vec::from_iter(agreed.iter().map(|(key, _)| key.clone()));
     let topology = cluster.topology();
-    // If recording the agreed changes fails, they still apply locally, and the next call tries again.
+    // Share the changes that all nodes have made. If that fails, they still apply locally, and the next call tries again.
     if state
         .record(topology.node(topology.myself()).id, agreed)
         .is_ok()

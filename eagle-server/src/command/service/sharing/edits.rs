@@ -41,7 +41,7 @@ pub(super) fn is_password(word: &[u8]) -> bool {
     word.starts_with(b"#") || word == b"nopass"
 }
 
-/// Returns true if the value of `key` in this node's files was edited later than the shared change `version` was made.
+/// Returns true if the user or setting `key` was edited in this node's files after the cluster-wide change `version` was made.
 pub(super) fn is_later(state: &State, key: &Key, version: Version) -> bool {
     (state.own_files.get(key)).is_some_and(|edit| edit.version.time_ms > version.time_ms)
 }
@@ -160,7 +160,8 @@ pub(in crate::command) fn note_read(node: &Node, state: &mut State, kinds: &[Kin
             .and_then(modified_ms)
             .filter(|ms| Some(*ms) > noted_ms);
         let time_ms = time_ms.map_or(now_ms, |ms| ms.min(now_ms));
-        // Give an edit a later time than the value that it replaces, even if the coarse clock of the file system says otherwise.
+        // Give an edit a later time than the value that it replaces. The file's modification time may be too early, because the file
+        // system's clock is coarse.
         let time_of = |state: &State, key: &Key| {
             let replaced = state.own_files.get(key);
             replaced.map_or(time_ms, |old| time_ms.max(old.version.time_ms + 1))

@@ -61,8 +61,9 @@ pub(super) fn agree(node: &Node, wire: &mut Wire) -> io::Result<Option<Term>> {
     Ok(term)
 }
 
-/// Tells lossless failover that a full synchronisation changes this node's data. Call this before and after the synchronisation. Also call
-/// it with `deletes` set before the old data is deleted (rule 7 of `docs/lossless-protocol.md`).
+/// Tells lossless failover that a full synchronisation changes this node's data. Call this before and after the synchronisation. Call it
+/// with `deletes` set just before the old data is deleted, because the node no longer has all acknowledged writes then (rule 7 of
+/// `docs/lossless-protocol.md`).
 pub(super) fn note_full_sync(node: &Node, deletes: bool) {
     if let Some(cluster) = &node.cluster {
         // Do not report the deletion as a loss if this node is the primary of its shard and replicates from a server outside the cluster.

@@ -184,7 +184,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     if let Some(cluster) = cluster {
         tell_node_id(&mut wire, cluster.look(|state| state.my_id()).as_bytes())?;
         term = lossless::agree(node, &mut wire)?;
-        // Ask the primary again for the description of its data. It may still have been loading its files when it first answered.
+        // Ask the primary again for its replication history. It may still have been loading its files when it first answered.
         if primary.is_some() {
             primary = ask_ancestry(&mut wire)?.or(primary);
         }

@@ -159,8 +159,8 @@ impl<'s, 'a> Copier<'s, 'a> {
         }
     }
 
-    /// Copies the remaining data after the clients have stopped writing: the large keys whose copy was delayed, and the streams and
-    /// function libraries, which can change without a report.
+    /// Copies the remaining data after the clients have stopped writing. That includes the large keys whose copy was delayed. It also
+    /// includes streams and function libraries, because the old server does not report all their changes.
     pub fn copy_the_rest(&mut self) -> Result<(), Failure> {
         self.have_writers_stopped = true;
         for old in &mut self.old {

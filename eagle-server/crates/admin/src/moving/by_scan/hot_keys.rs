@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-/// A key smaller than this is always copied without delay, because its copy costs little more than the report of its change.
+/// A key smaller than this is copied after each change without delay, because copying it costs little more than receiving the report of its
+/// change.
 pub(super) const LARGE_BYTES: usize = 4 << 10;
 const FIRST_REST: Duration = Duration::from_secs(1);
 /// The maximum number of keys whose copy is being delayed. The length of the delay is remembered for up to twice as many keys.

@@ -129,7 +129,7 @@ impl<'a> NewPrimaries<'a> {
         Ok(databases)
     }
 
-    /// Closes the query connections, so that the next call of `inspect` opens new ones.
+    /// Closes the connections that are used for queries such as INFO, so that the next call of `inspect` opens new ones.
     pub fn reconnect(&mut self) {
         (self.all.iter_mut()).for_each(|primary| primary.inspector.close());
     }

@@ -93,7 +93,7 @@ impl<'a> OldPrimary<'a> {
         self.silent_rounds > Some(0)
     }
 
-    /// Returns true if it is time to read the reports of changed keys again.
+    /// Returns true if it is time to read this server's reports of changed keys again.
     pub fn is_due(&self) -> bool {
         self.collected_at.elapsed() >= REPORTS_INTERVAL
     }

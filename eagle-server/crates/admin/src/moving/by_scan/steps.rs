@@ -34,7 +34,8 @@ pub fn run<'a>(options: &Move, mut old: Peer<'a>, mut new: Peer<'a>) -> Result<(
     let (checked, has_keys) = check(options, &old, &new).map_err(unchanged)?;
     let explained = |failure| new.explain(old.explain(failure));
     let mut copier = Copier::begin(&old, &new).map_err(unchanged)?;
-    // Check that no old primary has restarted since `check` ran. The copier only notices restarts that happen after it was created.
+    // Check that no old primary has restarted since the initial checks. The copier itself notices only the restarts that happen after it
+    // was created.
     for (mut peer, info) in old.connect().map_err(unchanged)?.into_iter().zip(&checked) {
         same_primary(&mut peer, info).map_err(unchanged)?;
     }

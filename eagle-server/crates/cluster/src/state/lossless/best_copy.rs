@@ -39,7 +39,8 @@ pub(super) struct Comparison {
     /// The replication offset at which this node was promoted. It is saved in `nodes.conf`, and kept until all nodes of the shard replicate
     /// from this primary.
     pub promoted_at: Option<u64>,
-    /// The reports of the other nodes on their copies of the data. A report of an unreadable pool is also saved in `nodes.conf`.
+    /// The other nodes' descriptions of their copies of the data. If a node reports that it cannot open its pool, that is also saved in
+    /// `nodes.conf`.
     pub answers: BTreeMap<NodeId, Report>,
     pub own: Option<Report>,
     /// True if this replica's primary has asked for a report on this node's data, and has not got it yet.
@@ -52,7 +53,7 @@ pub(super) struct Comparison {
     failed: BTreeSet<NodeId>,
     /// The replicas of this node when the comparison began, except those that were marked as failed.
     replicas: BTreeSet<NodeId>,
-    /// The replica that was last asked to take over.
+    /// The replica that this primary last asked to take over.
     heir: Option<NodeKey>,
 }
 

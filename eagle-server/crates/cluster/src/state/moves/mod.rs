@@ -216,7 +216,8 @@ impl ClusterState {
         self.note_unmoved(stale);
         self.hold_unmoved(stale);
         for new in moves {
-            // The keys that this migration brings also exist on another node, so they need not be saved before a deletion.
+            // The migration's source also has the keys of these slots. So this node need not save the keys to a file before it deletes
+            // them.
             self.moves.unmoved.subtract(&new.slots);
             if new.stage == Stage::Import {
                 self.mark_copies(&new.slots);

@@ -51,7 +51,7 @@ struct Run {
     /// The hosts that are shutting down. Each entry has the host, the latest time at which it exits, and how long it then stays down.
     endings: Vec<(HostIndex, u64, u64)>,
     healed_ms: u64,
-    /// The time at which the shard began to stall. A stall means that no primary serves, although all recorded members of the shard are
+    /// The time at which the shard began to stall. A stall means that no primary serves, although all synchronous members of the shard are
     /// running.
     stalled_ms: Option<u64>,
     trace: Vec<String>,
@@ -250,8 +250,8 @@ impl Run {
             && hosts.clone().all(follows)
     }
 
-    /// Checks law 2: a primary waits without a time limit only for recorded members of its shard. The members are taken from the newest
-    /// record that any node has stored.
+    /// Checks law 2: a primary waits without a time limit only for the synchronous members of its shard. They are taken from the newest
+    /// list of members that any node has stored.
     fn check_waiting(&mut self) {
         let (hosts, now_ms) = (&self.world.hosts, self.world.now_ms);
         let lacks_fsynced_files = |host| {

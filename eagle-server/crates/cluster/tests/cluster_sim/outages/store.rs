@@ -26,7 +26,7 @@ pub(super) enum Files {
 pub(super) struct Write {
     before: Option<usize>,
     is_acknowledged: bool,
-    /// Whether this write may be missing, because a failover that is not lossless has lost it.
+    /// True if this write is allowed to be missing, because a failover that is not lossless has lost it.
     is_excused: bool,
 }
 
@@ -60,7 +60,8 @@ pub(super) struct Store {
     pub is_paused: bool,
     link: Option<Link>,
     linked_ms: Option<u64>,
-    /// The writes whose replies are held back. Each entry has the write, its ticket, and the replication offset at its end.
+    /// The writes whose replies are held back until the replicas have acknowledged them. Each entry has the write, its ticket, and the
+    /// replication offset at its end.
     replies: Vec<(usize, Ticket, u64)>,
 }
 
