@@ -30,6 +30,14 @@ const SCRIPTS: &[(&str, [&str; 3])] = &[
         ["0.10000000000000001", "0.1", "0.1"],
     ),
     (
+        "return redis.call('ECHO', -tonumber('0'))",
+        ["-0", "0", "0"],
+    ),
+    (
+        "return redis.call('ECHO', -math.abs(0/0)) .. ' ' .. redis.call('ECHO', math.abs(0/0))",
+        ["-nan nan"; 3],
+    ),
+    (
         "return {double = 0.1}",
         ["0.10000000000000001", "0.1", "0.1"],
     ),

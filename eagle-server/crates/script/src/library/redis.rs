@@ -9,7 +9,7 @@ use super::{push_library, register, set_texts};
 use crate::Refusal;
 use eagle_core::resp::Protocol;
 use eagle_core::text::c_string::c_string;
-use eagle_core::text::double::DoubleText;
+use eagle_core::text::double::{DoubleForm, DoubleText};
 use smallvec::SmallVec;
 
 const API: &[(&str, Native)] = &[
@@ -122,7 +122,7 @@ fn with_words<T>(
         words.push(match stack.value(at + 1) {
             Value::String(text) => text,
             Value::Number(number) => {
-                numbers.push((at, manners.double_form.text(number)));
+                numbers.push((at, argument_text(manners.double_form, number)));
                 &[]
             }
             _ => return Err(manners.script_calls_wrong_type),
@@ -132,6 +132,17 @@ fn with_words<T>(
         words[*at] = text.as_bytes();
     }
     Ok(run(&words))
+}
+
+/// Returns the text with which a script passes `number` to a command. Redis 8 and Valkey pass a negative zero as `0`, so that it is a valid
+/// integer. Unlike in replies, all versions keep the sign of a NaN.
+#[inline]
+fn argument_text(form: DoubleForm, number: f64) -> DoubleText {
+    match form {
+        DoubleForm::Short if number == 0.0 => DoubleText::new(0.0),
+        _ if number.is_nan() => DoubleText::new(number),
+        _ => form.text(number),
+    }
 }
 
 /// Implements `redis.call` and `redis.pcall`.
