@@ -83,7 +83,7 @@ pub(super) fn lines(overview: &Overview, primary: &Entry) -> Vec<String> {
         format!("    {command}"),
         match best_report.position.written {
             0 if best_report.keys == 0 => format!("It loses all keys of the shard, which only {names} can have."),
-            offset => format!("It loses the writes after offset {offset}, which only {names} can have."),
+            offset => format!("It loses the writes after offset {offset}, if there are any. Only {names} can have them."),
         },
     ]);
     lines

@@ -95,9 +95,9 @@ impl Position {
         }
         let written = longer.written.min(self.written);
         longer.terms[shared].1 = self.terms[own].1;
-        // If this position continues under a later replication ID, cut `history` at the offset where this position leaves the shared ID.
-        // The two offsets can differ, because a replica adopts its primary's new ID while it is still receiving the last bytes of the old
-        // ID.
+        // If this position continues under a later replication ID, the shared ID ends here for good, so cut `longer` at that offset. The
+        // history may have another end for the shared ID, because a replica adopts its primary's new ID while it is still receiving the
+        // last bytes of the old ID.
         if own + 1 < self.terms.len() {
             longer = longer.until(self.terms[own].1);
         }

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 /// After the operator has confirmed that the clients have stopped writing, there must be no write for this long.
 const QUIET: Duration = Duration::from_secs(2);
-/// If the operator was not asked, there must be no write for this long. This is also how long writes may continue after the operator has
-/// confirmed that they have stopped.
+/// With `--yes`, the operator is not asked, and there must be no write for this long. Without `--yes`, the move fails if a client still
+/// writes this long after the operator's confirmation.
 const QUIET_UNASKED: Duration = Duration::from_secs(10);
 
 const NO_EVENTS: &str = "The old server has counted writes, but has sent no keyspace event. Set notify-keyspace-events to EA there.";
