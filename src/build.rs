@@ -1,18 +1,14 @@
-//! Tells `main.rs` the commit and the profile of this build, and gives the linker the list of the most used functions.
+//! Tells `main.rs` the commit and the profile of this build.
 
-use std::env::{var, var_os};
 use std::path::Path;
 use std::process::Command;
 
 const COMMIT_DIGITS: usize = 8;
 
-/// The linker script that groups the most used functions.
-const HOT_FUNCTIONS: &str = "src/hot_functions.ld";
-
 fn main() {
     // For sources without their repository, as in an image's build.
     println!("cargo::rerun-if-env-changed=EAGLEDB_COMMIT");
-    let given = var("EAGLEDB_COMMIT").ok();
+    let given = std::env::var("EAGLEDB_COMMIT").ok();
     let commit = given.filter(|text| !text.is_empty()).or_else(checked_out);
     if let Some(commit) = commit {
         let is_hex = commit.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -20,35 +16,11 @@ fn main() {
         println!("cargo::rustc-env=BUILD_COMMIT={commit:.COMMIT_DIGITS$}");
     }
     // Cargo names only the profile that the present one inherits from.
-    if var("PROFILE").is_ok_and(|profile| profile == "debug") {
+    if std::env::var("PROFILE").is_ok_and(|profile| profile == "debug") {
         println!("cargo::rustc-env=BUILD_SLOW_PROFILE=debug");
-    } else if var("OPT_LEVEL").is_ok_and(|level| level != "3") {
+    } else if std::env::var("OPT_LEVEL").is_ok_and(|level| level != "3") {
         println!("cargo::rustc-env=BUILD_SLOW_PROFILE=quick");
-    } else if let Some(argument) = linker_script_argument() {
-        println!("cargo::rustc-link-arg-bins={argument}");
     }
-}
-
-/// Returns the argument that passes [`HOT_FUNCTIONS`] to the linker, if an empty program links with it. Some linkers, such as gold, do not
-/// understand the script.
-fn linker_script_argument() -> Option<String> {
-    println!("cargo::rerun-if-changed={HOT_FUNCTIONS}");
-    let flags = var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
-    // A profile-guided build groups its functions by its own profile.
-    if flags.contains("profile-use") || flags.contains("profile-generate") {
-        return None;
-    }
-    let script = std::fs::canonicalize(HOT_FUNCTIONS).ok()?;
-    let argument = format!("-T{}", script.to_str()?);
-    let source = Path::new(&var_os("OUT_DIR")?).join("empty.rs");
-    std::fs::write(&source, "fn main() {}").ok()?;
-    let mut rustc = Command::new(var_os("RUSTC")?);
-    rustc.arg(&source).arg("-o").arg(source.with_extension(""));
-    rustc.args(["--target", &var("TARGET").ok()?]);
-    rustc.args(var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
-    rustc.args(flags.split('\x1f').filter(|flag| !flag.is_empty()));
-    let output = rustc.arg(format!("-Clink-arg={argument}")).output().ok()?;
-    output.status.success().then_some(argument)
 }
 
 fn checked_out() -> Option<String> {
