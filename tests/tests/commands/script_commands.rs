@@ -112,3 +112,17 @@ fn scripts_may_ask_a_cluster_node_about_any_slot() {
     assert_eq!(keys.items()[0].text(), "bar");
     assert_no_panic(&server);
 }
+
+#[test]
+fn the_time_that_a_script_computes_is_not_charged_to_its_next_call() {
+    let server = Launch::eagledb().start();
+    let mut client = server.client();
+    let script = "for _ = 1, 5e7 do end return redis.call('GET', KEYS[1])";
+    assert!(client.call(&["EVAL", script, "1", "key"]).is_nil());
+    let [get, eval] = ["cmdstat_get", "cmdstat_eval"].map(|field| {
+        let counts = client.info(field);
+        let micros = counts.split(',').find_map(|it| it.strip_prefix("usec="));
+        micros.unwrap().parse::<u64>().unwrap()
+    });
+    assert!(2 * get < eval, "GET has {get} of {eval} microseconds");
+}

@@ -10,6 +10,7 @@ use crate::command::request::permission;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::{Entry, Lookup, table};
 use crate::tracking::Maker;
+use eagle_base::clock::Moment;
 use eagle_core::resp::Protocol;
 use eagle_core::store::View;
 use eagle_script::{Host, Refusal, SlowScript};
@@ -174,6 +175,8 @@ impl Host for ScriptHost<'_, '_> {
     }
 
     fn interrupt(&mut self) -> Option<Vec<u8>> {
+        // A command's duration counts from `cx.clock`. Advance it, so that the script's own computing is not charged to its next call.
+        self.cx.clock = Moment::now();
         let running = &self.cx.node.scripts.running;
         if running.is_ending() {
             // Nothing but the pool outlasts the process, so even an irreversible request is undone.
