@@ -304,6 +304,16 @@ impl Trial {
         }
     }
 
+    /// `lift` gives the primary an older image of its pool. If the replica has followed the primary since that image, it cannot know that
+    /// no write is missing, and refuses to give up its damaged pool. This function then consents, in the way that the replica's log asks.
+    fn accept_older_primary(&self) {
+        let log = self.server.log_since_start();
+        let rest = log.split_once("create the empty file ").map(|it| it.1);
+        if let Some((path, _)) = rest.and_then(|rest| rest.split_once('\n')) {
+            fs::write(path.trim(), "").unwrap();
+        }
+    }
+
     /// Checks that a server which loads only the files, without the pool, still gets all keys.
     fn check_files(&self) {
         let appendonly = if self.source == Source::AppendOnly {
@@ -380,6 +390,9 @@ fn run(source: Source, (damage, step, fault, place): Case) {
     trial.server.spawn();
     wait_until("the repair after the fault", LONG, || {
         assert!(trial.is_running(), "the server does not start");
+        if (source, fault) == (Source::Primary, Fault::DamagedCopy) {
+            trial.accept_older_primary();
+        }
         trial.is_repaired()
     });
     wait_until("the other server to have all keys", LONG, || {
