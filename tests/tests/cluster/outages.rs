@@ -149,11 +149,12 @@ fn a_takeover_in_place_of_that_successor_makes_it_keep_its_writes() {
     );
     served(&site.nodes[0], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
     site.nodes[1].start();
+    let successor = site.nodes[1].port();
     site.come_to_rest();
-    assert!(crate::kept_copies::has_kept(
-        &site.nodes[1],
-        "the-later-value"
-    ));
+    // The nodes are now sorted by role. The successor may have been elected again, if the voters still had the other node marked as failed.
+    let successor = site.nodes.iter().find(|node| node.port() == successor);
+    let has_kept = crate::kept_copies::has_kept(successor.unwrap(), "the-later-value");
+    assert!(has_kept);
 }
 
 #[test]
