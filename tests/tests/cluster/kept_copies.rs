@@ -11,6 +11,7 @@ use eagledb_tests::{Launch, Reply, Server, admin, wait_for, wait_until};
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
+use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
@@ -113,6 +114,34 @@ fn a_former_primary_keeps_its_copy_from_the_successor_of_a_node_that_lost_data()
     served(&successor, &["REPLICAOF", "NO", "ONE"]);
     follow(&primary, &successor);
     assert!(has_kept(&primary, "first"));
+}
+
+#[test]
+fn a_former_primary_keeps_its_copy_from_a_replica_that_had_not_made_up_for_its_power_cut() {
+    for has_caught_up in [false, true] {
+        let [primary, mut replica] = pair(launch(), launch());
+        served(&replica, &["SAVE"]);
+        write(&primary, "second");
+        cut_power(&mut replica);
+        primary.signal(Signal::STOP);
+        replica.start();
+        if !has_caught_up {
+            // The link comes up, but the replica applies nothing of the stream.
+            served(&replica, &["CLIENT", "PAUSE", "600000", "WRITE"]);
+        }
+        primary.signal(Signal::CONT);
+        wait_linked(&replica);
+        assert_eq!(primary.client().info("sync_partial_ok"), "1");
+        if has_caught_up {
+            write(&primary, "second");
+        }
+        served(&replica, &["REPLICAOF", "NO", "ONE"]);
+        served(&replica, &["CLIENT", "UNPAUSE"]);
+        // An ordinary failover gives up this write.
+        served(&primary, &["SET", "late", "1"]);
+        follow(&primary, &replica);
+        assert_eq!(has_kept(&primary, "second"), !has_caught_up);
+    }
 }
 
 #[test]
@@ -499,6 +528,8 @@ struct Shard {
     keys: BTreeSet<String>,
     /// The keys in the files of each node.
     saved: [BTreeSet<String>; 3],
+    /// The nodes that were told to take over since the last check.
+    forced: BTreeSet<usize>,
 }
 
 impl Shard {
@@ -553,6 +584,8 @@ impl Shard {
                     _ => continue,
                 };
                 println!("node {place}: {step}");
+                self.forced
+                    .extend(step.ends_with("takeover").then_some(place));
             }
         }
         // In half of the runs, force a running node to take over before the stopped nodes come back.
@@ -561,6 +594,7 @@ impl Shard {
             && let Some(last) = running.iter().max_by_key(|it| is_cut[**it])
         {
             println!("node {last}: goes on");
+            self.forced.insert(*last);
             wait_until("a node to serve", LONG, || {
                 let answers = |place: &usize, command: &[&str]| {
                     let reply = self.nodes[*place].client().try_call(command);
@@ -591,8 +625,10 @@ impl Shard {
             assert!(is_served || !was_left || is_kept(), "{key} is lost");
             is_served
         });
+        // Two nodes that were forced to take over may both have accepted writes, and then one of them has to keep a copy.
+        let may_diverge = std::mem::take(&mut self.forced).len() > 1 || is_cut.contains(&true);
         for file in self.nodes.iter().flat_map(kept) {
-            assert!(is_cut.contains(&true), "a copy is kept without a loss");
+            assert!(may_diverge, "a copy is kept without a loss");
             fs::remove_file(file).unwrap();
         }
     }
@@ -617,6 +653,7 @@ fn random_failures_of_a_shard_lose_no_key_in_silence() {
             has_log,
             keys: BTreeSet::new(),
             saved: Default::default(),
+            forced: BTreeSet::new(),
         };
         for node in &mut shard.nodes {
             node.set_option("cluster-node-timeout", "1000");

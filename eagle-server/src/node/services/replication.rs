@@ -24,6 +24,8 @@ pub(crate) struct AncestryFile {
     pub saved: Option<Ancestry>,
     /// True if the last attempt to write the file has failed. That failure has already been logged.
     pub has_failed: bool,
+    /// The offset that a replica with a reloaded pool must reach to have all writes that its primary had when the link came up.
+    pub caught_up_at: Option<u64>,
 }
 
 impl Replication {

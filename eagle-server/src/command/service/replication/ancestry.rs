@@ -62,19 +62,31 @@ pub(crate) fn restore(node: &Node) {
     *node.services().replication.ancestry() = AncestryFile {
         own,
         saved,
-        has_failed: false,
+        ..AncestryFile::default()
     };
 }
 
 /// Returns the reason for this replica's promotion: an ordinary failover, a lossless one, or one after a loss of data. The reason is
 /// encoded in the node's new replication ID.
 pub(super) fn cause_of_promotion(node: &Node) -> Cause {
+    note_caught_up(node);
     let cluster = node.cluster.as_ref();
     let by_rules = cluster.and_then(|cluster| cluster.look(Rules::promotion_cause));
     by_rules.unwrap_or(match own(node).is_reloaded {
         true => Cause::Loss,
         false => Cause::Failover,
     })
+}
+
+/// Stops treating this replica as one that has lost data, if it has caught up with its primary. A link that is up does not prove that: a
+/// partial synchronisation continues from the old files, and the lost writes are still on their way.
+fn note_caught_up(node: &Node) {
+    let offset = node.keyspace.ring_head();
+    let mut state = node.services().replication.ancestry();
+    if state.caught_up_at.take_if(|at| *at <= offset).is_some() {
+        drop(state);
+        change(node, |own| own.is_reloaded = false);
+    }
 }
 
 /// Gives a newly created pool its first replication ID. Call this before any file is loaded. `is_restore` is true if an administrator has
@@ -157,6 +169,7 @@ pub(crate) fn note_term(node: &Node) {
     if !is_loaded || node.services().replication.ancestry().saved.is_none() || node.is_damaged() {
         return;
     }
+    note_caught_up(node);
     let (position, saved) = (
         node.history.at_last_term(&node.keyspace),
         own(node).position,
@@ -232,13 +245,17 @@ pub(in crate::command) fn inherit(node: &Node, link: &Link, primary: Option<&Anc
         node.history.follow_terms(&node.keyspace, &primary.position);
     }
     let position = node.history.at_last_term(&node.keyspace);
+    let written = primary.map_or(0, |it| it.position.written);
+    let is_behind = node.keyspace.ring_head() < written;
+    node.services().replication.ancestry().caught_up_at = is_behind.then_some(written);
     change(node, |own| {
         let family = primary.map_or(own.family, |it| it.family);
         if std::mem::replace(&mut own.family, family) != family && node.cluster.is_some() {
             node.services().replication.note_change_of_shard();
         }
-        (own.position, own.is_reloaded, own.must_keep) = (position, false, false);
+        (own.position, own.must_keep) = (position, false);
         (own.primary, own.shard) = (primary_hash(node, link), shard_hash(node).unwrap_or(0));
+        own.is_reloaded &= is_behind;
     });
 }
 
@@ -328,6 +345,7 @@ fn change(node: &Node, edit: impl FnOnce(&mut Ancestry)) {
         own,
         saved,
         has_failed,
+        ..
     } = &mut *node.services().replication.ancestry();
     edit(own);
     // Do not save while the pool is being replaced. The file must go on describing the old pool, because the replacement may be abandoned.
