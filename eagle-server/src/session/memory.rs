@@ -57,6 +57,19 @@ impl ClientInfo {
     /// Bytes the connection uses: buffers, queued commands, watched keys, subscriptions. A few waiting replies are
     /// not counted, so that the result does not depend on whether the client has just read them.
     pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes_without_output() + self.counted_bytes()
+    }
+
+    /// The bytes that count towards the limits. Messages count only once the socket has refused output. Otherwise the invalidations for
+    /// evicted keys would cause more evictions while they wait for the client's thread.
+    fn limited_bytes(&self) -> usize {
+        match self.output_bytes.load(RELAXED) {
+            0 => self.memory_bytes_without_output(),
+            _ => self.memory_bytes(),
+        }
+    }
+
+    fn memory_bytes_without_output(&self) -> usize {
         let topics = &self.subscriptions;
         let entries = self.watching()
             + topics.channels() as usize
@@ -68,7 +81,6 @@ impl ClientInfo {
             + prefixes
             + self.query_bytes.load(RELAXED)
             + self.query_room_bytes.load(RELAXED)
-            + self.counted_bytes()
             + self.multi_bytes()
             + ENTRY_BYTES * entries
     }
@@ -119,7 +131,7 @@ impl Registry {
         // The replication stream is shared by all replicas, so it is not counted for any.
         let now = match client.kind() {
             ClientKind::Replica => 0,
-            _ => client.memory_bytes(),
+            _ => client.limited_bytes(),
         };
         // `SeqCst`, as in `forget_memory`: one of the two must see the other's store, or the bytes would stay in the
         // sum.

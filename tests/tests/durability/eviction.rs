@@ -325,3 +325,34 @@ fn each_use_of_a_value_sets_its_lru_clock() {
         }
     }
 }
+
+#[test]
+fn invalidations_that_wait_for_a_busy_thread_evict_nothing() {
+    let launch = Launch::eagledb().option("maxmemory-policy", "allkeys-lru");
+    let launch = launch.option("maxmemory-eviction-tenacity", "100");
+    let launch = launch.option("worker-threads", "1");
+    let server = launch.option("hz", "500").start();
+    let mut client = server.client();
+    let keys = Vec::from_iter((0..300).map(|i| format!("{i:01000}")));
+    for key in &keys {
+        client.call(&["SET", key, "x"]).ok();
+    }
+    let mut caches = Vec::from_iter((0..10).map(|_| server.client()));
+    for cache in &mut caches {
+        cache.call(&["HELLO", "3"]);
+        cache.call(&["CLIENT", "TRACKING", "ON"]).ok();
+        for key in &keys {
+            cache.call(&["GET", key]);
+        }
+    }
+    let limit = (figure(&mut client, "memory", "used_memory") - 60_000).to_string();
+    // The only worker sleeps with the invalidations unsent, while the periodic work counts the memory of clients.
+    client.pipeline(&[
+        vec!["CONFIG", "SET", "maxmemory", &limit],
+        vec!["SET", "new", "x"],
+        vec!["DEBUG", "SLEEP", "0.3"],
+        vec!["SET", "new", "y"],
+    ]);
+    let evicted = figure(&mut client, "stats", "evicted_keys");
+    assert!((20..100).contains(&evicted), "{evicted} keys are evicted");
+}

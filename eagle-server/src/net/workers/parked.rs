@@ -325,13 +325,17 @@ impl Connection {
     /// Does the same as `reply_now` when there are long replies or messages.
     #[inline(never)]
     fn reply_long(&mut self, socket: &Socket) -> bool {
+        let has_replies = !self.out.is_empty();
         self.collect_mail();
         self.queue_replies();
         self.note_sizes();
         if self.is_over_output_limit() {
             return false;
         }
-        self.count_memory();
+        // Messages count as memory only if the socket refuses them.
+        if has_replies {
+            self.count_memory();
+        }
         if self.session.info.is_killed() {
             return false;
         }
