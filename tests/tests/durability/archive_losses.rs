@@ -147,6 +147,13 @@ fn retention_frees_a_full_disk_and_does_not_alarm_verify() {
         admin::run(&["archive", "verify", archive]).success();
         !newest.exists()
     });
+    // The command reads the catalogue, and is then held up while retention deletes all snapshots of that catalogue.
+    let line = format!(
+        "-f -P {archive}/snapshots -e inject=openat:delay_enter=3s {} archive verify {archive}",
+        text(binary::eagledb())
+    );
+    let said = tool::run("strace", &Vec::from_iter(line.split(' ')), "", LONG).success();
+    assert!(said.contains("DELAYED"), "{said}");
     stop(archiver);
     assert_restores(&source, archive, "latest");
 }

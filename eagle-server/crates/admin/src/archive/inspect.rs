@@ -32,21 +32,25 @@ impl List {
     pub fn run(&self) -> Result<(), Failure> {
         let mut log = self.location.log()?;
         log.find_missing()?;
-        for fault in faults(&log)? {
+        for fault in faults(&mut log)? {
             warn(&fault);
         }
         print_periods(&log)
     }
 }
 
-/// The losses so far, without the objects that retention has deleted meanwhile.
-fn faults(log: &Log) -> Result<Vec<String>, Failure> {
-    let mut faults = Vec::new();
-    if log.state.losses.count() > 0 {
+/// The losses so far, without the objects that retention has deleted meanwhile. If retention explains all losses, `log` moves on to the
+/// present catalogue, because its own may have no restorable instant left.
+fn faults(log: &mut Log) -> Result<Vec<String>, Failure> {
+    let (state, mut faults) = (log.state.clone(), Vec::new());
+    if state.losses.count() > 0 {
         let present = Log::open(log.archive.clone())?;
-        faults = log.state.losses.causes(&present.state.catalogue);
+        faults = state.losses.causes(&present.state.catalogue);
+        if faults.is_empty() {
+            *log = present;
+        }
     }
-    faults.extend(log.state.unreadable.iter().map(|(_, cause)| cause.clone()));
+    faults.extend(state.unreadable.iter().map(|(_, cause)| cause.clone()));
     Ok(faults)
 }
 
@@ -291,7 +295,7 @@ impl Verify {
                 }
             }
         }
-        let faults: Vec<String> = faults(&log)?.into_iter().chain(misfit).collect();
+        let faults: Vec<String> = faults(&mut log)?.into_iter().chain(misfit).collect();
         if !faults.is_empty() {
             faults.iter().for_each(|fault| say(fault));
             if let Err(nothing) = print_periods(&log) {
