@@ -339,7 +339,10 @@ impl Server {
     /// Waits until the process accepts connections, or has ended.
     pub fn wait_ready_or_end(&mut self) -> Result<(), ExitStatus> {
         let what = format!("{:?} on port {} to start", self.launch.kind, self.port());
-        wait_for(&what, START_TIMEOUT, || match self.exit_status() {
+        // Valgrind needs several seconds of the processor to start a server, and its jobs get only a tenth of a busy core.
+        let is_emulated = self.launch.under.first().is_some_and(|it| it == "valgrind");
+        let timeout = START_TIMEOUT * if is_emulated { 4 } else { 1 };
+        wait_for(&what, timeout, || match self.exit_status() {
             Some(status) => Some(Err(status)),
             None => self
                 .log_since_start()
