@@ -34,6 +34,10 @@ const KEYS_PER_S: u64 = 250_000;
 /// The access times are copied again early once 1/`WRITTEN_SHARE` of the data has been written since the last copy.
 const WRITTEN_SHARE: u64 = 4;
 
+/// After a copy from the primary, the pause is at least one second for this many keys, unless writes end it early. So a replica spends at
+/// most a twentieth of the time on copies that only reads have made necessary.
+const COPIED_KEYS_PER_S: u64 = 1250;
+
 /// The pause between two requests to the primary for the keys' access times.
 const REQUEST_PAUSE: Duration = Duration::from_millis(20);
 /// The timeout of each request to the primary for access times.
@@ -172,6 +176,8 @@ pub(super) async fn follow_primary(node: Arc<Node>) {
             }
             if refused_at.is_none_or(|at| at.elapsed() >= PAUSE_MAX) && schedule.begins(&node) {
                 refused_at = copy(&node, &link).await.map(|Refused| Instant::now());
+                let least = Duration::from_secs(key_count(&node.keyspace) / COPIED_KEYS_PER_S);
+                schedule.pause = schedule.pause.max(least).min(PAUSE_MAX);
             }
         }
     };
