@@ -301,6 +301,13 @@ impl Pool {
         unsafe { self.medium().slice(at, len) }
     }
 
+    /// The offset of bytes that [`Pool::bytes`] has returned. `None` for bytes outside the pool's mapping.
+    pub(crate) fn offset_of(&self, bytes: &[u8]) -> Option<Offset> {
+        let map = self.medium().map();
+        let at = bytes.as_ptr().addr().checked_sub(map.base().addr())?;
+        ((at + bytes.len()) as u64 <= map.reserved()).then(|| Offset::from_raw(at as u64))
+    }
+
     /// Copies mutable memory out, each word atomically. Panics when out of bounds.
     #[inline]
     pub fn load_bytes(&self, at: Offset, into: &mut [u8]) {

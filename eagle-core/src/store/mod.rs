@@ -115,6 +115,7 @@ pub use types::stream::{
     TrimTo,
 };
 pub use types::string::large::{LARGE_STRING_BYTES_MIN, Piece};
+pub use types::string::lent::LentString;
 pub use types::string::read::StringRead;
 pub use types::string::view::{MakePart, StringSource, StringWindow};
 pub use types::zset::add::{AddRule, Added};

@@ -9,6 +9,7 @@ mod hangup;
 mod hot_keys;
 mod key_samples;
 mod lease;
+mod loan;
 mod lock_wait;
 mod memory;
 mod monitors;
@@ -33,6 +34,7 @@ pub(crate) use hangup::without_gone;
 pub use hangup::{has_hung_up, hung_up};
 pub(crate) use hot_keys::{Cost, HotKeys, HotKeysRun, HotKeysTerms, Metric};
 pub(crate) use key_samples::{HotKey, SAMPLED_ONE_IN};
+pub(crate) use loan::{LENT_BYTES_MIN, Loan};
 pub use lock_wait::LockWait;
 pub use memory::ClientMemory;
 pub use monitors::Monitors;
@@ -210,6 +212,7 @@ pub struct Session {
     pub lock_wait: LockWait,
     /// The receiver of the bytes of the request being run, if there is one.
     pub handover: Handover,
+    pub(crate) loan: Loan,
     /// Messages to send after the reply that is being written.
     pub behind_reply: Vec<Bytes>,
     /// Positions of secret arguments in the request being run. Logs show a placeholder for them, and the bytes are
@@ -273,6 +276,7 @@ impl Session {
             asks_of_script_since: Cell::new(None),
             lock_wait: LockWait::default(),
             handover: Handover::default(),
+            loan: Loan::Refused,
             lossless: None,
             ticket: Cell::new(None),
             replica_term: None,

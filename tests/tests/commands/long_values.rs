@@ -1,7 +1,8 @@
 //! Very large values are copied, renamed, dumped and restored on a separate thread. Clients must not notice: replies,
 //! their order and the resulting data are those of redis-server.
 
-use eagledb_tests::{Client, Kind, Launch, Reply, Server, server};
+use eagledb_tests::replicas::LONG as LONG_WAIT;
+use eagledb_tests::{Client, Kind, Launch, Reply, Server, server, wait_until};
 
 /// Larger than what is copied or moved on the thread of the connection.
 const LONG: usize = (1 << 20) + 5;
@@ -171,4 +172,82 @@ fn long_values_are_moved_in_a_cluster_and_in_the_stream_of_changes() {
         let line = line.replace(' ', "\" \"");
         assert_eq!(log.matches(&line).count(), 1, "{line} in {log}");
     }
+}
+
+/// The sockets take only a part of each reply at once. The old values are overwritten, and their memory is used again, before the
+/// clients read the rest.
+#[test]
+fn slow_readers_get_the_value_that_they_asked_for() {
+    let server = Launch::eagledb().start();
+    let mut writer = server.client();
+    let value = |number: usize| {
+        let len = [16 << 10, 70_001, 3 << 20, 12 << 20][number % 4];
+        Vec::from_iter((0..len).map(|at: usize| (at % 251 + number) as u8))
+    };
+    let readers = Vec::from_iter((0..8).map(|number| {
+        writer.call(&[b"SET", &b"key"[..], &value(number)]).ok();
+        let mut reader = server.client();
+        // After some short requests the connection is parked, and has no task.
+        for _ in 0..number / 4 * 100 {
+            reader.call(&["PING"]);
+        }
+        reader.send(&["GET", "key"]).unwrap();
+        reader.flush().unwrap();
+        wait_until("the GET to run", LONG_WAIT, || {
+            writer.info("keyspace_hits") == (number + 1).to_string()
+        });
+        reader.send(&["ECHO", "behind"]).unwrap();
+        reader.flush().unwrap();
+        reader
+    }));
+    for number in 8..24 {
+        writer.call(&[b"SET", &b"key"[..], &value(number)]).ok();
+    }
+    for (number, mut reader) in readers.into_iter().enumerate() {
+        assert!(
+            reader.receive().unwrap().bytes() == Some(&value(number)),
+            "{number}"
+        );
+        assert_eq!(reader.receive().unwrap().text(), "behind");
+    }
+}
+
+#[test]
+fn a_lone_get_of_a_long_value_obeys_the_modes_of_its_client() {
+    let lines = [
+        "GET long",
+        "HELLO 3",
+        "GET long",
+        "MULTI",
+        "GET long",
+        "EXEC",
+        "CLIENT TRACKING ON",
+        "GET long",
+        "GET none",
+        "EVAL return(redis.call('GET','long')) 0",
+    ];
+    let [ours, theirs] = pair(&[]).map(|server| {
+        let mut client = server.client();
+        client.call(&["SET", "long", &"v".repeat(100_000)]).ok();
+        // Each of these requests arrives alone, and neither has a reply.
+        for line in ["CLIENT REPLY SKIP", "GET long"] {
+            let before = server.client().info("keyspace_hits");
+            client.send(&words(line)).unwrap();
+            client.flush().unwrap();
+            wait_until("the request to run", LONG_WAIT, || {
+                let mut other = server.client();
+                other.info("keyspace_hits") != before
+                    || line != "GET long"
+                        && other
+                            .call(&["CLIENT", "LIST"])
+                            .text()
+                            .contains("cmd=client|reply")
+            });
+        }
+        assert_eq!(client.call(&["ECHO", "next"]).text(), "next");
+        let mut replies = Vec::from(lines.map(|line| client.call(&words(line))));
+        replies.remove(1);
+        replies
+    });
+    assert!(ours == theirs);
 }

@@ -179,3 +179,29 @@ fn a_lone_request_wakes_one_thread_for_three_calls() {
     primary.wait_for_lone(&["SET", "lone", "value"], 4);
     primary.wait_for_lone(&["GET", "lone"], 3);
 }
+
+/// A copied reply is one piece. A value that is sent from the pool is a piece of its own, between the header and the line end.
+#[test]
+fn a_long_value_is_sent_without_a_copy() {
+    let cluster = Launch::eagledb().cluster_node(60_000);
+    let launches = ["durable", "cache"].map(|preset| cluster.clone().option("preset", preset));
+    for (number, launch) in [Launch::eagledb()].into_iter().chain(launches).enumerate() {
+        let traced = Traced::start(launch);
+        let mut client = traced.server.client();
+        if number > 0 {
+            client
+                .call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"])
+                .ok();
+        }
+        // Too long to be compressed.
+        let value = "x".repeat(200_000);
+        wait_until("the value to be written", LONG, || {
+            client.call(&["SET", "long", &value]).error().is_none()
+        });
+        wait_until("a value to be sent from the pool", LONG, || {
+            assert!(client.call(&["GET", "long"]).text() == value);
+            let calls = traced.calls();
+            calls.iter().any(|call| call.contains("iov_len=200000}"))
+        });
+    }
+}

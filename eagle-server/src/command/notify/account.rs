@@ -60,7 +60,8 @@ fn note(cx: &Context<'_>, entry: &'static Entry, argv: &[&[u8]], us: u64, reply_
     if let Some(reply_at) = reply_at {
         cx.session.info.commands.add(1);
         if !entry.has(Flags::SKIP_SLOWLOG) {
-            log_command(cx, limits, argv, us, cx.out.since(reply_at).len());
+            let reply_bytes = cx.out.since(reply_at).len() + cx.session.loan.reply_bytes();
+            log_command(cx, limits, argv, us, reply_bytes);
         }
     }
     if limits.latency_monitor_threshold != 0 {

@@ -5,6 +5,7 @@
 
 use super::context::{Context, Flow, Outcome};
 use super::errors::CommandError;
+use crate::session::{LENT_BYTES_MIN, Loan, ReplyMode};
 use eagle_core::resp::Writer;
 use eagle_core::store::{Piece, StoreError, StringRead, Text};
 use std::ops::Range;
@@ -31,6 +32,39 @@ impl<'a> Context<'a> {
             self.out.null();
         }
         Ok(is_there)
+    }
+
+    /// Like [`Context::reply_string`], for a request whose whole reply is this string. A long string may be [lent](Loan) to the connection
+    /// instead of being copied.
+    #[inline]
+    pub(in crate::command) fn reply_only_string(&mut self, key: &[u8]) -> Result<(), CommandError> {
+        let may_lend = matches!(self.session.loan, Loan::Allowed) && self.may_lend();
+        let (out, loan) = (&mut *self.out, &mut self.session.loan);
+        let found = self.view.with_string(self.session.db, key, |string| {
+            if may_lend
+                && string.len() >= LENT_BYTES_MIN
+                && let Some(lent) = string.lend()
+            {
+                *loan = Loan::Made(lent, string.len() as usize);
+            } else {
+                write_string(out, string);
+            }
+        });
+        if self.noted(found)?.is_none() {
+            self.out.null();
+        }
+        Ok(())
+    }
+
+    /// Returns true if the view sees only committed and sound data, and nothing needs to see the reply before it is sent.
+    fn may_lend(&self) -> bool {
+        self.may_block
+            && !self.view.may_write()
+            && !self.node.keyspace.seals().may_unwind()
+            && self.session.reply == ReplyMode::On
+            && self.out.bytes_max() == usize::MAX
+            && !self.node.tap.is_open()
+            && !self.node.monitors.is_observed()
     }
 
     /// Replies a string value, or null.

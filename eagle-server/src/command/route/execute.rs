@@ -30,7 +30,7 @@ use crate::command::run::pause::are_indexes_behind;
 use crate::command::run::routing::{self, WAIT};
 use crate::command::run::script::BUSY_SCRIPT;
 use crate::node::Node;
-use crate::session::Session;
+use crate::session::{Loan, Session};
 use eagle_cluster::route::TRY_AGAIN;
 use eagle_core::resp::Writer;
 
@@ -88,6 +88,7 @@ pub(super) fn run_or_send(
             Ok(flow) => break flow,
             Err(again) => again,
         };
+        session.loan = Loan::Refused;
         is_again |= again != Again::Alone;
         plan = match again {
             Again::Alone | Again::WithKeys => Plan::Slots(request.slots()),

@@ -124,7 +124,7 @@ impl Connection {
     /// Runs the commands that the replica has sent. Returns whether it may stay connected.
     fn obey(&mut self, feed: &Feed) -> bool {
         loop {
-            let progress = self.process();
+            let progress = self.process(None);
             if !self.out.is_empty() {
                 let command = self.session.info.last_command();
                 let command = command.map_or("<unknown>", |id| &table().entries()[id].full_name);

@@ -4,9 +4,10 @@ use crate::command::{self, Batch, Flow};
 use crate::net::connection::requests::{ARGUMENTS_FEW, ARGUMENTS_INLINE, filled};
 use crate::net::connection::state::{Connection, Progress};
 use crate::net::workers::reactor::READ_BYTES;
-use crate::session::Taker;
+use crate::session::{Loan, Taker};
 use bytes::{Buf, BytesMut};
 use eagle_core::resp::Step;
+use socket2::Socket;
 use zeroize::Zeroize;
 
 /// With more unsent reply bytes than this, no more requests run until some are written.
@@ -18,15 +19,19 @@ const SPARING_OUTPUT_BYTES_HIGH: usize = 64 * 1024;
 const BATCH_MAX: usize = 4096;
 
 impl Connection {
-    /// Runs the requests in the read buffer.
-    pub(in crate::net) fn process(&mut self) -> Progress {
+    /// Runs the requests in the read buffer. If there is a `socket`, a long reply may be sent to it at once.
+    pub(in crate::net) fn process(&mut self, socket: Option<&Socket>) -> Progress {
         let thread = self.thread.clone();
         let guard = thread.node.keyspace.pin();
-        self.process_in(&mut Batch::new(&thread, &guard))
+        self.process_in(&mut Batch::new(&thread, &guard), socket)
     }
 
-    /// Runs the requests in the read buffer, in a batch that is new or was just renewed.
-    pub(in crate::net) fn process_in(&mut self, batch: &mut Batch<'_>) -> Progress {
+    /// Like `process`, in a batch that is new or was just renewed.
+    pub(in crate::net) fn process_in(
+        &mut self,
+        batch: &mut Batch<'_>,
+        socket: Option<&Socket>,
+    ) -> Progress {
         if self.session.closing {
             return Progress::Closing;
         }
@@ -38,8 +43,14 @@ impl Connection {
         }
         self.note_sizes();
         let mut done = 0;
-        let progress = self.process_requests(batch, &mut done);
+        let socket = socket.filter(|_| self.tls.is_none());
+        let progress = self.process_requests(batch, &mut done, socket.is_some());
         batch.end_section();
+        if let (Loan::Made(string, _), Some(socket), Progress::Drained { .. }) =
+            (std::mem::take(&mut self.session.loan), socket, &progress)
+        {
+            self.send_lent(batch, string, socket);
+        }
         if !matches!(progress, Progress::Drained { .. }) {
             batch.end_passed_on();
         }
@@ -56,7 +67,12 @@ impl Connection {
     }
 
     /// Runs the requests in the read buffer. Sets `done` to the number of bytes that need not be kept.
-    fn process_requests(&mut self, batch: &mut Batch<'_>, done: &mut usize) -> Progress {
+    fn process_requests(
+        &mut self,
+        batch: &mut Batch<'_>,
+        done: &mut usize,
+        may_lend: bool,
+    ) -> Progress {
         let mut count = 0;
         while count < BATCH_MAX {
             count += 1;
@@ -89,6 +105,10 @@ impl Connection {
                     return Progress::Closing;
                 }
             };
+            // Only a request that has arrived alone may lend its reply, so that no other reply or message has to be ordered with it.
+            if may_lend && consumed == self.input.len() {
+                self.session.loan = Loan::Allowed;
+            }
             let authenticated = self.session.authenticated;
             let (flow, in_series) = self.run_request(batch, *done, consumed);
             // The rest of this round concerns the last request that has run.

@@ -166,7 +166,7 @@ impl Connection {
         let sheddings = reactor.seat.member.sheddings();
         loop {
             reactor.seat.begin_turn(info.id, &reactor.thread.stats);
-            let Some(progress) = connection.take_turn() else {
+            let Some(progress) = connection.take_turn(&SockRef::from(&stream)) else {
                 return true;
             };
             // Usually the socket takes all replies at once.
@@ -222,14 +222,14 @@ impl Connection {
     }
 
     /// Runs the requests that have arrived, and queues their replies. `None` if the connection must end.
-    fn take_turn(&mut self) -> Option<Progress> {
+    fn take_turn(&mut self, socket: &Socket) -> Option<Progress> {
         self.collect_mail();
         if !self.input.is_empty() {
             self.thread.node.following.catch_up();
         }
         let unfinished = self.unfinished.take();
         let has_ended_turn = unfinished.as_ref().is_some_and(|work| work.has_ended_turn);
-        let progress = unfinished.map_or_else(|| self.process(), |work| work.progress);
+        let progress = unfinished.map_or_else(|| self.process(Some(socket)), |work| work.progress);
         self.session.lock_wait.end_attempt();
         self.queue_replies();
         if !has_ended_turn {

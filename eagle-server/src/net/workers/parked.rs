@@ -224,7 +224,7 @@ impl Connection {
         }
         self.collect_mail();
         batch.renew();
-        let progress = self.process_in(batch);
+        let progress = self.process_in(batch, Some(socket));
         match progress {
             Progress::Drained { room } if room <= READ_BYTES => {}
             Progress::OnDisk(_) if self.input.len() <= WAITING_BYTES_MAX => {}
@@ -371,7 +371,7 @@ impl Connection {
             bytes[..count].zeroize();
             self.thread.stats.net_input_bytes.add(count as u64);
             self.session.info.bytes_in.add(count as u64);
-            let progress = self.process();
+            let progress = self.process(None);
             self.queue_replies();
             self.thread.send_stream();
             self.replies.send_now(&mut socket);

@@ -12,6 +12,7 @@ pub(super) mod entry;
 pub(in crate::store) mod large;
 #[cfg(test)]
 pub(super) mod laws;
+pub(in crate::store) mod lent;
 pub(in crate::store) mod read;
 pub(in crate::store) mod view;
 

@@ -19,7 +19,7 @@ pub(super) const GET: Command = Command::new(
 .keys(&[KeySpec::index(1, &[KeyFlags::RO, KeyFlags::ACCESS])]);
 
 fn get(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    cx.reply_string(args.word()?)?;
+    cx.reply_only_string(args.word()?)?;
     Ok(Flow::Done)
 }
 

@@ -1,0 +1,49 @@
+//! Sends a long string to a client straight from the pool.
+//!
+//! The socket gets one attempt, while the batch's guard keeps the string in place. The bytes that the socket refuses are copied, so a slow
+//! client holds neither the guard nor a lock.
+
+use crate::command::Batch;
+use crate::net::connection::state::Connection;
+use eagle_cluster::lossless::{Confirmation, clock_ms};
+use eagle_core::store::LentString;
+use socket2::Socket;
+use std::io::IoSlice;
+
+impl Connection {
+    /// Replies `string`, which the last request has [lent](crate::session::Loan).
+    #[inline(never)]
+    pub(super) fn send_lent(&mut self, batch: &mut Batch<'_>, string: LentString, socket: &Socket) {
+        batch.end_passed_on();
+        let value = string.bytes(&batch.thread.node.keyspace, batch.guard);
+        if !self.may_send_now() {
+            return self.out.bulk(value);
+        }
+        self.out.raw(format!("${}\r\n", value.len()).as_bytes());
+        self.thread.send_stream();
+        let mut parts = [self.out.as_bytes(), value, b"\r\n"].map(IoSlice::new);
+        // After an error the whole reply is copied, and the next attempt to send it meets the error again.
+        let sent = socket.send_vectored(&parts).unwrap_or(0);
+        if sent > 0 {
+            self.count_sent(sent);
+        }
+        let mut refused = &mut parts[..];
+        IoSlice::advance_slices(&mut refused, sent);
+        if !refused.is_empty() {
+            let refused = Vec::from_iter(refused.iter().map(|part| &**part));
+            self.replies.push_message(refused.concat().into());
+        }
+        self.out.clear();
+    }
+
+    /// Returns true if a new reply need not wait for an earlier reply, for the disk, or for the synchronous replicas.
+    fn may_send_now(&self) -> bool {
+        let (gate, position) = (&self.thread.lossless, self.thread.node.keyspace.ring_head());
+        let is_confirmed = |ticket| gate.confirm(ticket, position, clock_ms) == Confirmation::Given;
+        self.replies.is_empty()
+            && self.held_for == 0
+            && (!self.replies.wait_for_disk() || self.replies.awaited_position() == 0)
+            && self.session.ticket.get().is_none_or(is_confirmed)
+            && !self.session.info.is_killed()
+    }
+}
