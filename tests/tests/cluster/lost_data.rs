@@ -659,9 +659,9 @@ fn an_elected_replica_waits_for_the_other_through_a_second_power_cut() {
         set_timeout(&nodes[place], NEVER_MS);
     }
     cut_power(&mut nodes[1]);
-    nodes[1].start();
-    wait_logged(&nodes[1], "This primary did not keep its data");
+    // The better replica starts first. It is marked as failed, so the primary waits only two seconds for it.
     nodes[2].start();
+    nodes[1].start();
     assert_eq!(value(&nodes[1..]), "new");
 }
 

@@ -100,7 +100,10 @@ fn a_start_takes_its_room() {
         disk.reserve_all_but(left_bytes);
         server.start();
         assert_eq!(server.client().call(&["DBSIZE"]).int(), keys);
-        assert_eq!(disk.names(), ["pool"]);
+        // A cache saves its access times two seconds after its start.
+        let mut names = disk.names();
+        names.retain(|name| !name.starts_with("pool.clocks"));
+        assert_eq!(names, ["pool"]);
     }
 }
 
