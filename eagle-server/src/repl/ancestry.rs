@@ -24,7 +24,8 @@ pub(crate) struct Ancestry {
     pub pool: u128,
     /// A hash of the ID of the last primary's shard, or 0.
     pub shard: u128,
-    /// True if the pool was filled from files or began empty, and the node has neither had a replica nor caught up with a primary since.
+    /// True if the pool was filled from files or began empty. It becomes false when the node catches up with its primary, or gets a replica
+    /// as a primary.
     pub is_reloaded: bool,
     /// True if the data had to be saved to a separate file before a full synchronisation, and saving has failed. Until it succeeds, nothing
     /// may replace the data.

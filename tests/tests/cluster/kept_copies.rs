@@ -135,6 +135,9 @@ fn a_former_primary_keeps_its_copy_from_a_replica_that_had_not_made_up_for_its_p
         if has_caught_up {
             write(&primary, "second");
         }
+        // A replica of its own does not make the replica's copy any better.
+        let chained = launch().start();
+        follow(&chained, &replica);
         served(&replica, &["REPLICAOF", "NO", "ONE"]);
         served(&replica, &["CLIENT", "UNPAUSE"]);
         // An ordinary failover gives up this write.

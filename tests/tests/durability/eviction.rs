@@ -354,5 +354,5 @@ fn invalidations_that_wait_for_a_busy_thread_evict_nothing() {
         vec!["SET", "new", "y"],
     ]);
     let evicted = figure(&mut client, "stats", "evicted_keys");
-    assert!((20..100).contains(&evicted), "{evicted} keys are evicted");
+    assert!(evicted < 100, "{evicted} keys are evicted");
 }

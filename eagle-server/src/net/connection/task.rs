@@ -228,6 +228,8 @@ impl Connection {
             self.thread.node.following.catch_up();
         }
         let unfinished = self.unfinished.take();
+        let has_only_messages =
+            unfinished.is_none() && self.input.is_empty() && !self.replies.is_empty();
         let has_ended_turn = unfinished.as_ref().is_some_and(|work| work.has_ended_turn);
         let progress = unfinished.map_or_else(|| self.process(Some(socket)), |work| work.progress);
         self.session.lock_wait.end_attempt();
@@ -240,7 +242,10 @@ impl Connection {
         if self.is_over_output_limit() {
             return None;
         }
-        self.count_memory();
+        // Messages count as memory only if the socket refuses them, so `write_now` counts them.
+        if !has_only_messages {
+            self.count_memory();
+        }
         (!self.session.info.is_killed()).then_some(progress)
     }
 
@@ -349,7 +354,10 @@ impl Connection {
             Some(count) => count,
             None => match poll_fn(|cx| Poll::Ready(self.replies.poll_send(stream, cx))).await {
                 Poll::Ready(written) => written?,
-                Poll::Pending => return Ok(0),
+                Poll::Pending => {
+                    self.count_memory();
+                    return Ok(0);
+                }
             },
         };
         self.count_sent(count);

@@ -47,6 +47,9 @@ fn faults(log: &mut Log) -> Result<Vec<String>, Failure> {
         let present = Log::open(log.archive.clone())?;
         faults = state.losses.causes(&present.state.catalogue);
         if faults.is_empty() {
+            warn(
+                "Retention has deleted old objects meanwhile. The objects that were added since the start are not checked.",
+            );
             *log = present;
         }
     }

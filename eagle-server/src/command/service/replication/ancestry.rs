@@ -70,6 +70,7 @@ pub(crate) fn restore(node: &Node) {
 /// encoded in the node's new replication ID.
 pub(super) fn cause_of_promotion(node: &Node) -> Cause {
     note_caught_up(node);
+    node.services().replication.ancestry().caught_up_at = None;
     let cluster = node.cluster.as_ref();
     let by_rules = cluster.and_then(|cluster| cluster.look(Rules::promotion_cause));
     by_rules.unwrap_or(match own(node).is_reloaded {
@@ -200,7 +201,9 @@ pub(super) fn forget(node: &Node) {
 pub(in crate::command) fn note_replica(node: &Node) {
     let position = node.history.at_last_term(&node.keyspace);
     change(node, |own| {
-        (own.position, own.is_reloaded) = (position, false)
+        own.position = position;
+        // A replica has made up for its loss only once it has caught up with its own primary.
+        own.is_reloaded &= node.following.is_replica();
     });
 }
 
