@@ -398,3 +398,13 @@ fn tools_manage_a_cluster_whose_default_user_has_a_namespace() {
     admin::run(&["cluster", "remove", "-p", &port, &addresses[0], "--yes"]).success();
     assert_eq!(client.call(&["GET", "k"]).text(), "1");
 }
+
+#[test]
+fn a_cluster_with_replicas_is_created_although_its_default_user_has_a_namespace() {
+    let launch = Launch::eagledb().option("user-namespaces", "default=shop");
+    let nodes = crate::lost_data::cluster(launch, 1, 1);
+    for node in &nodes {
+        node.client().call(&["INCR", "k"]).int();
+    }
+    assert_eq!(nodes[0].client().call(&["GET", "k"]).text(), "2");
+}

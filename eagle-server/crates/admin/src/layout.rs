@@ -95,7 +95,7 @@ impl Layout {
     /// migrating. Returns the primaries' config epochs, one of which changes whenever a slot gets another owner.
     pub fn check_slots_rest(&self, access: &Access) -> Result<Vec<u64>, Failure> {
         let check = |primary: &Member| {
-            let own = Layout::of(&mut Peer::new(&primary.address, access))?;
+            let own = Layout::of(&mut Peer::node(&primary.address, access))?;
             let (own, address) = (&own.myself().line, &primary.address);
             if let Some((slot, _)) = own.open_slots.first() {
                 return fail(format!(
@@ -134,7 +134,7 @@ impl Layout {
                     member.line.id
                 ));
             }
-            let mut peer = Peer::new(address, access);
+            let mut peer = Peer::node(address, access);
             if peer.cluster_info()?.text("cluster_state") != "ok" {
                 return fail(format!("{address} says that the cluster is down"));
             }
@@ -156,7 +156,7 @@ impl Layout {
     ) -> Result<(), Failure> {
         let what = format!("all nodes to know the role of {}", member.address);
         for other in &self.members {
-            let mut peer = Peer::new(&other.address, access);
+            let mut peer = Peer::node(&other.address, access);
             wait_for(&what, AGREE_TIMEOUT, || {
                 match Layout::of(&mut peer)?.find(member.line.id) {
                     Some(seen) if !seen.is_failing() && is_known(seen) => Ok(()),
@@ -183,7 +183,7 @@ impl Layout {
         self.wait_until_all_know(access, heir, |seen| {
             seen.line.primary == Some(primary.line.id)
         })?;
-        let mut peer = Peer::new(&heir.address, access);
+        let mut peer = Peer::node(&heir.address, access);
         // A node that has just joined may not know all others yet, and would refuse clients with CLUSTERDOWN.
         wait_for(
             &format!("{} to know the whole cluster", heir.address),
@@ -193,7 +193,7 @@ impl Layout {
                 _ => fail("it says that the cluster is down"),
             },
         )?;
-        let mut former = Peer::new(&primary.address, access);
+        let mut former = Peer::node(&primary.address, access);
         let what = format!("{} to take over", heir.address);
         for attempt in 1.. {
             waiting::go_on()?;
@@ -255,7 +255,7 @@ pub(crate) fn give_epoch(node: &mut Peer<'_>, epoch: u32) -> Result<(), Failure>
 /// each other's replicas, and follows that circle for ever, because a first ping has no shard ID.
 pub(crate) fn wait_until_all_have_met(nodes: &[&Member], access: &Access) -> Result<(), Failure> {
     for node in nodes {
-        let mut peer = Peer::new(&node.address, access);
+        let mut peer = Peer::node(&node.address, access);
         let mut silent = nodes.to_vec();
         silent.retain(|other| other.line.id != node.line.id);
         let what = format!("{} to meet all nodes", node.address);

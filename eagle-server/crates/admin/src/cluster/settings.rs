@@ -98,7 +98,7 @@ impl Settings {
     }
 
     pub fn peer(&self, port: u16) -> Peer<'_> {
-        Peer::new(&Address::local(port), &self.access)
+        Peer::node(&Address::local(port), &self.access)
     }
 
     /// The whole configuration of a node.

@@ -268,7 +268,7 @@ impl Upgrade {
     }
 
     fn peer(&self, address: &Address) -> Peer<'_> {
-        Peer::new(address, &self.access)
+        Peer::node(address, &self.access)
     }
 
     fn limit(&self) -> Duration {

@@ -42,11 +42,11 @@ pub fn run(options: &Move, mut seed: Peer<'_>) -> Result<(), Failure> {
     let due = || shards.iter().filter(|shard| !shard.is_moved());
     if options.check {
         let read = |shard: &Shard| {
-            let mut primary = Peer::new(&shard.primary.address, access);
+            let mut primary = Peer::node(&shard.primary.address, access);
             primary.cluster_info()?;
             checks::read_all_data(
                 &mut primary,
-                &mut Peer::new(&shard.newcomers[0].address, access),
+                &mut Peer::node(&shard.newcomers[0].address, access),
             )
         };
         let keys = counted(due().map(read).sum::<Result<u64, Failure>>()?, "key");
@@ -151,14 +151,14 @@ fn plan(options: &Move, seed: &mut Peer<'_>) -> Result<(Layout, Vec<Shard>, Mixi
     let mut shards = deal_out(&layout, newcomers)?;
     let mut findings = Findings::default();
     for shard in &mut shards {
-        let mut old = Peer::new(&shard.primary.address, access);
+        let mut old = Peer::node(&shard.primary.address, access);
         // After a CLUSTER command, a proxying node counts only its own keys.
         old.cluster_info()?;
         let info = old.info()?;
         info.text("run_id").clone_into(&mut shard.run_id);
         checks::introduce(if shard.is_moved() { "Done" } else { "From" }, &old, &info);
         for follower in shard.followers() {
-            let mut new = Peer::new(&follower.address, access);
+            let mut new = Peer::node(&follower.address, access);
             new.cluster_info()?;
             let info = new.info()?;
             checks::introduce("  to", &new, &info);
@@ -187,7 +187,7 @@ fn newcomers(
 ) -> Result<Vec<Member>, Failure> {
     let mut answers = Vec::new();
     for address in &options.to {
-        let mut peer = Peer::new(address, &options.access);
+        let mut peer = Peer::node(address, &options.access);
         if !peer.info()?.is_cluster() {
             findings.obstacle(format!(
                 "{address} is not a cluster node; start it with `cluster-enabled yes`"
@@ -290,7 +290,7 @@ fn follow_all(
     };
     // Any node may become a replica now, including a primary that never had to authenticate to another node.
     let mut nodes: Vec<Peer<'_>> = (all_nodes(layout, shards).into_iter())
-        .map(|member| Peer::new(&member.address, access))
+        .map(|member| Peer::node(&member.address, access))
         .collect();
     let infos = nodes
         .iter_mut()
@@ -308,8 +308,8 @@ fn follow_all(
         })
     };
     for (primary, new) in joining() {
-        let mut old = Peer::new(&primary.address, access);
-        let mut new = Peer::new(&new.address, access);
+        let mut old = Peer::node(&primary.address, access);
+        let mut new = Peer::node(&new.address, access);
         old.cluster_info()?;
         if modules::has_older(&new.info()?, &old.info()?) {
             checks::read_all_data(&mut old, &mut new)?;
@@ -339,8 +339,8 @@ fn follow_all(
     joined?;
     for (primary, member) in pairs() {
         let (mut old, mut new) = (
-            Peer::new(&primary.address, access),
-            Peer::new(&member.address, access),
+            Peer::node(&primary.address, access),
+            Peer::node(&member.address, access),
         );
         follow::wait_until_whole(&mut old, &mut new)?;
         options.compare(&mut old, &mut new)?;
@@ -384,8 +384,8 @@ fn join(
     given_login: &mut Vec<Address>,
 ) -> Result<(), Failure> {
     let (mut old, mut new) = (
-        Peer::new(&primary.address, access),
-        Peer::new(&member.address, access),
+        Peer::node(&primary.address, access),
+        Peer::node(&member.address, access),
     );
     old.cluster_info()?;
     let mut changed = Changed::default();
@@ -427,8 +427,8 @@ fn hand_over(shard: &Shard, options: &Move) -> Result<(), Failure> {
     let access = &options.access;
     let (primary, heir) = (&shard.primary, &shard.newcomers[0]);
     let (mut old, mut new) = (
-        Peer::new(&primary.address, access),
-        Peer::new(&heir.address, access),
+        Peer::node(&primary.address, access),
+        Peer::node(&heir.address, access),
     );
     let layout = Layout::of(&mut old)?;
     if layout.myself().line.slots.is_empty() {
@@ -465,7 +465,7 @@ fn wait_until_electable(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Fa
 
 /// Returns the product that a node runs (EagleDB, Redis or Valkey), or `None` if the node does not answer.
 fn product_of(member: &Member, access: &Access) -> Option<Discriminant<Release>> {
-    let info = Peer::new(&member.address, access).info().ok()?;
+    let info = Peer::node(&member.address, access).info().ok()?;
     Some(std::mem::discriminant(&Release::of(&info)))
 }
 

@@ -65,7 +65,7 @@ impl Rebalancer {
         settings: &Rebalancing,
     ) -> Round {
         let access = Access::of_node(login);
-        let mut myself = Peer::new(&Address::new(host, port), &access);
+        let mut myself = Peer::node(&Address::new(host, port), &access);
         let round = self.try_round(&mut myself, settings);
         round.unwrap_or_else(|reason| Round::Waits(reason.to_string()))
     }
@@ -146,7 +146,7 @@ impl Rebalancer {
                 .address
                 .clone();
             let listed = Protocol::Valkey
-                .list(&mut Peer::new(&source, myself.access))
+                .list(&mut Peer::node(&source, myself.access))
                 .ok()?;
             Some(
                 listed
@@ -214,7 +214,7 @@ impl Rebalancer {
     fn measure_load(&mut self, access: &Access, nodes: &[&Node]) -> Result<(), Failure> {
         let (mut owners, mut times) = (vec![None; SLOT_COUNT.into()], vec![0; SLOT_COUNT.into()]);
         for node in nodes {
-            weigh::read_cpu_times(&mut Peer::new(&node.address, access), node, &mut times)?;
+            weigh::read_cpu_times(&mut Peer::node(&node.address, access), node, &mut times)?;
             node.slots
                 .iter()
                 .for_each(|slot| owners[usize::from(slot)] = Some(node.id));
@@ -263,7 +263,7 @@ fn decides(layout: &Layout, access: &Access) -> Result<bool, Failure> {
 }
 
 fn rebalances(address: &Address, access: &Access) -> Result<bool, Failure> {
-    let setting = Peer::new(address, access).setting("cluster-rebalance")?;
+    let setting = Peer::node(address, access).setting("cluster-rebalance")?;
     Ok(setting.is_some_and(|value| value != b"no"))
 }
 
@@ -306,7 +306,7 @@ fn start(myself: &mut Peer<'_>, before: &Cluster, transfer: &Transfer) -> Result
     if now.nodes.len() != before.nodes.len() || !now.nodes.iter().all(is_same) {
         return fail("the cluster has changed during this round");
     }
-    let peer = |id| Peer::new(&now.node(id).address, access);
+    let peer = |id| Peer::node(&now.node(id).address, access);
     let mut source = peer(transfer.source);
     moves::copy_libraries(&mut source, &mut peer(transfer.target))?;
     lease.confirm()?;

@@ -122,7 +122,7 @@ impl Census {
         let Name::Address(address) = name else {
             return Ok(Leaver::Unknown);
         };
-        let Ok((report, _)) = Report::read(&mut Peer::new(address, access)) else {
+        let Ok((report, _)) = Report::read(&mut Peer::node(address, access)) else {
             waiting::go_on()?;
             return Ok(Leaver::Unknown);
         };
@@ -316,7 +316,7 @@ fn visit(access: &Access, member: &Member) -> Result<Option<(Report, Layout)>, O
             return Ok(None);
         }
     }
-    let mut peer = Peer::new(&member.address, access);
+    let mut peer = Peer::node(&member.address, access);
     match Report::read(&mut peer) {
         Ok(read) => Ok(Some(read).filter(|(report, _)| report.node.id == member.line.id)),
         Err(failure) if peer.is_denied() => Err(Obstacle::Lasting(failure)),

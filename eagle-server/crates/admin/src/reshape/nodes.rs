@@ -22,7 +22,7 @@ pub(super) struct Nodes<'a> {
 
 impl<'a> Nodes<'a> {
     pub fn peer(&self, id: NodeId) -> Peer<'a> {
-        Peer::new(&self.cluster.node(id).address, self.access)
+        Peer::node(&self.cluster.node(id).address, self.access)
     }
 
     /// Each living node, with a connection to it.

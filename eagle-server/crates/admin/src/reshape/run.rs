@@ -77,7 +77,7 @@ fn take_lease(command: &Reshape, access: &Access) -> Result<Lease, Failure> {
     };
     let mut nodes = Vec::new();
     if let Some(seed) = seed {
-        let mut peer = Peer::new(&seed, access);
+        let mut peer = Peer::node(&seed, access);
         // The survey explains what is wrong with a node that is in no cluster.
         if peer.section("cluster")?.is_cluster() {
             nodes = lease::grantors(&Layout::of(&mut peer)?);

@@ -46,7 +46,7 @@ pub(super) fn cluster(
     joining: &[Address],
     leaving: &[Name],
 ) -> Result<Survey, Failure> {
-    let mut peer = Peer::new(seed, access);
+    let mut peer = Peer::node(seed, access);
     let (_, view) = Report::read(&mut peer)?;
     if view.primaries().next().is_none() {
         return fail(format!(
@@ -76,7 +76,7 @@ pub(super) fn others(
     seed: &Address,
     named: &[Address],
 ) -> Result<Vec<Name>, Failure> {
-    let mut peer = Peer::new(seed, access);
+    let mut peer = Peer::node(seed, access);
     let mut known = Report::read(&mut peer)?.0.known;
     let info = peer.cluster_info()?;
     let reports = read_new(access, named)?;
@@ -149,7 +149,7 @@ fn look(seed: &mut Peer<'_>, joining: &[Address], leaving: &[Name]) -> Result<Su
 fn read_new(access: &Access, addresses: &[Address]) -> Result<Vec<Report>, Failure> {
     let mut reports: Vec<Report> = Vec::new();
     for address in addresses {
-        let (report, _) = Report::read(&mut Peer::new(address, access))?;
+        let (report, _) = Report::read(&mut Peer::node(address, access))?;
         if let Some(same) = reports.iter().find(|other| other.node.id == report.node.id) {
             return fail(match same.node.address == *address {
                 true => format!("the node {address} is named twice"),

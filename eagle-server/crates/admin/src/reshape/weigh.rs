@@ -41,7 +41,7 @@ pub(super) fn bytes(
 ) -> Result<Vec<u64>, Failure> {
     let mut bytes = vec![0; SLOT_COUNT.into()];
     for node in nodes {
-        let mut peer = Peer::new(&node.address, access);
+        let mut peer = Peer::node(&node.address, access);
         let slots: Vec<u16> = node.slots.iter().collect();
         for db in peer.filled_databases()? {
             for slots in slots.chunks(SLOTS_AT_ONCE) {
@@ -92,7 +92,7 @@ fn load(access: &Access, cluster: &Cluster, seconds: u16) -> Result<Vec<u64>, Fa
     let read = || {
         let mut times = vec![0; SLOT_COUNT.into()];
         for node in cluster.owners() {
-            read_cpu_times(&mut Peer::new(&node.address, access), node, &mut times)?;
+            read_cpu_times(&mut Peer::node(&node.address, access), node, &mut times)?;
         }
         Ok::<_, Failure>(times)
     };
