@@ -148,10 +148,21 @@ impl<'a> ElementRun<'a> {
         self
     }
 
-    /// The runs before and after these elements.
-    pub(crate) fn around(self, elements: Range<usize>) -> (ElementRun<'a>, ElementRun<'a>) {
-        let rest = self.without(elements.start, 0);
-        (self.before(rest), rest.without(elements.len(), 0))
+    /// The runs before and after these elements, in a run of `len` elements. They are sought from the nearer end.
+    pub(crate) fn around(
+        self,
+        elements: Range<usize>,
+        len: usize,
+    ) -> (ElementRun<'a>, ElementRun<'a>) {
+        let behind = len.saturating_sub(elements.end);
+        if elements.start <= behind {
+            let rest = self.without(elements.start, 0);
+            return (self.before(rest), rest.without(elements.len(), 0));
+        }
+        let front = self.without(0, behind);
+        let bytes = &self.bytes[front.bytes.len()..];
+        let after = ElementRun { bytes, ..self };
+        (front.without(0, elements.len()), after)
     }
 
     /// The elements before `rest`, which is an end of this run.

@@ -69,16 +69,16 @@ impl Chunk {
         }
     }
 
-    /// Writes a fresh chunk with `capacity` bytes of space, or as many as the run needs. The run comes in two parts, and
+    /// Writes a fresh chunk with `capacity` bytes of space, or as many as the run needs. The run comes in parts, and
     /// stands at the side away from which it may grow.
-    pub(in crate::store) fn write(
+    pub(in crate::store) fn write<const N: usize>(
         writer: &mut PoolWriter<'_, '_>,
-        run: [&[u8]; 2],
+        run: [&[u8]; N],
         len: usize,
         capacity: usize,
         side: End,
     ) -> Result<u64, StoreError> {
-        let bytes = run[0].len() + run[1].len();
+        let bytes: usize = run.iter().map(|part| part.len()).sum();
         let is_whole = bytes > SPACE_BYTES_MAX;
         let capacity = if is_whole {
             bytes
@@ -118,7 +118,7 @@ impl Chunk {
         side: End,
     ) -> Result<u64, StoreError> {
         let run = self.run(&writer.reader()).to_tagged();
-        Chunk::write(writer, [&run, b""], self.len(), capacity, side)
+        Chunk::write(writer, [&run], self.len(), capacity, side)
     }
 
     /// Whether the run is tagged. If not, no elements can be added beside it.

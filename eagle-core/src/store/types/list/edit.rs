@@ -3,6 +3,9 @@
 //! A change in the middle of a large list replaces one chunk by one or more new ones and frees the old one, so it
 //! costs a chunk and the path to it.
 
+use smallvec::SmallVec;
+
+use super::chunk::Chunk;
 use super::packed::Packed;
 use super::read::{ChunkPlace, ElementPlace, ListRef};
 use super::{End, Large, ListForm, Piece, Popped};
@@ -222,7 +225,7 @@ impl Change<'_, '_> {
         let value = run::element(value);
         match ListForm::read(&reader, &here.blob)? {
             ListForm::Packed(Packed { len, run }) => {
-                let (before, after) = run.around(index as usize..index as usize + removed);
+                let (before, after) = run.around(index as usize..index as usize + removed, len);
                 let parts = (before, [value].into_iter(), after);
                 self.put_joined(place, len - removed + 1, parts, End::Tail, Ttl::Keep)
             }
@@ -232,10 +235,21 @@ impl Change<'_, '_> {
                 };
                 let limits = self.keyspace.settings().list_limits();
                 let (run, gone) = (spot.chunk.run(&reader), spot.offset..spot.offset + removed);
-                let (before, after) = run.around(gone);
+                let (before, after) = run.around(gone, spot.chunk.len());
                 let len = spot.chunk.len() - removed + 1;
-                let pieces = Piece::joined(before, value, after, len, &limits);
-                large.replace(&mut self.writer, &spot, &pieces)?;
+                let bytes = before.byte_len() + run::element_bytes(value) + after.byte_len();
+                if limits.allow(len, bytes) {
+                    let mut new = Piece::default();
+                    new.push(value);
+                    let (before, after) = (before.to_tagged(), after.to_tagged());
+                    let parts = [&*before, &new.bytes, &after];
+                    let b = Chunk::write(&mut self.writer, parts, len, 0, End::Head)?;
+                    let entry = LeafEntry { a: len as u64, b };
+                    large.replace_by_chunks(&mut self.writer, &spot, &[entry])?;
+                } else {
+                    let pieces = Piece::all_of(before.chain([value]).chain(after), &limits);
+                    large.replace(&mut self.writer, &spot, &pieces)?;
+                }
                 self.note_change(place.db, place.key);
                 Ok(())
             }
@@ -383,15 +397,25 @@ impl Large {
         spot: &ElementPlace,
         pieces: &[Piece],
     ) -> Result<(), StoreError> {
-        let mut entries = Vec::with_capacity(pieces.len());
+        let mut entries = SmallVec::<[LeafEntry; 2]>::new();
         for piece in pieces {
             entries.push(LeafEntry {
                 a: piece.len as u64,
                 b: piece.write(writer, 0, End::Head)?,
             });
         }
+        self.replace_by_chunks(writer, spot, &entries)
+    }
+
+    /// Puts chunks that this transaction has written in the place of a chunk.
+    fn replace_by_chunks(
+        self,
+        writer: &mut PoolWriter<'_, '_>,
+        spot: &ElementPlace,
+        entries: &[LeafEntry],
+    ) -> Result<(), StoreError> {
         match &spot.shelf {
-            ChunkPlace::End(end) => self.replace_end(writer, &entries, *end)?,
+            ChunkPlace::End(end) => self.replace_end(writer, entries, *end)?,
             ChunkPlace::Tree(cursor, before) => {
                 let tree = self.tree();
                 match entries.split_first() {

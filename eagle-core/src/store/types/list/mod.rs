@@ -35,7 +35,7 @@ use crate::store::blocks::{Blob, PoolWriter, Reader};
 use crate::store::btree::{Build, LeafEntry, Order, Tree};
 use crate::store::change::Change;
 use crate::store::dash::{Words, WordsMut};
-use crate::store::encoding::run::{self, ElementRun, element_bytes};
+use crate::store::encoding::run::{self, element_bytes};
 use crate::store::entry::{Encoding, Text, TypeCode};
 use crate::store::error::StoreError;
 use crate::store::keyspace::Settings;
@@ -237,26 +237,6 @@ impl Piece {
         pieces
     }
 
-    /// The same of `element` between two runs, which are `len` elements together. If one piece holds them, the runs are copied
-    /// whole.
-    fn joined(
-        before: ElementRun<'_>,
-        element: Text<'_>,
-        after: ElementRun<'_>,
-        len: usize,
-        limits: &Limits,
-    ) -> Vec<Piece> {
-        let size = before.byte_len() + element_bytes(element) + after.byte_len();
-        if !limits.allow(len, size) {
-            return Piece::all_of(before.chain([element]).chain(after), limits);
-        }
-        let mut bytes = SmallVec::with_capacity(size);
-        bytes.extend_from_slice(&before.to_tagged());
-        run::push(&mut bytes, element);
-        bytes.extend_from_slice(&after.to_tagged());
-        vec![Piece { len, bytes }]
-    }
-
     #[inline]
     fn push(&mut self, element: Text<'_>) {
         self.len += 1;
@@ -270,7 +250,7 @@ impl Piece {
         capacity: usize,
         side: End,
     ) -> Result<u64, StoreError> {
-        Chunk::write(writer, [&self.bytes, b""], self.len, capacity, side)
+        Chunk::write(writer, [&self.bytes], self.len, capacity, side)
     }
 }
 
