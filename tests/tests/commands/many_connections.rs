@@ -60,3 +60,31 @@ fn ten_thousand_idle_connections_are_held() {
         client.info("connected_clients") == "1"
     });
 }
+
+/// While connections arrive at a high rate, a worker accepts them. The main thread must take over if that worker stalls.
+#[test]
+fn a_script_that_begins_amid_new_connections_can_be_killed_through_another() {
+    for threads in ["1", "2"] {
+        let launch = Launch::eagledb().option("busy-reply-threshold", "10");
+        let server = launch.option("worker-threads", threads).start();
+        let connect = |_| TcpStream::connect(("127.0.0.1", server.port())).unwrap();
+        let mut script = server.client();
+        for _ in 0..10 {
+            let mut others = Vec::from_iter((0..50).map(connect));
+            script.send(&["EVAL", "while true do end", "0"]).unwrap();
+            script.flush().unwrap();
+            others.extend((0..50).map(connect));
+            wait_until("the script to be killed", PATIENCE, || {
+                server.client().call(&["SCRIPT", "KILL"]).error().is_none()
+            });
+            assert!(script.receive().unwrap().expect_error().contains("killed"));
+            for mut stream in others {
+                let mut reply = [0; 7];
+                stream.set_read_timeout(Some(PATIENCE)).unwrap();
+                stream.write_all(b"PING\r\n").unwrap();
+                stream.read_exact(&mut reply).unwrap();
+                assert_eq!(&reply, b"+PONG\r\n");
+            }
+        }
+    }
+}

@@ -14,6 +14,7 @@ use crate::command::run::{gates, redirect, routing};
 use crate::session::Session;
 use eagle_cluster::route::Route;
 use eagle_core::store::Access;
+use std::hint::cold_path;
 use std::sync::atomic::Ordering;
 
 /// Why a request does not run now.
@@ -52,6 +53,7 @@ pub(super) fn admit(
         return Err(Stop::Wait(flow));
     }
     if let Some(flow) = pause(batch, session, request) {
+        cold_path();
         return Err(Stop::Wait(flow));
     }
     if batch.thread.node.paging.is_on()
@@ -77,6 +79,7 @@ pub(super) fn admit_here(
     };
     match passed {
         Err(Stop::Refuse(error)) => {
+            cold_path();
             // If a client pause has delayed this request and has not ended, keep waiting instead of returning the error. The cause of the
             // error may be gone when the pause ends.
             let held = (session.held_by.take()).and_then(|_| pause(batch, session, request));
@@ -98,18 +101,22 @@ fn pass_gates(
     request: &Request<'_>,
 ) -> Result<(), CommandError> {
     if request.has(Flags::PROTECTED) {
+        cold_path();
         checks::permitted_by_configuration(batch, session, request)?;
     }
     if !session.authenticated {
+        cold_path();
         checks::open_to_all(batch, request)?;
     }
     if session.in_multi() {
+        cold_path();
         checks::allowed_in_multi(batch, request)?;
     }
     if !session.user.is_unrestricted() {
         checks::allowed_by_rules(batch, session, request)?;
     }
     if session.namespace().is_some() {
+        cold_path();
         checks::within_namespace(request)?;
     }
     Ok(())
@@ -131,12 +138,15 @@ fn pass_gates_here(
         checks::served_by_node(batch, session, request).map_err(Stop::Refuse)?;
     }
     if client.subscriptions.any() {
+        cold_path();
         checks::allowed_among_messages(session, request).map_err(Stop::Refuse)?;
     }
     if node.scripts.running.is_busy() {
+        cold_path();
         checks::allowed_while_busy(node, request).map_err(Stop::Refuse)?;
     }
     if client.is_replica.load(Ordering::Relaxed) {
+        cold_path();
         checks::kept_from_data(request).map_err(Stop::Refuse)?;
     }
     Ok(())

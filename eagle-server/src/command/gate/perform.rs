@@ -22,6 +22,7 @@ use eagle_cluster::Namespace;
 use eagle_cluster::proxy::is_outage;
 use eagle_core::resp::{Mark, Writer};
 use smallvec::SmallVec;
+use std::hint::cold_path;
 
 /// Runs one request; its reply goes to `out`.
 pub fn run(batch: &mut Batch<'_>, session: &mut Session, out: &mut Writer, argv: &[&[u8]]) -> Flow {
@@ -37,6 +38,7 @@ pub(crate) fn run_with(
     series: Option<&Series<'_>>,
 ) -> Flow {
     if session.reply != ReplyMode::On && session.import.is_some() {
+        cold_path();
         return importing::run(batch, session, out, argv);
     }
     let entry = match table().lookup(argv) {
@@ -44,6 +46,7 @@ pub(crate) fn run_with(
         found => return run_unknown(batch, session, out, argv, found),
     };
     if session.lives_in.is_some() || session.in_multi() {
+        cold_path();
         return match session.namespace() {
             Some(namespace) => run_in(namespace, batch, session, out, (entry, argv), series),
             None => run_kept(batch, session, out, entry, argv),
@@ -192,6 +195,7 @@ fn perform(
 ) -> Flow {
     let node = &*batch.thread.node;
     if node.tap.is_open() {
+        cold_path();
         batch.counted = slot_usage::counted(batch, session, request, out.len());
     }
     // Earlier requests of the batch may have kept a slot locked (the open *section*). Release that lock if keys must be evicted, because
@@ -243,6 +247,7 @@ fn admitted(
 #[inline(always)]
 fn send_messages(batch: &Batch<'_>, session: &Session, out: &mut Writer) {
     if batch.thread.node.tracking.any() || session.info.outbox.bytes() > 0 {
+        cold_path();
         take_messages(batch, session, out);
     }
 }
@@ -273,6 +278,7 @@ fn passed(
     let (entry, mark) = (request.entry, out.mark());
     // Only the handler knows which arguments are passwords, and it may fail before it marks them.
     if request.has(Flags::SECRETIVE) {
+        cold_path();
         session.hold_secrets();
     }
     session.info.set_active(Some(entry.id), batch.now_ms);
@@ -284,6 +290,7 @@ fn passed(
         batch.catch_up();
     }
     if session.asking || session.caching_said || session.reply != ReplyMode::On {
+        cold_path();
         return use_up_modes(session, out, Some(entry), mark, flow);
     }
     flow

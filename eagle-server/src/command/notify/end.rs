@@ -12,6 +12,7 @@ use eagle_base::propagation::Stream;
 use eagle_core::resp::Mark;
 use eagle_core::store::{Committed, FoundExpired, View};
 use hashbrown::HashSet;
+use std::hint::cold_path;
 
 /// What is left to do after a request that had nothing locked and came across expired keys or fields.
 pub(in crate::command) struct DeferredEvents {
@@ -33,6 +34,7 @@ pub(in crate::command) fn end(cx: &mut Context<'_>, reply_at: Mark) -> Option<Bo
     let is_write = cx.view.dirty() != 0;
     cx.thread.stats.changes.add(cx.view.dirty());
     if !cx.events.is_empty() {
+        cold_path();
         // A client that sees the change may publish a message, which must not overtake the events of this request.
         cx.view.stay_closed();
     }
@@ -119,9 +121,11 @@ pub(in crate::command) fn commit<'a>(
     stream: &mut Stream,
 ) -> Committed<'a> {
     if view.dirty() != 0 && node.slots_in_transfer.any() {
+        cold_path();
         node.slots_in_transfer.note_change(|slot| view.covers(slot));
     }
     if !view.touched().is_empty() {
+        cold_path();
         tell_watchers(node, view);
     }
     if !stream.is_empty() && !stream.is_carrying() {

@@ -33,6 +33,7 @@ use crate::node::Node;
 use crate::session::{Loan, Session};
 use eagle_cluster::route::TRY_AGAIN;
 use eagle_core::resp::Writer;
+use std::hint::cold_path;
 
 const MOVING: CommandError = CommandError::new(TRY_AGAIN);
 
@@ -50,15 +51,18 @@ pub(in crate::command) fn execute(
             if request.is(Traits::ASKS_ALL_SHARDS)
                 && needs_others(&cluster.topology(), session) =>
         {
+            cold_path();
             Dispatch::new(batch, session, out, request).ask_all_shards()
         }
         Some(_) if routing::is_on(&batch.config, session) => {
+            cold_path();
             Dispatch::new(batch, session, out, request).proxy()
         }
         _ => run_or_send(batch, session, out, request),
     };
     lock_wait::account(thread, session, &flow);
     if !batch.ready.is_empty() {
+        cold_path();
         // No client was known to wait when the request got its locks.
         thread.node.blocked.post(batch.ready.drain(..));
     }
@@ -80,6 +84,7 @@ pub(super) fn run_or_send(
         return WAIT_FOR_ROOM;
     }
     if request.is(Traits::SURVEYS) {
+        cold_path();
         surveys::prepare(batch, session.db, request);
     }
     let mut is_again = false;
@@ -88,6 +93,7 @@ pub(super) fn run_or_send(
             Ok(flow) => break flow,
             Err(again) => again,
         };
+        cold_path();
         session.loan = Loan::Refused;
         is_again |= again != Again::Alone;
         plan = match again {
@@ -102,6 +108,7 @@ pub(super) fn run_or_send(
         };
     };
     if has_waited {
+        cold_path();
         full_pool::end_resumed(session, &flow);
     }
     flow
@@ -150,6 +157,7 @@ fn attempt(
         Ok(locked) => locked,
         Err(NotLocked::Held) => return Ok(PUT_OFF),
         Err(NotLocked::Busy) => {
+            cold_path();
             refuse(batch, session, out, Some(request.entry), &BUSY_SCRIPT);
             return Ok(Flow::Done);
         }
@@ -157,20 +165,24 @@ fn attempt(
     if let Some(cluster) = cluster {
         let topology = thread.topology(cluster);
         if in_cluster::would_overtake(&topology, session, out) {
+            cold_path();
             return Ok(WAIT);
         }
         if !in_cluster::is_settled(&topology, &batch.config, session, request) {
+            cold_path();
             locked = match Dispatch::new(batch, session, out, request).place(&topology, locked)? {
                 Place::Here(locked) => locked,
                 Place::Elsewhere(flow) => return Ok(flow),
             };
         }
         if session.refusal_here.is_some() {
+            cold_path();
             drop(locked);
             return Ok(Dispatch::new(batch, session, out, request).refuse_here());
         }
     }
     if !plan.is_lock_free() && thread.node.keyspace.snapshot_is_on() {
+        cold_path();
         match large_keys::hand_over(batch, session, request, locked) {
             Some(kept) => locked = kept,
             None => return Ok(PUT_OFF),

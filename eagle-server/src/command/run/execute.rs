@@ -23,6 +23,7 @@ use crate::node::Thread;
 use crate::session::Session;
 use eagle_core::resp::{Mark, Writer};
 use eagle_core::store::View;
+use std::hint::cold_path;
 
 /// Runs one command with what was locked for `plan`, and releases that. `is_again`: the handler has run before.
 #[inline(always)]
@@ -37,6 +38,7 @@ pub(in crate::command) fn execute_locked<'b>(
 ) -> Result<Flow, Again> {
     let (thread, is_lock_free) = (batch.thread, plan.is_lock_free());
     if !is_lock_free && let Some(flow) = stopped_meanwhile(batch, session, request, plan) {
+        cold_path();
         return Ok(flow);
     }
     let (mut worker, _right_of_way, mut section) = (locked.worker, locked.right_of_way, None);
@@ -71,6 +73,7 @@ pub(in crate::command) fn execute_locked<'b>(
         in_context(batch, session, out, request.entry, view, |cx, reply_at| {
             cx.is_again = is_again;
             if let Some(queue) = request.queue() {
+                cold_path();
                 cx.queue = queue;
             }
             request.tell(&mut cx.view, cx.session.db);
@@ -92,11 +95,13 @@ pub(in crate::command) fn execute_locked<'b>(
         (Ok(flow), None) => flow,
         (Ok(_), Some(again)) => return Err(again),
         (Err(unwound), _) => {
+            cold_path();
             out.truncate(mark);
             return after_unwinding(thread, session, request, plan, unwound);
         }
     };
     if let Some(deferred) = deferred {
+        cold_path();
         remove_expired(thread, &deferred.met);
         deliver(&thread.node, session, out, deferred.events, None);
         return Ok(flow);
@@ -131,6 +136,7 @@ fn stopped_meanwhile(
     }
     let in_transfer = &node.slots_in_transfer;
     if in_transfer.any() && request.is(Traits::MAY_WRITE) {
+        cold_path();
         let is_held = match plan.slots() {
             Some(slots) => in_transfer.any_of(slots),
             None => in_transfer.any_of(&request.slots()),
@@ -141,9 +147,11 @@ fn stopped_meanwhile(
     }
     // No write may follow the reply to CLIENT PAUSE, or to CLIENT KILL.
     if let Some(flow) = pause(batch, session, request) {
+        cold_path();
         return Some(flow);
     }
     if session.info.is_killed() && session.origin().is_client() {
+        cold_path();
         session.closing = true;
         return Some(Flow::Done);
     }
@@ -212,6 +220,7 @@ pub(super) fn in_context<'a, T>(
         cx.view.set_now_ms(0);
         cx.may_block = false;
     } else if cx.session.imports && cx.config.memory.import_mode {
+        cold_path();
         // In import mode, the source server decides when a key has expired.
         cx.view.set_now_ms(0);
     }

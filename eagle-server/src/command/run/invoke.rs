@@ -21,6 +21,7 @@ use eagle_core::resp::Mark;
 use eagle_core::store::{Savepoint, SlotHeld, SlotShared};
 use eagle_metrics::Counter;
 use std::any::Any;
+use std::hint::cold_path;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 /// Why the store has unwound out of a command.
@@ -59,6 +60,7 @@ fn attempt(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Res
     let counted = lookups.map(Counter::value);
     let ended = catch_unwind(AssertUnwindSafe(|| invoke(cx, request, start)));
     if ended.is_err() || cx.again.is_some() {
+        cold_path();
         // The next attempt counts them again.
         for (lookups, counted) in lookups.iter().zip(counted) {
             lookups.add(counted.wrapping_sub(lookups.value()));
@@ -151,10 +153,12 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow
     // between would be missed.
     let caches = cx.session.info.caching.flags().has(CachingFlags::ON);
     if caches && !cx.view.may_write() {
+        cold_path();
         cx.remember_reads(request);
     }
     let is_observed = cx.node.monitors.is_observed();
     if is_observed {
+        cold_path();
         cx.observe_start(request, is_again);
     }
     match cx.origin() {
@@ -170,17 +174,21 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow
         outcome = outcome.and_then(|flow| charge_expansions(cx).map(|()| flow));
     }
     if cx.view.saw_expired() || cx.view.has_met() {
+        cold_path();
         cx.node.expiry_clock.note(cx.now_ms);
     }
     if !cx.view.may_write() && cx.again.is_none() && must_lock(cx, request) {
+        cold_path();
         cx.again = Some(Again::WithKeys);
     }
     if matches!(start, Start::InGroup(_)) && (outcome.is_err() || cx.again.is_some()) {
+        cold_path();
         undo(cx, &before);
         cx.again = Some(Again::Alone);
         return Flow::Done;
     }
     if cx.again.is_some() {
+        cold_path();
         undo(cx, &before);
         cx.stream.put_off();
         return Flow::Done;
@@ -190,6 +198,7 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow
         cx.count_last_use(request);
     }
     if caches && cx.view.may_write() {
+        cold_path();
         cx.remember_reads(request);
     }
     cx.end_events(&before.events, request);
@@ -205,6 +214,7 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow
     let reply_at = (!matches!(flow, Flow::Blocked(_))).then_some(before.reply);
     account_slow(cx, entry, argv, nanos, reply_at);
     if is_observed {
+        cold_path();
         cx.observe_end(request, nanos, before.reply, dirty);
     }
     flow

@@ -11,6 +11,7 @@ use crate::node::{Node, Thread};
 use crate::session::Session;
 use eagle_core::store::{Access, Locks, RightOfWay, SLOTS, Section, View, Worker};
 use std::cell::RefMut;
+use std::hint::cold_path;
 use std::time::Duration;
 
 /// The slots that a request locks.
@@ -159,6 +160,7 @@ pub(in crate::command) fn lock<'b>(
     };
     let mut right_of_way = None;
     if request.is(Traits::USES_VARIABLES) {
+        cold_path();
         right_of_way = late_slots::take_right_of_way(batch, wait_max);
         if right_of_way.is_none() {
             return Err(waited_in_vain(batch, session, request, plan, wait_max));

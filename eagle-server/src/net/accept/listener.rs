@@ -1,21 +1,17 @@
 //! Listening sockets: TCP on every bind address, and the unix socket.
 
-use crate::net::accept::arrival;
+use crate::net::accept::acceptor::Acceptor;
 use crate::net::workers::worker::{Incoming, Pool};
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
 use eagle_base::config::Config;
 use eagle_base::config::special::BindAddress;
-use eagle_base::process::descriptors::{self, Use};
 use socket2::{Socket, TcpKeepalive};
 use std::collections::BTreeSet;
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
 use tokio::net::{TcpListener, UnixListener};
 
 /// A bound socket, not yet accepting.
@@ -134,23 +130,20 @@ pub fn bind_unix(path: &Path, mode: u32) -> io::Result<Listener> {
 impl Listener {
     /// Accepts connections until the listener is dropped or shutdown is requested.
     pub async fn accept_all(self, node: Arc<Node>, pool: Arc<Pool>) {
+        let team = pool.team().clone();
         let watched = match self {
             Listener::Tcp(listener) => {
-                accept_from(listener.into_std(), &node, &pool, |socket| {
-                    Incoming::Tcp(socket.into())
-                })
-                .await
+                let incoming = |socket: Socket| Incoming::Tcp(socket.into());
+                Acceptor::run(listener.into_std(), node, team, incoming).await
             }
             Listener::Tls(listener) => {
-                accept_from(listener.into_std(), &node, &pool, |socket| {
-                    Incoming::Tls(socket.into())
-                })
-                .await
+                let incoming = |socket: Socket| Incoming::Tls(socket.into());
+                Acceptor::run(listener.into_std(), node, team, incoming).await
             }
             Listener::Unix(listener, path) => {
-                let incoming =
-                    |socket: Socket| Incoming::Unix(socket.into(), path.display().to_string());
-                let watched = accept_from(listener.into_std(), &node, &pool, incoming).await;
+                let name = path.display().to_string();
+                let incoming = move |socket: Socket| Incoming::Unix(socket.into(), name.clone());
+                let watched = Acceptor::run(listener.into_std(), node, team, incoming).await;
                 let _ = std::fs::remove_file(path);
                 watched
             }
@@ -172,76 +165,4 @@ pub(in crate::net) fn set_options(socket: &Socket, keepalive_s: u64) {
         0 => socket.set_keepalive(false),
         _ => socket.set_tcp_keepalive(&probes),
     };
-}
-
-/// Whether a new connection may be queued for a worker. This is a rough check; the worker checks `maxclients` exactly.
-fn has_room(node: &Node, pool: &Pool, socket: &Socket) -> bool {
-    /// This many connections beyond `maxclients` may wait for a worker, because the workers may not have noticed yet that some clients have
-    /// left.
-    const SPARE: usize = 32;
-    if descriptors::check(socket, Use::Client).is_err() {
-        node.services()
-            .measured
-            .descriptor_shortage()
-            .note(unix_ms());
-        return false;
-    }
-    let clients_max = node.config.load().clients.maxclients as usize;
-    // The system gives out the lowest free descriptor, so a descriptor below `maxclients` proves that there is room. Only for a higher one,
-    // count the connections that wait for a worker, which takes one lock for each worker.
-    (socket.as_raw_fd() as usize) < clients_max
-        || pool.arrivals() < SPARE + clients_max.saturating_sub(node.clients.len())
-}
-
-/// Tokio's own `accept` would register each socket with this thread's runtime, which never serves it.
-async fn accept_from(
-    listener: io::Result<impl Into<Socket>>,
-    node: &Node,
-    pool: &Pool,
-    incoming: impl Fn(Socket) -> Incoming,
-) -> io::Result<()> {
-    #[expect(deprecated, reason = "the descriptor of a `Socket` never changes")]
-    let listener = AsyncFd::with_interest(listener?.into(), Interest::READABLE)?;
-    // Connections inherit the listener's options, except those that wait already.
-    let keepalive = || node.config.load().network.tcp_keepalive as u64;
-    let (inherited, mut was_empty) = (keepalive(), false);
-    set_options(listener.get_ref(), inherited);
-    loop {
-        let accept = |listener: &Socket| {
-            let accepted = listener.accept();
-            accepted.inspect_err(|error| was_empty |= error.kind() == io::ErrorKind::WouldBlock)
-        };
-        let accepted = tokio::select! {
-            biased;
-            () = node.shutdown.requested() => return Ok(()),
-            accepted = listener.async_io(Interest::READABLE, accept) => accepted,
-        };
-        match accepted {
-            Ok((socket, _)) => {
-                if !was_empty || keepalive() != inherited {
-                    set_options(&socket, keepalive());
-                }
-                match has_room(node, pool, &socket) {
-                    true => pool.assign(incoming(socket)),
-                    false => arrival::turn_away(node, incoming(socket)),
-                }
-            }
-            // CONFIG SET of a port or of `bind` has shut the socket down.
-            Err(error) if error.raw_os_error() == Some(libc::EINVAL) => return Ok(()),
-            Err(error) => {
-                let (shortage, now_ms) =
-                    (node.services().measured.descriptor_shortage(), unix_ms());
-                let lacks_descriptors =
-                    matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE));
-                if !(lacks_descriptors && shortage.are_recent(now_ms)) {
-                    tracing::warn!("Accepting client connection: {error}");
-                }
-                if lacks_descriptors {
-                    shortage.note(now_ms);
-                }
-                // The connection stays in the backlog, so do not spin on it.
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        }
-    }
 }

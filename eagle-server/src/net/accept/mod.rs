@@ -1,5 +1,6 @@
 //! Listening sockets, and a new connection until it is a client.
 
+mod acceptor;
 pub(super) mod admitted;
 pub(super) mod arrival;
 pub(super) mod handshake;

@@ -8,6 +8,7 @@ use crate::session::{Loan, Taker};
 use bytes::{Buf, BytesMut};
 use eagle_core::resp::Step;
 use socket2::Socket;
+use std::hint::cold_path;
 use zeroize::Zeroize;
 
 /// With more unsent reply bytes than this, no more requests run until some are written.
@@ -33,9 +34,11 @@ impl Connection {
         socket: Option<&Socket>,
     ) -> Progress {
         if self.session.closing {
+            cold_path();
             return Progress::Closing;
         }
         if self.input.is_empty() {
+            cold_path();
             return Progress::Drained { room: READ_BYTES };
         }
         if self.out.is_empty() {
@@ -52,6 +55,7 @@ impl Connection {
             self.send_lent(batch, string, socket);
         }
         if !matches!(progress, Progress::Drained { .. }) {
+            cold_path();
             batch.end_passed_on();
         }
         // The buffer is about to change.
@@ -79,9 +83,11 @@ impl Connection {
             batch.follow_config();
             // A client that was reported as killed must not run anything more.
             if self.session.info.is_killed() {
+                cold_path();
                 return Progress::Closing;
             }
             if self.is_output_full() {
+                cold_path();
                 self.count_unsent();
                 return Progress::OutputFull;
             }
@@ -89,10 +95,12 @@ impl Connection {
             let mut consumed = match self.requests.next(batch, &self.session, input) {
                 Ok(Step::Command { consumed }) => consumed,
                 Ok(Step::Blank { consumed }) => {
+                    cold_path();
                     *done += consumed;
                     continue;
                 }
                 Ok(Step::Incomplete { need_hint }) => {
+                    cold_path();
                     let limit = batch.config.clients.client_query_buffer_limit as usize;
                     if input.len() > self.session.input_limit(limit) {
                         return self.refuse_query();
@@ -100,6 +108,7 @@ impl Connection {
                     return Progress::Drained { room: need_hint };
                 }
                 Err(error) => {
+                    cold_path();
                     self.out.error(error.line());
                     self.session.closing = true;
                     return Progress::Closing;
@@ -117,6 +126,7 @@ impl Connection {
             }
             count += in_series;
             if let Flow::Paused(hold) = flow {
+                cold_path();
                 batch.counted = None;
                 self.requests.put_back(consumed);
                 return match batch.awaits_disk.take() {
@@ -126,10 +136,12 @@ impl Connection {
             }
             self.session.info.requests.add(1 + in_series as u64);
             if batch.counted.is_some() {
+                cold_path();
                 self.count_for_slot(batch, &flow, consumed);
             }
             *done = self.end_request(*done, consumed);
             if self.session.authenticated != authenticated {
+                cold_path();
                 // The parser's limits for the next requests depend on whether the client is authenticated.
                 self.requests.forget_ahead();
             }
@@ -184,6 +196,7 @@ impl Connection {
     fn end_request(&mut self, start: usize, consumed: usize) -> usize {
         let end = start + consumed;
         if self.session.forget_redacted() {
+            cold_path();
             self.input[start..end].zeroize();
         }
         let Some(taker) = self.session.handover.end() else {
@@ -207,14 +220,17 @@ impl Connection {
             Flow::Blocked(blocked) => return Some(Progress::Blocked(blocked)),
             Flow::Replica(feed) => return Some(Progress::Replica(feed)),
             Flow::Forwarded(reply) => {
+                cold_path();
                 self.queue_replies();
                 self.replies.push_pending(reply);
             }
         }
         if self.out.has_overflowed() {
+            cold_path();
             self.end_over_output_limit();
         }
         if self.session.closing {
+            cold_path();
             return Some(Progress::Closing);
         }
         None
@@ -222,10 +238,12 @@ impl Connection {
 
     /// Moves a request out of the read buffer and gives it to `taker`: the last `consumed` of the first `end` bytes.
     /// The bytes before it are dropped.
+    #[cold]
     fn hand_over(&mut self, end: usize, consumed: usize, taker: Taker) {
         self.input.advance(end - consumed);
         let request = self.input.split_to(consumed).freeze();
         if self.input.is_empty() {
+            cold_path();
             self.input = BytesMut::new();
             self.input_size = 0;
         }
@@ -244,6 +262,7 @@ impl Connection {
         }
     }
 
+    #[cold]
     fn refuse_query(&mut self) -> Progress {
         self.thread.stats.query_limit_disconnections.add(1);
         tracing::warn!(

@@ -8,6 +8,7 @@ use crate::session::{ClientKind, OUTPUT_BYTES_FREE, ReplyMode};
 use bytes::BytesMut;
 use eagle_base::clock::unix_ms;
 use eagle_base::config::{Config, EvictionPolicy};
+use std::hint::cold_path;
 use std::sync::atomic::Ordering;
 
 /// Client buffers count as large once they take 1/`MUCH_SHARE` of `maxmemory` in total.
@@ -195,6 +196,7 @@ impl Connection {
 #[inline]
 pub(super) fn make_room(input: &mut BytesMut, size: &mut usize, needed: usize) -> usize {
     if input.capacity() - input.len() < needed.min(READ_BYTES / 2) {
+        cold_path();
         input.reserve(needed.max(READ_BYTES));
         *size = input.capacity();
     }

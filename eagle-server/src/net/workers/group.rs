@@ -34,6 +34,7 @@ use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use socket2::Socket;
 use std::collections::VecDeque;
+use std::hint::cold_path;
 use std::io;
 use std::mem;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
@@ -113,7 +114,7 @@ pub(in crate::net) enum Cause {
 pub(in crate::net) struct Place(Mutex<PlaceState>);
 
 struct PlaceState {
-    connection: Option<Detached>,
+    connection: Option<Box<Detached>>,
     /// A thread has found the place empty.
     is_wanted: bool,
     /// True if the connection is already queued to have its socket read. Queuing it a second time would give this client more turns than
@@ -130,7 +131,7 @@ struct PlaceState {
 impl Place {
     /// Takes the connection out, unless another thread has it.
     #[inline]
-    pub(in crate::net) fn take(&self) -> Option<Detached> {
+    pub(in crate::net) fn take(&self) -> Option<Box<Detached>> {
         let mut state = self.0.lock();
         (state.is_wanted, state.is_queued) = (state.connection.is_none(), false);
         state.connection.take()
@@ -138,7 +139,7 @@ impl Place {
 
     /// Takes the connection out if it is there. Unlike [`Place::take`], a failure causes no visit.
     #[inline]
-    pub(in crate::net) fn try_take(&self) -> Option<Detached> {
+    pub(in crate::net) fn try_take(&self) -> Option<Box<Detached>> {
         let mut state = self.0.lock();
         state.is_queued = false;
         state.connection.take()
@@ -146,10 +147,11 @@ impl Place {
 
     /// Puts the connection back.
     #[inline]
-    pub(in crate::net) fn put(self: &Arc<Self>, connection: Detached) {
+    pub(in crate::net) fn put(self: &Arc<Self>, connection: Box<Detached>) {
         let mut state = self.0.lock();
         state.connection = Some(connection);
         if mem::take(&mut state.is_wanted) {
+            cold_path();
             drop(state);
             self.queue(Cause::Unknown);
         }
@@ -202,7 +204,7 @@ impl Place {
 
     /// Puts the connection back and registers its socket, which must be in no group, with `group`. If the registration
     /// fails, the connection is closed.
-    pub(in crate::net) fn join(self: &Arc<Self>, group: &Arc<Group>, connection: Detached) {
+    pub(in crate::net) fn join(self: &Arc<Self>, group: &Arc<Group>, connection: Box<Detached>) {
         self.0.lock().group = group.clone();
         let number = number_of(&connection.socket);
         let mut lists = group.lists.lock();
@@ -273,6 +275,10 @@ impl Group {
         self.runtime.get_or_init(|| runtime.clone());
     }
 
+    pub(in crate::net) fn runtime(&self) -> &Handle {
+        self.runtime.get().expect("the worker has started")
+    }
+
     #[expect(
         deprecated,
         reason = "its successor is unsafe; a socket leaves its group before it is closed"
@@ -281,7 +287,7 @@ impl Group {
         let data = EventData::new_u64(number_of(socket) as u64);
         let flags = EventFlags::IN | EventFlags::RDHUP | EventFlags::ET;
         epoll::add(&self.epoll, socket, data, flags)?;
-        let _entered = self.runtime.get().expect("the worker has started").enter();
+        let _entered = self.runtime().enter();
         AsyncFd::with_interest(socket.as_raw_fd(), Interest::READABLE)
     }
 
@@ -299,7 +305,7 @@ impl Group {
         info.outbox.register(&Waker::from(place.clone()));
         // An earlier alert has found no waker, or has woken the task instead.
         let has_alert = info.is_killed() || info.outbox.bytes() > 0;
-        place.join(self, connection);
+        place.join(self, Box::new(connection));
         if has_alert {
             place.queue(Cause::Alert);
         }

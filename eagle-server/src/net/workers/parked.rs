@@ -10,6 +10,7 @@ use crate::session::Alert;
 use eagle_core::process::receive;
 use eagle_tls::{RECORD_BYTES_MAX, Records, Wire};
 use socket2::Socket;
+use std::hint::cold_path;
 use std::io::{self, Read};
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -58,9 +59,11 @@ impl Connection {
         };
         match served {
             Served::Idle if self.session.parked_wait.is_some() => {
+                cold_path();
                 self.serve_answer(socket, &visit.place)
             }
             Served::Unfinished if self.park_wait(timeouts) => {
+                cold_path();
                 // The visit has stopped before it could see the end of the stream, or read the last bytes.
                 if visit.cause != Cause::Received {
                     let served = self.serve_requests(batch, socket, true);
@@ -69,6 +72,7 @@ impl Connection {
                     }
                 }
                 if !self.reply_now(socket) {
+                    cold_path();
                     return Served::Unfinished;
                 }
                 self.serve_answer(socket, &visit.place)
@@ -122,6 +126,7 @@ impl Connection {
     }
 
     /// Handles the client's alert, the requests that were received before the visit, and those that arrive.
+    #[cold]
     fn serve_all(&mut self, batch: &mut Batch<'_>, socket: &Socket, place: &Arc<Place>) -> Served {
         let mut served = self.serve_alerts(batch, socket, place);
         if served == Served::Idle && !self.input.is_empty() && !self.has_stepped_aside() {
@@ -149,6 +154,7 @@ impl Connection {
 
     /// Handles the client's alert, and runs its requests if their pages are loaded. Several alerts may cause only one
     /// visit.
+    #[inline(never)]
     fn serve_alerts(
         &mut self,
         batch: &mut Batch<'_>,
@@ -219,6 +225,7 @@ impl Connection {
     #[inline(always)]
     fn serve_input(&mut self, batch: &mut Batch<'_>, socket: &Socket) -> Served {
         if self.session.parked_wait.is_some() {
+            cold_path();
             // The requests must wait, and only a task can stop reading.
             return Served::Unfinished;
         }
@@ -230,6 +237,7 @@ impl Connection {
             Progress::OnDisk(_) if self.input.len() <= WAITING_BYTES_MAX => {}
             Progress::Drained { .. } => return Served::Unfinished,
             progress => {
+                cold_path();
                 // End the turn now, before other connections of the thread end theirs.
                 self.end_turn(&progress);
                 self.unfinished = Some(UnfinishedWork {
@@ -241,10 +249,12 @@ impl Connection {
         }
         self.thread.end_turn();
         if !self.reply_now(socket) {
+            cold_path();
             return Served::Unfinished;
         }
         self.shrink_input();
         if self.input_size == 0 {
+            cold_path();
             // The buffer was released for its size, not because the connection is idle.
             self.make_room(READ_BYTES);
             self.note_sizes();
@@ -287,6 +297,7 @@ impl Connection {
             && info.outbox.bytes() == 0
             && !info.is_killed();
         if !is_short {
+            cold_path();
             return self.reply_long(socket);
         }
         if self.session.ticket.get().is_some() && !self.out.is_empty() {
@@ -312,6 +323,7 @@ impl Connection {
             && self.out.len() + info.outbox.bytes() <= REPLY_BYTES_MAX
             && !self.replies.wait_for_disk();
         if !is_short {
+            cold_path();
             return self.reply_long(socket);
         }
         for message in info.outbox.take() {

@@ -43,6 +43,7 @@ use eagle_tls::HandshakeQueue;
 use socket2::Socket;
 use std::cell::Cell;
 use std::future::poll_fn;
+use std::hint::cold_path;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -147,9 +148,11 @@ impl Reactor {
             };
             visits += 1;
             if !matches!(visit.cause, Cause::Bytes | Cause::Received) {
+                cold_path();
                 batch.end_passed_on();
             }
             if visit.cause == Cause::Unknown {
+                cold_path();
                 // The connection's request may have arrived after the poll.
                 node.following.catch_up();
             }
@@ -174,9 +177,11 @@ impl Reactor {
     #[inline]
     fn visit(&self, batch: &mut Batch<'_>, visit: &Visit) -> bool {
         let place = &visit.place;
-        let Some(Detached { idle, socket }) = place.take() else {
+        let Some(mut parked) = place.take() else {
+            cold_path();
             return false;
         };
+        let Detached { idle, socket } = *parked;
         self.seat.begin_turn(idle.info().id, &self.thread.stats);
         let mut connection = idle.attach(self.thread.clone(), self.empty_replies());
         // A panic in a command must end only its own connection, as in a task, and not all of the thread.
@@ -188,19 +193,23 @@ impl Reactor {
                 let (idle, replies) = connection.detach();
                 self.replies.set(Some(replies));
                 let has_reply = idle.has_reply();
-                self.put_back(place, Detached { idle, socket });
+                *parked = Detached { idle, socket };
+                self.put_back(place, parked);
                 return has_reply;
             }
             Ok(Served::Idle | Served::Unfinished) => {
+                cold_path();
                 place.leave(&socket);
                 self.give_task(connection, socket);
             }
             // The task must read the socket, to see the end of the stream too.
             Ok(Served::Ended) if connection.has_last_words() => {
+                cold_path();
                 place.leave(&socket);
                 self.start_task(connection, socket, Leave::WhenCalm);
             }
             Ok(Served::Ended) | Err(_) => {
+                cold_path();
                 batch.end_passed_on();
                 if served.is_err() {
                     *batch = Batch::new(batch.thread, batch.guard);
@@ -220,10 +229,11 @@ impl Reactor {
 
     /// Parks a connection again after its visit, in another group if load balancing moves it.
     #[inline]
-    fn put_back(&self, place: &Arc<Place>, connection: Detached) {
+    fn put_back(&self, place: &Arc<Place>, connection: Box<Detached>) {
         match self.seat.other_group_for(place) {
             None => place.put(connection),
             Some(group) => {
+                cold_path();
                 place.leave(&connection.socket);
                 place.join(group, connection);
             }
@@ -258,7 +268,7 @@ impl Parked for Reactor {
         }
         for Visit { place, .. } in self.group().take_work(&mut Vec::new()) {
             if let Some(connection) = place.take() {
-                self.unpark(&place, connection);
+                self.unpark(&place, *connection);
             }
         }
     }

@@ -33,7 +33,7 @@ struct Buffers {
 struct Taken {
     /// The index of its visit.
     visit: usize,
-    connection: Detached,
+    connection: Box<Detached>,
     /// The length of its read buffer before the read, and the most bytes that the read adds.
     len: usize,
     room: usize,

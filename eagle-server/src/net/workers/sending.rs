@@ -6,6 +6,7 @@ use crate::net::workers::group::Place;
 use crate::net::workers::reactor::Reactor;
 use eagle_core::process::{MESSAGES_MAX, Sender};
 use std::cell::RefCell;
+use std::hint::cold_path;
 use std::io;
 use std::net::Shutdown;
 use std::os::fd::AsRawFd;
@@ -31,7 +32,7 @@ struct Buffers {
     sender: Option<Sender>,
     answered: Vec<Arc<Place>>,
     /// The connections whose replies are being sent.
-    taken: Vec<(Arc<Place>, Detached)>,
+    taken: Vec<(Arc<Place>, Box<Detached>)>,
     /// How many bytes each socket in `taken` has accepted.
     counts: Vec<usize>,
 }
@@ -99,7 +100,7 @@ impl Reactor {
 
     /// Takes a connection out of its place if it has replies that may be sent now.
     #[inline]
-    fn take_for_sending(&self, place: &Arc<Place>) -> Option<Detached> {
+    fn take_for_sending(&self, place: &Arc<Place>) -> Option<Box<Detached>> {
         let mut connection = place.take()?;
         if connection.idle.has_reply() {
             let Some(position) = connection.idle.still_held_for(&self.thread) else {
@@ -118,6 +119,7 @@ impl Reactor {
         // Send the replication stream only now: until the connections were taken, another thread could add replies.
         self.thread.send_stream();
         if let Err(error) = buffers.send() {
+            cold_path();
             tracing::warn!("Sending by io_uring has failed: {error}");
             buffers.sender = None;
             // It is not known what was sent.
@@ -135,7 +137,7 @@ impl Reactor {
             stats.writes_processed.add(1);
             match connection.idle.has_reply() {
                 false => place.put(connection),
-                true => self.unpark(&place, connection),
+                true => self.unpark(&place, *connection),
             }
         }
     }
@@ -144,7 +146,7 @@ impl Reactor {
 impl Buffers {
     /// Writes to the sockets in `taken`, and fills `counts` unless it fails.
     fn send(&mut self) -> io::Result<()> {
-        let connections = self.taken.iter().map(|(_, connection)| connection);
+        let connections = self.taken.iter().map(|(_, connection)| &**connection);
         match &mut self.sender {
             Some(sender) if connections.len() > 1 => {
                 for Detached { idle, socket } in connections {

@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 /// A connection on its way to the worker that will have its task.
@@ -148,6 +149,21 @@ impl Team {
         } else if let Some(spare) = self.spare.member() {
             spare.receive(arrival);
         }
+    }
+
+    /// The number of connections that wait for a worker.
+    pub(in crate::net) fn arrivals(&self) -> usize {
+        let spare = self.spare.started();
+        let members = self.members.iter().chain(&spare);
+        members.map(|member| member.arrivals.lock().len()).sum()
+    }
+
+    /// The runtime of the first worker, if all new plain connections go to that worker.
+    pub(in crate::net) fn only_runtime(&self) -> Option<Handle> {
+        let first = &self.members[0];
+        let is_alone = (0..self.members.len()).all(|index| self.heir_of(index) == 0);
+        let is_free = !first.is_stuck() && !first.heartbeat.is_stalled(now_ns());
+        (is_alone && is_free).then(|| first.group.runtime().clone())
     }
 
     /// A worker whose group is in use. The count starts again after the last one.

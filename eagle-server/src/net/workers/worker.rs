@@ -92,11 +92,8 @@ impl Pool {
         }
     }
 
-    /// The number of connections that wait for a worker.
-    pub(in crate::net) fn arrivals(&self) -> usize {
-        let spare = (self.team.spare.worker.lock().as_ref()).map(|spare| spare.member.clone());
-        let members = self.team.members().iter().chain(&spare);
-        members.map(|member| member.arrivals.lock().len()).sum()
+    pub(in crate::net) fn team(&self) -> &Arc<Team> {
+        &self.team
     }
 
     /// Waits for the workers to end, which they do after shutdown was requested, and closes the parked connections.
@@ -121,6 +118,11 @@ pub(in crate::net) struct Spare {
 }
 
 impl Spare {
+    /// The spare worker's `Member`, if that worker has been started.
+    pub(in crate::net) fn started(&self) -> Option<Arc<Member>> {
+        (self.worker.lock().as_ref()).map(|worker| worker.member.clone())
+    }
+
     /// Starts the spare worker if necessary, and returns its `Member`. `None` if the worker cannot be started.
     pub(in crate::net) fn member(&self) -> Option<Arc<Member>> {
         let mut worker = self.worker.lock();
