@@ -34,8 +34,8 @@ const KEYS_PER_S: u64 = 250_000;
 /// The access times are copied again early once 1/`WRITTEN_SHARE` of the data has been written since the last copy.
 const WRITTEN_SHARE: u64 = 4;
 
-/// After a copy from the primary, the pause is at least one second for this many keys, unless writes end it early. So a replica spends at
-/// most a twentieth of the time on copies that only reads have made necessary.
+/// After a copy from the primary, the pause is at least one second for this many keys, unless writes end it early. So a replica spends
+/// about a twentieth of its time on copies that only reads have made necessary. Above 4.5 million keys `PAUSE_MAX` makes that share grow.
 const COPIED_KEYS_PER_S: u64 = 1250;
 
 /// The pause between two requests to the primary for the keys' access times.

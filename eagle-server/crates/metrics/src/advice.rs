@@ -50,7 +50,9 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
             "If you have shortened them, delete that pool. Otherwise stop the server, move the append-only files and the snapshot \
              away, and give the pool its former name."
         }
-        Reason::SnapshotUnused => "Load the snapshot as the finding says, or delete it.",
+        Reason::SnapshotUnused => {
+            "Decide which data you need: those of the snapshot, or the present ones."
+        }
         Reason::StrayKeys => {
             "Find out whether the owner of the slot has these keys. Then move them there, or delete them."
         }
