@@ -19,12 +19,22 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-use tokio::runtime::Handle;
-use tokio::task::JoinSet;
+use tokio::sync::oneshot;
 
 /// The rate is high if `HIGH_COUNT` connections arrive within this time. A stalled worker delays a new connection by two periods at most.
 const PERIOD: Duration = Duration::from_millis(10);
 const HIGH_COUNT: usize = 8;
+
+/// The pause after the kernel has refused to watch the listener, for example for lack of memory.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Why a thread has ended its accepting.
+enum End {
+    /// Another thread is to go on.
+    Stopped,
+    /// The listener was shut down, or the server is shutting down.
+    Closed,
+}
 
 pub(super) struct Acceptor {
     listener: Arc<Socket>,
@@ -58,41 +68,52 @@ impl Acceptor {
         });
         set_options(&acceptor.listener, acceptor.inherited_keepalive);
         let mut began = Instant::now();
-        let mut worker_for_high_rate = || {
+        let mut is_for_worker = || {
             if acceptor.count.load(Relaxed) < HIGH_COUNT {
-                return None;
+                return false;
             }
             acceptor.count.store(0, Relaxed);
             let took = std::mem::replace(&mut began, Instant::now()).elapsed();
-            (took < PERIOD).then(|| acceptor.team.only_runtime())?
+            // A stalled worker still has its last task, and with it a reference to the acceptor.
+            took < PERIOD && Arc::strong_count(&acceptor) == 1 && acceptor.team.has_one_in_use()
         };
-        while let Some(worker) = acceptor.accept_until(&mut worker_for_high_rate).await? {
-            acceptor.leave_to(&worker).await;
+        loop {
+            match acceptor.accept_until(&mut is_for_worker).await {
+                Ok(End::Stopped) => acceptor.leave_to_worker().await,
+                Ok(End::Closed) => return Ok(()),
+                Err(_) if acceptor.node.shutdown.is_requested() => return Ok(()),
+                Err(error) => {
+                    tracing::error!("Can't wait for client connections: {error}");
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+            }
         }
-        Ok(())
     }
 
-    /// Lets a worker accept the connections, for as long as it accepts many.
-    async fn leave_to(self: &Arc<Self>, worker: &Handle) {
-        // Dropping the set ends its task.
-        let (mut task, acceptor) = (JoinSet::new(), self.clone());
-        task.spawn_on(
-            async move { acceptor.accept_until(|| None::<()>).await },
-            worker,
-        );
+    /// Lets the worker accept the connections, for as long as it accepts many.
+    async fn leave_to_worker(self: &Arc<Self>) {
+        // Dropping the sender ends the worker's task.
+        let ((_lease, lease_ended), acceptor) = (oneshot::channel::<()>(), self.clone());
+        self.team.assign(Arrival::Accepting(Box::pin(async move {
+            tokio::select! {
+                biased;
+                _ = lease_ended => {}
+                _ = acceptor.accept_until(|| false) => {}
+            }
+        })));
         loop {
             tokio::time::sleep(PERIOD).await;
-            if self.count.swap(0, Relaxed) < HIGH_COUNT || self.team.only_runtime().is_none() {
+            if self.count.swap(0, Relaxed) < HIGH_COUNT || !self.team.has_one_in_use() {
                 return;
             }
         }
     }
 
-    /// Accepts connections on this thread until `stop`, which is called after each one, returns a value. Returns `None` if no more
-    /// connections are to be accepted at all.
+    /// Accepts connections on this thread until `stop`, which is called after each one, returns true. Fails if the runtime cannot watch
+    /// the listener.
     ///
     /// Tokio's own `accept` would register each socket with this thread's runtime, which may never serve it.
-    async fn accept_until<T>(&self, mut stop: impl FnMut() -> Option<T>) -> io::Result<Option<T>> {
+    async fn accept_until(&self, mut stop: impl FnMut() -> bool) -> io::Result<End> {
         #[expect(deprecated, reason = "the descriptor of a `Socket` never changes")]
         let listener = AsyncFd::with_interest(self.listener.clone(), Interest::READABLE)?;
         let accept = |listener: &Arc<Socket>| {
@@ -105,21 +126,21 @@ impl Acceptor {
         loop {
             let accepted = tokio::select! {
                 biased;
-                () = self.node.shutdown.requested() => return Ok(None),
+                () = self.node.shutdown.requested() => return Ok(End::Closed),
                 accepted = listener.async_io(Interest::READABLE, accept) => accepted,
             };
             match accepted {
                 Ok((socket, _)) => self.hand_over(socket),
                 // CONFIG SET of a port or of `bind` has shut the socket down.
-                Err(error) if error.raw_os_error() == Some(libc::EINVAL) => return Ok(None),
+                Err(error) if error.raw_os_error() == Some(libc::EINVAL) => return Ok(End::Closed),
                 Err(error) => {
                     self.report(&error);
                     // The connection stays in the backlog, so do not spin on it.
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
             }
-            if let Some(value) = stop() {
-                return Ok(Some(value));
+            if stop() {
+                return Ok(End::Stopped);
             }
         }
     }

@@ -34,6 +34,7 @@ pub(in crate::net) async fn serve_next(reactor: Rc<Reactor>) {
             let connection = attach(&reactor.thread, idle);
             task::start(reactor, connection, socket, Leave::WhenCalm);
         }
+        Some(Arrival::Accepting(job)) => job.await,
         None => {}
     }
 }

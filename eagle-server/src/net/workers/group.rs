@@ -275,10 +275,6 @@ impl Group {
         self.runtime.get_or_init(|| runtime.clone());
     }
 
-    pub(in crate::net) fn runtime(&self) -> &Handle {
-        self.runtime.get().expect("the worker has started")
-    }
-
     #[expect(
         deprecated,
         reason = "its successor is unsafe; a socket leaves its group before it is closed"
@@ -287,7 +283,7 @@ impl Group {
         let data = EventData::new_u64(number_of(socket) as u64);
         let flags = EventFlags::IN | EventFlags::RDHUP | EventFlags::ET;
         epoll::add(&self.epoll, socket, data, flags)?;
-        let _entered = self.runtime().enter();
+        let _entered = self.runtime.get().expect("the worker has started").enter();
         AsyncFd::with_interest(socket.as_raw_fd(), Interest::READABLE)
     }
 

@@ -8,15 +8,17 @@ use crate::net::workers::worker::{Incoming, Spare};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 /// A connection on its way to the worker that will have its task.
 pub(in crate::net) enum Arrival {
     New(Incoming),
     Moved(Box<Detached>),
+    /// Not a connection, but the job of accepting them for a while.
+    Accepting(Pin<Box<dyn Future<Output = ()> + Send>>),
 }
 
 /// The part of a worker that other threads use.
@@ -139,7 +141,7 @@ impl Team {
         let turn = self.next.fetch_add(1, Ordering::Relaxed);
         let first = match arrival {
             Arrival::New(Incoming::Tls(_)) => turn % count,
-            Arrival::New(_) | Arrival::Moved(_) => self.nth_in_use(turn),
+            Arrival::New(_) | Arrival::Moved(_) | Arrival::Accepting(_) => self.nth_in_use(turn),
         };
         let in_turn = (first..first + count).map(|index| &self.members[index % count]);
         let mut able = in_turn.filter(|member| !member.is_stuck());
@@ -158,12 +160,12 @@ impl Team {
         members.map(|member| member.arrivals.lock().len()).sum()
     }
 
-    /// The runtime of the first worker, if all new plain connections go to that worker.
-    pub(in crate::net) fn only_runtime(&self) -> Option<Handle> {
+    /// Whether one worker gets all new plain connections, and is not known to be stalled.
+    pub(in crate::net) fn has_one_in_use(&self) -> bool {
         let first = &self.members[0];
-        let is_alone = (0..self.members.len()).all(|index| self.heir_of(index) == 0);
-        let is_free = !first.is_stuck() && !first.heartbeat.is_stalled(now_ns());
-        (is_alone && is_free).then(|| first.group.runtime().clone())
+        (0..self.members.len()).all(|index| self.heir_of(index) == 0)
+            && !first.is_stuck()
+            && !first.heartbeat.is_stalled(now_ns())
     }
 
     /// A worker whose group is in use. The count starts again after the last one.
