@@ -65,10 +65,9 @@ fn a_primary_whose_disk_is_full_hands_over() {
         nodes[0].start();
         wait_linked(&nodes[0]);
         wait_until("the node on the small disk to be the primary", LONG, || {
-            if !nodes[0]
-                .log_since_start()
-                .contains("Manual failover user request accepted")
-            {
+            let log = nodes[0].log_since_start();
+            let count = |end: &str| log.matches(&format!("Manual failover {end}")).count();
+            if count("user request accepted") <= count("timed out") {
                 nodes[0].client().call(&["CLUSTER", "FAILOVER"]);
             }
             is_primary(&nodes[0])
@@ -97,7 +96,16 @@ fn a_primary_whose_disk_is_full_hands_over() {
 #[test]
 fn a_primary_hands_over_only_when_a_replica_can_write() {
     let nodes = shard(Preset::Durable.launch());
-    nodes.iter().rev().for_each(break_snapshots);
+    for replica in &nodes[1..] {
+        break_snapshots(replica);
+        // The primary does not show whether a replica can write. But it shows a lower `maxmemory`, which arrives in the same report.
+        served(replica, &["CONFIG", "SET", "maxmemory", "1gb"]);
+        let finding = format!(":{} would evict keys", replica.port());
+        wait_until("the replica's report", LONG, || {
+            (served(&nodes[0], &["INFO", "health"]).text()).contains(&finding)
+        });
+    }
+    break_snapshots(&nodes[0]);
     // Wait for more than three seconds, because an unwanted failover would have begun by then.
     let uptime = || {
         nodes[0]

@@ -26,16 +26,16 @@ fn a_large_document_moves_in_pieces_while_it_changes() {
         assert!(unsent < 1 << 20, "{unsent} bytes wait at once");
         unsent >= 64 << 10
     });
-    for line in [
-        "JSON.NUMINCRBY # $.map.m1.age 1",
-        "JSON.ARRPOP # $.list 0",
-        "JSON.SET # $.list[3000] 1",
-    ] {
+    let mut change = |line: &str| {
         for key in ["{b}large", "bar"] {
             assert_eq!(run(&mut client, &line.replace('#', key)).error(), None);
         }
-    }
+    };
+    change("JSON.NUMINCRBY # $.map.m1.age 1");
+    change("JSON.ARRPOP # $.list 0");
+    // After two changes, the source may make writers wait until the target has the whole document.
     pair.0.nodes[1].signal(Signal::CONT);
+    change("JSON.SET # $.list[3000] 1");
     pair.release();
     assert_eq!(pair.outcome(0), Ok(()));
     assert_eq!(pair.at(1, "JSON.GET {b}small").text(), RECORD);

@@ -178,6 +178,25 @@ fn replies_that_show_a_write_wait_for_the_replica_and_others_do_not() {
     assert_eq!(blocked.receive().unwrap().items()[1].text(), "element");
 }
 
+/// A long value is sent straight from the pool, and not through the buffer of replies.
+#[test]
+fn a_long_value_waits_for_the_replica_too() {
+    let nodes = shard_with_witness("on-request");
+    let (mut plain, mut reader) = (nodes[PRIMARY].client(), nodes[PRIMARY].client());
+    reader.call(&["CLIENT", "LOSSLESS", "ON"]).ok();
+    nodes[REPLICA].signal(Signal::STOP);
+    let value = "v".repeat(100_000);
+    plain.call(&["SET", "key", &value]).ok();
+    reader.send(&["GET", "key"]).unwrap();
+    reader.flush().unwrap();
+    wait_until("the GET to run", LONG, || {
+        plain.info("keyspace_hits") != "0"
+    });
+    assert!(is_held(&mut reader));
+    nodes[REPLICA].signal(Signal::CONT);
+    assert!(reader.receive().unwrap().text() == value);
+}
+
 /// Returns a shard that is shutting down. The replica has already exited, and the primary is still writing its final snapshot.
 fn shard_amid_its_shutdown() -> Vec<Server> {
     let mut nodes = shard_with_witness("yes");

@@ -3,7 +3,7 @@
 
 use crate::kept_copies::{health, kept};
 use crate::lossless::{served, state};
-use crate::lost_data::{claims_fsynced_files, last_file, served_by_any};
+use crate::lost_data::{claims_fsynced_files, last_file};
 use eagledb_tests::damage::reboot;
 use eagledb_tests::preset::Preset;
 use eagledb_tests::replicas::LONG;
@@ -71,12 +71,24 @@ impl Site {
 
     /// Sets `bar` to `value` at the node that currently serves the key, and waits until the write is in that node's files.
     fn write(&self, value: &str) {
-        served_by_any(&self.nodes, &["SET", "bar", value]);
-        let mut primary = self.nodes.iter().filter(|node| node.is_running());
-        let primary = primary.find(|node| call(node.port(), &["EXISTS", "bar"]).is_some());
-        let mut client = primary.expect("a node serves").client();
-        client.call(&["SET", "bar", value]).ok();
-        client.call(&["WAITAOF", "1", "0", "0"]);
+        let takes_write = |node: &Server| {
+            let lines = [&["SET", "bar", value][..], &["WAITAOF", "1", "0", "0"]];
+            Client::connect(node.port()).is_ok_and(|mut client| {
+                (lines.iter())
+                    .all(|line| client.try_call(line).is_ok_and(|it| it.error().is_none()))
+            })
+        };
+        wait_until("a node to take the write", LONG, || {
+            let mut running = self.nodes.iter().filter(|node| node.is_running());
+            running.any(takes_write)
+        });
+    }
+
+    /// Makes the primary keep its replicas as members until it ends, even if a busy machine stalls them.
+    fn keep_members(&self) {
+        let line = ["CONFIG", "SET", "cluster-lossless-timeout", "600000"];
+        served(&self.nodes[0], &line);
+        wait_copies(&self.nodes[0], &self.copies.to_string());
     }
 
     fn assert_returns_with(&mut self, value: &str) {
@@ -119,6 +131,7 @@ fn wait_copies(node: &Server, count: &str) {
 #[test]
 fn a_successor_that_loses_power_after_a_handover_returns_with_its_writes() {
     let mut site = Site::three_shards();
+    site.keep_members();
     site.write("before");
     assert!(site.nodes[0].stop().success());
     site.write("after");
@@ -131,22 +144,22 @@ fn a_successor_that_loses_power_after_a_handover_returns_with_its_writes() {
 #[test]
 fn a_takeover_in_place_of_that_successor_makes_it_keep_its_writes() {
     let mut site = Site::three_shards();
+    site.keep_members();
     site.write("before");
     assert!(site.nodes[0].stop().success());
     site.write("the-later-value");
     cut_power(&mut site.nodes[1], None);
     site.nodes[0].start();
     let port = site.nodes[0].port().to_string();
-    let said = admin::run(&["cluster", "status", "-p", &port]).text;
     let advice = format!(
         "redis-cli -h 127.0.0.1 -p {port} cluster failover takeover\nIt loses the writes after offset"
     );
-    assert!(
+    wait_until("the advice", LONG, || {
+        let said = admin::run(&["cluster", "status", "-p", &port]).text;
         said.matches("does not serve").count() == 1
             && said.contains("1 keys: the best copy")
-            && said.contains(&advice),
-        "{said}"
-    );
+            && said.contains(&advice)
+    });
     served(&site.nodes[0], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
     site.nodes[1].start();
     let successor = site.nodes[1].port();
@@ -191,12 +204,21 @@ fn a_primary_that_was_cut_off_after_restarts_keeps_no_copy() {
         site.nodes[0].start();
         site.come_to_rest();
     }
+    site.keep_members();
     site.write("acknowledged");
-    // Kill one replica and suspend the other nodes, so that the primary's next write reaches no replica.
-    site.nodes[1].kill9();
+    let set_timeout = |site: &Site, ms| {
+        served(
+            &site.nodes[0],
+            &["CONFIG", "SET", "cluster-node-timeout", ms],
+        )
+    };
+    // Keep the primary from noticing that it is alone before the write has run.
+    set_timeout(&site, "600000");
+    // The primary's next write must reach no replica. Suspend the voters first, or they would let the primary drop the killed replica.
     site.nodes[2..]
         .iter()
         .for_each(|it| it.signal(Signal::STOP));
+    site.nodes[1].kill9();
     let keys = || site.nodes[0].client().info("db0");
     let (before, mut client) = (keys(), site.nodes[0].client());
     client
@@ -204,6 +226,7 @@ fn a_primary_that_was_cut_off_after_restarts_keeps_no_copy() {
         .unwrap();
     client.flush().unwrap();
     wait_until("the write to run", LONG, || keys() != before);
+    set_timeout(&site, "3000");
     site.nodes[0].signal(Signal::STOP);
     site.nodes[2..].iter_mut().for_each(Server::kill9);
     site.nodes[1..].iter_mut().for_each(Server::start);
@@ -215,6 +238,7 @@ fn a_primary_that_was_cut_off_after_restarts_keeps_no_copy() {
 #[test]
 fn a_replica_with_fsynced_files_does_not_wait_long_for_the_primary_that_it_replaces() {
     let mut site = Site::form(launch_for(1).0, 3, 1);
+    site.keep_members();
     site.write("fsynced");
     wait_until("the claim", LONG, || claims_fsynced_files(&site.nodes[1]));
     site.nodes[..2]
@@ -370,6 +394,7 @@ fn three_shards_return_from_random_outages() {
 #[test]
 fn the_status_names_the_member_that_a_primary_with_the_best_copy_must_forget() {
     let mut site = Site::three_nodes();
+    site.keep_members();
     site.write("kept");
     let id = served(&site.nodes[2], &["CLUSTER", "MYID"]).text();
     site.nodes.iter().for_each(|node| node.signal(Signal::STOP));

@@ -82,9 +82,11 @@ fn add_node(nodes: &mut Vec<Server>, preset: Preset) {
     let mut node = settle(preset, "new");
     node.start();
     let is_primary = |node: &&Server| call(node, "new", "ROLE").items()[0].text() == "master";
-    let primary = nodes.iter().find(is_primary).unwrap();
-    let id = call(primary, "new", "CLUSTER MYID").text();
     wait_until("the new node to join", LONG, || {
+        let Some(primary) = nodes.iter().find(is_primary) else {
+            return false;
+        };
+        let id = call(primary, "new", "CLUSTER MYID").text();
         call(
             &node,
             "new",

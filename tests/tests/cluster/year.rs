@@ -535,9 +535,25 @@ impl Site {
     /// Adds a node to the cluster, and returns its ID. The node is a replica of `primary`, or a primary without slots if that is `None`.
     fn add_node(&mut self, primary: Option<&str>) -> String {
         let (node, seed) = (self.start_node(), &self.nodes[0]);
-        let role = primary.map(|id| format!("--cluster-slave --cluster-master-id {id}"));
+        // redis-cli waits only until the new node knows the primaries that have slots. So a replica of another primary needs two steps.
+        let ranges = self.call(seed, "CLUSTER SLOTS");
+        let owners = Vec::from_iter(
+            ranges
+                .items()
+                .iter()
+                .map(|it| it.items()[2].items()[2].text()),
+        );
+        let with_slots = primary.filter(|id| owners.iter().any(|owner| owner == id));
+        let role = with_slots.map(|id| format!("--cluster-slave --cluster-master-id {id}"));
         let (new, old, role) = (node.address(), seed.address(), role.unwrap_or_default());
         self.redis_cli(seed, &format!("--cluster add-node {new} {old} {role}"));
+        if let (Some(id), None) = (primary, with_slots) {
+            wait_until("the new node to know its primary", LONG, || {
+                let known = self.call(&node, "CLUSTER NODES").text();
+                known.lines().any(|line| line.starts_with(id))
+            });
+            self.call(&node, &format!("CLUSTER REPLICATE {id}"));
+        }
         let id = self.id(&node);
         self.nodes.push(node);
         self.wait_well();

@@ -3,7 +3,7 @@
 
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::sketches::must;
-use eagledb_tests::{Client, Launch, Server, wait_until};
+use eagledb_tests::{Client, Launch, Reply, Server, wait_until};
 
 use super::{each, figure};
 
@@ -17,6 +17,13 @@ fn with_page(policy: &str) -> (Server, Client) {
     let server = cache(policy, "32mb").start();
     let (mut client, value) = (server.client(), "v".repeat(30_000));
     each(&mut client, "SET", "old", 0..1200, &[&value]);
+    // LRU counts in seconds, as in Redis. Among keys of the same second, it may evict the page itself.
+    if policy == "allkeys-lru" {
+        wait_until("the other keys to age", LONG, || {
+            must(&mut client, "SET newest v NX");
+            matches!(must(&mut client, "OBJECT IDLETIME newest"), Reply::Int(1..))
+        });
+    }
     client.call(&["SET", "page", &value]).ok();
     (server, client)
 }
