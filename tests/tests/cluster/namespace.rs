@@ -408,3 +408,28 @@ fn a_cluster_with_replicas_is_created_although_its_default_user_has_a_namespace(
     }
     assert_eq!(nodes[0].client().call(&["GET", "k"]).text(), "2");
 }
+
+#[test]
+fn health_says_if_the_user_of_the_nodes_may_not_forward_for_namespaces() {
+    let cluster = cluster();
+    let call_all = |line: &str| {
+        for node in &cluster.nodes {
+            node.client().call(&Vec::from_iter(line.split(' '))).ok();
+        }
+    };
+    let is_reported = || {
+        let health = cluster.nodes[2].client().call(&["INFO", "health"]).text();
+        health.contains("forwarding_denied")
+    };
+    assert!(!is_reported());
+    call_all("ACL SETUSER default -flushall");
+    assert!(is_reported());
+    let write = || login(&cluster.nodes[2], "alice").try_call(&["SET", "k", "v"]);
+    assert!(!write().is_ok_and(|reply| reply.error().is_none()));
+    call_all("ACL SETUSER node on >word ~* &* +@all");
+    call_all("CONFIG SET masteruser node masterauth word");
+    assert!(!is_reported());
+    wait_until("the write to be forwarded", Duration::from_secs(60), || {
+        write().is_ok_and(|reply| reply.error().is_none())
+    });
+}

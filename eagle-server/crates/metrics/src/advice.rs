@@ -81,6 +81,9 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
         Reason::NodesDiffer => {
             "Make the same change on the other nodes, or undo it. CLUSTER SHARED STATUS has the details."
         }
+        Reason::ForwardingDenied => {
+            "Create a user with `~* &* +@all` for the nodes, and name it in masteruser and masterauth."
+        }
         Reason::ForeignNodes => {
             "When the move is done, remove the old nodes with `eagledb cluster remove`."
         }

@@ -92,6 +92,7 @@ reasons! {
     ReplicaBehind "replica_behind" "a replica is behind",
     FailoverBlocked "failover_blocked" "no replica would be elected",
     FailoverHarmful "failover_harmful" "a failover would do harm",
+    ForwardingDenied "forwarding_denied" "commands of namespaces cannot be forwarded",
     NodesDiffer "nodes_differ" "nodes have different passwords or settings",
     ForeignNodes "foreign_nodes" "nodes of Redis or Valkey are admitted",
     ArchiveDamaged "archive_damaged" "the archive has lost objects",

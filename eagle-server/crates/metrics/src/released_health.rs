@@ -51,6 +51,7 @@ impl ReleasedReason {
             | Reason::StandbyBehind => Some(ReleasedReason::ReplicaBehind),
             Reason::FailoverBlocked
             | Reason::FailoverHarmful
+            | Reason::ForwardingDenied
             | Reason::NodesDiffer
             | Reason::ForeignNodes => Some(ReleasedReason::ShardWithoutReplica),
             Reason::PoolDamaged => Some(ReleasedReason::PoolLost),

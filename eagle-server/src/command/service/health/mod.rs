@@ -26,7 +26,7 @@ pub(crate) use stalls::sample_disk_waits;
 use crate::node::Node;
 use crate::session::PausedBy;
 use eagle_base::clock::unix_ms;
-use eagle_base::config::Config;
+use eagle_base::config::{CertificateUser, Config};
 use eagle_base::process::descriptors;
 use eagle_metrics::health::{Finding, Judgement, Measured, Reason, Refusals};
 use eagle_metrics::released_health::{ReleasedFinding, ReleasedJudgement, ReleasedReason};
@@ -73,6 +73,7 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     cluster::bare_shards,
     failover::blocked,
     failover::harmful,
+    restricted_login,
     differences,
     foreign_nodes,
     archive::damaged,
@@ -251,6 +252,28 @@ fn foreign_nodes(case: &Case<'_>) -> Option<Finding> {
                   not reach those nodes.";
     super::foreign_nodes::are_admitted(case.node)
         .then(|| Finding::warning(Reason::ForeignNodes, detail))
+}
+
+/// A node that forwards for a namespace switches to the client's user, which only an unrestricted user may do. This check assumes that the
+/// other nodes have the same users as this one.
+fn restricted_login(case: &Case<'_>) -> Option<Finding> {
+    let (config, acl) = (case.config, &case.node.acl);
+    if case.node.cluster.is_none() || config.cluster.user_namespaces.is_empty() {
+        return None;
+    }
+    let (replication, tls) = (&config.replication, &config.tls);
+    let by_certificate = tls.tls_replication && tls.tls_auth_clients_user != CertificateUser::Off;
+    let user = match (
+        replication.masteruser.as_bytes(),
+        replication.masterauth.is_empty(),
+    ) {
+        (_, true) if by_certificate => return None,
+        ([], _) | (_, true) => acl.default_user().clone(),
+        (name, false) => acl.find(name)?,
+    };
+    let detail = "The user with which nodes log in to each other has ACL restrictions. So nodes cannot open new connections for the users \
+                  in user-namespaces.";
+    (!user.is_unrestricted()).then(|| Finding::warning(Reason::ForwardingDenied, detail))
 }
 
 fn differences(case: &Case<'_>) -> Option<Finding> {
