@@ -1,6 +1,6 @@
 //! `cluster-form`: nodes with the same line form one cluster, join it, and take their places again.
 
-use crate::lossless::{has_full_record, served};
+use crate::lossless::{force_election, has_full_record, served};
 use eagledb_tests::cluster::NODE_TIMEOUT_MS;
 use eagledb_tests::ledger::Ledger;
 use eagledb_tests::port::Port;
@@ -139,12 +139,7 @@ fn a_node_without_the_keys_serves_their_slots_only_by_order() {
     restart_empty(&mut cluster.nodes[1]);
     wait_reason(&cluster.nodes[1], "this node has no copy");
     assert_eq!(cluster.slots_of(1), 0);
-    wait_until("the order to take effect", LONG, || {
-        cluster.nodes[1]
-            .client()
-            .call(&["CLUSTER", "FAILOVER", "FORCE"]);
-        !is_replica(&cluster.nodes[1])
-    });
+    force_election(&cluster.nodes[1]);
     cluster.wait_agreed();
 }
 

@@ -121,7 +121,7 @@ fn exempt(node: &Server) -> Client {
 
 /// Repeats the failover command until the replica is elected. Each command restarts the election, so the function leaves time for the votes
 /// between two commands.
-fn force_election(replica: &Server) {
+pub fn force_election(replica: &Server) {
     let (mut client, mut due_at) = (replica.client(), Instant::now());
     wait_until("the replica to be elected", LONG, || {
         if Instant::now() >= due_at {

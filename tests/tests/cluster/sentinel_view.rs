@@ -28,7 +28,11 @@ fn wait_settled(nodes: &[Server; 3]) -> usize {
         found = nodes
             .iter()
             .position(|node| named == [Some(node.port()); 3]);
-        found.is_some_and(|at| nodes[at].client().cluster_info("cluster_lossless_copies") == "2")
+        found.is_some_and(|at| {
+            let mut primary = nodes[at].client();
+            primary.cluster_info("cluster_lossless_state") == "serving"
+                && primary.cluster_info("cluster_lossless_copies") == "2"
+        })
     });
     found.unwrap()
 }
@@ -69,6 +73,15 @@ fn assert_switch(subscriber: &mut Client, old: &Server, new: &Server) {
 #[test]
 fn each_node_describes_the_shard_and_takes_a_planned_failover() {
     let nodes = shard();
+    // After a failover the former primary must stay synchronous, even if a busy machine delays its return.
+    for node in &nodes[..2] {
+        call(
+            &mut node.client(),
+            "CONFIG SET cluster-lossless-timeout 600000",
+        )
+        .ok();
+    }
+    wait_settled(&nodes);
     for node in &nodes {
         let mut client = node.client();
         let primary = call(&mut client, "SENTINEL MASTER main");

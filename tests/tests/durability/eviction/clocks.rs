@@ -18,7 +18,8 @@ pub(super) fn file(server: &Server) -> PathBuf {
 
 fn start(policy: &str) -> Server {
     let launch = Launch::eagledb().option("maxmemory-policy", policy);
-    launch
+    // The density policy measures time in written bytes. With this `maxmemory`, all of `fill` happens within one of its ticks.
+    (launch.option("maxmemory", "1gb"))
         .option("repl-diskless-sync-delay", "0")
         .option("lfu-decay-time", "0")
         .start()

@@ -190,6 +190,8 @@ fn large_values_go_before_older_small_ones_while_old_keys_are_read() {
     for (command, rest) in kinds {
         each(client, command, command, 0..3, rest);
     }
+    // With the default number of samples, the scan may end before each large key has been sampled.
+    must(client, "CONFIG SET maxmemory-samples 20");
     scan(client, 60..70, &value);
     assert!(each(client, "EXISTS", "small", 0..100, &[]) > 95);
     for (command, _) in kinds {
