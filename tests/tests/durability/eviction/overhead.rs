@@ -20,8 +20,11 @@ fn with_page(policy: &str) -> (Server, Client) {
     // LRU counts in seconds, as in Redis. Among keys of the same second, it may evict the page itself.
     if policy == "allkeys-lru" {
         wait_until("the other keys to age", LONG, || {
-            must(&mut client, "SET newest v NX");
-            matches!(must(&mut client, "OBJECT IDLETIME newest"), Reply::Int(1..))
+            let idle = must(&mut client, "OBJECT IDLETIME newest");
+            if idle.is_nil() {
+                must(&mut client, "SET newest v");
+            }
+            matches!(idle, Reply::Int(1..))
         });
     }
     client.call(&["SET", "page", &value]).ok();
