@@ -2,6 +2,7 @@
 
 use eagledb_tests::disk::Disk;
 use eagledb_tests::filling::{string, write_all};
+use eagledb_tests::preset::Preset;
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::{Client, Cluster, Kind, Launch, Reply, Server, admin, tool, wait_until};
 use rustix::process::Signal;
@@ -260,6 +261,17 @@ fn a_primary_that_refuses_amid_its_shutdown_says_so_and_counts_as_not_serving() 
         reply.expect_error().contains("is shutting down")
     });
     nodes[PRIMARY].kill9();
+}
+
+#[test]
+fn cluster_create_ends_when_the_replicas_can_take_over() {
+    let launch = || Preset::Durable.launch().cluster_node(3000);
+    let nodes = [(); 3].map(|()| launch().option("repl-diskless-sync-delay", "0").start());
+    let [a, b, c] = nodes.each_ref().map(Server::address);
+    let said = admin::run(&["cluster", "create", &a, &b, &c, "--replicas", "2", "--yes"]).success();
+    let states = nodes.each_ref().map(state);
+    let count = states.iter().filter(|it| *it == "synchronous").count();
+    assert_eq!(count, 2, "{states:?}\n{said}");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::access::Access;
 use super::address::Address;
 use super::full_copy;
-use super::outcome::{Failure, counted, fail};
+use super::outcome::{Failure, counted, fail, warn};
 use super::peer::Peer;
 use super::waiting::{self, wait_for};
 use eagle_cluster::address::IpText;
@@ -14,6 +14,9 @@ use std::time::Duration;
 
 /// How long it may take until all nodes know of a change.
 pub const AGREE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long a replica that has its primary's data may take to become synchronous. It usually takes about two seconds.
+const SYNCHRONOUS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A node of a cluster.
 #[derive(Clone)]
@@ -271,6 +274,25 @@ pub(crate) fn wait_until_all_have_met(nodes: &[&Member], access: &Access) -> Res
                 None => Ok(()),
             }
         })?;
+    }
+    Ok(())
+}
+
+/// Waits until none of `nodes` is an asynchronous replica, which lossless failover cannot elect. Only warns if one stays asynchronous,
+/// because the cluster serves anyway. A node that does not answer is skipped.
+pub(crate) fn wait_until_synchronous(mut nodes: Vec<Peer<'_>>) -> Result<(), Failure> {
+    let check = || {
+        for node in &mut nodes {
+            let info = node.cluster_info();
+            if info.is_ok_and(|it| it.text("cluster_lossless_state") == "asynchronous") {
+                return fail(format!("{} cannot take over yet", node.address));
+            }
+        }
+        Ok(())
+    };
+    match wait_for("synchronous replicas", SYNCHRONOUS_TIMEOUT, check) {
+        Err(failure) if !failure.is_interrupted() => warn(&failure.to_string()),
+        waited => waited?,
     }
     Ok(())
 }

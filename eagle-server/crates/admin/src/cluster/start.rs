@@ -6,6 +6,7 @@ use super::settings::{self, Settings};
 use super::supervisor::Supervisor;
 use super::{DEFAULT_DIR, READY_TIMEOUT, form, node};
 use crate::access::Access;
+use crate::layout::wait_until_synchronous;
 use crate::outcome::{Failure, fail, program, say, warn};
 use crate::waiting::wait_for;
 use clap::Args;
@@ -355,7 +356,8 @@ fn wait_until_serving(
     match linked {
         // The primaries already serve clients, so a slow replica is no reason to stop the cluster.
         Err(failure) if !failure.is_interrupted() => warn(&failure.to_string()),
-        linked => linked?,
+        Err(failure) => return Err(failure),
+        Ok(()) => wait_until_synchronous(ports.iter().map(|port| settings.peer(*port)).collect())?,
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use super::survey::{self, Survey};
 use super::{key_by_key, membership, moves, show, weigh};
 use crate::access::Access;
 use crate::address::Address;
-use crate::layout::Layout;
+use crate::layout::{Layout, wait_until_synchronous};
 use crate::lease::{self, Lease};
 use crate::outcome::{Failure, counted, fail, say, warn};
 use crate::peer::Peer;
@@ -283,9 +283,15 @@ fn carry_out(
         })?;
         nodes.cluster.apply(step);
     }
+    let after_steps = |failure: Failure| failure.and("All steps are done.");
+    let lossless = nodes.cluster.owners().filter(|owner| owner.is_lossless);
+    let lossless: Vec<_> = lossless.map(|owner| Some(owner.id)).collect();
+    let replicas = (nodes.cluster.living()).filter(|node| lossless.contains(&node.primary));
+    let replicas = replicas.map(|node| nodes.peer(node.id)).collect();
+    wait_until_synchronous(replicas).map_err(after_steps)?;
     let seed = nodes.cluster.owners().next().expect("a shard is left");
     let after = survey::cluster(nodes.access, &seed.address, &[], &[]);
-    let after = after.map_err(|failure| failure.and("All steps are done."))?;
+    let after = after.map_err(after_steps)?;
     say(&format!(
         "Done. The cluster has {} in {}, and all agree on the slots.",
         counted(after.cluster.nodes.len() as u64, "node"),
