@@ -52,12 +52,14 @@ pub fn run(node: &Node, stop: &AtomicBool) {
         if seals.damage().is_none() {
             sealing.advance(period, &mut pace, |at| seals.rest_step(at));
         }
+        // While the disk fails to write, a paged pool drops no pages. The checks read cold pages, and would use up the memory.
+        let may_check = !node.keyspace.is_paging() || node.keyspace.sync_error().is_none();
         // Keep checking a damaged pool: it still serves reads, and its disk may damage more blocks.
-        if seals.unchecked_bytes() == 0 {
+        if may_check && seals.unchecked_bytes() == 0 {
             rechecking.advance(period, &mut pace, |at| seals.recheck_step(at));
         }
         let started = Instant::now();
-        match (started >= check_at).then(|| seals.check_step()) {
+        match (may_check && started >= check_at).then(|| seals.check_step()) {
             _ if repair.is_none() && seals.damage().is_some() => {}
             Some(Ok(true)) if node.keyspace.is_paging() => {
                 park_timeout(IDLE_PERIOD.min(started.elapsed() * (PAGED_DUTY - 1)));

@@ -346,8 +346,6 @@ fn cold_keys_are_refused_while_no_page_can_be_dropped_and_the_memory_is_used_up(
         let script = "mount --bind \"$0\" /proc/meminfo && exec \"$@\"";
         let server = launch_on(&disk)
             .option("pool-memory", "4mb")
-            // The background work on checksums reads cold pages, and could leave none for the test.
-            .option("pool-checksums", "no")
             .under(&["unshare", "--mount", "sh", "-c", script, &memory])
             .start();
         let mut client = server.client();
