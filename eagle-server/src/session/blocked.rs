@@ -21,7 +21,7 @@ use super::ClientInfo;
 use super::destinations::Destinations;
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::{Interest, Kind, key_slot};
-use hashbrown::{Equivalent, HashMap};
+use hashbrown::{Equivalent, HashMap, HashSet};
 use parking_lot::{Mutex, MutexGuard};
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -200,12 +200,6 @@ impl BlockedTable {
         interest: &Interest,
         arrival: Arrival,
     ) -> (Arc<Waiter>, oneshot::Receiver<Answer>) {
-        let mut keys: Vec<Box<[u8]>> = Vec::with_capacity(arrival.keys.len());
-        for key in arrival.keys {
-            if !keys.contains(&key) {
-                keys.push(key);
-            }
-        }
         let (reply, answer) = oneshot::channel();
         let waiter = Arc::new(Waiter {
             client: arrival.client,
@@ -215,7 +209,7 @@ impl BlockedTable {
             task: arrival.task,
             deadline_ms: arrival.deadline_ms,
             turn: self.last_turn.fetch_add(1, Ordering::Relaxed) + 1,
-            keys,
+            keys: distinct(arrival.keys),
             reply: Mutex::new(Some(reply)),
         });
         // Held until the client is in all queues. If it were answered earlier, it would stay in those that it joins
@@ -392,6 +386,17 @@ impl BlockedTable {
     }
 }
 
+/// Removes the repetitions of keys, and keeps their order.
+fn distinct(mut keys: Vec<Box<[u8]>>) -> Vec<Box<[u8]>> {
+    /// Up to this many keys are compared in pairs, which needs no allocation.
+    const FEW: usize = 16;
+    if keys.len() > FEW || (1..keys.len()).any(|at| keys[..at].contains(&keys[at])) {
+        let mut seen = HashSet::new();
+        keys.retain(|key| seen.insert(key.clone()));
+    }
+    keys
+}
+
 /// A borrowed [`ReadyKey`], for lookups.
 struct KeyName<'k>(u8, &'k [u8]);
 
@@ -493,6 +498,16 @@ mod tests {
         let claim = waiter.claim().expect("not answered");
         claim.answer(&table, interest, timed_out(Protocol::Resp2));
         assert!(!table.is_awaited(0, b"a") && interest.is_none());
+    }
+
+    #[test]
+    fn each_key_is_kept_once_and_in_its_order() {
+        for count in [0, 1, 8, 9, 1000] {
+            let keys = || (0..count).map(|key: u32| Box::<[u8]>::from(key.to_le_bytes()));
+            let wanted: Vec<Box<[u8]>> = keys().collect();
+            assert_eq!(distinct(keys().collect()), wanted);
+            assert_eq!(distinct(keys().chain(keys().rev()).collect()), wanted);
+        }
     }
 
     #[test]
