@@ -26,7 +26,7 @@ pub(crate) use stalls::sample_disk_waits;
 use crate::node::Node;
 use crate::session::PausedBy;
 use eagle_base::clock::unix_ms;
-use eagle_base::config::{CertificateUser, Config};
+use eagle_base::config::Config;
 use eagle_base::process::descriptors;
 use eagle_metrics::health::{Finding, Judgement, Measured, Reason, Refusals};
 use eagle_metrics::released_health::{ReleasedFinding, ReleasedJudgement, ReleasedReason};
@@ -261,15 +261,10 @@ fn restricted_login(case: &Case<'_>) -> Option<Finding> {
     if case.node.cluster.is_none() || config.cluster.user_namespaces.is_empty() {
         return None;
     }
-    let (replication, tls) = (&config.replication, &config.tls);
-    let by_certificate = tls.tls_replication && tls.tls_auth_clients_user != CertificateUser::Off;
-    let user = match (
-        replication.masteruser.as_bytes(),
-        replication.masterauth.is_empty(),
-    ) {
-        (_, true) if by_certificate => return None,
-        ([], _) | (_, true) => acl.default_user().clone(),
-        (name, false) => acl.find(name)?,
+    let user = match crate::node::login(config).username.as_slice() {
+        _ if setup::logs_in_by_certificate(config) => return None,
+        [] => acl.default_user().clone(),
+        name => acl.find(name)?,
     };
     let detail = "The user with which nodes log in to each other has ACL restrictions. So nodes cannot open new connections for the users \
                   in user-namespaces.";

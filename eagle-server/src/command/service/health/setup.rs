@@ -79,6 +79,13 @@ pub(super) fn of(node: &Node, users: &mut Users) -> Setup {
     Setup::new(figures.into_iter().chain(digests))
 }
 
+/// Returns true if this node sends no password to its primary, and its TLS certificate names its user instead.
+pub(super) fn logs_in_by_certificate(config: &Config) -> bool {
+    config.replication.masterauth.is_empty()
+        && config.tls.tls_replication
+        && config.tls.tls_auth_clients_user != CertificateUser::Off
+}
+
 /// Returns true if this node's `masteruser` and `masterauth` would let it replicate from a primary that has the same ACL users as this
 /// node.
 fn could_replicate_itself(node: &Node, config: &Config) -> bool {
@@ -88,12 +95,7 @@ fn could_replicate_itself(node: &Node, config: &Config) -> bool {
     );
     let default = node.acl.default_user();
     let identity = match (name.is_empty(), password.is_empty()) {
-        (_, true)
-            if config.tls.tls_replication
-                && config.tls.tls_auth_clients_user != CertificateUser::Off =>
-        {
-            return true;
-        }
+        _ if logs_in_by_certificate(config) => return true,
         (_, true) => Some(default.clone())
             .filter(|_| default.user().is_nopass() && default.user().is_enabled()),
         // AUTH with a password but no user name fails if the default user has `nopass`.
