@@ -209,7 +209,7 @@ impl BlockedTable {
             task: arrival.task,
             deadline_ms: arrival.deadline_ms,
             turn: self.last_turn.fetch_add(1, Ordering::Relaxed) + 1,
-            keys: distinct(arrival.keys),
+            keys: distinct_keys(arrival.keys),
             reply: Mutex::new(Some(reply)),
         });
         // Held until the client is in all queues. If it were answered earlier, it would stay in those that it joins
@@ -387,7 +387,7 @@ impl BlockedTable {
 }
 
 /// Removes the repetitions of keys, and keeps their order.
-fn distinct(mut keys: Vec<Box<[u8]>>) -> Vec<Box<[u8]>> {
+pub(crate) fn distinct_keys<K: Hash + Eq + Clone>(mut keys: Vec<K>) -> Vec<K> {
     /// Up to this many keys are compared in pairs, which needs no allocation.
     const FEW: usize = 16;
     if keys.len() > FEW || (1..keys.len()).any(|at| keys[..at].contains(&keys[at])) {
@@ -505,8 +505,8 @@ mod tests {
         for count in [0, 1, 8, 9, 1000] {
             let keys = || (0..count).map(|key: u32| Box::<[u8]>::from(key.to_le_bytes()));
             let wanted: Vec<Box<[u8]>> = keys().collect();
-            assert_eq!(distinct(keys().collect()), wanted);
-            assert_eq!(distinct(keys().chain(keys().rev()).collect()), wanted);
+            assert_eq!(distinct_keys(keys().collect()), wanted);
+            assert_eq!(distinct_keys(keys().chain(keys().rev()).collect()), wanted);
         }
     }
 

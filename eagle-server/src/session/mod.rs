@@ -25,6 +25,7 @@ mod turns;
 mod watch;
 mod watch_elsewhere;
 
+pub(crate) use blocked::distinct_keys;
 pub use blocked::{Answer, Arrival, Awaited, BlockedTable, Claim, ReadyKey, Waiter, timed_out};
 pub use caching::{Caching, CachingFlags};
 pub(crate) use census::{Census, LastCensus};

@@ -663,7 +663,7 @@ pub(super) const KNOWN: &[Known] = &[
     },
     Known {
         name: "SWAPDB makes keys ready in each server's own order",
-        references: ALL,
+        references: &[Redis70],
         part: Part::Served,
         requests: BLOCKING,
         ours: &["[*]", "{*}"],

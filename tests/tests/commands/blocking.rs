@@ -79,6 +79,43 @@ fn many_clients_are_served_in_the_order_they_came() {
 }
 
 #[test]
+fn the_dialect_chooses_among_keys_that_become_ready_together() {
+    // The keys are in different slots.
+    let pops: [(&[&str], &[&str]); 3] = [
+        (&["BLPOP", "none", "high", "low", "0"], &["RPUSH", "1"]),
+        (
+            &["BLMPOP", "0", "2", "high", "low", "LEFT"],
+            &["RPUSH", "1"],
+        ),
+        (&["BZPOPMIN", "high", "low", "0"], &["ZADD", "1", "1"]),
+    ];
+    let dialects = [
+        ("redis-7.0", ["low", "high"]),
+        ("redis-8.8", ["high", "low"]),
+        ("valkey-9.1", ["high", "low"]),
+    ];
+    for (dialect, wanted) in dialects {
+        let server = Launch::eagledb().option("dialect", dialect).start();
+        let mut own = server.client();
+        for (pop, push) in pops {
+            let mut waiting = [1, 2].map(|count| {
+                let mut client = server.client();
+                send(&mut client, pop);
+                wait_blocked(&mut own, count);
+                client
+            });
+            let push_to = |key| [&[push[0], key], &push[1..]].concat();
+            own.pipeline(&[vec!["MULTI"], push_to("low"), push_to("high"), vec!["EXEC"]]);
+            let keys = waiting
+                .each_mut()
+                .map(|client| client.receive_within(PATIENCE).expect("a reply").items()[0].text());
+            assert_eq!(keys, wanted, "{dialect}: {pop:?}");
+            assert_eq!(own.call(&["EXISTS", "high", "low"]).int(), 0);
+        }
+    }
+}
+
+#[test]
 fn no_element_is_lost_or_given_twice() {
     const PRODUCERS: usize = 4;
     const CONSUMERS: usize = 8;

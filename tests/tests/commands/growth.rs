@@ -17,8 +17,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use eagledb_tests::growing::{Case, cases};
+use eagledb_tests::replicas::LONG;
 use eagledb_tests::steps::Counted;
-use eagledb_tests::{Client, Launch, Reply, Server, memory, number_from_env, wants_all};
+use eagledb_tests::{
+    Client, Launch, Reply, Server, memory, number_from_env, wait_until, wants_all,
+};
 
 /// Size of the work in the first run.
 const FEW: usize = 200;
@@ -266,6 +269,42 @@ fn every_command_has_a_case() {
         .filter(|name| !known.contains(name) && !is_container(name))
         .collect();
     assert!(missing.is_empty(), "tests/cases/growth lacks {missing:?}");
+}
+
+/// One client blocks on many keys, and one script then fills them all.
+#[test]
+fn steps_grow_with_the_keys_of_a_blocked_client() {
+    const KEYS: usize = 1000;
+    const FILL: &str = "for _, key in ipairs(KEYS) do redis.call('RPUSH', key, 1) end return 1";
+    let counted = Counted::start();
+    let (mut own, mut blocked) = (counted.server.client(), counted.server.client());
+    let mut steps = |count: usize| {
+        own.call(&["FLUSHALL"]).ok();
+        let keys = Vec::from_iter((0..count).map(|number| format!("{{a}}{number}")));
+        let keys = Vec::from_iter(keys.iter().map(String::as_str));
+        let before = counted.steps();
+        let pop = [&["BLPOP"], &keys[..], &["0"]].concat();
+        blocked.send(&pop).expect("the server reads");
+        blocked.flush().expect("the server reads");
+        wait_until("the client to block", LONG, || {
+            own.info("blocked_clients") == "1"
+        });
+        let count = count.to_string();
+        let fill = [&["EVAL", FILL, &count], &keys[..]].concat();
+        own.send(&fill).expect("the server reads");
+        for client in [&mut own, &mut blocked] {
+            assert_eq!(client.receive_within(LONG).expect("a reply").error(), None);
+        }
+        counted.steps() - before
+    };
+    // The first script creates a Lua interpreter.
+    steps(1);
+    let small = steps(KEYS);
+    let large = (0..COUNTS_MAX).map(|_| steps(KEYS * TIMES)).min().unwrap();
+    assert!(
+        large as f64 <= GROWTH_MAX * small as f64,
+        "{small}, {large}"
+    );
 }
 
 /// The command names the same key many times. If it looked up each member once for each repetition of the key, the client would time out.

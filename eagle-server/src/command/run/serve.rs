@@ -16,14 +16,14 @@ use crate::command::request::errors::CommandError;
 use crate::command::request::spec::Flags;
 use crate::command::request::{keys, permission};
 use crate::node::Thread;
-use crate::session::{Answer, PauseMode, ReadyKey, Session, Waiter, has_hung_up};
+use crate::session::{Answer, PauseMode, ReadyKey, Session, Waiter, distinct_keys, has_hung_up};
 use eagle_base::clock::{Moment, unix_ms};
+use eagle_base::config::Differences;
 use eagle_cluster::Topology;
 use eagle_cluster::route::{DOWN, Route, UNBOUND, redirection_for};
 use eagle_core::resp::Writer;
 use eagle_core::store::{Access, Kind, Section, Turn, View, key_slot};
 use smallvec::SmallVec;
-use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -35,14 +35,16 @@ const RETRY_WAIT: Duration = Duration::from_millis(1);
 /// section of the command that made the keys ready, so other clients see one atomic step. Keys that cannot be served
 /// now are posted to a worker.
 pub(in crate::command) fn serve(batch: &mut Batch<'_>, section: &Section<'_>) {
-    let mut queue: VecDeque<ReadyKey> = std::mem::take(&mut batch.ready).into();
     // Hold the answers back until all are served: a thread that they wake would only wait for the section.
     let mut answers = Answers::default();
-    while let Some((db, key)) = queue.pop_front() {
-        if !serve_key(batch, section, db, &key, &mut answers) {
-            batch.thread.node.blocked.post([(db, key)]);
+    while !batch.ready.is_empty() {
+        let round = distinct_keys(std::mem::take(&mut batch.ready));
+        let is_alone = round.len() == 1;
+        for (db, key) in round {
+            if !serve_key(batch, section, (db, &key), is_alone, &mut answers) {
+                batch.thread.node.blocked.post([(db, key)]);
+            }
         }
-        queue.extend(batch.ready.drain(..));
     }
 }
 
@@ -59,12 +61,13 @@ impl Drop for Answers {
     }
 }
 
-/// Returns false if the writes of a client must wait.
+/// Serves the clients that are blocked on one key. `is_alone` says that no other key has become ready with it. Returns false if the
+/// writes of a client must wait.
 fn serve_key(
     batch: &mut Batch<'_>,
     section: &Section<'_>,
-    db: u8,
-    key: &[u8],
+    (db, key): (u8, &[u8]),
+    is_alone: bool,
     answers: &mut Answers,
 ) -> bool {
     let thread = batch.thread;
@@ -73,7 +76,8 @@ fn serve_key(
     // an extended type, so such a key counts as missing.
     let mut found: Option<Option<Kind>> = None;
     let mut after = 0;
-    let kind_in = |view: &View<'_>| view.find(db, key)?.value_type().kind();
+    let kind_in = |view: &View<'_>, key: &[u8]| view.find(db, key)?.value_type().kind();
+    let prefers_first = Differences::served_by(&node.config).blocked_pop_prefers_first_key;
     while let Some(waiter) = node.blocked.next(db, key, after, found) {
         let Some(task) = waiter.task.downcast_ref::<Task>() else {
             return true;
@@ -93,7 +97,7 @@ fn serve_key(
         let mut worker = thread.worker.borrow_mut();
         let (keyspace, guard) = (&node.keyspace, batch.guard);
         let view = keyspace.view_with(section.lend(), &mut worker, guard, now_ms, SLOTS_WAIT_MAX);
-        let holds = kind_in(&view);
+        let holds = kind_in(&view, key);
         if !waiter.is_concerned_by(holds) {
             let has_ended = holds.is_none() && view.met_expired();
             drop(view);
@@ -107,6 +111,16 @@ fn serve_key(
         let Some(claim) = waiter.claim() else {
             continue;
         };
+        // Another key of the client can serve it only if that key has become ready too.
+        let may_choose = prefers_first && !(is_alone && batch.ready.is_empty());
+        let can_serve = |other: &&[u8]| {
+            let slot = [key_slot(other)];
+            section.covers(&slot)
+                && !node.slots_in_transfer.any_of(&slot)
+                && kind_in(&view, other) == Some(waiter.awaited.kind)
+        };
+        let mut named = waiter.keys().iter().map(|named| &**named);
+        let source = may_choose.then(|| named.find(can_serve)).flatten();
         let mut out = Writer::new(waiter.protocol);
         let limits = &batch.config.clients.client_output_buffer_limit;
         out.set_bytes_max(waiter.client.output_bytes_max(limits));
@@ -119,7 +133,8 @@ fn serve_key(
         let view = || view;
         let ((served, left), deferred) =
             in_context(batch, &mut session, &mut out, task.entry, view, |cx, _| {
-                (run_task(cx, &waiter, task, &words, key), kind_in(&cx.view))
+                let served = run_task(cx, &waiter, task, &words, source.unwrap_or(key));
+                (served, kind_in(&cx.view, key))
             });
         // Its slots were locked, so its events are sent.
         debug_assert!(deferred.is_none());
@@ -225,7 +240,7 @@ fn serve_unlocked(thread: &Rc<Thread>, ready: Vec<ReadyKey>) {
     let mut turn: Turn = std::mem::take(&mut posted_turn.lock());
     let (mut missed, mut wait_max) = (Vec::new(), turn::wait_max(thread, &turn));
     let waited = wait_max;
-    for key in ready {
+    for key in distinct_keys(ready) {
         let slot = [key_slot(&key.1)];
         let Some(locks) = blocked.destinations.lock(keyspace, &slot, wait_max) else {
             wait_max = Duration::ZERO;

@@ -511,4 +511,7 @@ differences! {
     reports_muzzy_memory: bool = [false, true, true];
     /// Failure reports about a node are added and renewed also after it was marked as failed.
     takes_reports_after_failure: bool = [true, true, false];
+    /// If several keys of a blocked pop become ready at once, it takes from the one that it names first. Otherwise it takes from the
+    /// one that was written first.
+    blocked_pop_prefers_first_key: bool = [false, true, true];
 }

@@ -221,7 +221,7 @@ impl Context<'_> {
     }
 }
 
-/// Adds to `ready` those of the keys that were made ready, or lost, that somebody waits for.
+/// Adds to `ready` those of the keys that were made ready, or lost, that somebody waits for. A key may be added several times.
 #[inline]
 pub(in crate::command) fn note_ready(
     node: &Node,
@@ -238,11 +238,7 @@ pub(in crate::command) fn note_ready(
     let readied = readied.filter(|key| node.blocked.is_awaited(key.0, &key.1));
     let lost = committed.lost().iter();
     let lost = lost.filter(|key| node.blocked.is_loss_awaited(key.0, &key.1));
-    for key in readied.chain(lost) {
-        if !ready.contains(key) {
-            ready.push(key.clone());
-        }
-    }
+    ready.extend(readied.chain(lost).cloned());
 }
 
 /// Queues ready keys for a worker, which unblocks their clients. For changes made outside a whole command.
