@@ -5,6 +5,7 @@ use eagledb_tests::replicas::{LONG, assert_same, follow, wait_linked, wait_onlin
 use eagledb_tests::{Client, Kind, Launch, Server, number_from_env, wait_until};
 use rustix::process::Signal;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 const KINDS: [Kind; 2] = [Kind::EagleDb, Kind::Redis];
 
@@ -29,14 +30,21 @@ fn wait_shown(primary: &Server, replica: &Server) {
 }
 
 /// Writes at the primary and asks the replica at once. Returns how often it had the value before.
+///
+/// On a busy machine, the replica's thread for the stream may get no processor for `PATIENCE`. A read then stops waiting for that thread,
+/// and so do the next reads until the thread runs again (`repl/follow/arrivals.rs`). Those reads are not counted.
 fn count_old(primary: &Server, replica: &Server, key: &str, rounds: u64) -> u64 {
+    const PATIENCE: Duration = Duration::from_millis(100);
     let (mut client, mut follower) = (primary.client(), replica.client());
-    let mut old = 0;
+    let (mut old, mut has_given_up) = (0, false);
     for round in 1..=rounds {
         let value = round.to_string();
         client.call(&["SET", key, &value]).ok();
+        let asked = Instant::now();
         let shown = follower.call(&["GET", key]);
-        old += u64::from(shown.is_nil() || shown.text() != value);
+        let is_old = shown.is_nil() || shown.text() != value;
+        has_given_up = asked.elapsed() >= PATIENCE || has_given_up && is_old;
+        old += u64::from(is_old && !has_given_up);
     }
     old
 }
