@@ -123,7 +123,7 @@ def restart(run: Run) -> None:
 
 def disk_writes(run: Run) -> None:
     options = Namespace(eagledb=run.programs[OURS], pools="file", peers=[], policy="allkeys-lru", port=next(free_ports()), dir=None,
-                        keys=run.scaled(KEYS), rate=run.scaled(2000), period=30, periods=1, pause=run.scaled(6), ageing=0)
+                        keys=run.scaled(KEYS), rate=run.scaled(2000), period=30, periods=1, pause=run.scaled(6), ageing=0, directives=[], value=200)
     server, value = next(disk.servers(options)), "v" * 200
     server.start()
     server.fill(b"SET key:%012d " + value.encode(), options.keys)
