@@ -123,8 +123,9 @@ def restart(run: Run) -> None:
 
 def disk_writes(run: Run) -> None:
     options = Namespace(eagledb=run.programs[OURS], pools="file", peers=[], policy="allkeys-lru", port=next(free_ports()), dir=None,
-                        keys=run.scaled(KEYS), rate=run.scaled(2000), period=30, periods=1, pause=run.scaled(6), ageing=0, directives=[], value=200)
-    server, value = next(disk.servers(options)), "v" * 200
+                        keys=run.scaled(KEYS), rate=run.scaled(2000), period=30, periods=1, pause=run.scaled(6), ageing=0,
+                        directives=[], value=200)
+    server, value = next(disk.servers(options)), "v" * options.value
     server.start()
     server.fill(b"SET key:%012d " + value.encode(), options.keys)
     requests = (["GET", "key:__rand_int__"], ["SET", "key:__rand_int__", value])

@@ -105,7 +105,9 @@ class Results:
         for part, run in self.runs.items():
             for subject, fact in run["facts"].items():
                 facts.setdefault(subject, {}).setdefault(fact, []).append(part)
-        rows = [(subject, "; ".join(fact if len(found) == 1 else f"{fact} ({', '.join(parts)})" for fact, parts in found.items()))
+        # The digest of a binary only serves to tell two builds apart.
+        rows = [(subject, "; ".join(fact.partition(", SHA-256")[0] if len(found) == 1 else f"{fact} ({', '.join(parts)})"
+                                    for fact, parts in found.items()))
                 for subject, found in facts.items()]
         if failed := [part for part, run in self.runs.items() if run["failure"]]:
             rows.append(("incomplete parts", ", ".join(failed)))
