@@ -362,18 +362,16 @@ fn a_reset_of_the_statistics_is_no_flush_and_hides_no_swap() {
     }
 }
 
-/// Starts a proxy, and returns its port. The proxy forwards connection number `number` to the port `port_of(number)`. It hides the
-/// databases in replies to INFO.
-pub fn proxy(port_of: impl Fn(usize) -> u16 + Send + 'static) -> u16 {
+/// Starts a proxy, and returns its port. The proxy forwards connection number `number` to the port `port_of(number)`. It passes the bytes
+/// of both directions through `change`.
+pub fn proxy(port_of: impl Fn(usize) -> u16 + Send + 'static, change: fn(&mut [u8])) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
-    let relay = |mut from: TcpStream, mut to: TcpStream| {
+    let relay = move |mut from: TcpStream, mut to: TcpStream| {
         std::thread::spawn(move || {
             let mut buffer = vec![0; 1 << 20];
             while let Ok(len @ 1..) = from.read(&mut buffer) {
-                for at in Vec::from_iter(memchr::memmem::find_iter(&buffer[..len], b"\r\ndb")) {
-                    buffer[at + 2] = b'x';
-                }
+                change(&mut buffer[..len]);
                 if to.write_all(&buffer[..len]).is_err() {
                     break;
                 }
@@ -391,6 +389,15 @@ pub fn proxy(port_of: impl Fn(usize) -> u16 + Send + 'static) -> u16 {
     port
 }
 
+/// Renames the lines of the databases in a reply to INFO.
+fn hide_databases(bytes: &mut [u8]) {
+    for line in ["\ndb0:keys=", "\ndb3:keys="] {
+        for at in Vec::from_iter(memchr::memmem::find_iter(bytes, line)) {
+            bytes[at + 1] = b'x';
+        }
+    }
+}
+
 #[test]
 fn keys_that_info_does_not_show_are_moved() {
     let (old, new) = (Launch::redis().start(), preset::eagledb().start());
@@ -399,7 +406,7 @@ fn keys_that_info_does_not_show_are_moved() {
         call(&mut client, line);
     }
     let port = old.port();
-    let from = format!("127.0.0.1:{}", proxy(move |_| port));
+    let from = format!("127.0.0.1:{}", proxy(move |_| port, hide_databases));
     let mut running =
         Running::start(&["move", "--by-scan", "--from", &from, "--to", &new.address()]);
     running.wait_said(QUESTION);

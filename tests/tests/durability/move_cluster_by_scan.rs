@@ -221,7 +221,7 @@ fn a_name_may_stand_for_all_nodes_of_a_shard() {
     wait_online(&primary);
     must(&mut primary.client(), "SET key value");
     let ports = [port, replica.port()];
-    let name = crate::move_by_scan::proxy(move |number| ports[number.min(1)]);
+    let name = crate::move_by_scan::proxy(move |number| ports[number.min(1)], |_| ());
     let new = preset::eagledb().start();
     let line = format!(
         "move --by-scan --from 127.0.0.1:{name} --to {}",
