@@ -31,20 +31,34 @@ fn wait_shown(primary: &Server, replica: &Server) {
 
 /// Writes at the primary and asks the replica at once. Returns how often it had the value before.
 ///
-/// On a busy machine, the replica's thread for the stream may get no processor for `PATIENCE`. A read then stops waiting for that thread,
-/// and so do the next reads until the thread runs again (`repl/follow/arrivals.rs`). Those reads are not counted.
+/// On a busy machine, the replica's thread for the stream may get no processor for a long time. A read then stops waiting for that thread,
+/// and so do the next reads until the thread runs again (`repl/follow/arrivals.rs`). Those reads are not counted, but they must be few.
 fn count_old(primary: &Server, replica: &Server, key: &str, rounds: u64) -> u64 {
+    /// How long a read waits for the stream, according to `replication.md`.
     const PATIENCE: Duration = Duration::from_millis(100);
+    const STALLS_MAX: u64 = 10;
     let (mut client, mut follower) = (primary.client(), replica.client());
-    let (mut old, mut has_given_up) = (0, false);
-    for round in 1..=rounds {
+    let (mut old, mut counted, mut stalls, mut has_given_up) = (0, 0, 0, false);
+    let began = Instant::now();
+    for round in 1u64.. {
         let value = round.to_string();
         client.call(&["SET", key, &value]).ok();
         let asked = Instant::now();
         let shown = follower.call(&["GET", key]);
         let is_old = shown.is_nil() || shown.text() != value;
-        has_given_up = asked.elapsed() >= PATIENCE || has_given_up && is_old;
+        let is_stall = is_old && asked.elapsed() >= PATIENCE;
+        has_given_up = is_stall || has_given_up && is_old;
+        stalls += u64::from(is_stall);
+        assert!(stalls <= STALLS_MAX, "{stalls} reads have waited in vain");
         old += u64::from(is_old && !has_given_up);
+        counted += u64::from(!has_given_up);
+        if counted == rounds {
+            break;
+        }
+        assert!(
+            began.elapsed() < LONG,
+            "only {counted} of {round} reads count"
+        );
     }
     old
 }
