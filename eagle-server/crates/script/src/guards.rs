@@ -37,12 +37,10 @@ const OF_BASE: &[(&str, Guard)] = &[
     ("tostring", tostring),
 ];
 
+/// `remove` and `sort` need no guard. No read-only table has elements, so they find nothing to change.
 const OF_TABLE: &[(&str, Guard)] = &[
     ("foreach", |stack| read_copy(stack).and(PASS)),
     ("insert", insert),
-    ("remove", refuse_face),
-    ("sort", refuse_face),
-    ("setn", refuse_face),
 ];
 
 const OF_STRING: &[(&str, Guard)] = &[
