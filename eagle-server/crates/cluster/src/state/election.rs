@@ -264,6 +264,7 @@ impl ClusterState {
         }
         self.election.voters.insert(voter);
         if self.election.voters.len() >= self.quorum() {
+            self.health.end_rejoin_delay();
             self.become_primary_in_place_of(primary, epoch, self.takes_over());
         }
     }

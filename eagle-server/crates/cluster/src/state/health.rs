@@ -25,6 +25,13 @@ pub(super) struct HealthClock {
     pub(super) heard_ms: u64,
 }
 
+impl HealthClock {
+    /// Call this when a majority has elected this node. It then has the newest claim to its slots, and need not wait for another.
+    pub(super) fn end_rejoin_delay(&mut self) {
+        self.minority_ms = 0;
+    }
+}
+
 impl ClusterState {
     pub(super) fn evaluate_health(&mut self) {
         let now_ms = self.now_ms;

@@ -291,6 +291,29 @@ fn a_replica_is_elected_by_distinct_voters_only() {
 }
 
 #[test]
+fn an_elected_replica_serves_at_once_even_if_it_was_just_in_a_minority() {
+    let mut bench = replica();
+    bench.peers[2].header.slots = (0..100).chain(300..crate::SLOT_COUNT).collect();
+    bench.say(2, &ping());
+    bench.pass(3 * T, &[]);
+    // With this timeout, a primary that was in a minority waits for five seconds.
+    bench.state.config.node_timeout_ms = 5 * T;
+    bench.state.set_replication(ReplicationView {
+        offset: 5,
+        data_age_ms: Some(0),
+        is_still: false,
+    });
+    bench.say(0, &Body::Fail(id(b'b')));
+    assert!(sent(&bench.pass(2 * T, &[0, 2])).contains(&Body::AuthRequest));
+    assert!(!bench.state.is_ok());
+    for peer in [0, 2] {
+        bench.peers[peer].header.current_epoch = bench.state.epochs().0;
+        bench.say(peer, &Body::AuthAck);
+    }
+    assert!(bench.state.my_claim().0 && bench.state.is_ok());
+}
+
+#[test]
 fn a_replica_that_begins_to_load_tells_all_nodes_at_once() {
     let mut bench = replica();
     let peers = bench.peers.len();
