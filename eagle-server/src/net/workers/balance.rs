@@ -11,6 +11,9 @@
 //! | two workers wait for locks or cores, and repeatedly do little more than one would, or did | merge, and pause splits |
 //! | two workers are busier than one can be, and repeatedly run fewer commands than one did | merge, and pause splits |
 //!
+//! A merge needs its condition in three windows, or for as long a time without requests. One window is enough if a split has cut the rate
+//! by a third or more.
+//!
 //! So a split is a trial. It is undone if the clients want the same slot, if there is no core for the second thread, or if
 //! the second thread takes its processor time from the clients.
 
@@ -49,8 +52,13 @@ const GAIN_MIN: f32 = 1.05;
 const GAIN_MIN_UNHINDERED: f32 = 0.9;
 
 /// A worker merges after it has found a reason to in this many consecutive windows. A single window may have been
-/// disturbed by other processes, or be the pause before a burst.
+/// disturbed by other processes, or be a short pause between bursts.
 const MERGE_WINDOWS: u32 = 3;
+
+/// A split is undone at once if the two workers run fewer commands than this many times those before it. The rule holds only until
+/// `TRIAL_NS` after the workers have settled, since a later fall may be due to other commands.
+const HARMFUL: f32 = 0.67;
+const TRIAL_NS: u64 = 2 * WINDOW_NS;
 
 /// How long splits pause after a useless split. The pause doubles each time, up to the maximum.
 const PAUSE_NS_MIN: u64 = 200_000_000;
@@ -71,7 +79,7 @@ pub(in crate::net) struct Load {
     pub(in crate::net) rate: f32,
     /// The worker served more than one client.
     pub(in crate::net) has_several: bool,
-    /// The machine had an idle core at the beginning and at the end of the window. Only a saturated worker finds out.
+    /// The machine has [room for another worker](crate::net::workers::cores). Only a saturated worker finds out.
     pub(in crate::net) has_idle_core: bool,
 }
 
@@ -133,6 +141,8 @@ impl Balance {
         if now_ns < report.settles_at_ns {
             return None;
         }
+        let began_ns = report.at_ns.max(report.settles_at_ns);
+        let windows = (now_ns - began_ns) / WINDOW_NS;
         (report.load, report.at_ns) = (load, now_ns);
         if !report.is_open {
             return None;
@@ -141,34 +151,52 @@ impl Balance {
             .filter(|other| *other != own && !is_stalled(*other))
             .map(|other| (other, self.0[other].load_at(now_ns)))
             .collect();
-        self.merge(own, &others, now_ns)
+        self.merge(own, &others, windows, now_ns)
             .or_else(|| self.split(own, &others, now_ns))
     }
 
-    fn merge(&mut self, own: usize, others: &[(usize, Load)], now_ns: u64) -> Option<Step> {
+    /// The worker's report covers the time of so many `windows`. That is more than one if the worker has had no request for a while.
+    fn merge(
+        &mut self,
+        own: usize,
+        others: &[(usize, Load)],
+        windows: u64,
+        now_ns: u64,
+    ) -> Option<Step> {
         let load = self.0[own].load;
         let is_light = |other: &Load| load.busy + other.busy < HAS_TIME;
+        let gains_less = |index: usize, other: &Load, gain: f32| {
+            let before = self.rate_before_split(own, index);
+            before.is_some_and(|rate| load.rate + other.rate < gain * rate)
+        };
         let is_futile = |index: usize, other: &Load| {
             let worth = match load.locked_out + other.locked_out >= HINDERED / 2.0 {
                 true => WORTH_TWO_WITH_LOCKS,
                 false => WORTH_TWO,
             };
-            let before = self.rate_before_split(own, index);
-            let gains_less = |gain| before.is_some_and(|rate| load.rate + other.rate < gain * rate);
             match load.hindered + other.hindered >= HINDERED {
-                true => load.worked + other.worked < worth || gains_less(GAIN_MIN),
-                false => load.busy + other.busy > 1.0 && gains_less(GAIN_MIN_UNHINDERED),
+                true => load.worked + other.worked < worth || gains_less(index, other, GAIN_MIN),
+                false => {
+                    load.busy + other.busy > 1.0 && gains_less(index, other, GAIN_MIN_UNHINDERED)
+                }
             }
         };
         let mut open = others.iter().filter(|(other, _)| {
             let report = &self.0[*other];
-            report.is_open && now_ns >= report.settles_at_ns
+            report.is_open && report.has_settled(now_ns)
         });
         let light = open.clone().find(|(_, other)| is_light(other));
         let found = light.or_else(|| open.find(|(index, other)| is_futile(*index, other)));
-        let windows = &mut self.0[own].merge_windows;
-        *windows = found.map_or(0, |_| *windows + 1);
-        let (other, _) = *found.filter(|_| *windows >= MERGE_WINDOWS)?;
+        let is_trial = now_ns < self.0[own].settles_at_ns + TRIAL_NS;
+        let is_certain = match light {
+            Some(_) => windows >= MERGE_WINDOWS.into(),
+            None => {
+                is_trial && found.is_some_and(|(index, other)| gains_less(*index, other, HARMFUL))
+            }
+        };
+        let count = &mut self.0[own].merge_windows;
+        *count = found.map_or(0, |_| *count + 1);
+        let (other, _) = *found.filter(|_| is_certain || *count >= MERGE_WINDOWS)?;
         // Merge into the lower index, so that the first group is never closed.
         let (from, to) = (own.max(other), own.min(other));
         self.0[from].is_open = false;
@@ -220,6 +248,11 @@ impl Balance {
 }
 
 impl Report {
+    /// Whether the worker's load after its last step is known: it has reported that load, or is idle.
+    fn has_settled(&self, now_ns: u64) -> bool {
+        self.at_ns >= self.settles_at_ns || now_ns >= self.at_ns + STALE_NS
+    }
+
     fn load_at(&self, now_ns: u64) -> Load {
         match now_ns.saturating_sub(self.at_ns) < STALE_NS {
             true => self.load,
@@ -395,6 +428,34 @@ mod tests {
         machine.run(10 * SECOND);
         assert!(machine.run(60 * SECOND) < 1.07);
         assert!(Machine::new(2, 1.02, 1000.0).run(10 * SECOND) > 1.99);
+    }
+
+    #[test]
+    fn a_split_that_halves_the_rate_ends_with_the_first_reports_of_both_workers() {
+        let mut machine = Machine::new(2, 1000.0, 1000.0);
+        machine.cost_of_several = 4.0;
+        assert_eq!(machine.run(WINDOW_NS), 2.0);
+        machine.run(2 * WINDOW_NS);
+        assert_eq!(machine.threads(), 1);
+    }
+
+    #[test]
+    fn one_bad_window_does_not_end_a_split_that_has_helped() {
+        let mut machine = Machine::new(2, 1000.0, 1000.0);
+        machine.run(SECOND);
+        machine.cost_of_several = 4.0;
+        assert_eq!(machine.run(2 * WINDOW_NS), 2.0);
+    }
+
+    #[test]
+    fn a_time_without_requests_merges_workers_as_a_light_load_does() {
+        for (windows, merges) in [(2, false), (5, true)] {
+            let mut machine = Machine::new(2, 1000.0, 1000.0);
+            machine.run(SECOND);
+            let now_ns = machine.now_ns + windows * WINDOW_NS;
+            let idle = |own| (machine.balance).report(own, Load::default(), now_ns, |_| false);
+            assert_eq!([0, 1].map(idle).iter().any(Option::is_some), merges);
+        }
     }
 
     #[test]

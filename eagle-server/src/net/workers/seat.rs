@@ -2,7 +2,7 @@
 //! connections are to go.
 
 use crate::net::workers::balance::{HINDERED, Load, SATURATED, Step, WINDOW_NS};
-use crate::net::workers::cores::has_idle_core;
+use crate::net::workers::cores::IdleCores;
 use crate::net::workers::group::{Group, Place};
 use crate::net::workers::heartbeat::{nanos, now_ns};
 use crate::net::workers::team::{Member, Team};
@@ -29,6 +29,7 @@ pub(in crate::net) struct Seat {
     switches: Cell<u32>,
     last_client: Cell<u64>,
     window_began: Cell<Clocks>,
+    idle_cores: IdleCores,
     /// The split in progress. It lasts for one window.
     split: Cell<Option<Split>>,
 }
@@ -42,8 +43,6 @@ struct Clocks {
     waited_for_core: Option<u64>,
     /// The number of commands that the thread has run.
     commands: u64,
-    /// The thread was saturated, and the machine had an idle core.
-    saw_idle_core: bool,
 }
 
 /// A split in progress: one in `one_in` of the connections that are served moves to worker `to`.
@@ -68,6 +67,7 @@ impl Seat {
             switches: Cell::new(0),
             last_client: Cell::new(0),
             window_began: Cell::default(),
+            idle_cores: IdleCores::default(),
             split: Cell::new(None),
         }
     }
@@ -139,7 +139,6 @@ impl Seat {
             waited_for_locks: waited_ns(),
             waited_for_core: waited.map(|waited| waited.as_nanos() as u64),
             commands,
-            saw_idle_core: busy >= SATURATED && has_idle_core(),
         };
         self.window_began.set(ended);
         let for_locks = share(ended.waited_for_locks - began.waited_for_locks);
@@ -157,7 +156,7 @@ impl Seat {
             locked_out: for_locks,
             rate: 1e9 * share(commands.saturating_sub(began.commands)),
             has_several: self.switches.take() > 1,
-            has_idle_core: began.saw_idle_core && ended.saw_idle_core,
+            has_idle_core: self.idle_cores.end_window(busy >= SATURATED, now_ns),
         };
         self.split.set(match team.report(*index, load, now_ns) {
             Some(Step::Split { to, one_in }) => Some(Split {
