@@ -36,30 +36,33 @@ fn wait_shown(primary: &Server, replica: &Server) {
 fn count_old(primary: &Server, replica: &Server, key: &str, rounds: u64) -> u64 {
     /// How long a read waits for the stream, according to `replication.md`.
     const PATIENCE: Duration = Duration::from_millis(100);
-    const STALLS_MAX: u64 = 10;
     let (mut client, mut follower) = (primary.client(), replica.client());
-    let (mut old, mut counted, mut stalls, mut has_given_up) = (0, 0, 0, false);
-    let began = Instant::now();
-    for round in 1u64.. {
-        let value = round.to_string();
-        client.call(&["SET", key, &value]).ok();
+    let mut value = 0;
+    let mut shows_next_write = || {
+        value += 1;
+        client.call(&["SET", key, &value.to_string()]).ok();
         let asked = Instant::now();
         let shown = follower.call(&["GET", key]);
-        let is_old = shown.is_nil() || shown.text() != value;
-        let is_stall = is_old && asked.elapsed() >= PATIENCE;
-        has_given_up = is_stall || has_given_up && is_old;
-        stalls += u64::from(is_stall);
-        assert!(stalls <= STALLS_MAX, "{stalls} reads have waited in vain");
-        old += u64::from(is_old && !has_given_up);
-        counted += u64::from(!has_given_up);
-        if counted == rounds {
-            break;
+        let is_new = !shown.is_nil() && shown.text() == value.to_string();
+        (is_new, asked.elapsed())
+    };
+    let (mut old, mut stalls) = (0, 0);
+    for _ in 0..rounds {
+        match shows_next_write() {
+            (true, _) => {}
+            (false, waited) if waited < PATIENCE => old += 1,
+            (false, _) => {
+                stalls += 1;
+                wait_until("the stalled replica to show a write", LONG, || {
+                    shows_next_write().0
+                });
+            }
         }
-        assert!(
-            began.elapsed() < LONG,
-            "only {counted} of {round} reads count"
-        );
     }
+    assert!(
+        stalls <= rounds / 30,
+        "{stalls} of {rounds} reads have waited in vain"
+    );
     old
 }
 

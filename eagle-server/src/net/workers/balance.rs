@@ -11,11 +11,11 @@
 //! | two workers wait for locks or cores, and repeatedly do little more than one would, or did | merge, and pause splits |
 //! | two workers are busier than one can be, and repeatedly run fewer commands than one did | merge, and pause splits |
 //!
-//! A merge needs its condition in three windows, or for as long a time without requests. One window is enough if a split has cut the rate
-//! by a third or more.
-//!
 //! So a split is a trial. It is undone if the clients want the same slot, if there is no core for the second thread, or if
 //! the second thread takes its processor time from the clients.
+//!
+//! A merge needs its condition in three consecutive windows. A pause in the requests that lasts as long counts as three light windows. One
+//! window is enough if a split has just cut the rate by a third or more.
 
 /// How long a worker measures before it reports.
 pub(in crate::net) const WINDOW_NS: u64 = 20_000_000;
