@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use eagledb_tests::disk::Disk;
 use eagledb_tests::monitoring::{Watched, metric};
 use eagledb_tests::replicas::number;
-use eagledb_tests::{skip, wait_until};
+use eagledb_tests::{Server, skip, wait_until};
 use rustix::process::Signal;
 
 use crate::write_errors::{LONG, has, launch_on, run, value, write};
@@ -22,6 +22,21 @@ fn resize(disk: &Disk, image: &File, bytes: u64) {
         "--set-capacity",
         &format!("/dev/{}", disk.device()),
     ]);
+}
+
+/// Finds two keys in the second half that cannot be read. Fixed keys would not do, since any key may still be in memory. A script looks for
+/// them, because it reads no page beyond its value.
+fn unreadable_keys(server: &Server) -> [usize; 2] {
+    let mut client = server.client();
+    let mut keys = (KEYS / 2 + 20..KEYS).filter(|key| {
+        let reply = client.call(&["EVAL", &format!("return redis.call('GET', '{key}')"), "0"]);
+        match reply.error() {
+            Some(error) => assert!(error.starts_with("IOERR"), "{error}"),
+            None => assert!(reply.text() == value(*key, 0)),
+        }
+        reply.error().is_some()
+    });
+    [(); 2].map(|()| keys.next().expect("a key that is only on the disk"))
 }
 
 #[test]
@@ -53,7 +68,8 @@ fn a_cold_key_that_cannot_be_read_is_an_error() {
     resize(&disk, &image, end as u64);
 
     // In a pipeline, a key that cannot be read must not fail its neighbours.
-    let keys = [10, KEYS / 2 + 20, 11, KEYS / 2 + 21, 12];
+    let [first, second] = unreadable_keys(&watched.server);
+    let keys = [10, first, 11, second, 12];
     let gets = keys.map(|key| vec!["GET".to_owned(), key.to_string()]);
     for (key, reply) in keys.into_iter().zip(client.pipeline(&gets)) {
         match key < KEYS / 2 {
@@ -70,7 +86,7 @@ fn a_cold_key_that_cannot_be_read_is_an_error() {
     client.call(&gets[1]);
     assert!(client.call(&["EXEC"]).error().unwrap().contains("IOERR"));
     // These do not ask for their pages first.
-    let script = format!("return redis.call('GET', '{}')", keys[1]);
+    let script = format!("return redis.call('GET', '{first}')");
     for request in [
         &["KEYS", "*"][..],
         &["SCAN", "0", "COUNT", "9999"],
@@ -92,7 +108,8 @@ fn a_cold_key_that_cannot_be_read_is_an_error() {
     // A script that writes to a key which it has not declared cannot be stopped.
     wait_cold(&mut client);
     resize(&disk, &image, end as u64);
-    let script = format!("return redis.call('APPEND', '{}', 'x')", keys[1]);
+    let [key, _] = unreadable_keys(&watched.server);
+    let script = format!("return redis.call('APPEND', '{key}', 'x')");
     assert!(client.try_call(&["EVAL", &script, "0"]).is_err());
     watched.server.wait_killed_by(Signal::BUS);
     let log = watched.server.log();
