@@ -147,7 +147,10 @@ impl Sites {
         let slot = must(&mut self.source.nodes[0].client(), "CLUSTER KEYSLOT 3").int();
         self.source.move_slot(slot as u16, 0, 1);
         self.source.wait_agreed();
-        self.moved_ms = wait_archived(&mut self.source.nodes[0].client());
+        // An idle node may record the end of the move only after its next instant. A standby loads no instant in which a slot is moving.
+        let mut client = self.source.nodes[0].client();
+        wait_archived(&mut client);
+        self.moved_ms = wait_archived(&mut client);
         if step == Step::Waiting {
             return;
         }
