@@ -31,6 +31,8 @@ fn wait_shown(primary: &Server, replica: &Server) {
 
 /// Writes at the primary and asks the replica at once. Returns how often it had the value before.
 ///
+/// In every second round, the replica's connection has an earlier request under way, as if several threads of an application shared it.
+///
 /// On a busy machine, the replica's thread for the stream may get no processor for a long time. A read then stops waiting for that thread,
 /// and so do the next reads until the thread runs again (`repl/follow/arrivals.rs`). Those reads are not counted, but they must be few.
 fn count_old(primary: &Server, replica: &Server, key: &str, rounds: u64) -> u64 {
@@ -38,30 +40,38 @@ fn count_old(primary: &Server, replica: &Server, key: &str, rounds: u64) -> u64 
     const PATIENCE: Duration = Duration::from_millis(100);
     let (mut client, mut follower) = (primary.client(), replica.client());
     let mut value = 0;
+    // `None` if a read may have stopped waiting.
     let mut shows_next_write = || {
         value += 1;
+        let (is_shared, begun) = (value % 2 == 0, Instant::now());
+        if is_shared {
+            follower.send(&["PING"]).unwrap();
+            follower.flush().unwrap();
+        }
         client.call(&["SET", key, &value.to_string()]).ok();
-        let asked = Instant::now();
-        let shown = follower.call(&["GET", key]);
+        let mut shown = follower.call(&["GET", key]);
+        if is_shared {
+            shown = follower.receive().unwrap();
+        }
         let is_new = !shown.is_nil() && shown.text() == value.to_string();
-        (is_new, asked.elapsed())
+        (begun.elapsed() < PATIENCE).then_some(is_new)
     };
     let (mut old, mut stalls) = (0, 0);
     for _ in 0..rounds {
         match shows_next_write() {
-            (true, _) => {}
-            (false, waited) if waited < PATIENCE => old += 1,
-            (false, _) => {
+            Some(is_new) => old += u64::from(!is_new),
+            None => {
                 stalls += 1;
-                wait_until("the stalled replica to show a write", LONG, || {
-                    shows_next_write().0
+                // The thread may show the first write before it has recorded its progress.
+                wait_until("the stalled replica to show two writes", LONG, || {
+                    (0..2).all(|_| shows_next_write() == Some(true))
                 });
             }
         }
     }
     assert!(
         stalls <= rounds / 30,
-        "{stalls} of {rounds} reads have waited in vain"
+        "{stalls} of {rounds} reads have stalled"
     );
     old
 }

@@ -167,6 +167,18 @@ impl<'a> Batch<'a> {
         }
     }
 
+    /// On a replica, waits until the stream received so far is applied. Call it after reading a client's socket, and not before: a
+    /// request may arrive during the wait.
+    #[inline]
+    pub(crate) fn await_stream(&mut self) {
+        let following = &self.thread.node.following;
+        if following.is_replica() {
+            // The stream may need that lock.
+            self.end_passed_on();
+            following.catch_up();
+        }
+    }
+
     /// Reads the clock again if keys of `db` may expire: the batch may have begun long before a request got its locks.
     /// A read of a single key does not need this: it can be ordered before the key's expiry.
     #[inline]

@@ -369,8 +369,8 @@ impl Group {
         self.lists.lock().ready.pop_front()
     }
 
-    /// Moves the worker's next visits, at most `count_max`, into `visits`. The worker must return them at once, by
-    /// [`Group::put_next`].
+    /// Moves the worker's next visits, at most `count_max`, into `visits`. The worker must return them before it serves a
+    /// connection, by [`Group::put_next`].
     pub(in crate::net) fn take_next(&self, count_max: usize, visits: &mut Vec<Visit>) {
         let ready = &mut self.lists.lock().ready;
         visits.extend(ready.drain(..ready.len().min(count_max)));

@@ -205,6 +205,7 @@ impl Connection {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Served::Idle,
                 Ok(_) | Err(_) => return Served::Ended,
             };
+            batch.await_stream();
             if self.serve_input(batch, socket) != Served::Idle {
                 return Served::Unfinished;
             }

@@ -122,12 +122,20 @@ impl Reactor {
     fn visit_all(&self, found: usize) {
         let are_several = found > 1;
         let (node, group) = (&self.thread.node, self.group());
-        node.following.catch_up();
+        // A replica waits for its stream after reading. It does so before it pins the epoch, as the stream may need freed memory.
+        let is_replica = node.following.is_replica();
+        let reads_ahead = are_several || is_replica;
+        if reads_ahead {
+            self.receive_ahead();
+        }
         // Costly setup, such as pinning the epoch, is done once for all visits.
         let guard = node.keyspace.pin();
         let mut batch = Batch::new(&self.thread, &guard);
         batch.has_several = are_several;
         let (mut visits, mut looked_at) = (0, 0);
+        if reads_ahead {
+            looked_at = self.prefetch_received(&mut batch);
+        }
         // When the first of the replies that wait was complete.
         let mut answered_at = None;
         let wait_ns_max = match node.replicas.follow() {
@@ -139,9 +147,13 @@ impl Reactor {
             visits < found || batch.clock.nanos_since(began) < ROUND_NS_MAX
         };
         while visits < found + LATE_VISITS_MAX && has_time(&batch, visits) {
-            if are_several && visits == looked_at {
+            if reads_ahead && visits == looked_at {
+                if is_replica {
+                    break;
+                }
                 batch.end_passed_on();
-                looked_at += self.receive_ahead(&mut batch);
+                self.receive_ahead();
+                looked_at += self.prefetch_received(&mut batch);
             }
             let Some(visit) = group.next() else {
                 break;
@@ -150,11 +162,6 @@ impl Reactor {
             if !matches!(visit.cause, Cause::Bytes | Cause::Received) {
                 cold_path();
                 batch.end_passed_on();
-            }
-            if visit.cause == Cause::Unknown {
-                cold_path();
-                // The connection's request may have arrived after the poll.
-                node.following.catch_up();
             }
             if !self.visit(&mut batch, &visit) {
                 continue;

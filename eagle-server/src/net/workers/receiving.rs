@@ -18,7 +18,7 @@ use std::os::fd::{AsFd, AsRawFd};
 /// What a reactor needs for receiving.
 pub(in crate::net) struct Receiving(RefCell<Buffers>);
 
-/// The lists are empty between two calls. They are kept to reuse their memory.
+/// The lists are empty while connections are served. They are kept to reuse their memory.
 #[derive(Default)]
 struct Buffers {
     /// Reads several sockets at once, where the system allows it.
@@ -49,21 +49,32 @@ impl Receiving {
 }
 
 impl Reactor {
-    /// Reads the sockets of the next visits, and prefetches keys. Returns the number of visits that it has looked at.
-    pub(in crate::net) fn receive_ahead(&self, batch: &mut Batch<'_>) -> usize {
+    /// Reads the sockets of the next visits. A replica then waits for its stream. [`Reactor::prefetch_received`] must follow.
+    pub(in crate::net) fn receive_ahead(&self) {
         let buffers = &mut *self.receiving.0.borrow_mut();
+        let following = &self.thread.node.following;
         self.group().take_next(MESSAGES_MAX, &mut buffers.visits);
-        let count = buffers.visits.len();
-        if count > 1 {
+        if buffers.visits.len() > 1 || following.is_replica() {
             buffers.take_connections();
             buffers.read();
             buffers.note_received(&self.thread);
+            if !buffers.taken.is_empty() {
+                following.catch_up();
+            }
+        }
+    }
+
+    /// Prefetches the keys of the requests that were received ahead, and queues their visits again. Returns the number of those visits.
+    pub(in crate::net) fn prefetch_received(&self, batch: &mut Batch<'_>) -> usize {
+        let buffers = &mut *self.receiving.0.borrow_mut();
+        let count = buffers.visits.len();
+        if count > 1 {
             for wave in buffers.taken.chunks_mut(PREFETCH_MAX) {
                 prefetch(batch, wave);
             }
-            for taken in buffers.taken.drain(..) {
-                buffers.visits[taken.visit].place.put(taken.connection);
-            }
+        }
+        for taken in buffers.taken.drain(..) {
+            buffers.visits[taken.visit].place.put(taken.connection);
         }
         self.group().put_next(&mut buffers.visits);
         count
