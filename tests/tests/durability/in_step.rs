@@ -40,7 +40,7 @@ fn count_old(primary: &Server, replica: &Server, key: &str, rounds: u64) -> u64 
     const PATIENCE: Duration = Duration::from_millis(100);
     let (mut client, mut follower) = (primary.client(), replica.client());
     let mut value = 0;
-    // `None` if a read may have stopped waiting.
+    // Returns whether the replica shows the write, or `None` if the round took so long that the replica may have stopped waiting.
     let mut shows_next_write = || {
         value += 1;
         let (is_shared, begun) = (value % 2 == 0, Instant::now());
@@ -51,6 +51,7 @@ fn count_old(primary: &Server, replica: &Server, key: &str, rounds: u64) -> u64 
         client.call(&["SET", key, &value.to_string()]).ok();
         let mut shown = follower.call(&["GET", key]);
         if is_shared {
+            // The first reply was that of PING.
             shown = follower.receive().unwrap();
         }
         let is_new = !shown.is_nil() && shown.text() == value.to_string();
@@ -62,7 +63,7 @@ fn count_old(primary: &Server, replica: &Server, key: &str, rounds: u64) -> u64 
             Some(is_new) => old += u64::from(!is_new),
             None => {
                 stalls += 1;
-                // The thread may show the first write before it has recorded its progress.
+                // Reads wait again only once the stream's thread has recorded its progress. A second write proves that it has.
                 wait_until("the stalled replica to show two writes", LONG, || {
                     (0..2).all(|_| shows_next_write() == Some(true))
                 });

@@ -173,7 +173,7 @@ impl<'a> Batch<'a> {
     pub(crate) fn await_stream(&mut self) {
         let following = &self.thread.node.following;
         if following.is_replica() {
-            // The stream may need that lock.
+            // The thread that applies the stream may need the slot that this batch still has locked.
             self.end_passed_on();
             following.catch_up();
         }

@@ -122,7 +122,8 @@ impl Reactor {
     fn visit_all(&self, found: usize) {
         let are_several = found > 1;
         let (node, group) = (&self.thread.node, self.group());
-        // A replica waits for its stream after reading. It does so before it pins the epoch, as the stream may need freed memory.
+        // A replica reads the requests first, and then waits until its stream is applied. That wait comes before the pin of the epoch: in
+        // a full pool, the stream needs freed blocks, which a pin would hold back.
         let is_replica = node.following.is_replica();
         let reads_ahead = are_several || is_replica;
         if reads_ahead {
@@ -149,6 +150,7 @@ impl Reactor {
         while visits < found + LATE_VISITS_MAX && has_time(&batch, visits) {
             if reads_ahead && visits == looked_at {
                 if is_replica {
+                    // The next round reads the other sockets, so that its wait holds no pin either.
                     break;
                 }
                 batch.end_passed_on();
