@@ -107,17 +107,14 @@ impl ClusterState {
         if let Some(link) = node.outbound {
             // No answer for half the timeout: perhaps only the connection is dead, so try a new one.
             let link_age_ms = since(self.links[&link].created_ms);
-            let silent = since(node.ping_sent_ms) > timeout_ms / 2
-                && since(node.data_received_ms) > timeout_ms / 2;
-            if pinged && link_age_ms > timeout_ms && silent {
+            if link_age_ms > timeout_ms && node.unanswered_ms(now_ms) > timeout_ms / 2 {
                 self.close_link(link);
             } else if !pinged && since(node.pong_received_ms) > interval_ms && !self.spares(key) {
                 return self.send_ping(link);
             }
         }
         let node = self.node(key);
-        let unanswered_ms = since(node.ping_sent_ms).min(since(node.data_received_ms));
-        if pinged && unanswered_ms > timeout_ms && !node.is_unreachable() {
+        if node.unanswered_ms(now_ms) > timeout_ms && !node.is_unreachable() {
             self.suspect(key);
         }
     }

@@ -9,8 +9,10 @@
 //! ```
 //! The delay lets the best replica go first. Replicas of the same primary tell each other how much data they have,
 //! and each waits longer the more of them have more. The best replica starts as soon as it has heard from all its
-//! siblings. Redis also waits until the voters know of the failure; here they are told just before they are asked, on the
-//! same connection.
+//! siblings.
+//!
+//! The voters must know of the failure too. A replica that [sees the failure itself](ClusterState::sees_failure) tells them just before it
+//! asks them, on the same connection. Any other replica waits for half a second at least, as in Redis.
 //!
 //! A replica starts an election only if its copy of the data is good enough ([`ReplicationView`]). In a [manual
 //! failover](super::manual) it starts at once, even if the primary fails meanwhile.
@@ -29,7 +31,8 @@ use std::collections::BTreeSet;
 /// The delay of the best replica, while it waits to hear from its siblings: a fixed part, and a random one in case
 /// two replicas consider themselves the best.
 const DELAY_BEST_MS: (u64, u64) = (200, 200);
-/// The delay of the other replicas, plus [`DELAY_PER_RANK_MS`] for each better replica.
+/// The delay of the other replicas, plus [`DELAY_PER_RANK_MS`] for each better replica. The best replica has this delay too if it does not
+/// see the failure itself.
 const DELAY_MS: (u64, u64) = (500, 500);
 const DELAY_PER_RANK_MS: u64 = 1000;
 const AUTH_TIMEOUT_MS_MIN: u64 = 2000;
@@ -96,12 +99,13 @@ impl ClusterState {
             } else if self.election.epoch.is_some() {
                 self.log(LogLevel::Warning, "Failover attempt expired.");
             }
-            let rank = self.rank(primary);
-            let (rank, delay_ms) = if self.takes_over() || self.rivals(primary).next().is_none() {
+            let (rank, sees_failure) = (self.rank(primary), self.sees_failure(primary));
+            let is_alone = self.rivals(primary).next().is_none();
+            let (rank, delay_ms) = if self.takes_over() || is_alone && sees_failure {
                 (0, 0)
             } else {
                 let (least_ms, random_ms) = match rank {
-                    0 => DELAY_BEST_MS,
+                    0 if sees_failure => DELAY_BEST_MS,
                     _ => DELAY_MS,
                 };
                 let random_ms = self.rng.random_range(0..random_ms);
@@ -141,7 +145,7 @@ impl ClusterState {
                 false => MessageFlags::default(),
             };
             let failed = self.node(primary);
-            if failed.is_failed() {
+            if failed.is_failed() && self.sees_failure(primary) {
                 let news = Body::Fail(failed.id);
                 self.broadcast(MessageFlags::default(), &news);
             }
@@ -155,6 +159,20 @@ impl ClusterState {
         }
     }
 
+    /// Returns whether this replica has evidence of its own that `primary` has failed.
+    ///
+    /// The FAIL mark is no such evidence. A replica that was paused reads FAIL messages late, and a restarted one loads its marks from
+    /// `nodes.conf`. The primary may have recovered long before.
+    fn sees_failure(&self, primary: NodeKey) -> bool {
+        let node = self.node(primary);
+        // A quorum needs a whole node timeout to notice a failure, and this node pings after half of that.
+        let is_silent = node.unanswered_ms(self.now_ms) > self.config.node_timeout_ms / 4;
+        is_silent
+            || node.refuses_connections()
+            || node.flags.contains(NodeFlags::NOADDR)
+            || self.farewell().is_some()
+    }
+
     /// Moves the start of the election, as the siblings tell their offsets.
     fn adjust_delay(&mut self, primary: NodeKey) {
         let (rank, failed_ms) = (self.rank(primary), self.node(primary).failed_ms);
@@ -163,7 +181,8 @@ impl ClusterState {
             self.election.rank = rank;
         }
         let has_told = |rival: &Node| rival.data_received_ms >= failed_ms;
-        if rank == 0 && self.now_ms < self.election.due_ms && self.rivals(primary).all(has_told) {
+        let is_best = rank == 0 && self.rivals(primary).all(has_told);
+        if is_best && self.now_ms < self.election.due_ms && self.sees_failure(primary) {
             self.election.due_ms = self.now_ms;
             let text = "All replicas have told their offsets. This one is the best ranked replica, and waits no longer.";
             self.log(LogLevel::Notice, text);

@@ -177,4 +177,12 @@ impl Node {
     pub fn is_unreachable(&self) -> bool {
         self.flags.intersects(NodeFlags::PFAIL | NodeFlags::FAIL)
     }
+
+    /// Returns how long a ping has been waiting without any message from the node, or 0 if no ping is waiting.
+    pub fn unanswered_ms(&self, now_ms: u64) -> u64 {
+        match self.ping_sent_ms {
+            0 => 0,
+            sent_ms => now_ms.saturating_sub(sent_ms.max(self.data_received_ms)),
+        }
+    }
 }

@@ -65,7 +65,7 @@ impl Node {
         self.has_mark(Marks::CANNOT_WRITE)
     }
 
-    pub(super) fn refuses_connections(&self) -> bool {
+    pub(in crate::state) fn refuses_connections(&self) -> bool {
         self.refusals >= REFUSALS_MIN
     }
 

@@ -192,6 +192,12 @@ pub(super) fn replica_beside(others: &[Header]) -> Bench {
     bench
 }
 
+/// The primary b falls silent, and after the node timeout a says that b has failed.
+pub(super) fn fail_primary(bench: &mut Bench) {
+    assert!(!sent(&bench.pass(T, &[0, 2])).contains(&Body::AuthRequest));
+    bench.say(0, &Body::Fail(id(b'b')));
+}
+
 #[test]
 fn a_replica_waits_for_siblings_only_and_not_if_it_was_asked_to_take_over() {
     let asks_at_once = |is_asked: bool, siblings: &[Header]| {
@@ -205,8 +211,7 @@ fn a_replica_waits_for_siblings_only_and_not_if_it_was_asked_to_take_over() {
             let now_ms = bench.now_ms;
             bench.state.fail_over(Takeover::Agreed, now_ms).unwrap();
         }
-        assert!(!sent(&bench.pass(200, &[0, 2])).contains(&Body::AuthRequest));
-        bench.say(0, &Body::Fail(id(b'b')));
+        fail_primary(&mut bench);
         let sent = sent(&bench.pass(200, &[0, 2]));
         let place = |body| sent.iter().position(|sent| *sent == body);
         let asked = place(Body::AuthRequest);
@@ -223,6 +228,52 @@ fn a_replica_waits_for_siblings_only_and_not_if_it_was_asked_to_take_over() {
     assert!(asks_at_once(false, &[]));
     sibling.flags |= NodeFlags::NOFAILOVER;
     assert!(asks_at_once(false, &[sibling]));
+}
+
+/// A replica that was paused reads a FAIL message late, and one that restarts finds the mark in its file. The primary may have recovered
+/// long before. The voters would believe a repeated FAIL, and replace that primary.
+#[test]
+fn a_replica_repeats_a_failure_only_if_it_sees_the_failure_itself() {
+    let repeats = |prepare: fn(&mut Bench), answering: &[usize]| {
+        let mut bench = replica();
+        prepare(&mut bench);
+        bench.state.set_replication(ReplicationView {
+            offset: 5,
+            data_age_ms: Some(0),
+            is_still: false,
+        });
+        let at_once = sent(&bench.pass(100, answering));
+        let later = sent(&bench.pass(T, answering));
+        let is_quick = at_once.contains(&Body::AuthRequest);
+        assert!(is_quick || later.contains(&Body::AuthRequest));
+        let is_repeated = [at_once, later].concat().contains(&Body::Fail(id(b'b')));
+        assert_eq!(is_quick, is_repeated, "voters that are not told need time");
+        is_repeated
+    };
+    fn hear(bench: &mut Bench) {
+        bench.say(0, &Body::Fail(id(b'b')));
+    }
+    let after_pause = |bench: &mut Bench| {
+        bench.now_ms += 10 * T;
+        hear(bench);
+    };
+    assert!(!repeats(after_pause, &[0, 1, 2]));
+    let after_restart = |bench: &mut Bench| {
+        hear(bench);
+        bench.restart(bench.now_ms);
+    };
+    assert!(!repeats(after_restart, &[0, 1, 2]));
+    assert!(repeats(fail_primary, &[0, 2]));
+    let after_refusals = |bench: &mut Bench| {
+        for _ in 0..2 {
+            (bench.state).on_link_down(bench.peers[1].outbound, bench.now_ms);
+            bench.pass(100, &[0, 2]);
+        }
+        hear(bench);
+    };
+    assert!(repeats(after_refusals, &[0, 2]));
+    let after_farewell = |bench: &mut Bench| drop(bench.say(1, &Body::Fail(id(b'b'))));
+    assert!(repeats(after_farewell, &[0, 1, 2]));
 }
 
 /// Whether a replica whose data is that old takes part in elections.
@@ -445,7 +496,7 @@ fn an_election_is_void_if_the_primary_pings_in_its_epoch() {
     let is_elected = |primary_pings: bool| {
         let mut bench = replica();
         copy_up_to(&mut bench, 5);
-        bench.say(0, &Body::Fail(id(b'b')));
+        fail_primary(&mut bench);
         assert!(sent(&bench.pass(100, &[0, 2])).contains(&Body::AuthRequest));
         let epoch = bench.state.epochs().0;
         for peer in &mut bench.peers {

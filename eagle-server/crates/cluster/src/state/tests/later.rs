@@ -1,6 +1,6 @@
 //! Rules and directives that come from the successors of Redis 7.0.
 
-use super::elections::{election, replica, replica_beside};
+use super::elections::{election, fail_primary, replica, replica_beside};
 use super::*;
 use crate::bus::details::Details;
 use crate::{Entrance, Ports};
@@ -40,7 +40,7 @@ fn a_voter_votes_again_for_the_same_replica_but_not_for_its_sibling() {
 #[test]
 fn an_election_begins_again_at_once_if_another_shard_has_taken_its_epoch() {
     let mut bench = with_copy(replica(), 5);
-    bench.say(0, &Body::Fail(id(b'b')));
+    fail_primary(&mut bench);
     assert!(asks(&mut bench, 200));
     let epoch = bench.state.epochs().0;
     assert!(!asks(&mut bench, 200), "the attempt goes on");
@@ -60,7 +60,7 @@ fn of_two_shards_that_ask_in_one_epoch_the_greater_id_asks_again_soon() {
             ..header(letter, 4, 300..400)
         };
         let mut bench = with_copy(replica_beside(&[rival]), 5);
-        bench.say(0, &Body::Fail(id(b'b')));
+        fail_primary(&mut bench);
         assert!(asks(&mut bench, 200));
         bench.peers[3].header.current_epoch = bench.state.epochs().0;
         bench.say(3, &Body::AuthRequest);
@@ -80,8 +80,7 @@ fn the_best_replica_waits_only_until_its_siblings_have_told_their_offsets() {
             ..header(b's', 3, 200..300)
         };
         let mut bench = with_copy(replica_beside(&[sibling]), 5);
-        assert!(!asks(&mut bench, 100));
-        bench.say(0, &Body::Fail(id(b'b')));
+        fail_primary(&mut bench);
         assert!(!asks(&mut bench, 100));
         bench.peers[3].header.offset = offset;
         bench.say(3, &ping());
