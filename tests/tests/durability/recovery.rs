@@ -336,8 +336,22 @@ impl<'a> Trial<'a> {
             ended
         });
         self.wait_stage("finish");
+        self.wait_for_stable_roles();
         self.check_data(writers.into_iter().map(|stop| stop()).sum());
         self.check_duties();
+    }
+
+    /// Waits until the first node and the last one are a primary and its replica, in either order, and no failover is pending.
+    ///
+    /// An elected node that lacks processor time can be marked as failed in its turn. Its former primary then replaces it again.
+    fn wait_for_stable_roles(&mut self) {
+        self.clients = self.nodes.iter().map(Server::client).collect();
+        let [first, last] = [0, self.nodes.len() - 1]
+            .map(|node| format!("{node} INFO replication => master_link_status:up"));
+        wait_ok(|| self.attempt(&first).or_else(|_| self.attempt(&last)));
+        if self.case.site == "cluster" {
+            self.wait("* CLUSTER INFO => cluster_slots_ok:16384");
+        }
     }
 
     /// Checks that the nodes accept, fsync, index, expire and replicate writes again, and that no acknowledged write is lost.
