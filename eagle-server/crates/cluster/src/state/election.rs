@@ -11,8 +11,11 @@
 //! and each waits longer the more of them have more. The best replica starts as soon as it has heard from all its
 //! siblings.
 //!
-//! The voters must know of the failure too. A replica that [sees the failure itself](ClusterState::sees_failure) tells them just before it
-//! asks them, on the same connection. Any other replica waits for half a second at least, as in Redis.
+//! The voters must know of the failure too, so a replica first gives the FAIL message [time to spread](SPREAD_MS), as in Redis. A replica
+//! that has seen the failure itself does not wait. It repeats the FAIL message just before it asks, on the same connection.
+//!
+//! No other FAIL mark may be repeated, because the voters would believe it. A paused replica reads FAIL messages late, and a restarted one
+//! loads its marks from `nodes.conf`. The primary may have recovered long before.
 //!
 //! A replica starts an election only if its copy of the data is good enough ([`ReplicationView`]). In a [manual
 //! failover](super::manual) it starts at once, even if the primary fails meanwhile.
@@ -28,11 +31,12 @@ use crate::bus::{Body, Header, MessageFlags};
 use rand::RngExt;
 use std::collections::BTreeSet;
 
+/// The time in which a FAIL message is expected to reach all voters.
+const SPREAD_MS: u64 = 500;
 /// The delay of the best replica, while it waits to hear from its siblings: a fixed part, and a random one in case
 /// two replicas consider themselves the best.
 const DELAY_BEST_MS: (u64, u64) = (200, 200);
-/// The delay of the other replicas, plus [`DELAY_PER_RANK_MS`] for each better replica. The best replica has this delay too if it does not
-/// see the failure itself.
+/// The delay of the other replicas, plus [`DELAY_PER_RANK_MS`] for each better replica.
 const DELAY_MS: (u64, u64) = (500, 500);
 const DELAY_PER_RANK_MS: u64 = 1000;
 const AUTH_TIMEOUT_MS_MIN: u64 = 2000;
@@ -80,6 +84,13 @@ impl ClusterState {
         };
         let auth_timeout_ms = self.auth_timeout_ms();
         let now_ms = self.now_ms;
+        let failed = self.node(primary);
+        let is_spreading =
+            failed.is_failed() && now_ms.saturating_sub(failed.failed_ms) < SPREAD_MS;
+        let is_seen = failed.is_failure_seen;
+        if is_spreading && !is_seen && !self.takes_over() {
+            return;
+        }
         let waited_ms = now_ms.saturating_sub(self.election.due_ms);
         if self.election.due_ms == 0 || waited_ms > self.election.retry_ms {
             let mut retry_ms = auth_timeout_ms * 2;
@@ -99,13 +110,12 @@ impl ClusterState {
             } else if self.election.epoch.is_some() {
                 self.log(LogLevel::Warning, "Failover attempt expired.");
             }
-            let (rank, sees_failure) = (self.rank(primary), self.sees_failure(primary));
-            let is_alone = self.rivals(primary).next().is_none();
-            let (rank, delay_ms) = if self.takes_over() || is_alone && sees_failure {
+            let rank = self.rank(primary);
+            let (rank, delay_ms) = if self.takes_over() || self.rivals(primary).next().is_none() {
                 (0, 0)
             } else {
                 let (least_ms, random_ms) = match rank {
-                    0 if sees_failure => DELAY_BEST_MS,
+                    0 => DELAY_BEST_MS,
                     _ => DELAY_MS,
                 };
                 let random_ms = self.rng.random_range(0..random_ms);
@@ -144,9 +154,8 @@ impl ClusterState {
                 true => MessageFlags::FORCE_ACK,
                 false => MessageFlags::default(),
             };
-            let failed = self.node(primary);
-            if failed.is_failed() && self.sees_failure(primary) {
-                let news = Body::Fail(failed.id);
+            if is_spreading && is_seen {
+                let news = Body::Fail(self.node(primary).id);
                 self.broadcast(MessageFlags::default(), &news);
             }
             self.notify_lossless(LosslessEvent::Campaigning);
@@ -159,20 +168,6 @@ impl ClusterState {
         }
     }
 
-    /// Returns whether this replica has evidence of its own that `primary` has failed.
-    ///
-    /// The FAIL mark is no such evidence. A replica that was paused reads FAIL messages late, and a restarted one loads its marks from
-    /// `nodes.conf`. The primary may have recovered long before.
-    fn sees_failure(&self, primary: NodeKey) -> bool {
-        let node = self.node(primary);
-        // A quorum needs a whole node timeout to notice a failure, and this node pings after half of that.
-        let is_silent = node.unanswered_ms(self.now_ms) > self.config.node_timeout_ms / 4;
-        is_silent
-            || node.refuses_connections()
-            || node.flags.contains(NodeFlags::NOADDR)
-            || self.farewell().is_some()
-    }
-
     /// Moves the start of the election, as the siblings tell their offsets.
     fn adjust_delay(&mut self, primary: NodeKey) {
         let (rank, failed_ms) = (self.rank(primary), self.node(primary).failed_ms);
@@ -181,8 +176,7 @@ impl ClusterState {
             self.election.rank = rank;
         }
         let has_told = |rival: &Node| rival.data_received_ms >= failed_ms;
-        let is_best = rank == 0 && self.rivals(primary).all(has_told);
-        if is_best && self.now_ms < self.election.due_ms && self.sees_failure(primary) {
+        if rank == 0 && self.now_ms < self.election.due_ms && self.rivals(primary).all(has_told) {
             self.election.due_ms = self.now_ms;
             let text = "All replicas have told their offsets. This one is the best ranked replica, and waits no longer.";
             self.log(LogLevel::Notice, text);

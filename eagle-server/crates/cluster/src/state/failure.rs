@@ -7,8 +7,8 @@
 //!     +------- answer -----------+   answer; a voter also waits until 2T after the FAIL  --+
 //! ```
 //! A voter that answers again keeps its FAIL mark for a while, because one of its replicas may be in the middle of an election. That
-//! wait is only 2 s if the replica is synchronous. It is also 2 s if the mark was loaded from `nodes.conf`, because such marks are left
-//! when all primaries shut down with a failover.
+//! wait is only 2 s if the replica is synchronous. A mark that was loaded from `nodes.conf` ends with the first answer, because the failure
+//! may be long over.
 
 use super::effect::LogLevel;
 use super::node::{FailureReport, NodeKey};
@@ -20,6 +20,9 @@ use rand::seq::IndexedRandom;
 /// How many voters are told at once about a node that does not answer. In a large cluster all nodes notice it at the
 /// same time.
 const TOLD_AT_ONCE_MAX: usize = 32;
+
+/// How long a primary with a synchronous replica stays failed if it returns, and no replica was elected.
+const REPLACEABLE_FAILED_MS: u64 = 2000;
 
 impl ClusterState {
     /// The number of voters that makes a quorum: more than half.
@@ -99,10 +102,17 @@ impl ClusterState {
     }
 
     fn set_failed(&mut self, key: NodeKey) {
-        let now_ms = self.now_ms;
+        let (now_ms, timeout_ms) = (self.now_ms, self.config.node_timeout_ms);
         let node = self.node_mut(key);
         node.flags = node.flags.with(NodeFlags::FAIL).without(NodeFlags::PFAIL);
-        (node.failed_ms, node.fails_briefly) = (now_ms, node.is_replaceable());
+        node.failed_ms = now_ms;
+        node.failed_ms_max = match node.is_replaceable() {
+            true => REPLACEABLE_FAILED_MS,
+            false => u64::MAX,
+        };
+        // A quorum needs a whole node timeout to notice a silent node, and this node pings after half of that time.
+        node.is_failure_seen =
+            node.unanswered_ms(now_ms) > timeout_ms / 4 || node.refuses_connections();
         self.slots_changed();
         self.save(false);
     }
@@ -149,9 +159,7 @@ impl ClusterState {
     /// Records the answer to a ping.
     pub(super) fn note_pong(&mut self, key: NodeKey) {
         let now_ms = self.now_ms;
-        let undo_ms = self
-            .failure_validity_ms()
-            .min(self.node(key).failed_ms_max());
+        let undo_ms = self.failure_validity_ms().min(self.node(key).failed_ms_max);
         let link = self
             .node(key)
             .outbound

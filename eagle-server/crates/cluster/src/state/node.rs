@@ -86,9 +86,10 @@ pub(super) struct Node {
     pub offers_to_vote: bool,
     /// How many connections to it have ended or failed since it was last heard.
     pub refusals: u32,
-    /// True if this node's FAIL flag may be cleared after a short wait. The usual long wait leaves time for a slow election. It is not
-    /// needed if the node had a synchronous replica when it failed, or if the flag was loaded from `nodes.conf`.
-    pub fails_briefly: bool,
+    /// A limit on the time for which the node keeps its FAIL mark if it answers again, in milliseconds.
+    pub failed_ms_max: u64,
+    /// True if the node was silent or refused connections when it was marked FAIL, and has sent nothing since.
+    pub is_failure_seen: bool,
     pub outbound: Option<LinkId>,
     pub inbound: Option<LinkId>,
 }
@@ -133,7 +134,8 @@ impl Node {
             has_seat: false,
             offers_to_vote: false,
             refusals: 0,
-            fails_briefly: false,
+            failed_ms_max: u64::MAX,
+            is_failure_seen: false,
             outbound: None,
             inbound: None,
         }

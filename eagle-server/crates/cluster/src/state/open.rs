@@ -248,7 +248,7 @@ impl ClusterState {
         (node.ping_sent_ms, node.pong_received_ms) =
             (then(line.ping_sent_ms), then(line.pong_received_ms));
         if node.is_failed() {
-            (node.failed_ms, node.fails_briefly) = (self.now_ms, true);
+            (node.failed_ms, node.failed_ms_max) = (self.now_ms, 0);
         }
         node.config_epoch = if node.is_replica() {
             0

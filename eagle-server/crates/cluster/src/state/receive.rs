@@ -158,6 +158,7 @@ impl ClusterState {
         let now_ms = self.now_ms;
         let node = self.node_mut(key);
         (node.data_received_ms, node.refusals) = (now_ms, 0);
+        node.is_failure_seen = false;
         node.offset = header.offset;
         if node.is_retiring {
             node.is_retiring = header.primary.is_none() && !header.slots.is_empty();

@@ -141,18 +141,13 @@ impl ClusterState {
         }
     }
 
-    /// Returns the request of this replica's primary to be replaced, while it is valid.
-    pub(super) fn farewell(&self) -> Option<Farewell> {
-        self.farewell.filter(|farewell| {
-            self.me().primary == Some(farewell.primary) && self.now_ms < farewell.until_ms
-        })
-    }
-
     /// Whether this replica stands for election despite `cluster-replica-no-failover`: its primary has asked to be replaced, this
     /// replica has all its writes, and no replica without that setting has them.
     pub(super) fn is_last_resort(&self) -> bool {
-        self.farewell().is_some_and(|farewell| {
-            self.replication.offset >= farewell.offset
+        self.farewell.is_some_and(|farewell| {
+            self.me().primary == Some(farewell.primary)
+                && self.now_ms < farewell.until_ms
+                && self.replication.offset >= farewell.offset
                 && self
                     .rivals(farewell.primary)
                     .all(|rival| rival.offset < farewell.offset)

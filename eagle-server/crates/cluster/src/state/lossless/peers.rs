@@ -19,9 +19,6 @@ const REFUSALS_MIN: u32 = 2;
 /// A primary that is replaceable is suspected after this many. So a restart within 0.4 s causes no failover.
 const REFUSALS_OF_PRIMARY: u32 = 5;
 
-/// How long such a primary stays failed if it returns, and no replica was elected.
-const FAILED_MS: u64 = 2000;
-
 /// Bits of the last byte of the header.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::state) struct Marks(pub u8);
@@ -76,15 +73,6 @@ impl Node {
     /// Whether it is a primary that may be replaced before the node timeout, and its process is gone.
     pub(in crate::state) fn has_crashed(&self) -> bool {
         self.refusals >= REFUSALS_OF_PRIMARY && self.is_replaceable()
-    }
-
-    /// How long it stays failed if it answers again, where that is less than usual.
-    pub(in crate::state) fn failed_ms_max(&self) -> u64 {
-        if self.fails_briefly {
-            FAILED_MS
-        } else {
-            u64::MAX
-        }
     }
 }
 

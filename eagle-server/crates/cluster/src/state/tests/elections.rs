@@ -233,47 +233,54 @@ fn a_replica_waits_for_siblings_only_and_not_if_it_was_asked_to_take_over() {
 /// A replica that was paused reads a FAIL message late, and one that restarts finds the mark in its file. The primary may have recovered
 /// long before. The voters would believe a repeated FAIL, and replace that primary.
 #[test]
-fn a_replica_repeats_a_failure_only_if_it_sees_the_failure_itself() {
-    let repeats = |prepare: fn(&mut Bench), answering: &[usize]| {
+fn a_replica_repeats_only_a_new_failure_that_it_has_seen_itself() {
+    // Returns whether the replica asks for votes at once, and whether it repeats the FAIL. The primary sends nothing more.
+    let stand = |prepare: fn(&mut Bench)| {
         let mut bench = replica();
         prepare(&mut bench);
-        bench.state.set_replication(ReplicationView {
-            offset: 5,
-            data_age_ms: Some(0),
-            is_still: false,
-        });
-        let at_once = sent(&bench.pass(100, answering));
-        let later = sent(&bench.pass(T, answering));
-        let is_quick = at_once.contains(&Body::AuthRequest);
-        assert!(is_quick || later.contains(&Body::AuthRequest));
-        let is_repeated = [at_once, later].concat().contains(&Body::Fail(id(b'b')));
-        assert_eq!(is_quick, is_repeated, "voters that are not told need time");
-        is_repeated
+        copy_up_to(&mut bench, 5);
+        let at_once = sent(&bench.pass(100, &[0, 2]));
+        let all = [at_once.clone(), sent(&bench.pass(T, &[0, 2]))].concat();
+        assert!(all.contains(&Body::AuthRequest));
+        let is_repeated = all.contains(&Body::Fail(id(b'b')));
+        (at_once.contains(&Body::AuthRequest), is_repeated)
     };
-    fn hear(bench: &mut Bench) {
-        bench.say(0, &Body::Fail(id(b'b')));
-    }
-    let after_pause = |bench: &mut Bench| {
-        bench.now_ms += 10 * T;
-        hear(bench);
-    };
-    assert!(!repeats(after_pause, &[0, 1, 2]));
-    let after_restart = |bench: &mut Bench| {
-        hear(bench);
-        bench.restart(bench.now_ms);
-    };
-    assert!(!repeats(after_restart, &[0, 1, 2]));
-    assert!(repeats(fail_primary, &[0, 2]));
-    let after_refusals = |bench: &mut Bench| {
+    fn refuse_connections(bench: &mut Bench) {
         for _ in 0..2 {
-            (bench.state).on_link_down(bench.peers[1].outbound, bench.now_ms);
+            let link = bench.peers[1].outbound;
+            bench.state.on_link_down(link, bench.now_ms);
             bench.pass(100, &[0, 2]);
         }
-        hear(bench);
+    }
+    assert_eq!(stand(fail_primary), (true, true));
+    let after_crash = |bench: &mut Bench| {
+        refuse_connections(bench);
+        bench.say(0, &Body::Fail(id(b'b')));
     };
-    assert!(repeats(after_refusals, &[0, 2]));
-    let after_farewell = |bench: &mut Bench| drop(bench.say(1, &Body::Fail(id(b'b'))));
-    assert!(repeats(after_farewell, &[0, 1, 2]));
+    assert_eq!(stand(after_crash), (true, true));
+
+    let after_pause = |bench: &mut Bench| {
+        bench.now_ms += 10 * T;
+        bench.say(0, &Body::Fail(id(b'b')));
+    };
+    assert_eq!(stand(after_pause), (false, false));
+    let after_pause_with_a_ping_open = |bench: &mut Bench| {
+        fail_primary(bench);
+        bench.say(1, &ping());
+    };
+    assert_eq!(stand(after_pause_with_a_ping_open), (false, false));
+    let after_pause_with_the_mark = |bench: &mut Bench| {
+        fail_primary(bench);
+        bench.now_ms += 10 * T;
+    };
+    assert_eq!(stand(after_pause_with_the_mark), (true, false));
+    let after_restart = |bench: &mut Bench| {
+        fail_primary(bench);
+        bench.restart(bench.now_ms);
+        bench.pass(100, &[0, 2]);
+        refuse_connections(bench);
+    };
+    assert_eq!(stand(after_restart), (false, false));
 }
 
 /// Whether a replica whose data is that old takes part in elections.

@@ -91,18 +91,15 @@ fn a_failed_voter_that_answers_is_believed_after_two_timeouts() {
 }
 
 #[test]
-fn a_failure_from_the_last_run_ends_two_seconds_after_the_start() {
+fn a_failure_from_the_last_run_ends_with_the_first_answer() {
     let mut bench = three_voters();
     bench.say(0, &Body::Fail(id(b'a')));
     bench.restart(0);
-    let config = Config {
-        node_timeout_ms: 15 * T,
-        ..config()
-    };
-    bench.state.set_config(config, bench.now_ms);
-    bench.pass(2000, &[0, 1]);
+    bench.pass(100, &[1]);
     assert!(bench.flags(b'a').contains(NodeFlags::FAIL));
-    bench.pass(200, &[0, 1]);
+    let link = bench.peers[0].outbound;
+    bench.state.on_connected(link, ip("10.0.0.1"), bench.now_ms);
+    bench.answer(0);
     assert!(!bench.flags(b'a').contains(NodeFlags::FAIL));
 }
 
