@@ -203,6 +203,27 @@ fn each_state_of_a_failover_looks_as_with_real_sentinels() {
 }
 
 #[test]
+fn a_sentinel_that_has_just_started_announces_a_failover() {
+    let mut shape = Shape::own(|launch| launch);
+    shape.servers[2].kill9();
+    // After a shorter absence, the witness would count the primary as up at once.
+    let mut other = Client::connect(shape.sentinels[0]).unwrap();
+    wait_until("the witness to be missed", LONG, || {
+        let sentinels = call(&mut other, "SENTINEL SENTINELS main");
+        (sentinels.items().iter()).any(|it| field(it, "flags").contains("s_down"))
+    });
+    shape.servers[2].start();
+    shape = shape.settled(0);
+    let mut subscriber = shape.sentinel();
+    call(&mut subscriber, "PSUBSCRIBE *");
+    call(&mut shape.servers[0].client(), "SENTINEL FAILOVER main").ok();
+    assert_eq!(
+        shape.event(&mut subscriber, "+switch-master", "main"),
+        "+switch-master main 127.0.0.1 port0 127.0.0.1 port1"
+    );
+}
+
+#[test]
 fn the_port_replies_as_a_real_sentinel_with_and_without_a_password() {
     const LINES: &str = "ping|ping a|ping a b|echo a|get a|set a 1|select 0|config get dir|keys *|eval x 0|sync|monitor|auth wrong|\
         auth user secret|auth a b c|hello 4|hello x|hello 2 nothing|hello 2 auth user wrong|auth secret|auth default secret|client|\

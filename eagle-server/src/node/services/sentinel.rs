@@ -6,7 +6,7 @@ use tokio::sync::broadcast;
 
 #[derive(Default)]
 pub(crate) struct SentinelClients {
-    /// The topology and the primary that were last announced to subscribers.
+    /// The topology and the primary that were last announced to subscribers, or first named in a reply.
     pub view: Option<SentinelView>,
     /// The topology, the primary and the other sentinels at the last check. Unlike `view`, it is also updated while the primary is down.
     pub health: Option<(SentinelView, Vec<NodeIndex>)>,

@@ -1,7 +1,7 @@
 //! The replies to the subcommands of SENTINEL, on any port.
 
 use crate::command::request::errors::{self, CommandError};
-use crate::command::service::sentinel::{NoService, Service, has_port, sighting};
+use crate::command::service::sentinel::{NoService, Service, has_port, note_named, sighting};
 use crate::node::Node;
 use eagle_cluster::lossless::Rules;
 use eagle_cluster::outbound::{Client, Login, error_text};
@@ -203,7 +203,10 @@ impl Asker<'_> {
 /// Returns the shard that this node presents to Sentinel clients, or `None` while the cluster has not formed.
 fn service(node: &Node) -> Result<Option<Service>, CommandError> {
     match Service::of(node) {
-        Ok(service) => Ok(Some(service)),
+        Ok(service) => {
+            note_named(node, &service);
+            Ok(Some(service))
+        }
         Err(NoService::NoShard) => Ok(None),
         Err(NoService::IsOff) => Err(CommandError::new(
             "ERR This server does not answer as a sentinel: cluster-sentinel-name is not set",

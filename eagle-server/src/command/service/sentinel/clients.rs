@@ -62,6 +62,15 @@ pub(crate) fn follow(node: &Node) {
     }
 }
 
+/// Call this before a reply names the primary of `service`, so that a later change of that primary is announced. [`follow`] alone would
+/// miss a change before it has first seen the primary up, which can take seconds after a start.
+pub(crate) fn note_named(node: &Node, service: &Service) {
+    let mut told = node.services().sentinel_clients.lock();
+    if told.view.is_none() && !service.is_in_doubt() {
+        told.view = Some((service.topology.clone(), service.primary));
+    }
+}
+
 /// Marks all current client connections as outdated, so that they are closed. Call this after this node has become a primary or a replica.
 /// It is needed because some clients check the role only when they connect.
 pub(crate) fn note_new_role(node: &Node) {

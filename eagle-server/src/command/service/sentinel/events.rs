@@ -8,8 +8,7 @@ use eagle_cluster::{Entrance, NodeIndex};
 /// The channels on which [`of_roles`] produces events. A node without `cluster-sentinel-port` publishes only on these.
 pub(super) const CHANNELS_OF_ROLES: [&str; 4] = ["+switch-master", "+slave", "+sdown", "-sdown"];
 
-/// Returns the events for a new primary, and for replicas that are new, went down or came back. The primary must be up in both `before` and
-/// `now`.
+/// Returns the events for a new primary, and for replicas that are new, went down or came back. The primary must be up in `now`.
 pub(super) fn of_roles(before: &Service, now: &Service) -> Vec<SentinelEvent> {
     let mut events = Vec::new();
     if has_switched(before, now) {

@@ -11,7 +11,7 @@
 mod clients;
 mod events;
 
-pub(crate) use clients::{follow, note_new_role, refuse_write, send_away};
+pub(crate) use clients::{follow, note_named, note_new_role, refuse_write, send_away};
 
 use crate::node::Node;
 use eagle_cluster::lossless::{Rules, Sighting};
