@@ -213,7 +213,10 @@ fn a_sentinel_that_has_just_started_announces_a_failover() {
         (sentinels.items().iter()).any(|it| field(it, "flags").contains("s_down"))
     });
     shape.servers[2].start();
-    shape = shape.settled(0);
+    // `settled` would wait until the witness counts the primary as up.
+    wait_until("the witness to name the primary", LONG, || {
+        named_port(&mut shape.sentinel()) == Some(shape.servers[0].port())
+    });
     let mut subscriber = shape.sentinel();
     call(&mut subscriber, "PSUBSCRIBE *");
     call(&mut shape.servers[0].client(), "SENTINEL FAILOVER main").ok();
