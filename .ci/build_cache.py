@@ -5,13 +5,15 @@
   build_cache.py save      updates the copy
 
 Run it in the root of a checkout. The copy is in $EAGLEDB_BUILD_CACHE, by default ~/.cache/eagledb. An empty value turns it off, and so
-does CARGO_TARGET_DIR. The copy has no results of tests.
+does CARGO_TARGET_DIR. The copy has rustc's incremental state, and the list of the jobs that have passed. In another checkout, the runner
+of the tests accepts only the passes of jobs without real processes.
 
 Cargo compares the modification times of sources with those of its outputs. So `save` notes the digest and the time of each source.
 `restore` gives that time to each source with the same digest, and the present time to all others.
 """
 
 import argparse
+import contextlib
 import fcntl
 import hashlib
 import json
@@ -21,10 +23,9 @@ import subprocess
 from pathlib import Path
 
 TARGET = Path("target")
-# The directories of cargo. The tests' results and the linters' virtual environment belong to one checkout.
+# The directories of cargo. The tests' logs and the linters' virtual environment belong to one checkout.
 KEPT = ("debug", "loom")
-# rustc discards its incremental state in another checkout.
-LEFT_OUT = "incremental"
+PASSES = "tests/passed"
 
 
 def sources() -> dict[str, tuple[str, int]]:
@@ -36,14 +37,10 @@ def sources() -> dict[str, tuple[str, int]]:
 
 def files_in(build: Path) -> dict[Path, tuple[int, int]]:
     """The size and the modification time of each file that is kept, by its path in the build directory."""
-    files = {}
-    for name in KEPT:
-        for directory, inner, names in os.walk(build / name):
-            inner[:] = [folder for folder in inner if folder != LEFT_OUT]
-            for path in (Path(directory, file) for file in names):
-                status = path.lstat()
-                files[path.relative_to(build)] = (status.st_size, status.st_mtime_ns)
-    return files
+    paths = [Path(directory, file) for name in KEPT for directory, _, names in os.walk(build / name) for file in names]
+    paths += build.glob(PASSES)
+    statuses = ((path, path.lstat()) for path in paths)
+    return {path.relative_to(build): (status.st_size, status.st_mtime_ns) for path, status in statuses}
 
 
 def mirror(source: Path, copy: Path) -> None:
@@ -52,6 +49,10 @@ def mirror(source: Path, copy: Path) -> None:
     for path, state in present.items():
         if wanted.get(path) != state:
             (copy / path).unlink()
+    # Each compilation renames its directory of incremental state.
+    for directory in {(copy / path).parent for path in present.keys() - wanted.keys()}:
+        with contextlib.suppress(OSError):
+            directory.rmdir()
     for path, state in wanted.items():
         if present.get(path) != state:
             (copy / path).parent.mkdir(parents=True, exist_ok=True)

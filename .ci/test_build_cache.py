@@ -47,11 +47,25 @@ class Checkouts(unittest.TestCase):
         self.assertEqual(self.build(first), ("same", True))
         (first / "target/tests").mkdir()
         (first / "target/tests/passed").touch()
+        (first / "target/tests/queue.log").touch()
         self.call(first, SCRIPT, "save")
         second = self.checkout("second", "same")
         self.assertEqual(self.build(second), ("same", False))
-        self.assertFalse((second / "target/tests").exists())
+        self.assertEqual(os.listdir(second / "target/tests"), ["passed"])
         self.assertEqual(self.build(older), ("other", True))
+
+    def test_the_copy_has_only_the_latest_incremental_state(self):
+        first = self.checkout("first", "one")
+        for word in ("two", "three"):
+            self.write(first, word)
+            self.build(first)
+            self.call(first, SCRIPT, "save")
+        built, kept = (
+            {path.relative_to(build) for path in build.glob("debug/incremental/**/*")}
+            for build in (first / "target", self.root / "cache/build")
+        )
+        self.assertTrue(built)
+        self.assertEqual(kept, built)
 
     def test_an_edit_after_the_build_is_compiled(self):
         first = self.checkout("first", "built")

@@ -28,8 +28,8 @@
 #   EAGLEDB_BIN           the binary under test; by default the workspace's own is built
 #   EAGLEDB_PRESET        none, durable or cache, for the tests that otherwise take these in turn
 #   EAGLEDB_TEST_THREADS  the largest number of jobs that run at the same time (default and limit: 20; for `one`, 10)
-#   EAGLEDB_OPENSSL       yes builds TLS and buckets, and runs their tests. no shares the build of `cargo quick`. The default is yes
-#                         for `all`, in a build directory that `all` has used, and with EAGLEDB_BIN
+#   EAGLEDB_OPENSSL       yes builds TLS and buckets, and runs their tests. The default is yes for `all`, in a build directory that
+#                         `all` has used, and with EAGLEDB_BIN
 set -euo pipefail
 fail() { echo "$1" >&2 && exit 1; }
 # Before anything that needs Linux or its version of bash.
@@ -58,7 +58,7 @@ checks=(format scripts dependencies loom lints api)
 
 # compiling CARGO_ARGUMENT...: cargo, with less optimisation for the test programs.
 compiling() {
-  env "EAGLEDB_RUSTC_WRAPPER=${RUSTC_WRAPPER:-}" "RUSTC_WRAPPER=$PWD/tests/rustc.sh" cargo "$1" "${features[@]}" "${@:2}"
+  env "EAGLEDB_RUSTC_WRAPPER=${RUSTC_WRAPPER:-}" "RUSTC_WRAPPER=$PWD/tests/rustc.sh" cargo "$1" "${variant[@]}" "${@:2}"
 }
 
 # is_wanted PHASE...: whether any of them is.
@@ -135,15 +135,19 @@ use_reference() {
   fi
 }
 
-# A digest of all that a pass depends on, apart from files. It is different in each checkout, and without git in each run.
+# A digest of all that a pass depends on, apart from files. Without git it is different in each run.
 settings() {
   {
-    stat --format '%d %i %w' .git || true
     git ls-files --error-unmatch Cargo.toml || date +%s%N
     env | grep -E '^(CI=|CARGO_|RUST|EAGLEDB_|PROPTEST_|CLUSTER_SIM_|LOOM_)' | grep -v ^EAGLEDB_TEST_THREADS= | sort
     rustc --version
-    echo "$EUID $PWD"
+    echo "$EUID"
   } 2>/dev/null | sha256sum | cut -c -32
+}
+
+# A digest that is different in each checkout, also in a fresh clone at the same path.
+checkout() {
+  { stat --format '%d %i %w' .git || true; pwd; } 2>/dev/null | sha256sum | cut -c -32
 }
 
 run_queue() {
@@ -160,7 +164,7 @@ run_queue() {
   # A repetition does not use the passes.
   [[ $again == no || $set == repeat ]] || rm -f "$report/passed"
   # The queue ends when this script does, by whichever signal.
-  RUNNER_OWNER=$$ "$target/debug/runner" "$set" "$lanes" "$report" "$(settings)" "${repetition[@]}" <"$report/jobs"
+  RUNNER_OWNER=$$ "$target/debug/runner" "$set" "$lanes" "$report" "$(settings)" "$(checkout)" "${repetition[@]}" <"$report/jobs"
 }
 
 # The clock ticks in which cores were idle since the machine has started: the fields idle and iowait of proc_stat(5).
@@ -284,12 +288,21 @@ esac
 [[ ${1:-} != all && -z $given_binary && ! -e $target/debug/has-openssl ]] || : "${EAGLEDB_OPENSSL:=yes}"
 export EAGLEDB_OPENSSL=${EAGLEDB_OPENSSL:-no}
 case $EAGLEDB_OPENSSL in
-  yes) features=() && tests/setup.sh --check openssl ;;
-  no) features=(--no-default-features --features testing) ;;
+  yes) variant=() && tests/setup.sh --check openssl ;;
+  no) variant=(--no-default-features --features testing) ;;
   *) usage "EAGLEDB_OPENSSL must be yes or no" ;;
 esac
 mkdir -p "$report" "$target/debug"
 [[ ${1:-}-$EAGLEDB_OPENSSL != all-yes ]] || touch "$target/debug/has-openssl"
+
+# The quick set shares the build of `cargo quick` (.cargo/config.toml), which is faster from nothing, but slow after an edit. All other runs
+# use the build for edits. Once that exists, the quick set uses it too. .ci/run reads the path in this file.
+edit_build=$target/debug/built-at
+if [[ ${1:-quick} == @(quick|changed) && $EAGLEDB_OPENSSL == no && ! -e $edit_build ]]; then
+  variant+=(--config profile.dev.codegen-units=1 --config profile.dev.package.eagle-server.codegen-units=8)
+elif [[ ${1:-} == one ]] || is_wanted build redis "${!targets_of[@]}"; then
+  pwd -P >"$edit_build"
+fi
 
 # /tmp may be in memory, and some tests need their pools on a disk. Some start servers as another user.
 TMPDIR=$(mktemp -d "${TMPDIR:-/var/tmp}/eagledb.XXXX")

@@ -30,7 +30,26 @@ jobs:
           init-shell: none
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup component add clippy rustfmt
+      # An entry of this cache never changes, so each run saves a new one. New dependencies start from nothing, which drops old outputs.
+      - uses: actions/cache/restore@v4
+        id: cache
+        with:
+          path: |
+            /var/cache/eagledb
+            /usr/local/cargo/registry
+          key: build-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: build-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}-
       - run: .ci/run
+        env:
+          EAGLEDB_BUILD_CACHE: /var/cache/eagledb
+      # Also after a failure, so that the fix compiles less.
+      - uses: actions/cache/save@v4
+        if: ${{ !cancelled() }}
+        with:
+          path: |
+            /var/cache/eagledb
+            /usr/local/cargo/registry
+          key: ${{ steps.cache.outputs.cache-primary-key }}
 
   advisories:
     runs-on: ubuntu-latest

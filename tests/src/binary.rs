@@ -29,6 +29,7 @@ pub fn redis_server() -> &'static Path {
 /// Whether `redis-server` is the reference. Other versions reply differently.
 pub fn has_redis_server() -> bool {
     static FOUND: OnceLock<bool> = OnceLock::new();
+    inputs::declare_processes();
     *FOUND.get_or_init(|| {
         let output = Command::new("redis-server").arg("--version").output();
         output.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("v=7.0."))
@@ -37,6 +38,7 @@ pub fn has_redis_server() -> bool {
 
 /// Skips the rest of the test if `program` is a bare name that is not on the `PATH`.
 pub fn require(program: impl AsRef<OsStr>) {
+    inputs::declare_processes();
     let program = Path::new(&program);
     let path = std::env::var_os("PATH").unwrap_or_default();
     let is_found = std::env::split_paths(&path).any(|folder| folder.join(program).exists());

@@ -4,11 +4,15 @@
 //! A test can find the checkout only through this module. So it cannot read a file without telling the runner.
 
 use std::path::{Component, Path, PathBuf};
+use std::sync::Once;
 
 /// A test declares an input by printing a line that begins with this prefix.
 pub const MARK: &str = "[input]";
 /// A test declares this input if it depends on the server under test.
 pub const SERVER: &str = "<server>";
+/// A test declares this input if it starts other programs. Its result then also depends on the machine and on timing, so a fresh clone
+/// runs it again. [`SERVER`] has that effect too.
+pub const PROCESSES: &str = "<processes>";
 /// A test declares this input if it depends on all files of the checkout.
 pub const CHECKOUT: &str = ".";
 
@@ -31,6 +35,12 @@ pub fn input(path: impl AsRef<Path>) -> PathBuf {
 pub fn checkout() -> PathBuf {
     declare(CHECKOUT);
     root()
+}
+
+/// Declares [`PROCESSES`], once.
+pub(crate) fn declare_processes() {
+    static DECLARED: Once = Once::new();
+    DECLARED.call_once(|| declare(PROCESSES));
 }
 
 pub(crate) fn declare(input: &str) {

@@ -5,12 +5,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use eagledb_tests::inputs::{CHECKOUT, SERVER};
+use eagledb_tests::inputs::{CHECKOUT, PROCESSES, SERVER};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 /// The digests of all inputs, taken at the start of a run.
 pub struct Digests {
     settings: String,
+    /// A name that no other checkout has.
+    checkout: String,
     server: Vec<u128>,
     /// The digest of each file that git does not ignore. The key is the file's path from the root of the checkout.
     files: BTreeMap<PathBuf, u128>,
@@ -19,7 +21,7 @@ pub struct Digests {
 impl Digests {
     /// Computes the digests of the checkout's files, which it lists with git. Without git the list is empty. In that case `tests/run.sh`
     /// passes different `settings` to each run, so that no earlier result is reused.
-    pub fn of_checkout(settings: &str, server_files: &[PathBuf]) -> Digests {
+    pub fn of_checkout(settings: &str, checkout: &str, server_files: &[PathBuf]) -> Digests {
         let listed = Command::new("git")
             .args([
                 "ls-files",
@@ -36,12 +38,18 @@ impl Digests {
             Some((path.into(), xxh3_128(&fs::read(path).ok()?)))
         });
         let server = server_files.iter().map(|path| of_file(path));
-        Digests::new(settings, server.collect(), files.collect())
+        Digests::new(settings, checkout, server.collect(), files.collect())
     }
 
-    pub fn new(settings: &str, server: Vec<u128>, files: BTreeMap<PathBuf, u128>) -> Digests {
+    pub fn new(
+        settings: &str,
+        checkout: &str,
+        server: Vec<u128>,
+        files: BTreeMap<PathBuf, u128>,
+    ) -> Digests {
         Digests {
             settings: settings.to_owned(),
+            checkout: checkout.to_owned(),
             server,
             files,
         }
@@ -53,6 +61,9 @@ impl Digests {
         digest.update(self.settings.as_bytes());
         digest.update(&program.to_le_bytes());
         for input in inputs {
+            if [SERVER, PROCESSES].contains(&input) {
+                digest.update(self.checkout.as_bytes());
+            }
             if input == SERVER {
                 (self.server.iter()).for_each(|file| digest.update(&file.to_le_bytes()));
             }

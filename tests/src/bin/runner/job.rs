@@ -10,7 +10,7 @@ use eagledb_tests::inputs;
 
 use crate::costs::Cost;
 use crate::outcome::{self, Outcome, Verdict};
-use crate::supervisor;
+use crate::{plan, supervisor};
 
 /// A job that hangs is ended after this time, and fails.
 const SECONDS_MAX: u64 = 1800;
@@ -80,6 +80,10 @@ pub struct Judged {
 }
 
 impl Job {
+    pub fn starts_servers(&self) -> bool {
+        plan::WAITING_PHASES.contains(&self.phase.as_str())
+    }
+
     pub fn run(&self, lane: usize) -> Ended {
         // The output goes to a file. A pipe could fill up, because the runner does not read the output while the job runs.
         let log = tempfile::NamedTempFile::new().expect("the temporary directory is writable");

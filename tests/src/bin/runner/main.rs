@@ -8,11 +8,12 @@
 //! - It skips the jobs that have already passed with the same inputs.
 //!
 //! ```text
-//! runner quick|all LANES REPORT SETTINGS <JOBS
-//! runner repeat LANES REPORT SETTINGS TIMES PATTERN <JOBS
+//! runner quick|all LANES REPORT SETTINGS CHECKOUT <JOBS
+//! runner repeat LANES REPORT SETTINGS CHECKOUT TIMES PATTERN <JOBS
 //!   LANES     the largest number of jobs that run at the same time
 //!   REPORT    the directory for the results
 //!   SETTINGS  a digest of the environment. A pass counts only under the same settings
+//!   CHECKOUT  a digest that names this checkout. The pass of a job with real processes counts only in the same checkout
 //!   TIMES     how often each test runs. Earlier passes do not count, and a timeout is final
 //!   PATTERN   a regular expression for a part of the tests' names
 //!   JOBS      lines of two fields with a tab between them:
@@ -41,6 +42,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use digests::Digests;
+use eagledb_tests::inputs::PROCESSES;
 use job::Job;
 use outcome::Verdict;
 use passed::Passed;
@@ -52,8 +54,10 @@ fn main() -> ExitCode {
     if let Some(code) = supervisor::run_if_asked(&arguments) {
         return code;
     }
-    let [set, lanes, folder, settings, rest @ ..] = &arguments[..] else {
-        panic!("usage: runner quick|all|repeat LANES REPORT SETTINGS [TIMES PATTERN] <JOBS");
+    let [set, lanes, folder, settings, checkout, rest @ ..] = &arguments[..] else {
+        panic!(
+            "usage: runner quick|all|repeat LANES REPORT SETTINGS CHECKOUT [TIMES PATTERN] <JOBS"
+        );
     };
     supervisor::when_owner_ends(|| std::process::exit(1));
     let set = Set::parse(set, rest);
@@ -63,7 +67,7 @@ fn main() -> ExitCode {
 
     let report = Report::new(folder.clone());
     let plan = Plan::read(&lines, &set, &report);
-    let digests = Digests::of_checkout(settings, &plan.server_files);
+    let digests = Digests::of_checkout(settings, checkout, &plan.server_files);
     let run = Run {
         passed: Passed::open(folder.join("passed"), digests),
         is_repetition: matches!(set, Set::Repeat { .. }),
@@ -120,7 +124,11 @@ impl Run {
         match judged.verdict {
             // When tests are repeated on purpose, do not record a pass, because another repetition of the same test may have failed.
             Verdict::Passed if self.is_repetition => {}
-            Verdict::Passed => self.passed.add(&job.title, job.digest, &ended.output),
+            Verdict::Passed => {
+                let mut inputs = passed::inputs_in(&ended.output);
+                inputs.extend(job.starts_servers().then_some(PROCESSES));
+                self.passed.add(&job.title, job.digest, &inputs);
+            }
             _ => self.passed.remove(&job.title),
         }
         judged.verdict

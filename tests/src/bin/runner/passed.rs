@@ -47,11 +47,8 @@ impl Passed {
         })
     }
 
-    pub fn add(&self, title: &str, program: u128, output: &str) {
-        // Search the whole line for the mark, because the test harness may print the test's name in front of the first line.
-        let marked = output.lines().filter_map(|line| line.split_once(MARK));
-        let inputs = marked.map(|(_, input)| input.trim()).collect();
-        let rest = self.line_after_title(program, &inputs);
+    pub fn add(&self, title: &str, program: u128, inputs: &BTreeSet<&str>) {
+        let rest = self.line_after_title(program, inputs);
         append(&self.path, &format!("{title}\t{rest}"));
     }
 
@@ -66,9 +63,16 @@ impl Passed {
     }
 }
 
+/// Returns the inputs that a job has declared in its output.
+pub fn inputs_in(output: &str) -> BTreeSet<&str> {
+    // Search the whole line for the mark, because the test harness may print the test's name in front of the first line.
+    let marked = output.lines().filter_map(|line| line.split_once(MARK));
+    marked.map(|(_, input)| input.trim()).collect()
+}
+
 #[cfg(test)]
 mod tests {
-    use eagledb_tests::inputs::{CHECKOUT, SERVER};
+    use eagledb_tests::inputs::{CHECKOUT, PROCESSES, SERVER};
 
     use super::*;
 
@@ -80,29 +84,31 @@ mod tests {
         "docs/a.md",
     ];
     /// The jobs of these tests. Each pair has a job's title and the one input that the job depends on.
-    const JOBS: [(&str, &str); 5] = [
+    const JOBS: [(&str, &str); 6] = [
         ("all", CHECKOUT),
         ("cases", "cases"),
         ("page", "docs/a.md"),
+        ("redis", PROCESSES),
         ("server", SERVER),
         ("unit", ""),
     ];
 
-    /// Returns the jobs that must run again after a change. `changed` names a file, the server, the test program or the settings.
+    /// Returns the jobs that must run again after a change. `changed` names a file, the server, the test program, the settings or the clone.
     fn repeated_after(changed: &str) -> Vec<&'static str> {
         let folder = tempfile::tempdir().unwrap();
         let open = |changed: &str| {
             let digest = |name| u128::from(name == changed);
             let mut files = BTreeMap::from(FILES.map(|file| (file.into(), digest(file))));
             files.extend((changed == "cases/new").then(|| (changed.into(), 0)));
-            let settings = digest("settings").to_string();
-            let digests = Digests::new(&settings, vec![digest(SERVER)], files);
+            let [settings, clone] = ["settings", "clone"].map(|name| digest(name).to_string());
+            let digests = Digests::new(&settings, &clone, vec![digest(SERVER)], files);
             Passed::open(folder.path().join("passed"), digests)
         };
         let first = open("");
         for (title, input) in JOBS {
             let mark = if input.is_empty() { "" } else { MARK };
-            first.add(title, 0, &format!("test a ... {mark} {input}\nok\n"));
+            let output = format!("test a ... {mark} {input}\nok\n");
+            first.add(title, 0, &inputs_in(&output));
         }
         let (second, program) = (open(changed), u128::from(changed == "program"));
         let titles = JOBS.iter().map(|(title, _)| *title);
@@ -126,11 +132,16 @@ mod tests {
     }
 
     #[test]
+    fn a_fresh_clone_repeats_only_the_jobs_with_real_processes() {
+        assert_eq!(repeated_after("clone"), ["redis", "server"]);
+    }
+
+    #[test]
     fn a_failure_withdraws_a_pass() {
         let folder = tempfile::tempdir().unwrap();
-        let digests = || Digests::new("", Vec::new(), BTreeMap::new());
+        let digests = || Digests::new("", "", Vec::new(), BTreeMap::new());
         let open = || Passed::open(folder.path().join("passed"), digests());
-        open().add("a", 0, "");
+        open().add("a", 0, &BTreeSet::new());
         assert!(open().has("a", 0));
         open().remove("a");
         assert!(!open().has("a", 0));

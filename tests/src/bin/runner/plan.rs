@@ -12,7 +12,7 @@ use crate::program::Program;
 use crate::report::Report;
 
 /// The jobs of these phases start servers and have deadlines. The jobs of all other phases only compute.
-const WAITING_PHASES: [&str; 2] = ["integration", "redis"];
+pub const WAITING_PHASES: [&str; 2] = ["integration", "redis"];
 
 /// Selects which tests a run includes.
 pub enum Set {
