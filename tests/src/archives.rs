@@ -122,11 +122,13 @@ pub type Facts = BTreeMap<String, Vec<Reply>>;
 pub fn facts(primaries: impl IntoIterator<Item = Client>) -> Facts {
     let mut facts = Facts::new();
     for mut client in primaries {
-        client.call(&["CLIENT", "ROUTING", "REDIRECT"]);
+        client
+            .call(&["CLIENT", "ROUTING", "REDIRECT"])
+            .assert_no_error();
         let keyspace = client.call(&["INFO", "keyspace"]).text();
         let lines = keyspace.lines();
         for (db, _) in lines.filter_map(|line| line.strip_prefix("db")?.split_once(':')) {
-            client.call(&["SELECT", db]).ok();
+            client.call(&["SELECT", db]).assert_ok();
             let keys = client.call(&["KEYS", "*"]);
             let keys = keys.items().iter().filter_map(Reply::bytes);
             let keys: Vec<&[u8]> = keys
@@ -144,7 +146,7 @@ pub fn facts(primaries: impl IntoIterator<Item = Client>) -> Facts {
                 }
             }
         }
-        client.call(&["SELECT", "0"]);
+        client.call(&["SELECT", "0"]).assert_no_error();
         for library in client.call(&["FUNCTION", "LIST", "WITHCODE"]).items() {
             let fields = library.items();
             let code = fields.last().cloned().into_iter().collect();

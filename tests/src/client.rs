@@ -168,6 +168,7 @@ impl Client {
 
     /// Sends all commands at once, then collects the replies.
     #[track_caller]
+    #[must_use = "a reply may be an error: check the replies, or call `run_all`"]
     pub fn pipeline<A: AsRef<[u8]>>(&mut self, commands: &[Vec<A>]) -> Vec<Reply> {
         for args in commands {
             self.send(args).expect("the server reads");
@@ -176,6 +177,14 @@ impl Client {
             .iter()
             .map(|_| self.receive().expect("the server answers"))
             .collect()
+    }
+
+    /// Like [`Client::pipeline`], for commands whose results do not matter. Panics if one of them fails.
+    #[track_caller]
+    pub fn run_all<A: AsRef<[u8]>>(&mut self, commands: &[Vec<A>]) {
+        for reply in self.pipeline(commands) {
+            reply.assert_no_error();
+        }
     }
 
     /// Sends what is queued, closes the sending side, and returns everything the server still sends, even if it

@@ -8,8 +8,10 @@ use crate::{
     Client, Kind, Launch, Reply, RoutedClient, Server, Shape, Writer, tool, wait_served, wait_until,
 };
 
-/// Node timeout of test clusters: short enough for tests of failures, long enough for a busy machine.
+/// The node timeout in tests of failures. Nodes also join with it, because they then exchange their views more often.
 pub const NODE_TIMEOUT_MS: u32 = 3000;
+/// The node timeout of a cluster that has formed. On a busy machine, a healthy node can be silent for longer than `NODE_TIMEOUT_MS`.
+const FORMED_TIMEOUT_MS: u32 = 60_000;
 /// How long it may take until all nodes know of a change.
 const AGREE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -28,7 +30,8 @@ impl Cluster {
         Cluster::create(kinds.iter().map(|&kind| Launch::of(kind)).collect())
     }
 
-    /// A cluster of masters, started with `launches`.
+    /// A cluster of masters, started with `launches`. It takes a minute to notice a failure, unless you call
+    /// [`Cluster::detecting_failures`].
     pub fn create(launches: Vec<Launch>) -> Cluster {
         let start = |launch: Launch| launch.cluster_node(NODE_TIMEOUT_MS).start();
         let cluster = Cluster {
@@ -40,7 +43,7 @@ impl Cluster {
         line.push("--cluster-yes");
         cluster.nodes[0].cli(&line).success();
         cluster.wait_agreed();
-        cluster
+        cluster.without_failures()
     }
 
     /// Three EagleDB masters that forward commands to each other.
@@ -51,15 +54,33 @@ impl Cluster {
         ])
     }
 
-    /// Disables failure detection in the cluster. For tests whose clients do not wait until it works again, because a
-    /// busy machine may delay a node for long.
+    /// Gives all nodes the long node timeout, also for their restarts. [`Cluster::create`] does that by itself.
     pub fn without_failures(self) -> Cluster {
-        for node in &self.nodes {
-            node.client()
-                .call(&["CONFIG", "SET", "cluster-node-timeout", "60000"])
-                .ok();
+        self.with_node_timeout(FORMED_TIMEOUT_MS)
+    }
+
+    /// Gives all nodes the short node timeout, also for their restarts. Only for tests that wait for a node to be marked as failed.
+    pub fn detecting_failures(self) -> Cluster {
+        self.with_node_timeout(NODE_TIMEOUT_MS)
+    }
+
+    fn with_node_timeout(mut self, timeout_ms: u32) -> Cluster {
+        for node in &mut self.nodes {
+            set_node_timeout(node, &timeout_ms.to_string());
         }
         self
+    }
+
+    /// Waits until all nodes know the new node, and gives that node the cluster's node timeout. Returns its index.
+    fn admit(&mut self, node: Server) -> usize {
+        let index = self.nodes.len();
+        self.nodes.push(node);
+        self.wait_agreed();
+        let timeout = self.nodes[0]
+            .client()
+            .call(&["CONFIG", "GET", "cluster-node-timeout"]);
+        set_node_timeout(&mut self.nodes[index], &timeout.items()[1].text());
+        index
     }
 
     /// Starts another node, and adds it as an empty master.
@@ -67,9 +88,7 @@ impl Cluster {
         let node = launch.cluster_node(NODE_TIMEOUT_MS).start();
         self.manage(&["add-node", &node.address(), &self.nodes[0].address()])
             .success();
-        self.nodes.push(node);
-        self.wait_agreed();
-        self.nodes.len() - 1
+        self.admit(node)
     }
 
     /// Starts another node, and adds it as a replica of node `primary`.
@@ -88,9 +107,7 @@ impl Cluster {
         wait_until("the replica to be in sync", AGREE_TIMEOUT, || {
             node.client().info("master_link_status") == "up"
         });
-        self.nodes.push(node);
-        self.wait_agreed();
-        self.nodes.len() - 1
+        self.admit(node)
     }
 
     /// Runs `redis-cli --cluster args --cluster-yes`.
@@ -128,13 +145,13 @@ impl Cluster {
                 .error()
                 .is_some_and(|error| error == "ERR Slot import in progress.");
             if !is_early {
-                reply.ok();
+                reply.assert_ok();
             }
             !is_early
         });
         source
             .call(&["CLUSTER", "SETSLOT", &text, "MIGRATING", &to_id])
-            .ok();
+            .assert_ok();
         loop {
             let keys = source.call(&["CLUSTER", "GETKEYSINSLOT", &text, "1"]);
             let Some(key) = keys.items().first() else {
@@ -149,14 +166,14 @@ impl Cluster {
         for client in [&mut target, &mut source] {
             client
                 .call(&["CLUSTER", "SETSLOT", &text, "NODE", &to_id])
-                .ok();
+                .assert_ok();
         }
         for node in &self.nodes {
             let mut client = node.client();
             if client.info("role") == "master" {
                 client
                     .call(&["CLUSTER", "SETSLOT", &text, "NODE", &to_id])
-                    .ok();
+                    .assert_ok();
             }
         }
     }
@@ -268,6 +285,13 @@ impl Cluster {
     }
 }
 
+fn set_node_timeout(node: &mut Server, timeout_ms: &str) {
+    node.set_option("cluster-node-timeout", timeout_ms);
+    node.client()
+        .call(&["CONFIG", "SET", "cluster-node-timeout", timeout_ms])
+        .assert_ok();
+}
+
 /// ID, address, flags, primary, link state and slots of every node, sorted, without what depends on the node that is
 /// asked (`myself`, times, changing epochs).
 fn view(client: &mut Client) -> Vec<String> {
@@ -311,7 +335,7 @@ mod tests {
         );
         let mut client = cluster.client();
         for key in ["foo", "bar", "hello", "world"] {
-            client.call(&["SET", key, key]).unwrap().ok();
+            client.call(&["SET", key, key]).unwrap().assert_ok();
             assert_eq!(client.call(&["GET", key]).unwrap().text(), key);
         }
         assert!(client.redirects > 0);

@@ -18,7 +18,7 @@ pub type Contents = BTreeMap<String, Reply>;
 pub fn read(server: &Server) -> Contents {
     let mut client = server.client();
     // Refused outside a cluster, where replicas serve reads without it.
-    client.call(&["READONLY"]);
+    client.call(&["READONLY"]).assert_no_error();
     let mut contents = Contents::new();
     let keyspace = client.call(&["INFO", "keyspace"]).text();
     for line in keyspace.lines() {
@@ -28,7 +28,7 @@ pub fn read(server: &Server) -> Contents {
         else {
             continue;
         };
-        client.call(&["SELECT", db]).ok();
+        client.call(&["SELECT", db]).assert_ok();
         let keys = client.call(&["KEYS", "*"]);
         let keys: Vec<&[u8]> = keys.items().iter().filter_map(Reply::bytes).collect();
         for keys in keys.chunks(KEYS_AT_ONCE) {

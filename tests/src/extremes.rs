@@ -249,7 +249,8 @@ pub fn hold_slot(server: &Server) -> Client {
     run(
         &mut server.client(),
         &format!("{setup}; CONFIG SET command-timeout 0"),
-    );
+    )
+    .assert_no_error();
     let slow = begin(server, command);
     wait_until("the slot to be held", LONG, || {
         !begin(server, "DEL {t}x {t}y")

@@ -75,7 +75,10 @@ impl Case {
                 // SUBSCRIBE sends one reply per channel.
                 let is_subscribe = words[0].to_ascii_uppercase().ends_with(b"SUBSCRIBE");
                 for _ in 0..if is_subscribe { words.len() - 1 } else { 1 } {
-                    client.receive().expect("the server answers");
+                    client
+                        .receive()
+                        .expect("the server answers")
+                        .assert_no_error();
                 }
                 continue;
             };
@@ -83,7 +86,7 @@ impl Case {
                 .map(|number| words(client, each, n, Some(number)))
                 .collect();
             for some in commands.chunks(PIPELINE_MAX) {
-                client.pipeline(some);
+                client.run_all(some);
             }
         }
     }

@@ -140,7 +140,7 @@ impl Shared {
                 .remove(&port)
                 .map_or_else(|| (self.connect)(port), Ok)?;
             if is_asking {
-                client.try_call(&["ASKING"])?;
+                client.try_call(&["ASKING"])?.assert_no_error();
             }
             let reply = client.try_call(words)?;
             clients.insert(port, client);

@@ -4,6 +4,7 @@
 //! The server under test is the `eagledb` binary ([`binary::eagledb`]). If `EAGLEDB_BIN` names `redis-server`
 //! instead, a test shows that it expects nothing that Redis does not do.
 #![forbid(unsafe_code)]
+#![deny(unused_must_use)]
 
 pub mod admin;
 pub mod archives;

@@ -12,7 +12,7 @@ pub const LONG: Duration = Duration::from_secs(60);
 pub fn follow(replica: &Server, primary: &Server) {
     let port = primary.port().to_string();
     let mut client = replica.client();
-    client.call(&["REPLICAOF", "127.0.0.1", &port]).ok();
+    client.call(&["REPLICAOF", "127.0.0.1", &port]).assert_ok();
     wait_linked(replica);
 }
 
@@ -49,7 +49,7 @@ pub fn number(client: &mut Client, field: &str) -> u64 {
 #[track_caller]
 pub fn assert_same(primary: &Server, replica: &Server) {
     let mut client = primary.client();
-    client.call(&["SET", "last", "write"]).ok();
+    client.call(&["SET", "last", "write"]).assert_ok();
     let written = number(&mut client, "master_repl_offset");
     let mut follower = replica.client();
     wait_until("the replica to have everything", LONG, || {
@@ -58,8 +58,8 @@ pub fn assert_same(primary: &Server, replica: &Server) {
     let is_same = digest(primary) == digest(replica);
     assert!(is_same, "{}\n{}", primary.log(), replica.log());
     for db in ["0", "1"] {
-        client.call(&["SELECT", db]).ok();
-        follower.call(&["SELECT", db]).ok();
+        client.call(&["SELECT", db]).assert_ok();
+        follower.call(&["SELECT", db]).assert_ok();
         let sizes = [&mut client, &mut follower].map(|side| side.call(&["DBSIZE"]).int());
         assert_eq!(sizes[0], sizes[1], "keys of database {db}");
     }
@@ -83,16 +83,28 @@ pub fn fill(primary: &Server) {
     let mut client = primary.client();
     for i in 0..700 {
         let (number, member) = (i.to_string(), format!("member:{i}"));
-        client.call(&["RPUSH", "big:list", &member]);
-        client.call(&["SADD", "big:set", &member]);
-        client.call(&["ZADD", "big:zset", &number, &member]);
-        client.call(&["HSET", "big:hash", &member, &number]);
+        client
+            .call(&["RPUSH", "big:list", &member])
+            .assert_no_error();
+        client.call(&["SADD", "big:set", &member]).assert_no_error();
+        client
+            .call(&["ZADD", "big:zset", &number, &member])
+            .assert_no_error();
+        client
+            .call(&["HSET", "big:hash", &member, &number])
+            .assert_no_error();
         let id = format!("{}-1", i + 1);
-        client.call(&["XADD", "big:stream", &id, "field", &member]);
+        client
+            .call(&["XADD", "big:stream", &id, "field", &member])
+            .assert_no_error();
     }
-    client.call(&["SET", "expiring", "1", "EX", "10000"]).ok();
-    client.call(&["SELECT", "1"]).ok();
-    client.call(&["SET", "elsewhere", "1"]).ok();
+    client
+        .call(&["SET", "expiring", "1", "EX", "10000"])
+        .assert_ok();
+    client.call(&["SELECT", "1"]).assert_ok();
+    client.call(&["SET", "elsewhere", "1"]).assert_ok();
     let library = "#!lua name=lib\nredis.register_function('f', function() return 7 end)";
-    client.call(&["FUNCTION", "LOAD", library]);
+    client
+        .call(&["FUNCTION", "LOAD", library])
+        .assert_no_error();
 }

@@ -6,6 +6,7 @@ use std::io::{self, BufRead};
 
 /// A reply. The order of elements is kept.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[must_use = "it may be an error: compare it, or call `assert_ok` or `assert_no_error`"]
 pub enum Reply {
     Simple(Vec<u8>),
     Error(Vec<u8>),
@@ -121,8 +122,25 @@ impl Reply {
 
     /// Panics unless the reply is the status `OK`.
     #[track_caller]
-    pub fn ok(&self) {
+    pub fn assert_ok(&self) {
         assert_eq!(*self, Reply::Simple(b"OK".to_vec()));
+    }
+
+    /// Panics if the reply is an error, or has an error among its elements, as the reply to EXEC may.
+    #[track_caller]
+    pub fn assert_no_error(&self) {
+        assert!(!self.has_error(), "an unexpected error: {self:?}");
+    }
+
+    fn has_error(&self) -> bool {
+        match self {
+            Reply::Error(_) => true,
+            Reply::Array(items) | Reply::Set(items) | Reply::Push(items) => {
+                items.iter().any(Reply::has_error)
+            }
+            Reply::Map(pairs) => pairs.iter().any(|(_, value)| value.has_error()),
+            _ => false,
+        }
     }
 }
 
@@ -209,6 +227,13 @@ mod tests {
             shown,
             r#"[+OK, $-1, *-1, _, {:1: ~{,1.5}}, #true, ="txt:a", (12, -ERR no]"#
         );
+    }
+
+    #[test]
+    #[should_panic(expected = "an unexpected error")]
+    fn an_error_in_a_transaction_is_noticed() {
+        let wire = b"*2\r\n+OK\r\n-ERR no\r\n";
+        Reply::read(&mut &wire[..]).unwrap().assert_no_error();
     }
 
     #[test]

@@ -95,7 +95,7 @@ impl RoutedClient {
             }
             client.send(args)?;
             if asking {
-                client.receive()?;
+                client.receive()?.assert_no_error();
             }
             client.receive()
         })();

@@ -203,7 +203,7 @@ impl Launch {
         let mut client = server.client();
         client
             .call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"])
-            .ok();
+            .assert_ok();
         wait_until("the cluster to be up", START_TIMEOUT, || {
             client.cluster_info("cluster_state") == "ok"
         });
@@ -284,6 +284,7 @@ impl Server {
     /// Starts the process without waiting.
     pub fn spawn(&mut self) {
         assert!(self.child.is_none(), "the server is running");
+        crate::inputs::declare_processes();
         self.log_mark = self.log().len();
         let log = OpenOptions::new()
             .create(true)

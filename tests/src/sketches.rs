@@ -35,7 +35,7 @@ pub fn fill(client: &mut Client, prefix: &str) {
         "TDIGEST.CREATE #digest COMPRESSION 2000",
         &format!("TDIGEST.ADD #digest {}", numbers(0..5000)),
     ] {
-        must(client, &line.replace('#', prefix));
+        must(client, &line.replace('#', prefix)).assert_no_error();
     }
     change(client, prefix, 0);
 }
@@ -52,9 +52,9 @@ pub fn change(client: &mut Client, prefix: &str, round: usize) {
         "TOPK.INCRBY #top",
         "TDIGEST.ADD #digest",
     ] {
-        must(client, &format!("{} {items}", start.replace('#', prefix)));
+        must(client, &format!("{} {items}", start.replace('#', prefix))).assert_no_error();
     }
-    must(client, &format!("CF.DEL {prefix}cuckoo {}", 300 * round));
+    must(client, &format!("CF.DEL {prefix}cuckoo {}", 300 * round)).assert_no_error();
 }
 
 /// The digest of each value.

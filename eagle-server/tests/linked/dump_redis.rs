@@ -32,7 +32,9 @@ fn with_each_compression(mut compare: impl FnMut(&mut Client, Compression)) {
     let Some(server) = redis() else { return };
     let mut client = server.client();
     for (word, compression) in [("no", Compression::Off), ("yes", Compression::Lzf)] {
-        client.call(&["CONFIG", "SET", "rdbcompression", word]).ok();
+        client
+            .call(&["CONFIG", "SET", "rdbcompression", word])
+            .assert_ok();
         compare(&mut client, compression);
     }
 }
@@ -51,9 +53,11 @@ fn restore(client: &mut Client, key: &str, payload: &[u8]) -> Reply {
 
 /// Sets the fields of the hash in their order, so that a listpack has the same order.
 fn store(client: &mut Client, key: &str, hash: &Hash) {
-    client.call(&["DEL", key]);
+    client.call(&["DEL", key]).assert_no_error();
     for (field, value) in hash {
-        client.call(&[b"HSET", key.as_bytes(), field, value]);
+        client
+            .call(&[b"HSET", key.as_bytes(), field, value])
+            .assert_no_error();
     }
 }
 
@@ -203,7 +207,9 @@ fn strings_are_dumped_as_redis_dumps_them() {
     with_each_compression(|client, compression| {
         for (index, value) in strings().into_iter().enumerate() {
             let key = format!("{compression:?}{index}");
-            client.call(&[&b"SET"[..], key.as_bytes(), &value]).ok();
+            client
+                .call(&[&b"SET"[..], key.as_bytes(), &value])
+                .assert_ok();
             let theirs = dump_of(client, &key);
             assert_eq!(
                 dump::read(&theirs),
@@ -214,7 +220,7 @@ fn strings_are_dumped_as_redis_dumps_them() {
             value::write_string(&mut ours, &value, compression);
             let ours = dump::seal(ours);
             assert_eq!(ours, theirs, "{}", value.escape_ascii());
-            restore(client, "back", &ours).ok();
+            restore(client, "back", &ours).assert_ok();
             assert_eq!(client.call(&["GET", "back"]), Reply::Bulk(value));
         }
     });
@@ -245,7 +251,7 @@ fn hashes_are_dumped_as_redis_dumps_them() {
                 // The order of fields in a table differs, but not the total length.
                 HashForm::Table => assert_eq!(ours.len(), theirs.len()),
             }
-            restore(client, "back", &ours).ok();
+            restore(client, "back", &ours).assert_ok();
             assert_eq!(stored(client, "back"), hash);
         }
     });
@@ -257,7 +263,7 @@ fn old_forms_of_hashes_are_read_as_redis_reads_them() {
     let mut client = server.client();
     client
         .call(&["CONFIG", "SET", "sanitize-dump-payload", "yes"])
-        .ok();
+        .assert_ok();
     let expected = Hash::from([
         (b"a".to_vec(), b"5".to_vec()),
         (b"bc".to_vec(), b"xyz".to_vec()),
@@ -266,7 +272,7 @@ fn old_forms_of_hashes_are_read_as_redis_reads_them() {
     let ziplist = b"\x19\0\0\0\x13\0\0\0\x04\0\0\x01a\x03\xf6\x02\x02bc\x04\x03xyz\xff";
     for (kind, blob, version) in [(9, &zipmap[..], 1), (13, ziplist, 4), (13, ziplist, 9)] {
         let payload = sealed(kind, blob, version);
-        restore(&mut client, "old", &payload).ok();
+        restore(&mut client, "old", &payload).assert_ok();
         assert_eq!(stored(&mut client, "old"), expected);
         assert_eq!(read_hash(&payload), expected);
     }
@@ -278,13 +284,13 @@ fn damaged_hashes_are_refused_where_redis_refuses_them() {
     let mut client = server.client();
     client
         .call(&["CONFIG", "SET", "sanitize-dump-payload", "yes"])
-        .ok();
+        .assert_ok();
     let zipmap = &b"\x01\x01a\x02\x01bc-\xff"[..];
     let ziplist = b"\x13\0\0\0\x0d\0\0\0\x02\0\0\x01a\x03\x03xyz\xff";
     let listpack = b"\x0e\0\0\0\x02\0\x81a\x02\x82bc\x03\xff";
     for (kind, good) in [(9, zipmap), (13, ziplist), (16, listpack)] {
         let payload = sealed(kind, good, 10);
-        restore(&mut client, "good", &payload).ok();
+        restore(&mut client, "good", &payload).assert_ok();
         assert!(dump::read(&payload).is_ok());
         for at in 0..good.len() {
             for to in [0, 1, 2, 0x3f, 0x80, 0xc0, 0xf4, 0xfe, 0xff] {

@@ -78,7 +78,7 @@ fn every_fuzz_target_has_seeds() {
         run(&mut server.client(), &text, &mut seeds);
     }
     let mut client = server.client();
-    client.call(&["FLUSHALL"]).ok();
+    client.call(&["FLUSHALL"]).assert_ok();
     let payloads = payloads::read(&mut client);
     payloads
         .values()
@@ -269,8 +269,8 @@ fn add_tls_clients(seeds: &mut Seeds) {
 /// Runs a script in both protocol versions. Requests, replies and the resulting values become seeds.
 fn run(client: &mut Client, text: &str, seeds: &mut Seeds) {
     for protocol in ["2", "3"] {
-        client.call(&["FLUSHALL"]).ok();
-        client.call(&["HELLO", protocol]);
+        client.call(&["FLUSHALL"]).assert_ok();
+        client.call(&["HELLO", protocol]).assert_no_error();
         let (mut sent, mut inline) = (vec![0, 7], vec![1, 3]);
         for line in text.lines() {
             // Marks that say how to compare replies.
@@ -317,7 +317,7 @@ fn run(client: &mut Client, text: &str, seeds: &mut Seeds) {
         }
         seeds.add("request", sent);
         seeds.add("request", inline);
-        client.call(&["RESET"]);
+        client.call(&["RESET"]).assert_no_error();
         for key in client.call(&["KEYS", "*"]).items() {
             let key = key.bytes().expect("a name");
             if let Reply::Bulk(payload) = client.call(&[b"DUMP", key]) {
@@ -379,7 +379,7 @@ fn add_frames(seeds: &mut Seeds) {
         .port()
         .to_string();
     let meet = ["CLUSTER", "MEET", "127.0.0.1", &port, &port];
-    node.client().call(&meet).ok();
+    node.client().call(&meet).assert_ok();
     listener.set_nonblocking(true).expect("it is a socket");
     let (mut link, _) = wait_for("the node to come", GREETING_TIMEOUT, || {
         listener.accept().ok()

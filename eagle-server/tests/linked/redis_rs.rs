@@ -11,7 +11,7 @@ const PATIENCE: Duration = Duration::from_secs(300);
 
 #[test]
 fn redis_rs_cluster() {
-    let cluster = Cluster::of(&[Kind::EagleDb; 3]).without_failures();
+    let cluster = Cluster::of(&[Kind::EagleDb; 3]);
     let nodes: Vec<String> = cluster
         .nodes
         .iter()

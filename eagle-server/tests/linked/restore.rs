@@ -34,18 +34,20 @@ fn fill(clients: &mut [Client; 2]) -> Vec<String> {
         ("empty", ""),
         ("long", &long),
     ] {
-        same(clients, &["SET", key, value]);
+        same(clients, &["SET", key, value]).assert_no_error();
     }
     same(
         clients,
         &["HSET", "small", "field", "1", "other", "some value", "", ""],
-    );
-    same(clients, &["HSET", "wide", "field", &long]);
+    )
+    .assert_no_error();
+    same(clients, &["HSET", "wide", "field", &long]).assert_no_error();
     for at in 0..600 {
         same(
             clients,
             &["HSET", "many", &format!("field:{at}"), &at.to_string()],
-        );
+        )
+        .assert_no_error();
     }
     ["int", "text", "empty", "long", "small", "wide", "many"]
         .map(str::to_owned)
@@ -75,21 +77,22 @@ fn payloads_are_the_same_bytes_and_go_both_ways() {
         for key in fill(&mut clients) {
             // Payloads may differ in the order of a table, and in which strings are compressed.
             if compression == "no" && key != "many" {
-                same(&mut clients, &["DUMP", &key]);
+                same(&mut clients, &["DUMP", &key]).assert_no_error();
             }
             let payloads = clients.each_mut().map(|client| payload(client, &key));
             for from in payloads {
                 same(
                     &mut clients,
                     &[&b"RESTORE"[..], b"copy", b"0", &from, b"REPLACE"],
-                );
+                )
+                .assert_no_error();
                 let [ours, theirs] = clients.each_mut().map(|client| {
                     assert_eq!(client.call(&["PTTL", "copy"]), Reply::Int(-1));
                     value(client, "copy")
                 });
                 assert_eq!(ours, theirs, "{key}");
                 assert_eq!(ours, value(&mut clients[0], &key), "{key}");
-                same(&mut clients, &["OBJECT", "ENCODING", "copy"]);
+                same(&mut clients, &["OBJECT", "ENCODING", "copy"]).assert_no_error();
             }
         }
     }
@@ -99,12 +102,12 @@ fn payloads_are_the_same_bytes_and_go_both_ways() {
 fn restore_replies_as_redis_replies() {
     let servers = pair("sanitize-dump-payload", "yes");
     let mut clients = servers.each_ref().map(Server::client);
-    same(&mut clients, &["DUMP", "none"]);
-    same(&mut clients, &["SET", "key", "value"]);
+    same(&mut clients, &["DUMP", "none"]).assert_no_error();
+    same(&mut clients, &["SET", "key", "value"]).assert_no_error();
     let good = payload(&mut clients[1], "key");
     let mut damaged = good.clone();
     damaged[2] ^= 1;
-    same(&mut clients, &["DEL", "key"]);
+    same(&mut clients, &["DEL", "key"]).assert_no_error();
     // A string that claims to be much longer than the payload, with a correct version and checksum.
     let too_long = forged(b"\x00\x7f\xffval");
     // A compressed string with an uncompressed length of 0, so that nobody decodes its contents.
@@ -115,55 +118,55 @@ fn restore_replies_as_redis_replies() {
         command.extend(options.iter().map(|word| word.as_bytes()));
         same(&mut clients, &command)
     };
-    restore("0", &good, &[]).ok();
-    restore("0", &good, &[]);
-    restore("x", &good, &[]);
-    restore("0", &damaged, &[]);
-    restore("x", &good, &["REPLACE"]);
-    restore("-1", &good, &["REPLACE"]);
-    restore("0", &damaged, &["REPLACE"]);
-    restore("0", b"", &["REPLACE"]);
-    restore("0", b"short", &["REPLACE"]);
-    restore("0", &too_long, &["REPLACE"]);
-    restore("0", &nothing, &["REPLACE"]).ok();
-    restore("0", &good, &["REPLACE", "NONSENSE"]);
-    restore("0", &good, &["replace", "idletime"]);
-    restore("0", &good, &["IDLETIME", "-1"]);
-    restore("0", &good, &["IDLETIME", "x"]);
-    restore("0", &good, &["FREQ", "256"]);
-    restore("0", &good, &["FREQ", "-1"]);
-    restore("0", &good, &["FREQ", "5", "IDLETIME", "5"]);
-    restore("0", &good, &["IDLETIME", "5", "FREQ", "5"]);
-    restore("0", &good, &["replace", "FREQ", "5", "absttl"]).ok();
+    restore("0", &good, &[]).assert_ok();
+    restore("0", &good, &[]).assert_no_error();
+    restore("x", &good, &[]).assert_no_error();
+    restore("0", &damaged, &[]).assert_no_error();
+    restore("x", &good, &["REPLACE"]).assert_no_error();
+    restore("-1", &good, &["REPLACE"]).assert_no_error();
+    restore("0", &damaged, &["REPLACE"]).assert_no_error();
+    restore("0", b"", &["REPLACE"]).assert_no_error();
+    restore("0", b"short", &["REPLACE"]).assert_no_error();
+    restore("0", &too_long, &["REPLACE"]).assert_no_error();
+    restore("0", &nothing, &["REPLACE"]).assert_ok();
+    restore("0", &good, &["REPLACE", "NONSENSE"]).assert_no_error();
+    restore("0", &good, &["replace", "idletime"]).assert_no_error();
+    restore("0", &good, &["IDLETIME", "-1"]).assert_no_error();
+    restore("0", &good, &["IDLETIME", "x"]).assert_no_error();
+    restore("0", &good, &["FREQ", "256"]).assert_no_error();
+    restore("0", &good, &["FREQ", "-1"]).assert_no_error();
+    restore("0", &good, &["FREQ", "5", "IDLETIME", "5"]).assert_no_error();
+    restore("0", &good, &["IDLETIME", "5", "FREQ", "5"]).assert_no_error();
+    restore("0", &good, &["replace", "FREQ", "5", "absttl"]).assert_ok();
     // An expiry in the past: the old key is deleted, and no new one is created.
-    restore("1", &good, &["REPLACE", "ABSTTL"]).ok();
-    same(&mut clients, &["EXISTS", "key"]);
-    same(&mut clients, &["RESTORE", "key"]);
-    same(&mut clients, &["DUMP"]);
+    restore("1", &good, &["REPLACE", "ABSTTL"]).assert_ok();
+    same(&mut clients, &["EXISTS", "key"]).assert_no_error();
+    same(&mut clients, &["RESTORE", "key"]).assert_no_error();
+    same(&mut clients, &["DUMP"]).assert_no_error();
 }
 
 #[test]
 fn restore_sets_expiry_and_idle_time() {
     let servers = pair("maxmemory-policy", "allkeys-lru");
     let mut clients = servers.each_ref().map(Server::client);
-    same(&mut clients, &["SET", "key", "value"]);
+    same(&mut clients, &["SET", "key", "value"]).assert_no_error();
     let good = payload(&mut clients[1], "key");
     let with = |options: &[&str]| restore_with(&good, options);
-    same(&mut clients, &with(&["1893456000000", "ABSTTL"])).ok();
-    same(&mut clients, &["PEXPIRETIME", "key"]);
-    same(&mut clients, &with(&["60000"])).ok();
+    same(&mut clients, &with(&["1893456000000", "ABSTTL"])).assert_ok();
+    same(&mut clients, &["PEXPIRETIME", "key"]).assert_no_error();
+    same(&mut clients, &with(&["60000"])).assert_ok();
     for client in &mut clients {
         let left = client.call(&["PTTL", "key"]).int();
         assert!((50_000..=60_000).contains(&left), "{left}");
     }
-    same(&mut clients, &with(&["0", "IDLETIME", "1000"])).ok();
+    same(&mut clients, &with(&["0", "IDLETIME", "1000"])).assert_ok();
     for client in &mut clients {
         let idle = client.call(&["OBJECT", "IDLETIME", "key"]).int();
         assert!((999..=1010).contains(&idle), "{idle}");
     }
     // Under this policy no frequency is stored, but the option is accepted.
-    same(&mut clients, &with(&["0", "FREQ", "100"])).ok();
-    same(&mut clients, &["OBJECT", "FREQ", "key"]);
+    same(&mut clients, &with(&["0", "FREQ", "100"])).assert_ok();
+    same(&mut clients, &["OBJECT", "FREQ", "key"]).assert_no_error();
 }
 
 #[test]
@@ -171,17 +174,17 @@ fn restore_sets_the_frequency() {
     let servers = pair("maxmemory-policy", "allkeys-lfu");
     let mut clients = servers.each_ref().map(Server::client);
     // Otherwise the counter of one server might be decremented if a minute begins between the two commands.
-    same(&mut clients, &["CONFIG", "SET", "lfu-decay-time", "0"]).ok();
-    same(&mut clients, &["SET", "key", "value"]);
+    same(&mut clients, &["CONFIG", "SET", "lfu-decay-time", "0"]).assert_ok();
+    same(&mut clients, &["SET", "key", "value"]).assert_no_error();
     let good = payload(&mut clients[1], "key");
-    same(&mut clients, &restore_with(&good, &["0", "FREQ", "100"])).ok();
-    same(&mut clients, &["OBJECT", "FREQ", "key"]);
+    same(&mut clients, &restore_with(&good, &["0", "FREQ", "100"])).assert_ok();
+    same(&mut clients, &["OBJECT", "FREQ", "key"]).assert_no_error();
     same(
         &mut clients,
         &restore_with(&good, &["0", "IDLETIME", "100"]),
     )
-    .ok();
-    same(&mut clients, &["OBJECT", "IDLETIME", "key"]);
+    .assert_ok();
+    same(&mut clients, &["OBJECT", "IDLETIME", "key"]).assert_no_error();
 }
 
 /// RESTORE of `key` with REPLACE; the first option is the TTL.
@@ -250,13 +253,13 @@ fn function_restore_finds_the_first_fault_as_redis_does() {
     for codes in cases {
         let payload = libraries(codes);
         for policy in ["APPEND", "REPLACE", "FLUSH"] {
-            same(&mut clients, &["FUNCTION", "FLUSH"]);
-            same(&mut clients, &["FUNCTION", "LOAD", &old]);
+            same(&mut clients, &["FUNCTION", "FLUSH"]).assert_no_error();
+            same(&mut clients, &["FUNCTION", "LOAD", &old]).assert_no_error();
             let command = [&b"FUNCTION"[..], b"RESTORE", &payload, policy.as_bytes()];
-            same(&mut clients, &command);
+            same(&mut clients, &command).assert_no_error();
             for name in ["old", "new", "other", "twice", "fails"] {
                 let list = ["FUNCTION", "LIST", "LIBRARYNAME", name, "WITHCODE"];
-                same(&mut clients, &list);
+                same(&mut clients, &list).assert_no_error();
             }
         }
     }

@@ -106,8 +106,8 @@ fn later_commands_reply_as_documented() {
         let is_clustered = text.starts_with("#cluster");
         let server = if is_clustered { &node } else { &alone };
         let mut client = server.client();
-        client.call(&["HELLO", "3"]);
-        client.call(&["FLUSHALL"]).ok();
+        client.call(&["HELLO", "3"]).assert_no_error();
+        client.call(&["FLUSHALL"]).assert_ok();
         let (began, mut said) = (Instant::now(), None);
         for line in text.lines() {
             if line.is_empty() || line.starts_with('#') {

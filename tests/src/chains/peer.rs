@@ -55,7 +55,7 @@ impl ChainPeer {
     pub fn is_followed_by(&self, control: &mut Client, chain: &Chain) -> bool {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = listener.local_addr().expect("bound").port().to_string();
-        control.call(&["REPLICAOF", "127.0.0.1", &port]).ok();
+        control.call(&["REPLICAOF", "127.0.0.1", &port]).assert_ok();
         // The time limit of a socket holds for `accept` too.
         let limit = rustix::net::sockopt::Timeout::Recv;
         rustix::net::sockopt::set_socket_timeout(&listener, limit, Some(LONG)).expect("a socket");
@@ -63,7 +63,7 @@ impl ChainPeer {
         let ssl = self.showing(chain).expect(&chain.name);
         let stream = ssl.accept(prepared(socket));
         let is_asked = stream.is_ok_and(|mut stream| stream.ssl_read(&mut [0]).is_ok());
-        control.call(&["REPLICAOF", "NO", "ONE"]).ok();
+        control.call(&["REPLICAOF", "NO", "ONE"]).assert_ok();
         is_asked
     }
 }

@@ -27,11 +27,11 @@ pub(super) fn cross_over(
 ) -> Option<(Step, Heard, Heard)> {
     let (ours, theirs) = (&mut ours.clients[AUDITOR], &mut theirs.clients[AUDITOR]);
     for client in [&mut *ours, &mut *theirs] {
-        client.call(&["SELECT", "0"]).ok();
+        client.call(&["SELECT", "0"]).assert_ok();
         let bounds = ["maxmemory", "0", "proto-max-bulk-len", "536870912"];
         client
             .call(&[&["CONFIG", "SET"], &bounds[..]].concat())
-            .ok();
+            .assert_ok();
     }
     for &key in KEYS {
         for is_ours in [true, false] {
@@ -48,7 +48,7 @@ pub(super) fn cross_over(
                 _ => b"1000000",
             };
             let restored = [&mut *from, &mut *to].map(|client| {
-                client.call(&["DEL", COPY]);
+                client.call(&["DEL", COPY]).assert_no_error();
                 client.call(&[b"RESTORE", COPY.as_bytes(), ttl, &payload])
             });
             for (words, options) in VIEWS {

@@ -62,7 +62,7 @@ impl Argument {
 
 /// Reads the table from a server, sorted by name.
 pub fn read(client: &mut Client) -> Vec<Documented> {
-    client.call(&["HELLO", "3"]);
+    client.call(&["HELLO", "3"]).assert_no_error();
     let mut found = Vec::new();
     for (name, doc) in map(&client.call(&["COMMAND", "DOCS"])) {
         let doc = map(&doc);

@@ -754,7 +754,7 @@ fn has_unsound_stream(case: &mut Case<'_>) -> bool {
     let mut ask = |words: &[&[u8]]| case.reference.call(words);
     // The server may have been set to refuse writes.
     for limit in [b"maxmemory".as_slice(), b"min-replicas-to-write"] {
-        ask(&[b"CONFIG", b"SET", limit, b"0"]);
+        ask(&[b"CONFIG", b"SET", limit, b"0"]).assert_no_error();
     }
     let mut words = case.request.args.iter();
     words.any(|word| is_dump(word) && is_unsound(word, &mut ask))

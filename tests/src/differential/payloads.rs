@@ -33,7 +33,7 @@ pub struct Payloads {
 pub fn read(client: &mut Client) -> Payloads {
     let mut payloads = Payloads::default();
     for lines in values() {
-        client.call(&["DEL", KEY]);
+        client.call(&["DEL", KEY]).assert_no_error();
         for line in lines {
             let reply = client.call(&line);
             assert_eq!(reply.error(), None, "{line:?}");
@@ -43,22 +43,22 @@ pub fn read(client: &mut Client) -> Payloads {
             other => panic!("nothing to dump: {other:?}"),
         }
     }
-    client.call(&["DEL", KEY]);
+    client.call(&["DEL", KEY]).assert_no_error();
     let function = "redis.register_function{function_name='two', callback=function(keys, args) return #args end, \
         flags={'no-writes'}}";
     let libraries = ["", "lib2", "lib3"];
     for name in libraries {
-        client.call(&["FUNCTION", "FLUSH"]).ok();
+        client.call(&["FUNCTION", "FLUSH"]).assert_ok();
         if !name.is_empty() {
             let code = format!("#!lua name={name}\n{function}");
-            client.call(&["FUNCTION", "LOAD", &code]);
+            client.call(&["FUNCTION", "LOAD", &code]).assert_no_error();
         }
         if let Reply::Bulk(payload) = client.call(&["FUNCTION", "DUMP"]) {
             payloads.functions.push(payload);
         }
     }
     assert_eq!(payloads.functions.len(), libraries.len());
-    client.call(&["FUNCTION", "FLUSH"]).ok();
+    client.call(&["FUNCTION", "FLUSH"]).assert_ok();
     payloads
 }
 

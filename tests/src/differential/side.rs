@@ -130,7 +130,7 @@ impl Side<'_> {
             asker: party.is_elsewhere.then(|| {
                 // In a namespace, INFO would describe the node with the keys.
                 let mut asker = party.asked.client();
-                asker.call(&["CLIENT", "ROUTING", "REDIRECT"]).ok();
+                asker.call(&["CLIENT", "ROUTING", "REDIRECT"]).assert_ok();
                 asker
             }),
             ids,

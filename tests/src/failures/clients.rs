@@ -130,7 +130,7 @@ impl<'a> Visitor<'a> {
             .or(settings.has(Setting::Users).then_some(USER));
         let mut client = self.addresses.connect(self.host, node, self.limit, user)?;
         if self.reads_replicas {
-            client.try_call(&["READONLY"])?;
+            client.try_call(&["READONLY"])?.assert_no_error();
         }
         Ok(client)
     }

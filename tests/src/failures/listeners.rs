@@ -93,7 +93,7 @@ impl Listener {
         let user = user.or(task.settings.has(Setting::Users).then_some(USER));
         let mut client = addresses.connect(self.node, self.node, LIMIT, user)?;
         if !self.is_forwarded(task) {
-            client.try_call(&["READONLY"])?;
+            client.try_call(&["READONLY"])?.assert_no_error();
         }
         Cache::new(client, self.mode)
     }

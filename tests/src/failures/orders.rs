@@ -54,7 +54,8 @@ impl Site {
             self.insist(
                 node,
                 &format!("CLUSTER MEET {} {}", address.ip(), address.port()),
-            );
+            )
+            .assert_no_error();
         }
     }
 
@@ -101,7 +102,8 @@ impl Site {
             self.insist(
                 shard[1],
                 &format!("CLUSTER REPLICATE {}", self.id(shard[0])),
-            );
+            )
+            .assert_no_error();
         }
     }
 

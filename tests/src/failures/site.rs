@@ -89,7 +89,7 @@ impl Addresses {
     pub fn read(&self, node: Node, request: &[String]) -> Reply {
         wait_for("the node to serve", HEAL_LIMIT, || {
             let mut client = self.visit(node).expect("the node runs");
-            client.call(&["READONLY"]).ok();
+            client.call(&["READONLY"]).assert_ok();
             let reply = client.call(request);
             let is_down = reply
                 .error()
@@ -188,7 +188,8 @@ impl Site {
             self.meet_all(WITNESS);
         }
         if settings.has(Setting::Sharing) && settings.has(Setting::Lossless) {
-            self.insist(0, "CLUSTER SHARED SET cluster-lossless yes");
+            self.insist(0, "CLUSTER SHARED SET cluster-lossless yes")
+                .assert_no_error();
         }
     }
 

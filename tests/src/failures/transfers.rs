@@ -161,7 +161,8 @@ impl Site {
                 key(0, "document"),
                 "x".repeat(20_000)
             ),
-        );
+        )
+        .assert_no_error();
         let mut teller = Visitor::new(task, 0, CLIENTS[0], self.addresses.clone(), HEAL_LIMIT);
         let balances: Vec<Balance> = std::thread::scope(|scope| {
             let stop = StopAtEnd(&stop);
@@ -185,7 +186,7 @@ impl Site {
                 wait_until("a script and a transaction", HEAL_LIMIT, || {
                     attempts.load(Relaxed) > before + 2 || transfers.is_finished()
                 });
-                self.insist(primary, change);
+                self.insist(primary, change).assert_no_error();
             }
             drop(stop);
             transfers.join().expect("the client ends well")

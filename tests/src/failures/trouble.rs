@@ -285,7 +285,7 @@ impl Plan {
                 (Fault::Handover(_) | Fault::Rejoin(_) | Fault::NewVoters, false) => {}
                 (Fault::ResetWitness, _) => {
                     if begins {
-                        site.insist(WITNESS, "CLUSTER RESET");
+                        site.insist(WITNESS, "CLUSTER RESET").assert_no_error();
                     }
                     site.meet_all(WITNESS);
                 }
@@ -297,7 +297,8 @@ impl Plan {
                 }
                 (Fault::Kill(node), true) => site.nodes[*node].kill9(),
                 (Fault::Shutdown(node), true) => {
-                    site.insist(*node, "CONFIG SET shutdown-on-sigterm failover");
+                    site.insist(*node, "CONFIG SET shutdown-on-sigterm failover")
+                        .assert_no_error();
                     assert!(site.nodes[*node].stop().success());
                 }
                 (Fault::PowerCut(node, fails), true) => {

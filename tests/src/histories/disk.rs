@@ -128,7 +128,7 @@ pub fn the_disk_loses_a_part_of_the_pool() {
     } else {
         node.start(Some(1));
     }
-    node.server.client().call(&["SAVE"]).ok();
+    node.server.client().call(&["SAVE"]).assert_ok();
     node.server.kill9();
 }
 
@@ -146,7 +146,7 @@ pub fn somebody_deletes_files_in_use() {
         node.server
             .client()
             .call(&["CONFIG", "SET", "save", save])
-            .ok();
+            .assert_ok();
         node.write(500);
         if is_folder {
             fs::remove_dir_all(folder.path()).expect("it is there");
@@ -163,7 +163,7 @@ pub fn somebody_deletes_files_in_use() {
         });
         if !has_ended {
             let mut client = node.server.client();
-            client.call(&["CONFIG", "SET", "dir", &second]).ok();
+            client.call(&["CONFIG", "SET", "dir", &second]).assert_ok();
             // It never replies if it ends.
             let _ = client.try_call(&["SHUTDOWN", "SAVE"]);
             node.server.wait_exit();

@@ -22,7 +22,7 @@ pub fn an_old_write_comes_late() {
     let mut clients = [NEAR, OWNER].map(|host| connect(&network, &nodes, host));
     meet(&network, &nodes, &mut clients);
     let [client, owner] = &mut clients;
-    client.call(&["SET", "key", "first"]).ok();
+    client.call(&["SET", "key", "first"]).assert_ok();
     for round in 0..3 {
         let [old, new] = ["old", "new"].map(|age| format!("{age}:{round}"));
         network.set(Conditions {
@@ -68,8 +68,10 @@ fn meet(network: &Network, nodes: &[Server], clients: &mut [Client; 2]) {
     let host = network.hosts.address(NEAR).to_string();
     let port = nodes[NEAR].port().to_string();
     let owner = &mut clients[OWNER];
-    owner.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).ok();
-    owner.call(&["CLUSTER", "MEET", &host, &port]).ok();
+    owner
+        .call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"])
+        .assert_ok();
+    owner.call(&["CLUSTER", "MEET", &host, &port]).assert_ok();
     for client in clients {
         wait_until("the nodes to meet", PATIENCE, || {
             client.cluster_info("cluster_state") == "ok"

@@ -75,7 +75,7 @@ pub fn the_machine_goes_down_amid_the_last_snapshot() {
     let mut client = node.server.client();
     let key_us = SNAPSHOT_TIME.as_micros() as usize / node.contents.pool.keys();
     let slowly = ["CONFIG", "SET", "rdb-key-save-delay", &key_us.to_string()];
-    client.call(&slowly).ok();
+    client.call(&slowly).assert_ok();
     let has_ended = manager.end(&mut node.server);
     println!("the server has ended by itself: {has_ended}");
     reboot(&node.server.dir().join(POOL));

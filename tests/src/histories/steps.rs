@@ -91,7 +91,11 @@ impl World {
             Step::Kill => {
                 self.ready(node);
                 if self.rng.random() {
-                    self.nodes[node].server.client().call(&["BGSAVE"]);
+                    self.nodes[node]
+                        .server
+                        .client()
+                        .call(&["BGSAVE"])
+                        .assert_no_error();
                 }
                 self.end(node, Server::kill9);
             }
@@ -144,7 +148,11 @@ impl World {
         self.check_rules();
         let before = self.nodes[root].contents.pool.clone();
         self.under_load(root, |world, load| {
-            world.nodes[node].server.client().call(&["BGSAVE"]);
+            world.nodes[node]
+                .server
+                .client()
+                .call(&["BGSAVE"])
+                .assert_no_error();
             load.wait(100);
             world.wait_saved(node);
         });
@@ -286,7 +294,9 @@ impl World {
         let mut reached = self.offset(node);
         while reached < bytes {
             let message = "x".repeat((bytes - reached).min(MESSAGE_MAX) as usize);
-            client.call(&["PUBLISH", "nobody", &message]);
+            client
+                .call(&["PUBLISH", "nobody", &message])
+                .assert_no_error();
             let before = std::mem::replace(&mut reached, self.offset(node));
             if reached == before {
                 return;
@@ -347,7 +357,7 @@ impl World {
         self.check_rules();
         self.under_load(root, |world, load| {
             let mut client = world.nodes[node].server.client();
-            client.call(&["REPLICAOF", "NO", "ONE"]).ok();
+            client.call(&["REPLICAOF", "NO", "ONE"]).assert_ok();
             load.wait(100);
         });
         self.follow(node, None);

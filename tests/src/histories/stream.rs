@@ -52,7 +52,7 @@ pub fn a_line_of_text_is_in_the_stream() {
     let port = listener.local_addr().expect("bound").port().to_string();
     let node = Node::alone(Launch::eagledb(), 7);
     let mut client = node.server.client();
-    client.call(&["REPLICAOF", "127.0.0.1", &port]).ok();
+    client.call(&["REPLICAOF", "127.0.0.1", &port]).assert_ok();
     let mut link = accept_replica(&listener).expect("a replica");
     let whole = "*3\r\n$3\r\nSET\r\n$5\r\nfirst\r\n$1\r\n1\r\n";
     write!(link, "{whole}SET second 2\r\n").expect("the replica reads");
@@ -79,9 +79,9 @@ pub fn a_replica_lacks_a_command() {
     replica.wait_logged();
     // From here on the replica is alone.
     let mut client = replica.server.client();
-    client.call(&["REPLICAOF", "NO", "ONE"]).ok();
-    client.call(&["SET", "last", "1"]).ok();
-    client.call(&["DEL", "last"]);
+    client.call(&["REPLICAOF", "NO", "ONE"]).assert_ok();
+    client.call(&["SET", "last", "1"]).assert_ok();
+    client.call(&["DEL", "last"]).assert_no_error();
     replica.server.kill9();
     reboot(&replica.server.dir().join(POOL));
     replica.contents.pool = primary.contents.pool.clone();

@@ -195,7 +195,7 @@ impl Model {
             ("SMOVE", [from, to, member]) => {
                 let taken = self.on_key("SREM", from, &[member], None)?;
                 if taken == Reply::Int(1) {
-                    self.on_key("SADD", to, &[member], None)?;
+                    self.on_key("SADD", to, &[member], None)?.assert_no_error();
                 }
                 taken
             }

@@ -20,7 +20,9 @@ const PATIENCE: Duration = Duration::from_millis(1);
 /// Runs a plan on the server at `port`, after deleting all its keys. Each client has a thread, unless they run
 /// `in_turns`.
 pub fn record(plan: &Plan, port: u16, in_turns: bool) -> io::Result<History> {
-    Client::connect(port)?.try_call(&["FLUSHALL"])?;
+    Client::connect(port)?
+        .try_call(&["FLUSHALL"])?
+        .assert_no_error();
     let mut subscribers = (0..plan.subscribers)
         .map(|_| subscriber(port))
         .collect::<io::Result<Vec<Client>>>()?;
@@ -71,7 +73,7 @@ pub fn record(plan: &Plan, port: u16, in_turns: bool) -> io::Result<History> {
 fn subscriber(port: u16) -> io::Result<Client> {
     let mut client = Client::connect(port)?;
     for channel in ["one", "two"] {
-        client.try_call(&["SUBSCRIBE", channel])?;
+        client.try_call(&["SUBSCRIBE", channel])?.assert_no_error();
     }
     Ok(client)
 }

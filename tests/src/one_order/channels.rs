@@ -10,7 +10,7 @@ pub fn closed_subscribers(site: &Site, tries: usize) -> Found {
     for _ in 0..tries {
         let mut listener = site.client();
         let id = listener.call(&["CLIENT", "ID"]).int().to_string();
-        listener.call(&["SUBSCRIBE", "news"]);
+        listener.call(&["SUBSCRIBE", "news"]).assert_no_error();
         listener.close();
         site.hear_ends(&mut owner);
         let count = other.call(&["PUBLISH", "news", "text"]);
@@ -40,7 +40,7 @@ pub fn orders_heard(site: &Site, tries: usize) -> Found {
             _ => ["PSUBSCRIBE on*", "PSUBSCRIBE tw*"],
         };
         for line in lines {
-            listener.call(&words(line));
+            listener.call(&words(line)).assert_no_error();
         }
     }
     let mut publishers = [("one", site.client()), ("two", site.client())];

@@ -40,7 +40,7 @@ fn meanwhile(client: &mut Client, lines: &[Vec<&str>], mut look: impl FnMut()) -
 /// Other clients read while the script runs.
 pub fn uncommitted_keys(site: &Site, tries: usize) -> Found {
     site.clear();
-    site.owner().call(&["SET", "{foo}stays", "1"]).ok();
+    site.owner().call(&["SET", "{foo}stays", "1"]).assert_ok();
     let mut clients: Vec<Client> = (0..4).map(|_| site.client()).collect();
     let mut runs = site.client();
     let mut found = Found::default();
@@ -81,7 +81,7 @@ pub fn keys_back_from_expiry(site: &Site, tries: usize) -> Found {
             0 => ("'PERSIST', KEYS[1]", "old"),
             _ => ("'APPEND', KEYS[1], 'new'", "oldnew"),
         };
-        other.call(&["SET", "{foo}k", "old", "PX", "5"]).ok();
+        other.call(&["SET", "{foo}k", "old", "PX", "5"]).assert_ok();
         let script = format!("{PAST_ITS_TIME} return redis.call({call})");
         let is_script = number % 4 < 2;
         let plain = match number % 2 {
@@ -108,7 +108,7 @@ pub fn keys_back_from_expiry(site: &Site, tries: usize) -> Found {
             let how = if is_script { "a script" } else { "EXEC" };
             format!("SET k old PX 5 | {how} works, then {call} | GET k -> nil, then {last:?}")
         });
-        other.call(&["DEL", "{foo}k"]);
+        other.call(&["DEL", "{foo}k"]).assert_no_error();
     }
     found
 }

@@ -46,7 +46,7 @@ impl Site {
     /// Three nodes that forward. Clients connect to all of them in turn.
     pub fn forwarding() -> Site {
         let launch = Launch::eagledb().option("cluster-routing", "proxy");
-        let cluster = Cluster::create(vec![launch.on_all_threads(); 3]).without_failures();
+        let cluster = Cluster::create(vec![launch.on_all_threads(); 3]);
         Site::of("a cluster that forwards".to_owned(), cluster.nodes, OWNER)
     }
 
@@ -75,13 +75,13 @@ impl Site {
     /// disconnect.
     pub(super) fn hear_ends(&self, client: &mut Client) {
         if self.nodes[0].kind() == Kind::Redis {
-            client.call(&["PING"]);
+            client.call(&["PING"]).assert_no_error();
         }
     }
 
     /// Deletes all keys before a scenario.
     pub(super) fn clear(&self) {
-        self.owner().call(&["FLUSHALL"]).ok();
+        self.owner().call(&["FLUSHALL"]).assert_ok();
     }
 }
 

@@ -63,7 +63,7 @@ pub fn pushes_seen(site: &Site, tries: usize) -> Found {
     let mut others: Vec<Client> = (0..5).map(|_| site.client()).collect();
     let mut found = Found::default();
     for number in 0..tries {
-        owner.call(&["DEL", "{foo}a", "{foo}b"]);
+        owner.call(&["DEL", "{foo}a", "{foo}b"]).assert_no_error();
         let waiter = &mut waiters[number % 3];
         start(waiter, &["BLPOP", "{foo}a", "{foo}b", "0"]);
         wait_blocked(&mut owner, 1);
@@ -82,14 +82,14 @@ pub fn pushes_seen(site: &Site, tries: usize) -> Found {
         before.flush().expect("the server reads");
         start(pusher, &["RPUSH", "{foo}a", "a"]);
         after.flush().expect("the server reads");
-        pusher.receive().expect("a reply");
+        pusher.receive().expect("a reply").assert_no_error();
         let mut is_seen = false;
         for client in [&mut *before, &mut *after] {
             for _ in 0..LOOKS {
                 is_seen |= client.receive().expect("a reply") != Reply::Int(0);
             }
         }
-        after.receive().expect("a reply");
+        after.receive().expect("a reply").assert_no_error();
         let given = waiter.receive().expect("an element");
         // The pushes are sent at the same time. If the one to the other list came first, this element serves nobody
         // and may be seen.
@@ -133,16 +133,18 @@ pub fn pushes_taken(site: &Site, tries: usize) -> Found {
             start(waiter, &["BLPOP", "{foo}a", "0"]);
             wait_blocked(&mut owner, 1);
             let before = taken.load(Ordering::Relaxed);
-            pushers[number % 3].call(&["RPUSH", "{foo}a", "a"]);
+            pushers[number % 3]
+                .call(&["RPUSH", "{foo}a", "a"])
+                .assert_no_error();
             let mut pushed = 1;
             while !waiter.has_reply_within(WAIT).expect("the server runs") {
                 // Another client has taken the element, so this one is still blocked.
                 if taken.load(Ordering::Relaxed) - before == pushed {
-                    owner.call(&["RPUSH", "{foo}a", "a"]);
+                    owner.call(&["RPUSH", "{foo}a", "a"]).assert_no_error();
                     pushed += 1;
                 }
             }
-            waiter.receive().expect("an element");
+            waiter.receive().expect("an element").assert_no_error();
             found.note(pushed == 1, || {
                 "BLPOP a waits | RPUSH a a | LPOP a -> a".to_owned()
             });

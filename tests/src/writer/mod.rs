@@ -221,7 +221,7 @@ impl Writer {
         let mut wrong: Option<String> = None;
         for op in std::iter::once(None).chain(self.in_flight.iter().map(Some)) {
             if let Some(op) = op {
-                op.apply(&mut expected);
+                op.apply(&mut expected).assert_no_error();
             }
             let is_still_wrong = |key: &String| !is_same_at(key, &expected, &found, self.drift_ms);
             if wrong.as_ref().is_some_and(is_still_wrong) {
@@ -262,7 +262,7 @@ impl Writer {
         let op = self.in_flight.front().expect("a reply is due");
         // All replies of a transaction but the last only confirm that a command was queued.
         for _ in 1..op.commands().len() {
-            client.receive()?;
+            client.receive()?.assert_no_error();
         }
         let reply = client.receive()?;
         self.acknowledge(reply);

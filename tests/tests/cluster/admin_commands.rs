@@ -48,7 +48,7 @@ fn a_cluster_goes_back_to_redis_8_8_with_its_arrays_and_is_never_down() {
     let Some(redis) = Peer::Redis88.launch() else {
         return;
     };
-    let cluster = Cluster::create(vec![at_once(preset::eagledb()); 3]).without_failures();
+    let cluster = Cluster::create(vec![at_once(preset::eagledb()); 3]);
     let mut client = cluster.client();
     for key in KEYS_OF_ALL {
         assert_eq!(
@@ -76,8 +76,8 @@ fn a_cluster_goes_back_to_redis_8_8_with_its_arrays_and_is_never_down() {
 #[test]
 fn neither_a_move_nor_an_upgrade_hands_slots_to_a_replica_that_lacks_data() {
     let node = at_once(preset::eagledb()).start_alone();
-    call(&mut node.client(), "ARSET array 0 x");
-    call(&mut node.client(), "CONFIG RESETSTAT");
+    call(&mut node.client(), "ARSET array 0 x").assert_no_error();
+    call(&mut node.client(), "CONFIG RESETSTAT").assert_no_error();
     let old = [at_once(Launch::redis()).cluster_node(15_000).start()];
     let said = move_to(&node, &old).failure();
     assert!(
@@ -106,7 +106,8 @@ fn an_upgrade_keeps_settings_and_users_that_were_made_at_run_time() {
     call(
         &mut replica.client(),
         &format!("CLUSTER MEET 127.0.0.1 {primary}"),
-    );
+    )
+    .assert_no_error();
     wait_until("the nodes to meet", LONG, || {
         replica
             .client()
@@ -122,16 +123,18 @@ fn an_upgrade_keeps_settings_and_users_that_were_made_at_run_time() {
         call(
             &mut client,
             "ACL SETUSER shop on >sesame ~cart:* +get (~log:* +set)",
-        );
-        call(&mut client, "ACL DELUSER retired");
+        )
+        .assert_no_error();
+        call(&mut client, "ACL DELUSER retired").assert_no_error();
         call(
             &mut client,
             "CONFIG SET maxmemory 1gb masterauth sesame requirepass sesame availability-zone a",
-        );
+        )
+        .assert_no_error();
     }
     let state = |node: &Server| {
         let mut client = node.client();
-        call(&mut client, "AUTH sesame");
+        call(&mut client, "AUTH sesame").assert_no_error();
         [
             "ACL USERS",
             "CONFIG GET maxmemory",
@@ -152,7 +155,7 @@ fn an_upgrade_keeps_settings_and_users_that_were_made_at_run_time() {
         assert!(node.client().call(&["PING"]).error().is_some(), "{said}");
         assert_eq!(state(node), before);
         let mut shop = node.client();
-        call(&mut shop, "AUTH shop sesame");
+        call(&mut shop, "AUTH shop sesame").assert_no_error();
         let is_denied = |shop: &mut Client, words: &[&str]| {
             shop.call(words)
                 .error()
@@ -188,7 +191,8 @@ fn an_upgrade_from_files_takes_what_the_node_starts_with() {
     call(
         &mut node.client(),
         "ACL SETUSER blind on nopass +@all -config",
-    );
+    )
+    .assert_no_error();
     let port = node.port().to_string();
     let upgrade = ["cluster", "upgrade", "-p", &port, "--allow-gaps"];
     let said =
@@ -209,7 +213,7 @@ fn the_status_of_a_cluster_that_is_down_is_a_failure() {
         let node = launch.start_alone();
         let status = || admin::run(&["cluster", "status", "-p", &node.port().to_string()]);
         status().success();
-        call(&mut node.client(), "CLUSTER DELSLOTS 7");
+        call(&mut node.client(), "CLUSTER DELSLOTS 7").assert_no_error();
         wait_until("the cluster to be down", LONG, || {
             node.client().cluster_info("cluster_state") == "fail"
         });
@@ -410,7 +414,7 @@ fn the_help_says_what_defaults_and_flags_mean() {
 fn a_restore_by_pattern_says_that_it_counts_the_matches() {
     let (server, dir) = (Launch::eagledb().start(), TempDir::new().unwrap());
     let (backup, address) = (dir.path().to_str().unwrap(), server.address());
-    call(&mut server.client(), "MSET a 1 b 2");
+    call(&mut server.client(), "MSET a 1 b 2").assert_no_error();
     admin::run(&["backup", backup, &address]).success();
     for (pattern, found) in [
         ("a*", "1 key matching 'a*'"),

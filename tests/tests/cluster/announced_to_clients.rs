@@ -23,10 +23,10 @@ fn eagledb_and_valkey_show_each_others_client_address_and_zone() {
     let port = theirs.port().to_string();
     ours.client()
         .call(&["CLUSTER", "MEET", "127.0.0.1", &port])
-        .ok();
+        .assert_ok();
     for is_restarted in [false, true] {
         if is_restarted {
-            ours.client().call(&["CLUSTER", "SAVECONFIG"]).ok();
+            ours.client().call(&["CLUSTER", "SAVECONFIG"]).assert_ok();
             ours.kill9();
             ours.start();
         }

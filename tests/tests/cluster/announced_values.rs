@@ -64,10 +64,12 @@ fn no_announced_value_may_break_a_line() {
         let said = run_to_exit(dir.path(), &["redis.conf", "--port", "0"]).failure();
         assert!(said.contains(directive), "{said}");
         let good = form.replace('_', "a");
-        client.call(&["CONFIG", "SET", directive, &good]).ok();
+        client
+            .call(&["CONFIG", "SET", directive, &good])
+            .assert_ok();
     }
     let id = client.call(&["CLUSTER", "MYID"]).text();
-    client.call(&["CLUSTER", "SAVECONFIG"]).ok();
+    client.call(&["CLUSTER", "SAVECONFIG"]).assert_ok();
     server.kill9();
     server.start();
     assert_eq!(server.client().call(&["CLUSTER", "MYID"]).text(), id);
@@ -83,18 +85,19 @@ fn a_node_with_any_human_name_is_a_member() {
         let mut server = Launch::eagledb().cluster_node(15_000).start();
         let (mut theirs, mut ours) = (other.client(), server.client());
         let port = other.port().to_string();
-        ours.call(&["CLUSTER", "MEET", "127.0.0.1", &port]).ok();
+        ours.call(&["CLUSTER", "MEET", "127.0.0.1", &port])
+            .assert_ok();
         // Each message that has the host name has the other name too.
         let (human, host) = (
             "cluster-announce-human-nodename",
             "cluster-announce-hostname",
         );
-        theirs.call(&["CONFIG", "SET", human, name]).ok();
-        theirs.call(&["CONFIG", "SET", host, "heard"]).ok();
+        theirs.call(&["CONFIG", "SET", human, name]).assert_ok();
+        theirs.call(&["CONFIG", "SET", host, "heard"]).assert_ok();
         wait_until("the other node to be heard", LONG, || {
             ours.call(&["CLUSTER", "NODES"]).text().contains(",heard ")
         });
-        ours.call(&["CLUSTER", "SAVECONFIG"]).ok();
+        ours.call(&["CLUSTER", "SAVECONFIG"]).assert_ok();
         server.kill9();
         server.start();
         let nodes = server.client().call(&["CLUSTER", "NODES"]).text();
@@ -113,7 +116,7 @@ fn a_file_of_valkey_is_read_whatever_it_announces() {
         .option("cluster-announce-client-port", "1")
         .option("cluster-announce-client-tls-port", "2");
     let valkey = valkey.cluster_node(15_000).start();
-    valkey.client().call(&["CLUSTER", "SAVECONFIG"]).ok();
+    valkey.client().call(&["CLUSTER", "SAVECONFIG"]).assert_ok();
     let mut server = Launch::eagledb().cluster_node(15_000).settle();
     let [from, to] = [&valkey, &server].map(|server| server.dir().join("nodes.conf"));
     fs::copy(from, to).unwrap();

@@ -12,7 +12,7 @@ const RANGE: (u16, u16) = (0, 4000);
 
 fn cluster() -> Cluster {
     let launch = Launch::eagledb().option("cluster-databases", "2");
-    Cluster::create(vec![launch; 3]).without_failures()
+    Cluster::create(vec![launch; 3])
 }
 
 fn run(client: &mut Client, line: &str) -> Reply {
@@ -24,7 +24,7 @@ fn at(cluster: &Cluster, node: usize, line: &str) -> Reply {
 }
 
 fn begin(cluster: &Cluster, from: usize, to: usize) {
-    moves::begin(&mut cluster.nodes[from].client(), RANGE, &cluster.id(to)).ok();
+    moves::begin(&mut cluster.nodes[from].client(), RANGE, &cluster.id(to)).assert_ok();
 }
 
 fn wait_no_keys(cluster: &Cluster, node: usize) {
@@ -37,7 +37,7 @@ fn fill(cluster: &Cluster, keys: usize) {
     let set = |number| vec!["SET".to_owned(), format!("{{b}}{number}"), "v".to_owned()];
     let sets: Vec<_> = (0..keys).map(set).collect();
     let replies = cluster.nodes[0].client().pipeline(&sets);
-    replies.iter().for_each(Reply::ok);
+    replies.iter().for_each(Reply::assert_ok);
 }
 
 /// Runs `work` while `write` is called again and again with a growing number.
@@ -81,8 +81,8 @@ fn values_of_every_type_arrive_whole_while_they_change() {
         assert!(filled.is_nil(), "{filled:?}");
     }
     let mut other = cluster.nodes[0].client();
-    run(&mut other, "SELECT 1").ok();
-    run(&mut other, "SET {b}other 1 PXAT 19999999999999").ok();
+    run(&mut other, "SELECT 1").assert_ok();
+    run(&mut other, "SET {b}other 1 PXAT 19999999999999").assert_ok();
     let write = |turn: usize| {
         let (n, id) = (turn * 7919 % 8000 + 1, turn + 9000);
         for line in [
@@ -128,7 +128,7 @@ fn values_of_every_type_arrive_whole_while_they_change() {
     assert_eq!(expiry.items()[0].int(), 19_999_999_999_999);
     assert_eq!(at(&cluster, 1, "XINFO GROUPS {b}stream").items().len(), 1);
     let mut other = cluster.nodes[1].client();
-    run(&mut other, "SELECT 1").ok();
+    run(&mut other, "SELECT 1").assert_ok();
     assert_eq!(
         run(&mut other, "PEXPIRETIME {b}other").int(),
         19_999_999_999_999
@@ -142,7 +142,7 @@ fn keys_on_their_way_are_hidden_and_go_if_the_move_fails() {
     let mut cluster = cluster();
     let replica = cluster.add_replica(Launch::eagledb().option("cluster-databases", "2"), 1);
     fill(&cluster, 1500);
-    at(&cluster, 0, "DEBUG SLOTMIGRATION PREVENT-PAUSE 1").ok();
+    at(&cluster, 0, "DEBUG SLOTMIGRATION PREVENT-PAUSE 1").assert_ok();
     let wait_hidden = || {
         wait_state(&cluster.nodes[0], "waiting-to-pause");
         for node in [1, replica] {
@@ -162,20 +162,20 @@ fn keys_on_their_way_are_hidden_and_go_if_the_move_fails() {
     wait_hidden();
     let refused = at(&cluster, 1, "CLUSTER SETSLOT 9000 STABLE").expect_error();
     assert_eq!(refused, "ERR Slot import in progress.");
-    at(&cluster, 0, "CLUSTER CANCELSLOTMIGRATIONS").ok();
+    at(&cluster, 0, "CLUSTER CANCELSLOTMIGRATIONS").assert_ok();
     assert_eq!(field(&cluster.nodes[0], "state"), "cancelled");
     wait_no_keys(&cluster, 1);
     wait_no_keys(&cluster, replica);
 
     begin(&cluster, 0, 1);
     wait_hidden();
-    at(&cluster, 1, "FLUSHALL").ok();
+    at(&cluster, 1, "FLUSHALL").assert_ok();
     wait_state(&cluster.nodes[0], "failed");
     assert!(field(&cluster.nodes[0], "message").ends_with("Data was flushed"));
 
     begin(&cluster, 0, 1);
     wait_hidden();
-    at(&cluster, replica, "CLUSTER FAILOVER TAKEOVER").ok();
+    at(&cluster, replica, "CLUSTER FAILOVER TAKEOVER").assert_ok();
     wait_state(&cluster.nodes[0], "failed");
     wait_no_keys(&cluster, replica);
     assert_eq!(at(&cluster, 0, "DBSIZE").int(), 1500);
@@ -208,13 +208,13 @@ fn a_move_goes_on_after_kill_9_and_loses_no_write() {
                 true => (to, "PREVENT-FAILOVER", "failover-granted"),
                 false => (from, "PREVENT-PAUSE", "waiting-to-pause"),
             };
-            at(&cluster, holder, &format!("DEBUG SLOTMIGRATION {switch} 1")).ok();
+            at(&cluster, holder, &format!("DEBUG SLOTMIGRATION {switch} 1")).assert_ok();
             begin(&cluster, from, to);
             wait_state(&cluster.nodes[holder], state);
             let killed = if kills_source { from } else { to };
             cluster.nodes[killed].kill9();
             if holder != killed {
-                at(&cluster, holder, &format!("DEBUG SLOTMIGRATION {switch} 0")).ok();
+                at(&cluster, holder, &format!("DEBUG SLOTMIGRATION {switch} 0")).assert_ok();
             }
             cluster.nodes[killed].set_option("cluster-node-timeout", "60000");
             cluster.nodes[killed].start();
@@ -234,17 +234,17 @@ fn a_move_goes_on_after_kill_9_and_loses_no_write() {
 #[test]
 fn a_script_cannot_change_granted_keys_that_it_did_not_declare() {
     let cluster = cluster();
-    at(&cluster, 1, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 1").ok();
+    at(&cluster, 1, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 1").assert_ok();
     begin(&cluster, 0, 1);
     wait_state(&cluster.nodes[1], "failover-granted");
     // Slot 5061 stays.
-    at(&cluster, 0, "SET bar 1").ok();
+    at(&cluster, 0, "SET bar 1").assert_ok();
     let mut writer = cluster.nodes[0].client();
     let script = ["EVAL", "return redis.call('SET', '{b}', 1)", "0"];
     writer.send(&script).expect("sent");
     let has_run = writer.has_reply_within(Duration::from_millis(100));
     assert!(!has_run.expect("connected"));
-    at(&cluster, 1, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 0").ok();
+    at(&cluster, 1, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 0").assert_ok();
     assert!(writer.receive().expect("a reply").error().is_some());
 }
 
@@ -252,18 +252,18 @@ fn a_script_cannot_change_granted_keys_that_it_did_not_declare() {
 fn a_granted_move_is_cancelled_if_the_target_has_not_claimed_the_slots() {
     let cluster = cluster();
     fill(&cluster, 10);
-    at(&cluster, 1, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 1").ok();
+    at(&cluster, 1, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 1").assert_ok();
     // As valkey-cli spells it.
     let order = format!(
         "CLUSTER MIGRATESLOTS SLOTSRANGE\0 0 4000 NODE {}",
         cluster.id(1)
     );
-    at(&cluster, 0, &order).ok();
+    at(&cluster, 0, &order).assert_ok();
     wait_state(&cluster.nodes[1], "failover-granted");
-    at(&cluster, 0, "CLUSTER CANCELSLOTMIGRATIONS").ok();
+    at(&cluster, 0, "CLUSTER CANCELSLOTMIGRATIONS").assert_ok();
     wait_state(&cluster.nodes[0], "cancelled");
-    at(&cluster, 1, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 0").ok();
-    at(&cluster, 0, "SET {b}new 1").ok();
+    at(&cluster, 1, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 0").assert_ok();
+    at(&cluster, 0, "SET {b}new 1").assert_ok();
     assert_eq!(at(&cluster, 0, "DBSIZE").int(), 11);
     wait_no_keys(&cluster, 1);
 }
@@ -306,7 +306,7 @@ fn the_target_fetches_slots_as_redis_8_does() {
     );
     assert_eq!(at(&cluster, 1, "CLUSTER MIGRATION CANCEL ALL").int(), 0);
     assert_eq!(at(&cluster, 1, "DBSIZE").int(), 100);
-    at(&cluster, 1, "CLUSTER FLUSHSLOT 3300 ASYNC").ok();
+    at(&cluster, 1, "CLUSTER FLUSHSLOT 3300 ASYNC").assert_ok();
     assert_eq!(at(&cluster, 1, "DBSIZE").int(), 0);
-    at(&cluster, 1, "CLUSTER SETSLOT 3300 STABLE TIMEOUT 10").ok();
+    at(&cluster, 1, "CLUSTER SETSLOT 3300 STABLE TIMEOUT 10").assert_ok();
 }

@@ -29,12 +29,12 @@ fn banner_icon_and_shard_have_the_colour_of_the_worst_finding_of_any_node() {
     binary::require("chromium");
     let port = Port::claim();
     let watched = Launch::eagledb().option("metrics-port", &port.number().to_string());
-    let cluster =
-        Cluster::create(vec![watched, Launch::eagledb(), Launch::eagledb()]).without_failures();
+    let cluster = Cluster::create(vec![watched, Launch::eagledb(), Launch::eagledb()]);
     must(
         &mut cluster.nodes[2].client(),
         "CONFIG SET min-replicas-to-write 1",
-    );
+    )
+    .assert_no_error();
     let page = wait_for("the other shard's finding", 5 * LONG, || {
         Some(rendered(port.number())).filter(|page| {
             page.contains(">Critical in the cluster<") && page.contains("NOREPLICAS")

@@ -16,7 +16,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 fn set(node: &Server, pairs: &[&str]) {
     node.client()
         .call(&[&["CONFIG", "SET"], pairs].concat())
-        .ok();
+        .assert_ok();
 }
 
 fn wait_logged(node: &Server, text: &str) {
@@ -35,7 +35,7 @@ fn meet(node: &Server, other: &Server) {
     let port = other.port().to_string();
     node.client()
         .call(&["CLUSTER", "MEET", "127.0.0.1", &port])
-        .ok();
+        .assert_ok();
 }
 
 /// The times at which the links of a node were made.
@@ -50,9 +50,11 @@ fn links(node: &Server) -> Vec<i64> {
 /// Waits until a message from `from` reaches a subscriber at `to`.
 fn wait_heard(from: &Server, to: &Server) {
     let mut listener = to.client();
-    listener.call(&["SUBSCRIBE", "news"]);
+    listener.call(&["SUBSCRIBE", "news"]).assert_no_error();
     wait_until("a message to cross the bus", PATIENCE, || {
-        from.client().call(&["PUBLISH", "news", "hello"]);
+        from.client()
+            .call(&["PUBLISH", "news", "hello"])
+            .assert_no_error();
         listener
             .has_reply_within(Duration::from_millis(50))
             .unwrap()
@@ -61,7 +63,7 @@ fn wait_heard(from: &Server, to: &Server) {
 
 #[test]
 fn the_secret_is_switched_on_changed_and_switched_off_on_the_same_links() {
-    let cluster = Cluster::of(&[Kind::EagleDb; 3]).without_failures();
+    let cluster = Cluster::of(&[Kind::EagleDb; 3]);
     let nodes = &cluster.nodes;
     wait_until("all links", PATIENCE, || {
         nodes.iter().all(|node| links(node).len() == 4)
@@ -91,8 +93,7 @@ fn the_secret_is_switched_on_changed_and_switched_off_on_the_same_links() {
 
 #[test]
 fn a_killed_node_returns_and_the_links_of_a_withdrawn_secret_end() {
-    let mut cluster =
-        Cluster::create(vec![Launch::eagledb().option(SECRET, OLD); 3]).without_failures();
+    let mut cluster = Cluster::create(vec![Launch::eagledb().option(SECRET, OLD); 3]);
     cluster.nodes[2].kill9();
     // This node sends its first messages before its proof.
     cluster.nodes[2].set_option(REQUIRED, "no");
@@ -173,7 +174,7 @@ fn acl_save_keeps_the_mode_of_the_file() {
     std::fs::write(&file, "").unwrap();
     std::fs::set_permissions(&file, PermissionsExt::from_mode(0o640)).unwrap();
     node.start();
-    node.client().call(&["ACL", "SAVE"]).ok();
+    node.client().call(&["ACL", "SAVE"]).assert_ok();
     assert_ne!(file.metadata().unwrap().len(), 0);
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o640);
 }

@@ -100,7 +100,7 @@ fn clients_of_three_networks_use_one_cluster() {
     }
 
     // The tool names the other node to MIGRATE by an address that no node can reach. The key is in slot 0.
-    client(0).call(&["SET", "{06S}", "moved"]).ok();
+    client(0).call(&["SET", "{06S}", "moved"]).assert_ok();
     let [from, to] = [0, 1].map(|node| client(node).call(&["CLUSTER", "MYID"]).text());
     let ends = format!("--cluster-from {from} --cluster-to {to}");
     let reshard =
@@ -140,13 +140,13 @@ fn told(client: &mut Client, id: &str) -> [String; 4] {
 #[test]
 fn networks_are_set_while_the_cluster_runs_and_redis_hears_nothing_of_them() {
     let kinds = [Kind::EagleDb, Kind::Redis, Kind::EagleDb];
-    let mut cluster = Cluster::of(&kinds).without_failures();
+    let mut cluster = Cluster::of(&kinds);
     let ports = [Port::claim(), Port::claim()];
     let [near, far] = [0, 1].map(|at| ports[at].number());
     let network = |port| format!("second,listen={port},host=localhost");
     let set = |node: &Server, value: &str| node.client().call(&["CONFIG", "SET", DIRECTIVE, value]);
-    set(&cluster.nodes[0], &network(near)).ok();
-    set(&cluster.nodes[2], &network(far)).ok();
+    set(&cluster.nodes[0], &network(near)).assert_ok();
+    set(&cluster.nodes[2], &network(far)).assert_ok();
     let (id, usual) = (cluster.id(2), cluster.nodes[2].address());
     let is_told =
         |port: u16, address: &str| told(&mut Client::connect(port).unwrap(), &id) == [address; 4];
@@ -174,7 +174,7 @@ fn networks_are_set_while_the_cluster_runs_and_redis_hears_nothing_of_them() {
     cluster.nodes[2].signal(rustix::process::Signal::CONT);
     cluster.wait_agreed();
 
-    set(&cluster.nodes[2], "").ok();
+    set(&cluster.nodes[2], "").assert_ok();
     wait_until("the address to go", PATIENCE, || is_told(near, &usual));
     assert!(Client::connect(far).is_err());
     assert!(!cluster.nodes[1].log().contains("extension"));

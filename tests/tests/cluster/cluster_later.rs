@@ -40,7 +40,7 @@ fn scan_all(
 
 #[test]
 fn clusterscan_finds_every_key_of_every_node() {
-    let cluster = Cluster::of(&[Kind::EagleDb; 3]).without_failures();
+    let cluster = Cluster::of(&[Kind::EagleDb; 3]);
     let mut client = cluster.client();
     let mut keys = BTreeSet::new();
     for number in 0..600 {
@@ -50,7 +50,10 @@ fn clusterscan_finds_every_key_of_every_node() {
             1 => format!("{{a}}:{number}"),
             _ => format!("{{b}}:{number}"),
         };
-        client.call(&["SET", &key, "v"]).expect("the owner").ok();
+        client
+            .call(&["SET", &key, "v"])
+            .expect("the owner")
+            .assert_ok();
         keys.insert(key);
     }
     assert_eq!(scan_all(&cluster, &[], |_| ()), keys);
@@ -82,21 +85,23 @@ fn keys_of_all_databases_move_with_their_slot() {
     let (mut source, mut target) = (cluster.nodes[from].client(), cluster.nodes[to].client());
     let (source_id, target_id) = (cluster.id(from), cluster.id(to));
     for db in ["0", "5"] {
-        source.call(&["SELECT", db]).ok();
-        source.call(&["SET", "{x}", db]).ok();
-        source.call(&["HSET", "{x}h", "f", db]);
+        source.call(&["SELECT", db]).assert_ok();
+        source.call(&["SET", "{x}", db]).assert_ok();
+        source.call(&["HSET", "{x}h", "f", db]).assert_no_error();
     }
     target
         .call(&["CLUSTER", "SETSLOT", &slot, "IMPORTING", &source_id])
-        .ok();
+        .assert_ok();
     source
         .call(&["CLUSTER", "SETSLOT", &slot, "MIGRATING", &target_id])
-        .ok();
+        .assert_ok();
     let port = cluster.nodes[to].port().to_string();
     for db in ["0", "5"] {
-        source.call(&["SELECT", db]).ok();
+        source.call(&["SELECT", db]).assert_ok();
         let migrate = ["MIGRATE", "127.0.0.1", &port, "", db, "5000", "KEYS"];
-        source.call(&[&migrate[..], &["{x}", "{x}h"]].concat()).ok();
+        source
+            .call(&[&migrate[..], &["{x}", "{x}h"]].concat())
+            .assert_ok();
         let error = source.call(&["GET", "{x}"]).error().expect("it has left");
         assert!(error.starts_with("ASK "), "{error}");
         if db == "0" {
@@ -109,10 +114,10 @@ fn keys_of_all_databases_move_with_their_slot() {
     for client in [&mut target, &mut source] {
         client
             .call(&["CLUSTER", "SETSLOT", &slot, "NODE", &target_id])
-            .ok();
+            .assert_ok();
     }
     for db in ["0", "5"] {
-        target.call(&["SELECT", db]).ok();
+        target.call(&["SELECT", db]).assert_ok();
         assert_eq!(target.call(&["GET", "{x}"]).text(), db);
         assert_eq!(target.call(&["HGET", "{x}h", "f"]).text(), db);
     }
@@ -135,24 +140,24 @@ fn slots_are_counted_while_that_is_asked_for() {
         let pairs = reply.items()[0].items()[1].items().to_vec();
         pairs.chunks(2).map(|pair| pair[1].int()).collect()
     };
-    client.call(&["SET", "key", "value"]).ok();
+    client.call(&["SET", "key", "value"]).assert_ok();
     // `*3 $3 SET $3 key $5 value`, answered by `+OK`.
     let counted = stats();
     assert_eq!((counted[0], counted[2], counted[3]), (1, 33, 5));
     client.send_raw(b"SET key value\r\n").expect("sent");
     client.flush().expect("sent");
-    client.receive().expect("a reply").ok();
+    client.receive().expect("a reply").assert_ok();
     let counted = stats();
     assert_eq!((counted[2], counted[3]), (48, 10));
     // The bytes of MULTI and of queued commands count for a transaction too.
-    client.call(&["MULTI"]).ok();
-    client.call(&["GET", "key"]);
-    client.call(&["EXEC"]);
+    client.call(&["MULTI"]).assert_ok();
+    client.call(&["GET", "key"]).assert_no_error();
+    client.call(&["EXEC"]).assert_no_error();
     let counted = stats();
     assert_eq!(counted[2], 48 + 15 + 22 + 14);
     assert_eq!(counted[3], 10 + 9 + 15);
     // The reply to a client that was blocked.
-    client.call(&["DEL", "key"]);
+    client.call(&["DEL", "key"]).assert_no_error();
     let before = stats();
     let mut waiting = node.client();
     waiting.send(&["BLPOP", "key", "0"]).expect("sent");
@@ -160,11 +165,11 @@ fn slots_are_counted_while_that_is_asked_for() {
     wait_until("the client to wait", Duration::from_secs(10), || {
         client.info("blocked_clients") == "1"
     });
-    client.call(&["LPUSH", "key", "v"]);
+    client.call(&["LPUSH", "key", "v"]).assert_no_error();
     assert_eq!(waiting.receive().expect("an answer").items().len(), 2);
     let after = stats();
     assert_eq!(after[3] - before[3], ":1\r\n".len() as i64 + 20);
-    client.call(&["CONFIG", "RESETSTAT"]).ok();
+    client.call(&["CONFIG", "RESETSTAT"]).assert_ok();
     assert_eq!(stats()[1..], [0, 0, 0]);
     // The bytes are counted for no other slot.
     let reply = client.call(&[

@@ -29,7 +29,7 @@ fn write(cluster: &Cluster, from: u32) {
         client
             .call(&["SET", &key, &number.to_string()])
             .expect("a reply")
-            .ok();
+            .assert_ok();
     }
 }
 
@@ -41,7 +41,7 @@ fn spares_take_over_and_the_old_primaries_follow_them() {
         (Kind::Redis, Kind::EagleDb),
     ];
     let masters = pairs.map(|(master, _)| launch(master));
-    let mut cluster = Cluster::create(masters.into());
+    let mut cluster = Cluster::create(masters.into()).detecting_failures();
     let spares: Vec<usize> = (0..pairs.len())
         .map(|master| cluster.add_replica(launch(pairs[master].1), master))
         .collect();
@@ -59,7 +59,7 @@ fn spares_take_over_and_the_old_primaries_follow_them() {
         let (old, new) = (&cluster.nodes[master], &cluster.nodes[spare]);
         assert_same(new, old);
         // Then back again without losing data: the primary waits until its replica has everything.
-        old.client().call(&["CLUSTER", "FAILOVER"]).ok();
+        old.client().call(&["CLUSTER", "FAILOVER"]).assert_ok();
         wait_role(old, "master");
         wait_role(new, "slave");
         cluster.wait_agreed();
@@ -112,16 +112,22 @@ fn clients_are_not_sent_to_a_new_replica_before_it_has_the_data() {
     let new = cluster.add_master(Launch::eagledb().option("appendonly", "yes"));
     let (id, mut primary) = (cluster.id(new), cluster.nodes[0].client());
     let mut replica = cluster.nodes[new].client();
-    replica.call(&["FLUSHALL"]).ok();
-    replica.call(&["CONFIG", "SET", "masterauth", "wrong"]).ok();
-    replica.call(&["CLUSTER", "REPLICATE", &cluster.id(0)]).ok();
+    replica.call(&["FLUSHALL"]).assert_ok();
+    replica
+        .call(&["CONFIG", "SET", "masterauth", "wrong"])
+        .assert_ok();
+    replica
+        .call(&["CLUSTER", "REPLICATE", &cluster.id(0)])
+        .assert_ok();
     wait_until("the replica to be known", LONG, || {
         cluster.flags(0, &id).contains("slave")
     });
     let mut slots = cluster.nodes[0].client();
     let mut is_listed = || format!("{:?}", slots.call(&["CLUSTER", "SLOTS"])).contains(&id);
     assert!(!is_listed());
-    replica.call(&["CONFIG", "SET", "masterauth", ""]).ok();
+    replica
+        .call(&["CONFIG", "SET", "masterauth", ""])
+        .assert_ok();
     wait_until("the replica to be listed", LONG, || {
         primary.call(&["INCR", "bar"]).int();
         is_listed()

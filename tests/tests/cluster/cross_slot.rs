@@ -33,18 +33,20 @@ fn comparable(reply: &Reply) -> String {
 fn run(client: &mut Client, example: &str, tags: Tags, in_transaction: bool) -> Reply {
     for tags in [ONE_SLOT, ONE_NODE, NODES] {
         for key in ["a", "b", "c"] {
-            client.call(&["DEL", &format!("{}{key}", tag(tags)(key))]);
+            client
+                .call(&["DEL", &format!("{}{key}", tag(tags)(key))])
+                .assert_no_error();
         }
     }
     let (before, line) = example.rsplit_once("; ").unwrap_or(("", example));
     for line in before.split("; ").filter(|line| !line.is_empty()) {
-        client.call(&words(line, tag(tags)));
+        client.call(&words(line, tag(tags))).assert_no_error();
     }
     let line = words(line, tag(tags));
     if !in_transaction {
         return client.call(&line);
     }
-    client.call(&["MULTI"]).ok();
+    client.call(&["MULTI"]).assert_ok();
     let queued = client.call(&line);
     let ended = client.call(&["EXEC"]);
     match queued.error() {
@@ -78,19 +80,28 @@ fn the_tags_are_where_the_tests_need_them() {
 /// Every command of the table, through another node, at the node itself, and where a directive allows it.
 #[test]
 fn slots_of_one_node_are_used_like_one() {
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = Cluster::forwarding();
     for node in &cluster.nodes {
-        node.client().call(&["FUNCTION", "LOAD", LIBRARY]);
-        node.client().call(&["SCRIPT", "LOAD", SCRIPT]);
+        node.client()
+            .call(&["FUNCTION", "LOAD", LIBRARY])
+            .assert_no_error();
+        node.client()
+            .call(&["SCRIPT", "LOAD", SCRIPT])
+            .assert_no_error();
     }
     let alone = Cluster::create(vec![
         Launch::eagledb()
             .option("cluster-allow-cross-slot-keys", "yes");
         3
-    ])
-    .without_failures();
-    alone.nodes[2].client().call(&["FUNCTION", "LOAD", LIBRARY]);
-    alone.nodes[2].client().call(&["SCRIPT", "LOAD", SCRIPT]);
+    ]);
+    alone.nodes[2]
+        .client()
+        .call(&["FUNCTION", "LOAD", LIBRARY])
+        .assert_no_error();
+    alone.nodes[2]
+        .client()
+        .call(&["SCRIPT", "LOAD", SCRIPT])
+        .assert_no_error();
     let mut clients = [
         ("through another node", cluster.nodes[0].client()),
         ("at the node", cluster.nodes[2].client()),
@@ -138,9 +149,11 @@ fn slots_of_one_node_are_used_like_one() {
 /// Over several nodes a command is split if that keeps its meaning. Any other one must be refused, and change nothing.
 #[test]
 fn keys_of_several_nodes_are_refused_or_split() {
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = Cluster::forwarding();
     for node in &cluster.nodes {
-        node.client().call(&["FUNCTION", "LOAD", LIBRARY]);
+        node.client()
+            .call(&["FUNCTION", "LOAD", LIBRARY])
+            .assert_no_error();
     }
     let mut client = cluster.nodes[0].client();
     let document = document();
@@ -185,7 +198,7 @@ fn without_the_directive_a_node_is_as_redis() {
     assert_eq!(client.call(&["MGET", "foo", "key"]).expect_error(), due);
     client
         .call(&["CONFIG", "SET", "cluster-allow-cross-slot-keys", "yes"])
-        .ok();
+        .assert_ok();
     assert_eq!(client.call(&["MGET", "foo", "key"]).items().len(), 2);
     let error = client.call(&["MGET", "foo", "bar"]).expect_error();
     assert!(
@@ -200,20 +213,20 @@ fn without_the_directive_a_node_is_as_redis() {
 /// Watched keys, and clients that wait for keys, may be in several slots as well.
 #[test]
 fn waiting_and_watching_reach_over_slots() {
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = Cluster::forwarding();
     let mut other = cluster.nodes[1].client();
     for number in [0, 2] {
         let mut client = cluster.nodes[number].client();
-        client.call(&["WATCH", "foo", "key"]).ok();
-        client.call(&["MULTI"]).ok();
-        client.call(&["SET", "a", "1"]);
-        client.call(&["SET", "key", "1"]);
+        client.call(&["WATCH", "foo", "key"]).assert_ok();
+        client.call(&["MULTI"]).assert_ok();
+        client.call(&["SET", "a", "1"]).assert_no_error();
+        client.call(&["SET", "key", "1"]).assert_no_error();
         assert_eq!(client.call(&["EXEC"]).items().len(), 2);
         for changed in ["foo", "key"] {
-            client.call(&["WATCH", "foo", "key"]).ok();
-            other.call(&["SET", changed, "theirs"]).ok();
-            client.call(&["MULTI"]).ok();
-            client.call(&["SET", "a", "mine"]);
+            client.call(&["WATCH", "foo", "key"]).assert_ok();
+            other.call(&["SET", changed, "theirs"]).assert_ok();
+            client.call(&["MULTI"]).assert_ok();
+            client.call(&["SET", "a", "mine"]).assert_no_error();
             assert!(client.call(&["EXEC"]).is_nil(), "{changed}");
         }
         client
@@ -221,7 +234,7 @@ fn waiting_and_watching_reach_over_slots() {
             .expect("it reads");
         client.flush().expect("it reads");
         assert!(client.receive_within(Duration::from_millis(50)).is_err());
-        other.call(&["LPUSH", "{key}l", "x"]);
+        other.call(&["LPUSH", "{key}l", "x"]).assert_no_error();
         let popped = client.receive().expect("it was served");
         assert_eq!(popped.items()[0].text(), "{key}l");
     }
@@ -230,10 +243,10 @@ fn waiting_and_watching_reach_over_slots() {
 /// While a slot moves, a command that needs it and another one waits until all its keys are here, or says where they are.
 #[test]
 fn a_slot_that_moves_away_takes_its_keys_along() {
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = Cluster::forwarding();
     let mut client = cluster.nodes[2].client();
-    client.call(&["SADD", "foo", "1"]);
-    client.call(&["SADD", "key", "2"]);
+    client.call(&["SADD", "foo", "1"]).assert_no_error();
+    client.call(&["SADD", "key", "2"]).assert_no_error();
     assert_eq!(client.call(&["SUNION", "foo", "key"]).items().len(), 2);
     cluster.move_slot(key_slot(b"key"), 2, 0);
     for node in &cluster.nodes {
@@ -253,7 +266,7 @@ fn a_slot_that_moves_away_takes_its_keys_along() {
 /// A script that declares no keys must do the same at every node.
 #[test]
 fn a_script_without_keys_goes_where_its_keys_are() {
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = Cluster::forwarding();
     let at_one = "redis.call('set', 'foo', ARGV[1]) return {redis.call('get', 'foo'), redis.call('incr', 'key')}";
     let at_two = "redis.call('set', 'foo', 'lost') return redis.call('get', 'bar')";
     for (number, node) in cluster.nodes.iter().enumerate() {

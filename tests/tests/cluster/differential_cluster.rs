@@ -31,7 +31,7 @@ fn compare(
     pair.reference()
         .client()
         .call(&["CONFIG", "SET", "hz", "250"])
-        .ok();
+        .assert_ok();
     let table: Arc<[docs::Documented]> = docs::read(&mut pair.reference().client()).into();
     let payloads = Arc::new(payloads::read(&mut pair.reference().client()));
     let mut seeds = Seeds::new("EAGLEDB_DIFF_SECONDS", "EAGLEDB_SEED", 11_000, SEQUENCES);
@@ -67,14 +67,14 @@ fn compare(
 
 /// Three nodes. One slot is moving from the first node to the second, and another one back.
 fn moving(kind: Kind) -> Party {
-    let Cluster { mut nodes } = Cluster::of(&[kind; 3]).without_failures();
+    let Cluster { mut nodes } = Cluster::of(&[kind; 3]);
     let slot = |tag: &str| key_slot(tag.as_bytes()).to_string();
     let other = nodes[1].client().call(&["CLUSTER", "MYID"]).text();
     let mut client = nodes[0].client();
     for (tag, way) in [(LEAVING, "MIGRATING"), (COMING, "IMPORTING")] {
         client
             .call(&["CLUSTER", "SETSLOT", &slot(tag), way, &other])
-            .ok();
+            .assert_ok();
     }
     let names = ["FIRST", "SECOND", "THIRD"];
     Party {
@@ -141,7 +141,7 @@ fn a_node_that_redirects_replies_as_redis_does() {
 
 /// A cluster in which node `asked` gets the commands. The third node has all keys with the tag [`OWNED_ELSEWHERE`].
 fn through(cluster: Cluster, asked: usize) -> Party {
-    let Cluster { mut nodes } = cluster.without_failures();
+    let Cluster { mut nodes } = cluster;
     let asked = nodes.remove(asked);
     nodes.reverse();
     Party {

@@ -13,7 +13,7 @@ fn own_slots(node: &Server) -> Vec<String> {
 #[test]
 fn what_setslot_has_acknowledged_survives_kill_9() {
     for kind in [Kind::Redis, Kind::EagleDb] {
-        let mut cluster = Cluster::of(&[kind; 3]).without_failures();
+        let mut cluster = Cluster::of(&[kind; 3]);
         let (source, target) = (cluster.id(0), cluster.id(1));
         for round in 1..=3 {
             let last = 10 * round - 1;
@@ -30,7 +30,7 @@ fn what_setslot_has_acknowledged_survives_kill_9() {
             ] {
                 client
                     .call(&[&["CLUSTER", "SETSLOT"][..], &words].concat())
-                    .ok();
+                    .assert_ok();
             }
             cluster.nodes[1].kill9();
             cluster.nodes[1].start();
@@ -42,7 +42,7 @@ fn what_setslot_has_acknowledged_survives_kill_9() {
             assert_eq!(own_slots(&cluster.nodes[1]), expected, "{kind:?}");
         }
         let stable = ["CLUSTER", "SETSLOT", "30", "STABLE"];
-        cluster.nodes[1].client().call(&stable).ok();
+        cluster.nodes[1].client().call(&stable).assert_ok();
         cluster.wait_agreed();
         cluster.check();
     }

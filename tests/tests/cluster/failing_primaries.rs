@@ -20,7 +20,7 @@ fn shard(launch: Launch) -> Vec<Server> {
 
 fn wait_ready(nodes: &[Server]) {
     nodes[1..].iter().for_each(wait_linked);
-    served(&nodes[0], &["SET", "kept", "1"]);
+    served(&nodes[0], &["SET", "kept", "1"]).assert_no_error();
     wait_until("a failover to be possible", LONG, || {
         let mut client = nodes[0].client();
         let (info, health) = (["CLUSTER", "INFO"], ["INFO", "health"]);
@@ -38,7 +38,7 @@ fn is_primary(node: &Server) -> bool {
 fn break_snapshots(node: &Server) {
     std::fs::create_dir(node.dir().join("dump.rdb")).unwrap();
     let mut client = node.client();
-    client.call(&["BGSAVE"]);
+    client.call(&["BGSAVE"]).assert_no_error();
     wait_until("the snapshot to fail", LONG, || {
         client.info("rdb_last_bgsave_status") == "err"
     });
@@ -68,7 +68,10 @@ fn a_primary_whose_disk_is_full_hands_over() {
             let log = nodes[0].log_since_start();
             let count = |end: &str| log.matches(&format!("Manual failover {end}")).count();
             if count("user request accepted") <= count("timed out") {
-                nodes[0].client().call(&["CLUSTER", "FAILOVER"]);
+                nodes[0]
+                    .client()
+                    .call(&["CLUSTER", "FAILOVER"])
+                    .assert_no_error();
             }
             is_primary(&nodes[0])
         });
@@ -88,7 +91,7 @@ fn a_primary_whose_disk_is_full_hands_over() {
         let heir = wait_for("a new primary", LONG, || {
             nodes[1..].iter().find(|it| is_primary(it))
         });
-        served(heir, &["SET", "new", &value]);
+        served(heir, &["SET", "new", &value]).assert_no_error();
         assert!(served(heir, &["DBSIZE"]).int() > count, "{preset:?} {name}");
     }
 }
@@ -99,7 +102,7 @@ fn a_primary_hands_over_only_when_a_replica_can_write() {
     for replica in &nodes[1..] {
         break_snapshots(replica);
         // The primary does not show whether a replica can write. But it shows a lower `maxmemory`, which arrives in the same report.
-        served(replica, &["CONFIG", "SET", "maxmemory", "1gb"]);
+        served(replica, &["CONFIG", "SET", "maxmemory", "1gb"]).assert_no_error();
         let finding = format!(":{} would evict keys", replica.port());
         wait_until("the replica's report", LONG, || {
             (served(&nodes[0], &["INFO", "health"]).text()).contains(&finding)
@@ -117,7 +120,7 @@ fn a_primary_hands_over_only_when_a_replica_can_write() {
     wait_until("the failure to last", LONG, || uptime() > failed_at + 6);
     assert!(!nodes[0].log().contains("Asking the cluster for a failover"));
     std::fs::remove_dir(nodes[2].dir().join("dump.rdb")).unwrap();
-    nodes[2].client().call(&["SAVE"]).ok();
+    nodes[2].client().call(&["SAVE"]).assert_ok();
     wait_until("the repaired node to take over", LONG, || {
         is_primary(&nodes[2])
     });
@@ -132,7 +135,7 @@ fn a_primary_hands_over_before_its_last_snapshot() {
         // Make the final snapshot so slow that it is still running when the test cancels the shutdown.
         client
             .call(&["CONFIG", "SET", "rdb-key-save-delay", "600000000"])
-            .ok();
+            .assert_ok();
         nodes[0].signal(Signal::TERM);
         wait_until("the last snapshot", LONG, || {
             nodes[0].log().contains("Saving the final RDB")
@@ -142,15 +145,18 @@ fn a_primary_hands_over_before_its_last_snapshot() {
         let reply = client.call(&["SET", "other", "1"]);
         assert!(reply.error().is_none() || reply.expect_error().starts_with("MOVED"));
         assert_eq!(served_by_any(&nodes[1..], &["INCR", "kept"]).int(), 2);
-        client.call(&["SHUTDOWN", "ABORT"]).ok();
+        client.call(&["SHUTDOWN", "ABORT"]).assert_ok();
         client
             .call(&["CONFIG", "SET", "rdb-key-save-delay", "0"])
-            .ok();
+            .assert_ok();
 
         // Now let a shutdown of the current primary run to its end. The snapshot of that node must contain all data.
         nodes.sort_by_cached_key(|node| !is_primary(node));
         wait_ready(&nodes);
-        nodes[0].client().call(&["SET", "last", "write"]).ok();
+        nodes[0]
+            .client()
+            .call(&["SET", "last", "write"])
+            .assert_ok();
         assert!(nodes[0].stop().success());
         assert_eq!(served_by_any(&nodes[1..], &["GET", "last"]).text(), "write");
         let mut alone = Launch::eagledb().settle();

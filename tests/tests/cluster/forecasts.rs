@@ -67,7 +67,7 @@ const HARMFUL: [(&str, &str, &str); 8] = [
 
 fn connect(node: &Server) -> Client {
     let mut client = node.client();
-    client.call(&["AUTH", PASSWORD]).ok();
+    client.call(&["AUTH", PASSWORD]).assert_ok();
     client
 }
 
@@ -164,7 +164,7 @@ fn with_role(nodes: &[Server], role: &str) -> Vec<usize> {
 fn ask(node: &Server, request: &[&str]) -> Reply {
     wait_for("the cluster to serve", LONG, || {
         let mut client = node.client();
-        client.call(&["AUTH", "app", "secret"]).ok();
+        client.call(&["AUTH", "app", "secret"]).assert_ok();
         let reply = client.try_call(request).ok()?;
         reply.error().is_none().then_some(reply)
     })
@@ -182,7 +182,7 @@ fn kill_and_check(nodes: &mut [Server], victim: usize) {
             let found = ask(node, &["GET", &key.to_string()]);
             assert!(found.bytes() == Some(value(key).as_bytes()), "key {key}");
         }
-        ask(node, &["SET", "0", &value(0)]).ok();
+        ask(node, &["SET", "0", &value(0)]).assert_ok();
     }
     nodes[victim].start();
     wait_until("the node to return", LONG, || {
@@ -202,7 +202,7 @@ fn try_seed(seed: u64) {
     let harmless = |rng: &mut SmallRng| HARMLESS.choose(rng).unwrap().to_string();
     let nodes = &mut form(shards, replicas, |_| harmless(rng))[..];
     for key in 0..KEYS {
-        ask(&nodes[0], &["SET", &key.to_string(), &value(key)]).ok();
+        ask(&nodes[0], &["SET", &key.to_string(), &value(key)]).assert_ok();
     }
     for primary in with_role(nodes, "master") {
         let mut client = connect(&nodes[primary]);
@@ -214,7 +214,7 @@ fn try_seed(seed: u64) {
                 || role.items()[2].items().iter().filter(has_all).count() == replicas
         });
         if rng.random_bool(0.5) {
-            must(&mut client, "CONFIG SET cluster-lossless yes");
+            must(&mut client, "CONFIG SET cluster-lossless yes").assert_no_error();
         }
     }
     for (line, words, repair) in HARMFUL.iter().cycle().skip(4 * (seed % 2) as usize).take(4) {
@@ -223,7 +223,7 @@ fn try_seed(seed: u64) {
         restart(&mut nodes[replica], line);
         wait_named(nodes, words);
         if !repair.is_empty() && rng.random_bool(0.5) {
-            must(&mut connect(&nodes[replica]), repair);
+            must(&mut connect(&nodes[replica]), repair).assert_no_error();
             wait_ok(nodes);
             restart(&mut nodes[replica], line);
             wait_named(nodes, words);
@@ -257,7 +257,7 @@ fn health_names_a_lack_of_votes_and_a_primary_that_could_not_return() {
     let primary = &nodes[with_role(&nodes, "master")[0]];
     connect(primary)
         .call(&["CONFIG", "SET", "masterauth", ""])
-        .ok();
+        .assert_ok();
     wait_named(&nodes, "This node could not follow the next primary");
     let (has_passed, said) = status(primary, "--fail-on warning");
     let losses = "A crash would lose the last writes.\nA power cut of all machines would lose the last writes.\n\
@@ -269,8 +269,9 @@ fn health_names_a_lack_of_votes_and_a_primary_that_could_not_return() {
     must(
         &mut connect(&nodes[with_role(&nodes, "slave")[0]]),
         "CONFIG SET maxmemory 1",
-    );
-    ask(primary, &["SET", "key", "value"]);
+    )
+    .assert_no_error();
+    ask(primary, &["SET", "key", "value"]).assert_no_error();
     wait_named(&nodes, "at once");
     assert!(!status(primary, "--fail-on critical").0 && status(primary, "").0);
 }
@@ -282,23 +283,27 @@ fn health_names_a_zone_with_most_votes_and_replicas_that_may_not_stand() {
     must(
         &mut connect(&nodes[replicas[0]]),
         "CONFIG SET availability-zone b",
-    );
+    )
+    .assert_no_error();
     wait_named(&nodes, "Without the zone a");
     must(
         &mut connect(&nodes[replicas[1]]),
         "CONFIG SET availability-zone b",
-    );
+    )
+    .assert_no_error();
     wait_named(&nodes, "Without the zone b");
     must(
         &mut connect(&nodes[replicas[1]]),
         "CONFIG SET availability-zone c",
-    );
+    )
+    .assert_no_error();
     wait_ok(&nodes);
     for node in &nodes {
         must(
             &mut connect(node),
             "CONFIG SET cluster-replica-no-failover yes",
-        );
+        )
+        .assert_no_error();
     }
     wait_named(&nodes, "cluster-replica-no-failover");
 }
@@ -307,9 +312,9 @@ fn health_names_a_zone_with_most_votes_and_replicas_that_may_not_stand() {
 fn health_names_a_replica_that_would_be_slow_or_cover_fewer_clients() {
     let nodes = form(1, 2, |_| "cluster-lossless yes".to_owned());
     let mut replica = connect(&nodes[with_role(&nodes, "slave")[0]]);
-    must(&mut replica, "CONFIG SET cluster-lossless on-request");
+    must(&mut replica, "CONFIG SET cluster-lossless on-request").assert_no_error();
     wait_named(&nodes, "has cluster-lossless on-request");
-    must(&mut replica, "CONFIG SET cluster-node-timeout 600000");
+    must(&mut replica, "CONFIG SET cluster-node-timeout 600000").assert_no_error();
     wait_named(&nodes, "could delay the failover");
 }
 
@@ -319,11 +324,12 @@ fn a_replica_says_that_it_has_no_vote_under_redis() {
     let primary = start(Launch::redis().option("repl-diskless-sync-delay", "0"));
     let replica = start(Launch::eagledb().option("cluster-replicas-vote", "yes"));
     let (mut theirs, mut ours) = (primary.client(), replica.client());
-    must(&mut theirs, "CLUSTER ADDSLOTSRANGE 0 16383");
+    must(&mut theirs, "CLUSTER ADDSLOTSRANGE 0 16383").assert_no_error();
     must(
         &mut ours,
         &format!("CLUSTER MEET 127.0.0.1 {}", primary.port()),
-    );
+    )
+    .assert_no_error();
     let id = must(&mut theirs, "CLUSTER MYID").text();
     wait_until("the nodes to meet", LONG, || {
         ours.call(&["CLUSTER", "REPLICATE", &id]).error().is_none()
@@ -352,13 +358,13 @@ fn lossless_failover_stays_with_its_shard_until_a_primary_turns_it_off() {
         let mut client = connect(&nodes[with_role(nodes, "master")[0]]);
         client
             .call(&["CONFIG", "SET", "cluster-lossless", mode])
-            .ok();
+            .assert_ok();
     };
     set_at_primary(&nodes, "yes");
     wait_all(&nodes, "cluster_lossless_copies:3", true);
     nodes.iter_mut().for_each(Server::kill9);
     nodes.iter_mut().for_each(Server::start);
-    ask(&nodes[0], &["SET", "key", "kept"]).ok();
+    ask(&nodes[0], &["SET", "key", "kept"]).assert_ok();
     wait_named(&nodes, "lost_machine:nothing");
     wait_ok(&nodes);
     let first = with_role(&nodes, "master")[0];
@@ -373,7 +379,7 @@ fn lossless_failover_stays_with_its_shard_until_a_primary_turns_it_off() {
 #[test]
 fn a_node_that_has_replaced_the_primarys_machine_votes_for_its_successor() {
     let mut nodes = form(1, 2, |_| "cluster-lossless yes".to_owned());
-    ask(&nodes[0], &["SET", "key", "kept"]).ok();
+    ask(&nodes[0], &["SET", "key", "kept"]).assert_ok();
     wait_until("two synchronous replicas", LONG, || {
         nodes
             .iter()

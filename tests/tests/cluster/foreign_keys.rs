@@ -14,12 +14,12 @@ use std::fs;
 const SLOT: u16 = 5061;
 
 fn send(node: &Server, line: &str) {
-    served(node, &Vec::from_iter(line.split(' ')));
+    served(node, &Vec::from_iter(line.split(' '))).assert_no_error();
 }
 
 /// Starts three primaries. The first primary has the key `bar`, and the key `b` in a different slot.
 fn filled() -> Cluster {
-    let cluster = Cluster::create(vec![Launch::eagledb(); 3]).without_failures();
+    let cluster = Cluster::create(vec![Launch::eagledb(); 3]);
     send(&cluster.nodes[0], "MSET bar precious");
     send(&cluster.nodes[0], "MSET b unaffected");
     cluster
@@ -286,7 +286,7 @@ fn a_source_that_has_lost_writes_does_not_overwrite_moved_keys() {
     let mut cluster = amid_migration();
     let mut target = cluster.nodes[1].client();
     let mut set = |value| {
-        call(&mut target, "ASKING").ok();
+        call(&mut target, "ASKING").assert_ok();
         target.call(&["SET", "bar", value, "GET"]).text()
     };
     set("newer");
@@ -360,7 +360,7 @@ fn restores_in_other_slots_do_not_hide_a_stalled_migration() {
     let restore: [&[u8]; 5] = [b"RESTORE", b"b", b"0", dump.bytes().unwrap(), b"REPLACE"];
     send(source, "CONFIG SET cluster-node-timeout 10000");
     wait_until("the finding", LONG, || {
-        client.call(&restore).ok();
+        client.call(&restore).assert_ok();
         health(source).contains("slot 5061 has stalled")
     });
 }

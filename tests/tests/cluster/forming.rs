@@ -70,7 +70,7 @@ fn nodes_that_start_together_form_a_cluster_and_an_emptied_primary_returns_as_a_
     let mut cluster = start_together(nodes(Launch::eagledb(), "3 1", 6));
     let mut client = cluster.client();
     for key in KEYS_OF_ALL {
-        client.call(&["SET", key, "value"]).unwrap().ok();
+        client.call(&["SET", key, "value"]).unwrap().assert_ok();
     }
     let mut primaries = Vec::new();
     for (index, node) in cluster
@@ -120,7 +120,7 @@ fn nodes_wait_for_each_other_survive_kills_and_admit_a_later_one_over_tls() {
             .any(|text| text.contains("formPromise") || text.contains("-16383"))
     });
     nodes.iter_mut().for_each(Server::kill9);
-    let mut cluster = start_together(nodes);
+    let mut cluster = start_together(nodes).without_failures();
 
     later.start();
     cluster.nodes.push(later);
@@ -135,7 +135,7 @@ fn nodes_wait_for_each_other_survive_kills_and_admit_a_later_one_over_tls() {
 
 #[test]
 fn a_node_without_the_keys_serves_their_slots_only_by_order() {
-    let mut cluster = start_together(nodes(Launch::eagledb(), "3 0", 3));
+    let mut cluster = start_together(nodes(Launch::eagledb(), "3 0", 3)).without_failures();
     restart_empty(&mut cluster.nodes[1]);
     wait_reason(&cluster.nodes[1], "this node has no copy");
     assert_eq!(cluster.slots_of(1), 0);
@@ -162,7 +162,7 @@ fn a_cluster_made_by_hand_admits_nodes_and_never_merges_with_another() {
     assert!(is_replica(&cluster.nodes[3]));
 
     let mut other = Launch::eagledb().start_alone();
-    other.client().call(&["SET", "key", "value"]).ok();
+    other.client().call(&["SET", "key", "value"]).assert_ok();
     other.kill9();
     other.set_option("cluster-form", &line);
     other.start();
@@ -172,7 +172,7 @@ fn a_cluster_made_by_hand_admits_nodes_and_never_merges_with_another() {
     cluster.wait_agreed();
 
     let mut client = cluster.nodes[3].client();
-    client.call(&["CLUSTER", "RESET", "HARD"]).ok();
+    client.call(&["CLUSTER", "RESET", "HARD"]).assert_ok();
     assert_eq!(client.cluster_info("cluster_form_state"), "stopped");
 }
 
@@ -196,7 +196,7 @@ fn with_a_witness_a_replaced_node_is_forgotten_and_the_next_failover_works() {
     assert!(said.contains("Lossless failover is on at all"), "{said}");
 
     let first = usize::from(is_replica(&nodes[0]));
-    served(&nodes[first], &["SET", "key", "value"]).ok();
+    served(&nodes[first], &["SET", "key", "value"]).assert_ok();
     let old_id = nodes[first].client().call(&["CLUSTER", "MYID"]).text();
     restart_empty(&mut nodes[first]);
     wait_until("the old ID to be forgotten", LONG, || {

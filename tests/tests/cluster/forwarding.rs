@@ -13,9 +13,11 @@ const FORWARDED: &str = "{foo}";
 const DIRECT: &str = "{key}";
 
 fn cluster() -> Cluster {
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = Cluster::forwarding();
     for node in &cluster.nodes {
-        node.client().call(&["FUNCTION", "LOAD", LIBRARY]);
+        node.client()
+            .call(&["FUNCTION", "LOAD", LIBRARY])
+            .assert_no_error();
     }
     // Only the forwarding node knows the script.
     let sha = cluster.nodes[0].client().call(&["SCRIPT", "LOAD", SCRIPT]);
@@ -38,7 +40,9 @@ fn comparable(reply: &Reply) -> String {
 fn clear(owner: &mut Client) {
     for tag in [FORWARDED, DIRECT] {
         for key in ["a", "b", "c"] {
-            owner.call(&["DEL", &format!("{tag}{key}")]);
+            owner
+                .call(&["DEL", &format!("{tag}{key}")])
+                .assert_no_error();
         }
     }
 }
@@ -84,13 +88,13 @@ fn every_command_with_keys_is_answered_as_by_the_owner() {
     let document = document();
     let mut proxy = cluster.nodes[0].client();
     let mut owner = cluster.nodes[2].client();
-    owner.call(&["CLIENT", "ROUTING", "REDIRECT"]).ok();
+    owner.call(&["CLIENT", "ROUTING", "REDIRECT"]).assert_ok();
     let rows = rows(&mut owner);
     let mut answered = 0;
     let mut differences = Vec::new();
     for protocol in ["2", "3"] {
-        proxy.call(&["HELLO", protocol]);
-        owner.call(&["HELLO", protocol]);
+        proxy.call(&["HELLO", protocol]).assert_no_error();
+        owner.call(&["HELLO", protocol]).assert_no_error();
         for row in rows.iter().filter(|row| row.has_keys) {
             let kind = document[&row.name].as_str();
             // These have tests of their own, in proxy.rs.
@@ -103,12 +107,12 @@ fn every_command_with_keys_is_answered_as_by_the_owner() {
                     let tells_seconds = examples::tells_seconds(line);
                     let run = |client: &mut Client, tag| {
                         if in_transaction {
-                            client.call(&["MULTI"]).ok();
+                            client.call(&["MULTI"]).assert_ok();
                         }
                         let reply = client.call(&words(line, tag));
                         match in_transaction {
                             true if reply.error().is_some() => {
-                                client.call(&["DISCARD"]).ok();
+                                client.call(&["DISCARD"]).assert_ok();
                                 reply
                             }
                             true => client.call(&["EXEC"]),
@@ -120,15 +124,15 @@ fn every_command_with_keys_is_answered_as_by_the_owner() {
                         clear(&mut owner);
                         for tag in [FORWARDED, DIRECT] {
                             for line in before.split("; ").filter(|line| !line.is_empty()) {
-                                owner.call(&words(line, tag));
+                                owner.call(&words(line, tag)).assert_no_error();
                             }
                         }
                         if line.starts_with("EVALSHA") {
-                            owner.call(&["SCRIPT", "LOAD", SCRIPT]);
+                            owner.call(&["SCRIPT", "LOAD", SCRIPT]).assert_no_error();
                         }
                         let expected = run(&mut owner, DIRECT);
                         if line.starts_with("EVALSHA") {
-                            owner.call(&["SCRIPT", "FLUSH"]);
+                            owner.call(&["SCRIPT", "FLUSH"]).assert_no_error();
                         }
                         let found = run(&mut proxy, FORWARDED);
                         // Times in seconds can only be compared within the same half second.
@@ -208,7 +212,7 @@ fn commands_without_keys_are_no_part_of_a_transaction_elsewhere() {
             continue;
         }
         for key_first in [true, false] {
-            client.call(&["MULTI"]).ok();
+            client.call(&["MULTI"]).assert_ok();
             let mut line = row.words.clone();
             line.resize(
                 line.len().max(row.arity.unsigned_abs() as usize),
@@ -222,14 +226,14 @@ fn commands_without_keys_are_no_part_of_a_transaction_elsewhere() {
                 line.truncate(1);
                 line.extend(args.iter().map(|arg| (*arg).to_owned()));
                 if key_first {
-                    client.call(&["SET", "foo", "1"]);
+                    client.call(&["SET", "foo", "1"]).assert_no_error();
                 }
                 assert_eq!(
                     client.call(&line),
                     Reply::Simple(b"QUEUED".to_vec()),
                     "{line:?}"
                 );
-                client.call(&["STRLEN", "foo"]);
+                client.call(&["STRLEN", "foo"]).assert_no_error();
                 let replies = client.call(&["EXEC"]);
                 let reply = &replies.items()[usize::from(key_first)];
                 assert!(reply.error().is_none(), "{line:?}: {replies:?}");
@@ -241,7 +245,7 @@ fn commands_without_keys_are_no_part_of_a_transaction_elsewhere() {
             }
             let queued = match key_first {
                 true => {
-                    client.call(&["SET", "foo", "1"]);
+                    client.call(&["SET", "foo", "1"]).assert_no_error();
                     client.call(&line)
                 }
                 false => {

@@ -66,10 +66,10 @@ fn cluster_of(launch: Launch, lossless: &str) -> Cluster {
         .option("cluster-lossless-timeout", "600000")
         .option("repl-timeout", "600")
         .option("repl-diskless-sync-delay", "0");
-    let mut cluster = Cluster::create(vec![launch.clone(); 3]).without_failures();
+    let mut cluster = Cluster::create(vec![launch.clone(); 3]);
     for node in &cluster.nodes {
         node.client().call(&["SCRIPT", "LOAD", SCRIPT]).text();
-        served(node, &["FUNCTION", "LOAD", "REPLACE", LIBRARY]);
+        served(node, &["FUNCTION", "LOAD", "REPLACE", LIBRARY]).assert_no_error();
     }
     if lossless == "yes" {
         cluster.add_replica(launch, GATED);
@@ -80,7 +80,7 @@ fn cluster_of(launch: Launch, lossless: &str) -> Cluster {
                 == "2"
         });
     }
-    cluster.without_failures()
+    cluster
 }
 
 /// The commands that have one of `flags`, as far as they can take this way.
@@ -187,7 +187,7 @@ fn assert_held(cluster: &Cluster, flags: &[&str], set_closed: impl Fn(bool)) {
         let send = |case: &Case| {
             let mut client = cluster.nodes[entrance].client();
             let queued = if case.way == Way::Transaction { 2 } else { 0 };
-            client.pipeline(&case.requests[..queued]);
+            client.run_all(&case.requests[..queued]);
             case.requests[queued..]
                 .iter()
                 .for_each(|request| client.send(request).unwrap());
@@ -207,7 +207,7 @@ fn assert_held(cluster: &Cluster, flags: &[&str], set_closed: impl Fn(bool)) {
         }
         drop(clients);
         set_closed(false);
-        served(&cluster.nodes[entrance], &["DEL", GATED_TAG]);
+        served(&cluster.nodes[entrance], &["DEL", GATED_TAG]).assert_no_error();
     }
     assert!(passed.is_empty(), "not held:\n{}", passed.join("\n"));
 }
@@ -215,21 +215,21 @@ fn assert_held(cluster: &Cluster, flags: &[&str], set_closed: impl Fn(bool)) {
 #[test]
 fn above_maxmemory_no_command_that_needs_memory_runs() {
     let cluster = cluster("no");
-    call(&cluster.nodes[GATED], "CONFIG SET maxmemory 1").ok();
+    call(&cluster.nodes[GATED], "CONFIG SET maxmemory 1").assert_ok();
     assert_refused(&cluster, &["denyoom"], "OOM");
 }
 
 #[test]
 fn with_too_few_replicas_no_write_runs() {
     let cluster = cluster("no");
-    call(&cluster.nodes[GATED], "CONFIG SET min-replicas-to-write 1").ok();
+    call(&cluster.nodes[GATED], "CONFIG SET min-replicas-to-write 1").assert_ok();
     assert_refused(&cluster, &["write"], "NOREPLICAS");
 }
 
 #[test]
 fn on_a_standby_no_write_runs() {
     let cluster = cluster("no");
-    call(&cluster.nodes[GATED], "CONFIG SET standby-mode yes").ok();
+    call(&cluster.nodes[GATED], "CONFIG SET standby-mode yes").assert_ok();
     assert_refused(&cluster, &["write"], "READONLY");
 }
 
@@ -241,8 +241,8 @@ fn a_stale_replica_serves_no_read() {
     client.call(&["FUNCTION", "LOAD", LIBRARY]).text();
     let ways = [Way::Alone, Way::Pipeline, Way::Transaction, Way::Script];
     let cases = ways.map(|way| cases(&replica, &["readonly"], way));
-    call(&replica, "CONFIG SET replica-serve-stale-data no").ok();
-    call(&replica, &format!("REPLICAOF 127.0.0.1 {}", absent.port())).ok();
+    call(&replica, "CONFIG SET replica-serve-stale-data no").assert_ok();
+    call(&replica, &format!("REPLICAOF 127.0.0.1 {}", absent.port())).assert_ok();
     for mut case in cases.into_iter().flatten() {
         let replies = format!("{:?}", client.pipeline(&case.requests));
         assert!(
@@ -268,13 +268,13 @@ fn write_paused_through_failover(launch: Launch, last: &str) -> Reply {
     let launch = launch.option("repl-diskless-sync-delay", "0");
     let [old, new] = [(); 2].map(|()| launch.clone().start());
     follow(&new, &old);
-    call(&old, "CLIENT PAUSE 600000 WRITE").ok();
+    call(&old, "CLIENT PAUSE 600000 WRITE").assert_ok();
     let mut writer = begin(&old, "SET k v");
     wait_until("the write to be held", LONG, || {
         old.client().info("blocked_clients") == "1"
     });
     wait_online(&old);
-    call(&old, "FAILOVER").ok();
+    call(&old, "FAILOVER").assert_ok();
     wait_until("the failover", LONG, || {
         old.client().info("master_failover_state") == "no-failover"
     });
@@ -295,14 +295,14 @@ fn write_paused_through_failover(launch: Launch, last: &str) -> Reply {
         writers.any(|line| age_s(line) >= Some(4))
     });
     assert_eq!(call(&old, last).error(), None);
-    call(&old, "CLIENT UNPAUSE").ok();
+    call(&old, "CLIENT UNPAUSE").assert_ok();
     writer.receive().unwrap()
 }
 
 #[test]
 fn a_pause_outlasts_a_failover_and_its_reversal() {
     for launch in [Launch::eagledb, Launch::redis] {
-        write_paused_through_failover(launch(), "REPLICAOF NO ONE").ok();
+        write_paused_through_failover(launch(), "REPLICAOF NO ONE").assert_ok();
     }
 }
 
@@ -320,12 +320,12 @@ fn a_node_that_stays_a_replica_refuses_a_paused_write_only_after_the_pause() {
 fn a_client_that_blocked_before_lossless_failover_was_on_waits_for_the_replica() {
     let cluster = cluster("yes");
     let primary = &cluster.nodes[GATED];
-    call(primary, "CONFIG SET cluster-lossless on-request").ok();
+    call(primary, "CONFIG SET cluster-lossless on-request").assert_ok();
     let mut worker = begin(primary, "BLPOP {bar} 0");
     wait_until("the worker to block", LONG, || {
         primary.client().info("blocked_clients") == "1"
     });
-    call(primary, "CONFIG SET cluster-lossless yes").ok();
+    call(primary, "CONFIG SET cluster-lossless yes").assert_ok();
     cluster.nodes[REPLICA].signal(Signal::STOP);
     run(
         &mut primary.client(),
@@ -347,7 +347,7 @@ fn a_node_forwards_every_command_without_a_lock_of_its_own() {
     let entrance = &cluster.nodes[OTHER];
     let cases = cases(entrance, &["readonly", "write"], Way::Alone);
     let mut holder = entrance.client();
-    holder.call(&["CLIENT", "ROUTING", "REDIRECT"]).ok();
+    holder.call(&["CLIENT", "ROUTING", "REDIRECT"]).assert_ok();
     let hold_all =
         "redis.call('DBSIZE') redis.log(redis.LOG_WARNING, 'has begun') while true do end";
     holder.send(&["EVAL", hold_all, "0"]).unwrap();
@@ -363,8 +363,8 @@ fn a_node_forwards_every_command_without_a_lock_of_its_own() {
         .filter(is_sent)
         .filter(|case| case.requests[0].concat().contains(GATED_TAG))
     {
-        cluster.nodes[GATED].client().pipeline(&case.setup);
-        client.call(&case.requests[0]);
+        cluster.nodes[GATED].client().run_all(&case.setup);
+        client.call(&case.requests[0]).assert_no_error();
     }
     assert!(!holder.has_reply_within(Duration::from_micros(1)).unwrap());
 }
@@ -378,7 +378,7 @@ fn a_pause_holds_every_write() {
         } else {
             "CLIENT UNPAUSE"
         };
-        call(&cluster.nodes[GATED], line).ok();
+        call(&cluster.nodes[GATED], line).assert_ok();
     });
 }
 
@@ -387,7 +387,7 @@ fn a_lossless_shard_that_cannot_confirm_refuses_every_read_and_write() {
     let cluster = cluster("yes");
     // On a busy machine the cases take minutes, and the replica must not count as lost meanwhile.
     for node in &cluster.nodes {
-        call(node, "CONFIG SET cluster-node-timeout 600000").ok();
+        call(node, "CONFIG SET cluster-node-timeout 600000").assert_ok();
     }
     stall(&cluster);
     assert_refused(&cluster, &["readonly", "write"], "CLUSTERDOWN");
@@ -404,8 +404,8 @@ fn every_read_and_write_waits_for_the_synchronous_replica() {
         });
         // A write that the replica lacks, so that reads have to wait.
         let mut exempt = cluster.nodes[GATED].client();
-        exempt.call(&["CLIENT", "LOSSLESS", "OFF"]).ok();
-        exempt.call(&["SET", GATED_TAG, "new"]).ok();
+        exempt.call(&["CLIENT", "LOSSLESS", "OFF"]).assert_ok();
+        exempt.call(&["SET", GATED_TAG, "new"]).assert_ok();
     });
 }
 
@@ -415,13 +415,13 @@ fn set_rules(cluster: &Cluster, rules: &str) {
             &cluster.nodes[node],
             &format!("ACL SETUSER clerk reset on nopass &* +@all {rules}"),
         )
-        .ok();
+        .assert_ok();
     }
 }
 
 fn clerk(node: &Server) -> Client {
     let mut client = node.client();
-    client.call(&["AUTH", "clerk", "any"]).ok();
+    client.call(&["AUTH", "clerk", "any"]).assert_ok();
     client
 }
 
@@ -468,7 +468,7 @@ fn for_each_blocked(cluster: &Cluster, check: impl Fn(Client, &str, &str)) {
         for mut case in cases(gated, &["blocking"], Way::Transaction) {
             call(gated, "DEL {bar}a {bar}b").int();
             let feed = if case.name.starts_with('x') {
-                call(gated, "XGROUP CREATE {bar}a g 0 MKSTREAM").ok();
+                call(gated, "XGROUP CREATE {bar}a g 0 MKSTREAM").assert_ok();
                 "XADD {bar}a * f v"
             } else if case.name.starts_with("bz") {
                 "ZADD {bar}a 1 x 2 y"
@@ -509,7 +509,7 @@ fn a_blocked_command_is_not_served_after_its_right_is_gone() {
                     .lines()
                     .any(|line| line.contains("flags=b") && !line.contains("user=clerk"))
             });
-            call(gated, feed);
+            call(gated, feed).assert_no_error();
             let refusal = client.receive().unwrap().expect_error();
             assert!(refusal.starts_with("NOPERM"), "{name}: {refusal}");
             assert_eq!(gated_keys(&cluster), 1, "{name}");
@@ -527,7 +527,7 @@ fn with_appendfsync_always_every_reply_waits_for_the_file() {
         "DEBUG SET-ACTIVE-EXPIRE 0",
         "DEBUG AOF-FLUSH-SLEEP 1000",
     ] {
-        call(gated, line).ok();
+        call(gated, line).assert_ok();
     }
     let file = gated.dir().join("appendonlydir/appendonly.aof.1.incr.aof");
     let bytes = || file.metadata().unwrap().len();
@@ -537,14 +537,14 @@ fn with_appendfsync_always_every_reply_waits_for_the_file() {
         let cases = cases(gated, &["write"], way);
         let mut written = 0;
         for case in &cases {
-            direct.pipeline(&case.setup);
+            direct.run_all(&case.setup);
             let before = bytes();
             // A second one would block.
             let is_repeated_wait =
                 way == Way::Pipeline && case.name.starts_with('b') && case.name.contains("pop");
-            client.pipeline(&case.requests[if is_repeated_wait { 2 } else { 0 }..]);
+            client.run_all(&case.requests[if is_repeated_wait { 2 } else { 0 }..]);
             let at_reply = bytes();
-            direct.call(&["EXISTS", GATED_TAG]);
+            direct.call(&["EXISTS", GATED_TAG]).assert_no_error();
             assert_eq!(at_reply, bytes(), "at {entrance}: {:?}", case.requests);
             written += usize::from(at_reply > before);
         }
@@ -559,8 +559,8 @@ fn with_appendfsync_always_every_reply_waits_for_the_file() {
         feeder.flush().unwrap();
         assert_eq!(client.receive().unwrap().error(), None);
         let at_reply = bytes();
-        feeder.receive().unwrap();
-        feeder.call(&["EXISTS", GATED_TAG]);
+        feeder.receive().unwrap().assert_no_error();
+        feeder.call(&["EXISTS", GATED_TAG]).assert_no_error();
         assert_eq!(at_reply, bytes(), "{name}");
     });
 }
@@ -577,13 +577,13 @@ fn while_the_append_only_file_fails_no_write_runs() {
     gated
         .client()
         .call(&["SET", "{b}long", &".".repeat(100_000)])
-        .ok();
+        .assert_ok();
     let limit = Rlimit {
         current: Some(100_000),
         maximum: Some(100_000),
     };
     prlimit(Some(gated.pid()), Resource::Fsize, limit).unwrap();
-    call(gated, "SET {b}last 1");
+    call(gated, "SET {b}last 1").assert_no_error();
     wait_until("the file to fail", LONG, || {
         gated.client().info("aof_last_write_status") == "err"
     });
@@ -594,7 +594,7 @@ fn while_the_append_only_file_fails_no_write_runs() {
 fn stall(cluster: &Cluster) {
     let needed =
         "CONFIG SET min-replicas-to-write 1 min-replicas-max-lag 600 cluster-lossless-timeout 300";
-    call(&cluster.nodes[GATED], needed).ok();
+    call(&cluster.nodes[GATED], needed).assert_ok();
     cluster.nodes[REPLICA].signal(Signal::STOP);
     wait_until("the shard to refuse", LONG, || {
         cluster.nodes[GATED]
@@ -618,7 +618,8 @@ fn assert_jobs_arrive(cluster: &Cluster, queue: &str, owner: usize, event: impl 
     served(
         &cluster.nodes[owner],
         &["RPUSH", queue, "1", "2", "3", "4", "5"],
-    );
+    )
+    .assert_no_error();
     let mut jobs = workers.map(|mut worker| worker.receive().expect("a job").items()[1].text());
     jobs.sort();
     assert_eq!(jobs, ["1", "2", "3", "4", "5"]);
@@ -628,7 +629,7 @@ fn assert_jobs_arrive(cluster: &Cluster, queue: &str, owner: usize, event: impl 
 fn workers_get_their_jobs_after_a_failover_of_the_node_that_forwards_for_them() {
     let cluster = cluster("yes");
     assert_jobs_arrive(&cluster, OTHER_TAG, OTHER, || {
-        served(&cluster.nodes[REPLICA], &["CLUSTER", "FAILOVER"]);
+        served(&cluster.nodes[REPLICA], &["CLUSTER", "FAILOVER"]).assert_no_error();
         wait_until("the failover", LONG, || {
             cluster.nodes[GATED].client().info("role") == "slave"
         });
@@ -646,7 +647,7 @@ fn workers_get_their_jobs_after_their_shard_has_stalled_and_recovered() {
         writer.flush().unwrap();
         wait_until("the write to run", LONG, || gated_keys(&cluster) == 1);
         stall(&cluster);
-        call(primary, "CONFIG SET cluster-node-timeout 5000").ok();
+        call(primary, "CONFIG SET cluster-node-timeout 5000").assert_ok();
         assert!(
             writer.rest().is_empty(),
             "the shard gives up its held replies"
@@ -655,14 +656,14 @@ fn workers_get_their_jobs_after_their_shard_has_stalled_and_recovered() {
             primary,
             "CONFIG SET cluster-node-timeout 60000 cluster-lossless-timeout 600000",
         )
-        .ok();
+        .assert_ok();
         cluster.nodes[REPLICA].signal(Signal::CONT);
     });
 }
 
 #[test]
 fn a_forwarded_script_runs_once_whatever_error_it_returns() {
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = Cluster::forwarding();
     let mut client = cluster.nodes[GATED].client();
     let script = "redis.call('INCR', KEYS[1]) return redis.error_reply(ARGV[1])";
     let sha = client.call(&["SCRIPT", "LOAD", script]).text();

@@ -29,12 +29,12 @@ fn cluster(source: Launch, target: Launch) -> Cluster {
     let set = |number| vec!["SET".to_owned(), format!("{{b}}{number}"), "v".to_owned()];
     let sets: Vec<_> = (0..KEYS).map(set).collect();
     let replies = cluster.nodes[SOURCE].client().pipeline(&sets);
-    replies.iter().for_each(Reply::ok);
+    replies.iter().for_each(Reply::assert_ok);
     cluster
 }
 
 fn begin(cluster: &Cluster, from: usize, to: usize) {
-    moves::begin(&mut cluster.nodes[from].client(), RANGE, &cluster.id(to)).ok();
+    moves::begin(&mut cluster.nodes[from].client(), RANGE, &cluster.id(to)).assert_ok();
 }
 
 /// Begins the move, and holds it between the grant and the claim.
@@ -43,7 +43,7 @@ fn begin_and_hold(cluster: &Cluster) {
         &cluster.nodes[TARGET],
         "DEBUG SLOTMIGRATION PREVENT-FAILOVER 1",
     )
-    .ok();
+    .assert_ok();
     begin(cluster, SOURCE, TARGET);
     wait_state(&cluster.nodes[TARGET], "failover-granted");
 }
@@ -53,7 +53,7 @@ fn release(cluster: &Cluster) {
         &cluster.nodes[TARGET],
         "DEBUG SLOTMIGRATION PREVENT-FAILOVER 0",
     )
-    .ok();
+    .assert_ok();
 }
 
 fn keys_at(server: &Server) -> i64 {
@@ -121,10 +121,10 @@ fn check_keys(cluster: &Cluster, is_written: bool) {
 /// The source has taken a new epoch, as for an import of its own, and dies before it hears the target's claim.
 #[test]
 fn a_source_that_returns_with_a_higher_epoch_takes_no_write_with_it() {
-    let mut cluster = cluster(Launch::eagledb(), Launch::eagledb());
+    let mut cluster = cluster(Launch::eagledb(), Launch::eagledb()).detecting_failures();
     let source = cluster.id(SOURCE);
     begin_and_hold(&cluster);
-    at(&cluster.nodes[SOURCE], "CLUSTER SAVECONFIG").ok();
+    at(&cluster.nodes[SOURCE], "CLUSTER SAVECONFIG").assert_ok();
     cluster.nodes[SOURCE].signal(Signal::STOP);
     release(&cluster);
     let is_written = write_at_target(&cluster, || {
@@ -149,14 +149,14 @@ fn a_source_that_returns_with_a_higher_epoch_takes_no_write_with_it() {
 /// The target's broadcast is lost, and it dies right after its first write.
 #[test]
 fn a_target_serves_nothing_before_its_claim_is_heard() {
-    let mut cluster = cluster(Launch::eagledb(), Launch::eagledb());
+    let mut cluster = cluster(Launch::eagledb(), Launch::eagledb()).detecting_failures();
     let drop_pongs = |cluster: &Cluster, kind: &str| {
         for node in [SOURCE, THIRD] {
             at(
                 &cluster.nodes[node],
                 &format!("DEBUG DROP-CLUSTER-PACKET-FILTER {kind}"),
             )
-            .ok();
+            .assert_ok();
         }
     };
     begin_and_hold(&cluster);
@@ -198,8 +198,8 @@ fn moved_keys_survive_a_power_cut_of_the_target() {
         let target = persistence.iter().fold(Launch::eagledb(), option);
         let target =
             (target.option("pool-path", "")).option("dir", &disk.dir().display().to_string());
-        let mut cluster = cluster(Launch::eagledb(), target).without_failures();
-        at(&cluster.nodes[SOURCE], "SAVE").ok();
+        let mut cluster = cluster(Launch::eagledb(), target);
+        at(&cluster.nodes[SOURCE], "SAVE").assert_ok();
         begin(&cluster, SOURCE, TARGET);
         wait_state(&cluster.nodes[SOURCE], "success");
         cluster.nodes[TARGET].kill9();
@@ -218,11 +218,11 @@ fn moved_keys_survive_a_power_cut_of_the_target() {
 
 #[test]
 fn a_move_waits_for_an_absent_replica_of_the_target() {
-    let mut cluster = cluster(Launch::eagledb(), Launch::eagledb());
+    let mut cluster = cluster(Launch::eagledb(), Launch::eagledb()).detecting_failures();
     let replica = cluster.add_replica(Launch::eagledb(), TARGET);
     let id = cluster.id(replica);
     cluster.nodes[replica].kill9();
-    at(&cluster.nodes[TARGET], "CONFIG SET repl-timeout 3").ok();
+    at(&cluster.nodes[TARGET], "CONFIG SET repl-timeout 3").assert_ok();
     begin(&cluster, SOURCE, TARGET);
     wait_until("the move to end", PATIENCE, || {
         moves::are_over(&cluster.nodes[SOURCE])
@@ -234,7 +234,7 @@ fn a_move_waits_for_an_absent_replica_of_the_target() {
     );
     assert_eq!(at(&cluster.nodes[SOURCE], "DBSIZE").int(), KEYS);
 
-    at(&cluster.nodes[TARGET], "CONFIG SET repl-timeout 60").ok();
+    at(&cluster.nodes[TARGET], "CONFIG SET repl-timeout 60").assert_ok();
     begin(&cluster, SOURCE, TARGET);
     wait_state(&cluster.nodes[SOURCE], "replicating");
     cluster.nodes[replica].start();
@@ -249,7 +249,7 @@ fn a_source_replays_its_append_only_file_though_its_slots_are_granted() {
     let source = Launch::eagledb()
         .option("appendonly", "yes")
         .option("appendfsync", "always");
-    let mut cluster = cluster(source, Launch::eagledb()).without_failures();
+    let mut cluster = cluster(source, Launch::eagledb());
     begin_and_hold(&cluster);
     let pool = cluster.nodes[SOURCE].pool_path().expect("it has a pool");
     cluster.nodes[SOURCE].kill9();
@@ -263,17 +263,17 @@ fn a_source_replays_its_append_only_file_though_its_slots_are_granted() {
 /// The source hears the claim, but no answer to its own pings. So it does not learn that the claim stands.
 #[test]
 fn a_source_keeps_the_keys_for_a_target_that_never_returns() {
-    let mut cluster = cluster(Launch::eagledb(), Launch::eagledb()).without_failures();
+    let mut cluster = cluster(Launch::eagledb(), Launch::eagledb());
     let target = cluster.id(TARGET);
-    at(&cluster.nodes[SOURCE], "DEBUG DROP-CLUSTER-PACKET-FILTER 1").ok();
+    at(&cluster.nodes[SOURCE], "DEBUG DROP-CLUSTER-PACKET-FILTER 1").assert_ok();
     begin(&cluster, SOURCE, TARGET);
     wait_state(&cluster.nodes[TARGET], "success");
     cluster.nodes[TARGET].kill9();
     let source = &cluster.nodes[SOURCE];
-    at(source, "DEBUG DROP-CLUSTER-PACKET-FILTER -1").ok();
+    at(source, "DEBUG DROP-CLUSTER-PACKET-FILTER -1").assert_ok();
     assert!(at(source, "GET {b}0").expect_error().starts_with("MOVED"));
     for node in [THIRD, SOURCE] {
-        at(&cluster.nodes[node], &format!("CLUSTER FORGET {target}")).ok();
+        at(&cluster.nodes[node], &format!("CLUSTER FORGET {target}")).assert_ok();
     }
     wait_state(source, "failed");
     assert!(
@@ -281,7 +281,7 @@ fn a_source_keeps_the_keys_for_a_target_that_never_returns() {
         "{}",
         source.log()
     );
-    at(source, "CLUSTER ADDSLOTSRANGE 3000 3500 5461 10922").ok();
+    at(source, "CLUSTER ADDSLOTSRANGE 3000 3500 5461 10922").assert_ok();
     wait_until("the keys to be served", PATIENCE, || {
         at(source, "EXISTS {b}0") == Reply::Int(1)
     });
@@ -309,7 +309,7 @@ fn check_no_leftovers(cluster: &Cluster, node: usize) {
 
 #[test]
 fn an_elected_replica_of_the_source_drops_the_moved_keys() {
-    let mut cluster = cluster(Launch::eagledb(), Launch::eagledb());
+    let mut cluster = cluster(Launch::eagledb(), Launch::eagledb()).detecting_failures();
     let replica = cluster.add_replica(Launch::eagledb(), SOURCE);
     wait_keys(&cluster.nodes[replica], KEYS);
     // The replica hears of the move on the bus, but does not get the deletions.
@@ -317,7 +317,7 @@ fn an_elected_replica_of_the_source_drops_the_moved_keys() {
         &cluster.nodes[replica],
         "CONFIG SET masteruser nobody masterauth wrong",
     )
-    .ok();
+    .assert_ok();
     at(&cluster.nodes[SOURCE], "CLIENT KILL TYPE replica").int();
     begin(&cluster, SOURCE, TARGET);
     wait_state(&cluster.nodes[SOURCE], "success");
@@ -331,12 +331,12 @@ fn an_elected_replica_of_the_source_drops_the_moved_keys() {
 #[test]
 fn a_source_that_loads_an_older_snapshot_drops_the_moved_keys() {
     let source = Launch::eagledb().option("pool-path", "");
-    let mut cluster = cluster(source, Launch::eagledb()).without_failures();
-    at(&cluster.nodes[SOURCE], "SAVE").ok();
+    let mut cluster = cluster(source, Launch::eagledb());
+    at(&cluster.nodes[SOURCE], "SAVE").assert_ok();
     begin(&cluster, SOURCE, TARGET);
     wait_state(&cluster.nodes[SOURCE], "success");
     wait_keys(&cluster.nodes[SOURCE], 0);
-    at(&cluster.nodes[SOURCE], "DEBUG RELOAD NOSAVE").ok();
+    at(&cluster.nodes[SOURCE], "DEBUG RELOAD NOSAVE").assert_ok();
     wait_keys(&cluster.nodes[SOURCE], 0);
     cluster.nodes[SOURCE].kill9();
     cluster.nodes[SOURCE].start();
@@ -354,7 +354,7 @@ fn a_replica_that_synchronises_from_valkey_during_an_import_drops_its_keys() {
         return;
     };
     let valkey = valkey.option("repl-diskless-sync-delay", "0");
-    let mut cluster = cluster(Launch::eagledb(), valkey).without_failures();
+    let mut cluster = cluster(Launch::eagledb(), valkey);
     for (from, to) in [(SOURCE, TARGET), (TARGET, SOURCE)] {
         begin(&cluster, from, to);
         wait_until("the move", PATIENCE, || {
@@ -366,14 +366,14 @@ fn a_replica_that_synchronises_from_valkey_during_an_import_drops_its_keys() {
         &cluster.nodes[SOURCE],
         "DEBUG SLOTMIGRATION PREVENT-PAUSE 1",
     )
-    .ok();
+    .assert_ok();
     begin(&cluster, SOURCE, TARGET);
     wait_state(&cluster.nodes[SOURCE], "waiting-to-pause");
     let replica = cluster.add_replica(Launch::eagledb(), TARGET);
     assert_eq!(keys_at(&cluster.nodes[replica]), KEYS);
     assert_eq!(at(&cluster.nodes[replica], "DBSIZE").int(), 0);
     cluster.nodes[TARGET].kill9();
-    at(&cluster.nodes[replica], "CLUSTER FAILOVER TAKEOVER").ok();
+    at(&cluster.nodes[replica], "CLUSTER FAILOVER TAKEOVER").assert_ok();
     wait_keys(&cluster.nodes[replica], 0);
     assert_eq!(at(&cluster.nodes[SOURCE], "DBSIZE").int(), KEYS);
 }

@@ -17,7 +17,7 @@ fn status(node: &Server) -> String {
 fn cluster_with_pages(port: u16) -> Cluster {
     let launch = Launch::eagledb().option("repl-diskless-sync-delay", "0");
     let watched = launch.clone().option("metrics-port", &port.to_string());
-    Cluster::create(vec![watched, launch.clone(), launch])
+    Cluster::create(vec![watched, launch.clone(), launch]).detecting_failures()
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn a_node_sends_clients_away_when_it_is_cut_off_and_not_when_all_are_down() {
     );
 
     let partial = ["CONFIG", "SET", "cluster-require-full-coverage", "no"];
-    cluster.nodes[0].client().call(&partial).ok();
+    cluster.nodes[0].client().call(&partial).assert_ok();
     finding(&cluster, "slots_unserved", ("critical", true));
 
     // No majority is left that could call this one failed.
@@ -92,13 +92,13 @@ fn a_shard_lacks_its_replica_after_a_failover_until_the_old_primary_is_back() {
 
 #[test]
 fn status_counts_each_nodes_own_keys_where_nodes_forward() {
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = Cluster::forwarding();
     let mut client = cluster.nodes[0].client();
     for (count, key) in (1..).zip(KEYS_OF_ALL) {
         for number in 0..count {
             client
                 .call(&["SET", &format!("{{{key}}}{number}"), "x"])
-                .ok();
+                .assert_ok();
         }
     }
     assert_eq!(client.call(&["DBSIZE"]).int(), 6);
@@ -117,7 +117,7 @@ fn a_script_that_has_begun_ends_whole_when_the_cluster_goes_down() {
     nodes[0]
         .client()
         .call(&["CONFIG", "SET", "cluster-node-timeout", "1000"])
-        .ok();
+        .assert_ok();
     let script = "redis.call('incr', KEYS[1]) redis.log(redis.LOG_WARNING, 'the script has begun') \
                   while not redis.call('cluster', 'info'):find('state:fail') do end \
                   return redis.call('incr', KEYS[1])";
@@ -137,10 +137,14 @@ fn a_node_is_not_ready_while_it_cannot_log_in_or_reaches_no_other() {
         .option("availability-zone", "a");
     let mut cluster = Cluster::create(vec![launch.clone(); 3]);
     let replica = cluster.add_replica(launch.option("metrics-port", &port.to_string()), 0);
-    let mut nodes = cluster.without_failures().nodes;
+    let mut nodes = cluster.nodes;
     wait_online(&nodes[0]);
     wait_linked(&nodes[replica]);
-    let set = |node: &Server, name, value| node.client().call(&["CONFIG", "SET", name, value]).ok();
+    let set = |node: &Server, name, value| {
+        node.client()
+            .call(&["CONFIG", "SET", name, value])
+            .assert_ok()
+    };
     assert!(status(&nodes[0]).contains("a whole shard is in one zone"));
     set(&nodes[replica], "availability-zone", "b");
     assert!(!status(&nodes[0]).contains("one zone"));
@@ -148,7 +152,8 @@ fn a_node_is_not_ready_while_it_cannot_log_in_or_reaches_no_other() {
     set(&nodes[replica], "masterauth", "wrong");
     nodes[0]
         .client()
-        .call(&["CLIENT", "KILL", "TYPE", "replica"]);
+        .call(&["CLIENT", "KILL", "TYPE", "replica"])
+        .assert_no_error();
     wait_finding(&nodes[replica], port, "primary_lost", ("critical", false));
 
     nodes.iter_mut().for_each(Server::kill9);

@@ -11,12 +11,16 @@ fn a_large_document_moves_in_pieces_while_it_changes() {
     let launch = Launch::eagledb().option("cluster-allow-cross-slot-keys", "yes");
     let pair = Pair::of([launch, Launch::eagledb().option("dialect", "valkey-9.1")]);
     let mut client = pair.client(0);
-    client.call(&["JSON.SET", "bar", "$", &records(100)]).ok();
+    client
+        .call(&["JSON.SET", "bar", "$", &records(100)])
+        .assert_ok();
     let long = format!("\"{}\"", ".".repeat(4000));
     let append = [vec!["JSON.ARRAPPEND", "bar", "$.list"], vec![&long; 100]].concat();
-    client.pipeline(&vec![append; 30]);
-    run(&mut client, "PEXPIREAT bar 32503680000000");
-    client.call(&["JSON.SET", "{b}small", "$", RECORD]).ok();
+    client.run_all(&vec![append; 30]);
+    run(&mut client, "PEXPIREAT bar 32503680000000").assert_no_error();
+    client
+        .call(&["JSON.SET", "{b}small", "$", RECORD])
+        .assert_ok();
     pair.begin_and_hold();
     pair.0.nodes[1].signal(Signal::STOP);
     wait_stopped(pair.0.nodes[1].pid());
@@ -51,7 +55,7 @@ fn a_move_to_valkey_without_the_module_fails_and_keeps_the_documents() {
         return;
     };
     let pair = Pair::of([Launch::eagledb(), valkey]);
-    pair.at(0, "JSON.SET {b}k $ [1]").ok();
+    pair.at(0, "JSON.SET {b}k $ [1]").assert_ok();
     pair.begin(0);
     let message = pair.outcome(0).unwrap_err();
     assert!(message.contains("JSON documents"), "{message}");
@@ -60,17 +64,17 @@ fn a_move_to_valkey_without_the_module_fails_and_keeps_the_documents() {
 
 #[test]
 fn a_namespace_prefixes_the_keys_and_not_the_paths() {
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = Cluster::forwarding();
     let mut outside = cluster.nodes[0].client();
-    run(&mut outside, "JSON.SET a $ 0").ok();
+    run(&mut outside, "JSON.SET a $ 0").assert_ok();
     for (number, node) in cluster.nodes.iter().enumerate() {
         let mut client = node.client();
-        run(&mut client, "CLIENT NAMESPACE shop").ok();
+        run(&mut client, "CLIENT NAMESPACE shop").assert_ok();
         run(
             &mut client,
             &format!(r#"JSON.MSET a $ {{"n":{number}}} b $ {{"n":9}}"#),
         )
-        .ok();
+        .assert_ok();
         let found = run(&mut client, "JSON.MGET a b c $.n");
         assert_eq!(
             format!("{found:?}"),
@@ -88,16 +92,16 @@ fn values_that_have_outgrown_the_limits_on_requests_move() {
         .option("client-query-buffer-limit", "1mb");
     let pair = Pair::of([launch.clone(), launch]);
     let mut client = pair.client(0);
-    run(&mut client, "TOPK.RESERVE {b}top 100000 8 1 0.9").ok();
-    run(&mut client, "TOPK.ADD {b}top item");
-    run(&mut client, "JSON.SET {b}paths $ {}").ok();
+    run(&mut client, "TOPK.RESERVE {b}top 100000 8 1 0.9").assert_ok();
+    run(&mut client, "TOPK.ADD {b}top item").assert_no_error();
+    run(&mut client, "JSON.SET {b}paths $ {}").assert_ok();
     let long = ".".repeat(500_000);
     for number in 0..4 {
         run(
             &mut client,
             &format!("JSON.SET {{b}}paths $['a/{number}'] \"{long}\""),
         )
-        .ok();
+        .assert_ok();
     }
     let values = |node| ["JSON.GET {b}paths", "TOPK.LIST {b}top"].map(|line| pair.at(node, line));
     let before = values(0);

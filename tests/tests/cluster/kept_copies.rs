@@ -72,13 +72,13 @@ pub fn refusal(node: &Server) -> String {
 #[test]
 fn a_late_replica_keeps_its_copy_and_reports_it_until_it_is_removed() {
     let [mut primary, mut replica] = pair(launch(), launch());
-    served(&primary, &["SAVE"]);
+    served(&primary, &["SAVE"]).assert_no_error();
     write(&primary, "second");
     replica.kill9();
     primary.kill9();
     reboot(&primary.dir().join("eagle.pool"));
     primary.start();
-    served(&primary, &["SET", "more", &"-".repeat(1000)]);
+    served(&primary, &["SET", "more", &"-".repeat(1000)]).assert_no_error();
     primary.kill9();
     primary.start();
     replica.start();
@@ -111,7 +111,7 @@ fn a_former_primary_keeps_its_copy_from_the_successor_of_a_node_that_lost_data()
     replica.start();
     let successor = launch().start();
     follow(&successor, &replica);
-    served(&successor, &["REPLICAOF", "NO", "ONE"]);
+    served(&successor, &["REPLICAOF", "NO", "ONE"]).assert_no_error();
     follow(&primary, &successor);
     assert!(has_kept(&primary, "first"));
 }
@@ -120,14 +120,14 @@ fn a_former_primary_keeps_its_copy_from_the_successor_of_a_node_that_lost_data()
 fn a_former_primary_keeps_its_copy_from_a_replica_that_had_not_made_up_for_its_power_cut() {
     for has_caught_up in [false, true] {
         let [primary, mut replica] = pair(launch(), launch());
-        served(&replica, &["SAVE"]);
+        served(&replica, &["SAVE"]).assert_no_error();
         write(&primary, "second");
         cut_power(&mut replica);
         primary.signal(Signal::STOP);
         replica.start();
         if !has_caught_up {
             // The link comes up, but the replica applies nothing of the stream.
-            served(&replica, &["CLIENT", "PAUSE", "600000", "WRITE"]);
+            served(&replica, &["CLIENT", "PAUSE", "600000", "WRITE"]).assert_no_error();
         }
         primary.signal(Signal::CONT);
         wait_linked(&replica);
@@ -138,10 +138,10 @@ fn a_former_primary_keeps_its_copy_from_a_replica_that_had_not_made_up_for_its_p
         // A replica of its own does not make the replica's copy any better.
         let chained = launch().start();
         follow(&chained, &replica);
-        served(&replica, &["REPLICAOF", "NO", "ONE"]);
-        served(&replica, &["CLIENT", "UNPAUSE"]);
+        served(&replica, &["REPLICAOF", "NO", "ONE"]).assert_no_error();
+        served(&replica, &["CLIENT", "UNPAUSE"]).assert_no_error();
         // An ordinary failover gives up this write.
-        served(&primary, &["SET", "late", "1"]);
+        served(&primary, &["SET", "late", "1"]).assert_no_error();
         follow(&primary, &replica);
         assert_eq!(has_kept(&primary, "second"), !has_caught_up);
     }
@@ -203,7 +203,7 @@ fn no_copy_is_kept_after_a_failover_from_redis() {
     let [primary, replica] = pair(redis, launch());
     let sibling = launch().start();
     follow(&sibling, &primary);
-    served(&sibling, &["REPLICAOF", "NO", "ONE"]);
+    served(&sibling, &["REPLICAOF", "NO", "ONE"]).assert_no_error();
     write(&primary, "abandoned");
     follow(&replica, &sibling);
     assert!(!is_reported(&replica));
@@ -231,7 +231,7 @@ fn a_replica_keeps_its_copy_from_a_new_sibling_of_an_emptied_primary() {
     let sibling = launch().start();
     follow(&sibling, &primary);
     primary.kill9();
-    served(&sibling, &["REPLICAOF", "NO", "ONE"]);
+    served(&sibling, &["REPLICAOF", "NO", "ONE"]).assert_no_error();
     replica.start();
     follow(&replica, &sibling);
     assert!(has_kept(&replica, "first"));
@@ -249,8 +249,8 @@ fn serving_after_a_loss(files: &[&str]) -> Vec<Server> {
     }
     primary.set_option("cluster-node-timeout", "500");
     primary.start();
-    served(primary, &["SET", "bar", "second"]);
-    served(primary, &["CONFIG", "SET", "cluster-node-timeout", "60000"]);
+    served(primary, &["SET", "bar", "second"]).assert_no_error();
+    served(primary, &["CONFIG", "SET", "cluster-node-timeout", "60000"]).assert_no_error();
     nodes
 }
 
@@ -265,10 +265,10 @@ fn a_primary_with_only_its_nodes_conf_is_known_by_its_id() {
 #[test]
 fn writes_after_a_loss_are_kept_from_a_replica_of_the_time_before() {
     let mut nodes = serving_after_a_loss(&[]);
-    served(&nodes[PRIMARY], &["SAVE"]);
+    served(&nodes[PRIMARY], &["SAVE"]).assert_no_error();
     cut_power(&mut nodes[PRIMARY]);
     nodes[REPLICA].start();
-    served(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    served(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]).assert_no_error();
     nodes[PRIMARY].set_option("cluster-node-timeout", "60000");
     nodes[PRIMARY].start();
     wait_settled(&nodes);
@@ -278,10 +278,10 @@ fn writes_after_a_loss_are_kept_from_a_replica_of_the_time_before() {
 #[test]
 fn a_primary_keeps_its_copy_from_a_node_that_took_its_slots_without_the_keys() {
     let mut nodes = cluster(launch(), 1, 0);
-    served(&nodes[PRIMARY], &["SET", "bar", "first"]);
+    served(&nodes[PRIMARY], &["SET", "bar", "first"]).assert_no_error();
     nodes.push(launch().cluster_node(60_000).start());
-    served(&nodes[1], &["CLUSTER", "SET-CONFIG-EPOCH", "100"]);
-    served(&nodes[1], &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
+    served(&nodes[1], &["CLUSTER", "SET-CONFIG-EPOCH", "100"]).assert_no_error();
+    served(&nodes[1], &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).assert_no_error();
     served(
         &nodes[1],
         &[
@@ -290,7 +290,8 @@ fn a_primary_keeps_its_copy_from_a_node_that_took_its_slots_without_the_keys() {
             "127.0.0.1",
             &nodes[PRIMARY].port().to_string(),
         ],
-    );
+    )
+    .assert_no_error();
     wait_until("the change of role", LONG, || {
         nodes[PRIMARY].client().info("role") == "slave"
     });
@@ -319,7 +320,8 @@ fn a_copy_that_is_not_kept_outlasts_a_reset_and_another_primary() {
     served(
         replica,
         &["CLUSTER", "MEET", "127.0.0.1", &other.port().to_string()],
-    );
+    )
+    .assert_no_error();
     wait_until("the other primary to be known", LONG, || {
         replica
             .client()
@@ -342,17 +344,18 @@ fn a_successor_with_only_its_nodes_conf_is_known_by_its_shard() {
     };
     late.kill9();
     primary.kill9();
-    served(successor, &["CLUSTER", "FAILOVER", "TAKEOVER"]);
-    served(successor, &["GET", "bar"]);
+    served(successor, &["CLUSTER", "FAILOVER", "TAKEOVER"]).assert_no_error();
+    served(successor, &["GET", "bar"]).assert_no_error();
     cut_power(successor);
     fs::remove_file(successor.dir().join("dump.rdb.ancestry")).unwrap();
     successor.set_option("cluster-node-timeout", "500");
     successor.start();
-    served(successor, &["SET", "bar", "second"]);
+    served(successor, &["SET", "bar", "second"]).assert_no_error();
     served(
         successor,
         &["CONFIG", "SET", "cluster-node-timeout", "60000"],
-    );
+    )
+    .assert_no_error();
     late.start();
     wait_linked(late);
     assert!(has_kept(late, "first"));
@@ -406,7 +409,8 @@ fn a_damaged_replica_is_not_repaired_from_a_primary_that_has_lost_data() {
             "wide",
             &format!("{padding}the-damaged-value{padding}"),
         ],
-    );
+    )
+    .assert_no_error();
     write(&primary, "second");
     assert!(replica.stop().success());
     flip_text(&replica.dir().join("eagle.pool"), "the-damaged-value");
@@ -436,15 +440,16 @@ fn no_copy_is_kept_after_a_power_cut_with_equal_data() {
             let primary = wait_settled(&nodes);
             nodes.swap(PRIMARY, primary);
             let mut client = nodes[PRIMARY].client();
-            client.call(&["SET", "bar", "equal"]).ok();
-            client.call(&["SAVE"]).ok();
+            client.call(&["SET", "bar", "equal"]).assert_ok();
+            client.call(&["SAVE"]).assert_ok();
             // Make the replica's offset higher than the offset in the primary's files, without a write. WAIT and WAITAOF do that, because
             // they add a request for an acknowledgement to the replication stream.
             match has_log {
                 true => client.call(&["WAITAOF", "1", "1", "0"]),
                 false => client.call(&["WAIT", "1", "0"]),
-            };
-            served(&nodes[REPLICA], &["SAVE"]);
+            }
+            .assert_no_error();
+            served(&nodes[REPLICA], &["SAVE"]).assert_no_error();
             nodes[..cut].iter_mut().for_each(cut_power);
             nodes[..cut].iter_mut().for_each(Server::start);
             wait_settled(&nodes);
@@ -459,12 +464,12 @@ fn no_copy_is_kept_after_a_power_cut_with_equal_data() {
 #[test]
 fn no_copy_is_kept_after_a_failover_or_a_change_of_the_primary() {
     let [primary, replica] = pair(launch(), launch());
-    served(&replica, &["REPLICAOF", "NO", "ONE"]);
-    served(&replica, &["SET", "bar", "tried"]);
+    served(&replica, &["REPLICAOF", "NO", "ONE"]).assert_no_error();
+    served(&replica, &["SET", "bar", "tried"]).assert_no_error();
     follow(&replica, &primary);
     assert!(!is_reported(&replica));
-    served(&replica, &["REPLICAOF", "NO", "ONE"]);
-    served(&primary, &["SET", "bar", "abandoned"]);
+    served(&replica, &["REPLICAOF", "NO", "ONE"]).assert_no_error();
+    served(&primary, &["SET", "bar", "abandoned"]).assert_no_error();
     follow(&primary, &replica);
     let mut other = launch().start();
     cut_power(&mut other);
@@ -490,17 +495,17 @@ fn files_with_abandoned_writes_do_not_replace_later_ones_in_silence() {
         write(&nodes[PRIMARY], "old");
         nodes[REPLICA].kill9();
         for key in ["bar", "more"] {
-            served(&nodes[PRIMARY], &["SET", key, &"abandoned".repeat(2000)]);
+            served(&nodes[PRIMARY], &["SET", key, &"abandoned".repeat(2000)]).assert_no_error();
         }
-        served(&nodes[PRIMARY], &["SAVE"]);
+        served(&nodes[PRIMARY], &["SAVE"]).assert_no_error();
         nodes[PRIMARY].kill9();
         nodes[REPLICA].start();
-        served(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+        served(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]).assert_no_error();
         // Slow down snapshots, so that this node never finishes a new base for its append-only files.
         nodes[PRIMARY].set_option("rdb-key-save-delay", "100000000");
         nodes[PRIMARY].start();
         write(&nodes[REPLICA], "latest");
-        served(&nodes[REPLICA], &["SAVE"]);
+        served(&nodes[REPLICA], &["SAVE"]).assert_no_error();
         nodes[PRIMARY].set_option("rdb-key-save-delay", "0");
         nodes.iter_mut().for_each(cut_power);
         nodes.iter_mut().for_each(Server::start);
@@ -540,7 +545,7 @@ impl Shard {
     fn write(&mut self, key: &str) {
         let mut client = self.nodes[wait_settled(&self.nodes)].client();
         let value = "-".repeat(self.rng.random_range(1..2000));
-        client.call(&["SET", key, &value]).ok();
+        client.call(&["SET", key, &value]).assert_ok();
         assert_eq!(client.call(&["WAIT", "2", "0"]).int(), 2);
         if self.has_log {
             assert_eq!(client.call(&["WAITAOF", "1", "2", "0"]).items()[1].int(), 2);
@@ -548,7 +553,7 @@ impl Shard {
         self.keys.insert(key.to_owned());
         for (node, saved) in self.nodes.iter().zip(&mut self.saved) {
             if self.has_log || self.rng.random_bool(0.3) {
-                served(node, &["SAVE"]);
+                served(node, &["SAVE"]).assert_no_error();
                 saved.clone_from(&self.keys);
             }
         }
@@ -564,7 +569,9 @@ impl Shard {
                 let step = match (node.is_running(), self.rng.random_range(0..6)) {
                     (false, 0..3) => {
                         node.start();
-                        node.client().call(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+                        node.client()
+                            .call(&["CLUSTER", "FAILOVER", "TAKEOVER"])
+                            .assert_no_error();
                         "start and takeover"
                     }
                     (false, 3) => {
@@ -581,7 +588,9 @@ impl Shard {
                         "kill"
                     }
                     (true, 3..5) => {
-                        node.client().call(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+                        node.client()
+                            .call(&["CLUSTER", "FAILOVER", "TAKEOVER"])
+                            .assert_no_error();
                         "takeover"
                     }
                     _ => continue,
@@ -660,7 +669,7 @@ fn random_failures_of_a_shard_lose_no_key_in_silence() {
         };
         for node in &mut shard.nodes {
             node.set_option("cluster-node-timeout", "1000");
-            served(node, &["CONFIG", "SET", "cluster-node-timeout", "1000"]);
+            served(node, &["CONFIG", "SET", "cluster-node-timeout", "1000"]).assert_no_error();
         }
         for round in 0..3 {
             println!("seed {seed}, round {round}");

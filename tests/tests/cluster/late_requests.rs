@@ -31,13 +31,13 @@ impl Broken {
             Kind::EagleDb => proxy(),
             Kind::Redis => Launch::redis(),
         };
-        let cluster = Cluster::create(vec![proxy(), owner, proxy()]).without_failures();
+        let cluster = Cluster::create(vec![proxy(), owner, proxy()]);
         let line = Line::to(cluster.nodes[1].port());
         let port = line.port().to_string();
         let mut owner = cluster.nodes[1].client();
         owner
             .call(&["CONFIG", "SET", "cluster-announce-port", &port])
-            .ok();
+            .assert_ok();
         wait_until("the line to be known", HEAL_TIMEOUT, || {
             let nodes = cluster.nodes[0].client().call(&["CLUSTER", "NODES"]);
             nodes.text().contains(&format!(":{port}@"))
@@ -90,14 +90,14 @@ fn nothing_old_overtakes(kind: Kind) {
     for commands in WRITES {
         let what = format!("{commands:?}");
         let (last, before) = commands.split_last().expect("a command");
-        call(&mut client, &format!("SET {FAR} old")).ok();
+        call(&mut client, &format!("SET {FAR} old")).assert_ok();
         for command in before {
             assert!(call(&mut client, command).error().is_none(), "{what}");
         }
         broken.line.hold();
         expect_unknown(&call(&mut client, last), &what);
         // Whoever has heard of the error writes behind it as well.
-        until_acknowledged(&mut other, &format!("SET {FAR} second")).ok();
+        until_acknowledged(&mut other, &format!("SET {FAR} second")).assert_ok();
         until_acknowledged(&mut client, &format!("APPEND {FAR} +")).int();
         broken.line.deliver();
         assert_eq!(
@@ -133,7 +133,7 @@ fn who_was_given_up_takes_nothing_off_a_list() {
         assert!(call(&mut client, &format!("BLPOP {FAR} 0.01")).is_nil());
         broken.line.hold();
         expect_unknown(&call(&mut client, &format!("BLPOP {FAR} 0.01")), "BLPOP");
-        until_acknowledged(&mut client, &format!("RPUSH {FAR} element"));
+        until_acknowledged(&mut client, &format!("RPUSH {FAR} element")).assert_no_error();
         let pushed = call(&mut client, &format!("LLEN {FAR}")).int();
         assert!(pushed > 0);
         broken.line.deliver();
@@ -148,7 +148,7 @@ fn nothing_is_acknowledged_while_the_owner_cannot_be_reached() {
     let broken = Broken::with_owner(Kind::EagleDb);
     let (mut client, mut other) = (broken.client(), broken.client());
     for client in [&mut client, &mut other] {
-        call(client, &format!("SET {FAR} old")).ok();
+        call(client, &format!("SET {FAR} old")).assert_ok();
     }
     broken.line.cut(true);
     broken.line.hold();
@@ -158,8 +158,8 @@ fn nothing_is_acknowledged_while_the_owner_cannot_be_reached() {
         assert!(told.starts_with("CLUSTERDOWN forwarding to"), "{told}");
     }
     // Other nodes are not concerned.
-    call(&mut client, &format!("SET {NEAR} value")).ok();
-    call(&mut client, "SET foo value").ok();
+    call(&mut client, &format!("SET {NEAR} value")).assert_ok();
+    call(&mut client, "SET foo value").assert_ok();
     broken.line.cut(false);
     wait_until("the owner to be reached again", HEAL_TIMEOUT, || {
         call(&mut other, &format!("SET {FAR} third")) == Reply::Simple(b"OK".to_vec())

@@ -114,7 +114,10 @@ fn a_replica_takes_over_from_a_node_that_is_killed() {
     }
     let mut routed = RoutedClient::new(base);
     // A key that belongs to the first node.
-    routed.call(&["SET", "bar", "kept"]).unwrap();
+    routed
+        .call(&["SET", "bar", "kept"])
+        .unwrap()
+        .assert_no_error();
     let mut first = Client::connect(base).unwrap();
     assert_eq!(first.call(&["WAIT", "1", "60000"]).int(), 1);
     order(dir.path(), &["stop", &port, "--kill"]).success();
@@ -250,7 +253,7 @@ fn nodes_with_a_password_form_a_cluster_and_never_show_it() {
     for port in &ports {
         let mut client = Client::connect(port.number()).unwrap();
         assert!(client.call(&["PING"]).expect_error().starts_with("NOAUTH"));
-        client.call(&["AUTH", PASSWORD]).ok();
+        client.call(&["AUTH", PASSWORD]).assert_ok();
         assert!(port.number() == base || client.info("master_link_status") == "up");
         processes.push(process_of(&mut client));
     }
@@ -304,7 +307,7 @@ fn a_node_that_ends_takes_no_other_along_and_comes_back() {
     };
     connect(base + 1)
         .call(&["SET", KEYS_OF_ALL[1], "kept"])
-        .ok();
+        .assert_ok();
     let others = [base, base + 2].map(|port| process_of(&mut connect(port)));
 
     kill_process(process_of(&mut connect(base + 1)), Signal::KILL).unwrap();
@@ -395,7 +398,7 @@ fn write_keys(ports: &[Port], stop: &AtomicBool) -> Vec<String> {
     {
         match client.call(&["SET", &key, "1"]) {
             Ok(reply) => {
-                reply.ok();
+                reply.assert_ok();
                 acknowledged.push(key);
             }
             Err(_) => client = seeds.next().unwrap(),
@@ -474,7 +477,7 @@ fn a_primary_without_a_replica_is_upgraded_only_if_gaps_are_allowed() {
     RoutedClient::new(base)
         .call(&["SET", "key", "kept"])
         .unwrap()
-        .ok();
+        .assert_ok();
     assert!(
         admin::run(&["cluster", "upgrade", "-p", &port])
             .failure()

@@ -39,13 +39,13 @@ fn shard_from(launch: Launch, mode: &str, adapt: impl Fn(usize, Launch) -> Launc
     let mut primary = nodes[PRIMARY].client();
     primary
         .call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"])
-        .ok();
+        .assert_ok();
     for (one, other) in [(PRIMARY, REPLICA), (PRIMARY, WITNESS), (REPLICA, WITNESS)] {
         let port = nodes[other].port().to_string();
         nodes[one]
             .client()
             .call(&["CLUSTER", "MEET", "127.0.0.1", &port])
-            .ok();
+            .assert_ok();
     }
     let id = primary.call(&["CLUSTER", "MYID"]).text();
     wait_until("the replica to know its primary", LONG, || {
@@ -116,7 +116,7 @@ pub fn sent(node: &Server, command: &[&str]) -> Client {
 /// A connection whose replies do not wait.
 fn exempt(node: &Server) -> Client {
     let mut client = node.client();
-    client.call(&["CLIENT", "LOSSLESS", "OFF"]).ok();
+    client.call(&["CLIENT", "LOSSLESS", "OFF"]).assert_ok();
     client
 }
 
@@ -126,7 +126,9 @@ pub fn force_election(replica: &Server) {
     let (mut client, mut due_at) = (replica.client(), Instant::now());
     wait_until("the replica to be elected", LONG, || {
         if Instant::now() >= due_at {
-            client.call(&["CLUSTER", "FAILOVER", "FORCE"]);
+            client
+                .call(&["CLUSTER", "FAILOVER", "FORCE"])
+                .assert_no_error();
             due_at = Instant::now() + Duration::from_secs(2);
         }
         client.info("role") == "master"
@@ -144,15 +146,15 @@ fn replies_that_show_a_write_wait_for_the_replica_and_others_do_not() {
     let mut plain = primary.client();
     plain
         .call(&["ACL", "SETUSER", "bank", "on", "nopass", "~*", "+@all"])
-        .ok();
+        .assert_ok();
     plain
         .call(&["CONFIG", "SET", "cluster-lossless-users", "other bank"])
-        .ok();
+        .assert_ok();
     let mut waiting = [primary.client(), primary.client(), primary.client()];
     let [writer, reader, blocked] = &mut waiting;
-    writer.call(&["CLIENT", "LOSSLESS", "ON"]).ok();
-    reader.call(&["AUTH", "bank", "any"]).ok();
-    blocked.call(&["CLIENT", "LOSSLESS", "ON"]).ok();
+    writer.call(&["CLIENT", "LOSSLESS", "ON"]).assert_ok();
+    reader.call(&["AUTH", "bank", "any"]).assert_ok();
+    blocked.call(&["CLIENT", "LOSSLESS", "ON"]).assert_ok();
     blocked.send(&["BLPOP", "list", "0"]).unwrap();
     blocked.flush().unwrap();
     wait_until("the client to block", LONG, || {
@@ -174,7 +176,7 @@ fn replies_that_show_a_write_wait_for_the_replica_and_others_do_not() {
     assert!(is_held(reader) && is_held(blocked));
 
     nodes[REPLICA].signal(Signal::CONT);
-    writer.receive().unwrap().ok();
+    writer.receive().unwrap().assert_ok();
     assert_eq!(reader.receive().unwrap().text(), "new");
     assert_eq!(blocked.receive().unwrap().items()[1].text(), "element");
 }
@@ -184,10 +186,10 @@ fn replies_that_show_a_write_wait_for_the_replica_and_others_do_not() {
 fn a_long_value_waits_for_the_replica_too() {
     let nodes = shard_with_witness("on-request");
     let (mut plain, mut reader) = (nodes[PRIMARY].client(), nodes[PRIMARY].client());
-    reader.call(&["CLIENT", "LOSSLESS", "ON"]).ok();
+    reader.call(&["CLIENT", "LOSSLESS", "ON"]).assert_ok();
     nodes[REPLICA].signal(Signal::STOP);
     let value = "v".repeat(100_000);
-    plain.call(&["SET", "key", &value]).ok();
+    plain.call(&["SET", "key", &value]).assert_ok();
     reader.send(&["GET", "key"]).unwrap();
     reader.flush().unwrap();
     wait_until("the GET to run", LONG, || {
@@ -201,9 +203,9 @@ fn a_long_value_waits_for_the_replica_too() {
 /// Returns a shard that is shutting down. The replica has already exited, and the primary is still writing its final snapshot.
 fn shard_amid_its_shutdown() -> Vec<Server> {
     let mut nodes = shard_with_witness("yes");
-    served(&nodes[PRIMARY], &["SET", "key", "kept"]);
+    served(&nodes[PRIMARY], &["SET", "key", "kept"]).assert_no_error();
     let mut primary = exempt(&nodes[PRIMARY]);
-    let mut set = |name, value| primary.call(&["CONFIG", "SET", name, value]).ok();
+    let mut set = |name, value| primary.call(&["CONFIG", "SET", name, value]).assert_ok();
     set("rdb-key-save-delay", "1000000000");
     let _ender = sent(&nodes[PRIMARY], &["SHUTDOWN", "SAVE"]);
     wait_until("the last snapshot", LONG, || {
@@ -230,8 +232,11 @@ fn a_replica_that_shuts_down_with_its_primary_can_replace_it() {
 #[test]
 fn after_an_aborted_shutdown_a_primary_serves_without_its_replica() {
     let mut nodes = shard_amid_its_shutdown();
-    nodes[PRIMARY].client().call(&["SHUTDOWN", "ABORT"]).ok();
-    served(&nodes[PRIMARY], &["SET", "key", "later"]).ok();
+    nodes[PRIMARY]
+        .client()
+        .call(&["SHUTDOWN", "ABORT"])
+        .assert_ok();
+    served(&nodes[PRIMARY], &["SET", "key", "later"]).assert_ok();
 
     nodes[PRIMARY].kill9();
     nodes[REPLICA].start();
@@ -243,7 +248,9 @@ fn after_an_aborted_shutdown_a_primary_serves_without_its_replica() {
     assert_ne!(state(&nodes[REPLICA]), "synchronous");
     let mut replica = nodes[REPLICA].client();
     wait_until("the replica to learn that it was dropped", LONG, || {
-        replica.call(&["CLUSTER", "FAILOVER", "FORCE"]);
+        replica
+            .call(&["CLUSTER", "FAILOVER", "FORCE"])
+            .assert_no_error();
         state(&nodes[REPLICA]) == "asynchronous"
     });
     assert_eq!(replica.cluster_info("cluster_lossless_copies"), "1");
@@ -290,7 +297,7 @@ fn with_a_witness_one_shard_fails_over_without_the_node_timeout_and_back_by_comm
     let mut nodes = shard_with_witness("yes");
     let refusal = nodes[WITNESS].client().call(&["CLUSTER", "ADDSLOTS", "0"]);
     assert!(refusal.expect_error().contains("witness"));
-    served(&nodes[PRIMARY], &["SET", "key", "first"]).ok();
+    served(&nodes[PRIMARY], &["SET", "key", "first"]).assert_ok();
     nodes[PRIMARY].kill9();
     assert_eq!(
         served(&nodes[REPLICA], &["SET", "key", "second", "GET"]).text(),
@@ -319,7 +326,7 @@ fn with_a_witness_one_shard_fails_over_without_the_node_timeout_and_back_by_comm
 fn a_replica_that_was_dropped_after_its_crash_is_not_awaited_again() {
     let mut nodes = shard_with_witness("yes");
     nodes[REPLICA].kill9();
-    served(&nodes[PRIMARY], &["SET", "count", "0"]).ok();
+    served(&nodes[PRIMARY], &["SET", "count", "0"]).assert_ok();
     let (mut client, since) = (nodes[PRIMARY].client(), Instant::now());
     // Several ticks of the bus.
     while since.elapsed() < Duration::from_millis(500) {
@@ -331,14 +338,14 @@ fn a_replica_that_was_dropped_after_its_crash_is_not_awaited_again() {
 fn a_replica_that_missed_writes_is_not_elected_until_it_takes_over_by_force() {
     let mut nodes = shard_with_witness("yes");
     nodes[REPLICA].kill9();
-    served(&nodes[PRIMARY], &["SET", "key", "value"]).ok();
+    served(&nodes[PRIMARY], &["SET", "key", "value"]).assert_ok();
     nodes[PRIMARY].kill9();
     nodes[REPLICA].start();
     wait_until("the witness to refuse its vote", LONG, || {
         nodes[REPLICA]
             .client()
             .call(&["CLUSTER", "FAILOVER", "FORCE"])
-            .ok();
+            .assert_ok();
         nodes[WITNESS]
             .log()
             .contains("it is not a synchronous replica")
@@ -347,7 +354,7 @@ fn a_replica_that_missed_writes_is_not_elected_until_it_takes_over_by_force() {
     nodes[REPLICA]
         .client()
         .call(&["CLUSTER", "FAILOVER", "TAKEOVER"])
-        .ok();
+        .assert_ok();
     assert!(served(&nodes[REPLICA], &["GET", "key"]).is_nil());
     assert!(nodes[REPLICA].log().contains("taking over by force"));
 }
@@ -355,7 +362,7 @@ fn a_replica_that_missed_writes_is_not_elected_until_it_takes_over_by_force() {
 #[test]
 fn a_primary_that_has_lost_its_data_hands_over_to_its_replica() {
     let mut nodes = shard_with_witness("yes");
-    served(&nodes[PRIMARY], &["SET", "key", "value"]).ok();
+    served(&nodes[PRIMARY], &["SET", "key", "value"]).assert_ok();
     lose_pool_of_primary(&mut nodes);
     assert_primary_hands_over(&mut nodes);
 }
@@ -363,7 +370,7 @@ fn a_primary_that_has_lost_its_data_hands_over_to_its_replica() {
 fn lose_pool_of_primary(nodes: &mut [Server]) {
     // Otherwise the replica might be elected before the primary is back.
     let no_failover = ["CONFIG", "SET", "cluster-replica-no-failover", "yes"];
-    nodes[REPLICA].client().call(&no_failover).ok();
+    nodes[REPLICA].client().call(&no_failover).assert_ok();
     nodes[REPLICA].set_option("cluster-replica-no-failover", "yes");
     let pool = nodes[PRIMARY].pool_path().unwrap();
     nodes[PRIMARY].kill9();
@@ -388,7 +395,7 @@ fn assert_primary_hands_over(nodes: &mut [Server]) {
 #[test]
 fn the_empty_pool_of_a_failed_start_does_not_count_as_the_data() {
     let mut nodes = shard_with_witness("yes");
-    served(&nodes[PRIMARY], &["SET", "key", "value"]).ok();
+    served(&nodes[PRIMARY], &["SET", "key", "value"]).assert_ok();
     lose_pool_of_primary(&mut nodes);
     let bus_port = nodes[PRIMARY].port() + eagledb_tests::port::BUS_OFFSET;
     let taken = std::net::TcpListener::bind(("127.0.0.1", bus_port)).unwrap();
@@ -406,9 +413,10 @@ fn a_replica_stays_complete_through_a_restart_if_the_directive_is_shared() {
     served(
         &nodes[REPLICA],
         &["CLUSTER", "SHARED", "SET", "cluster-lossless", "yes"],
-    );
+    )
+    .assert_no_error();
     nodes[REPLICA].set_option("cluster-lossless", "no");
-    served(&nodes[PRIMARY], &["SET", "key", "value"]).ok();
+    served(&nodes[PRIMARY], &["SET", "key", "value"]).assert_ok();
     lose_pool_of_primary(&mut nodes);
     assert!(nodes[REPLICA].stop().success());
     nodes[REPLICA].start();
@@ -418,11 +426,11 @@ fn a_replica_stays_complete_through_a_restart_if_the_directive_is_shared() {
 #[test]
 fn a_replica_that_has_left_its_shard_and_returned_empty_is_not_elected() {
     let nodes = shard_of("yes", |_, launch| launch.option("dialect", "valkey-9.1"));
-    served(&nodes[PRIMARY], &["SET", "key", "value"]).ok();
+    served(&nodes[PRIMARY], &["SET", "key", "value"]).assert_ok();
     let id = nodes[PRIMARY].client().call(&["CLUSTER", "MYID"]).text();
     nodes[PRIMARY].signal(Signal::STOP);
-    served(&nodes[REPLICA], &["CLUSTER", "REPLICATE", "NO", "ONE"]);
-    served(&nodes[REPLICA], &["CLUSTER", "REPLICATE", &id]);
+    served(&nodes[REPLICA], &["CLUSTER", "REPLICATE", "NO", "ONE"]).assert_no_error();
+    served(&nodes[REPLICA], &["CLUSTER", "REPLICATE", &id]).assert_no_error();
     assert_eq!(state(&nodes[REPLICA]), "asynchronous");
     let reply = nodes[REPLICA]
         .client()
@@ -437,14 +445,15 @@ fn a_replica_that_has_left_its_shard_and_returned_empty_is_not_elected() {
 fn a_witness_remembers_through_a_reset_that_a_replica_has_missed_writes() {
     let mut nodes = shard_with_witness("yes");
     nodes[REPLICA].kill9();
-    served(&nodes[PRIMARY], &["SET", "key", "value"]).ok();
+    served(&nodes[PRIMARY], &["SET", "key", "value"]).assert_ok();
     let meet = |node: &Server, witness: &Server| {
         served(
             witness,
             &["CLUSTER", "MEET", "127.0.0.1", &node.port().to_string()],
-        );
+        )
+        .assert_no_error();
     };
-    served(&nodes[WITNESS], &["CLUSTER", "RESET"]);
+    served(&nodes[WITNESS], &["CLUSTER", "RESET"]).assert_no_error();
     meet(&nodes[PRIMARY], &nodes[WITNESS]);
     wait_until("the witness to know the slots", LONG, || {
         nodes[WITNESS]
@@ -458,7 +467,9 @@ fn a_witness_remembers_through_a_reset_that_a_replica_has_missed_writes() {
     wait_until("the witness to refuse its vote", LONG, || {
         let mut replica = nodes[REPLICA].client();
         assert_eq!(replica.info("role"), "slave");
-        replica.call(&["CLUSTER", "FAILOVER", "FORCE"]);
+        replica
+            .call(&["CLUSTER", "FAILOVER", "FORCE"])
+            .assert_no_error();
         nodes[WITNESS]
             .log()
             .contains("it is not a synchronous replica")
@@ -474,18 +485,20 @@ fn a_replica_that_has_deleted_its_data_for_a_full_synchronisation_is_not_elected
             .option("pool-size", "48mb")
             .option("pool-log-size", "1mb")
     });
-    served(&nodes[PRIMARY], &["SET", "key", "value"]).ok();
+    served(&nodes[PRIMARY], &["SET", "key", "value"]).assert_ok();
     let mut primary = nodes[PRIMARY].client();
     // Write so much data that the replica has no room for its old dataset and the new one together.
     write_all(&mut primary, "wide", string::<1_000_000>, 24_000_000);
     primary
         .call(&["DEBUG", "POPULATE", "1000", "more", "100"])
-        .ok();
+        .assert_ok();
     let slow_load = "CONFIG SET key-load-delay 100000 loading-process-events-interval-bytes 1024 rdbcompression no";
     let slow_load: Vec<&str> = slow_load.split(' ').collect();
-    nodes[REPLICA].client().call(&slow_load).ok();
-    primary.call(&["DEBUG", "CHANGE-REPL-ID"]).ok();
-    primary.call(&["CLIENT", "KILL", "TYPE", "replica"]);
+    nodes[REPLICA].client().call(&slow_load).assert_ok();
+    primary.call(&["DEBUG", "CHANGE-REPL-ID"]).assert_ok();
+    primary
+        .call(&["CLIENT", "KILL", "TYPE", "replica"])
+        .assert_no_error();
     wait_until("the replica to delete its data", LONG, || {
         let log = nodes[REPLICA].log();
         let rest = log.split_once("Flushing old data").unwrap_or_default().1;
@@ -528,7 +541,7 @@ fn after_a_power_cut_of_the_shard_the_replica_alone_has_every_acknowledged_write
             _ => launch,
         }
     });
-    served(&nodes[PRIMARY], &["SET", "count", "0"]).ok();
+    served(&nodes[PRIMARY], &["SET", "count", "0"]).assert_ok();
     wait_until("the replica's files to have all its data", LONG, || {
         let file = std::fs::read_to_string(disk.path("nodes.conf")).unwrap();
         let rest = file.split_once(" standing ").unwrap_or_default().1;
@@ -568,15 +581,15 @@ fn after_a_power_cut_of_the_shard_the_replica_alone_has_every_acknowledged_write
 #[test]
 fn a_reply_that_a_replaced_primary_holds_never_leaves() {
     let nodes = shard_with_witness("yes");
-    served(&nodes[PRIMARY], &["SET", "key", "old"]).ok();
+    served(&nodes[PRIMARY], &["SET", "key", "old"]).assert_ok();
     let mut reader = nodes[PRIMARY].client();
-    reader.call(&["PING"]);
+    reader.call(&["PING"]).assert_no_error();
     nodes[PRIMARY].signal(Signal::STOP);
     force_election(&nodes[REPLICA]);
     // The paused primary is a member until it counts as late.
     let timeout = ["CONFIG", "SET", "cluster-lossless-timeout", "300"];
-    nodes[REPLICA].client().call(&timeout).ok();
-    served(&nodes[REPLICA], &["SET", "key", "new"]).ok();
+    nodes[REPLICA].client().call(&timeout).assert_ok();
+    served(&nodes[REPLICA], &["SET", "key", "new"]).assert_ok();
     reader.send(&["GET", "key"]).unwrap();
     reader.flush().unwrap();
     let mut writer = sent(&nodes[PRIMARY], &["SET", "key", "lost"]);

@@ -1,4 +1,5 @@
 //! Several nodes: topology, failover, moved slots, redirection and forwarding.
+#![deny(unused_must_use)]
 
 mod admin_commands;
 mod announced_to_clients;

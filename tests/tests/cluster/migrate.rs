@@ -27,10 +27,11 @@ fn story(source: Kind, target: Kind) -> Vec<Reply> {
     let (mut from, mut to) = (source.client(), target.client());
     let mut seen = Vec::new();
     for key in ["a", "b", "c", "d", "copied"] {
-        from.call(&["SET", key, key]).ok();
+        from.call(&["SET", key, key]).assert_ok();
     }
-    from.call(&["HSET", "hash", "field", "value", "n", "17"]);
-    from.call(&["PEXPIRE", "b", "100000"]);
+    from.call(&["HSET", "hash", "field", "value", "n", "17"])
+        .assert_no_error();
+    from.call(&["PEXPIRE", "b", "100000"]).assert_no_error();
 
     seen.push(migrate(&mut from, &target, "a", "0", &[]));
     seen.push(migrate(&mut from, &target, "a", "0", &[]));
@@ -44,7 +45,7 @@ fn story(source: Kind, target: Kind) -> Vec<Reply> {
     seen.push(from.call(&["EXISTS", "a", "b", "hash"]));
     seen.push(migrate(&mut from, &target, "copied", "0", &["COPY"]));
     seen.push(migrate(&mut from, &target, "copied", "0", &["copy"]));
-    from.call(&["SET", "copied", "changed"]).ok();
+    from.call(&["SET", "copied", "changed"]).assert_ok();
     // One key is refused, the other one is moved.
     seen.push(migrate(
         &mut from,
@@ -70,7 +71,7 @@ fn story(source: Kind, target: Kind) -> Vec<Reply> {
     for key in ["a", "copied", "c", "d"] {
         seen.push(to.call(&["GET", key]));
     }
-    to.call(&["SELECT", "3"]).ok();
+    to.call(&["SELECT", "3"]).assert_ok();
     seen.push(to.call(&["HGETALL", "hash"]));
     let left = to.call(&["PTTL", "b"]).int();
     assert!((90_000..=100_000).contains(&left), "{left}");
@@ -81,7 +82,7 @@ fn story(source: Kind, target: Kind) -> Vec<Reply> {
 
 /// Invalid requests, and targets that cannot be reached.
 fn refusals(from: &mut Client, target: &Server) -> Vec<Reply> {
-    from.call(&["SET", "e", "e"]).ok();
+    from.call(&["SET", "e", "e"]).assert_ok();
     // No other process uses the port while it is claimed.
     let port = Port::claim();
     let closed = port.number().to_string();
@@ -126,9 +127,9 @@ fn credentials_are_sent_and_their_refusal_is_told() {
         let (source, target) = (Launch::of(kind).start(), Launch::redis().start());
         let (mut from, mut to) = (source.client(), target.client());
         to.call(&["ACL", "SETUSER", "mover", "on", ">secret", "~*", "+@all"])
-            .ok();
-        to.call(&["ACL", "SETUSER", "default", "off"]).ok();
-        from.call(&["MSET", "a", "1", "b", "2"]).ok();
+            .assert_ok();
+        to.call(&["ACL", "SETUSER", "default", "off"]).assert_ok();
+        from.call(&["MSET", "a", "1", "b", "2"]).assert_ok();
         [
             migrate(&mut from, &target, "a", "0", &[]),
             migrate(&mut from, &target, "a", "0", &["AUTH", "wrong"]),
@@ -175,7 +176,7 @@ fn no_acknowledged_write_is_lost_while_keys_move() {
             wait_until("the key to exist", PATIENCE, || {
                 mover.call(&["EXISTS", &key]).int() == 1
             });
-            migrate(&mut mover, &target, &key, "0", &[]).ok();
+            migrate(&mut mover, &target, &key, "0", &[]).assert_ok();
         }
         stop.store(true, Ordering::Relaxed);
         writers
@@ -201,7 +202,7 @@ fn no_acknowledged_write_is_lost_while_keys_move() {
 fn a_silent_target_holds_up_only_writers_of_the_slot() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
-    client.call(&["SET", "key", "old"]).ok();
+    client.call(&["SET", "key", "old"]).assert_ok();
     // A target that reads everything and never replies.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = silent.local_addr().unwrap().port().to_string();
@@ -216,10 +217,10 @@ fn a_silent_target_holds_up_only_writers_of_the_slot() {
     target.read_exact(&mut [0]).unwrap();
 
     assert_eq!(client.call(&["GET", "key"]).text(), "old");
-    client.call(&["SET", "elsewhere", "1"]).ok();
+    client.call(&["SET", "elsewhere", "1"]).assert_ok();
     assert!(began.elapsed() < Duration::from_millis(5700), "others wait");
 
-    client.call(&["SET", "key", "new"]).ok();
+    client.call(&["SET", "key", "new"]).assert_ok();
     assert!(
         began.elapsed() >= Duration::from_millis(5900),
         "the writer does not wait"
@@ -251,12 +252,14 @@ fn move_to_silence(server: &Server) -> (Client, TcpStream) {
 fn a_transaction_with_a_message_waits_for_keys_on_their_way() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
-    client.call(&["SET", "key", "value"]).ok();
+    client.call(&["SET", "key", "value"]).assert_ok();
     let (mut mover, target) = move_to_silence(&server);
-    client.call(&["MULTI"]).ok();
-    client.call(&["DEL", "key"]);
-    client.call(&["PUBLISH", "channel", "message"]);
-    client.call(&["DBSIZE"]);
+    client.call(&["MULTI"]).assert_ok();
+    client.call(&["DEL", "key"]).assert_no_error();
+    client
+        .call(&["PUBLISH", "channel", "message"])
+        .assert_no_error();
+    client.call(&["DBSIZE"]).assert_no_error();
     client.send(&["EXEC"]).unwrap();
     client.flush().unwrap();
     assert!(!client.has_reply_within(Duration::from_millis(500)).unwrap());
@@ -273,7 +276,7 @@ fn a_transaction_with_a_message_waits_for_keys_on_their_way() {
 fn counting_a_key_on_its_way_waits() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
-    client.call(&["PFADD", "key", "member"]);
+    client.call(&["PFADD", "key", "member"]).assert_no_error();
     let (mut mover, target) = move_to_silence(&server);
     client.send(&["PFCOUNT", "key"]).unwrap();
     client.flush().unwrap();
@@ -287,7 +290,7 @@ fn counting_a_key_on_its_way_waits() {
 fn a_transfer_ends_though_its_client_goes() {
     let (source, target) = (Launch::eagledb().start(), Launch::redis().start());
     let (mut client, mut there) = (source.client(), target.client());
-    client.call(&["SET", "key", "value"]).ok();
+    client.call(&["SET", "key", "value"]).assert_ok();
     // The target sleeps while it receives the key.
     there.send(&["DEBUG", "SLEEP", "0.5"]).unwrap();
     there.flush().unwrap();
@@ -300,7 +303,7 @@ fn a_transfer_ends_though_its_client_goes() {
     mover.flush().unwrap();
     thread::sleep(Duration::from_millis(100));
     drop(mover);
-    there.receive().unwrap().ok();
+    there.receive().unwrap().assert_ok();
     wait_until("the key to leave", PATIENCE, || {
         client.call(&["EXISTS", "key"]).int() == 0
     });

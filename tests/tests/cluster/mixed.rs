@@ -43,7 +43,7 @@ fn a_killed_eagledb_master_is_agreed_to_have_failed_and_comes_back() {
 
 /// `tests/bench/delays.py` measures how long the agreement takes.
 fn failure_is_agreed_and_undone(victim: usize) {
-    let mut cluster = mixed();
+    let mut cluster = mixed().detecting_failures();
     let id = cluster.id(victim);
     cluster.nodes[victim].kill9();
     for observer in (0..cluster.nodes.len()).filter(|&index| index != victim) {
@@ -59,13 +59,14 @@ fn failure_is_agreed_and_undone(victim: usize) {
 /// The only other masters are EagleDB nodes, so the replica needs both of their votes.
 #[test]
 fn a_redis_replica_is_elected_by_eagledb_votes() {
-    let mut cluster = Cluster::of(&[Kind::Redis, Kind::EagleDb, Kind::EagleDb]);
+    let mut cluster =
+        Cluster::of(&[Kind::Redis, Kind::EagleDb, Kind::EagleDb]).detecting_failures();
     let mut client = cluster.client();
     for index in 0..300 {
         client
             .call(&["SET", &format!("key:{index}"), "x"])
             .unwrap()
-            .ok();
+            .assert_ok();
     }
     let replica = cluster.add_replica(Launch::redis(), 0);
     let [old_id, new_id] = [cluster.id(0), cluster.id(replica)];

@@ -25,7 +25,7 @@ fn values_larger_than_the_log_ring_do_not_disturb_a_move() {
     for key in ["bar", "{b}large", "bar"] {
         let incr = vec!["INCR", "{b}counter"];
         let replies = client.pipeline(&[incr.clone(), vec!["SET", key, &large], incr]);
-        replies[1].ok();
+        replies[1].assert_ok();
     }
     pair.release();
     assert_eq!((pair.outcome(0), retries(&pair)), (Ok(()), 0));
@@ -54,7 +54,7 @@ fn a_large_array_goes_in_pieces_while_it_changes() {
     let pair = Pair::of([launch, Launch::eagledb()]);
     let (mut client, long) = (pair.client(0), ".".repeat(4000));
     let insert = [vec!["ARINSERT", "bar"], vec![&long; 100]].concat();
-    client.pipeline(&vec![insert; 40]);
+    client.run_all(&vec![insert; 40]);
     pair.begin_and_hold();
     pair.0.nodes[1].signal(Signal::STOP);
     wait_stopped(pair.0.nodes[1].pid());
@@ -86,7 +86,7 @@ fn a_large_array_goes_in_pieces_while_it_changes() {
 fn the_target_needs_only_the_databases_that_have_keys() {
     let with = |count| Launch::eagledb().option("cluster-databases", count);
     let pair = Pair::of([with("4"), with("2")]);
-    pair.at(0, "MSET {b}a 1 {b}moved 2").ok();
+    pair.at(0, "MSET {b}a 1 {b}moved 2").assert_ok();
     pair.begin_and_hold();
     for line in ["COPY {b}a {b}b", "COPY {b}a {b}c DB 1", "MOVE {b}moved 1"] {
         assert_eq!(pair.at(0, line).int(), 1);
@@ -95,7 +95,7 @@ fn the_target_needs_only_the_databases_that_have_keys() {
     assert_eq!(pair.outcome(0), Ok(()));
     let mut client = pair.client(1);
     for (db, keys) in ["{b}a {b}b", "{b}c {b}moved"].into_iter().enumerate() {
-        run(&mut client, &format!("SELECT {db}")).ok();
+        run(&mut client, &format!("SELECT {db}")).assert_ok();
         assert_eq!(run(&mut client, &format!("EXISTS {keys}")).int(), 2);
         assert_eq!(run(&mut client, "DBSIZE").int(), 2);
     }
@@ -126,12 +126,13 @@ fn an_import_brings_the_functions_of_the_source() {
     let texts = |texts: [&str; 3]| texts.map(|text| Reply::Bulk(text.into()));
     // The rights for a move are enough.
     let rights = "on >secret +cluster|syncslots +cluster|getslotmigrations";
-    pair.at(0, &format!("ACL SETUSER mover {rights}")).ok();
+    pair.at(0, &format!("ACL SETUSER mover {rights}"))
+        .assert_ok();
     pair.at(1, "CONFIG SET masteruser mover masterauth secret")
-        .ok();
+        .assert_ok();
     let import = format!("CLUSTER MIGRATION IMPORT {SLOT} {SLOT}");
 
-    pair.at(1, &import);
+    pair.at(1, &import).assert_no_error();
     let message = pair.outcome(1).unwrap_err();
     assert!(
         message.ends_with("Function new already exists"),
@@ -139,8 +140,8 @@ fn an_import_brings_the_functions_of_the_source() {
     );
     assert_eq!(results(&pair, 1), texts(["target"; 3]));
 
-    pair.at(1, "FUNCTION DELETE clash").ok();
-    pair.at(1, &import);
+    pair.at(1, "FUNCTION DELETE clash").assert_ok();
+    pair.at(1, &import).assert_no_error();
     assert_eq!(pair.outcome(1), Ok(()));
     let expected = texts(["source", "source", "target"]);
     assert_eq!(results(&pair, 1), expected);
@@ -154,13 +155,13 @@ fn an_import_brings_the_functions_of_the_source() {
 
 fn watching(pair: &Pair, key: &str) -> Client {
     let mut client = pair.client(0);
-    client.call(&["WATCH", key]).ok();
+    client.call(&["WATCH", key]).assert_ok();
     client
 }
 
 /// Whether a transaction that writes `key` runs.
 fn commits(mut client: Client, key: &str) -> bool {
-    run(&mut client, "MULTI").ok();
+    run(&mut client, "MULTI").assert_ok();
     assert_eq!(client.call(&["SET", key, "1"]).text(), "QUEUED");
     run(&mut client, "EXEC") != Reply::NilArray
 }
@@ -168,7 +169,7 @@ fn commits(mut client: Client, key: &str) -> bool {
 #[test]
 fn watch_notices_that_a_slot_has_left_also_if_it_returns() {
     let pair = pair();
-    pair.at(0, "SET {b}k 1").ok();
+    pair.at(0, "SET {b}k 1").assert_ok();
     let [leaves, returns, absent, stays] =
         ["{b}k", "{b}k", "{b}none", "bar"].map(|key| watching(&pair, key));
     pair.move_from(0);
@@ -184,11 +185,11 @@ fn watch_notices_that_a_slot_has_left_also_if_it_returns() {
 #[test]
 fn caches_hear_that_a_slot_has_left_also_in_broadcast_mode() {
     let pair = pair();
-    pair.at(0, "MSET {b}k 1 {b}unread 1").ok();
+    pair.at(0, "MSET {b}k 1 {b}unread 1").assert_ok();
     let tracking = |mode: &str| {
         let mut client = pair.client(0);
-        run(&mut client, "HELLO 3");
-        run(&mut client, &format!("CLIENT TRACKING {mode}")).ok();
+        run(&mut client, "HELLO 3").assert_no_error();
+        run(&mut client, &format!("CLIENT TRACKING {mode}")).assert_ok();
         assert_eq!(run(&mut client, "GET {b}k").text(), "1");
         client
     };
@@ -220,7 +221,7 @@ fn tls_replication_encrypts_a_move() {
         .tls_beside_plain(&certificates)
         .option("tls-replication", "yes");
     let pair = Pair::of([launch.clone(), launch]);
-    pair.at(0, "SET {b}k 1").ok();
+    pair.at(0, "SET {b}k 1").assert_ok();
     pair.begin_and_hold();
     let tls_port = pair.0.nodes[1].tls_port();
     assert_eq!(import_address(&pair), format!("127.0.0.1:{tls_port}"));

@@ -22,12 +22,13 @@ impl Pair {
         });
         for (node, slots) in ["0 8000", "8001 16383"].into_iter().enumerate() {
             pair.at(node, &format!("CLUSTER ADDSLOTSRANGE {slots}"))
-                .ok();
+                .assert_ok();
             pair.at(node, &format!("CLUSTER SET-CONFIG-EPOCH {}", node + 1))
-                .ok();
+                .assert_ok();
         }
         let port = pair.0.nodes[1].port();
-        pair.at(0, &format!("CLUSTER MEET 127.0.0.1 {port}")).ok();
+        pair.at(0, &format!("CLUSTER MEET 127.0.0.1 {port}"))
+            .assert_ok();
         pair.0.wait_agreed();
         pair
     }
@@ -43,12 +44,13 @@ impl Pair {
     /// Has node `from` begin to send [`SLOT`] to the other node.
     pub fn begin(&self, from: usize) {
         let slot = SLOT.parse().expect("a number");
-        moves::begin(&mut self.client(from), (slot, slot), &self.0.id(1 - from)).ok();
+        moves::begin(&mut self.client(from), (slot, slot), &self.0.id(1 - from)).assert_ok();
     }
 
     /// Begins a move from node 0, and waits until it has sent all keys. It sends their changes until [`Pair::release`].
     pub fn begin_and_hold(&self) {
-        self.at(0, "DEBUG SLOTMIGRATION PREVENT-PAUSE 1").ok();
+        self.at(0, "DEBUG SLOTMIGRATION PREVENT-PAUSE 1")
+            .assert_ok();
         self.begin(0);
         wait_until("the keys to be sent", PATIENCE, || {
             assert_eq!(self.field(0, "message"), "");
@@ -57,7 +59,8 @@ impl Pair {
     }
 
     pub fn release(&self) {
-        self.at(0, "DEBUG SLOTMIGRATION PREVENT-PAUSE 0").ok();
+        self.at(0, "DEBUG SLOTMIGRATION PREVENT-PAUSE 0")
+            .assert_ok();
     }
 
     /// A field of the newest migration of a node.

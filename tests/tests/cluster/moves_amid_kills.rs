@@ -64,7 +64,7 @@ fn run(has_replicas: bool) {
     for node in &mut cluster.nodes {
         node.set_option("cluster-node-timeout", NODE_TIMEOUT_MS);
         let line = ["CONFIG", "SET", "cluster-node-timeout", NODE_TIMEOUT_MS];
-        node.client().call(&line).ok();
+        node.client().call(&line).assert_ok();
     }
     let mut ring = Ring {
         ids: (0..cluster.nodes.len())
@@ -172,7 +172,7 @@ impl Ring {
                 .iter()
                 .filter(|block| owners[usize::from(block.0)] == other)
             {
-                moves::begin(&mut source.client(), *block, &self.ids[one]).ok();
+                moves::begin(&mut source.client(), *block, &self.ids[one]).assert_ok();
             }
             wait_until("the shard to be one again", PATIENCE, || {
                 let line = ["CLUSTER", "REPLICATE", &self.ids[one]];

@@ -99,7 +99,7 @@ fn valkey_gets_the_results_of_writes_that_it_does_not_know() {
         let payload = payload.bytes().expect("the key exists");
         client
             .call(&[b"RESTORE", copy.as_bytes(), b"0", payload])
-            .ok();
+            .assert_ok();
     }
     let expected = contents(&pair, 0);
     pair.release();
@@ -110,10 +110,11 @@ fn valkey_gets_the_results_of_writes_that_it_does_not_know() {
     load(&mut pair.client(1), "library", "f", "valkey");
     let rights = "+cluster|migrateslots +function|dump alldbs";
     pair.at(1, &format!("ACL SETUSER mover on >secret {rights}"))
-        .ok();
+        .assert_ok();
     pair.at(0, "CONFIG SET masteruser mover masterauth secret")
-        .ok();
-    pair.at(0, &format!("CLUSTER MIGRATION IMPORT {SLOT} {SLOT}"));
+        .assert_ok();
+    pair.at(0, &format!("CLUSTER MIGRATION IMPORT {SLOT} {SLOT}"))
+        .assert_no_error();
     assert_eq!(pair.outcome(0), Ok(()));
     assert_eq!(pair.at(0, "FCALL f 0").text(), "valkey");
     assert_eq!(contents(&pair, 0), expected);
@@ -141,8 +142,8 @@ fn a_move_that_valkey_refuses_names_the_reason_and_keeps_the_keys() {
     fails_with("arrays, which Valkey cannot hold");
     assert_eq!(run(&mut client, "DEL {b}k").int(), 1);
 
-    run(&mut client, "SELECT 2").ok();
-    run(&mut client, "SET {b}k 1").ok();
+    run(&mut client, "SELECT 2").assert_ok();
+    run(&mut client, "SET {b}k 1").assert_ok();
     pair.begin(0);
     fails_with("keys in database 2, which the target lacks");
     assert_eq!(run(&mut client, "MOVE {b}k 1").int(), 1);
@@ -151,24 +152,24 @@ fn a_move_that_valkey_refuses_names_the_reason_and_keeps_the_keys() {
         assert_eq!(pair.at(0, line).error(), None, "{line}");
     }
     pair.at(0, "CONFIG SET masteruser mover masterauth secret")
-        .ok();
+        .assert_ok();
     for rights in [
         "+cluster|syncslots",
         "+cluster|getslotmigrations",
         "+select",
     ] {
         pair.at(1, &format!("ACL SETUSER mover on >secret {rights}"))
-            .ok();
+            .assert_ok();
         pair.begin(0);
         fails_with(&format!("user 'mover' needs these rights: {RIGHTS}"));
     }
     let expected = contents(&pair, 0);
     pair.at(1, &format!("ACL SETUSER mover reset on >secret {RIGHTS}"))
-        .ok();
+        .assert_ok();
     pair.move_from(0);
     assert_eq!(contents(&pair, 1), expected);
     let mut client = pair.client(1);
-    run(&mut client, "SELECT 1").ok();
+    run(&mut client, "SELECT 1").assert_ok();
     assert_eq!(run(&mut client, "GET {b}k").text(), "1");
 }
 
@@ -183,7 +184,7 @@ fn tls_replication_encrypts_a_move_to_valkey_and_back() {
             .tls_beside_plain(&certificates)
             .option("tls-replication", "yes")
     }));
-    pair.at(0, "SET {b}k 1").ok();
+    pair.at(0, "SET {b}k 1").assert_ok();
     pair.begin_and_hold();
     let tls_port = pair.0.nodes[1].tls_port();
     assert_eq!(import_address(&pair), format!("127.0.0.1:{tls_port}"));

@@ -19,7 +19,7 @@ fn cluster() -> Cluster {
             ),
         ] {
             let rule = ["ACL", "SETUSER", user, "on", ">secret", "~*", "&*"];
-            client.call(&[&rule[..], rules].concat()).ok();
+            client.call(&[&rule[..], rules].concat()).assert_ok();
         }
     }
     cluster
@@ -27,7 +27,7 @@ fn cluster() -> Cluster {
 
 fn login(node: &Server, user: &str) -> Client {
     let mut client = node.client();
-    client.call(&["AUTH", user, "secret"]).ok();
+    client.call(&["AUTH", user, "secret"]).assert_ok();
     client
 }
 
@@ -137,7 +137,7 @@ fn every_node_is_one_redis_to_an_application() {
             for protocol in ["2", "3"] {
                 let (mut client, mut due) = (login(node, user), redis.client());
                 for client in [&mut client, &mut due] {
-                    client.call(&["HELLO", protocol]);
+                    client.call(&["HELLO", protocol]).assert_no_error();
                 }
                 for line in REQUESTS.lines().filter(|line| !line.is_empty()) {
                     if user == "bob" && line == "FLUSHALL" {
@@ -148,7 +148,7 @@ fn every_node_is_one_redis_to_an_application() {
                                 .expect_error()
                                 .starts_with("NOPERM")
                         );
-                        due.call(&["FLUSHALL"]).ok();
+                        due.call(&["FLUSHALL"]).assert_ok();
                         continue;
                     }
                     let words: Vec<&str> = line.split(' ').collect();
@@ -170,12 +170,12 @@ fn nobody_sees_the_keys_of_another_namespace() {
     let cluster = cluster();
     let mut alice = login(&cluster.nodes[0], "alice");
     let mut bob = login(&cluster.nodes[1], "bob");
-    alice.call(&["MSET", "k", "1", "{bob}:k", "2"]).ok();
-    bob.call(&["SET", "k", "3"]).ok();
+    alice.call(&["MSET", "k", "1", "{bob}:k", "2"]).assert_ok();
+    bob.call(&["SET", "k", "3"]).assert_ok();
     assert_eq!(alice.call(&["GET", "k"]).text(), "1");
     assert!(bob.call(&["GET", "{shop}:k"]).is_nil());
     assert_eq!(bob.call(&["KEYS", "*"]).items().len(), 1);
-    bob.call(&["FLUSHDB"]).ok();
+    bob.call(&["FLUSHDB"]).assert_ok();
     assert_eq!(alice.call(&["DBSIZE"]).int(), 2);
     for words in [
         &["CLIENT", "NAMESPACE", "shop"][..],
@@ -203,7 +203,7 @@ fn an_application_goes_on_where_its_slot_moves() {
         .iter()
         .map(|node| login(node, "alice"))
         .collect();
-    clients[0].call(&["MSET", "a", "1", "b", "2"]).ok();
+    clients[0].call(&["MSET", "a", "1", "b", "2"]).assert_ok();
     // Loaded once, it is there wherever the keys are.
     let library = "#!lua name=one\nredis.register_function('twice', function(keys) return 2 * redis.call('get', keys[1]) end)";
     clients[1].call(&["FUNCTION", "LOAD", library]).text();
@@ -226,7 +226,9 @@ fn an_application_goes_on_where_its_slot_moves() {
         assert_eq!(sum.int(), 3 + 2 * number as i64);
         assert_eq!(client.call(&["FCALL", "twice", "1", "b"]).int(), 4);
     }
-    clients[owner].call(&["RPUSH", "queue", "job"]);
+    clients[owner]
+        .call(&["RPUSH", "queue", "job"])
+        .assert_no_error();
     assert_eq!(waiting.message(), ["queue", "job"]);
 }
 
@@ -237,7 +239,7 @@ fn channels_of_a_namespace_are_its_own() {
     for protocol in ["2", "3"] {
         let listen = |user: &str, node: usize| {
             let mut client = login(&cluster.nodes[node], user);
-            client.call(&["HELLO", protocol]);
+            client.call(&["HELLO", protocol]).assert_no_error();
             for (words, due) in [
                 (["SUBSCRIBE", "news"], ["subscribe", "news", "1"]),
                 (["PSUBSCRIBE", "n*"], ["psubscribe", "n*", "2"]),
@@ -255,13 +257,13 @@ fn channels_of_a_namespace_are_its_own() {
         assert_eq!(outside.message(), ["psubscribe", "*", "1"]);
 
         let mut alice = login(&cluster.nodes[1], "alice");
-        alice.call(&["PUBLISH", "news", "one"]);
+        alice.call(&["PUBLISH", "news", "one"]).assert_no_error();
         let script = "return redis.call('publish', 'news', 'two')";
-        alice.call(&["EVAL", script, "0"]);
-        alice.call(&["MULTI"]).ok();
-        alice.call(&["PUBLISH", "news", "three"]);
-        alice.call(&["EXEC"]);
-        alice.call(&["SPUBLISH", "shard", "four"]);
+        alice.call(&["EVAL", script, "0"]).assert_no_error();
+        alice.call(&["MULTI"]).assert_ok();
+        alice.call(&["PUBLISH", "news", "three"]).assert_no_error();
+        alice.call(&["EXEC"]).assert_no_error();
+        alice.call(&["SPUBLISH", "shard", "four"]).assert_no_error();
         for listener in &mut listeners {
             let mut heard: Vec<Vec<String>> = (0..7).map(|_| listener.message()).collect();
             heard.sort();
@@ -284,8 +286,12 @@ fn channels_of_a_namespace_are_its_own() {
         }
         // Who knows the cluster reaches those inside by the full name.
         let mut knowing = cluster.nodes[2].client();
-        knowing.call(&["PUBLISH", "news", "nobody inside"]);
-        knowing.call(&["PUBLISH", "{shop}:news", "from outside"]);
+        knowing
+            .call(&["PUBLISH", "news", "nobody inside"])
+            .assert_no_error();
+        knowing
+            .call(&["PUBLISH", "{shop}:news", "from outside"])
+            .assert_no_error();
         for listener in &mut listeners {
             let mut heard = [listener.message(), listener.message()];
             heard.sort();
@@ -311,7 +317,7 @@ fn a_slow_script_is_ended_through_any_node() {
     let cluster = cluster();
     for node in &cluster.nodes {
         let threshold = ["CONFIG", "SET", "busy-reply-threshold", "50"];
-        node.client().call(&threshold).ok();
+        node.client().call(&threshold).assert_ok();
     }
     for number in 0..3 {
         let mut killer = login(&cluster.nodes[number], "alice");
@@ -324,7 +330,7 @@ fn a_slow_script_is_ended_through_any_node() {
         });
         let refused = login(&cluster.nodes[number], "alice").call(&["GET", "k"]);
         assert!(refused.expect_error().starts_with("BUSY Redis is busy"));
-        killer.call(&["SCRIPT", "KILL"]).ok();
+        killer.call(&["SCRIPT", "KILL"]).assert_ok();
         let ended = running.receive().unwrap().expect_error();
         assert!(ended.contains("Script killed by user"), "{ended}");
         let refused = killer.call(&["SCRIPT", "KILL"]).expect_error();
@@ -337,15 +343,15 @@ fn a_slow_script_is_ended_through_any_node() {
 fn questions_of_client_libraries_do_not_end_a_namespace() {
     let cluster = cluster();
     let mut bob = login(&cluster.nodes[0], "bob");
-    bob.call(&["SET", "k", "of bob"]).ok();
+    bob.call(&["SET", "k", "of bob"]).assert_ok();
     for node in &cluster.nodes {
         let mut alice = login(node, "alice");
         for question in ["INFO", "SLOTS", "SHARDS", "MYID", "NODES"] {
-            alice.call(&["SET", "k", question]).ok();
+            alice.call(&["SET", "k", question]).assert_ok();
             assert_eq!(alice.call(&["CLUSTER", question]).error(), None);
             assert_eq!(alice.call(&["GET", "k"]).text(), question);
             assert_eq!(alice.call(&["KEYS", "*"]).items()[0].text(), "k");
-            alice.call(&["FLUSHALL"]).ok();
+            alice.call(&["FLUSHALL"]).assert_ok();
         }
     }
     assert_eq!(bob.call(&["GET", "k"]).text(), "of bob");
@@ -359,14 +365,14 @@ fn hot_keys_are_those_of_the_namespace() {
         .call(&[
             "ACL", "SETUSER", "alice", "on", ">secret", "~*", "&*", "+@all",
         ])
-        .ok();
+        .assert_ok();
     let mut alice = login(&server, "alice");
     alice.call(&["CLUSTER", "NODES"]).expect_error();
     alice
         .call(&["HOTKEYS", "START", "METRICS", "1", "NET"])
-        .ok();
-    other.call(&["SET", "foreign", "1"]).ok();
-    alice.call(&["SET", "own", "1"]).ok();
+        .assert_ok();
+    other.call(&["SET", "foreign", "1"]).assert_ok();
+    alice.call(&["SET", "own", "1"]).assert_ok();
     let report = alice.call(&["HOTKEYS", "GET"]);
     let keys = report.items()[0].items().last().unwrap().items();
     assert_eq!((keys.len(), keys[0].text()), (2, "own".to_owned()));
@@ -379,7 +385,7 @@ fn tools_manage_a_cluster_whose_default_user_has_a_namespace() {
     let cluster = Cluster::create(vec![launch; 3]);
     let addresses: Vec<_> = cluster.nodes.iter().map(Server::address).collect();
     let mut client = cluster.nodes[2].client();
-    client.call(&["SET", "k", "1"]).ok();
+    client.call(&["SET", "k", "1"]).assert_ok();
     assert!(cluster.check().contains("1 keys in 3"));
     cluster.reshard(0, 1, 2);
     cluster
@@ -387,7 +393,7 @@ fn tools_manage_a_cluster_whose_default_user_has_a_namespace() {
         .success();
     for node in &cluster.nodes {
         let mut outside = node.client();
-        outside.call(&["CLIENT", "NAMESPACE", ""]).ok();
+        outside.call(&["CLIENT", "NAMESPACE", ""]).assert_ok();
         assert_eq!(
             outside.call(&["CONFIG", "GET", "hz"]).items()[1].text(),
             "11"
@@ -414,7 +420,9 @@ fn health_says_if_the_user_of_the_nodes_may_not_forward_for_namespaces() {
     let cluster = cluster();
     let call_all = |line: &str| {
         for node in &cluster.nodes {
-            node.client().call(&Vec::from_iter(line.split(' '))).ok();
+            node.client()
+                .call(&Vec::from_iter(line.split(' ')))
+                .assert_ok();
         }
     };
     let is_reported = || {

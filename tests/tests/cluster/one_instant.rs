@@ -27,7 +27,7 @@ impl Writer {
             while !is_stopped.load(SeqCst) {
                 let number = (done.load(SeqCst) + 1).to_string();
                 for key in KEYS_OF_ALL {
-                    client.call(&["SET", key, &number]).unwrap().ok();
+                    client.call(&["SET", key, &number]).unwrap().assert_ok();
                 }
                 done.fetch_add(1, SeqCst);
             }
@@ -112,26 +112,25 @@ fn is_held(node: &Server) -> bool {
 fn a_backup_is_a_consistent_cut_also_amid_a_move_and_a_failover() {
     let mut cluster = Cluster::create(vec![at_once(Launch::eagledb()); 3]);
     let replica = cluster.add_replica(Launch::eagledb(), 2);
-    let cluster = cluster.without_failures();
     let (seed, restored) = (&cluster.nodes[0], Launch::eagledb().start());
     // A backup does not wait for this.
-    call(seed, "CONFIG SET repl-diskless-sync-delay 1000").ok();
+    call(seed, "CONFIG SET repl-diskless-sync-delay 1000").assert_ok();
     let writer = Writer::start(&cluster);
     (0..3).for_each(|_| writer.check_backup(seed, &restored));
 
     // Both ends have the first key, and then its slot changes the owner at about the time of a backup.
-    call(seed, "DEBUG SLOTMIGRATION PREVENT-PAUSE 1").ok();
-    moves::begin(&mut seed.client(), (5000, 5100), &cluster.id(1)).ok();
+    call(seed, "DEBUG SLOTMIGRATION PREVENT-PAUSE 1").assert_ok();
+    moves::begin(&mut seed.client(), (5000, 5100), &cluster.id(1)).assert_ok();
     wait_until("the target to have the key", LONG, || {
         cluster.nodes[1].client().info("db0").starts_with("keys=2")
     });
     writer.check_backup(seed, &restored);
-    call(seed, "DEBUG SLOTMIGRATION PREVENT-PAUSE 0").ok();
+    call(seed, "DEBUG SLOTMIGRATION PREVENT-PAUSE 0").assert_ok();
     writer.check_backup(seed, &restored);
     moves::wait_state(seed, "success");
     writer.check_backup(seed, &restored);
 
-    call(&cluster.nodes[replica], "CLUSTER FAILOVER").ok();
+    call(&cluster.nodes[replica], "CLUSTER FAILOVER").assert_ok();
     writer.check_backup(seed, &restored);
     wait_until("the failover", LONG, || {
         cluster.nodes[replica].client().info("role") == "master"
@@ -141,7 +140,7 @@ fn a_backup_is_a_consistent_cut_also_amid_a_move_and_a_failover() {
 
 #[test]
 fn writers_go_on_if_the_backup_dies_or_hangs_during_the_hold() {
-    let cluster = Cluster::create(vec![at_once(Launch::eagledb()); 3]).without_failures();
+    let cluster = Cluster::create(vec![at_once(Launch::eagledb()); 3]);
     let [first, second] = [0, 1].map(|node| &cluster.nodes[node]);
     let hold = |node: &Server, ms: &str| {
         let mut client = node.client();
@@ -155,10 +154,10 @@ fn writers_go_on_if_the_backup_dies_or_hangs_during_the_hold() {
                 "hold-writes",
                 ms,
             ])
-            .ok();
+            .assert_ok();
         client
     };
-    let write = |client: &mut Client| client.call(&["SET", KEYS_OF_ALL[0], "1"]).ok();
+    let write = |client: &mut Client| client.call(&["SET", KEYS_OF_ALL[0], "1"]).assert_ok();
 
     // The hold of a client that hangs lapses, and that client gets no snapshot.
     let mut hung = hold(first, "100");
@@ -173,7 +172,7 @@ fn writers_go_on_if_the_backup_dies_or_hangs_during_the_hold() {
     );
 
     // The script keeps the second node from making its cut, so its hold lasts until the command is killed.
-    call(second, "CONFIG SET busy-reply-threshold 600000").ok();
+    call(second, "CONFIG SET busy-reply-threshold 600000").assert_ok();
     let mut script = second.client();
     let spin = "redis.call('GET', KEYS[1]) while true do end";
     script.send(&["EVAL", spin, "1", KEYS_OF_ALL[1]]).unwrap();
@@ -210,12 +209,12 @@ fn redis_and_valkey_take_part_if_they_fork_at_once() {
         return;
     };
     let launches = [Launch::redis(), Launch::eagledb(), valkey].map(at_once);
-    let cluster = Cluster::create(launches.into()).without_failures();
+    let cluster = Cluster::create(launches.into());
     let (redis, restored) = (&cluster.nodes[0], Launch::eagledb().start());
     let writer = Writer::start(&cluster);
     (0..2).for_each(|_| writer.check_backup(redis, &restored));
 
-    call(redis, "CONFIG SET repl-diskless-sync-delay 1").ok();
+    call(redis, "CONFIG SET repl-diskless-sync-delay 1").assert_ok();
     let (dir, cause) = (
         TempDir::new().unwrap(),
         "set `repl-diskless-sync-delay 0` there",

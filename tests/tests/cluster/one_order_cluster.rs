@@ -38,7 +38,7 @@ fn pipelines_stay_whole_while_nodes_change_their_names() {
             for name in names.take_while(|_| !is_over.load(Ordering::Relaxed)) {
                 for node in &mut nodes {
                     node.call(&["CONFIG", "SET", "cluster-announce-hostname", name])
-                        .ok();
+                        .assert_ok();
                 }
             }
         });
@@ -68,11 +68,13 @@ const PACKETS: [&[&str]; 6] = [
 /// missing keys, and never fail because of the move.
 #[test]
 fn a_slot_on_its_way_is_waited_for() {
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = Cluster::forwarding();
     let slot = key_slot(b"foo");
     let mut client = cluster.nodes[2].client();
     for number in 0..10 {
-        client.call(&["SET", &format!("{{foo}}{number}"), "0"]).ok();
+        client
+            .call(&["SET", &format!("{{foo}}{number}"), "0"])
+            .assert_ok();
     }
     let is_over = AtomicBool::new(false);
     let moves = (tries() / 250).max(1);

@@ -25,12 +25,12 @@ fn cluster() -> Cluster {
         .option("repl-diskless-sync-delay", "0");
     let mut cluster = Cluster::create(vec![launch.clone(); 3]);
     cluster.add_replica(launch, 0);
-    cluster.without_failures()
+    cluster
 }
 
 fn login(cluster: &Cluster, node: usize, user: &str) -> Client {
     let mut client = cluster.nodes[node].client();
-    client.call(&["AUTH", user, "pw"]).ok();
+    client.call(&["AUTH", user, "pw"]).assert_ok();
     client
 }
 
@@ -69,7 +69,7 @@ fn cursors_have_14_digits_and_outlast_a_migration() {
                     .map(str::to_owned)
                     .collect()
             };
-            client.pipeline(&(0..COUNT).map(words).collect::<Vec<Vec<String>>>());
+            client.run_all(&(0..COUNT).map(words).collect::<Vec<Vec<String>>>());
         };
         for (command, line) in [
             ("HSCAN", "HSET foo # #"),
@@ -85,7 +85,7 @@ fn cursors_have_14_digits_and_outlast_a_migration() {
                 }
             };
             assert_eq!(scan(&mut clients, &[command, "foo"], migrate), COUNT);
-            clients[0].call(&["DEL", "foo"]);
+            clients[0].call(&["DEL", "foo"]).assert_no_error();
         }
         fill(&mut clients[0], "SET # #");
         assert_eq!(scan(&mut clients, &["SCAN"], drop), COUNT);
@@ -97,7 +97,7 @@ fn a_readonly_scan_outlasts_a_migration_to_its_replica() {
     let cluster = cluster();
     let mut clients = [0, REPLICA].map(|node| login(&cluster, node, "plain"));
     for_each(&mut clients[0], 0..1000, "HSET foo # #");
-    clients[1].call(&["READONLY"]).ok();
+    clients[1].call(&["READONLY"]).assert_ok();
     let migrate = |step| {
         if step == 4 {
             cluster.move_slot(key_slot(b"foo"), 2, 0);
@@ -167,7 +167,7 @@ fn a_replica_refuses_no_write() {
         assert!(rows.len() > 100);
         for row in rows {
             // With a string in the key, nothing blocks.
-            client.call(&["SET", "1", "1"]).ok();
+            client.call(&["SET", "1", "1"]).assert_ok();
             let mut line = row.words.clone();
             line.resize(row.arity.unsigned_abs() as usize, "1".to_owned());
             if client
@@ -182,7 +182,7 @@ fn a_replica_refuses_no_write() {
 
         client
             .call(&["FT.CREATE", "words", "SCHEMA", "text", "TEXT"])
-            .ok();
+            .assert_ok();
         assert_eq!(
             client.call(&["FT.SEARCH", "words", "*"]).items()[0].int(),
             0
@@ -197,7 +197,7 @@ fn a_replica_refuses_no_write() {
                 assert_eq!(client.call(&["EVAL", &script, "0", key]).int(), due);
             }
         }
-        client.call(&["FLUSHALL"]).ok();
+        client.call(&["FLUSHALL"]).assert_ok();
         assert_eq!(client.call(&["DBSIZE"]).int(), 0);
     }
 }
@@ -205,7 +205,7 @@ fn a_replica_refuses_no_write() {
 /// Libraries such as ioredis send the text of a script only once on each connection.
 #[test]
 fn a_script_that_has_run_is_known_for_all_keys() {
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = Cluster::forwarding();
     let mut client = cluster.nodes[0].client();
     let script = "return redis.sha1hex(ARGV[1])";
     let sha = client.call(&["EVAL", script, "1", "foo", script]).text();
@@ -221,25 +221,25 @@ fn a_script_that_has_run_is_known_for_all_keys() {
 #[test]
 fn connections_of_other_nodes_leave_maxclients_to_clients() {
     const CLIENTS_MAX: usize = 4;
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = Cluster::forwarding();
     let mut owner = cluster.nodes[2].client();
     owner
         .call(&["CONFIG", "SET", "maxclients", &CLIENTS_MAX.to_string()])
-        .ok();
+        .assert_ok();
     let mut cache = Cache::new(cluster.nodes[1].client(), &[]).unwrap();
     assert_eq!(cache.fetch("foo").unwrap(), None);
     let _watching = [(); 2 * CLIENTS_MAX].map(|()| {
         let mut client = cluster.nodes[0].client();
-        client.call(&["WATCH", "foo"]).ok();
+        client.call(&["WATCH", "foo"]).assert_ok();
         client
     });
     // A user without CLIENT KILL counts, whatever it says.
     owner
         .call(&["ACL", "SETUSER", "app", "on", ">pw", "+@all", "-@admin"])
-        .ok();
+        .assert_ok();
     let _own = [(); CLIENTS_MAX - 1].map(|()| {
         let mut client = login(&cluster, 2, "app");
-        client.call(&["CLIENT", "ROUTING", "NODE"]).ok();
+        client.call(&["CLIENT", "ROUTING", "NODE"]).assert_ok();
         client
     });
     let _refused = Client::connect(cluster.nodes[2].port());
@@ -255,14 +255,14 @@ fn connections_to_other_nodes_may_exceed_the_soft_limit_of_open_files() {
         .option("maxclients", "20")
         .option("worker-threads", "1")
         .option("cluster-routing", "proxy");
-    let cluster = Cluster::create(vec![launch; 3]).without_failures();
+    let cluster = Cluster::create(vec![launch; 3]);
     let mut client = cluster.nodes[0].client();
     // Each namespace has connections of its own.
     for number in 0..200 {
         client
             .call(&["CLIENT", "NAMESPACE", &format!("app{number}")])
-            .ok();
-        client.call(&["SET", "key", "v"]).ok();
+            .assert_ok();
+        client.call(&["SET", "key", "v"]).assert_ok();
     }
     let open = std::fs::read_dir(format!("/proc/{}/fd", cluster.nodes[0].pid().as_raw_pid()));
     assert!(open.unwrap().count() > 100);

@@ -79,11 +79,11 @@ fn half_moved(launch: Launch) -> Pair {
     for (node, state) in [(1, "IMPORTING"), (0, "MIGRATING")] {
         let other = pair.0.id(1 - node);
         pair.at(node, &format!("CLUSTER SETSLOT {SLOT} {state} {other}"))
-            .ok();
+            .assert_ok();
     }
     let port = pair.0.nodes[1].port();
     pair.at(0, &format!("MIGRATE 127.0.0.1 {port} {{b}}there 0 60000"))
-        .ok();
+        .assert_ok();
     pair
 }
 

@@ -26,7 +26,6 @@ fn open_slots(cluster: &Cluster, node: usize) -> String {
 fn a_move_goes_on_between_the_replicas_of_both_ends() {
     let mut cluster = Cluster::of(&[Kind::EagleDb; 3]);
     let [source, target] = [0, 1].map(|primary| cluster.add_replica(Launch::eagledb(), primary));
-    let mut cluster = cluster.without_failures();
     cluster.nodes[..2].iter().for_each(wait_online);
     let ids: Vec<String> = (0..5).map(|node| cluster.id(node)).collect();
     let set_slot = |cluster: &Cluster, node, action: &str, other: usize, timeout_ms: u32| {
@@ -43,9 +42,9 @@ fn a_move_goes_on_between_the_replicas_of_both_ends() {
             from,
             &format!("MIGRATE 127.0.0.1 {port} {key} 0 30000"),
         )
-        .ok();
+        .assert_ok();
     };
-    at(&cluster, 0, "MSET {b}gone 1 {b}left 2").ok();
+    at(&cluster, 0, "MSET {b}gone 1 {b}left 2").assert_ok();
 
     cluster.nodes[target].signal(Signal::STOP);
     let refusal = set_slot(&cluster, 1, "IMPORTING", 0, 50).expect_error();
@@ -53,11 +52,11 @@ fn a_move_goes_on_between_the_replicas_of_both_ends() {
     assert_eq!(open_slots(&cluster, 1), "");
     cluster.nodes[target].signal(Signal::CONT);
 
-    set_slot(&cluster, 1, "IMPORTING", 0, 0).ok();
+    set_slot(&cluster, 1, "IMPORTING", 0, 0).assert_ok();
     migrate(&cluster, 0, 1, "{b}gone");
     // Its replicas have what came before it, too.
-    set_slot(&cluster, 1, "IMPORTING", 0, 0).ok();
-    set_slot(&cluster, 0, "MIGRATING", 1, 0).ok();
+    set_slot(&cluster, 1, "IMPORTING", 0, 0).assert_ok();
+    set_slot(&cluster, 0, "MIGRATING", 1, 0).assert_ok();
     assert_eq!(
         open_slots(&cluster, source),
         format!("[{SLOT}->-{}]", ids[1])
@@ -69,7 +68,7 @@ fn a_move_goes_on_between_the_replicas_of_both_ends() {
 
     for (primary, replica) in [(0, source), (1, target)] {
         cluster.nodes[primary].kill9();
-        at(&cluster, replica, "CLUSTER FAILOVER TAKEOVER").ok();
+        at(&cluster, replica, "CLUSTER FAILOVER TAKEOVER").assert_ok();
         wait_until("the others to know of the takeover", PATIENCE, || {
             let knows = |node: &usize| cluster.flags(*node, &ids[replica]).contains("master");
             [2, source, target].iter().all(knows)
@@ -82,8 +81,8 @@ fn a_move_goes_on_between_the_replicas_of_both_ends() {
     });
     assert_eq!(at(&cluster, source, "GET {b}left").text(), "2");
     migrate(&cluster, source, target, "{b}left");
-    set_slot(&cluster, target, "NODE", target, 0).ok();
-    set_slot(&cluster, source, "NODE", target, 0).ok();
+    set_slot(&cluster, target, "NODE", target, 0).assert_ok();
+    set_slot(&cluster, source, "NODE", target, 0).assert_ok();
     let values = at(&cluster, target, "MGET {b}gone {b}left");
     assert_eq!(
         Vec::from_iter(values.items().iter().map(Reply::text)),

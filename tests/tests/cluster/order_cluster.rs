@@ -24,7 +24,7 @@ fn start<A: AsRef<[u8]>>(client: &mut Client, words: &[A]) {
 fn a_key_on_its_way_stays_while_clients_are_paused() {
     let server = Launch::eagledb().start();
     let (mut mover, mut client) = (server.client(), server.client());
-    client.call(&["SET", "key", "value"]).ok();
+    client.call(&["SET", "key", "value"]).assert_ok();
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let port = listener.local_addr().expect("it is bound").port();
     let port = port.to_string();
@@ -35,13 +35,15 @@ fn a_key_on_its_way_stays_while_clients_are_paused() {
     // Data that arrives there shows that the key is being sent.
     let (mut target, _) = listener.accept().expect("the server connects");
     target.read_exact(&mut [0]).expect("the server sends");
-    client.call(&["CLIENT", "PAUSE", "100000", "WRITE"]).ok();
+    client
+        .call(&["CLIENT", "PAUSE", "100000", "WRITE"])
+        .assert_ok();
     // The replies to SELECT and RESTORE.
     target.write_all(b"+OK\r\n+OK\r\n").expect("it reads");
     sleep(HEAD_START);
     assert_eq!(client.call(&["EXISTS", "key"]), Reply::Int(1));
-    client.call(&["CLIENT", "UNPAUSE"]).ok();
-    mover.receive().expect("a reply").ok();
+    client.call(&["CLIENT", "UNPAUSE"]).assert_ok();
+    mover.receive().expect("a reply").assert_ok();
     assert_eq!(client.call(&["EXISTS", "key"]), Reply::Int(0));
 }
 
@@ -55,15 +57,15 @@ fn a_long_restore_does_not_bring_back_a_key_that_has_left() {
     let mut target = cluster.nodes[0].client();
     let fill = "for i = 1, 20 do local t = {} for j = 1, 5000 do t[j] = 'e' .. i * 5000 + j end \
                 redis.call('SADD', KEYS[1], unpack(t)) end";
-    source.call(&["EVAL", fill, "1", "foo"]);
+    source.call(&["EVAL", fill, "1", "foo"]).assert_no_error();
     let dumped = source.call(&["DUMP", "foo"]);
     let payload = dumped.bytes().expect("a payload");
-    source.call(&["SET", "foo", "small"]).ok();
+    source.call(&["SET", "foo", "small"]).assert_ok();
     for (client, state, other) in [(&mut target, "IMPORTING", 2), (&mut source, "MIGRATING", 0)] {
         let other = cluster.id(other);
         client
             .call(&["CLUSTER", "SETSLOT", SLOT_OF_FOO, state, &other])
-            .ok();
+            .assert_ok();
     }
     let words: [&[u8]; 5] = [b"RESTORE", b"foo", b"0", payload, b"REPLACE"];
     start(&mut writer, &words);
@@ -71,9 +73,9 @@ fn a_long_restore_does_not_bring_back_a_key_that_has_left() {
     let port = cluster.nodes[0].port().to_string();
     source
         .call(&["MIGRATE", "127.0.0.1", &port, "foo", "0", TIMEOUT_MS])
-        .ok();
+        .assert_ok();
     // Either RESTORE was executed before the key moved, or it must be refused.
-    writer.receive().expect("a reply");
+    writer.receive().expect("a reply").assert_no_error();
     let left = source.call(&["CLUSTER", "COUNTKEYSINSLOT", SLOT_OF_FOO]);
     assert_eq!(left, Reply::Int(0));
 }
@@ -84,8 +86,8 @@ fn a_long_restore_does_not_bring_back_a_key_that_has_left() {
 fn a_node_takes_the_slots_of_the_keys_that_it_loads() {
     let mut source = Launch::redis().start();
     let mut client = source.client();
-    client.call(&["SET", "foo", "bar"]).ok();
-    client.call(&["SAVE"]).ok();
+    client.call(&["SET", "foo", "bar"]).assert_ok();
+    client.call(&["SAVE"]).assert_ok();
     source.stop();
     for kind in [Kind::EagleDb, Kind::Redis] {
         let mut node = Launch::of(kind).cluster_node(15_000).start();

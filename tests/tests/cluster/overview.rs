@@ -19,10 +19,13 @@ fn all_nodes_are_shown_and_are_asked_only_while_somebody_looks() {
     let claim = Port::claim();
     let port = claim.number();
     let watched = Launch::eagledb().option("metrics-port", &port.to_string());
-    let mut cluster =
-        Cluster::create(vec![watched, Launch::redis(), Launch::eagledb()]).without_failures();
+    let mut cluster = Cluster::create(vec![watched, Launch::redis(), Launch::eagledb()]);
     for key in KEYS_OF_ALL {
-        cluster.client().call(&["SET", key, "1"]).unwrap().ok();
+        cluster
+            .client()
+            .call(&["SET", key, "1"])
+            .unwrap()
+            .assert_ok();
     }
     let mut third = cluster.nodes[2].client();
     assert!(
@@ -34,7 +37,7 @@ fn all_nodes_are_shown_and_are_asked_only_while_somebody_looks() {
 
     let reads = vec![vec!["GET", KEYS_OF_ALL[2]]; 50];
     let overview = wait_for("a hot key of another node", LONG, || {
-        third.pipeline(&reads);
+        third.run_all(&reads);
         let overview = page_node(port)["cluster"]["overview"].take();
         overview["hot"][0].is_object().then_some(overview)
     });
@@ -50,7 +53,7 @@ fn all_nodes_are_shown_and_are_asked_only_while_somebody_looks() {
 
     third
         .call(&["CONFIG", "SET", "metrics-show-keys", "no"])
-        .ok();
+        .assert_ok();
     wait_until("the name to be withheld", LONG, || {
         let key = page_node(port)["cluster"]["overview"]["hot"][0]["key"].take();
         key["slot"] == 12182 && key["name"].is_null()

@@ -24,6 +24,11 @@ fn shard(preset: Preset) -> Vec<Server> {
         node.start();
     }
     wait_well(&nodes, "old");
+    // These tests restart nodes, but none waits for a failover.
+    for node in &mut nodes {
+        node.set_option("cluster-node-timeout", "60000");
+        call(node, "old", "CONFIG SET cluster-node-timeout 60000").assert_ok();
+    }
     nodes
 }
 
@@ -92,7 +97,7 @@ fn add_node(nodes: &mut Vec<Server>, preset: Preset) {
             "new",
             &format!("CLUSTER MEET 127.0.0.1 {}", primary.port()),
         )
-        .ok();
+        .assert_ok();
         call(&node, "new", &format!("CLUSTER REPLICATE {id}"))
             .error()
             .is_none()
@@ -111,7 +116,7 @@ fn a_password_that_is_set_on_all_nodes_survives_a_restart_and_admits_new_nodes()
     for preset in PRESETS {
         let mut nodes = shard(preset);
         for node in &nodes {
-            call(node, "old", "CONFIG SET requirepass new").ok();
+            call(node, "old", "CONFIG SET requirepass new").assert_ok();
             write_new_password(node);
         }
         restart(&mut nodes[1]);
@@ -126,7 +131,7 @@ fn a_password_that_is_set_on_all_nodes_survives_a_restart_and_admits_new_nodes()
                 "old",
                 &format!("CLUSTER MEET 127.0.0.1 {}", nodes[0].port()),
             )
-            .ok();
+            .assert_ok();
             nodes[0]
                 .log()
                 .contains("the peer has another cluster-bus-secret")
@@ -139,7 +144,7 @@ fn a_node_that_has_missed_the_change_joins_once_its_file_has_the_password() {
     let mut nodes = shard(Preset::Cache);
     nodes[2].kill9();
     for node in &nodes[..2] {
-        call(node, "old", "CONFIG SET requirepass new").ok();
+        call(node, "old", "CONFIG SET requirepass new").assert_ok();
     }
     let secret = |node: &Server| std::fs::read(node.dir().join("nodes.conf.secret")).ok();
     wait_until("the others to switch", LONG, || {
@@ -200,13 +205,13 @@ fn a_user_that_is_removed_from_a_file_stays_removed() {
     for preset in PRESETS {
         let mut nodes = shard(preset);
         for user in ["leaver", "stayer"] {
-            call(&nodes[1], "old", &format!("ACL SETUSER {user} on >first")).ok();
+            call(&nodes[1], "old", &format!("ACL SETUSER {user} on >first")).assert_ok();
         }
-        call(&nodes[1], "old", "CONFIG REWRITE").ok();
+        call(&nodes[1], "old", "CONFIG REWRITE").assert_ok();
         wait_logins(&nodes, "stayer", "first", true);
         // Change the password of `stayer` by a command. The file keeps the old password of this user, and the edit below does not touch
         // that line.
-        call(&nodes[0], "old", "ACL SETUSER stayer resetpass >second").ok();
+        call(&nodes[0], "old", "ACL SETUSER stayer resetpass >second").assert_ok();
         wait_logins(&nodes, "stayer", "second", true);
         edit(&nodes[1], |line| {
             (!line.starts_with("user leaver")).then(|| line.to_owned())
@@ -218,7 +223,7 @@ fn a_user_that_is_removed_from_a_file_stays_removed() {
         }
         assert!(nodes[1].log().contains("so that change wins"));
         wait_logins(&nodes, "leaver", "first", false);
-        call(&nodes[0], "old", "ACL SETUSER leaver on >again").ok();
+        call(&nodes[0], "old", "ACL SETUSER leaver on >again").assert_ok();
         wait_logins(&nodes, "leaver", "again", true);
     }
 }
@@ -227,8 +232,8 @@ fn a_user_that_is_removed_from_a_file_stays_removed() {
 fn a_new_password_in_the_files_wins_over_the_shared_default_user() {
     for preset in PRESETS {
         let nodes = shard(preset);
-        call(&nodes[0], "old", "ACL SETUSER default -lolwut").ok();
-        call(&nodes[0], "old", "CLUSTER SHARED SET masterauth old").ok();
+        call(&nodes[0], "old", "ACL SETUSER default -lolwut").assert_ok();
+        call(&nodes[0], "old", "CLUSTER SHARED SET masterauth old").assert_ok();
         wait_until("the shared values", LONG, || {
             nodes
                 .iter()
@@ -250,12 +255,12 @@ fn a_new_password_in_the_files_wins_over_the_shared_default_user() {
 fn a_setting_that_one_node_has_saved_wins_there_and_is_reported() {
     let mut nodes = shard(Preset::Durable);
     let hz = |node: &Server| call(node, "old", "CONFIG GET hz").items()[1].text();
-    call(&nodes[1], "old", "CLUSTER SHARED SET hz 20").ok();
+    call(&nodes[1], "old", "CLUSTER SHARED SET hz 20").assert_ok();
     wait_until("the setting", LONG, || {
         nodes.iter().all(|node| hz(node) == "20")
     });
-    call(&nodes[1], "old", "CONFIG SET hz 30").ok();
-    call(&nodes[1], "old", "CONFIG REWRITE").ok();
+    call(&nodes[1], "old", "CONFIG SET hz 30").assert_ok();
+    call(&nodes[1], "old", "CONFIG REWRITE").assert_ok();
     restart(&mut nodes[1]);
     assert_eq!([hz(&nodes[0]), hz(&nodes[1])], ["20", "30"]);
     wait_until("the finding", LONG, || {
@@ -263,7 +268,7 @@ fn a_setting_that_one_node_has_saved_wins_there_and_is_reported() {
             .text()
             .contains("own value for the shared setting hz")
     });
-    call(&nodes[0], "old", "CLUSTER SHARED SET hz 40").ok();
+    call(&nodes[0], "old", "CLUSTER SHARED SET hz 40").assert_ok();
     wait_well(&nodes, "old");
     wait_until("the later change", LONG, || hz(&nodes[1]) == "40");
     restart(&mut nodes[1]);
@@ -284,10 +289,10 @@ fn acl_load_takes_the_edits_of_its_file() {
         "ACL SAVE",
         "ACL SETUSER unsaved on >word",
     ] {
-        call(&node, "any", line).ok();
+        call(&node, "any", line).assert_ok();
     }
     std::fs::write(&file, "").unwrap();
-    call(&node, "any", "ACL LOAD").ok();
+    call(&node, "any", "ACL LOAD").assert_ok();
     assert!(login(&node, "leaver", "word").is_none());
     assert!(login(&node, "unsaved", "word").is_some());
 }
@@ -299,14 +304,14 @@ fn a_replica_with_a_password_follows_a_primary_without_one() {
         .zip([Launch::eagledb(), Launch::redis()])
     {
         let primary = primary.option("repl-diskless-sync-delay", "0").start();
-        primary.client().call(&["SET", "key", "copied"]).ok();
+        primary.client().call(&["SET", "key", "copied"]).assert_ok();
         let replica = preset.launch().option("requirepass", "word").start();
         call(
             &replica,
             "word",
             &format!("REPLICAOF 127.0.0.1 {}", primary.port()),
         )
-        .ok();
+        .assert_ok();
         wait_until("the key", LONG, || {
             call(&replica, "word", "GET key").bytes() == Some(b"copied")
         });

@@ -11,16 +11,16 @@ const LAST: &str = "foo";
 #[test]
 fn a_primary_hands_its_slots_over_before_it_ends() {
     // The cluster would not notice the end by itself while the test lasts.
-    let mut cluster = Cluster::of(&[Kind::EagleDb, Kind::Redis, Kind::EagleDb]).without_failures();
+    let mut cluster = Cluster::of(&[Kind::EagleDb, Kind::Redis, Kind::EagleDb]);
     let heir = cluster.add_replica(Launch::redis(), 0);
     wait_linked(&cluster.nodes[heir]);
     let mut client = cluster.nodes[0].client();
-    client.call(&["SET", FIRST, "kept"]).ok();
+    client.call(&["SET", FIRST, "kept"]).assert_ok();
     let refusal = client.call(&["SHUTDOWN", "SAFE"]).expect_error();
     assert_eq!(refusal, "ERR Errors trying to SHUTDOWN. Check logs.");
     client
         .call(&["CONFIG", "SET", "shutdown-on-sigterm", "failover"])
-        .ok();
+        .assert_ok();
     assert!(cluster.nodes[0].stop().success());
     let mut client = cluster.nodes[heir].client();
     wait_until("the replica to serve the slots", LONG, || {
@@ -39,7 +39,7 @@ fn with_two_shards_the_other_one_serves_throughout_a_handover() {
     };
     let [leaving, other] = [FIRST, LAST].map(|key| owner(key).unwrap());
     let failover = ["CONFIG", "SET", "shutdown-on-sigterm", "failover"];
-    nodes[leaving].client().call(&failover).ok();
+    nodes[leaving].client().call(&failover).assert_ok();
     assert!(nodes[leaving].stop().success());
     assert!(!nodes[other].log().contains("Cluster state changed: fail"));
     nodes.remove(leaving);
@@ -55,7 +55,7 @@ fn a_valkey_primary_hands_its_slots_to_the_replica_that_it_has_chosen() {
         return;
     };
     let launches = vec![valkey, Launch::eagledb(), Launch::eagledb()];
-    let mut cluster = Cluster::create(launches).without_failures();
+    let mut cluster = Cluster::create(launches);
     // On a slow machine, the spare replica would have time to move to a primary without one.
     let staying = || Launch::eagledb().option("cluster-allow-replica-migration", "no");
     let replicas = [(); 2].map(|()| cluster.add_replica(staying(), 0));
@@ -64,11 +64,11 @@ fn a_valkey_primary_hands_its_slots_to_the_replica_that_it_has_chosen() {
         wait_linked(&cluster.nodes[replica]);
     }
     let mut client = cluster.nodes[0].client();
-    client.call(&["SET", FIRST, "kept"]).ok();
+    client.call(&["SET", FIRST, "kept"]).assert_ok();
     assert_eq!(client.call(&["WAIT", "2", "0"]).int(), 2);
     client
         .call(&["CONFIG", "SET", "shutdown-on-sigterm", "failover"])
-        .ok();
+        .assert_ok();
     assert!(cluster.nodes[0].stop().success());
     let get = |node: &usize| cluster.nodes[*node].client().call(&["GET", FIRST]);
     let heir = wait_for("a replica to serve the slots", LONG, || {
@@ -85,29 +85,29 @@ fn a_valkey_primary_hands_its_slots_to_the_replica_that_it_has_chosen() {
 fn waitaof_asks_the_node_that_took_the_write() {
     let cluster = Cluster::forwarding();
     let (mut client, mut owner) = (cluster.nodes[0].client(), cluster.nodes[2].client());
-    client.call(&["SET", LAST, "1"]).ok();
+    client.call(&["SET", LAST, "1"]).assert_ok();
     let refusal = client.call(&["WAITAOF", "1", "0", "0"]).expect_error();
     assert!(refusal.contains("appendonly is disabled"), "{refusal}");
     owner
         .call(&["CONFIG", "SET", "appendfsync", "no", "appendonly", "yes"])
-        .ok();
+        .assert_ok();
     let in_base = client.call(&["WAITAOF", "1", "0", "20000"]);
     assert_eq!(in_base.items()[0].int(), 1);
-    client.call(&["INCR", LAST]);
+    client.call(&["INCR", LAST]).assert_no_error();
     let unsynced = client.call(&["WAITAOF", "1", "0", "50"]);
     assert_eq!(unsynced.items()[0].int(), 0);
     owner
         .call(&["CONFIG", "SET", "appendfsync", "everysec"])
-        .ok();
+        .assert_ok();
     // The owner's files never have all that it has written.
     let is_over = AtomicBool::new(false);
     let reply = std::thread::scope(|scope| {
         scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
-                owner.call(&["INCR", LAST]);
+                owner.call(&["INCR", LAST]).assert_no_error();
             }
         });
-        client.call(&["INCR", LAST]);
+        client.call(&["INCR", LAST]).assert_no_error();
         let reply = client.try_call(&["WAITAOF", "1", "0", "20000"]);
         is_over.store(true, Ordering::Relaxed);
         reply

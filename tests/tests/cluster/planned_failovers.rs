@@ -15,8 +15,8 @@ fn start_primary(launch: Launch) -> Server {
         .option("repl-diskless-sync-delay", "0")
         .option("repl-ping-replica-period", "3600")
         .start();
-    call(&mut primary.client(), "CLUSTER ADDSLOTSRANGE 0 16383").ok();
-    served(&primary, &["SET", "first:0", "0"]).ok();
+    call(&mut primary.client(), "CLUSTER ADDSLOTSRANGE 0 16383").assert_ok();
+    served(&primary, &["SET", "first:0", "0"]).assert_ok();
     for_each(&mut primary.client(), 0..100, "SET first:# #");
     primary
 }
@@ -27,9 +27,9 @@ fn start_replica(launch: Launch, primary: &Server) -> Server {
     let launch = launch.option("replica-announce-ip", "127.0.0.9");
     let replica = launch.cluster_node(NEVER_MS).start();
     let meet = format!("CLUSTER MEET 127.0.0.1 {}", primary.port());
-    call(&mut replica.client(), &meet).ok();
+    call(&mut replica.client(), &meet).assert_ok();
     let [own, id] = [&replica, primary].map(|node| call(&mut node.client(), "CLUSTER MYID").text());
-    served(&replica, &["CLUSTER", "REPLICATE", &id]).ok();
+    served(&replica, &["CLUSTER", "REPLICATE", &id]).assert_ok();
     wait_until("the primary to know its replica", LONG, || {
         let nodes = call(&mut primary.client(), "CLUSTER NODES").text();
         nodes
@@ -42,7 +42,7 @@ fn start_replica(launch: Launch, primary: &Server) -> Server {
 /// Writes a key to advance the primary's offset, and waits until the replica has reached that offset.
 fn catch_up(primary: &Server, replica: &Server) {
     wait_linked(replica);
-    call(&mut primary.client(), "SET last write").ok();
+    call(&mut primary.client(), "SET last write").assert_ok();
     let written = number(&mut primary.client(), "master_repl_offset");
     wait_until("the replica to have everything", LONG, || {
         number(&mut replica.client(), "slave_repl_offset") >= written
@@ -51,8 +51,8 @@ fn catch_up(primary: &Server, replica: &Server) {
 
 /// Closes the replica's link to its primary, and gives the replica a wrong password, so that it cannot reconnect.
 fn cut_off(replica: &Server) {
-    call(&mut replica.client(), "CONFIG SET masterauth wrong").ok();
-    call(&mut replica.client(), "CLIENT KILL TYPE master");
+    call(&mut replica.client(), "CONFIG SET masterauth wrong").assert_ok();
+    call(&mut replica.client(), "CLIENT KILL TYPE master").assert_no_error();
 }
 
 fn is_primary(node: &Server) -> bool {
@@ -63,7 +63,7 @@ fn is_primary(node: &Server) -> bool {
 fn takes_over(replica: &Server, request: &[&str]) -> bool {
     let timeouts = || replica.log().matches("Manual failover timed out").count();
     let before = timeouts();
-    served(replica, request).ok();
+    served(replica, request).assert_ok();
     wait_until("the end of the failover", LONG, || {
         is_primary(replica) || timeouts() > before
     });
@@ -76,7 +76,7 @@ fn assert_needs_link(primary: &Server, replica: &Server, request: &[&str]) {
     replica
         .client()
         .call(&["CONFIG", "SET", "masterauth", ""])
-        .ok();
+        .assert_ok();
     wait_linked(replica);
     wait_until("the replica to take over", LONG, || {
         is_primary(replica) || takes_over(replica, request)
@@ -91,7 +91,7 @@ fn stale_pair(primary: Launch, replica: Launch) -> (Server, Server) {
     catch_up(&primary, &replica);
     cut_off(&replica);
     let mut client = primary.client();
-    call(&mut client, "CONFIG SET repl-backlog-ttl 1").ok();
+    call(&mut client, "CONFIG SET repl-backlog-ttl 1").assert_ok();
     wait_until("the backlog to expire", LONG, || {
         client.info("repl_backlog_active") == "0"
     });
@@ -141,17 +141,17 @@ fn a_primary_that_ends_chooses_no_replica_that_is_ahead_in_another_history() {
     assert!(primary.stop().success());
     let old_pool = PoolImage::read(&pool);
     primary.start();
-    served(&primary, &["SET", "first:0", "0"]).ok();
+    served(&primary, &["SET", "first:0", "0"]).assert_ok();
     let ahead = start_replica(Launch::eagledb(), &primary);
     wait_linked(&ahead);
     for_each(&mut primary.client(), 0..100, "SET undone:# #");
     catch_up(&primary, &ahead);
     cut_off(&ahead);
-    call(&mut primary.client(), "CLUSTER SAVECONFIG").ok();
+    call(&mut primary.client(), "CLUSTER SAVECONFIG").assert_ok();
     primary.kill9();
     old_pool.write(&pool);
     primary.start();
-    served(&primary, &["SET", "later", "1"]).ok();
+    served(&primary, &["SET", "later", "1"]).assert_ok();
     // Add an up-to-date replica with `cluster-replica-no-failover yes`. Because of that setting, the primary would normally choose the
     // other replica, which lacks writes.
     let launch = Launch::eagledb().option("cluster-replica-no-failover", "yes");
@@ -177,7 +177,9 @@ fn a_damaged_primary_is_repaired_with_all_features_on() {
         let mut reply = None;
         wait_until("the node to serve", LONG, || {
             let tried = Client::connect(node.port()).and_then(|mut client| {
-                client.try_call(&["AUTH", "alice", "secret"])?;
+                client
+                    .try_call(&["AUTH", "alice", "secret"])?
+                    .assert_no_error();
                 client.try_call(request)
             });
             reply = tried.ok().filter(|reply| reply.error().is_none());
@@ -185,13 +187,13 @@ fn a_damaged_primary_is_repaired_with_all_features_on() {
         });
         reply.unwrap()
     };
-    as_alice(&nodes[REPLICA], &["SET", "balance", BALANCE]).ok();
+    as_alice(&nodes[REPLICA], &["SET", "balance", BALANCE]).assert_ok();
     let pool = nodes[PRIMARY].pool_path().unwrap();
     call(
         &mut nodes[PRIMARY].client(),
         "CONFIG SET pool-checksum-period 1",
     )
-    .ok();
+    .assert_ok();
     let entry = format!("balance{BALANCE}");
     wait_sealed(&nodes[PRIMARY], &entry);
     flip_text(&pool, &entry);
@@ -199,7 +201,7 @@ fn a_damaged_primary_is_repaired_with_all_features_on() {
         nodes[PRIMARY].log().contains("The new pool is complete")
     });
     wait_synchronous(&nodes, PRIMARY);
-    as_alice(&nodes[PRIMARY], &["SET", "later", "1"]).ok();
+    as_alice(&nodes[PRIMARY], &["SET", "later", "1"]).assert_ok();
     assert_eq!(digest(&nodes[PRIMARY]), digest(&nodes[REPLICA]));
     nodes[REPLICA].kill9();
     assert_eq!(

@@ -18,7 +18,7 @@ use eagledb_tests::{Client, Launch, Server, wait_for, wait_until};
 
 fn logged_in(server: &Server) -> Client {
     let mut client = server.client();
-    client.call(&["AUTH", "word"]);
+    client.call(&["AUTH", "word"]).assert_no_error();
     client
 }
 
@@ -123,13 +123,14 @@ fn config_rewrite_keeps_the_values_that_differ_from_the_preset() {
     let file = "preset cache\nrequirepass old\ncluster-enabled yes";
     let mut server = Launch::eagledb().config_file(file).start();
     let mut client = server.client();
-    must(&mut client, "AUTH old");
+    must(&mut client, "AUTH old").assert_no_error();
     must(
         &mut client,
         "CONFIG SET maxmemory-policy noeviction requirepass word",
-    );
+    )
+    .assert_no_error();
     let secret = must(&mut client, "CONFIG GET cluster-bus-secret").items()[1].text();
-    must(&mut client, "CONFIG REWRITE");
+    must(&mut client, "CONFIG REWRITE").assert_no_error();
     let text = std::fs::read_to_string(server.config_path()).unwrap();
     assert!(
         !text.contains("maxmemory ") && !text.contains("dialect"),
@@ -164,10 +165,10 @@ fn a_cache_fits_its_disk_and_keeps_its_size_at_a_restart() {
     for key in 0..400 {
         client
             .call(&[b"SET", key.to_string().as_bytes(), &value])
-            .ok();
+            .assert_ok();
     }
     assert!(rustix::fs::statvfs(disk.dir()).is_ok_and(|disk| disk.f_bavail > disk.f_blocks / 4));
-    must(&mut client, "CONFIG REWRITE");
+    must(&mut client, "CONFIG REWRITE").assert_no_error();
     let text = std::fs::read_to_string(server.config_path()).unwrap();
     assert!(!text.contains("maxmemory "), "{text}");
     assert!(server.stop().success());
@@ -219,7 +220,7 @@ fn a_cache_runs_full_in_its_container() {
             client
                 .pipeline(&requests)
                 .iter()
-                .for_each(|reply| reply.ok());
+                .for_each(|reply| reply.assert_ok());
         }
     }
     assert!(number(&mut client, "evicted_keys") > 100_000);
@@ -252,7 +253,7 @@ fn three_durable_nodes_lose_no_write_by_a_kill_a_partition_or_a_power_cut() {
         let mut client = hosts
             .connect(host, addresses[host], Duration::from_secs(5))
             .ok()?;
-        client.try_call(&["AUTH", "word"]).ok()?;
+        client.try_call(&["AUTH", "word"]).ok()?.assert_no_error();
         client
             .try_call(request)
             .ok()

@@ -38,7 +38,7 @@ fn a_pipeline_is_answered_in_order() {
         .collect();
     for (index, reply) in client.pipeline(&commands).iter().enumerate() {
         match index % 5 {
-            0 => reply.ok(),
+            0 => reply.assert_ok(),
             1 => assert_eq!(reply.int(), index as i64),
             2 => assert_eq!(reply.text(), index.to_string()),
             3 => assert!(
@@ -59,14 +59,14 @@ fn what_comes_before_a_blocked_command_is_answered_in_order() {
     const HERE: &str = "{b}";
     let cluster = Cluster::forwarding();
     let mut client = cluster.nodes[0].client();
-    client.call(&["SET", FORWARDED, "there"]).ok();
-    client.call(&["SET", HERE, "here"]).ok();
+    client.call(&["SET", FORWARDED, "there"]).assert_ok();
+    client.call(&["SET", HERE, "here"]).assert_ok();
     let packet =
         format!("GET {FORWARDED}\r\nGET {HERE}\r\nBLPOP {HERE}none 0.01\r\nECHO behind\r\n");
     for _ in 0..10 {
         // After some single requests a connection is served without its task.
         for _ in 0..40 {
-            client.call(&["PING"]);
+            client.call(&["PING"]).assert_no_error();
         }
         client.send_raw(packet.as_bytes()).unwrap();
         client.flush().unwrap();
@@ -89,7 +89,7 @@ fn commands_over_several_nodes_are_split_and_merged() {
         .collect();
     client
         .call(&[&["MSET".to_owned()], &pairs[..]].concat())
-        .ok();
+        .assert_ok();
     let values = client.call(&line("MGET"));
     for (key, value) in keys.iter().zip(values.items()) {
         assert_eq!(value.text(), format!("value of {key}"));
@@ -118,9 +118,11 @@ fn the_protocol_version_is_carried() {
     let cluster = Cluster::forwarding();
     let mut client = cluster.nodes[0].client();
     for key in KEYS_OF_ALL {
-        client.call(&["HSET", &format!("{{{key}}}:hash"), "field", "value"]);
+        client
+            .call(&["HSET", &format!("{{{key}}}:hash"), "field", "value"])
+            .assert_no_error();
     }
-    client.call(&["HELLO", "3"]);
+    client.call(&["HELLO", "3"]).assert_no_error();
     for key in KEYS_OF_ALL {
         assert_eq!(client.call(&["GET", key]), Reply::Null, "{key}");
         let hash = client.call(&["HGETALL", &format!("{{{key}}}:hash")]);
@@ -130,7 +132,7 @@ fn the_protocol_version_is_carried() {
         );
         assert_eq!(hash, Reply::Map(vec![field]), "{key}");
     }
-    client.call(&["HELLO", "2"]);
+    client.call(&["HELLO", "2"]).assert_no_error();
     for key in KEYS_OF_ALL {
         assert_eq!(client.call(&["GET", key]), Reply::NilBulk, "{key}");
     }
@@ -145,24 +147,24 @@ fn the_database_is_carried() {
     let mut client = cluster.nodes[0].client();
     for key in KEYS_OF_ALL {
         for db in ["0", "3"] {
-            client.call(&["SELECT", db]).ok();
-            client.call(&["SET", key, db]).ok();
+            client.call(&["SELECT", db]).assert_ok();
+            client.call(&["SET", key, db]).assert_ok();
         }
         for db in ["0", "3"] {
-            client.call(&["SELECT", db]).ok();
+            client.call(&["SELECT", db]).assert_ok();
             assert_eq!(client.call(&["GET", key]).text(), db);
-            client.call(&["MULTI"]).ok();
-            client.call(&["APPEND", key, "x"]);
-            client.call(&["EXEC"]);
+            client.call(&["MULTI"]).assert_ok();
+            client.call(&["APPEND", key, "x"]).assert_no_error();
+            client.call(&["EXEC"]).assert_no_error();
             assert_eq!(client.call(&["GET", key]).text(), format!("{db}x"));
-            client.call(&["WATCH", key]).ok();
-            client.call(&["SELECT", "0"]).ok();
-            client.call(&["SET", key, "other"]).ok();
-            client.call(&["MULTI"]).ok();
-            client.call(&["SET", key, "0x"]);
+            client.call(&["WATCH", key]).assert_ok();
+            client.call(&["SELECT", "0"]).assert_ok();
+            client.call(&["SET", key, "other"]).assert_ok();
+            client.call(&["MULTI"]).assert_ok();
+            client.call(&["SET", key, "0x"]).assert_no_error();
             assert_eq!(client.call(&["EXEC"]).is_nil(), db == "0");
-            client.call(&["SET", key, "0x"]).ok();
-            client.call(&["SELECT", db]).ok();
+            client.call(&["SET", key, "0x"]).assert_ok();
+            client.call(&["SELECT", db]).assert_ok();
             assert_eq!(client.call(&["GET", key]).text(), format!("{db}x"));
             client.call(&["DEL", key]).int();
             client.call(&["RPUSH", key, db]).int();
@@ -203,14 +205,14 @@ fn scripts_run_where_their_keys_are() {
         cluster.nodes[index]
             .client()
             .call(&["SCRIPT", "FLUSH"])
-            .ok();
+            .assert_ok();
         assert_eq!(client.call(&evalsha(key)).int(), 101);
         cluster.nodes[index]
             .client()
             .call(&["SCRIPT", "FLUSH"])
-            .ok();
-        client.call(&["MULTI"]).ok();
-        client.call(&evalsha(key));
+            .assert_ok();
+        client.call(&["MULTI"]).assert_ok();
+        client.call(&evalsha(key)).assert_no_error();
         assert_eq!(client.call(&["EXEC"]).items()[0].int(), 102);
     }
     // A script that no node has.
@@ -234,10 +236,10 @@ fn rules_of_users_hold_for_what_is_forwarded() {
     let rules = ["~foo*", "+@all", "-incr", "&foo*", "on", ">pw"];
     admin
         .call(&[&["ACL", "SETUSER", "limited"], &rules[..]].concat())
-        .ok();
+        .assert_ok();
     let mut client = cluster.nodes[0].client();
-    client.call(&["AUTH", "limited", "pw"]).ok();
-    client.call(&["SET", "foo", "1"]).ok();
+    client.call(&["AUTH", "limited", "pw"]).assert_ok();
+    client.call(&["SET", "foo", "1"]).assert_ok();
     for line in [
         "GET world",
         "INCR foo",
@@ -250,7 +252,7 @@ fn rules_of_users_hold_for_what_is_forwarded() {
         let refused = client.call(&words).expect_error();
         assert!(refused.starts_with("NOPERM "), "{line}: {refused}");
     }
-    client.call(&["MULTI"]).ok();
+    client.call(&["MULTI"]).assert_ok();
     assert!(
         client
             .call(&["INCR", "foo"])
@@ -271,14 +273,16 @@ fn rules_of_users_hold_for_what_is_forwarded() {
     cluster.nodes[2]
         .client()
         .call(&[&["ACL", "SETUSER", "limited"], &rules[..]].concat())
-        .ok();
+        .assert_ok();
     for in_transaction in [false, true] {
         let mut eval = |command| {
             if !in_transaction {
                 return client.call(&["EVAL", script, "1", "foo", command]);
             }
-            client.call(&["MULTI"]).ok();
-            client.call(&["EVAL", script, "1", "foo", command]);
+            client.call(&["MULTI"]).assert_ok();
+            client
+                .call(&["EVAL", script, "1", "foo", command])
+                .assert_no_error();
             client.call(&["EXEC"]).items()[0].clone()
         };
         assert_eq!(eval("get").text(), "1");
@@ -286,9 +290,11 @@ fn rules_of_users_hold_for_what_is_forwarded() {
         assert!(refused.contains("executing the script"), "{refused}");
     }
     // Permissions that change between queueing and EXEC.
-    client.call(&["MULTI"]).ok();
+    client.call(&["MULTI"]).assert_ok();
     assert_eq!(client.call(&["SET", "foo", "2"]).text(), "QUEUED");
-    admin.call(&["ACL", "SETUSER", "limited", "-set"]).ok();
+    admin
+        .call(&["ACL", "SETUSER", "limited", "-set"])
+        .assert_ok();
     let ended = client.call(&["EXEC"]).expect_error();
     assert!(
         ended.starts_with("EXECABORT ") && ended.contains("NOPERM"),
@@ -302,11 +308,11 @@ fn migrate_goes_to_the_node_that_has_the_key() {
     let cluster = Cluster::forwarding();
     let target = Launch::redis().start();
     let mut client = cluster.nodes[0].client();
-    client.call(&["SET", "foo", "1"]).ok();
+    client.call(&["SET", "foo", "1"]).assert_ok();
     let port = target.port().to_string();
     client
         .call(&["MIGRATE", "127.0.0.1", &port, "foo", "0", "20000"])
-        .ok();
+        .assert_ok();
     assert_eq!(target.client().call(&["GET", "foo"]).text(), "1");
     assert_eq!(client.call(&["EXISTS", "foo"]).int(), 0);
 }
@@ -327,10 +333,10 @@ fn a_dead_owner_is_refused_in_bounded_time() {
     for node in &cluster.nodes {
         node.client()
             .call(&["CONFIG", "SET", "cluster-require-full-coverage", "no"])
-            .ok();
+            .assert_ok();
     }
     let mut client = cluster.nodes[0].client();
-    client.call(&["SET", "foo", "1"]).ok();
+    client.call(&["SET", "foo", "1"]).assert_ok();
     cluster.nodes[2].kill9();
     let asked = Instant::now();
     let refused = client.call(&["GET", "foo"]);
@@ -394,12 +400,14 @@ fn keys_of_a_slot_in_motion_are_found_on_either_side() {
     let keys: Vec<String> = (0..20).map(|index| format!("{{foo}}{index}")).collect();
     let mut clients: Vec<Client> = cluster.nodes.iter().map(|node| node.client()).collect();
     for key in &keys {
-        clients[1].call(&["SET", key, key]).ok();
+        clients[1].call(&["SET", key, key]).assert_ok();
     }
     let slot = key_slot(b"foo").to_string();
     let (from_id, to_id) = (cluster.id(2), cluster.id(0));
     let set_slot = |client: &mut Client, state: &str, id: &str| {
-        client.call(&["CLUSTER", "SETSLOT", &slot, state, id]).ok();
+        client
+            .call(&["CLUSTER", "SETSLOT", &slot, state, id])
+            .assert_ok();
     };
     set_slot(&mut to.client(), "IMPORTING", &from_id);
     set_slot(&mut from.client(), "MIGRATING", &to_id);
@@ -408,14 +416,14 @@ fn keys_of_a_slot_in_motion_are_found_on_either_side() {
     for key in gone {
         from.client()
             .call(&["MIGRATE", "127.0.0.1", &port, key, "0", "5000"])
-            .ok();
+            .assert_ok();
     }
     for (index, client) in clients.iter_mut().enumerate() {
         for key in &keys {
             assert_eq!(client.call(&["GET", key]).text(), *key, "node {index}");
         }
         let new = format!("{{foo}}new{index}");
-        client.call(&["SET", &new, "1"]).ok();
+        client.call(&["SET", &new, "1"]).assert_ok();
         assert_eq!(client.call(&["INCR", &new]).int(), 2);
     }
     // The node that the slot is leaving knows which keys have moved, and asks the right node for each.
@@ -427,7 +435,7 @@ fn keys_of_a_slot_in_motion_are_found_on_either_side() {
     for key in here {
         from.client()
             .call(&["MIGRATE", "127.0.0.1", &port, key, "0", "5000"])
-            .ok();
+            .assert_ok();
     }
     for node in [to, from, &cluster.nodes[1]] {
         set_slot(&mut node.client(), "NODE", &to_id);
@@ -444,9 +452,9 @@ fn a_redis_node_is_forwarded_to() {
     let cluster = Cluster::create(vec![proxy(), Launch::redis(), proxy()]);
     let mut client = cluster.nodes[0].client();
     for protocol in ["2", "3"] {
-        client.call(&["HELLO", protocol]);
+        client.call(&["HELLO", protocol]).assert_no_error();
         let pairs = ["foo", "1", "bar", "2", "world", "3"];
-        client.call(&[&["MSET"], &pairs[..]].concat()).ok();
+        client.call(&[&["MSET"], &pairs[..]].concat()).assert_ok();
         for key in KEYS_OF_ALL {
             client.call(&["INCR", key]).int();
         }
@@ -466,7 +474,7 @@ fn a_redis_node_is_forwarded_to() {
 fn a_connection_chooses_its_routing() {
     let cluster = Cluster::forwarding();
     let mut client = cluster.nodes[0].client();
-    client.call(&["CLIENT", "ROUTING", "REDIRECT"]).ok();
+    client.call(&["CLIENT", "ROUTING", "REDIRECT"]).assert_ok();
     for line in [
         "GET foo",
         "BLPOP foo 0",
@@ -478,7 +486,7 @@ fn a_connection_chooses_its_routing() {
         let moved = client.call(&words).expect_error();
         assert!(moved.starts_with("MOVED 12182 "), "{line}: {moved}");
     }
-    client.call(&["CLIENT", "ROUTING", "PROXY"]).ok();
+    client.call(&["CLIENT", "ROUTING", "PROXY"]).assert_ok();
     assert!(client.call(&["GET", "foo"]).is_nil());
 }
 

@@ -17,9 +17,9 @@ struct Caching {
 
 impl Caching {
     fn new(mut client: Client, options: &[&str], key: &str) -> Caching {
-        client.call(&["HELLO", "3"]);
+        client.call(&["HELLO", "3"]).assert_no_error();
         let words = [&["CLIENT", "TRACKING", "ON"], options].concat();
-        client.call(&words).ok();
+        client.call(&words).assert_ok();
         Caching {
             client,
             key: key.to_owned(),
@@ -85,7 +85,7 @@ impl Caching {
 
 #[test]
 fn copies_of_keys_of_any_node_are_invalidated() {
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = Cluster::forwarding();
     let mut others: Vec<Client> = cluster.nodes.iter().map(|node| node.client()).collect();
     for options in [
         &[][..],
@@ -98,27 +98,27 @@ fn copies_of_keys_of_any_node_are_invalidated() {
             let mut caching = Caching::new(cluster.nodes[0].client(), options, key);
             for other in &mut others {
                 if options == ["OPTIN"] {
-                    caching.call(&["CLIENT", "CACHING", "YES"]).ok();
+                    caching.call(&["CLIENT", "CACHING", "YES"]).assert_ok();
                 }
                 caching.read();
-                other.call(&["SET", key, "new"]).ok();
+                other.call(&["SET", key, "new"]).assert_ok();
                 caching.wait_until_told();
             }
             // A transaction, a script, and a command over several nodes.
             if options.is_empty() {
-                caching.call(&["MULTI"]).ok();
-                caching.call(&["GET", key]);
+                caching.call(&["MULTI"]).assert_ok();
+                caching.call(&["GET", key]).assert_no_error();
                 caching.copy = Some(caching.call(&["EXEC"]).items()[0].text());
-                others[0].call(&["SET", key, "newer"]).ok();
+                others[0].call(&["SET", key, "newer"]).assert_ok();
                 caching.wait_until_told();
                 let script = "return redis.call('get', KEYS[1])";
                 caching.copy = Some(caching.call(&["EVAL", script, "1", key]).text());
-                others[0].call(&["SET", key, "newer"]).ok();
+                others[0].call(&["SET", key, "newer"]).assert_ok();
                 caching.wait_until_told();
                 let all = [&["MGET"], &KEYS_OF_ALL[..]].concat();
                 assert_eq!(caching.call(&all).items().len(), 3);
                 caching.copy = Some("newer".to_owned());
-                others[0].call(&["DEL", key]);
+                others[0].call(&["DEL", key]).assert_no_error();
                 caching.wait_until_told();
             }
         }
@@ -132,8 +132,7 @@ fn clients_at_all_nodes_are_told_once_of_each_change() {
         "cluster-lossless yes\nappendonly yes\nmaxmemory 100mb\nnotify-keyspace-events KEA\n";
     for settings in ["", ALL_ON] {
         let launch = Launch::eagledb().config_file(settings);
-        let cluster =
-            Cluster::create(vec![launch.option("cluster-routing", "proxy"); 3]).without_failures();
+        let cluster = Cluster::create(vec![launch.option("cluster-routing", "proxy"); 3]);
         let mut writer = cluster.nodes[0].client();
         let read_all = [&["MGET"], &KEYS_OF_ALL[..]].concat();
         wait_until("all shards to serve", WAIT, || {
@@ -155,11 +154,11 @@ fn clients_at_all_nodes_are_told_once_of_each_change() {
         };
         for number in 0..60 {
             if number == 30 {
-                writer.call(&["FLUSHALL"]).ok();
+                writer.call(&["FLUSHALL"]).assert_ok();
                 cluster.nodes.iter().for_each(|_| assert_told(None));
             }
             let key = number.to_string();
-            writer.call(&["SET", &key, "new"]).ok();
+            writer.call(&["SET", &key, "new"]).assert_ok();
             assert_told(Some(&key));
         }
     }
@@ -169,7 +168,7 @@ fn clients_at_all_nodes_are_told_once_of_each_change() {
 #[test]
 fn no_copy_outlives_a_change() {
     const ROUNDS: usize = 300;
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = Cluster::forwarding();
     let mut caching = Caching::new(cluster.nodes[0].client(), &[], "foo");
     caching.read();
     for round in 0..ROUNDS {
@@ -181,7 +180,7 @@ fn no_copy_outlives_a_change() {
                 loop {
                     number += 1;
                     let value = format!("{round}:{number}");
-                    writer.call(&["SET", "foo", &value]).ok();
+                    writer.call(&["SET", "foo", &value]).assert_ok();
                     if is_over.load(Ordering::Relaxed) {
                         return value;
                     }
@@ -208,11 +207,11 @@ fn an_application_keeps_copies_in_its_namespace() {
     let cluster = Cluster::create(vec![launch(), launch(), launch()]);
     for node in &cluster.nodes {
         let rule = ["ACL", "SETUSER", "web", "on", ">pw", "~*", "&*", "+@all"];
-        node.client().call(&rule).ok();
+        node.client().call(&rule).assert_ok();
     }
     let login = |number: usize| {
         let mut client = cluster.nodes[number].client();
-        client.call(&["AUTH", "web", "pw"]).ok();
+        client.call(&["AUTH", "web", "pw"]).assert_ok();
         client
     };
     let mut writer = login(1);
@@ -221,8 +220,11 @@ fn an_application_keeps_copies_in_its_namespace() {
         for options in [&[][..], &["BCAST"], &["BCAST", "PREFIX", "ca"]] {
             let mut caching = Caching::new(login(number), options, "cart");
             caching.wait_until_fed(&["GET", "cart"]);
-            outside.call(&["SET", "cart", "not theirs"]).unwrap();
-            writer.call(&["SET", "cart", "1"]).ok();
+            outside
+                .call(&["SET", "cart", "not theirs"])
+                .unwrap()
+                .assert_no_error();
+            writer.call(&["SET", "cart", "1"]).assert_ok();
             let message = caching.client.receive_within(WAIT).expect("it is told");
             assert_eq!(message.items()[1].items()[0].text(), "cart");
             assert_eq!(message.items()[1].items().len(), 1);

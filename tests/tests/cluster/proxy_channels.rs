@@ -17,7 +17,7 @@ fn shard_channels_of_all_nodes_are_heard_at_one() {
         let mut first = cluster.nodes[0].client();
         let mut second = cluster.nodes[0].client();
         for client in [&mut first, &mut second] {
-            client.call(&["HELLO", protocol]);
+            client.call(&["HELLO", protocol]).assert_no_error();
             client
                 .send(&[&["SSUBSCRIBE"], &KEYS_OF_ALL[..]].concat())
                 .unwrap();
@@ -47,7 +47,7 @@ fn shard_channels_of_all_nodes_are_heard_at_one() {
         // Without subscribers, the node must unsubscribe from the owner.
         wait_until("the owner to have no listener", WAIT, || {
             let mut owner = cluster.nodes[2].client();
-            owner.call(&["CLIENT", "ROUTING", "REDIRECT"]).ok();
+            owner.call(&["CLIENT", "ROUTING", "REDIRECT"]).assert_ok();
             let listeners = owner.call(&["PUBSUB", "SHARDNUMSUB", "foo"]);
             listeners.items()[1].int() == 0
         });
@@ -68,7 +68,7 @@ fn shard_channels_are_followed_when_their_slot_moves() {
         // Three subscribers at the new owner: its own client, and one relay for each other node.
         wait_until("all to listen at the new owner", WAIT, || {
             let mut owner = cluster.nodes[to].client();
-            owner.call(&["CLIENT", "ROUTING", "REDIRECT"]).ok();
+            owner.call(&["CLIENT", "ROUTING", "REDIRECT"]).assert_ok();
             let listeners = owner.call(&["PUBSUB", "SHARDNUMSUB", "foo"]);
             listeners.items()[1].int() == 3
         });
@@ -85,7 +85,7 @@ fn shard_channels_are_followed_when_their_slot_moves() {
         let mut client = node.client();
         client
             .call(&["CONFIG", "SET", "cluster-require-full-coverage", "no"])
-            .ok();
+            .assert_ok();
     }
     cluster.nodes[2].kill9();
     for client in &mut listening[..2] {
@@ -98,7 +98,7 @@ fn shard_channels_are_followed_when_their_slot_moves() {
 fn who_subscribed_without_forwarding_is_told_that_the_slot_has_left() {
     let cluster = Cluster::forwarding();
     let mut client = cluster.nodes[2].client();
-    client.call(&["CLIENT", "ROUTING", "REDIRECT"]).ok();
+    client.call(&["CLIENT", "ROUTING", "REDIRECT"]).assert_ok();
     client.send(&["SSUBSCRIBE", "foo"]).unwrap();
     assert_eq!(client.message(), ["ssubscribe", "foo", "1"]);
     cluster.move_slot(key_slot(b"foo"), 2, 0);
@@ -126,13 +126,13 @@ fn events_of_all_keys_are_heard_at_one_node() {
         ["PSUBSCRIBE", "__keyspace*"],
         ["SUBSCRIBE", "__keyevent@0__:set"],
     ]) {
-        listener.call(&words);
+        listener.call(&words).assert_no_error();
     }
     // Nobody may be forgotten while nothing happens.
     sleep(Duration::from_millis(500));
     let mut keys: Vec<String> = (0..50).map(|number| format!("key:{number}")).collect();
     for key in &keys {
-        writer.call(&["SET", key, "1"]).ok();
+        writer.call(&["SET", key, "1"]).assert_ok();
     }
     keys.sort();
     for listener in &mut listeners {
@@ -154,11 +154,13 @@ fn events_of_all_keys_are_heard_at_one_node() {
     }
     // Who knows the cluster hears one node, as in Redis.
     let mut knowing = cluster.nodes[0].client();
-    knowing.call(&["CLUSTER", "INFO"]);
-    knowing.call(&["SUBSCRIBE", "__keyevent@0__:del"]);
+    knowing.call(&["CLUSTER", "INFO"]).assert_no_error();
+    knowing
+        .call(&["SUBSCRIBE", "__keyevent@0__:del"])
+        .assert_no_error();
     for key in KEYS_OF_ALL {
-        writer.call(&["SET", key, "1"]).ok();
-        writer.call(&["DEL", key]);
+        writer.call(&["SET", key, "1"]).assert_ok();
+        writer.call(&["DEL", key]).assert_no_error();
     }
     assert_eq!(knowing.message(), ["message", "__keyevent@0__:del", "bar"]);
     assert!(
@@ -183,21 +185,27 @@ fn events_in_a_namespace_are_about_its_own_keys() {
         let mut client = node.client();
         client
             .call(&["ACL", "SETUSER", "web", "on", ">pw", "~*", "&*", "+@all"])
-            .ok();
+            .assert_ok();
     }
     let login = |node: &Server| {
         let mut client = node.client();
-        client.call(&["AUTH", "web", "pw"]).ok();
+        client.call(&["AUTH", "web", "pw"]).assert_ok();
         client
     };
     let mut listeners: Vec<Client> = cluster.nodes.iter().map(login).collect();
     for listener in &mut listeners {
-        listener.call(&["PSUBSCRIBE", "__keyevent@*__:*"]);
-        listener.call(&["SUBSCRIBE", "__keyspace@0__:cart"]);
+        listener
+            .call(&["PSUBSCRIBE", "__keyevent@*__:*"])
+            .assert_no_error();
+        listener
+            .call(&["SUBSCRIBE", "__keyspace@0__:cart"])
+            .assert_no_error();
     }
     let mut outside = cluster.nodes[0].client();
-    outside.call(&["SET", "cart", "not theirs"]).ok();
-    login(&cluster.nodes[1]).call(&["SET", "cart", "1"]).ok();
+    outside.call(&["SET", "cart", "not theirs"]).assert_ok();
+    login(&cluster.nodes[1])
+        .call(&["SET", "cart", "1"])
+        .assert_ok();
     for listener in &mut listeners {
         let mut heard = [listener.message(), listener.message()];
         heard.sort();

@@ -43,21 +43,21 @@ fn wait_until_dropped(caches: &mut [Cache], key: &str) {
 fn no_change_is_missed_at_a_broken_link_or_in_a_failover() {
     let mut cluster = Cluster::create(vec![launch(); 3]);
     let replica = cluster.add_replica(launch(), 2);
-    let cluster = cluster.without_failures();
     let (mut old, mut new) = (cluster.nodes[2].client(), cluster.nodes[replica].client());
 
     // The replica reads at its primary, but gets no stream from it.
     let mut near = caches(&cluster.nodes[replica]);
     keep(&mut near, "foo");
     old.call(&["ACL", "SETUSER", "default", "-psync", "-sync"])
-        .ok();
+        .assert_ok();
     assert_eq!(old.call(&["CLIENT", "KILL", "TYPE", "replica"]).int(), 1);
     for value in ["1", "2"] {
-        old.call(&["SET", "foo", value]).ok();
+        old.call(&["SET", "foo", value]).assert_ok();
         wait_until_dropped(&mut near, "foo");
         keep(&mut near, "foo");
     }
-    old.call(&["ACL", "SETUSER", "default", "+@all"]).ok();
+    old.call(&["ACL", "SETUSER", "default", "+@all"])
+        .assert_ok();
     wait_until("the link", WAIT, || new.info("master_link_status") == "up");
 
     // The new primary has a write before any feed from it can begin, and the old one never gets that write.
@@ -71,10 +71,10 @@ fn no_change_is_missed_at_a_broken_link_or_in_a_failover() {
         "-sync",
         "-client|tracking",
     ])
-    .ok();
-    new.call(&["CLUSTER", "FAILOVER", "TAKEOVER"]).ok();
+    .assert_ok();
+    new.call(&["CLUSTER", "FAILOVER", "TAKEOVER"]).assert_ok();
     cluster.wait_agreed();
-    new.call(&["SET", "foo", "3"]).ok();
+    new.call(&["SET", "foo", "3"]).assert_ok();
     wait_until_dropped(&mut far, "foo");
     wait_until_dropped(&mut near, "foo");
 
@@ -85,7 +85,8 @@ fn no_change_is_missed_at_a_broken_link_or_in_a_failover() {
         assert!(cache.copies.is_empty());
     }
     let flushes = far[1].flushes;
-    new.call(&["ACL", "SETUSER", "default", "+@all"]).ok();
+    new.call(&["ACL", "SETUSER", "default", "+@all"])
+        .assert_ok();
     keep(&mut far, "foo");
     assert!(far[1].flushes > flushes, "a feed that begins flushes");
 }
@@ -95,14 +96,16 @@ fn a_node_that_imports_its_first_slot_is_heard() {
     const EVENTS: &str = "__keyspace@0__:foo";
     let mut cluster = Cluster::create(vec![launch(); 3]);
     let new = cluster.add_master(launch());
-    let cluster = cluster.without_failures();
     let slot = key_slot(b"foo").to_string();
     let mut caches = caches(&cluster.nodes[0]);
-    caches[0].call(&["SUBSCRIBE", EVENTS]).unwrap();
+    caches[0]
+        .call(&["SUBSCRIBE", EVENTS])
+        .unwrap()
+        .assert_no_error();
     keep(&mut caches, "foo");
     for (node, way, other) in [(new, "IMPORTING", 2), (2, "MIGRATING", new)] {
         let words = ["CLUSTER", "SETSLOT", &slot, way, &cluster.id(other)];
-        cluster.nodes[node].client().call(&words).ok();
+        cluster.nodes[node].client().call(&words).assert_ok();
     }
     let mut writer = cluster.nodes[1].client();
     for _ in 0..2 {
@@ -121,7 +124,7 @@ fn a_node_that_imports_its_first_slot_is_heard() {
 
 #[test]
 fn a_dead_primary_costs_one_flush_and_spares_the_other_shards() {
-    let mut cluster = Cluster::create(vec![launch(); 3]).without_failures();
+    let mut cluster = Cluster::create(vec![launch(); 3]);
     let mut early = caches(&cluster.nodes[0]);
     keep(&mut early, "world");
     keep(&mut early, "foo");
@@ -148,8 +151,7 @@ fn a_dead_primary_costs_one_flush_and_spares_the_other_shards() {
 /// Later dialects track the keys that a script reads, which only the node that runs it knows.
 #[test]
 fn a_script_without_declared_keys_leaves_no_copy() {
-    let cluster =
-        Cluster::create(vec![launch().option("dialect", "redis-8.0"); 3]).without_failures();
+    let cluster = Cluster::create(vec![launch().option("dialect", "redis-8.0"); 3]);
     let mut cache = Cache::new(cluster.nodes[0].client(), &[]).unwrap();
     assert!(
         cache
@@ -158,16 +160,16 @@ fn a_script_without_declared_keys_leaves_no_copy() {
             .is_nil()
     );
     cache.copies.insert("foo".to_owned(), None);
-    cluster.nodes[2].client().call(&["SET", "foo", "1"]).ok();
+    cluster.nodes[2]
+        .client()
+        .call(&["SET", "foo", "1"])
+        .assert_ok();
     wait_until_dropped(&mut [cache], "foo");
 }
 
 #[test]
 fn broadcasts_name_only_keys_that_the_user_may_read() {
-    let (single, cluster) = (
-        Launch::eagledb().start(),
-        Cluster::forwarding().without_failures(),
-    );
+    let (single, cluster) = (Launch::eagledb().start(), Cluster::forwarding());
     for server in [&single, &cluster.nodes[0]] {
         let (mut writer, mut reader) = (server.client(), server.client());
         let rules = [
@@ -181,12 +183,16 @@ fn broadcasts_name_only_keys_that_the_user_may_read() {
             "%W~*blind",
             "(%R~*shown +get)",
         ];
-        writer.call(&rules).ok();
-        reader.call(&["HELLO", "3", "AUTH", "some", "pw"]);
-        reader.call(&["CLIENT", "TRACKING", "ON", "BCAST"]).ok();
+        writer.call(&rules).assert_ok();
+        reader
+            .call(&["HELLO", "3", "AUTH", "some", "pw"])
+            .assert_no_error();
+        reader
+            .call(&["CLIENT", "TRACKING", "ON", "BCAST"])
+            .assert_ok();
         let mut told = Vec::new();
         while told.is_empty() {
-            writer.call(&["SET", "{foo}secret", "1"]).ok();
+            writer.call(&["SET", "{foo}secret", "1"]).assert_ok();
             writer
                 .call(&[
                     "MSET",
@@ -197,7 +203,7 @@ fn broadcasts_name_only_keys_that_the_user_may_read() {
                     "{foo}shown",
                     "1",
                 ])
-                .ok();
+                .assert_ok();
             let message = reader.receive().unwrap();
             if !message.items()[1].is_nil() {
                 told.extend(message.items()[1].items().iter().map(|key| key.text()));

@@ -6,7 +6,9 @@ use eagledb_tests::{Client, Cluster, Launch};
 const KEY: &str = "world";
 
 fn set(client: &mut Client, directive: &str, value: &str) {
-    client.call(&["CONFIG", "SET", directive, value]).ok();
+    client
+        .call(&["CONFIG", "SET", directive, value])
+        .assert_ok();
 }
 
 /// The names of the users that are logged in on a node.
@@ -24,7 +26,7 @@ fn users(client: &mut Client) -> Vec<String> {
 fn a_corrected_login_is_used_at_once() {
     let cluster = Cluster::forwarding();
     let [mut client, mut other] = [0, 1].map(|node| cluster.nodes[node].client());
-    client.call(&["SET", KEY, "1"]).ok();
+    client.call(&["SET", KEY, "1"]).assert_ok();
     for line in [
         "ACL SETUSER first on >one ~* &* +@all",
         "ACL SETUSER second on >two ~* &* +@all",
@@ -42,11 +44,11 @@ fn a_corrected_login_is_used_at_once() {
         set(&mut client, "masteruser", user);
         set(&mut client, "masterauth", password);
         assert_eq!(client.call(&["GET", KEY]).text(), "1");
-        client.call(&["WATCH", KEY]).ok();
+        client.call(&["WATCH", KEY]).assert_ok();
         assert!(users(&mut other).iter().any(|name| name == user));
-        client.call(&["UNWATCH"]).ok();
+        client.call(&["UNWATCH"]).assert_ok();
     }
-    client.call(&["WATCH", KEY]).ok();
+    client.call(&["WATCH", KEY]).assert_ok();
     let patience = std::time::Duration::from_secs(60);
     eagledb_tests::wait_until("the old connections to close", patience, || {
         !users(&mut other).iter().any(|name| name == "first")
@@ -63,7 +65,7 @@ fn users_choose_forwarding_only_where_they_may() {
         .call(&[
             "ACL", "SETUSER", "reader", "on", ">its-own", "~*", "+@read", "+client",
         ])
-        .ok();
+        .assert_ok();
     let proxy = ["CLIENT", "ROUTING", "PROXY"];
     let is_forwarded = |client: &mut Client| {
         let reply = client.call(&["GET", KEY]);
@@ -76,19 +78,19 @@ fn users_choose_forwarding_only_where_they_may() {
         reply.is_nil()
     };
     assert!(!is_forwarded(&mut client));
-    client.call(&proxy).ok();
+    client.call(&proxy).assert_ok();
     assert!(is_forwarded(&mut client), "who may do everything");
 
     // A client's choice must end when the client loses the permission for it.
-    client.call(&["AUTH", "reader", "its-own"]).ok();
+    client.call(&["AUTH", "reader", "its-own"]).assert_ok();
     assert!(!is_forwarded(&mut client));
     let refused = client.call(&proxy).error().expect("no right");
     assert!(refused.starts_with("NOPERM"), "{refused}");
-    client.call(&["CLIENT", "ROUTING", "REDIRECT"]).ok();
-    client.call(&["CLIENT", "ROUTING", "DEFAULT"]).ok();
+    client.call(&["CLIENT", "ROUTING", "REDIRECT"]).assert_ok();
+    client.call(&["CLIENT", "ROUTING", "DEFAULT"]).assert_ok();
 
     set(&mut admin, "cluster-routing-client", "all");
-    client.call(&proxy).ok();
+    client.call(&proxy).assert_ok();
     assert!(is_forwarded(&mut client));
     set(&mut admin, "cluster-routing-client", "none");
     assert!(!is_forwarded(&mut client));

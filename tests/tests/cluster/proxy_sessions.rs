@@ -17,7 +17,7 @@ fn transactions_over_nodes_get_a_clear_error() {
     let cluster = Cluster::forwarding();
     let mut client = cluster.nodes[0].client();
     for keys in [["bar", "foo"], ["foo", "bar"], ["foo", "world"]] {
-        client.call(&["MULTI"]).ok();
+        client.call(&["MULTI"]).assert_ok();
         assert_eq!(client.call(&["SET", keys[0], "1"]).text(), "QUEUED");
         let refused = client.call(&["SET", keys[1], "1"]).expect_error();
         assert!(
@@ -36,24 +36,24 @@ fn transactions_over_nodes_get_a_clear_error() {
     }
     // A transaction must work with keys of this node, and with keys of any other one.
     for key in KEYS_OF_ALL {
-        client.call(&["MULTI"]).ok();
-        client.call(&["SET", key, "2"]);
-        client.call(&["LPUSH", key, "2"]);
-        client.call(&["INCR", key]);
+        client.call(&["MULTI"]).assert_ok();
+        client.call(&["SET", key, "2"]).assert_no_error();
+        client.call(&["LPUSH", key, "2"]).assert_no_error();
+        client.call(&["INCR", key]).assert_no_error();
         let replies = client.call(&["EXEC"]);
         assert_eq!(replies.items().len(), 3);
         assert!(replies.items()[1].expect_error().starts_with("WRONGTYPE "));
         assert_eq!(client.call(&["GET", key]).text(), "3");
     }
     // Commands that a node refuses to queue must be refused here too.
-    client.call(&["MULTI"]).ok();
+    client.call(&["MULTI"]).assert_ok();
     let refused = client.call(&["GET", "foo", "bar"]).expect_error();
     assert_eq!(refused, "ERR wrong number of arguments for 'get' command");
     assert_eq!(
         client.call(&["NOSUCH"]).expect_error().split(',').next(),
         Some("ERR unknown command 'NOSUCH'")
     );
-    client.call(&["DISCARD"]).ok();
+    client.call(&["DISCARD"]).assert_ok();
 }
 
 /// WATCH must notice every change, whichever client makes it on whichever node.
@@ -63,56 +63,56 @@ fn watched_keys_may_be_at_another_node() {
     let mut client = cluster.nodes[0].client();
     let mut others: Vec<Client> = cluster.nodes.iter().map(|node| node.client()).collect();
     let transaction = |client: &mut Client, value: &str| {
-        client.call(&["MULTI"]).ok();
-        client.call(&["SET", "foo", value]);
-        client.call(&["PING"]);
+        client.call(&["MULTI"]).assert_ok();
+        client.call(&["SET", "foo", value]).assert_no_error();
+        client.call(&["PING"]).assert_no_error();
         client.call(&["EXEC"])
     };
     for protocol in ["2", "3"] {
-        client.call(&["HELLO", protocol]);
-        client.call(&["WATCH", "foo", "{foo}2"]).ok();
+        client.call(&["HELLO", protocol]).assert_no_error();
+        client.call(&["WATCH", "foo", "{foo}2"]).assert_ok();
         assert_eq!(transaction(&mut client, "1").items().len(), 2);
         for other in &mut others {
-            client.call(&["WATCH", "{foo}2"]).ok();
-            client.call(&["WATCH", "foo"]).ok();
-            other.call(&["SET", "foo", "theirs"]).ok();
+            client.call(&["WATCH", "{foo}2"]).assert_ok();
+            client.call(&["WATCH", "foo"]).assert_ok();
+            other.call(&["SET", "foo", "theirs"]).assert_ok();
             assert!(transaction(&mut client, "mine").is_nil());
             assert_eq!(client.call(&["GET", "foo"]).text(), "theirs");
             // EXEC, UNWATCH and DISCARD must end the watch.
             assert_eq!(transaction(&mut client, "1").items().len(), 2);
-            client.call(&["WATCH", "foo"]).ok();
-            client.call(&["UNWATCH"]).ok();
-            other.call(&["SET", "foo", "theirs"]).ok();
+            client.call(&["WATCH", "foo"]).assert_ok();
+            client.call(&["UNWATCH"]).assert_ok();
+            other.call(&["SET", "foo", "theirs"]).assert_ok();
             assert_eq!(transaction(&mut client, "1").items().len(), 2);
-            client.call(&["WATCH", "foo"]).ok();
-            client.call(&["MULTI"]).ok();
-            client.call(&["DISCARD"]).ok();
-            other.call(&["SET", "foo", "theirs"]).ok();
+            client.call(&["WATCH", "foo"]).assert_ok();
+            client.call(&["MULTI"]).assert_ok();
+            client.call(&["DISCARD"]).assert_ok();
+            other.call(&["SET", "foo", "theirs"]).assert_ok();
             assert_eq!(transaction(&mut client, "1").items().len(), 2);
         }
     }
-    client.call(&["HELLO", "2"]);
+    client.call(&["HELLO", "2"]).assert_no_error();
     // An empty transaction must check the watched keys too.
-    client.call(&["WATCH", "foo"]).ok();
-    others[1].call(&["SET", "foo", "theirs"]).ok();
-    client.call(&["MULTI"]).ok();
+    client.call(&["WATCH", "foo"]).assert_ok();
+    others[1].call(&["SET", "foo", "theirs"]).assert_ok();
+    client.call(&["MULTI"]).assert_ok();
     assert!(client.call(&["EXEC"]).is_nil());
     // All watched keys and the keys of the transaction must belong to one node.
     let apart = |reply: Reply| {
         let text = reply.expect_error();
         assert!(text.contains("must be at one node"), "{text}");
     };
-    client.call(&["WATCH", "foo"]).ok();
+    client.call(&["WATCH", "foo"]).assert_ok();
     apart(client.call(&["WATCH", "bar"]));
     apart(client.call(&["WATCH", "world"]));
     for key in ["bar", "world"] {
-        client.call(&["MULTI"]).ok();
+        client.call(&["MULTI"]).assert_ok();
         apart(client.call(&["SET", key, "1"]));
-        client.call(&["DISCARD"]).ok();
-        client.call(&["WATCH", key]).ok();
+        client.call(&["DISCARD"]).assert_ok();
+        client.call(&["WATCH", key]).assert_ok();
     }
     apart(client.call(&["WATCH", "foo"]));
-    client.call(&["MULTI"]).ok();
+    client.call(&["MULTI"]).assert_ok();
     for key in ["foo", "bar"] {
         assert_eq!(
             client.call(&["WATCH", key]).expect_error(),
@@ -120,11 +120,11 @@ fn watched_keys_may_be_at_another_node() {
         );
     }
     apart(client.call(&["SET", "foo", "1"]));
-    client.call(&["DISCARD"]).ok();
+    client.call(&["DISCARD"]).assert_ok();
     // WATCH inside MULTI is refused wherever the keys are, and the transaction continues.
-    client.call(&["UNWATCH"]).ok();
-    client.call(&["MULTI"]).ok();
-    client.call(&["SET", "foo", "on"]);
+    client.call(&["UNWATCH"]).assert_ok();
+    client.call(&["MULTI"]).assert_ok();
+    client.call(&["SET", "foo", "on"]).assert_no_error();
     for keys in [&["foo"][..], &["bar"], &["foo", "bar"]] {
         assert_eq!(
             client.call(&[&["WATCH"], keys].concat()).expect_error(),
@@ -133,7 +133,7 @@ fn watched_keys_may_be_at_another_node() {
     }
     assert_eq!(client.call(&["EXEC"]).items().len(), 1);
     // The node that has the watched keys dies.
-    client.call(&["WATCH", "foo"]).ok();
+    client.call(&["WATCH", "foo"]).assert_ok();
     let killed = others[2].call(&["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"]);
     assert!(killed.int() > 0);
     let ended = transaction(&mut client, "lost").expect_error();
@@ -154,7 +154,7 @@ fn blocked_clients_wait_at_the_owner() {
     };
     for protocol in ["2", "3"] {
         let mut waiting = cluster.nodes[0].client();
-        waiting.call(&["HELLO", protocol]);
+        waiting.call(&["HELLO", protocol]).assert_no_error();
         // The wait ends by its timeout.
         let began = Instant::now();
         assert!(waiting.call(&["BLPOP", "foo", "0.2"]).is_nil());
@@ -169,9 +169,9 @@ fn blocked_clients_wait_at_the_owner() {
         near.call(&["RPUSH", "{foo}2", "x"]).int();
         let popped = waiting.receive().unwrap();
         assert_eq!(popped.items()[1].text(), "x");
-        waiting.receive().unwrap().ok();
+        waiting.receive().unwrap().assert_ok();
         assert!(waiting.receive().unwrap().is_nil());
-        near.call(&["DEL", "foo"]);
+        near.call(&["DEL", "foo"]).assert_no_error();
         // Meanwhile, the node must execute other commands of all connections.
         let id = waiting.call(&["CLIENT", "ID"]).int().to_string();
         for (line, wake) in [
@@ -185,9 +185,9 @@ fn blocked_clients_wait_at_the_owner() {
             waiting.flush().unwrap();
             blocked(&mut owner, "1");
             assert_eq!(near.call(&["EXISTS", "foo", "bar", "world"]).int(), 0);
-            near.call(&words(wake));
+            near.call(&words(wake)).assert_no_error();
             assert!(!waiting.receive().unwrap().is_nil(), "{line}");
-            near.call(&["DEL", "foo", "{foo}2"]);
+            near.call(&["DEL", "foo", "{foo}2"]).assert_no_error();
             blocked(&mut near, "0");
             // The wait ends by CLIENT UNBLOCK.
             for how in ["TIMEOUT", "ERROR"] {
@@ -218,7 +218,7 @@ fn blocked_clients_wait_at_the_owner() {
         blocked(&mut near, "0");
         near.call(&["RPUSH", "foo", "x"]).int();
         assert_eq!(owner.call(&["LLEN", "foo"]).int(), 1, "nobody took it");
-        near.call(&["DEL", "foo"]);
+        near.call(&["DEL", "foo"]).assert_no_error();
     }
     // The client that blocked first must be served first.
     let mut waiting: Vec<Client> = (0..20)
@@ -237,7 +237,7 @@ fn blocked_clients_wait_at_the_owner() {
     }
     // The limit for connections to other nodes.
     near.call(&["CONFIG", "SET", "cluster-proxy-dedicated-connections", "1"])
-        .ok();
+        .assert_ok();
     waiting[0].send(&["BLPOP", "foo", "0"]).unwrap();
     waiting[0].flush().unwrap();
     blocked(&mut owner, "1");
@@ -250,7 +250,7 @@ fn blocked_clients_wait_at_the_owner() {
     cluster.nodes[2].kill9();
     let ended = waiting[0].receive().unwrap().expect_error();
     assert!(ended.contains("forwarding to"), "{ended}");
-    waiting[0].call(&["PING"]);
+    waiting[0].call(&["PING"]).assert_no_error();
 }
 
 /// The owner is running but does not respond. The wait must end when the other nodes agree that it has failed.
@@ -265,7 +265,7 @@ fn a_pop_does_not_go_on_at_a_new_owner_while_the_former_one_is_silent() {
     wait_at_silent_owner(|near, _| {
         let id = near.call(&["CLUSTER", "MYID"]).text();
         near.call(&["CLUSTER", "SETSLOT", "12182", "NODE", &id])
-            .ok();
+            .assert_ok();
     });
 }
 
@@ -276,7 +276,7 @@ fn a_pop_that_is_unblocked_while_its_owner_is_silent_is_not_called_empty() {
 
 /// Returns the error of the waiting client, whose ID `then` gets.
 fn wait_at_silent_owner(then: impl FnOnce(&mut Client, &str)) -> String {
-    let cluster = Cluster::forwarding();
+    let cluster = Cluster::forwarding().detecting_failures();
     let mut near = cluster.nodes[0].client();
     let mut waiting = cluster.nodes[0].client();
     let id = waiting.call(&["CLIENT", "ID"]).int().to_string();
@@ -313,8 +313,8 @@ fn blocked_clients_and_transactions_follow_a_reshard() {
             cluster.nodes[from].client().info("blocked_clients") == "3"
         });
         for client in &mut watching {
-            client.call(&["SET", "{foo}watched", "1"]).ok();
-            client.call(&["WATCH", "{foo}watched"]).ok();
+            client.call(&["SET", "{foo}watched", "1"]).assert_ok();
+            client.call(&["WATCH", "{foo}watched"]).assert_ok();
         }
         // Only the last client to set the key still has an unchanged watched key.
         let stop = std::sync::atomic::AtomicBool::new(false);
@@ -331,12 +331,12 @@ fn blocked_clients_and_transactions_follow_a_reshard() {
             assert!(counted > 0);
             assert_eq!(client.call(&["GET", "{foo}a"]).text(), counted.to_string());
             assert_eq!(client.call(&["GET", "{foo}b"]).text(), counted.to_string());
-            client.call(&["DEL", "{foo}a", "{foo}b"]);
+            client.call(&["DEL", "{foo}a", "{foo}b"]).assert_no_error();
         });
         // A watched key that has moved counts as changed.
         for client in &mut watching {
-            client.call(&["MULTI"]).ok();
-            client.call(&["SET", "{foo}watched", "2"]);
+            client.call(&["MULTI"]).assert_ok();
+            client.call(&["SET", "{foo}watched", "2"]).assert_no_error();
             assert!(client.call(&["EXEC"]).is_nil());
         }
         wait_until("all to wait at the new owner", WAIT, || {
@@ -356,9 +356,9 @@ fn blocked_clients_and_transactions_follow_a_reshard() {
 fn count_in_transactions(mut client: Client, stop: &std::sync::atomic::AtomicBool) -> i64 {
     let mut count = 0;
     loop {
-        client.call(&["MULTI"]).ok();
-        client.call(&["INCR", "{foo}a"]);
-        client.call(&["INCR", "{foo}b"]);
+        client.call(&["MULTI"]).assert_ok();
+        client.call(&["INCR", "{foo}a"]).assert_no_error();
+        client.call(&["INCR", "{foo}b"]).assert_no_error();
         let replies = client.call(&["EXEC"]);
         count += 1;
         assert_eq!(replies.items().len(), 2, "{replies:?}");
@@ -431,7 +431,7 @@ fn a_redis_node_serves_what_takes_more_than_one_request() {
     for protocol in ["2", "3"] {
         let mut client = cluster.nodes[0].client();
         let mut other = cluster.nodes[2].client();
-        client.call(&["HELLO", protocol]);
+        client.call(&["HELLO", protocol]).assert_no_error();
         client.send(&["BLPOP", "world", "0"]).unwrap();
         client.flush().unwrap();
         wait_until("the client to block", WAIT, || {
@@ -452,20 +452,20 @@ fn a_redis_node_serves_what_takes_more_than_one_request() {
             owner.info("blocked_clients") == "0"
         });
         for is_changed in [false, true] {
-            client.call(&["SET", "world", "1"]).ok();
-            client.call(&["WATCH", "world"]).ok();
+            client.call(&["SET", "world", "1"]).assert_ok();
+            client.call(&["WATCH", "world"]).assert_ok();
             if is_changed {
-                other.call(&["SET", "world", "2"]).ok();
+                other.call(&["SET", "world", "2"]).assert_ok();
             }
-            client.call(&["MULTI"]).ok();
-            client.call(&["INCR", "world"]);
+            client.call(&["MULTI"]).assert_ok();
+            client.call(&["INCR", "world"]).assert_no_error();
             let ended = client.call(&["EXEC"]);
             assert_eq!(ended.is_nil(), is_changed, "{ended:?}");
         }
-        client.call(&["MULTI"]).ok();
-        client.call(&["INCR", "world"]);
+        client.call(&["MULTI"]).assert_ok();
+        client.call(&["INCR", "world"]).assert_no_error();
         assert_eq!(client.call(&["EXEC"]).items()[0].int(), 3);
-        owner.call(&["SCRIPT", "FLUSH"]).ok();
+        owner.call(&["SCRIPT", "FLUSH"]).assert_ok();
         let script = "return redis.call('incr', KEYS[1])";
         let sha = client.call(&["SCRIPT", "LOAD", script]).text();
         assert_eq!(client.call(&["EVALSHA", &sha, "1", "world"]).int(), 4);
@@ -473,7 +473,7 @@ fn a_redis_node_serves_what_takes_more_than_one_request() {
         assert_eq!(client.message(), ["ssubscribe", "world", "1"]);
         other.call(&["SPUBLISH", "world", "hello"]).int();
         assert_eq!(client.message(), ["smessage", "world", "hello"]);
-        other.call(&["DEL", "world"]);
+        other.call(&["DEL", "world"]).assert_no_error();
     }
     // The slot moves to the Redis node and away again, with blocked clients and subscribers.
     let mut client = cluster.nodes[0].client();
@@ -487,7 +487,9 @@ fn a_redis_node_serves_what_takes_more_than_one_request() {
         wait_until("the client to wait at the new owner", WAIT, || {
             let mut owner = cluster.nodes[to].client();
             // So the owner counts its own subscribers. Redis refuses the command, and does that anyway.
-            owner.call(&["CLIENT", "ROUTING", "REDIRECT"]);
+            owner
+                .call(&["CLIENT", "ROUTING", "REDIRECT"])
+                .assert_no_error();
             owner.info("blocked_clients") == "1"
                 && owner.call(&["PUBSUB", "SHARDNUMSUB", "foo"]).items()[1].int() == 1
         });
@@ -505,7 +507,7 @@ fn a_redis_node_serves_what_takes_more_than_one_request() {
 /// This test uses a long pipeline, because a node forwards at most 4,096 requests without a reply. The rest must wait, and must still run.
 #[test]
 fn a_long_pipeline_without_replies_runs_after_its_client_has_closed() {
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = Cluster::forwarding();
     let mut socket = TcpStream::connect(cluster.nodes[0].address()).unwrap();
     let requests = "CLIENT REPLY OFF\r\n".to_owned() + &"INCR foo\r\n".repeat(5000);
     cluster.nodes[2].signal(Signal::STOP);

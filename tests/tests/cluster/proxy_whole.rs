@@ -14,7 +14,7 @@ fn filled(keys: &[String]) -> Cluster {
     let cluster = Cluster::forwarding();
     let mut client = cluster.nodes[0].client();
     for key in keys {
-        client.call(&["SET", key, "value"]).ok();
+        client.call(&["SET", key, "value"]).assert_ok();
     }
     cluster
 }
@@ -37,7 +37,7 @@ fn every_node_knows_all_keys() {
     for node in &cluster.nodes {
         let mut client = node.client();
         for protocol in ["2", "3"] {
-            client.call(&["HELLO", protocol]);
+            client.call(&["HELLO", protocol]).assert_no_error();
             assert_eq!(client.call(&["DBSIZE"]).int(), 300);
             assert_eq!(sorted(&client.call(&["KEYS", "*"])), keys);
             assert_eq!(sorted(&client.call(&["KEYS", "key:10*"])).len(), 11);
@@ -74,7 +74,9 @@ fn a_cursor_holds_at_every_node() {
     let mut keys = names(1000);
     let cluster = filled(&keys);
     let mut clients: Vec<Client> = cluster.nodes.iter().map(|node| node.client()).collect();
-    clients[0].call(&["HSET", "hash", "f", "v"]);
+    clients[0]
+        .call(&["HSET", "hash", "f", "v"])
+        .assert_no_error();
     keys.sort();
     // Shards are scanned in the order of their names, which the nodes learn from the first heartbeats.
     wait_until(
@@ -111,12 +113,12 @@ fn all_nodes_are_emptied() {
     ] {
         let cluster = filled(&names(100));
         let mut client = cluster.nodes[1].client();
-        client.call(words).ok();
+        client.call(words).assert_ok();
         assert_eq!(client.call(&["DBSIZE"]).int(), 0, "{words:?}");
         assert!(client.call(&["RANDOMKEY"]).is_nil());
         for node in &cluster.nodes {
             let mut client = node.client();
-            client.call(&["CLIENT", "ROUTING", "REDIRECT"]).ok();
+            client.call(&["CLIENT", "ROUTING", "REDIRECT"]).assert_ok();
             assert_eq!(client.call(&["DBSIZE"]).int(), 0, "{words:?}");
         }
     }
@@ -128,7 +130,7 @@ fn what_runs_at_one_node_is_refused() {
     let cluster = filled(&names(30));
     let mut client = cluster.nodes[0].client();
     for command in ["DBSIZE", "RANDOMKEY", "FLUSHALL", "FLUSHDB"] {
-        client.call(&["MULTI"]).ok();
+        client.call(&["MULTI"]).assert_ok();
         let error = client.call(&[command]).error().unwrap_or_default();
         assert!(error.contains("about the keys of all nodes"), "{error}");
         assert!(client.call(&["EXEC"]).error().is_some());
@@ -157,20 +159,20 @@ fn who_knows_the_cluster_is_told_of_one_node() {
     let mut sum = 0;
     for node in &cluster.nodes {
         let mut client = node.client();
-        client.call(&["CLUSTER", "INFO"]);
+        client.call(&["CLUSTER", "INFO"]).assert_no_error();
         sum += own(&mut client);
-        client.call(&["CLIENT", "ROUTING", "PROXY"]).ok();
+        client.call(&["CLIENT", "ROUTING", "PROXY"]).assert_ok();
         assert_eq!(own(&mut client), 300, "it has asked for it");
-        client.call(&["RESET"]);
+        client.call(&["RESET"]).assert_no_error();
         assert_eq!(own(&mut client), 300, "it is a new client");
-        client.call(&["CLIENT", "ROUTING", "REDIRECT"]).ok();
+        client.call(&["CLIENT", "ROUTING", "REDIRECT"]).assert_ok();
         assert!(own(&mut client) < 300);
     }
     assert_eq!(sum, 300);
     let mut client = cluster.nodes[0].client();
     client
         .call(&["CONFIG", "SET", "cluster-proxy-scope", "node"])
-        .ok();
+        .assert_ok();
     assert!(own(&mut client) < 300);
 }
 
@@ -181,7 +183,7 @@ fn a_message_does_not_overtake_a_write() {
     // A key of the last node.
     let key = "foo";
     let mut listener = cluster.nodes[0].client();
-    listener.call(&["SUBSCRIBE", "news"]);
+    listener.call(&["SUBSCRIBE", "news"]).assert_no_error();
     let mut reader = cluster.nodes[2].client();
     let mut writer = cluster.nodes[0].client();
     for number in 0..300 {
@@ -195,7 +197,7 @@ fn a_message_does_not_overtake_a_write() {
         assert_eq!(message.expect("a message").items()[2].text(), number);
         assert_eq!(reader.call(&["GET", key]).text(), number);
         for _ in 0..2 {
-            writer.receive().expect("a reply");
+            writer.receive().expect("a reply").assert_no_error();
         }
     }
 }
@@ -211,12 +213,12 @@ fn wait_tells_of_the_replicas_of_who_took_the_write() {
     assert!(key_slot(own.as_bytes()) < 5461 && key_slot(far.as_bytes()) > 10922);
     let wait = |client: &mut Client, timeout| client.call(&["WAIT", "1", timeout]).int();
     let mut first = cluster.nodes[0].client();
-    first.call(&["SET", far, "1"]).ok();
+    first.call(&["SET", far, "1"]).assert_ok();
     assert_eq!(wait(&mut first, "50"), 0);
     let mut last = cluster.nodes[2].client();
-    last.call(&["SET", own, "1"]).ok();
+    last.call(&["SET", own, "1"]).assert_ok();
     assert_eq!(wait(&mut last, "60000"), 1);
-    last.call(&["SET", far, "1"]).ok();
+    last.call(&["SET", far, "1"]).assert_ok();
     assert_eq!(wait(&mut last, "50"), 0, "one of both is nowhere else");
     let error = last.call(&["WAIT", "1", "x"]).error();
     assert!(error.is_some_and(|error| error.contains("timeout is not an integer")));
@@ -227,18 +229,20 @@ fn wait_tells_of_the_replicas_of_who_took_the_write() {
 fn all_nodes_are_counted() {
     let cluster = filled(&names(30));
     let mut client = cluster.nodes[0].client();
-    client.call(&["PEXPIRE", "key:1", "100000"]);
+    client
+        .call(&["PEXPIRE", "key:1", "100000"])
+        .assert_no_error();
     let mut listeners: Vec<Client> = cluster.nodes.iter().map(|node| node.client()).collect();
     for (number, listener) in listeners.iter_mut().enumerate() {
         let own = format!("own:{number}");
-        listener.call(&["SUBSCRIBE", "news"]);
-        listener.call(&["SUBSCRIBE", &own]);
+        listener.call(&["SUBSCRIBE", "news"]).assert_no_error();
+        listener.call(&["SUBSCRIBE", &own]).assert_no_error();
     }
-    listeners[2].call(&["PSUBSCRIBE", "n*"]);
+    listeners[2].call(&["PSUBSCRIBE", "n*"]).assert_no_error();
     for node in &cluster.nodes {
         let mut client = node.client();
         for protocol in ["2", "3"] {
-            client.call(&["HELLO", protocol]);
+            client.call(&["HELLO", protocol]).assert_no_error();
             let info = client.call(&["INFO", "keyspace"]).text();
             assert!(info.contains("db0:keys=30,expires=1,avg_ttl="), "{info}");
             let channels = sorted(&client.call(&["PUBSUB", "CHANNELS"]));
@@ -249,7 +253,7 @@ fn all_nodes_are_counted() {
             assert_eq!(client.call(&["PUBSUB", "NUMPAT"]).int(), 1);
         }
         // Who knows the cluster asks node by node.
-        client.call(&["CLUSTER", "INFO"]);
+        client.call(&["CLUSTER", "INFO"]).assert_no_error();
         let info = client.call(&["INFO", "keyspace"]).text();
         assert!(!info.contains("keys=30,"), "{info}");
     }
@@ -258,7 +262,7 @@ fn all_nodes_are_counted() {
 #[test]
 fn dbsize_and_keys_count_each_slot_once_while_slots_move() {
     let keys = names(300);
-    let cluster = filled(&keys).without_failures();
+    let cluster = filled(&keys);
     let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let counting = cluster.nodes.iter().map(|node| {
@@ -293,12 +297,12 @@ fn dbsize_and_keys_count_each_slot_once_while_slots_move() {
 
 #[test]
 fn dbsize_waits_for_a_slot_that_no_node_answers_for() {
-    let cluster = filled(&names(30)).without_failures();
+    let cluster = filled(&names(30));
     let (mut client, mut owner) = (cluster.nodes[0].client(), cluster.nodes[1].client());
     client
         .call(&["CONFIG", "SET", "cluster-proxy-timeout", "500"])
-        .ok();
-    owner.call(&["CLUSTER", "DELSLOTS", "6000"]).ok();
+        .assert_ok();
+    owner.call(&["CLUSTER", "DELSLOTS", "6000"]).assert_ok();
     assert_eq!(
         owner.call(&["CLUSTER", "MYSLOTS"]).text(),
         "5461-5999 6001-10922"
@@ -312,12 +316,12 @@ fn dbsize_waits_for_a_slot_that_no_node_answers_for() {
     );
     client
         .call(&["CONFIG", "SET", "cluster-proxy-timeout", "60000"])
-        .ok();
+        .assert_ok();
     let probes = |owner: &mut Client| owner.info("cmdstat_cluster|myslots");
     let before = probes(&mut owner);
     client.send(&["DBSIZE"]).unwrap();
     client.flush().unwrap();
     wait_until("the first round", LONG, || probes(&mut owner) != before);
-    owner.call(&["CLUSTER", "ADDSLOTS", "6000"]).ok();
+    owner.call(&["CLUSTER", "ADDSLOTS", "6000"]).assert_ok();
     assert_eq!(client.receive().unwrap().int(), 30);
 }

@@ -30,13 +30,13 @@ fn one_node_rebalances_but_not_beside_a_command_or_towards_a_node_that_is_being_
     let launch = Launch::eagledb()
         .option("cluster-rebalance-interval", "1")
         .option("cluster-rebalance-max-slots", "1500");
-    let cluster = Cluster::create(vec![launch; 3]).without_failures();
+    let cluster = Cluster::create(vec![launch; 3]);
     let (seed, leaver) = (cluster.nodes[0].port(), &cluster.nodes[2]);
     let keys = (0..40).map(|number| format!("list:{number}")).collect();
     let mut ledger = Ledger::start(seed, keys, Client::connect);
 
     // A removal hangs in its first move. No second command starts meanwhile.
-    call(leaver, "DEBUG SLOTMIGRATION PREVENT-PAUSE 1").ok();
+    call(leaver, "DEBUG SLOTMIGRATION PREVENT-PAUSE 1").assert_ok();
     let removal = Running::start(&[
         "cluster",
         "remove",
@@ -58,14 +58,14 @@ fn one_node_rebalances_but_not_beside_a_command_or_towards_a_node_that_is_being_
         "{said}"
     );
     for node in &cluster.nodes {
-        call(node, "CONFIG SET cluster-rebalance slots").ok();
+        call(node, "CONFIG SET cluster-rebalance slots").assert_ok();
     }
     wait_logged(&cluster, "Rebalancing waits: slots are migrating");
 
     // It is killed, and its move ends. The leaving node now has half of its slots, and gets none back.
     removal.signal(Signal::KILL);
     removal.finish();
-    call(leaver, "DEBUG SLOTMIGRATION PREVENT-PAUSE 0").ok();
+    call(leaver, "DEBUG SLOTMIGRATION PREVENT-PAUSE 0").assert_ok();
     wait_logged(
         &cluster,
         &format!(
@@ -77,7 +77,7 @@ fn one_node_rebalances_but_not_beside_a_command_or_towards_a_node_that_is_being_
     assert_eq!(logged(&cluster, "Rebalancing moves"), [0; 3]);
 
     for node in &cluster.nodes {
-        call(node, "CLUSTER LEASE UNRESERVE").ok();
+        call(node, "CLUSTER LEASE UNRESERVE").assert_ok();
     }
     wait_logged(&cluster, "Rebalancing has come to rest");
     let mut slots: Vec<usize> = (0..3).map(|node| cluster.slots_of(node)).collect();
@@ -92,10 +92,10 @@ fn one_node_rebalances_but_not_beside_a_command_or_towards_a_node_that_is_being_
 #[test]
 fn nothing_moves_while_a_node_has_failed() {
     let launch = Launch::eagledb().option("cluster-rebalance-interval", "1");
-    let mut cluster = Cluster::create(vec![launch.clone(); 3]);
+    let mut cluster = Cluster::create(vec![launch.clone(); 3]).detecting_failures();
     let spare = cluster.add_master(launch);
     cluster.nodes[spare].kill9();
-    call(&cluster.nodes[0], "CONFIG SET cluster-rebalance slots").ok();
+    call(&cluster.nodes[0], "CONFIG SET cluster-rebalance slots").assert_ok();
     let reason = format!(
         "Rebalancing waits: {} has failed",
         cluster.nodes[spare].address()
@@ -117,7 +117,7 @@ fn a_lease_ends_with_its_connection_or_its_time() {
         client.call(&["CLUSTER", "LEASE", "ACQUIRE", ms, holder])
     };
     let (mut first, mut second) = (node.client(), node.client());
-    acquire(&mut first, "600000", "first").ok();
+    acquire(&mut first, "600000", "first").assert_ok();
     assert_eq!(acquire(&mut second, "1", "second").text(), "first");
     drop(first);
     wait_until("the end of the connection", LONG, || {

@@ -40,8 +40,8 @@ fn three_nodes() -> Vec<Server> {
             && nodes[0].client().cluster_info("cluster_lossless_voters") == "settled"
     });
     let mut client = nodes[0].client();
-    client.call(&["SET", "order", "paid"]).ok();
-    client.call(&["WAITAOF", "1", "2", "0"]);
+    client.call(&["SET", "order", "paid"]).assert_ok();
+    client.call(&["WAITAOF", "1", "2", "0"]).assert_no_error();
     nodes
 }
 
@@ -88,7 +88,7 @@ fn a_server_resumes_after_a_full_disk() {
     assert!(said.contains("advice_"), "{said}");
     disk.empty();
     reader.follow(&PAGE.block("resume after a full disk"));
-    client.call(&["SET", "new", &value]).ok();
+    client.call(&["SET", "new", &value]).assert_ok();
     assert!(client.call(&["DBSIZE"]).int() >= count);
 }
 
@@ -99,7 +99,7 @@ fn a_corrupt_pool_is_salvaged() {
     let filling = "x".repeat(20_000);
     for (key, text) in [("first", "sound"), ("second", "to-be-damaged")] {
         let value = format!("{filling}{text}{filling}");
-        server.client().call(&["SET", key, &value]).ok();
+        server.client().call(&["SET", key, &value]).assert_ok();
     }
     assert!(server.stop().success());
     flip_text(&server.dir().join("eagle.pool"), "to-be-damaged");
@@ -137,7 +137,7 @@ fn the_last_of_three_nodes_goes_on() {
     reader.follow(&PAGE.block("take over"));
     reader.follow(&PAGE.block("forget the lost nodes"));
     assert_eq!(served(&nodes[1], &["GET", "order"]).text(), "paid");
-    served(&nodes[1], &["SET", "order", "sent"]);
+    served(&nodes[1], &["SET", "order", "sent"]).assert_no_error();
 }
 
 #[test]
@@ -178,7 +178,10 @@ fn a_password_changes_without_a_lockout() {
 fn a_slow_command_is_found() {
     let (page, servers) = (Page("latency.md"), [Preset::Durable.launch().start()]);
     let reader = reader_of(&["6379"], &servers);
-    servers[0].client().call(&["DEBUG", "SLEEP", "0.02"]).ok();
+    servers[0]
+        .client()
+        .call(&["DEBUG", "SLEEP", "0.02"])
+        .assert_ok();
     assert!(
         reader
             .follow(&page.block("ask the health report"))

@@ -15,7 +15,7 @@ fn fill(client: &mut RoutedClient, count: u32) {
         client
             .call(&["SET", &format!("key:{index}"), &format!("value:{index}")])
             .unwrap()
-            .ok();
+            .assert_ok();
     }
 }
 
@@ -123,9 +123,9 @@ fn fix_closes_open_slots_and_covers_lost_ones() {
     let [mut from, mut to] = [cluster.nodes[0].client(), cluster.nodes[1].client()];
     // A migration that was never finished.
     to.call(&["CLUSTER", "SETSLOT", "42", "IMPORTING", &source])
-        .ok();
+        .assert_ok();
     from.call(&["CLUSTER", "SETSLOT", "42", "MIGRATING", &target])
-        .ok();
+        .assert_ok();
     let text = tool::redis_cli(&["--cluster", "check", &address]).failure();
     assert!(text.contains("42"), "{text}");
     cluster.manage(&["fix", &address]).success();
@@ -133,7 +133,9 @@ fn fix_closes_open_slots_and_covers_lost_ones() {
     cluster.check();
     // A slot that nobody owns.
     for node in &cluster.nodes {
-        node.client().call(&["CLUSTER", "DELSLOTS", "100"]);
+        node.client()
+            .call(&["CLUSTER", "DELSLOTS", "100"])
+            .assert_no_error();
     }
     let refused = from.call(&["GET", "key-in-any-slot"]);
     assert!(
@@ -168,10 +170,14 @@ fn import_from(kind: Kind) {
     for index in 0..KEYS {
         client
             .call(&["SET", &format!("key:{index}"), &format!("value:{index}")])
-            .ok();
+            .assert_ok();
     }
-    client.call(&["HSET", "hash", "a", "1", "b", "2"]);
-    client.call(&["SET", "short-lived", "x", "EX", "1000"]).ok();
+    client
+        .call(&["HSET", "hash", "a", "1", "b", "2"])
+        .assert_no_error();
+    client
+        .call(&["SET", "short-lived", "x", "EX", "1000"])
+        .assert_ok();
     cluster
         .manage(&[
             "import",
@@ -194,11 +200,19 @@ fn import_from(kind: Kind) {
     // With `--cluster-copy` the keys also stay at the source, and existing ones are replaced only with
     // `--cluster-replace`.
     let mut source = standalone.client();
-    source.call(&["SET", "key:0", "another"]).ok();
-    source.call(&["RPUSH", "list", "a", "b", "c"]);
-    source.call(&["SADD", "set", "1", "2", "x"]);
-    source.call(&["ZADD", "zset", "1.5", "a", "2", "b"]);
-    source.call(&["XADD", "stream", "1-1", "field", "value"]);
+    source.call(&["SET", "key:0", "another"]).assert_ok();
+    source
+        .call(&["RPUSH", "list", "a", "b", "c"])
+        .assert_no_error();
+    source
+        .call(&["SADD", "set", "1", "2", "x"])
+        .assert_no_error();
+    source
+        .call(&["ZADD", "zset", "1.5", "a", "2", "b"])
+        .assert_no_error();
+    source
+        .call(&["XADD", "stream", "1-1", "field", "value"])
+        .assert_no_error();
     let address = cluster.nodes[0].address();
     let from = standalone.address();
     let line = [
@@ -232,8 +246,8 @@ fn fix_settles_a_slot_with_two_owners() {
     let cluster = Cluster::of(&[Kind::EagleDb; 3]);
     // foo's slot is the third node's.
     let [mut second, mut third] = [1, 2].map(|index| cluster.nodes[index].client());
-    third.call(&["SET", "foo", "there"]).ok();
-    third.call(&["SET", "{foo}2", "there"]).ok();
+    third.call(&["SET", "foo", "there"]).assert_ok();
+    third.call(&["SET", "{foo}2", "there"]).assert_ok();
     let second_id = cluster.id(1);
     let address = cluster.nodes[0].address();
     let search = "--cluster-search-multiple-owners";
@@ -241,7 +255,7 @@ fn fix_settles_a_slot_with_two_owners() {
     wait_until("both owners to be found", PATIENCE, || {
         second
             .call(&["CLUSTER", "SETSLOT", "12182", "NODE", &second_id])
-            .ok();
+            .assert_ok();
         let check = tool::redis_cli(&["--cluster", "check", &address, search]);
         check.code != 0 && check.text.contains("12182")
     });
@@ -259,8 +273,8 @@ fn fix_settles_a_slot_with_two_owners() {
 fn a_slot_moves_although_keys_have_expired_there() {
     let cluster = Cluster::of(&[Kind::EagleDb; 3]);
     let mut owner = cluster.nodes[2].client();
-    owner.call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]).ok();
-    owner.call(&["SET", "foo", "value", "PX", "1"]).ok();
+    owner.call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]).assert_ok();
+    owner.call(&["SET", "foo", "value", "PX", "1"]).assert_ok();
     wait_until("the key to expire", PATIENCE, || {
         let keys = owner.call(&["CLUSTER", "GETKEYSINSLOT", "12182", "1"]);
         keys.items().is_empty()
@@ -345,13 +359,13 @@ fn redirections_and_refusals_have_the_exact_words() {
     );
 
     let [first_id, third_id] = [0, 2].map(|index| cluster.id(index));
-    third.call(&["SET", "foo", "here"]).ok();
+    third.call(&["SET", "foo", "here"]).assert_ok();
     first
         .call(&["CLUSTER", "SETSLOT", "12182", "IMPORTING", &third_id])
-        .ok();
+        .assert_ok();
     third
         .call(&["CLUSTER", "SETSLOT", "12182", "MIGRATING", &first_id])
-        .ok();
+        .assert_ok();
     assert_eq!(third.call(&["GET", "foo"]).text(), "here");
     assert_eq!(
         error(&mut third, &["GET", "{foo}gone"]),
@@ -365,12 +379,12 @@ fn redirections_and_refusals_have_the_exact_words() {
         error(&mut first, &["GET", "foo"]),
         format!("MOVED 12182 {address}")
     );
-    first.call(&["ASKING"]).ok();
+    first.call(&["ASKING"]).assert_ok();
     assert!(
         first.call(&["GET", "foo"]).is_nil(),
         "the importing node has no such key yet"
     );
-    first.call(&["ASKING"]).ok();
+    first.call(&["ASKING"]).assert_ok();
     assert_eq!(
         error(&mut first, &["MGET", "foo", "{foo}gone"]),
         "TRYAGAIN Multiple keys request during rehashing of slot"
@@ -380,7 +394,7 @@ fn redirections_and_refusals_have_the_exact_words() {
 /// If half of the nodes are dead, every node must refuse commands, and serve again when they are back.
 #[test]
 fn a_cluster_without_quorum_is_down_and_recovers() {
-    let mut cluster = Cluster::of(&[Kind::EagleDb; 3]);
+    let mut cluster = Cluster::of(&[Kind::EagleDb; 3]).detecting_failures();
     cluster.nodes[1].kill9();
     cluster.nodes[2].kill9();
     let mut client = cluster.nodes[0].client();

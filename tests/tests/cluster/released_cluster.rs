@@ -54,7 +54,7 @@ fn wait_lossless(cluster: &Cluster) {
 
 /// Changes a setting at one node, and waits until all have it.
 fn share(nodes: &[Server], at: usize, name: &str, value: &str) {
-    call(&nodes[at], &format!("CLUSTER SHARED SET {name} {value}")).ok();
+    call(&nodes[at], &format!("CLUSTER SHARED SET {name} {value}")).assert_ok();
     wait_until("all nodes to have the setting", LONG, || {
         nodes.iter().all(|node| setting(node, name) == value)
     });
@@ -138,12 +138,12 @@ fn a_released_cluster_starts_with_its_keys_users_and_settings_and_fails_over() {
             for (index, node) in cluster.nodes.iter().enumerate() {
                 recording.replay(&format!("node-{index}"), &mut node.client());
                 recording.replay("shared", &mut node.client());
-                call(node, "AUTH shop sesame").ok();
+                call(node, "AUTH shop sesame").assert_ok();
                 assert!(!node.log().contains(".ancestry cannot be read"));
             }
             // A search is refused while an index is being built.
             for index in ["books", "docs"] {
-                served(&cluster.nodes[0], &["FT.SEARCH", index, "*"]);
+                served(&cluster.nodes[0], &["FT.SEARCH", index, "*"]).assert_no_error();
             }
             recording.replay("searches", &mut cluster.nodes[0].client());
         };
@@ -186,7 +186,7 @@ fn a_running_cluster_of_a_release_is_upgraded_and_loses_no_write() {
         version,
         "Cargo.toml needs a new version"
     );
-    call(&cluster.nodes[0], "ACL SETUSER shop on >sesame +@read").ok();
+    call(&cluster.nodes[0], "ACL SETUSER shop on >sesame +@read").assert_ok();
     share(&cluster.nodes, 0, "maxmemory-policy", "volatile-lru");
     // With two seeds, writes go on while one of them restarts.
     let mut ledgers = [0, 1].map(|seed| start_writers(&cluster.nodes[seed]));
@@ -220,11 +220,11 @@ fn a_running_cluster_of_a_release_is_upgraded_and_loses_no_write() {
             .position(|node| node.port() == port)
             .unwrap();
         // Users must pass between the versions in both directions.
-        call(&cluster.nodes[index], &format!("ACL SETUSER old-{step}")).ok();
+        call(&cluster.nodes[index], &format!("ACL SETUSER old-{step}")).assert_ok();
         wait_user(&cluster.nodes, &format!("old-{step}"));
         assert!(cluster.nodes[index].stop().success());
         cluster.nodes[index].start();
-        call(&cluster.nodes[index], &format!("ACL SETUSER new-{step}")).ok();
+        call(&cluster.nodes[index], &format!("ACL SETUSER new-{step}")).assert_ok();
         wait_user(&cluster.nodes, &format!("new-{step}"));
         ledgers.iter_mut().for_each(Ledger::resume);
         upgrade.answer("");
@@ -245,7 +245,7 @@ fn a_running_cluster_of_a_release_is_upgraded_and_loses_no_write() {
     for node in &cluster.nodes {
         assert_eq!(version_of(node), version);
         assert_eq!(setting(node, "maxmemory-policy"), "volatile-lru");
-        call(node, "AUTH shop sesame").ok();
+        call(node, "AUTH shop sesame").assert_ok();
     }
     let again = Running::start(&line).finish().success();
     assert!(again.contains("restarted 0 nodes"), "{again}");

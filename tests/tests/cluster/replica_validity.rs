@@ -11,8 +11,11 @@ const KEY: &str = "world";
 fn a_restarted_replica_takes_over_if_any_age_will_do() {
     for kind in [Kind::EagleDb, Kind::Redis] {
         let launch = || Launch::of(kind).option("repl-diskless-sync-delay", "0");
-        let mut cluster = Cluster::create(vec![launch(), launch(), launch()]);
-        cluster.nodes[1].client().call(&["SET", KEY, "value"]).ok();
+        let mut cluster = Cluster::create(vec![launch(), launch(), launch()]).detecting_failures();
+        cluster.nodes[1]
+            .client()
+            .call(&["SET", KEY, "value"])
+            .assert_ok();
         let replica = launch().option("cluster-replica-validity-factor", "0");
         let replica = cluster.add_replica(replica, 1);
         wait_linked(&cluster.nodes[replica]);

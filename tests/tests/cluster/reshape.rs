@@ -76,7 +76,7 @@ fn check_says(said: &str, words: &str) {
 /// and target.
 fn kill_amid_a_move(cluster: &Cluster, line: &str, targets: &[Server]) -> (usize, usize) {
     for target in targets {
-        call(target, "CLIENT PAUSE 300000 WRITE").ok();
+        call(target, "CLIENT PAUSE 300000 WRITE").assert_ok();
     }
     let mut command = begin(line);
     command.wait_said("] Move");
@@ -94,7 +94,7 @@ fn kill_amid_a_move(cluster: &Cluster, line: &str, targets: &[Server]) -> (usize
 fn unpause(nodes: &[Server]) {
     nodes
         .iter()
-        .for_each(|node| call(node, "CLIENT UNPAUSE").ok());
+        .for_each(|node| call(node, "CLIENT UNPAUSE").assert_ok());
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn three_shards_become_six_and_then_two_amid_kills() {
 fn a_command_stops_soon_if_its_target_stays_down() {
     let mut nodes = empty_nodes(2).nodes;
     run(&format!("create {} --yes", nodes[0].address())).success();
-    call(&nodes[0], "DEBUG SLOTMIGRATION PREVENT-PAUSE 1").ok();
+    call(&nodes[0], "DEBUG SLOTMIGRATION PREVENT-PAUSE 1").assert_ok();
     let command = begin(&format!(
         "add {} -p {} --yes",
         nodes[1].address(),
@@ -200,13 +200,13 @@ fn a_dead_machine_is_replaced_amid_kills() {
     nodes[4].kill9();
     nodes[5].kill9();
     ledger.go_on();
-    call(&nodes[heir], "CONFIG SET cluster-replica-no-failover no").ok();
+    call(&nodes[heir], "CONFIG SET cluster-replica-no-failover no").assert_ok();
     for node in nodes.iter_mut().filter(|node| node.is_running()) {
         let timeout = NODE_TIMEOUT_MS.to_string();
         node.set_option("cluster-node-timeout", &timeout);
-        call(node, &format!("CONFIG SET cluster-node-timeout {timeout}")).ok();
+        call(node, &format!("CONFIG SET cluster-node-timeout {timeout}")).assert_ok();
         // The command cannot get past the synchronisation before it is killed.
-        call(node, "CONFIG SET repl-diskless-sync-delay 300").ok();
+        call(node, "CONFIG SET repl-diskless-sync-delay 300").assert_ok();
     }
 
     let (old, new) = (listed(&nodes[4..6]), listed(&nodes[6..]));
@@ -220,7 +220,7 @@ fn a_dead_machine_is_replaced_amid_kills() {
     nodes[6].kill9();
     nodes[6].start();
     for node in &nodes[..4] {
-        call(node, "CONFIG SET repl-diskless-sync-delay 0").ok();
+        call(node, "CONFIG SET repl-diskless-sync-delay 0").assert_ok();
     }
     check_says(&run(&replace).success(), "6 nodes in 3 shards");
 
@@ -267,7 +267,7 @@ fn redis_and_valkey_take_part_with_a_password_and_tls() {
     };
     let call = |node: &Server, words: &[&str]| {
         let mut client = node.client();
-        client.call(&["AUTH", PASSWORD]).ok();
+        client.call(&["AUTH", PASSWORD]).assert_ok();
         client.call(words)
     };
 
@@ -277,7 +277,7 @@ fn redis_and_valkey_take_part_with_a_password_and_tls() {
         (valkey, "8160", "8223"),
         (redis, "8224", "16383"),
     ] {
-        call(node, &["CLUSTER", "ADDSLOTSRANGE", first, last]).ok();
+        call(node, &["CLUSTER", "ADDSLOTSRANGE", first, last]).assert_ok();
     }
     run(format!("create {}", listed(&nodes[..3])));
     let library =
@@ -294,12 +294,12 @@ fn redis_and_valkey_take_part_with_a_password_and_tls() {
         eagledb,
         &["CLUSTER", "SETSLOT", "12182", "IMPORTING", &id(redis)],
     )
-    .ok();
+    .assert_ok();
     call(
         redis,
         &["CLUSTER", "SETSLOT", "12182", "MIGRATING", &id(eagledb)],
     )
-    .ok();
+    .assert_ok();
     let migrate = format!(
         "MIGRATE 127.0.0.1 {} {{foo}}moved 0 60000 AUTH {PASSWORD}",
         eagledb.port()
@@ -346,7 +346,7 @@ fn shards_are_evened_out_by_bytes_and_by_load() {
     own.retain(|key| key_slot(key.as_bytes()) < 8192);
     let (mut client, value) = (first.client(), "v".repeat(1000));
     for key in &own[..60] {
-        client.call(&["SET", key, &value]).ok();
+        client.call(&["SET", key, &value]).assert_ok();
     }
     let key_counts = || [first, second].map(|node| call(node, "DBSIZE").int());
 
@@ -373,7 +373,7 @@ fn shards_are_evened_out_by_bytes_and_by_load() {
         "CONFIG SET cluster-slot-stats-enabled yes",
     );
     for node in &cluster.nodes {
-        call(node, "CONFIG SET cluster-slot-stats-enabled yes").ok();
+        call(node, "CONFIG SET cluster-slot-stats-enabled yes").assert_ok();
     }
     // One slot has all the load, however long its commands take on a busy machine.
     let mut ledger = Ledger::start(first.port(), vec!["foo".to_owned()], Client::connect);
@@ -389,7 +389,7 @@ fn shards_are_evened_out_by_bytes_and_by_load() {
 fn nodes_that_would_lose_data_are_refused() {
     let mut cluster = empty_nodes(3);
     let (other, single) = (Launch::eagledb().start_alone(), Launch::eagledb().start());
-    call(&other, "SET foo bar").ok();
+    call(&other, "SET foo bar").assert_ok();
     let [first, second, empty] = [0, 1, 2].map(|node| cluster.nodes[node].address());
     let (used, seed) = (other.address(), format!("-p {}", cluster.nodes[0].port()));
     let refuses = |line: String, cause: &str| {
@@ -418,7 +418,7 @@ fn nodes_that_would_lose_data_are_refused() {
         format!("remove {used} {seed}"),
         "is not a node of this cluster",
     );
-    call(&other, "CLUSTER DELSLOTSRANGE 0 16383").ok();
+    call(&other, "CLUSTER DELSLOTSRANGE 0 16383").assert_ok();
     refuses(
         format!("add {used} {seed}"),
         "has 1 key; a new node must be empty",

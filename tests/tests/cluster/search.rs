@@ -16,12 +16,8 @@ fn at(node: &Server, line: &str) -> Reply {
 /// Lifts the time limits that a busy machine could reach, also for nodes that restart.
 pub(super) fn patient(mut cluster: Cluster) -> Cluster {
     for node in &mut cluster.nodes {
-        for name in [
-            "cluster-node-timeout",
-            "cluster-proxy-timeout",
-            "search-timeout",
-        ] {
-            at(node, &format!("CONFIG SET {name} 60000")).ok();
+        for name in ["cluster-proxy-timeout", "search-timeout"] {
+            at(node, &format!("CONFIG SET {name} 60000")).assert_ok();
             node.set_option(name, "60000");
         }
     }
@@ -141,8 +137,8 @@ fn any_node_answers_as_a_single_server_does() {
 
     // The user exists on one node only.
     let mut user = nodes[1].client();
-    run(&mut user, "ACL SETUSER ann on nopass +@search %R~k1* ~k2*").ok();
-    run(&mut user, "AUTH ann x").ok();
+    run(&mut user, "ACL SETUSER ann on nopass +@search %R~k1* ~k2*").assert_ok();
+    run(&mut user, "AUTH ann x").assert_ok();
     assert_eq!(
         (count(&mut user, "docs"), &*info(&mut user, "num_docs")),
         (22, "22")
@@ -185,19 +181,19 @@ fn definitions_reach_nodes_that_were_away_or_are_new() {
     );
     fill(&mut client);
     cluster.nodes[2].kill9();
-    run(&mut client, "CONFIG SET cluster-proxy-timeout 100").ok();
+    run(&mut client, "CONFIG SET cluster-proxy-timeout 100").assert_ok();
     let error = run(&mut client, "FT.SEARCH docs *").expect_error();
     assert!(
         error.starts_with("CLUSTERDOWN") && error.contains(&cluster.nodes[2].address()),
         "{error}"
     );
-    run(&mut client, "CONFIG SET cluster-proxy-timeout 60000").ok();
+    run(&mut client, "CONFIG SET cluster-proxy-timeout 60000").assert_ok();
     for line in [
         "FT.DROPINDEX old",
         "FT.CREATE new SCHEMA n TAG",
         "FT.ALTER docs SCHEMA ADD more TAG",
     ] {
-        run(&mut client, line).ok();
+        run(&mut client, line).assert_ok();
     }
     cluster.nodes[2].start();
     spread(&cluster.nodes, &mut cluster.nodes[2].client(), "FT._LIST");
@@ -254,21 +250,21 @@ fn a_key_that_is_on_two_nodes_counts_once() {
         0,
         &format!("CLUSTER SETSLOT {SLOT} IMPORTING {}", pair.0.id(1)),
     )
-    .ok();
+    .assert_ok();
     pair.at(
         1,
         &format!("CLUSTER SETSLOT {SLOT} MIGRATING {}", pair.0.id(0)),
     )
-    .ok();
+    .assert_ok();
     for rest in ["{b}0 0 60000", "{b}1 0 60000 COPY"] {
         pair.at(
             1,
             &format!("MIGRATE 127.0.0.1 {} {rest}", pair.0.nodes[0].port()),
         )
-        .ok();
+        .assert_ok();
         check();
     }
-    pair.at(0, "FT.DROPINDEX docs DD").ok();
+    pair.at(0, "FT.DROPINDEX docs DD").assert_ok();
     assert_eq!([0, 1].map(|node| pair.at(node, "DBSIZE").int()), [0, 0]);
 }
 
@@ -277,7 +273,7 @@ fn namespaces_have_their_own_indexes() {
     let cluster = patient(Cluster::forwarding());
     let inside = |node: usize, name: &str| {
         let mut client = cluster.nodes[node].client();
-        client.call(&["CLIENT", "NAMESPACE", name]).ok();
+        client.call(&["CLIENT", "NAMESPACE", name]).assert_ok();
         client
     };
     for name in ["bar", "foo"] {
@@ -321,11 +317,10 @@ fn namespaces_have_their_own_indexes() {
 
 #[test]
 fn a_redis_primary_is_refused_by_name() {
-    let cluster = Cluster::create(vec![Launch::eagledb(), Launch::eagledb(), Launch::redis()])
-        .without_failures();
+    let cluster = Cluster::create(vec![Launch::eagledb(), Launch::eagledb(), Launch::redis()]);
     // A node that is slow to answer is not known to be Redis.
     let error = wait_for("the refusal", PATIENCE, || {
-        at(&cluster.nodes[0], "FT._DROPINDEXIFX docs").ok();
+        at(&cluster.nodes[0], "FT._DROPINDEXIFX docs").assert_ok();
         at(&cluster.nodes[0], CREATE).error()
     });
     assert!(
@@ -336,12 +331,12 @@ fn a_redis_primary_is_refused_by_name() {
         &cluster.nodes[0],
         "FT.CREATE ours PREFIX 1 {bar} SCHEMA n TAG",
     )
-    .ok();
+    .assert_ok();
     at(
         &cluster.nodes[0],
         "FT.CREATE theirs PREFIX 1 {foo} SCHEMA n TAG",
     )
-    .ok();
+    .assert_ok();
     wait_same_definitions(&cluster.nodes[..2]);
     assert_eq!(count(&mut cluster.nodes[1].client(), "ours"), 0);
     assert_eq!(
@@ -354,10 +349,10 @@ fn a_redis_primary_is_refused_by_name() {
 fn a_node_that_was_reset_shares_no_indexes_with_its_former_cluster() {
     let cluster = patient(Pair::of([Launch::eagledb(), Launch::eagledb()]).0);
     let (stays, leaves) = (&cluster.nodes[0], &cluster.nodes[1]);
-    at(stays, CREATE).ok();
+    at(stays, CREATE).assert_ok();
     wait_same_definitions(&cluster.nodes);
-    at(leaves, "CLUSTER RESET SOFT").ok();
-    at(stays, "FT.CREATE later SCHEMA n TAG").ok();
+    at(leaves, "CLUSTER RESET SOFT").assert_ok();
+    at(stays, "FT.CREATE later SCHEMA n TAG").assert_ok();
     assert_eq!(listed(&mut leaves.client()), [""; 0]);
 }
 
@@ -412,7 +407,7 @@ fn skipinitialscan_and_temporary_hold_on_all_nodes() {
         client,
         "FT.CREATE idle TEMPORARY 4 PREFIX 2 k2 k3 SCHEMA n NUMERIC",
     )
-    .ok();
+    .assert_ok();
     wait_until("the idle index to be dropped", PATIENCE, || {
         assert_eq!(count(asking, "used"), 6);
         nodes
@@ -427,9 +422,9 @@ fn a_change_among_many_indexes_is_appended_to_their_file() {
     let mut cluster = patient(Cluster::forwarding());
     let client = &mut cluster.nodes[0].client();
     let lines = (0..300).map(|n| format!("FT.CREATE i{n} PREFIX 1 {n}: SCHEMA t TAG"));
-    run(client, "MULTI").ok();
+    run(client, "MULTI").assert_ok();
     lines.for_each(|line| assert_eq!(run(client, &line).error(), None));
-    run(client, "EXEC");
+    run(client, "EXEC").assert_no_error();
     wait_until("the definitions to spread", PATIENCE, || {
         cluster
             .nodes
@@ -437,10 +432,10 @@ fn a_change_among_many_indexes_is_appended_to_their_file() {
             .all(|node| listed(&mut node.client()).len() == 300)
     });
     // This also waits until the earlier changes are stored.
-    run(client, "FT.DROPINDEX i0").ok();
+    run(client, "FT.DROPINDEX i0").assert_ok();
     let path = cluster.nodes[1].dir().join("nodes.conf.indexes");
     let before = std::fs::read(&path).unwrap();
-    run(client, "FT.ALIASADD alias i7").ok();
+    run(client, "FT.ALIASADD alias i7").assert_ok();
     wait_until("the file to change", PATIENCE, || {
         std::fs::read(&path).unwrap() != before
     });
@@ -467,7 +462,7 @@ fn documents_and_suggestions_are_reached_from_any_node_and_move_with_their_slots
     }
     assert_eq!(run(client, "FT.SUGADD {a}s hello 1").int(), 1);
     let slot = key_slot(b"a");
-    moves::begin(&mut cluster.nodes[2].client(), (slot, slot), &cluster.id(1)).ok();
+    moves::begin(&mut cluster.nodes[2].client(), (slot, slot), &cluster.id(1)).assert_ok();
     moves::wait_state(&cluster.nodes[2], "success");
     for node in &cluster.nodes {
         let shown = |line| format!("{:?}", at(node, line)).replace('"', "");
@@ -497,9 +492,9 @@ fn shards_follow_the_directives_of_the_clients_node() {
         client,
         "CONFIG SET search-min-prefix 1 search-max-prefix-expansions 1",
     )
-    .ok();
+    .assert_ok();
     assert_eq!(run(client, "FT.SEARCH docs x*").items()[0].int(), 1);
-    run(client, "HELLO 3");
+    run(client, "HELLO 3").assert_no_error();
     let reply = format!("{:?}", run(client, "FT.SEARCH docs x*"));
     assert!(reply.contains("Max prefix expansions"), "{reply}");
 }

@@ -104,7 +104,7 @@ impl User<'_> {
     fn write(&mut self, at: usize) {
         let (rng, key) = (&mut self.rng, key(at));
         if at >= LASTING && rng.random_ratio(1, 5) {
-            self.call(&["DEL", &key]);
+            self.call(&["DEL", &key]).assert_no_error();
             self.model.remove(&key);
             return;
         }
@@ -121,7 +121,8 @@ impl User<'_> {
                 .map(str::as_bytes)
                 .chain([&vector[..]])
                 .collect::<Vec<_>>(),
-        );
+        )
+        .assert_no_error();
         self.model.insert(key, Document { number, tag, text });
     }
 
@@ -240,12 +241,12 @@ fn move_by_key(cluster: &Cluster, slot: u16, (from, to): (usize, usize), pause: 
         to,
         format!("CLUSTER SETSLOT {slot} IMPORTING {}", cluster.id(from)),
     )
-    .ok();
+    .assert_ok();
     at(
         from,
         format!("CLUSTER SETSLOT {slot} MIGRATING {}", cluster.id(to)),
     )
-    .ok();
+    .assert_ok();
     while let [key] = at(from, format!("CLUSTER GETKEYSINSLOT {slot} 1")).items() {
         let moved = at(
             from,
@@ -263,7 +264,7 @@ fn move_by_key(cluster: &Cluster, slot: u16, (from, to): (usize, usize), pause: 
             node,
             format!("CLUSTER SETSLOT {slot} NODE {}", cluster.id(to)),
         )
-        .ok();
+        .assert_ok();
     }
 }
 
@@ -294,7 +295,7 @@ fn disturb(cluster: &mut Cluster, seed: u64, pause: &dyn Fn()) {
                 (slot, slot),
                 &cluster.id(to),
             )
-            .ok();
+            .assert_ok();
             wait_until("the move to end", PATIENCE, || {
                 cluster.nodes.iter().all(moves::are_over)
             });
@@ -312,7 +313,7 @@ fn disturb(cluster: &mut Cluster, seed: u64, pause: &dyn Fn()) {
             let mut asked = (0..).map(|count| count % 100 == 0);
             wait_until("the failover", PATIENCE, || {
                 if !kills && asked.next() == Some(true) {
-                    run(&mut cluster.nodes[replica].client(), "CLUSTER FAILOVER");
+                    run(&mut cluster.nodes[replica].client(), "CLUSTER FAILOVER").assert_no_error();
                 }
                 is_primary(&cluster.nodes[replica])
             });
@@ -343,9 +344,11 @@ fn queries_equal_a_plain_scan() {
     );
     let mut cluster = Cluster::create(vec![Launch::eagledb(); 3]);
     cluster.add_replica(Launch::eagledb(), 0);
-    if !seeds.is_long() {
-        cluster = patient(cluster);
-    }
+    cluster = if seeds.is_long() {
+        cluster.detecting_failures()
+    } else {
+        patient(cluster)
+    };
     let schema = "n NUMERIC tag TAG text TEXT spin NUMERIC v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
     spread(
         &cluster.nodes,
@@ -374,7 +377,9 @@ fn queries_equal_a_plain_scan() {
         threads.spawn(|| {
             let mut spinner = User::new(&ports, 0);
             for at in (0..LASTING).cycle().take_while(|_| !is_over.load(Relaxed)) {
-                spinner.call(&["HINCRBY", &key(at), "spin", "1"]);
+                spinner
+                    .call(&["HINCRBY", &key(at), "spin", "1"])
+                    .assert_no_error();
                 std::thread::sleep(rest);
             }
         });
@@ -393,7 +398,9 @@ fn queries_equal_a_plain_scan() {
                 format!("FT._DROPINDEXIFX other{}", seed % 2),
                 format!("FT._CREATEIFNX other{} SCHEMA n NUMERIC", seed % 2),
             ] {
-                definer.call(&Vec::from_iter(line.split(' ')));
+                definer
+                    .call(&Vec::from_iter(line.split(' ')))
+                    .assert_no_error();
             }
             disturb(&mut cluster, seed, &|| await_queries(2));
             await_queries(20);

@@ -121,7 +121,7 @@ impl Shape {
         let forbids = if is_allowed { "no" } else { "yes" };
         let line =
             format!("CONFIG SET replica-priority {priority} cluster-replica-no-failover {forbids}");
-        call(&mut client, &line).ok();
+        call(&mut client, &line).assert_ok();
         wait_until("the sentinels to know the priority", LONG, || {
             self.sentinels
                 .iter()
@@ -143,12 +143,12 @@ fn observe(mut shape: Shape) -> Vec<String> {
         shape.fields("SENTINELS main", "sentinel"),
     ];
     let mut subscriber = shape.sentinel();
-    call(&mut subscriber, "PSUBSCRIBE *");
+    call(&mut subscriber, "PSUBSCRIBE *").assert_no_error();
     let mut clients = Vec::new();
     for server in &shape.servers[..2] {
         for line in ["PING", "SUBSCRIBE news", "SUBSCRIBE +switch-master"] {
             let mut client = server.client();
-            call(&mut client, line);
+            call(&mut client, line).assert_no_error();
             clients.push(client);
         }
     }
@@ -157,7 +157,7 @@ fn observe(mut shape: Shape) -> Vec<String> {
         .error()
         .is_some()
     {
-        call(&mut shape.servers[0].client(), "SENTINEL FAILOVER main").ok();
+        call(&mut shape.servers[0].client(), "SENTINEL FAILOVER main").assert_ok();
     }
     seen.push(shape.event(&mut subscriber, "+switch-master", "main"));
     seen.push(shape.event(&mut subscriber, "+slave", "slave"));
@@ -218,8 +218,8 @@ fn a_sentinel_that_has_just_started_announces_a_failover() {
         named_port(&mut shape.sentinel()) == Some(shape.servers[0].port())
     });
     let mut subscriber = shape.sentinel();
-    call(&mut subscriber, "PSUBSCRIBE *");
-    call(&mut shape.servers[0].client(), "SENTINEL FAILOVER main").ok();
+    call(&mut subscriber, "PSUBSCRIBE *").assert_no_error();
+    call(&mut shape.servers[0].client(), "SENTINEL FAILOVER main").assert_ok();
     assert_eq!(
         shape.event(&mut subscriber, "+switch-master", "main"),
         "+switch-master main 127.0.0.1 port0 127.0.0.1 port1"
@@ -244,8 +244,8 @@ fn the_port_replies_as_a_real_sentinel_with_and_without_a_password() {
             .option("requirepass", "of-the-data")
             .start();
         let mut operator = own.client();
-        call(&mut operator, "AUTH of-the-data").ok();
-        call(&mut operator, "CLUSTER ADDSLOTSRANGE 0 16383").ok();
+        call(&mut operator, "AUTH of-the-data").assert_ok();
+        call(&mut operator, "CLUSTER ADDSLOTSRANGE 0 16383").assert_ok();
         let mut clients = [real.port(), port.number()].map(|port| Client::connect(port).unwrap());
         for line in LINES.split('|') {
             let [real, own] = clients.each_mut().map(|client| call(client, line));
@@ -303,7 +303,7 @@ fn the_data_port_presents_a_single_server_except_to_tools() {
         assert_eq!(call(&mut client, "ROLE").items()[0].text(), role);
         let refusal = call(&mut client, "SET a 1").error().unwrap_or_default();
         assert!(!refusal.starts_with("MOVED") && refusal.is_empty() == (role == "master"));
-        call(&mut client, "CLUSTER MYID");
+        call(&mut client, "CLUSTER MYID").assert_no_error();
         assert_eq!(client.cluster_info("cluster_known_nodes"), "3");
     }
     let others = call(&mut shape.sentinel(), "SENTINEL SENTINELS main");
@@ -318,10 +318,10 @@ fn the_data_port_presents_a_single_server_except_to_tools() {
 
     let (mut client, mut subscriber) = (primary.client(), shape.sentinel());
     // Subscribe to a pattern that does not match the sentinel's own events, because those can arrive at any time.
-    call(&mut subscriber, "PSUBSCRIBE n*");
-    call(&mut client, "PUBLISH news private");
+    call(&mut subscriber, "PSUBSCRIBE n*").assert_no_error();
+    call(&mut client, "PUBLISH news private").assert_no_error();
     for line in ["SELECT 31", "SET b 2", "SWAPDB 0 31"] {
-        call(&mut client, line).ok();
+        call(&mut client, line).assert_ok();
     }
     assert_eq!(call(&mut client, "GET a").text(), "1");
     assert_eq!(call(&mut replica.client(), "GET b").text(), "2");
@@ -335,7 +335,7 @@ fn the_data_port_presents_a_single_server_except_to_tools() {
     admin::run(&["backup", "--port", &port, backup.to_str().unwrap()]).success();
 
     // Check that SWAPDB has also reached the append-only files: delete the pools, so that the servers must load those files.
-    call(&mut client, "WAITAOF 1 1 0");
+    call(&mut client, "WAITAOF 1 1 0").assert_no_error();
     for server in &mut shape.servers[..2] {
         server.kill9();
         std::fs::remove_file(server.dir().join("eagle.pool")).unwrap();
@@ -352,7 +352,7 @@ fn the_port_speaks_tls_if_the_node_has_no_plain_one() {
         .tls(&certificates)
         .option("tls-cluster", "yes")
         .start();
-    call(&mut server.client(), "CLUSTER ADDSLOTSRANGE 0 16383").ok();
+    call(&mut server.client(), "CLUSTER ADDSLOTSRANGE 0 16383").assert_ok();
     let mut sentinel = Client::connect_tls(port.number(), &certificates).unwrap();
     wait_until("the sentinel to name the node", LONG, || {
         named_port(&mut sentinel) == Some(server.tls_port())

@@ -59,7 +59,7 @@ fn shard() -> [Server; 3] {
 
 fn subscribe(node: &Server) -> Client {
     let mut client = node.client();
-    call(&mut client, "SUBSCRIBE +switch-master");
+    call(&mut client, "SUBSCRIBE +switch-master").assert_no_error();
     client
 }
 
@@ -79,7 +79,7 @@ fn each_node_describes_the_shard_and_takes_a_planned_failover() {
             &mut node.client(),
             "CONFIG SET cluster-lossless-timeout 600000",
         )
-        .ok();
+        .assert_ok();
     }
     wait_settled(&nodes);
     for node in &nodes {
@@ -120,9 +120,9 @@ fn each_node_describes_the_shard_and_takes_a_planned_failover() {
     for (round, asked) in [0, 2, 1].into_iter().enumerate() {
         let (old, new) = (&nodes[round % 2], &nodes[1 - round % 2]);
         let (mut writer, mut reader) = (old.client(), new.client());
-        call(&mut writer, "SELECT 3").ok();
-        call(&mut writer, &format!("MSET a {round} b {round}")).ok();
-        call(&mut reader, "SELECT 3").ok();
+        call(&mut writer, "SELECT 3").assert_ok();
+        call(&mut writer, &format!("MSET a {round} b {round}")).assert_ok();
+        call(&mut reader, "SELECT 3").assert_ok();
         assert_eq!(
             call(&mut reader, "MGET a b").items()[1].text(),
             round.to_string()
@@ -132,14 +132,14 @@ fn each_node_describes_the_shard_and_takes_a_planned_failover() {
                 .expect_error()
                 .starts_with("READONLY")
         );
-        call(&mut writer, "SADD names a b");
+        call(&mut writer, "SADD names a b").assert_no_error();
         for (client, command) in [(&mut writer, "SORT"), (&mut reader, "SORT_RO")] {
             let sorted = call(client, &format!("{command} names BY * GET *"));
             assert_eq!(sorted.items()[1].text(), round.to_string());
         }
         let mut listener = old.client();
-        call(&mut listener, "SUBSCRIBE news");
-        call(&mut nodes[asked].client(), "SENTINEL FAILOVER main").ok();
+        call(&mut listener, "SUBSCRIBE news").assert_no_error();
+        call(&mut nodes[asked].client(), "SENTINEL FAILOVER main").assert_ok();
         for subscriber in &mut subscribers {
             assert_switch(subscriber, old, new);
         }
@@ -149,7 +149,7 @@ fn each_node_describes_the_shard_and_takes_a_planned_failover() {
         wait_settled(&nodes);
     }
     let mut aware = nodes[0].client();
-    call(&mut aware, "CLUSTER SLOTS");
+    call(&mut aware, "CLUSTER SLOTS").assert_no_error();
     assert!(
         call(&mut aware, "GET a")
             .expect_error()
@@ -161,7 +161,7 @@ fn each_node_describes_the_shard_and_takes_a_planned_failover() {
 fn a_node_without_a_majority_names_no_primary_and_sends_its_clients_away() {
     let mut nodes = shard();
     let mut client = nodes[0].client();
-    call(&mut client, "SET kept 1").ok();
+    call(&mut client, "SET kept 1").assert_ok();
     nodes[1..].iter().for_each(|node| node.signal(Signal::STOP));
     wait_until("the connection to end", LONG, || {
         client.try_call(&["PING"]).is_err()
@@ -196,7 +196,7 @@ fn a_node_without_a_majority_names_no_primary_and_sends_its_clients_away() {
         &mut nodes[1].client(),
         "CONFIG SET cluster-replica-no-failover yes",
     )
-    .ok();
+    .assert_ok();
     nodes[0].kill9();
     let mut witness = nodes[2].client();
     wait_until("the witness to miss the primary", LONG, || {
@@ -207,7 +207,7 @@ fn a_node_without_a_majority_names_no_primary_and_sends_its_clients_away() {
         &mut nodes[1].client(),
         "CONFIG SET cluster-replica-no-failover no",
     )
-    .ok();
+    .assert_ok();
     assert_switch(&mut subscriber, &nodes[0], &nodes[1]);
     wait_until("the new primary to serve", LONG, || {
         call(&mut nodes[1].client(), "GET kept").bytes() == Some(b"1")
@@ -279,7 +279,7 @@ fn each_node_knows_that_a_replica_has_no_link() {
     nodes[1]
         .client()
         .call(&["CONFIG", "SET", "masterauth", ""])
-        .ok();
+        .assert_ok();
     wait_link(&nodes, "ok");
 }
 

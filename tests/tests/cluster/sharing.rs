@@ -65,8 +65,8 @@ fn states(node: &Server) -> Vec<String> {
 
 #[test]
 fn values_reach_nodes_that_were_away_or_are_new_and_survive_kill_9() {
-    let mut cluster = Cluster::create(vec![launch(); 3]).without_failures();
-    call(&cluster.nodes[0], "ACL SETUSER leaver on nopass").ok();
+    let mut cluster = Cluster::create(vec![launch(); 3]);
+    call(&cluster.nodes[0], "ACL SETUSER leaver on nopass").assert_ok();
     load(&cluster.nodes[1], "old", 1).text();
     wait_all(&cluster.nodes, "the first values", |node| {
         has_user(node, "leaver") && libraries(node) == ["old"]
@@ -84,10 +84,10 @@ fn values_reach_nodes_that_were_away_or_are_new_and_survive_kill_9() {
         &nodes[0],
         "ACL SETUSER shop on >in-the-clear ~shop:* +@read (~log:* +set)",
     )
-    .ok();
+    .assert_ok();
     assert_eq!(call(&nodes[1], "ACL DELUSER leaver").int(), 1);
-    call(&nodes[1], "CLUSTER SHARED SET maxmemory-policy allkeys-lru").ok();
-    call(&nodes[0], "FUNCTION DELETE old").ok();
+    call(&nodes[1], "CLUSTER SHARED SET maxmemory-policy allkeys-lru").assert_ok();
+    call(&nodes[0], "FUNCTION DELETE old").assert_ok();
     load(&nodes[0], "new", 2).text();
     cluster.nodes[2].start();
     let is_current = |node: &Server| {
@@ -101,13 +101,13 @@ fn values_reach_nodes_that_were_away_or_are_new_and_survive_kill_9() {
 
     // The newcomer's own users were made later, but outside the cluster.
     let newcomer = launch().cluster_node(60_000).start();
-    call(&newcomer, "ACL SETUSER shop on >another").ok();
-    call(&newcomer, "ACL SETUSER local on nopass").ok();
+    call(&newcomer, "ACL SETUSER shop on >another").assert_ok();
+    call(&newcomer, "ACL SETUSER local on nopass").assert_ok();
     call(
         &newcomer,
         &format!("CLUSTER MEET 127.0.0.1 {}", cluster.nodes[0].port()),
     )
-    .ok();
+    .assert_ok();
     let replicate = format!("CLUSTER REPLICATE {}", cluster.id(0));
     wait_until("the primary to be known", PATIENCE, || {
         call(&newcomer, &replicate).error().is_none()
@@ -132,12 +132,12 @@ fn values_reach_nodes_that_were_away_or_are_new_and_survive_kill_9() {
     cluster.nodes.iter_mut().for_each(Server::kill9);
     let node = &mut cluster.nodes[2];
     node.start();
-    call(node, "AUTH shop in-the-clear").ok();
+    call(node, "AUTH shop in-the-clear").assert_ok();
     assert_eq!(setting(node, "maxmemory-policy"), "allkeys-lru");
     let file = node.dir().join("nodes.conf.shared");
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     assert!(!String::from_utf8_lossy(&std::fs::read(file).unwrap()).contains("in-the-clear"));
-    call(node, "FUNCTION FLUSH").ok();
+    call(node, "FUNCTION FLUSH").assert_ok();
     wait_until("the reset", PATIENCE, || {
         call(node, "CLUSTER RESET").error().is_none()
     });
@@ -146,20 +146,20 @@ fn values_reach_nodes_that_were_away_or_are_new_and_survive_kill_9() {
 
 #[test]
 fn a_node_that_was_away_learns_the_new_password_of_the_nodes() {
-    let mut cluster = Cluster::create(vec![launch(); 3]).without_failures();
+    let mut cluster = Cluster::create(vec![launch(); 3]);
     cluster.nodes[2].kill9();
     call(
         &cluster.nodes[0],
         "ACL SETUSER nodes on >changed ~* &* +@all",
     )
-    .ok();
+    .assert_ok();
     call(
         &cluster.nodes[0],
         "CLUSTER SHARED SET masteruser nodes masterauth changed",
     )
-    .ok();
-    call(&cluster.nodes[0], "CLUSTER SHARED SET timeout 1000").ok();
-    call(&cluster.nodes[1], "CLUSTER SHARED SET timeout 2000").ok();
+    .assert_ok();
+    call(&cluster.nodes[0], "CLUSTER SHARED SET timeout 1000").assert_ok();
+    call(&cluster.nodes[1], "CLUSTER SHARED SET timeout 2000").assert_ok();
     cluster.nodes[2].start();
     let nodes = &cluster.nodes;
     wait_all(nodes, "the password", |node| {
@@ -177,8 +177,7 @@ fn a_node_that_was_away_learns_the_new_password_of_the_nodes() {
 fn what_is_not_shared_is_named() {
     let open = launch().option("cluster-bus-secret-required", "no");
     let without_secret = Launch::eagledb().option("cluster-sharing", "yes");
-    let cluster = Cluster::create(vec![open.clone(), open, without_secret, Launch::redis()])
-        .without_failures();
+    let cluster = Cluster::create(vec![open.clone(), open, without_secret, Launch::redis()]);
     let nodes = &cluster.nodes;
     for name in [
         "port",
@@ -212,7 +211,7 @@ fn what_is_not_shared_is_named() {
     );
     assert!(!has_user(&nodes[1], "shop") && libraries(&nodes[1]).is_empty());
     assert_eq!(setting(&nodes[1], "hz"), "10");
-    call(&nodes[0], "CLUSTER SHARED SET hz 20").ok();
+    call(&nodes[0], "CLUSTER SHARED SET hz 20").assert_ok();
     let wait_state = |text: &str, count: usize| {
         wait_until(text, PATIENCE, || {
             states(&nodes[0])
@@ -231,7 +230,7 @@ fn what_is_not_shared_is_named() {
     wait_state("not-covered", 2);
     assert_eq!(setting(&nodes[2], "hz"), "10");
 
-    call(&nodes[1], "CONFIG SET hz 40").ok();
+    call(&nodes[1], "CONFIG SET hz 40").assert_ok();
     wait_state("setting hz: CONFIG SET has changed it", 1);
     assert_eq!(call(&nodes[0], "CLUSTER SHARED UNSET hz timeout").int(), 1);
     wait_state("incomplete", 0);
@@ -240,14 +239,14 @@ fn what_is_not_shared_is_named() {
 #[test]
 fn an_upgrade_does_not_undo_what_is_shared_meanwhile() {
     let mut node = sharing(preset::eagledb()).start_alone();
-    call(&node, "ACL SETUSER leaver on nopass").ok();
-    call(&node, "CONFIG SET maxclients 77").ok();
+    call(&node, "ACL SETUSER leaver on nopass").assert_ok();
+    call(&node, "CONFIG SET maxclients 77").assert_ok();
     let port = node.port().to_string();
     let mut upgrade = Running::start(&["cluster", "upgrade", "-p", &port, "--allow-gaps"]);
     upgrade.wait_said("now");
     assert_eq!(call(&node, "ACL DELUSER leaver").int(), 1);
-    call(&node, "ACL SETUSER joiner on nopass").ok();
-    call(&node, "CLUSTER SHARED SET timeout 1000").ok();
+    call(&node, "ACL SETUSER joiner on nopass").assert_ok();
+    call(&node, "CLUSTER SHARED SET timeout 1000").assert_ok();
     node.kill9();
     node.start();
     upgrade.finish().success();
@@ -263,8 +262,8 @@ fn an_upgrade_does_not_undo_what_is_shared_meanwhile() {
 
 #[test]
 fn a_node_that_was_away_never_admits_a_deleted_user() {
-    let mut cluster = Cluster::create(vec![launch(); 3]).without_failures();
-    call(&cluster.nodes[2], "ACL SETUSER leaver on nopass").ok();
+    let mut cluster = Cluster::create(vec![launch(); 3]);
+    call(&cluster.nodes[2], "ACL SETUSER leaver on nopass").assert_ok();
     wait_all(&cluster.nodes, "the user", |node| has_user(node, "leaver"));
     cluster.nodes[2].kill9();
     assert_eq!(call(&cluster.nodes[0], "ACL DELUSER leaver").int(), 1);
@@ -275,12 +274,12 @@ fn a_node_that_was_away_never_admits_a_deleted_user() {
 
 #[test]
 fn the_status_names_a_node_with_another_password() {
-    let cluster = Cluster::create(vec![launch(); 3]).without_failures();
+    let cluster = Cluster::create(vec![launch(); 3]);
     let mut client = cluster.nodes[1].client();
     for (password, count) in [("", 0), ("other", 1), ("", 0)] {
         client
             .call(&["CONFIG", "SET", "requirepass", password])
-            .ok();
+            .assert_ok();
         wait_until("the status to follow", PATIENCE, || {
             let mut states = states(&cluster.nodes[0]);
             states.retain(|state| state != "ok");
@@ -302,7 +301,7 @@ fn shared_settings_need_what_config_set_needs() {
         assert!(call(&node, "CLUSTER SHARED LIST").items().is_empty());
     }
     let node = launch().start_alone();
-    call(&node, "ACL SETUSER default -config|set").ok();
+    call(&node, "ACL SETUSER default -config|set").assert_ok();
     for line in changes {
         assert!(call(&node, line).expect_error().starts_with("NOPERM"));
     }

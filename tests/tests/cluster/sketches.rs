@@ -12,7 +12,7 @@ fn values_of_all_types_move_and_then_change_as_before() {
     let mut client = pair.client(0);
     fill(&mut client, "{b}");
     for key in eagledb_tests::sketches::KEYS {
-        must(&mut client, &format!("COPY {{b}}{key} {{bar}}{key}"));
+        must(&mut client, &format!("COPY {{b}}{key} {{bar}}{key}")).assert_no_error();
     }
     pair.move_from(0);
     change(&mut client, "{bar}", 1);
@@ -43,13 +43,13 @@ fn a_large_filter_moves_in_pieces_while_it_grows() {
     }
     client
         .call(&[b"BF.LOADCHUNK", &b"bar"[..], b"1", &header])
-        .ok();
-    must(&mut client, &format!("BF.MADD bar {}", numbers(0..900)));
-    must(&mut client, "PEXPIREAT bar 32503680000000");
+        .assert_ok();
+    must(&mut client, &format!("BF.MADD bar {}", numbers(0..900))).assert_no_error();
+    must(&mut client, "PEXPIREAT bar 32503680000000").assert_no_error();
     pair.begin_and_hold();
     pair.0.nodes[1].signal(Signal::STOP);
     wait_stopped(pair.0.nodes[1].pid());
-    must(&mut client, "COPY bar {b}large");
+    must(&mut client, "COPY bar {b}large").assert_no_error();
     wait_until("the socket to be full", PATIENCE, || {
         let unsent: usize = pair.field(0, "remaining_repl_size").parse().unwrap();
         assert!(unsent < 1 << 20, "{unsent} bytes wait at once");
@@ -59,7 +59,8 @@ fn a_large_filter_moves_in_pieces_while_it_grows() {
         must(
             &mut client,
             &format!("BF.MADD {key} {}", numbers(900..1100)),
-        );
+        )
+        .assert_no_error();
     }
     pair.0.nodes[1].signal(Signal::CONT);
     pair.release();
@@ -88,12 +89,12 @@ fn a_move_to_valkey_without_the_module_fails_and_keeps_the_filter() {
 
 #[test]
 fn a_namespace_prefixes_all_keys_of_a_merge() {
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = Cluster::forwarding();
     let mut outside = cluster.nodes[0].client();
-    must(&mut outside, "CMS.INITBYDIM a 9 9");
+    must(&mut outside, "CMS.INITBYDIM a 9 9").assert_no_error();
     for (number, node) in cluster.nodes.iter().enumerate() {
         let mut client = node.client();
-        must(&mut client, "CLIENT NAMESPACE shop");
+        must(&mut client, "CLIENT NAMESPACE shop").assert_no_error();
         if number == 0 {
             for line in [
                 "CMS.INITBYDIM a 8 2",
@@ -101,7 +102,7 @@ fn a_namespace_prefixes_all_keys_of_a_merge() {
                 "CMS.INCRBY b x 1",
                 "TDIGEST.CREATE c",
             ] {
-                must(&mut client, line);
+                must(&mut client, line).assert_no_error();
             }
         }
         for line in [
@@ -109,7 +110,7 @@ fn a_namespace_prefixes_all_keys_of_a_merge() {
             &format!("TDIGEST.ADD c {number}"),
             "TDIGEST.MERGE d 1 c",
         ] {
-            must(&mut client, line);
+            must(&mut client, line).assert_no_error();
         }
         assert_eq!(
             must(&mut client, "CMS.QUERY a x").items()[0].int(),

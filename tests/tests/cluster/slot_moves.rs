@@ -102,7 +102,7 @@ fn migrate(from: &mut Client, to: &Server, key: &str) {
         .expect("the source listens");
     from.flush().expect("the source listens");
     let reply = from.receive_within(PATIENCE).expect("an answer");
-    reply.ok();
+    reply.assert_ok();
 }
 
 /// A large key moves from EagleDB to Redis and back, and from one EagleDB to another.
@@ -124,7 +124,7 @@ fn a_large_key_moves_unchanged() {
             holder = target.client();
             assert_eq!(digest(&mut holder, "large"), before, "{kind} {place}");
         }
-        holder.call(&["DEL", "large"]);
+        holder.call(&["DEL", "large"]).assert_no_error();
     }
 }
 
@@ -157,8 +157,10 @@ fn slots_of_all_types_are_resharded_both_ways_under_load() {
         let key = format!("{{{tag}}}:string");
         nodes[REDIS]
             .call(&["SET", &key, &"x".repeat(1 + index * 3000)])
-            .ok();
-        nodes[REDIS].call(&["PEXPIREAT", &key, "4102444800000"]);
+            .assert_ok();
+        nodes[REDIS]
+            .call(&["PEXPIREAT", &key, "4102444800000"])
+            .assert_no_error();
         nodes[REDIS]
             .call(&[
                 "XGROUP",
@@ -167,14 +169,14 @@ fn slots_of_all_types_are_resharded_both_ways_under_load() {
                 "group",
                 "0",
             ])
-            .ok();
+            .assert_ok();
         keys.push(key);
         let key = format!("{{{tag}}}:hll");
         // Longer than strings that RESTORE stores as `embstr`.
         let members: Vec<String> = (0..40).map(|number| format!("member:{number}")).collect();
         let mut words = vec!["PFADD", &*key];
         words.extend(members.iter().map(String::as_str));
-        nodes[REDIS].call(&words);
+        nodes[REDIS].call(&words).assert_no_error();
         keys.push(key);
     }
     let told = |client: &mut Client| -> Vec<[Reply; 4]> {

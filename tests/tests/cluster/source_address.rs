@@ -52,11 +52,13 @@ impl Node {
 #[test]
 fn nodes_with_their_own_addresses_form_a_cluster_and_connect_from_them() {
     let mut nodes = ["127.0.0.2", "127.0.0.3", "127.0.0.4"].map(Node::start);
-    nodes[0].call("CLUSTER ADDSLOTSRANGE 0 8191").ok();
-    nodes[1].call("CLUSTER ADDSLOTSRANGE 8192 16383").ok();
+    nodes[0].call("CLUSTER ADDSLOTSRANGE 0 8191").assert_ok();
+    nodes[1]
+        .call("CLUSTER ADDSLOTSRANGE 8192 16383")
+        .assert_ok();
     let meet = format!("CLUSTER MEET {}", nodes[0].host_and_port());
-    nodes[1].call(&meet).ok();
-    nodes[2].call(&meet).ok();
+    nodes[1].call(&meet).assert_ok();
+    nodes[2].call(&meet).assert_ok();
     // A node that is met takes the other's address from the connection.
     wait_until("the cluster to form", LONG, || {
         nodes.iter_mut().all(|node| {
@@ -69,24 +71,27 @@ fn nodes_with_their_own_addresses_form_a_cluster_and_connect_from_them() {
     let near_id = near.call("CLUSTER MYID").text();
     let far_id = far.call("CLUSTER MYID").text();
 
-    replica.call(&format!("CLUSTER REPLICATE {near_id}")).ok();
+    replica
+        .call(&format!("CLUSTER REPLICATE {near_id}"))
+        .assert_ok();
     near.expect(replica.host, "flags=S");
 
     near.call("HSET bar title near").int();
     near.call("HSET foo title far").int();
     far.expect(near.host, "cmd=hset");
 
-    near.call("FT.CREATE titles SCHEMA title TEXT").ok();
+    near.call("FT.CREATE titles SCHEMA title TEXT").assert_ok();
     assert_eq!(near.call("FT.SEARCH titles *").items()[0].int(), 2);
     far.expect(near.host, "cmd=ft._shard");
 
     // The delay keeps the move's connection open.
-    near.call("CONFIG SET rdb-key-save-delay 60000000").ok();
-    moves::begin(&mut near.client, (5061, 5061), &far_id).ok();
+    near.call("CONFIG SET rdb-key-save-delay 60000000")
+        .assert_ok();
+    moves::begin(&mut near.client, (5061, 5061), &far_id).assert_ok();
     far.expect(near.host, "flags=i");
-    near.call("CLUSTER CANCELSLOTMIGRATIONS").ok();
-    near.call("CONFIG SET rdb-key-save-delay 0").ok();
-    moves::begin(&mut near.client, (0, 5060), &far_id).ok();
+    near.call("CLUSTER CANCELSLOTMIGRATIONS").assert_ok();
+    near.call("CONFIG SET rdb-key-save-delay 0").assert_ok();
+    moves::begin(&mut near.client, (0, 5060), &far_id).assert_ok();
     wait_until("the slots to move", LONG, || {
         moves::all(&mut near.client)[0]["state"] == "success"
     });
@@ -97,7 +102,7 @@ fn nodes_with_their_own_addresses_form_a_cluster_and_connect_from_them() {
             .is_none()
     });
     far.call(&format!("MIGRATE {} foo 0 60000", near.host_and_port()))
-        .ok();
+        .assert_ok();
     near.expect(far.host, "cmd=restore-asking");
 }
 
@@ -111,11 +116,11 @@ fn the_source_can_change_and_one_that_is_not_local_is_ignored() {
         let port = target.port().to_string();
         client
             .call(&["CONFIG", "SET", "bind-source-addr", configured])
-            .ok();
-        client.call(&["SET", "key", "value"]).ok();
+            .assert_ok();
+        client.call(&["SET", "key", "value"]).assert_ok();
         client
             .call(&["MIGRATE", "127.0.0.1", &port, "key", "0", "60000"])
-            .ok();
+            .assert_ok();
         let list = target.client().call(&["CLIENT", "LIST"]).text();
         let line = list.lines().find(|line| line.contains("cmd=restore"));
         assert!(line.unwrap().contains(&format!(" addr={seen}:")), "{list}");

@@ -106,7 +106,7 @@ impl Sites {
         let source = two_shards(archived());
         let mut client = source.client();
         for key in (0..KEYS).map(|key| key.to_string()) {
-            client.call(&["SET", &key, &key]).unwrap().ok();
+            client.call(&["SET", &key, &key]).unwrap().assert_ok();
         }
         let archiver = start_archiver(&source.nodes[0], text(archive.path()), &QUICK);
         let options = ["--work-dir", text(work.path())];
@@ -158,14 +158,14 @@ impl Sites {
         self.follower.wait_said("The standby is loaded");
         if step == Step::Replacing {
             let mut client = self.standby().client();
-            must(&mut client, "CLIENT PAUSE 60000 WRITE");
+            must(&mut client, "CLIENT PAUSE 60000 WRITE").assert_no_error();
             wait_until("the first batch of the load", LONG, || {
                 client.info("blocked_clients") != "0"
                     || self.figure("standby_loading") == 1
                     || self.figure("standby_latest_instant_ms") >= self.moved_ms
             });
             self.follower.signal(Signal::STOP);
-            must(&mut client, "CLIENT UNPAUSE");
+            must(&mut client, "CLIENT UNPAUSE").assert_no_error();
         }
         self.follower.signal(Signal::STOP);
     }
@@ -175,16 +175,16 @@ impl Sites {
         let dead = self.source.id(1);
         self.source.nodes.pop().unwrap().kill9();
         let mut first = self.source.nodes[0].client();
-        must(&mut first, &format!("CLUSTER FORGET {dead}"));
+        must(&mut first, &format!("CLUSTER FORGET {dead}")).assert_no_error();
         let slot = must(&mut first, "CLUSTER KEYSLOT 3").int();
         let add = format!("CLUSTER ADDSLOTSRANGE 8000 16383 {slot} {slot}");
         if is_by_new_node {
             let new = node(archived()).start();
             let port = self.source.nodes[0].port();
-            must(&mut new.client(), &format!("CLUSTER MEET 127.0.0.1 {port}"));
+            must(&mut new.client(), &format!("CLUSTER MEET 127.0.0.1 {port}")).assert_no_error();
             self.source.nodes.push(new);
         }
-        must(&mut self.source.nodes.last().unwrap().client(), &add);
+        must(&mut self.source.nodes.last().unwrap().client(), &add).assert_no_error();
         self.source.wait_agreed();
     }
 
@@ -204,7 +204,7 @@ impl Sites {
             Fault::StandbyKilled | Fault::StandbyRebooted => restart(&mut self.second.nodes[0]),
             Fault::StandbyFailsOver => {
                 self.second.nodes[0].kill9();
-                must(&mut self.standby().client(), "CLUSTER FAILOVER TAKEOVER");
+                must(&mut self.standby().client(), "CLUSTER FAILOVER TAKEOVER").assert_no_error();
             }
             Fault::WorkDirGone => {
                 std::fs::remove_dir_all(self.work.path()).unwrap();
@@ -384,7 +384,7 @@ fn a_stopped_standby_that_loses_one_shard_keeps_the_other() {
         .client()
         .call(&["SET", "3", "later"])
         .unwrap()
-        .ok();
+        .assert_ok();
     wait_applied(&mut sites.standby().client());
     stop(sites.archiver.take().unwrap());
     sites.follower.signal(Signal::STOP);

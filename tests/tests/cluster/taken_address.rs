@@ -11,8 +11,11 @@ const STAND: [&str; 4] = ["CONFIG", "SET", "cluster-replica-no-failover", "no"];
 /// Three primaries, and the index of the second one's replica, which has `KEY` and has refused the node at its primary's address.
 fn cluster_with_stranger() -> (Cluster, usize) {
     let launch = || Launch::eagledb().option("repl-diskless-sync-delay", "0");
-    let mut cluster = Cluster::create(vec![launch(), launch(), launch()]);
-    cluster.nodes[1].client().call(&["SET", KEY, "value"]).ok();
+    let mut cluster = Cluster::create(vec![launch(), launch(), launch()]).detecting_failures();
+    cluster.nodes[1]
+        .client()
+        .call(&["SET", KEY, "value"])
+        .assert_ok();
     let replica = launch()
         .option("busy-reply-threshold", "10")
         .option("cluster-allow-reads-when-down", "yes")
@@ -45,7 +48,7 @@ fn takes_over_with_the_key(replica: &Server) {
 #[test]
 fn the_replica_keeps_its_keys_and_takes_over() {
     let (cluster, replica) = cluster_with_stranger();
-    cluster.nodes[replica].client().call(&STAND).ok();
+    cluster.nodes[replica].client().call(&STAND).assert_ok();
     takes_over_with_the_key(&cluster.nodes[replica]);
 }
 
@@ -55,7 +58,7 @@ fn an_elected_replica_loads_no_snapshot() {
     let (cluster, replica) = cluster_with_stranger();
     let replica = &cluster.nodes[replica];
     let mut holder = replica.client();
-    holder.call(&["READONLY"]).ok();
+    holder.call(&["READONLY"]).assert_ok();
     holder.send(&STAND).unwrap();
     holder
         .send(&["EVAL_RO", "while true do end", "1", KEY])
@@ -66,8 +69,8 @@ fn an_elected_replica_loads_no_snapshot() {
         assert_eq!(stranger.info("sync_full"), "0");
         replica.log().contains("this node has become a primary")
     });
-    replica.client().call(&["SCRIPT", "KILL"]).ok();
-    holder.receive().unwrap().ok();
-    holder.receive().unwrap();
+    replica.client().call(&["SCRIPT", "KILL"]).assert_ok();
+    holder.receive().unwrap().assert_ok();
+    holder.receive().unwrap().assert_no_error();
     takes_over_with_the_key(replica);
 }

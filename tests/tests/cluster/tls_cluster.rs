@@ -36,7 +36,7 @@ fn hand_over(cluster: &Cluster, primary: usize, replica: usize) {
     wait_linked(&cluster.nodes[replica]);
     cluster.wait_agreed();
     let mut client = cluster.nodes[replica].client();
-    client.call(&["CLUSTER", "FAILOVER"]).ok();
+    client.call(&["CLUSTER", "FAILOVER"]).assert_ok();
     wait_role(&cluster.nodes[replica], "master");
     wait_role(&cluster.nodes[primary], "slave");
     wait_linked(&cluster.nodes[primary]);
@@ -46,11 +46,16 @@ fn hand_over(cluster: &Cluster, primary: usize, replica: usize) {
 fn slots_and_roles_move_between_eagledb_and_redis() {
     let certificates = Certificates::make();
     let kinds = [Kind::EagleDb, Kind::Redis, Kind::EagleDb];
-    let mut cluster = Cluster::create(kinds.map(|kind| node(kind, &certificates)).to_vec());
+    let mut cluster =
+        Cluster::create(kinds.map(|kind| node(kind, &certificates)).to_vec()).detecting_failures();
     let of_eagledb = cluster.add_replica(node(Kind::Redis, &certificates), 0);
     let of_redis = cluster.add_replica(node(Kind::EagleDb, &certificates), 1);
     // It is in slot 0, so it goes to Redis and on to EagleDB.
-    cluster.client().call(&["SET", "{06S}", "1"]).unwrap().ok();
+    cluster
+        .client()
+        .call(&["SET", "{06S}", "1"])
+        .unwrap()
+        .assert_ok();
     let redirects = cluster.while_writing(|| {
         cluster.reshard(0, 1, 10);
         cluster.reshard(1, 2, 20);
@@ -108,7 +113,7 @@ fn each_client_is_told_the_port_of_its_kind() {
     let certificates = Certificates::make();
     let both = |kind| between_nodes(Launch::of(kind).tls_beside_plain(&certificates));
     let kinds = [Kind::EagleDb, Kind::Redis, Kind::EagleDb];
-    let cluster = Cluster::create(kinds.map(both).to_vec()).without_failures();
+    let cluster = Cluster::create(kinds.map(both).to_vec());
     let (plain, tls) = (cluster.nodes[2].port(), cluster.nodes[2].tls_port());
     for asked in [0, 1] {
         wait_told(&cluster, asked, plain, tls);
@@ -117,7 +122,11 @@ fn each_client_is_told_the_port_of_its_kind() {
     }
 
     // A tool without TLS names the plain port to MIGRATE.
-    cluster.client().call(&["SET", "bar", "1"]).unwrap().ok();
+    cluster
+        .client()
+        .call(&["SET", "bar", "1"])
+        .unwrap()
+        .assert_ok();
     cluster.move_slot(5061, 0, 1);
     assert_eq!(cluster.nodes[1].client().call(&["GET", "bar"]).text(), "1");
 
@@ -125,11 +134,11 @@ fn each_client_is_told_the_port_of_its_kind() {
     // Alone, this one stands for the TLS port.
     client
         .call(&["CONFIG", "SET", "cluster-announce-port", "1"])
-        .ok();
+        .assert_ok();
     wait_told(&cluster, 0, plain, 1);
     client
         .call(&["CONFIG", "SET", "cluster-announce-tls-port", "2"])
-        .ok();
+        .assert_ok();
     for asked in [0, 1] {
         wait_told(&cluster, asked, 1, 2);
     }
@@ -141,7 +150,7 @@ fn clients_and_replicas_may_have_tls_without_the_bus() {
     let launch = Launch::eagledb()
         .tls_beside_plain(&certificates)
         .option("repl-diskless-sync-delay", "0");
-    let mut cluster = Cluster::create(vec![launch.clone(); 3]).without_failures();
+    let mut cluster = Cluster::create(vec![launch.clone(); 3]);
     let (plain, tls) = (cluster.nodes[2].port(), cluster.nodes[2].tls_port());
     wait_told(&cluster, 0, plain, tls);
     let replica = cluster.add_replica(launch, 2);
@@ -149,7 +158,7 @@ fn clients_and_replicas_may_have_tls_without_the_bus() {
     assert_eq!(client.info("master_port"), plain.to_string());
     client
         .call(&["CONFIG", "SET", "tls-replication", "yes"])
-        .ok();
+        .assert_ok();
     wait_until("the link to have TLS", LONG, || {
         client.info("master_port") == tls.to_string() && client.info("master_link_status") == "up"
     });
@@ -161,23 +170,23 @@ fn requests_are_forwarded_over_tls() {
     let launch = |kind| node(kind, &certificates);
     let near = launch(Kind::EagleDb).option("cluster-routing", "proxy");
     let launches = vec![near, launch(Kind::Redis), launch(Kind::EagleDb)];
-    let cluster = Cluster::create(launches).without_failures();
+    let cluster = Cluster::create(launches);
     let [mut client, mut other] = [(); 2].map(|()| cluster.nodes[0].client());
     // More than a socket takes at once, so that TLS holds some back.
     let long = "x".repeat(8 << 20);
     for key in &KEYS_OF_ALL[1..] {
-        client.call(&["SET", key, &long]).ok();
+        client.call(&["SET", key, &long]).assert_ok();
         assert!(client.call(&["GETDEL", key]).text() == long);
         // Twice, so that the connection of a client that waits is used again.
         for _ in 0..2 {
             other.send(&["BLPOP", key, "0"]).unwrap();
             other.flush().unwrap();
-            client.call(&["RPUSH", key, "element"]);
+            client.call(&["RPUSH", key, "element"]).assert_no_error();
             assert_eq!(other.message(), [key, "element"]);
         }
         let mut subscriber = cluster.nodes[0].client();
-        subscriber.call(&["SSUBSCRIBE", key]);
-        client.call(&["SPUBLISH", key, "news"]);
+        subscriber.call(&["SSUBSCRIBE", key]).assert_no_error();
+        client.call(&["SPUBLISH", key, "news"]).assert_no_error();
         assert_eq!(subscriber.message(), ["smessage", key, "news"]);
     }
 
@@ -185,16 +194,16 @@ fn requests_are_forwarded_over_tls() {
     let set_timeout = |client: &mut Client, ms| {
         client
             .call(&["CONFIG", "SET", "cluster-proxy-timeout", ms])
-            .ok();
+            .assert_ok();
     };
-    client.call(&["SET", "foo", "old"]).ok();
+    client.call(&["SET", "foo", "old"]).assert_ok();
     cluster.nodes[2].signal(Signal::STOP);
     set_timeout(&mut client, "500");
     let lost = client.call(&["SET", "foo", "lost"]).expect_error();
     assert!(lost.contains("is unknown"), "{lost}");
     set_timeout(&mut client, "30000");
     cluster.nodes[2].signal(Signal::CONT);
-    client.call(&["SET", "foo", "new"]).ok();
+    client.call(&["SET", "foo", "new"]).assert_ok();
     assert_eq!(client.call(&["GET", "foo"]).text(), "new");
 }
 
@@ -206,7 +215,7 @@ fn the_bus_lets_no_stranger_in_and_says_why() {
         let port = to.port().to_string();
         from.client()
             .call(&["CLUSTER", "MEET", "127.0.0.1", &port])
-            .ok();
+            .assert_ok();
     };
     let member = start(node(Kind::EagleDb, &own));
     let bus = ("127.0.0.1", member.port() + BUS_OFFSET);
@@ -222,7 +231,7 @@ fn the_bus_lets_no_stranger_in_and_says_why() {
     let mut client = member.client();
     client
         .call(&["CONFIG", "SET", "tls-auth-clients", "no"])
-        .ok();
+        .assert_ok();
     let nameless = Client::connect_tls_with(bus.1, own.client_config(None));
     assert!(nameless.and_then(|mut link| link.receive()).is_err());
     wait_logged(&member, "the peer did not show a certificate");
@@ -252,7 +261,6 @@ fn libraries_with_verification_go_through_resharding_and_failover() {
     let launch = node(Kind::EagleDb, &certificates);
     let mut cluster = Cluster::create(vec![launch.clone(); 3]);
     let replica = cluster.add_replica(launch, 0);
-    let cluster = cluster.without_failures();
     let files = ["ca.crt", "client.crt", "client.key"].map(|file| certificates.path(file));
     let rounds = |library: &Library| {
         let count = cluster.client().call(&["INCRBY", &library.counter(), "0"]);

@@ -28,12 +28,14 @@ fn a_large_set_moves_in_pieces_while_it_changes() {
     fill(&mut client, "bar", 0..500);
     let filler = "x".repeat(1 << 20);
     for name in 400..416 {
-        client.call(&["VSETATTR", "bar", &name.to_string(), &filler]);
+        client
+            .call(&["VSETATTR", "bar", &name.to_string(), &filler])
+            .assert_no_error();
     }
     pair.begin_and_hold();
     pair.0.nodes[1].signal(Signal::STOP);
     wait_stopped(pair.0.nodes[1].pid());
-    must(&mut client, "COPY bar {b}large");
+    must(&mut client, "COPY bar {b}large").assert_no_error();
     wait_until("the socket to be full", PATIENCE, || {
         let unsent: usize = pair.field(0, "remaining_repl_size").parse().unwrap();
         assert!(unsent < 3 << 20, "{unsent} bytes wait at once");

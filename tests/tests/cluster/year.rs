@@ -273,7 +273,7 @@ impl Site {
 
     fn client(&self, node: &Server) -> Client {
         let mut client = node.client();
-        client.call(&["AUTH", self.password()]).ok();
+        client.call(&["AUTH", self.password()]).assert_ok();
         client
     }
 
@@ -287,8 +287,8 @@ impl Site {
     #[track_caller]
     fn call_and_save(&self, line: &str) {
         for node in &self.nodes {
-            self.call(node, line);
-            self.call(node, "CONFIG REWRITE");
+            self.call(node, line).assert_no_error();
+            self.call(node, "CONFIG REWRITE").assert_no_error();
         }
     }
 
@@ -478,9 +478,9 @@ impl Site {
             line += &format!(" masterauth {password}");
         }
         for (node, mut client) in self.nodes.iter().zip(clients) {
-            client.call(&words(&line)).ok();
+            client.call(&words(&line)).assert_ok();
             match way {
-                Way::Command => client.call(&["CONFIG", "REWRITE"]).ok(),
+                Way::Command => client.call(&["CONFIG", "REWRITE"]).assert_ok(),
                 // Replace the line `user default` too, because an earlier CONFIG REWRITE has written the old password into it.
                 Way::File => edit(
                     node,
@@ -552,7 +552,8 @@ impl Site {
                 let known = self.call(&node, "CLUSTER NODES").text();
                 known.lines().any(|line| line.starts_with(id))
             });
-            self.call(&node, &format!("CLUSTER REPLICATE {id}"));
+            self.call(&node, &format!("CLUSTER REPLICATE {id}"))
+                .assert_no_error();
         }
         let id = self.id(&node);
         self.nodes.push(node);
@@ -577,7 +578,9 @@ impl Site {
             let mut sent_at: Option<Instant> = None;
             wait_until("the failover", 2 * LONG, || {
                 if sent_at.is_none_or(|at| at.elapsed() > Duration::from_secs(12)) {
-                    self.client(heir).call(&["CLUSTER", "FAILOVER"]);
+                    self.client(heir)
+                        .call(&["CLUSTER", "FAILOVER"])
+                        .assert_no_error();
                     sent_at = Some(Instant::now());
                 }
                 self.is_primary(heir)
@@ -629,7 +632,7 @@ impl Site {
         let primaries = Vec::from_iter(self.nodes.iter().filter(|node| self.is_primary(node)));
         for node in &primaries {
             self.redis_cli(node, &format!("--rdb {path}/{}.rdb", node.port()));
-            self.call(node, "FLUSHALL");
+            self.call(node, "FLUSHALL").assert_no_error();
         }
         for node in &primaries {
             self.eagledb(&format!(
@@ -652,7 +655,7 @@ impl Site {
             self.remove_node(0);
         }
         for node in &self.nodes {
-            self.call(node, "CONFIG REWRITE");
+            self.call(node, "CONFIG REWRITE").assert_no_error();
         }
     }
 }

@@ -1,4 +1,5 @@
 //! Rules for the source code itself. They need no server.
+#![deny(unused_must_use)]
 
 mod builds;
 mod documents;

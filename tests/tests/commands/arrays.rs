@@ -89,7 +89,10 @@ fn an_array_follows_its_model_and_survives_kill_9() {
             client.send(&change(&mut rng, &mut model).0).expect("sent");
             states.push(model.clone());
         }
-        client.receive().expect("the first is acknowledged");
+        client
+            .receive()
+            .expect("the first is acknowledged")
+            .assert_no_error();
         check(&mut server, &pool);
         model = scan(&mut server.client(), "a", "0", LAST)
             .into_iter()
@@ -110,13 +113,13 @@ fn an_array_is_copied_saved_and_rewritten_whole() {
     }
     call(&mut client, "ARSEEK a 77").int();
     call(&mut client, "COPY a b").int();
-    call(&mut client, "RENAME b c").ok();
-    call(&mut client, "BGREWRITEAOF");
+    call(&mut client, "RENAME b c").assert_ok();
+    call(&mut client, "BGREWRITEAOF").assert_no_error();
     wait_until("the rewrite", Duration::from_secs(60), || {
         client.info("aof_rewrite_in_progress") == "0" && client.info("aof_rewrite_scheduled") == "0"
     });
     for way in ["DEBUG LOADAOF", "DEBUG RELOAD"] {
-        call(&mut client, way).ok();
+        call(&mut client, way).assert_ok();
         assert_holds(&mut client, "c", &model);
         assert_eq!(call(&mut client, "ARNEXT c").int(), 77);
     }
@@ -144,7 +147,9 @@ fn arrays_reply_as_redis_does() {
         \x12longlonglongstring\t\x02\0\0\0\0\0\0\xf0?\n\x03\0\x0e\0\x07\xce\x89\xee\xcaj\xe6\x93";
     let server = Launch::eagledb().start();
     let mut client = server.client();
-    client.call(&[b"RESTORE", &b"a"[..], b"0", PAYLOAD]).ok();
+    client
+        .call(&[b"RESTORE", &b"a"[..], b"0", PAYLOAD])
+        .assert_ok();
     for (line, wanted) in [
         (
             "ARGETRANGE a 10 5",

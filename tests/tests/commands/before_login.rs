@@ -51,7 +51,7 @@ fn short_pipelines_are_answered_before_login() {
             assert_eq!(answered, expected, "{:?}", server.kind());
         }
         let mut client: Client = server.client();
-        client.call(&["AUTH", "secret"]).ok();
+        client.call(&["AUTH", "secret"]).assert_ok();
         let many = vec![vec!["PING"]; 10_000];
         assert!(
             client
@@ -70,8 +70,10 @@ fn requests_are_not_collected_before_login() {
     const HELD_BYTES_MAX: usize = 1 << 20;
     let server = Launch::eagledb().option("requirepass", "secret").start();
     let mut admin = server.client();
-    admin.call(&["AUTH", "secret"]).ok();
-    admin.call(&["CLIENT", "PAUSE", "600000", "ALL"]).ok();
+    admin.call(&["AUTH", "secret"]).assert_ok();
+    admin
+        .call(&["CLIENT", "PAUSE", "600000", "ALL"])
+        .assert_ok();
     let mut stream = TcpStream::connect(("127.0.0.1", server.port())).unwrap();
     stream
         .set_write_timeout(Some(Duration::from_secs(2)))
@@ -80,7 +82,7 @@ fn requests_are_not_collected_before_login() {
     let some = b"AUTH wrong\r\n".repeat(100_000);
     let taken = (0..SENT_BYTES / some.len()).all(|_| stream.write_all(&some).is_ok());
     assert!(!taken, "all was read");
-    admin.call(&["CLIENT", "UNPAUSE"]).ok();
+    admin.call(&["CLIENT", "UNPAUSE"]).assert_ok();
     let clients = admin.call(&["CLIENT", "LIST"]).text();
     let held = clients
         .split_whitespace()

@@ -57,7 +57,9 @@ fn many_clients_are_served_in_the_order_they_came() {
     let mut other = server.client();
     for i in 0..CLIENTS {
         let client = if i % 2 == 0 { &mut own } else { &mut other };
-        client.call(&["RPUSH", "queue", &i.to_string()]);
+        client
+            .call(&["RPUSH", "queue", &i.to_string()])
+            .assert_no_error();
     }
     for (i, client) in waiting.iter_mut().enumerate() {
         assert_eq!(receive(client), format!("queue {i}"));
@@ -69,7 +71,8 @@ fn many_clients_are_served_in_the_order_they_came() {
         send(client, &["BRPOP", "queue", "0"]);
     }
     wait_blocked(&mut own, 3);
-    own.call(&["RPUSH", "queue", "a", "b", "c", "d"]);
+    own.call(&["RPUSH", "queue", "a", "b", "c", "d"])
+        .assert_no_error();
     let got: BTreeSet<String> = waiting[..3].iter_mut().map(receive).collect();
     assert_eq!(got.len(), 3);
     assert_eq!(
@@ -105,7 +108,7 @@ fn the_dialect_chooses_among_keys_that_become_ready_together() {
                 client
             });
             let push_to = |key| [&[push[0], key], &push[1..]].concat();
-            own.pipeline(&[vec!["MULTI"], push_to("low"), push_to("high"), vec!["EXEC"]]);
+            own.run_all(&[vec!["MULTI"], push_to("low"), push_to("high"), vec!["EXEC"]]);
             let keys = waiting
                 .each_mut()
                 .map(|client| client.receive_within(PATIENCE).expect("a reply").items()[0].text());
@@ -130,14 +133,18 @@ fn no_element_is_lost_or_given_twice() {
                 for i in 0..EACH {
                     // Half of them go through a second list, from which BLMOVE moves them on.
                     let source = if i % 2 == 0 { "jobs" } else { "stage" };
-                    client.call(&["LPUSH", source, &format!("{producer}-{i}")]);
+                    client
+                        .call(&["LPUSH", source, &format!("{producer}-{i}")])
+                        .assert_no_error();
                 }
             });
         }
         let mover = scope.spawn(move || {
             let mut client = Client::connect(port).expect("a connection");
             for _ in 0..produced / 2 {
-                client.call(&["BLMOVE", "stage", "jobs", "RIGHT", "LEFT", "20"]);
+                client
+                    .call(&["BLMOVE", "stage", "jobs", "RIGHT", "LEFT", "20"])
+                    .assert_no_error();
             }
         });
         let consumers: Vec<_> = (0..CONSUMERS)
@@ -198,7 +205,7 @@ fn waits_end_by_time_by_command_and_with_the_connection() {
     send(&mut client, &["BLPOP", "k", "0"]);
     wait_blocked(&mut own, 1);
     assert_eq!(own.call(&["CLIENT", "KILL", "ID", &id]).int(), 1);
-    own.call(&["RPUSH", "k", "kept"]);
+    own.call(&["RPUSH", "k", "kept"]).assert_no_error();
     // Until its thread has removed the client, it counts as blocked, and could be taken for the next one.
     wait_blocked(&mut own, 0);
     let mut gone = server.client();
@@ -206,7 +213,7 @@ fn waits_end_by_time_by_command_and_with_the_connection() {
     wait_blocked(&mut own, 1);
     drop(gone);
     wait_blocked(&mut own, 0);
-    own.call(&["RPUSH", "other", "kept"]);
+    own.call(&["RPUSH", "other", "kept"]).assert_no_error();
     assert_eq!(own.call(&["LPOP", "k"]).text(), "kept");
     assert_eq!(own.call(&["LPOP", "other"]).text(), "kept");
     // What the client sends meanwhile runs afterwards.
@@ -214,7 +221,7 @@ fn waits_end_by_time_by_command_and_with_the_connection() {
     client.send(&["BLPOP", "k", "0"]).expect("connected");
     send(&mut client, &["ECHO", "after"]);
     wait_blocked(&mut own, 1);
-    own.call(&["RPUSH", "k", "v"]);
+    own.call(&["RPUSH", "k", "v"]).assert_no_error();
     assert_eq!(receive(&mut client), "k v");
     assert_eq!(receive(&mut client), "after");
 }
@@ -252,21 +259,22 @@ fn whatever_makes_a_list_wakes_its_clients() {
         send(&mut client, &["BLPOP", "k", "0"]);
         wait_blocked(&mut own, 1);
         for command in way {
-            own.call(command);
+            own.call(command).assert_no_error();
         }
         assert_eq!(receive(&mut client), "k v", "{way:?}");
-        own.call(&["FLUSHALL"]);
+        own.call(&["FLUSHALL"]).assert_no_error();
     }
     let dump = {
-        own.call(&["RPUSH", "x", "v"]);
+        own.call(&["RPUSH", "x", "v"]).assert_no_error();
         let reply = own.call(&["DUMP", "x"]);
-        own.call(&["DEL", "x"]);
+        own.call(&["DEL", "x"]).assert_no_error();
         reply
     };
     send(&mut client, &["BLPOP", "k", "0"]);
     wait_blocked(&mut own, 1);
     let payload = dump.bytes().expect("a payload");
-    own.call(&[b"RESTORE", &b"k"[..], b"0", payload]);
+    own.call(&[b"RESTORE", &b"k"[..], b"0", payload])
+        .assert_no_error();
     assert_eq!(receive(&mut client), "k v");
 }
 
@@ -275,7 +283,7 @@ fn whatever_makes_a_list_wakes_its_clients() {
 fn a_value_that_replaces_one_of_another_type_wakes_its_clients() {
     let server = server();
     let (mut own, mut client) = (server.client(), server.client());
-    run(&mut own, "RPUSH list v; ZADD zset 1 v");
+    run(&mut own, "RPUSH list v; ZADD zset 1 v").assert_no_error();
     for (wait, replace, answer) in [
         ("BLPOP", "SORT list ALPHA STORE k", "k v"),
         ("BLPOP", "COPY list k REPLACE", "k v"),
@@ -304,16 +312,16 @@ fn restore_in_the_place_of_another_value_wakes_clients() {
     let mut client = server.client();
     let long: String = (0..60_000).map(|number| number.to_string()).collect();
     for element in ["v", &long] {
-        own.call(&["RPUSH", "x", element]);
+        own.call(&["RPUSH", "x", element]).assert_no_error();
         let dump = own.call(&["DUMP", "x"]);
         send(&mut client, &["BLPOP", "k", "0"]);
         wait_blocked(&mut own, 1);
-        own.call(&["SET", "k", "text"]);
+        own.call(&["SET", "k", "text"]).assert_no_error();
         let payload = dump.bytes().expect("a payload");
         own.call(&[b"RESTORE", &b"k"[..], b"0", payload, b"REPLACE"])
-            .ok();
+            .assert_ok();
         assert_eq!(receive(&mut client), format!("k {element}"));
-        own.call(&["DEL", "x"]);
+        own.call(&["DEL", "x"]).assert_no_error();
     }
 }
 
@@ -324,7 +332,8 @@ fn what_takes_the_place_of_a_stream_wakes_those_who_wait_for_the_stream() {
     let (mut popper, mut reader) = (server.client(), server.client());
     send(&mut popper, &["BZPOPMIN", "k", "0"]);
     wait_blocked(&mut own, 1);
-    own.call(&["XGROUP", "CREATE", "k", "g", "0", "MKSTREAM"]);
+    own.call(&["XGROUP", "CREATE", "k", "g", "0", "MKSTREAM"])
+        .assert_no_error();
     send(
         &mut reader,
         &[
@@ -340,15 +349,15 @@ fn what_takes_the_place_of_a_stream_wakes_those_who_wait_for_the_stream() {
         ],
     );
     wait_blocked(&mut own, 2);
-    own.call(&["SET", "k", "text"]);
+    own.call(&["SET", "k", "text"]).assert_no_error();
     let refusal = reader.receive_within(PATIENCE).expect("a reply");
     assert!(
         refusal
             .error()
             .is_some_and(|text| text.starts_with("UNBLOCKED"))
     );
-    own.call(&["DEL", "k"]);
-    own.call(&["ZADD", "k", "2", "w"]);
+    own.call(&["DEL", "k"]).assert_no_error();
+    own.call(&["ZADD", "k", "2", "w"]).assert_no_error();
     assert_eq!(receive(&mut popper), "k w 2");
 }
 
@@ -359,14 +368,14 @@ fn kill_9_loses_nothing_that_was_acknowledged() {
     const PUSHED: i64 = 100;
     for _ in 0..4 {
         let mut own = server.client();
-        own.call(&["DEL", "queue"]);
+        own.call(&["DEL", "queue"]).assert_no_error();
         let mut waiting: Vec<Client> = (0..20).map(|_| server.client()).collect();
         for client in &mut waiting {
             send(client, &["BLPOP", "queue", "0"]);
         }
         wait_blocked(&mut own, waiting.len());
         for _ in 0..PUSHED {
-            own.call(&["RPUSH", "queue", "element"]);
+            own.call(&["RPUSH", "queue", "element"]).assert_no_error();
         }
         server.kill9();
         if let Some(pool) = &pool {
@@ -382,7 +391,8 @@ fn kill_9_loses_nothing_that_was_acknowledged() {
 fn clients_follow_a_slot_that_leaves() {
     let server = Launch::eagledb().option("cluster-enabled", "yes").start();
     let mut own = server.client();
-    own.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
+    own.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"])
+        .assert_no_error();
     wait_for("the cluster to be in order", PATIENCE, || {
         (own.cluster_info("cluster_state") == "ok").then_some(())
     });
@@ -390,7 +400,7 @@ fn clients_follow_a_slot_that_leaves() {
     send(&mut client, &["BLPOP", "k", "0"]);
     wait_blocked(&mut own, 1);
     let slot = own.call(&["CLUSTER", "KEYSLOT", "k"]).int().to_string();
-    own.call(&["CLUSTER", "DELSLOTS", &slot]);
+    own.call(&["CLUSTER", "DELSLOTS", &slot]).assert_no_error();
     let reply = client.receive_within(PATIENCE).expect("a reply").text();
     assert!(reply.starts_with("CLUSTERDOWN"), "{reply}");
 }
@@ -414,7 +424,8 @@ fn a_parked_client_times_out_sends_more_and_hangs_up() {
     drop(gone);
     wait_blocked(&mut own, 2);
     let long = "x".repeat(4 << 20);
-    own.call(&["RPUSH", "queue", "short", &long, "left"]);
+    own.call(&["RPUSH", "queue", "short", &long, "left"])
+        .assert_no_error();
     assert_eq!(
         [receive(&mut eager), receive(&mut eager)],
         ["queue short", "behind"]

@@ -21,7 +21,7 @@ fn python(script: &str, port: u16) {
 
 #[test]
 fn redis_py_cluster() {
-    let cluster = Cluster::of(&[Kind::EagleDb; 3]).without_failures();
+    let cluster = Cluster::of(&[Kind::EagleDb; 3]);
     python("cluster_sync.py", cluster.nodes[0].port());
     python("cluster_asyncio.py", cluster.nodes[1].port());
 }
@@ -29,7 +29,7 @@ fn redis_py_cluster() {
 /// The client learns of the moved slots by redirections, in the middle of its writes.
 #[test]
 fn redis_py_writes_through_a_reshard() {
-    let cluster = Cluster::of(&[Kind::EagleDb; 3]).without_failures();
+    let cluster = Cluster::of(&[Kind::EagleDb; 3]);
     let writes = || {
         let reply = cluster.client().call(&["GET", "writes"]).unwrap();
         if reply.is_nil() {
@@ -49,7 +49,11 @@ fn redis_py_writes_through_a_reshard() {
             let during = writes();
             wait_until("the writer to go on", PATIENCE, || writes() > during + 100);
         }));
-        cluster.client().call(&["SET", "stop", "1"]).unwrap().ok();
+        cluster
+            .client()
+            .call(&["SET", "stop", "1"])
+            .unwrap()
+            .assert_ok();
         let written = writer.join();
         for outcome in [moved, written] {
             outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
@@ -60,7 +64,7 @@ fn redis_py_writes_through_a_reshard() {
 
 #[test]
 fn redis_py_without_cluster_through_a_proxying_node() {
-    let cluster = Cluster::forwarding().without_failures();
+    let cluster = Cluster::forwarding();
     python("plain.py", cluster.nodes[2].port());
 }
 
@@ -71,7 +75,7 @@ fn redis_py_without_cluster_on_a_standalone_server() {
 
 #[test]
 fn redis_benchmark_over_the_cluster() {
-    let cluster = Cluster::of(&[Kind::EagleDb; 3]).without_failures();
+    let cluster = Cluster::of(&[Kind::EagleDb; 3]);
     let port = cluster.nodes[0].port().to_string();
     let tests = [
         "-t",
@@ -103,7 +107,7 @@ fn ten_thousand_commands_in_one_pipeline_are_answered_in_order() {
         .collect();
     for (index, reply) in client.pipeline(&commands).iter().enumerate() {
         match index % 4 {
-            0 => reply.ok(),
+            0 => reply.assert_ok(),
             1 => assert_eq!(reply.text(), (index - 1).to_string()),
             2 => assert_eq!(reply.text(), index.to_string()),
             _ => assert_eq!(reply.int(), (index / 4 + 1) as i64),
@@ -120,7 +124,7 @@ fn each_connection_has_the_keepalive_of_its_time() {
     for seconds in [300, 300, 0, 50, 300] {
         admin
             .call(&["CONFIG", "SET", "tcp-keepalive", &seconds.to_string()])
-            .ok();
+            .assert_ok();
         let client = std::net::TcpStream::connect(server.address()).unwrap();
         let ends = format!(
             ":{:04X} 0100007F:{:04X} ",

@@ -12,7 +12,7 @@ const FIELDS: usize = 1000;
 fn fill(client: &mut Client, key: &str, fields: std::ops::Range<usize>) {
     let mut words = vec!["HSET".to_owned(), key.to_owned()];
     words.extend(fields.flat_map(|field| [format!("f{field}"), format!("v{field}")]));
-    client.call(&words);
+    client.call(&words).assert_no_error();
 }
 
 /// One call of HSCAN: the next cursor and the pairs.
@@ -45,7 +45,9 @@ fn hscan_meets_every_field_that_stays() {
         // During the scan, the table becomes three times as large, and some of the old fields are deleted.
         let more = FIELDS + 20 * calls;
         fill(&mut client, "h", more..more + 20);
-        client.call(&["HDEL", "h", &format!("f{}", FIELDS - calls)]);
+        client
+            .call(&["HDEL", "h", &format!("f{}", FIELDS - calls)])
+            .assert_no_error();
         cursor = next;
         if cursor == "0" {
             break;
@@ -70,7 +72,7 @@ fn hrandfield_draws_distinct_fields_and_reaches_all() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
     for fields in [5, 60, FIELDS] {
-        client.call(&["DEL", "h"]);
+        client.call(&["DEL", "h"]).assert_no_error();
         fill(&mut client, "h", 0..fields);
         // Few, most or all fields: each is chosen by another algorithm.
         for count in [1, fields / 5, fields - 1, fields, 2 * fields] {
@@ -111,11 +113,11 @@ fn keys_go_when_their_time_has_come() {
     // If the machine stalls until the keys have expired, they are created again.
     wait_until("keys that still have their time", limit, || {
         let begun = Instant::now();
-        client.call(&["SET", "s", "v", "PX", "2000"]).ok();
-        client.call(&["HSET", "h", "f", "v"]);
-        client.call(&["PEXPIRE", "h", "2000"]);
-        client.call(&["SET", "kept", "v", "PX", "2000"]).ok();
-        client.call(&["PERSIST", "kept"]);
+        client.call(&["SET", "s", "v", "PX", "2000"]).assert_ok();
+        client.call(&["HSET", "h", "f", "v"]).assert_no_error();
+        client.call(&["PEXPIRE", "h", "2000"]).assert_no_error();
+        client.call(&["SET", "kept", "v", "PX", "2000"]).assert_ok();
+        client.call(&["PERSIST", "kept"]).assert_no_error();
         let there = client.call(&["EXISTS", "s", "h", "kept"]).int();
         let is_in_time = begun.elapsed() < Duration::from_millis(1900);
         assert!(there == 3 || !is_in_time, "{there} of 3");
@@ -177,12 +179,16 @@ fn readers_see_several_fields_of_one_instant() {
     const ROUNDS: usize = 2000;
     let server = Launch::eagledb().start();
     let (mut writer, mut reader) = (server.client(), server.client());
-    writer.call(&["HSET", "h", "a", "0", "b", "0"]);
+    writer
+        .call(&["HSET", "h", "a", "0", "b", "0"])
+        .assert_no_error();
     std::thread::scope(|scope| {
         let writing = scope.spawn(move || {
             for round in 1..=ROUNDS {
                 let round = round.to_string();
-                writer.call(&["HSET", "h", "a", &round, "b", &round]);
+                writer
+                    .call(&["HSET", "h", "a", &round, "b", &round])
+                    .assert_no_error();
             }
         });
         while !writing.is_finished() {
@@ -242,7 +248,7 @@ fn lookups_are_counted_as_redis_counts_them() {
         let server = launch.start();
         let mut client = server.client();
         let counts = |command: &&[&str]| {
-            client.call(command);
+            client.call(command).assert_no_error();
             (
                 command[0].to_owned(),
                 client.info("keyspace_hits"),

@@ -53,12 +53,12 @@ impl Crowd {
     fn new(namespace: &'static str, keys: usize, clients: usize) -> Crowd {
         let counted = Counted::start();
         let mut client = counted.server.client();
-        call(&mut client, "DEBUG PAUSE-CRON 1").ok();
+        call(&mut client, "DEBUG PAUSE-CRON 1").assert_ok();
         let mut idle = Vec::new();
         while idle.len() < clients {
             idle.extend((0..100).map(|_| TcpStream::connect(counted.server.address()).unwrap()));
             // All earlier connections have been accepted.
-            call(&mut counted.server.client(), "PING");
+            call(&mut counted.server.client(), "PING").assert_no_error();
         }
         let crowd = Crowd {
             counted,
@@ -72,7 +72,9 @@ impl Crowd {
 
     fn client(&self) -> Client {
         let mut client = self.counted.server.client();
-        client.call(&["CLIENT", "NAMESPACE", self.namespace]).ok();
+        client
+            .call(&["CLIENT", "NAMESPACE", self.namespace])
+            .assert_ok();
         client
     }
 
@@ -88,7 +90,7 @@ impl Crowd {
             let mut client = self.client();
             case.prepare(&mut client, 2);
             let command = case.command(&mut client, 2);
-            client.call(&command);
+            client.call(&command).assert_no_error();
             // Any word may be a key.
             let words = case.text.replace(['(', ')', '*'], " ");
             call(
@@ -109,10 +111,10 @@ impl Crowd {
         let (mut client, mut walks) = (self.client(), 0);
         let requests = vec![Vec::from_iter(line.split(' ')); CALLS];
         // The first report of a namespace counts its keys.
-        call(&mut client, line);
+        call(&mut client, line).assert_no_error();
         let steps = self.steps(|_| {
             let began = Instant::now();
-            client.pipeline(&requests);
+            client.run_all(&requests);
             walks = 1 + began.elapsed().as_millis() as u64 / 100;
         });
         steps.saturating_sub(walks * CENSUS_STEPS * self.idle.len() as u64) / CALLS as u64
@@ -188,7 +190,7 @@ fn commands_ignore_the_crowd(namespace: &'static str, clients: usize, eighth: us
         found.extend(counts.map(|counts| format!("{counts:?} {line}")));
     }
     for crowd in &crowds {
-        call(&mut crowd.client(), "DEBUG PAUSE-CRON 0").ok();
+        call(&mut crowd.client(), "DEBUG PAUSE-CRON 0").assert_ok();
     }
     let counts = growth(&crowds, Crowd::idle_steps, |small| {
         2 * small + IDLE_STEPS * clients as u64 + EXPIRY_STEPS
@@ -221,16 +223,16 @@ fn expiry_and_eviction_ignore_the_size_of_a_slot() {
         );
         let evictions = |crowd: &Crowd| {
             let mut client = crowd.client();
-            call(&mut client, "CONFIG SET maxmemory-policy volatile-lru").ok();
-            call(&mut client, "CONFIG RESETSTAT").ok();
+            call(&mut client, "CONFIG SET maxmemory-policy volatile-lru").assert_ok();
+            call(&mut client, "CONFIG RESETSTAT").assert_ok();
             let used = client.info("used_memory");
-            call(&mut client, &format!("CONFIG SET maxmemory {used}")).ok();
+            call(&mut client, &format!("CONFIG SET maxmemory {used}")).assert_ok();
             let steps = crowd.steps(|_| {
                 for number in 0..500 {
-                    call(&mut client, &format!("SET new{number} v EX 100000"));
+                    call(&mut client, &format!("SET new{number} v EX 100000")).assert_no_error();
                 }
             });
-            call(&mut client, "CONFIG SET maxmemory 0").ok();
+            call(&mut client, "CONFIG SET maxmemory 0").assert_ok();
             steps / client.info_number("stats", "evicted_keys").unwrap() as u64
         };
         assert_eq!(
@@ -240,7 +242,7 @@ fn expiry_and_eviction_ignore_the_size_of_a_slot() {
         );
         for (crowd, keys) in crowds.iter().zip(sizes) {
             for_each(&mut crowd.client(), 0..keys, "EXPIRE crowd# 100000");
-            call(&mut crowd.client(), "DEBUG PAUSE-CRON 0").ok();
+            call(&mut crowd.client(), "DEBUG PAUSE-CRON 0").assert_ok();
         }
         assert_eq!(
             growth(&crowds, Crowd::idle_steps, |small| 2 * small),
@@ -255,17 +257,17 @@ fn the_first_dbsize_of_a_namespace_ignores_its_size() {
     let crowds = [1000, 20_000].map(|keys| Crowd::new("one", keys, 0));
     let first_count = |crowd: &Crowd| {
         let (mut admin, mut client) = (crowd.counted.server.client(), crowd.client());
-        call(&mut admin, "SET {one}outside v").ok();
+        call(&mut admin, "SET {one}outside v").assert_ok();
         let keys = call(&mut admin, "DBSIZE").int() - 1;
         // SWAPDB makes the server forget its key counts per namespace, as a restart does. The second SWAPDB swaps the databases back.
         for_each(&mut admin, 0..2, "SWAPDB 0 1");
-        call(&mut admin, "CONFIG SET user-namespaces one").ok();
-        call(&mut admin, "DEBUG PAUSE-CRON 0").ok();
+        call(&mut admin, "CONFIG SET user-namespaces one").assert_ok();
+        call(&mut admin, "DEBUG PAUSE-CRON 0").assert_ok();
         let first = keyspace_rounds(&mut admin);
         wait_until("some rounds", PATIENCE, || {
             keyspace_rounds(&mut admin) >= first + 100
         });
-        call(&mut admin, "DEBUG PAUSE-CRON 1").ok();
+        call(&mut admin, "DEBUG PAUSE-CRON 1").assert_ok();
         crowd.steps(|_| assert_eq!(call(&mut client, "DBSIZE").int(), keys))
     };
     assert_eq!(growth(&crowds, first_count, |small| small + NOISE), None);
@@ -284,7 +286,7 @@ fn changes_of_a_user_ignore_the_clients_of_others() {
             );
             let subscribers = Vec::from_iter((0..60).map(|number| {
                 let mut client = crowd.client();
-                call(&mut client, &format!("AUTH user{number} any")).ok();
+                call(&mut client, &format!("AUTH user{number} any")).assert_ok();
                 call(&mut client, "SUBSCRIBE news").items();
                 client
             }));

@@ -80,7 +80,9 @@ type Judgement = (Reply, Vec<Reply>);
 fn judge(client: &mut Client, payloads: &[Vec<u8>]) -> io::Result<Vec<Judgement>> {
     let keys: Vec<String> = (0..payloads.len()).map(|at| format!("k{at}")).collect();
     let delete = ["DEL"].into_iter().chain(keys.iter().map(String::as_str));
-    client.try_call(&delete.collect::<Vec<_>>())?;
+    client
+        .try_call(&delete.collect::<Vec<_>>())?
+        .assert_no_error();
     for (key, payload) in keys.iter().zip(payloads) {
         client.send(&[b"RESTORE", key.as_bytes(), b"0", payload, b"REPLACE"])?;
     }
@@ -145,8 +147,8 @@ fn with_checks(server: &Server) -> Client {
     let mut client = server.client();
     client
         .call(&["CONFIG", "SET", "sanitize-dump-payload", "yes"])
-        .ok();
-    client.call(&default_settings(server)).ok();
+        .assert_ok();
+    client.call(&default_settings(server)).assert_ok();
     client
 }
 

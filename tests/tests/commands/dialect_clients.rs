@@ -32,14 +32,14 @@ fn filters_select_clients_in_every_dialect() {
         let server = start(dialect);
         let [mut a, mut b, mut c] = ["a", "b", "c"].map(|name| {
             let mut client = server.client();
-            client.call(&["CLIENT", "SETNAME", name]).ok();
+            client.call(&["CLIENT", "SETNAME", name]).assert_ok();
             client
         });
-        run(&mut b, "SELECT 2").ok();
-        run(&mut b, "CLIENT SETINFO LIB-NAME lib").ok();
-        run(&mut c, "CLIENT CAPA unknown redirect").ok();
+        run(&mut b, "SELECT 2").assert_ok();
+        run(&mut b, "CLIENT SETINFO LIB-NAME lib").assert_ok();
+        run(&mut c, "CLIENT CAPA unknown redirect").assert_ok();
         let id = run(&mut c, "CLIENT ID").int();
-        run(&mut c, "MULTI").ok();
+        run(&mut c, "MULTI").assert_ok();
         assert_eq!(listed(&mut a, "DB 2 LIB-NAME lib"), ["b"]);
         assert_eq!(listed(&mut a, "NOT-DB 2 SKIPME yes IP 127.0.0.1"), ["c"]);
         assert_eq!(listed(&mut a, "CAPA r FLAGS x"), ["c"]);
@@ -63,7 +63,7 @@ fn filters_select_clients_in_every_dialect() {
 fn a_replica_sends_clients_that_ask_for_it_to_its_primary() {
     let (primary, replica) = (start("redis-7.0"), start("redis-7.0"));
     let (mut admin, mut client) = (replica.client(), replica.client());
-    run(&mut client, "CLIENT CAPA redirect").ok();
+    run(&mut client, "CLIENT CAPA redirect").assert_ok();
     client.send(&["BLPOP", "list", "0"]).unwrap();
     client.flush().unwrap();
     wait_until("it waits", LONG, || admin.info("blocked_clients") == "1");
@@ -71,19 +71,19 @@ fn a_replica_sends_clients_that_ask_for_it_to_its_primary() {
         &mut primary.client(),
         "CONFIG SET repl-diskless-sync-delay 0",
     )
-    .ok();
+    .assert_ok();
     run(
         &mut admin,
         &format!("REPLICAOF 127.0.0.1 {}", primary.port()),
     )
-    .ok();
+    .assert_ok();
     let redirect = format!("REDIRECT 127.0.0.1:{}", primary.port());
     assert_eq!(client.receive().unwrap().expect_error(), redirect);
     wait_until("it follows", LONG, || {
         admin.info("master_link_status") == "up"
     });
     assert_eq!(run(&mut client, "GET k").expect_error(), redirect);
-    run(&mut client, "READONLY").ok();
+    run(&mut client, "READONLY").assert_ok();
     assert!(run(&mut client, "GET k").is_nil());
     assert_eq!(run(&mut client, "SET k v").expect_error(), redirect);
     assert!(
@@ -99,24 +99,24 @@ fn in_import_mode_only_the_source_sees_expired_keys_and_none_is_deleted() {
     let (mut source, mut other) = (server.client(), server.client());
     let error = run(&mut source, "CLIENT IMPORT-SOURCE ON").expect_error();
     assert_eq!(error, "ERR Server is not in import mode");
-    run(&mut other, "CONFIG SET import-mode yes").ok();
-    run(&mut source, "CLIENT IMPORT-SOURCE ON").ok();
-    run(&mut source, "SET k 1").ok();
-    run(&mut source, "PEXPIREAT k 1000");
+    run(&mut other, "CONFIG SET import-mode yes").assert_ok();
+    run(&mut source, "CLIENT IMPORT-SOURCE ON").assert_ok();
+    run(&mut source, "SET k 1").assert_ok();
+    run(&mut source, "PEXPIREAT k 1000").assert_no_error();
     assert!(run(&mut other, "GET k").is_nil());
     assert_eq!(run(&mut source, "INCR k").int(), 2);
     run(
         &mut other,
         "CONFIG SET maxmemory-policy allkeys-random maxmemory 1",
     )
-    .ok();
+    .assert_ok();
     assert!(
         run(&mut other, "SET more 1")
             .expect_error()
             .starts_with("OOM")
     );
     assert_eq!(run(&mut other, "DBSIZE").int(), 1);
-    run(&mut other, "CONFIG SET maxmemory 0 import-mode no").ok();
+    run(&mut other, "CONFIG SET maxmemory 0 import-mode no").assert_ok();
     assert!(run(&mut source, "GET k").is_nil());
     wait_until("it is deleted", LONG, || {
         run(&mut other, "DBSIZE").int() == 0
@@ -153,10 +153,10 @@ fn looking_at_the_expiry_of_a_key_is_no_use_of_it() {
         .option("maxmemory-policy", "allkeys-lru")
         .start();
     let mut client = server.client();
-    run(&mut client, "SET k v").ok();
+    run(&mut client, "SET k v").assert_ok();
     wait_until("it is idle", LONG, || {
         for command in ["TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"] {
-            client.call(&[command, "k"]);
+            client.call(&[command, "k"]).assert_no_error();
         }
         run(&mut client, "OBJECT IDLETIME k").int() >= 2
     });

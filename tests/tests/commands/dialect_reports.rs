@@ -43,7 +43,7 @@ fn the_server_has_the_name_and_the_defaults_of_its_dialect() {
             run(&mut client, "CONFIG GET primaryaut?").items().len(),
             later
         );
-        run(&mut client, "CONFIG SET extended-redis-compatibility yes").ok();
+        run(&mut client, "CONFIG SET extended-redis-compatibility yes").assert_ok();
         assert_eq!(named(&mut client), format!("redis {version}"));
         assert_eq!(client.info("redis_mode"), "standalone");
     }
@@ -57,9 +57,9 @@ fn large_requests_and_replies_are_logged_with_their_bytes() {
         &mut client,
         "CONFIG SET commandlog-request-larger-than 1024 commandlog-reply-larger-than 1024",
     )
-    .ok();
-    client.call(&["SET", "k", &"v".repeat(2048)]).ok();
-    run(&mut client, "GET k");
+    .assert_ok();
+    client.call(&["SET", "k", &"v".repeat(2048)]).assert_ok();
+    run(&mut client, "GET k").assert_no_error();
     for (log, bytes, command) in [("large-request", 2077, "SET"), ("large-reply", 2057, "GET")] {
         let entries = client.call(&["COMMANDLOG", "GET", "-1", log]);
         let [entry] = entries.items() else {
@@ -74,10 +74,10 @@ fn large_requests_and_replies_are_logged_with_their_bytes() {
 fn few_keys_are_counted_by_size_at_once_and_many_in_the_background() {
     let server = start("redis-8.0");
     let mut client = server.client();
-    client.call(&["SET", "empty", ""]).ok();
-    run(&mut client, "SETRANGE long 2047 x");
-    run(&mut client, "RPUSH list a b c");
-    run(&mut client, "HSET hash a 1");
+    client.call(&["SET", "empty", ""]).assert_ok();
+    run(&mut client, "SETRANGE long 2047 x").assert_no_error();
+    run(&mut client, "RPUSH list a b c").assert_no_error();
+    run(&mut client, "HSET hash a 1").assert_no_error();
     assert_eq!(
         run(&mut client, "INFO keysizes").text(),
         "# Keysizes\r\ndb0_distrib_strings_sizes:0=1,2K=1\r\ndb0_distrib_lists_items:2=1\r\n\
@@ -99,7 +99,7 @@ fn few_keys_are_counted_by_size_at_once_and_many_in_the_background() {
                 .chain(pairs)
                 .collect::<Vec<_>>(),
         )
-        .ok();
+        .assert_ok();
     wait_until("they are counted", Duration::from_secs(120), || {
         let report = run(&mut client, "INFO").text();
         report.contains("strings_sizes:0=1,4=5000,2K=1\r\n")
@@ -118,14 +118,16 @@ fn too_many_error_codes_are_reported_as_the_dialect_does() {
     ] {
         let server = start(dialect);
         let mut client = server.client();
-        run(&mut client, "CONFIG RESETSTAT").ok();
+        run(&mut client, "CONFIG RESETSTAT").assert_ok();
         for code in 0..130 {
-            client.call(&[
-                "EVAL",
-                "return redis.error_reply(ARGV[1])",
-                "0",
-                &format!("E{code} text"),
-            ]);
+            client
+                .call(&[
+                    "EVAL",
+                    "return redis.error_reply(ARGV[1])",
+                    "0",
+                    &format!("E{code} text"),
+                ])
+                .assert_no_error();
         }
         assert!(
             run(&mut client, "INFO errorstats").text().ends_with(line),
@@ -142,12 +144,12 @@ fn the_log_has_the_format_that_is_set() {
         &mut client,
         "CONFIG SET log-format json log-timestamp-format milliseconds",
     )
-    .ok();
-    run(&mut client, "CONFIG REWRITE").ok();
-    run(&mut client, "CONFIG SET log-format logfmt").ok();
-    run(&mut client, "CONFIG REWRITE").ok();
-    run(&mut client, "CONFIG SET loglevel nothing").ok();
-    run(&mut client, "CONFIG REWRITE").ok();
+    .assert_ok();
+    run(&mut client, "CONFIG REWRITE").assert_ok();
+    run(&mut client, "CONFIG SET log-format logfmt").assert_ok();
+    run(&mut client, "CONFIG REWRITE").assert_ok();
+    run(&mut client, "CONFIG SET loglevel nothing").assert_ok();
+    run(&mut client, "CONFIG REWRITE").assert_ok();
     let log = server.log();
     let lines: Vec<&str> = log
         .lines()

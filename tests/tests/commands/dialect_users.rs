@@ -15,7 +15,7 @@ fn run(client: &mut Client, line: &str) -> Reply {
 
 fn logged_in(server: &Server, user: &str) -> Client {
     let mut client = server.client();
-    client.call(&["AUTH", user, "any"]).ok();
+    client.call(&["AUTH", user, "any"]).assert_ok();
     client
 }
 
@@ -43,7 +43,7 @@ fn rules_are_shown_as_the_dialect_does() {
             &mut admin,
             "ACL SETUSER u on +get +config|get +@HASH +config -get",
         )
-        .ok();
+        .assert_ok();
         assert_eq!(run(&mut admin, "ACL LIST").items()[1].text(), shown);
     }
 }
@@ -52,7 +52,7 @@ fn rules_are_shown_as_the_dialect_does() {
 fn denials_are_named_numbered_and_counted() {
     let server = start("redis-8.0");
     let mut admin = server.client();
-    run(&mut admin, "ACL SETUSER u on nopass ~a +get").ok();
+    run(&mut admin, "ACL SETUSER u on nopass ~a +get").assert_ok();
     let mut client = logged_in(&server, "u");
     let no_command = "NOPERM User u has no permissions to run the 'set' command";
     assert_eq!(run(&mut client, "SET a 1").expect_error(), no_command);
@@ -73,7 +73,7 @@ fn denials_are_named_numbered_and_counted() {
     assert!(field(&log.items()[0], "timestamp-last-updated").int() >= created(&first));
     assert_eq!(admin.info("acl_access_denied_cmd"), "2");
     assert_eq!(admin.info("acl_access_denied_key"), "1");
-    run(&mut admin, "CONFIG RESETSTAT").ok();
+    run(&mut admin, "CONFIG RESETSTAT").assert_ok();
     assert_eq!(admin.info("acl_access_denied_cmd"), "0");
 }
 
@@ -81,7 +81,7 @@ fn denials_are_named_numbered_and_counted() {
 fn a_user_reaches_only_its_databases() {
     let server = start("valkey-9.1");
     let mut admin = server.client();
-    run(&mut admin, "ACL SETUSER u on nopass ~* +@all db=2,1").ok();
+    run(&mut admin, "ACL SETUSER u on nopass ~* +@all db=2,1").assert_ok();
     assert_eq!(
         field(&run(&mut admin, "ACL GETUSER u"), "databases").text(),
         "db=1,2"
@@ -102,10 +102,10 @@ fn a_user_reaches_only_its_databases() {
         refused(&mut client, line);
     }
     // In a transaction, what counts is the database that it selects.
-    run(&mut client, "MULTI").ok();
-    run(&mut client, "SELECT 1");
-    run(&mut client, "SET a 1");
-    run(&mut client, "EXEC").items()[1].ok();
+    run(&mut client, "MULTI").assert_ok();
+    run(&mut client, "SELECT 1").assert_no_error();
+    run(&mut client, "SET a 1").assert_no_error();
+    run(&mut client, "EXEC").items()[1].assert_ok();
     for line in [
         "FLUSHALL",
         "SWAPDB 1 0",
@@ -124,7 +124,7 @@ fn a_user_reaches_only_its_databases() {
     );
     assert_eq!(run(&mut client, "COPY a b DB 2").int(), 1);
     // The right to all keys of another database does not let SORT read those of this one.
-    run(&mut admin, "ACL SETUSER u resetkeys ~l (db=3 ~* +@all)").ok();
+    run(&mut admin, "ACL SETUSER u resetkeys ~l (db=3 ~* +@all)").assert_ok();
     let error = run(&mut client, "SORT l GET *").expect_error();
     assert!(error.ends_with("insufficient ACL permissions."), "{error}");
     for (rule, fault) in [("db=-1", "out of range"), ("db=1,", "Syntax error")] {
@@ -153,10 +153,10 @@ fn loading_users_ends_only_the_clients_that_have_lost_something() {
         .start();
     let [mut stays, mut goes, mut deaf] =
         ["stays", "goes", "deaf"].map(|user| logged_in(&server, user));
-    run(&mut stays, "SUBSCRIBE a");
-    run(&mut deaf, "SUBSCRIBE a");
+    run(&mut stays, "SUBSCRIBE a").assert_no_error();
+    run(&mut deaf, "SUBSCRIBE a").assert_no_error();
     users(&["stays &a &b", "deaf &b"]);
-    run(&mut server.client(), "ACL LOAD").ok();
+    run(&mut server.client(), "ACL LOAD").assert_ok();
     assert_eq!(run(&mut stays, "SUBSCRIBE b").items()[2].int(), 2);
     assert!(goes.try_call(&["PING"]).is_err() && deaf.try_call(&["PING"]).is_err());
 }
@@ -173,7 +173,7 @@ fn the_ways_around_rules_that_7_0_has_are_closed() {
                 .ends_with("Syntax error")
         );
     }
-    run(&mut admin, "ACL SETUSER u on nopass ~own* +@all").ok();
+    run(&mut admin, "ACL SETUSER u on nopass ~own* +@all").assert_ok();
     let mut client = logged_in(&server, "u");
     let twice = "GEORADIUS own 0 0 1 km STORE own2 STORE foreign";
     assert!(run(&mut client, twice).expect_error().starts_with("NOPERM"));
@@ -182,8 +182,8 @@ fn the_ways_around_rules_that_7_0_has_are_closed() {
     wait_until("it waits", Duration::from_secs(60), || {
         admin.info("blocked_clients") == "1"
     });
-    run(&mut admin, "ACL SETUSER u resetkeys").ok();
-    run(&mut admin, "RPUSH own secret");
+    run(&mut admin, "ACL SETUSER u resetkeys").assert_ok();
+    run(&mut admin, "RPUSH own secret").assert_no_error();
     assert!(
         client
             .receive()
@@ -197,7 +197,7 @@ fn the_ways_around_rules_that_7_0_has_are_closed() {
 #[test]
 fn a_failed_login_changes_and_tells_nothing() {
     let server = Launch::eagledb().option("dialect", "valkey-9.1").start();
-    run(&mut server.client(), "CONFIG SET requirepass word").ok();
+    run(&mut server.client(), "CONFIG SET requirepass word").assert_ok();
     let mut client = Client::connect(server.port()).unwrap();
     assert!(
         run(&mut client, "NOSUCH")

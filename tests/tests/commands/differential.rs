@@ -309,7 +309,7 @@ fn the_command_table_is_that_of_redis() {
     let [mut ours, mut theirs] = [&ours, &theirs].map(|server| {
         let mut client = server.client();
         // RESP3 has separate types for maps and sets, so that only their order is ignored.
-        client.call(&["HELLO", "3"]);
+        client.call(&["HELLO", "3"]).assert_no_error();
         client
     });
     let [names, known] = [&mut ours, &mut theirs].map(|client| {
@@ -362,18 +362,19 @@ fn dumps_cross_over() {
     ];
     for (from, to) in [(&ours, &theirs), (&theirs, &ours)] {
         let (mut from, mut to) = (from.client(), to.client());
-        to.call(&["FLUSHALL"]).ok();
+        to.call(&["FLUSHALL"]).assert_ok();
         let mut keys = Vec::new();
         for (index, value) in values.iter().enumerate() {
             let key = format!("s{index}").into_bytes();
-            from.call(&[b"SET", &key[..], value]).ok();
+            from.call(&[b"SET", &key[..], value]).assert_ok();
             keys.push(key);
         }
         for fields in [1, 5, 600] {
             let key = format!("h{fields}").into_bytes();
             for field in 0..fields {
                 let value = &values[field % values.len()];
-                from.call(&[b"HSET", &key[..], format!("f{field}").as_bytes(), value]);
+                from.call(&[b"HSET", &key[..], format!("f{field}").as_bytes(), value])
+                    .assert_no_error();
             }
             keys.push(key);
         }
@@ -381,7 +382,7 @@ fn dumps_cross_over() {
             let Reply::Bulk(payload) = from.call(&[b"DUMP", &key[..]]) else {
                 panic!("nothing to dump")
             };
-            to.call(&[b"RESTORE", &key[..], b"0", &payload]).ok();
+            to.call(&[b"RESTORE", &key[..], b"0", &payload]).assert_ok();
             let read: &[u8] = if key[0] == b's' { b"GET" } else { b"HGETALL" };
             let [sent, received] =
                 [&mut from, &mut to].map(|client| canonical_pairs(&client.call(&[read, &key[..]])));

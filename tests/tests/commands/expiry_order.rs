@@ -25,8 +25,8 @@ fn a_slow_script_finds_a_key_after_requests_that_were_sent_past_its_expiry() {
     let clock = Clock::ahead(0);
     let server = clock.give_to(launch()).start();
     let [mut slow, mut fast, mut subscriber] = [(); 3].map(|()| server.client());
-    call(&mut subscriber, "SUBSCRIBE news");
-    call(&mut fast, "SET {a}lease held EX 1000").ok();
+    call(&mut subscriber, "SUBSCRIBE news").assert_no_error();
+    call(&mut fast, "SET {a}lease held EX 1000").assert_ok();
     let script = format!(
         "{SPIN} redis.call('SET', KEYS[2], 1) redis.call('PUBLISH', 'news', 'slow') \
          return redis.call('MGET', KEYS[1], 'undeclared')"
@@ -38,7 +38,7 @@ fn a_slow_script_finds_a_key_after_requests_that_were_sent_past_its_expiry() {
 
     clock.set_ahead(2000);
     assert_eq!(call(&mut fast, "GET {a}result"), Reply::NilBulk);
-    call(&mut fast, "SET undeclared late").ok();
+    call(&mut fast, "SET undeclared late").assert_ok();
     call(&mut fast, "PUBLISH news fast").int();
     // This request would see that the key has expired, so it must run after the script.
     fast.send(&["MGET", "{a}lease", "{a}result"]).unwrap();
@@ -63,7 +63,7 @@ fn the_rest_of_a_pipeline_does_not_keep_the_time_of_a_slow_script() {
     for launch in [launch(), Launch::redis()] {
         let server = launch.start();
         let mut client = server.client();
-        call(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0").ok();
+        call(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0").assert_ok();
         for slow in [std::slice::from_ref(&script), &transaction] {
             let (set, get) = (vec!["SET", "key", "v", "PX", "50"], vec!["GET", "key"]);
             let mut replies = client.pipeline(&[&[set], slow, &[get]].concat());
@@ -89,7 +89,7 @@ fn the_rest_of_a_pipeline_does_not_keep_the_time_of_a_slow_script() {
 fn a_long_read_does_not_find_a_key_beside_a_write_that_followed_its_expiry() {
     let server = launch().start();
     let [mut reader, mut writer] = [(); 2].map(|()| server.client());
-    call(&mut writer, "DEBUG SET-ACTIVE-EXPIRE 0").ok();
+    call(&mut writer, "DEBUG SET-ACTIVE-EXPIRE 0").assert_ok();
     let read = [
         vec!["EXISTS"],
         vec!["missing"; 100_000],
@@ -101,9 +101,9 @@ fn a_long_read_does_not_find_a_key_beside_a_write_that_followed_its_expiry() {
         let writing = scope.spawn(|| {
             for _ in 0..100 {
                 call(&mut writer, "DEL after").int();
-                call(&mut writer, "SET {a}lease held PX 20").ok();
+                call(&mut writer, "SET {a}lease held PX 20").assert_ok();
                 while !call(&mut writer, "KEYS {a}*").items().is_empty() {}
-                call(&mut writer, "SET after 1").ok();
+                call(&mut writer, "SET after 1").assert_ok();
                 // Wait for the read that is in progress. It must see the current state of both keys.
                 let before = reads.load(Relaxed);
                 wait_until("a read", LONG, || reads.load(Relaxed) != before);

@@ -74,10 +74,10 @@ impl Crowd {
             let _ending = Ending(crowd);
             for (key, replies) in KEYS.iter().zip(&crowd.replies) {
                 let (mut client, line) = (server.client(), line.replace('$', key));
-                client.call(&["READONLY"]);
+                client.call(&["READONLY"]).assert_no_error();
                 scope.spawn(move || {
                     while !crowd.is_over.load(Relaxed) {
-                        run(&mut client, &line);
+                        run(&mut client, &line).assert_no_error();
                         replies.fetch_add(1, Relaxed);
                     }
                 });
@@ -240,7 +240,7 @@ fn eviction_gets_its_turn_and_writes_wait_for_it() {
         );
     }
     let limit: usize = used(&mut client);
-    call(&mut client, &format!("CONFIG SET maxmemory {limit}")).ok();
+    call(&mut client, &format!("CONFIG SET maxmemory {limit}")).assert_ok();
     Crowd::beside(&server, &reading_script(), |crowd| {
         for number in 0..40 {
             crowd.lets_run(&mut client, &format!("SET large{number} {large}"));
@@ -255,7 +255,7 @@ fn eviction_gets_its_turn_and_writes_wait_for_it() {
 fn expiry_gets_its_turn() {
     let server = launch().on_all_threads().start();
     let mut client = server.client();
-    call(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0").ok();
+    call(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0").assert_ok();
     // Mix the expiring keys with many keys that stay. Then active expiry removes only a few keys each time it locks a slot, and needs the
     // lock many times.
     for key in KEYS {
@@ -263,7 +263,7 @@ fn expiry_gets_its_turn() {
         for_each(&mut client, 500..2500, &format!("SET {{{key}}}# v EX 9999"));
     }
     Crowd::beside(&server, &reading_script(), |crowd| {
-        call(&mut client, "DEBUG SET-ACTIVE-EXPIRE 1").ok();
+        call(&mut client, "DEBUG SET-ACTIVE-EXPIRE 1").assert_ok();
         crowd.lets_pass("expiry", || client.info("expired_keys") == "3000");
     });
 }
@@ -285,7 +285,8 @@ fn a_pipeline_runs_to_its_end_after_its_client_has_closed() {
     run(
         &mut server.client(),
         "SET count 0; SETRANGE large 1000000 x",
-    );
+    )
+    .assert_no_error();
     // Case 1: the client closes its connection while its pipeline waits for the locks of slots.
     Crowd::beside(&server, &format!("EVAL {{{WORK} {WORK}}} 1 $"), |_| {
         let writes = KEYS.map(|key| format!("INCR count\r\nINCR {key}\r\n"));
@@ -321,7 +322,7 @@ fn a_replica_applies_writes_and_changes_its_role() {
     wait_online(&first);
     let mut client = second.client();
     Crowd::beside(&second, &reading_script(), |crowd| {
-        run(&mut first.client(), "MSET a 1 b 1 c 1 d 1 e 1 f 1");
+        run(&mut first.client(), "MSET a 1 b 1 c 1 d 1 e 1 f 1").assert_no_error();
         crowd.lets_pass("the primary's write", || {
             run(&mut client, "EXISTS f").int() == 1
         });
@@ -353,14 +354,14 @@ fn a_cluster_node_takes_over_and_hands_over() {
     let mut client = second.client();
     wait_linked(second);
     Crowd::beside(second, &reading_script(), |crowd| {
-        run(&mut client, "CLUSTER FAILOVER TAKEOVER");
+        run(&mut client, "CLUSTER FAILOVER TAKEOVER").assert_no_error();
         crowd.lets_pass("the promotion", || is_primary(&mut client));
         crowd.lets_run(&mut client, "SET a 1");
         wait_until("the old primary to follow", LONG, || {
             !is_primary(&mut first.client())
         });
         wait_linked(first);
-        run(&mut first.client(), "CLUSTER FAILOVER");
+        run(&mut first.client(), "CLUSTER FAILOVER").assert_no_error();
         // Do not count the overtaking requests here, because the election also waits for the disk.
         wait_until("the handover", LONG, || is_primary(&mut first.client()));
     });
@@ -387,7 +388,8 @@ fn a_claim_holds_up_only_its_slots_and_ends_when_its_request_is_refused() {
     run(
         &mut admin,
         "SET c 1; GET b; CONFIG SET min-replicas-to-write 1",
-    );
+    )
+    .assert_no_error();
     assert!(
         writer
             .receive()
@@ -404,7 +406,7 @@ fn a_script_in_a_transaction_takes_about_the_steps_that_it_takes_alone() {
     let mut client = counted.server.client();
     let mut steps = |line: &str| {
         let before = counted.steps();
-        run(&mut client, &vec![line; 200].join(";"));
+        run(&mut client, &vec![line; 200].join(";")).assert_no_error();
         counted.steps() - before
     };
     let script = "EVAL {return redis.call('INCR', KEYS[1])} 1 a";

@@ -31,7 +31,7 @@ fn quiet() -> (Server, Client) {
         .option("notify-keyspace-events", "KEA")
         .start();
     let mut client = server.client();
-    call(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0").ok();
+    call(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0").assert_ok();
     (server, client)
 }
 
@@ -64,7 +64,7 @@ const SIZES: [usize; 2] = [6, 30];
 fn nobody_sees_expired_fields_and_who_meets_one_removes_it() {
     let (_server, mut client) = quiet();
     for size in SIZES {
-        call(&mut client, "FLUSHALL").ok();
+        call(&mut client, "FLUSHALL").assert_ok();
         fill(&mut client, "h", size);
         lapse(&mut client, "h", &["f0", "f1", "f2", "f3"]);
         let left = size as i64 - 4;
@@ -117,7 +117,7 @@ fn a_hash_goes_with_its_last_field() {
             lapse(&mut client, "h", &fields);
             assert_eq!(call(&mut client, "EXISTS h").int(), 1);
             assert_eq!(shown(&mut client, "HGETALL h"), "[]");
-            call(&mut client, &line);
+            call(&mut client, &line).assert_no_error();
             assert_eq!(call(&mut client, "EXISTS h").int(), 0, "{line}");
         }
         // Reading the expiry of fields must not delete them.
@@ -125,7 +125,7 @@ fn a_hash_goes_with_its_last_field() {
         lapse(&mut client, "h", &fields);
         assert_eq!(shown(&mut client, "HTTL h FIELDS 2 f0 f1"), "[:-2, :-2]");
         assert_eq!(call(&mut client, "HLEN h").int(), size as i64);
-        call(&mut client, "DEL h");
+        call(&mut client, "DEL h").assert_no_error();
     }
 }
 
@@ -145,9 +145,9 @@ fn writes_begin_anew_with_an_expired_field() {
             ("HSET h f0 x", ":0"),
             ("HDEL h f0", ":1"),
         ] {
-            call(&mut client, "FLUSHALL").ok();
+            call(&mut client, "FLUSHALL").assert_ok();
             fill(&mut client, "h", size);
-            call(&mut client, "HSET h f0 10");
+            call(&mut client, "HSET h f0 10").assert_no_error();
             lapse(&mut client, "h", &["f0"]);
             assert_eq!(shown(&mut client, line), reply, "{line}");
             let ttl = call(&mut client, "HTTL h FIELDS 1 f0").items()[0].int();
@@ -161,8 +161,8 @@ fn writes_begin_anew_with_an_expired_field() {
 fn sorting_scripts_and_transactions_see_the_same() {
     let (_server, mut client) = quiet();
     for size in SIZES {
-        call(&mut client, "FLUSHALL").ok();
-        call(&mut client, "RPUSH l 1 2");
+        call(&mut client, "FLUSHALL").assert_ok();
+        call(&mut client, "RPUSH l 1 2").assert_no_error();
         fill(&mut client, "h_1", size);
         fill(&mut client, "h_2", size);
         lapse(&mut client, "h_1", &["f0"]);
@@ -179,15 +179,15 @@ fn sorting_scripts_and_transactions_see_the_same() {
         assert_eq!(call(&mut client, "HLEN h_2").int(), size as i64 - 2);
         // A transaction that only reads, and a watched key.
         lapse(&mut client, "h_1", &["f2", "f3"]);
-        call(&mut client, "WATCH h_1").ok();
-        call(&mut client, "MULTI").ok();
-        call(&mut client, "HGET h_1 f2");
-        call(&mut client, "HLEN h_1");
+        call(&mut client, "WATCH h_1").assert_ok();
+        call(&mut client, "MULTI").assert_ok();
+        call(&mut client, "HGET h_1 f2").assert_no_error();
+        call(&mut client, "HLEN h_1").assert_no_error();
         assert_eq!(shown(&mut client, "EXEC"), format!("[$-1, :{}]", size - 2));
-        call(&mut client, "WATCH h_1").ok();
+        call(&mut client, "WATCH h_1").assert_ok();
         assert_eq!(shown(&mut client, "HGET h_1 f3"), "$-1");
-        call(&mut client, "MULTI").ok();
-        call(&mut client, "PING");
+        call(&mut client, "MULTI").assert_ok();
+        call(&mut client, "PING").assert_no_error();
         assert_eq!(shown(&mut client, "EXEC"), "*-1");
     }
 }
@@ -205,21 +205,23 @@ fn the_cycle_removes_what_nobody_meets() {
             call(
                 &mut client,
                 &format!("HPEXPIRE whole{size} {} FIELDS 1 f{i}", 20 + 3 * i),
-            );
+            )
+            .assert_no_error();
         }
         call(
             &mut client,
             &format!("HPEXPIRE part{size} 30 FIELDS 2 f0 f1"),
-        );
-        call(&mut client, &format!("COPY part{size} copy{size}"));
-        call(&mut client, &format!("MOVE part{size} 3"));
+        )
+        .assert_no_error();
+        call(&mut client, &format!("COPY part{size} copy{size}")).assert_no_error();
+        call(&mut client, &format!("MOVE part{size} 3")).assert_no_error();
     }
     let limit = Duration::from_secs(20);
     wait_until("all of them to be gone", limit, || {
         call(&mut client, "DBSIZE").int() == 2
     });
     for db in [0, 3] {
-        call(&mut client, &format!("SELECT {db}")).ok();
+        call(&mut client, &format!("SELECT {db}")).assert_ok();
         for size in SIZES {
             let name = if db == 0 { "copy" } else { "part" };
             wait_until("two to be gone", limit, || {
@@ -235,9 +237,9 @@ fn the_cycle_removes_what_nobody_meets() {
 fn what_becomes_of_fields_is_told() {
     let (server, mut client) = quiet();
     let mut listener = server.client();
-    call(&mut listener, "PSUBSCRIBE __keyevent@0__:*");
+    call(&mut listener, "PSUBSCRIBE __keyevent@0__:*").assert_no_error();
     let mut told = |client: &mut Client| {
-        call(client, "SET {h}mark 1");
+        call(client, "SET {h}mark 1").assert_no_error();
         let mut events = Vec::new();
         loop {
             let message = listener.receive_within(Duration::from_secs(20)).unwrap();
@@ -268,22 +270,22 @@ fn what_becomes_of_fields_is_told() {
             ("HSETEX h EX 0 FIELDS 1 f0 x", "hset hset hdel"),
             ("HSETEX h FNX FIELDS 1 f0 x", "hset"),
         ] {
-            call(&mut client, "FLUSHALL").ok();
+            call(&mut client, "FLUSHALL").assert_ok();
             fill(&mut client, "h", size);
-            call(&mut client, line);
+            call(&mut client, line).assert_no_error();
             assert_eq!(told(&mut client), events, "{line}");
         }
-        call(&mut client, "FLUSHALL").ok();
-        call(&mut client, "HSETEX h EX 0 FIELDS 1 f x");
+        call(&mut client, "FLUSHALL").assert_ok();
+        call(&mut client, "HSETEX h EX 0 FIELDS 1 f x").assert_no_error();
         assert_eq!(told(&mut client), "hset hdel del");
-        call(&mut client, "HSETEX h EX 100 FIELDS 1 f x");
-        call(&mut client, "HPERSIST h FIELDS 1 f");
-        call(&mut client, "HGETEX h EX 100 FIELDS 1 f");
-        call(&mut client, "HGETEX h PERSIST FIELDS 1 f");
+        call(&mut client, "HSETEX h EX 100 FIELDS 1 f x").assert_no_error();
+        call(&mut client, "HPERSIST h FIELDS 1 f").assert_no_error();
+        call(&mut client, "HGETEX h EX 100 FIELDS 1 f").assert_no_error();
+        call(&mut client, "HGETEX h PERSIST FIELDS 1 f").assert_no_error();
         assert_eq!(told(&mut client), "hset hexpire hpersist hexpire hpersist");
         for line in ["HEXPIRE h 0 FIELDS 1 f", "HGETDEL h FIELDS 1 f"] {
-            call(&mut client, "HSET h f x");
-            call(&mut client, line);
+            call(&mut client, "HSET h f x").assert_no_error();
+            call(&mut client, line).assert_no_error();
             assert_eq!(told(&mut client), "hset hdel del", "{line}");
         }
         for (line, events) in [
@@ -298,27 +300,27 @@ fn what_becomes_of_fields_is_told() {
             ("HGETEX h EX 10 FIELDS 2 f0 f2", "hexpired hexpire"),
             ("HGETALL h", ""),
         ] {
-            call(&mut client, "FLUSHALL").ok();
+            call(&mut client, "FLUSHALL").assert_ok();
             fill(&mut client, "h", size);
             lapse(&mut client, "h", &["f0", "f1"]);
             told(&mut client);
-            call(&mut client, line);
+            call(&mut client, line).assert_no_error();
             assert_eq!(told(&mut client), events, "{line}");
         }
-        call(&mut client, "FLUSHALL").ok();
-        call(&mut client, "HSET h f x");
+        call(&mut client, "FLUSHALL").assert_ok();
+        call(&mut client, "HSET h f x").assert_no_error();
         lapse(&mut client, "h", &["f"]);
         told(&mut client);
-        call(&mut client, "HGET h f");
+        call(&mut client, "HGET h f").assert_no_error();
         assert_eq!(told(&mut client), "hexpired del");
         // Active expiry must send the same events.
-        call(&mut client, "HSET h f x");
-        call(&mut client, "HPEXPIRE h 1 FIELDS 1 f");
-        call(&mut client, "DEBUG SET-ACTIVE-EXPIRE 1").ok();
+        call(&mut client, "HSET h f x").assert_no_error();
+        call(&mut client, "HPEXPIRE h 1 FIELDS 1 f").assert_no_error();
+        call(&mut client, "DEBUG SET-ACTIVE-EXPIRE 1").assert_ok();
         wait_until("the hash to be gone", Duration::from_secs(20), || {
             call(&mut client, "EXISTS h").int() == 0
         });
-        call(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0").ok();
+        call(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0").assert_ok();
         assert_eq!(told(&mut client), "hset hexpire hexpired del");
     }
 }
@@ -390,10 +392,10 @@ fn the_log_has_what_does_not_depend_on_the_clock() {
         "HRANDFIELD g",
         "HMGET g f0 f1",
     ] {
-        call(&mut client, "DEL g");
+        call(&mut client, "DEL g").assert_no_error();
         fill(&mut client, "g", 3);
         lapse(&mut client, "g", &["f0"]);
-        call(&mut client, line);
+        call(&mut client, line).assert_no_error();
     }
     let logged = log(&mut server);
     let expected = "
@@ -464,11 +466,13 @@ fn expiries_survive_dump_restore_reload_and_restarts() {
         call(
             &mut client,
             &format!("HPEXPIREAT {key} 4102444800000 FIELDS 2 f0 f1"),
-        );
+        )
+        .assert_no_error();
         call(
             &mut client,
             &format!("HPEXPIREAT {key} 4102444900000 FIELDS 1 f2"),
-        );
+        )
+        .assert_no_error();
         let dump = client.call(&["DUMP", &key]).bytes().unwrap().to_vec();
         // Types 25 and 24 of Redis 7.4, whose format has version 12.
         assert_eq!(dump[0], if size < 8 { 25 } else { 24 });
@@ -482,7 +486,7 @@ fn expiries_survive_dump_restore_reload_and_restarts() {
     for (key, size, dump) in &dumps {
         let copy = format!("copy{size}");
         let words: [&[u8]; 4] = [b"RESTORE", copy.as_bytes(), b"0", dump];
-        client.call(&words).ok();
+        client.call(&words).assert_ok();
         assert_eq!(times(&mut client, &copy), expected);
         let encoding = shown(&mut client, &format!("OBJECT ENCODING {copy}"));
         assert_eq!(
@@ -492,7 +496,7 @@ fn expiries_survive_dump_restore_reload_and_restarts() {
         let digest =
             |client: &mut Client, key: &str| shown(client, &format!("DEBUG DIGEST-VALUE {key}"));
         assert_eq!(digest(&mut client, &copy), digest(&mut client, key));
-        call(&mut client, &format!("HPERSIST {key} FIELDS 3 f0 f1 f2"));
+        call(&mut client, &format!("HPERSIST {key} FIELDS 3 f0 f1 f2")).assert_no_error();
         assert_ne!(digest(&mut client, &copy), digest(&mut client, key));
         // Without expiring fields, the old format is used.
         let dump = client.call(&["DUMP", key]).bytes().unwrap().to_vec();
@@ -501,7 +505,7 @@ fn expiries_survive_dump_restore_reload_and_restarts() {
             (if *size < 8 { 16 } else { 4 }, 10)
         );
     }
-    call(&mut client, "DEBUG RELOAD").ok();
+    call(&mut client, "DEBUG RELOAD").assert_ok();
     for (_, size, _) in &dumps {
         assert_eq!(times(&mut client, &format!("copy{size}")), expected);
     }
@@ -512,7 +516,7 @@ fn expiries_survive_dump_restore_reload_and_restarts() {
         assert_eq!(times(&mut client, &format!("copy{size}")), expected);
     }
     // Fields that expire while the server is down must be deleted after the start.
-    call(&mut client, "HPEXPIRE copy6 50 FIELDS 1 f0");
+    call(&mut client, "HPEXPIRE copy6 50 FIELDS 1 f0").assert_no_error();
     server.kill9();
     std::thread::sleep(Duration::from_millis(60));
     server.start();

@@ -93,9 +93,9 @@ impl Way {
 /// A connection to an empty server.
 fn client(server: &Server, case: &Case) -> Client {
     let mut client = server.client();
-    client.call(&["FLUSHALL"]).ok();
+    client.call(&["FLUSHALL"]).assert_ok();
     if case.text.contains("SCRIPT") || case.text.contains("EVAL") {
-        client.call(&["SCRIPT", "FLUSH"]).ok();
+        client.call(&["SCRIPT", "FLUSH"]).assert_ok();
     }
     // The first script after SCRIPT FLUSH creates a Lua interpreter.
     client.call(&["EVAL", "return 1", "0"]).int();
@@ -226,7 +226,7 @@ fn memory_grows_with_what_there_is_to_do() {
         .option("busy-reply-threshold", "0")
         .start();
     // The first reset copies the counters of each worker, which may be many.
-    server.client().call(&["CONFIG", "RESETSTAT"]).ok();
+    server.client().call(&["CONFIG", "RESETSTAT"]).assert_ok();
     let cases = picked_cases(2);
     let sent = || {
         server
@@ -279,7 +279,7 @@ fn steps_grow_with_the_keys_of_a_blocked_client() {
     let counted = Counted::start();
     let (mut own, mut blocked) = (counted.server.client(), counted.server.client());
     let mut steps = |count: usize| {
-        own.call(&["FLUSHALL"]).ok();
+        own.call(&["FLUSHALL"]).assert_ok();
         let keys = Vec::from_iter((0..count).map(|number| format!("{{a}}{number}")));
         let keys = Vec::from_iter(keys.iter().map(String::as_str));
         let before = counted.steps();
@@ -315,8 +315,12 @@ fn an_intersection_reads_a_repeated_key_once() {
     let mut client = server.client();
     let members = Vec::from_iter((0..COUNT).map(|number| format!("m{number}")));
     let members = Vec::from_iter(members.iter().map(String::as_str));
-    client.call(&[&["SADD", "set"], &members[..]].concat());
-    client.call(&["SADD", "few", "m1", "other"]);
+    client
+        .call(&[&["SADD", "set"], &members[..]].concat())
+        .assert_no_error();
+    client
+        .call(&["SADD", "few", "m1", "other"])
+        .assert_no_error();
     let (keys, count) = (vec!["set"; COUNT], COUNT.to_string());
     let common = client.call(&[&["SINTERCARD", &count], &keys[..]].concat());
     assert_eq!(common.int(), COUNT as i64);

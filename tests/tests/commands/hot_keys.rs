@@ -26,9 +26,9 @@ fn bytes_are_counted_for_keys_while_a_run_is_active() {
     let server = Launch::eagledb().start();
     let client = &mut server.client();
     assert!(call(client, "HOTKEYS GET").is_nil() && call(client, "HOTKEYS STOP").is_nil());
-    call(client, "HOTKEYS START METRICS 2 NET CPU").ok();
+    call(client, "HOTKEYS START METRICS 2 NET CPU").assert_ok();
     for line in ["SET a 1", "MULTI", "GET a", "EXEC", "MGET a bb", "PING"] {
-        call(client, line);
+        call(client, line).assert_no_error();
     }
     for (line, error) in [
         ("HOTKEYS START METRICS 1 CPU", "already in progress"),
@@ -36,17 +36,17 @@ fn bytes_are_counted_for_keys_while_a_run_is_active() {
     ] {
         assert!(call(client, line).expect_error().ends_with(error));
     }
-    call(client, "HOTKEYS STOP").ok();
-    call(client, "GET a");
+    call(client, "HOTKEYS STOP").assert_ok();
+    call(client, "GET a").assert_no_error();
     assert_eq!(
         weights(client, "by-net-bytes"),
         [("a".into(), 81), ("bb".into(), 22)]
     );
     assert_eq!(weights(client, "by-cpu-time-us").len(), 2);
     assert_eq!(field(client, "total-net-bytes").int(), 103);
-    call(client, "HOTKEYS RESET").ok();
+    call(client, "HOTKEYS RESET").assert_ok();
     assert!(call(client, "HOTKEYS GET").is_nil());
-    call(client, "HOTKEYS START METRICS 1 CPU DURATION 1").ok();
+    call(client, "HOTKEYS START METRICS 1 CPU DURATION 1").assert_ok();
     wait_until("the end of the run", Duration::from_secs(60), || {
         field(client, "tracking-active").int() == 0
     });
@@ -70,13 +70,13 @@ fn a_hot_key_is_found_among_many_in_the_selected_slots() {
             error
         );
     }
-    call(client, "HOTKEYS START METRICS 1 NET COUNT 1 SLOTS 1 3300").ok();
+    call(client, "HOTKEYS START METRICS 1 NET COUNT 1 SLOTS 1 3300").assert_ok();
     let key = |n| match n % 20 {
         0 => "{b}hot".to_owned(),
         1 | 2 => "elsewhere".to_owned(),
         _ => format!("{{b}}{n}"),
     };
-    client.pipeline(&Vec::from_iter(
+    client.run_all(&Vec::from_iter(
         (0..4000).map(|n| vec!["GET".to_owned(), key(n)]),
     ));
     assert_eq!(

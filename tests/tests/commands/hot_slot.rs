@@ -42,13 +42,13 @@ fn share_a_slot(server: &Server, metrics: u16) -> String {
         let counters = (0..COUNTERS).map(|number| format!("{tag}counter{number}"));
         let own = (0..CLIENTS).map(|number| format!("{tag}own{number}"));
         for key in counters.chain(own) {
-            other.call(&["SET", &key, "0"]).ok();
+            other.call(&["SET", &key, "0"]).assert_ok();
         }
         let before = shared_changes(metrics);
         let key = format!("{tag}counter0");
         holder.send(&["EVAL", hold, "1", &key]).unwrap();
         while !holder.has_reply_within(Duration::from_micros(1)).unwrap() {
-            other.call(&["SET", &key, "0"]).ok();
+            other.call(&["SET", &key, "0"]).assert_ok();
         }
         assert!(holder.receive().unwrap().is_nil());
         shared_changes(metrics) > before

@@ -24,7 +24,7 @@ fn assert_replies(client: &mut Client, cases: &[(&str, &str)]) {
 fn replay(dialect: &str) {
     let server = Launch::eagledb().option("dialect", dialect).start();
     let mut client = server.client();
-    call(&mut client, "SET text plain").ok();
+    call(&mut client, "SET text plain").assert_ok();
     let path = input("tests/cases/json").join(dialect);
     let cases = std::fs::read_to_string(path).expect("the cases are there");
     assert!(cases.lines().count() > 300);
@@ -95,11 +95,13 @@ fn a_document_takes_about_as_many_bytes_as_its_text_and_an_embedding_far_fewer()
     let server = Launch::eagledb().start();
     let mut client = server.client();
     // A key's share of its slot's table is small if the slot has many keys.
-    client.pipeline(&Vec::from_iter(
+    client.run_all(&Vec::from_iter(
         (0..100).map(|number| vec!["INCR".to_owned(), format!("{{user}}:{number}")]),
     ));
     let mut usage = |text: &str| {
-        client.call(&["JSON.SET", "{user}:12345", "$", text]).ok();
+        client
+            .call(&["JSON.SET", "{user}:12345", "$", text])
+            .assert_ok();
         assert!(call(&mut client, "JSON.GET {user}:12345").text() == text);
         call(&mut client, "MEMORY USAGE {user}:12345").int() as usize
     };
@@ -133,7 +135,9 @@ fn documents_work_in_transactions_and_scripts_and_under_rights() {
     let server = Launch::eagledb().start();
     let (mut client, mut other) = (server.client(), server.client());
     // This document has several pieces, so its readers lock.
-    client.call(&["JSON.SET", "k", "$", &records(50)]).ok();
+    client
+        .call(&["JSON.SET", "k", "$", &records(50)])
+        .assert_ok();
     assert_replies(
         &mut client,
         &[
@@ -158,7 +162,7 @@ fn documents_work_in_transactions_and_scripts_and_under_rights() {
             ("WATCH k", "+OK"),
         ],
     );
-    call(&mut other, "JSON.SET k $.list[49].age 1").ok();
+    call(&mut other, "JSON.SET k $.list[49].age 1").assert_ok();
     assert_replies(
         &mut client,
         &[
@@ -193,9 +197,9 @@ fn a_change_raises_an_event_and_invalidates_caches() {
         let launch = Launch::eagledb().option("dialect", dialect);
         let server = launch.option("notify-keyspace-events", classes).start();
         let [mut writer, mut listener, mut cache] = [(); 3].map(|()| server.client());
-        call(&mut listener, "PSUBSCRIBE __keyevent*");
-        call(&mut cache, "HELLO 3");
-        call(&mut cache, "CLIENT TRACKING ON").ok();
+        call(&mut listener, "PSUBSCRIBE __keyevent*").assert_no_error();
+        call(&mut cache, "HELLO 3").assert_no_error();
+        call(&mut cache, "CLIENT TRACKING ON").assert_ok();
         for (request, event) in [
             (&["JSON.SET", "k", "$", &records(50)][..], "json.set"),
             (
@@ -204,7 +208,7 @@ fn a_change_raises_an_event_and_invalidates_caches() {
             ),
             (&["JSON.FORGET", "k", "$.map"], "json.del"),
         ] {
-            call(&mut cache, "JSON.GET k $.list[30].age");
+            call(&mut cache, "JSON.GET k $.list[30].age").assert_no_error();
             assert_eq!(writer.call(request).error(), None);
             assert_eq!(
                 listener.message()[2..],
@@ -221,7 +225,7 @@ fn a_change_raises_an_event_and_invalidates_caches() {
 fn readers_on_other_threads_see_whole_changes() {
     let server = Launch::eagledb().on_all_threads().start();
     let mut writer = server.client();
-    call(&mut writer, r#"JSON.SET k $ {"a":0,"b":0}"#).ok();
+    call(&mut writer, r#"JSON.SET k $ {"a":0,"b":0}"#).assert_ok();
     let large = records(10);
     std::thread::scope(|threads| {
         let mut reader = server.client();
@@ -237,7 +241,7 @@ fn readers_on_other_threads_see_whole_changes() {
         for round in 1..300 {
             let filler = if round % 3 == 0 { "null" } else { &large };
             let patch = format!(r#"{{"a":{round},"c":{filler},"b":-{round}}}"#);
-            writer.call(&["JSON.MERGE", "k", "$", &patch]).ok();
+            writer.call(&["JSON.MERGE", "k", "$", &patch]).assert_ok();
         }
     });
 }
@@ -249,8 +253,10 @@ fn the_deepest_document_is_served_and_deeper_work_is_refused() {
     let nested = |depth| "[".repeat(depth) + &"]".repeat(depth);
     let refusal = client.call(&["JSON.SET", "k", "$", &nested(129)]);
     assert!(refusal.expect_error().starts_with("LIMIT"));
-    client.call(&["JSON.SET", "k", "$", &nested(128)]).ok();
-    call(&mut client, "DEBUG RELOAD").ok();
+    client
+        .call(&["JSON.SET", "k", "$", &nested(128)])
+        .assert_ok();
+    call(&mut client, "DEBUG RELOAD").assert_ok();
     assert_eq!(call(&mut client, "JSON.GET k").text(), nested(128));
     assert_eq!(call(&mut client, "JSON.ARRLEN k $..*").items().len(), 127);
     let innermost = format!("${}", "[0]".repeat(127));

@@ -14,7 +14,7 @@ fn fill(client: &mut Client, entries: u32) {
     for n in 1..=entries {
         call(client, &format!("XADD s {n} f v")).text();
     }
-    call(client, "XGROUP CREATE s g 0").ok();
+    call(client, "XGROUP CREATE s g 0").assert_ok();
 }
 
 /// The IDs that XREAD or XREADGROUP has replied, stream by stream.
@@ -52,19 +52,19 @@ fn the_lag_leaves_out_what_was_trimmed() {
         let server = Launch::eagledb().option("dialect", dialect).start();
         let client = &mut server.client();
         fill(client, 5);
-        call(client, "XREADGROUP GROUP g c COUNT 1 STREAMS s >");
-        call(client, "XTRIM s MAXLEN 1");
+        call(client, "XREADGROUP GROUP g c COUNT 1 STREAMS s >").assert_no_error();
+        call(client, "XTRIM s MAXLEN 1").assert_no_error();
         assert_eq!(
             field(client, "XINFO GROUPS s", "lag"),
             Some(Reply::Int(lag))
         );
-        call(client, "XREADGROUP GROUP g c STREAMS s >");
+        call(client, "XREADGROUP GROUP g c STREAMS s >").assert_no_error();
         assert_eq!(
             field(client, "XINFO GROUPS s", "entries-read"),
             Some(Reply::Int(5))
         );
         // A consumer that has never been given anything.
-        call(client, "XGROUP CREATECONSUMER s g a");
+        call(client, "XGROUP CREATECONSUMER s g a").assert_no_error();
         let inactive = (dialect != "redis-7.0").then_some(Reply::Int(-1));
         assert_eq!(field(client, "XINFO CONSUMERS s g", "inactive"), inactive);
     }
@@ -75,7 +75,7 @@ fn limits_count_over_all_streams() {
     let server = Launch::eagledb().start();
     let client = &mut server.client();
     fill(client, 3);
-    call(client, "COPY s t");
+    call(client, "COPY s t").assert_no_error();
     for (line, wanted) in [
         ("XREAD COUNT 2 MAXCOUNT 3 STREAMS s t 0 0", "1-0 2-0 1-0"),
         ("XREAD MAXSIZE 1 STREAMS s t 0 0", "1-0"),
@@ -92,7 +92,7 @@ fn a_blocked_claim_gets_what_is_given_back_or_has_waited() {
     let mut server = Launch::eagledb().start();
     let (client, waiter) = (&mut server.client(), &mut server.client());
     fill(client, 200);
-    call(client, "XREADGROUP GROUP g c STREAMS s >");
+    call(client, "XREADGROUP GROUP g c STREAMS s >").assert_no_error();
     block(
         waiter,
         client,
@@ -104,9 +104,9 @@ fn a_blocked_claim_gets_what_is_given_back_or_has_waited() {
     let line = "XREADGROUP GROUP g d COUNT 1 BLOCK 0 CLAIM 300 STREAMS s >";
     assert_eq!(ids(&call(waiter, line)), "1-0");
     // The order of deliveries is sound in a group that lives, and in one in the trash.
-    call(client, "COPY s t");
+    call(client, "COPY s t").assert_no_error();
     assert_eq!(call(client, "XNACK t g SILENT IDS 1 7").int(), 1);
-    call(client, "DEL t");
+    call(client, "DEL t").assert_no_error();
     assert_eq!(call(client, "XGROUP DELCONSUMER s g d").int(), 3);
     let pool = server.pool_path().expect("a pool");
     server.kill9();
@@ -119,7 +119,7 @@ fn a_replica_of_redis_7_0_follows_the_later_commands() {
     let client = &mut primary.client();
     fill(client, 9);
     follow(&replica, &primary);
-    call(client, "XREADGROUP GROUP g c COUNT 8 STREAMS s >");
+    call(client, "XREADGROUP GROUP g c COUNT 8 STREAMS s >").assert_no_error();
     for (line, wanted) in [
         ("XACKDEL s g IDS 2 1 99", "[:1, :-1]"),
         ("XDELEX s ACKED IDS 1 2", "[:2]"),

@@ -162,13 +162,13 @@ fn a_packet_of_reads_is_whole_if_one_needs_the_lock() {
     let launch = Launch::eagledb().option("worker-threads", "4");
     let server = start(launch.on_all_threads());
     let mut client = server.client();
-    must(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0");
+    must(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0").assert_no_error();
     let document = format!("{:?}", Vec::from_iter(0..20_000)).replace(' ', "");
-    must(&mut client, &format!("JSON.SET {{a}}large $ {document}"));
+    must(&mut client, &format!("JSON.SET {{a}}large $ {document}")).assert_no_error();
     for key in 0..KEYS {
-        must(&mut client, &format!("SET {{a}}key{key} x PX 1"));
-        must(&mut client, &format!("HSET {{a}}hash {key} x kept x"));
-        must(&mut client, &format!("HPEXPIRE {{a}}hash 5 FIELDS 1 {key}"));
+        must(&mut client, &format!("SET {{a}}key{key} x PX 1")).assert_no_error();
+        must(&mut client, &format!("HSET {{a}}hash {key} x kept x")).assert_no_error();
+        must(&mut client, &format!("HPEXPIRE {{a}}hash 5 FIELDS 1 {key}")).assert_no_error();
     }
     let read = |line: &str, first: usize| {
         let mut reader = server.client();
@@ -187,7 +187,7 @@ fn a_packet_of_reads_is_whole_if_one_needs_the_lock() {
                 std::array::from_fn(|first| scope.spawn(move || read(line, first)));
             while !readers.iter().all(|reader| reader.is_finished()) {
                 let writes = [vec!["INCR", "{a}count"], vec!["INCR", "{b}other"]];
-                client.pipeline(&Vec::from_iter(writes.into_iter().cycle().take(200)));
+                client.run_all(&Vec::from_iter(writes.into_iter().cycle().take(200)));
             }
             readers.map(|reader| reader.join().unwrap())
         })

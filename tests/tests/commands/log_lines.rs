@@ -23,7 +23,7 @@ fn a_start_and_a_snapshot() {
     for kind in [Kind::Redis, Kind::EagleDb] {
         let launch = Launch::of(kind).config_file("");
         let server = launch.option("unixsocket", "socket").start();
-        server.client().call(&["BGSAVE"]);
+        server.client().call(&["BGSAVE"]).assert_no_error();
         wait_logged(
             &server,
             &[
@@ -47,7 +47,8 @@ fn a_full_and_a_partial_synchronization() {
         wait_online(&primary);
         primary
             .client()
-            .call(&["CLIENT", "KILL", "TYPE", "replica"]);
+            .call(&["CLIENT", "KILL", "TYPE", "replica"])
+            .assert_no_error();
         wait_logged(
             &replica,
             &[

@@ -55,13 +55,15 @@ fn dump_has_its_payload_in_memory_once() {
     let mut client = server.client();
     let mut noise = vec![0; LONG];
     SmallRng::seed_from_u64(7).fill(&mut noise[..]);
-    client.call(&[&b"SET"[..], b"piece", &noise]).ok();
-    client.call(&[&b"SET"[..], b"chunks", &noise]).ok();
-    client.call(&[&b"SETRANGE"[..], b"chunks", b"5", &noise[5..8]]);
+    client.call(&[&b"SET"[..], b"piece", &noise]).assert_ok();
+    client.call(&[&b"SET"[..], b"chunks", &noise]).assert_ok();
+    client
+        .call(&[&b"SETRANGE"[..], b"chunks", b"5", &noise[5..8]])
+        .assert_no_error();
     for compression in ["yes", "no"] {
         client
             .call(&["CONFIG", "SET", "rdbcompression", compression])
-            .ok();
+            .assert_ok();
         for key in ["chunks", "piece"] {
             // Reading the value makes its pages resident, so that they are not counted for the command.
             assert_eq!(patient(&mut client, &["GET", key]).bytes().unwrap(), noise);
@@ -111,10 +113,14 @@ fn a_collection_is_dumped_with_its_payload_in_memory_once() {
     for (name, expires, places, words) in kinds {
         let server = Launch::eagledb().start();
         let mut client = server.client();
-        client.call(&["CONFIG", "SET", "rdbcompression", "no"]).ok();
+        client
+            .call(&["CONFIG", "SET", "rdbcompression", "no"])
+            .assert_ok();
         collection(&mut client, name, words);
         if expires {
-            client.call(&["HEXPIRE", "k", "1000", "FIELDS", "1", "field:000000007"]);
+            client
+                .call(&["HEXPIRE", "k", "1000", "FIELDS", "1", "field:000000007"])
+                .assert_no_error();
         }
         let mut payload = 0;
         let growth = growth(&server, || {
@@ -144,7 +150,7 @@ fn scripts_have_a_reply_and_their_value_of_it_in_memory() {
             assert_eq!(len.int(), LONG as i64, "{script}");
         });
         // This frees the memory of the interpreter.
-        client.call(&["SCRIPT", "FLUSH"]).ok();
+        client.call(&["SCRIPT", "FLUSH"]).assert_ok();
     }
 }
 
@@ -154,7 +160,7 @@ fn lcs_takes_less_memory_than_its_table() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
     zeros_then(&mut client, "long", "end");
-    client.call(&["SET", "short", "xe"]).ok();
+    client.call(&["SET", "short", "xe"]).assert_ok();
     takes(&server, 6 * LONG, || {
         let common = patient(&mut client, &["LCS", "short", "long"]);
         assert_eq!(common.text(), "e");
@@ -166,10 +172,12 @@ fn compressed_strings_are_dumped_and_restored_without_being_whole_in_memory() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
     let text = text();
-    client.call(&[&b"SET"[..], b"piece", &text]).ok();
+    client.call(&[&b"SET"[..], b"piece", &text]).assert_ok();
     // The first change of a part puts the string into chunks.
-    client.call(&[&b"SET"[..], b"chunks", &text]).ok();
-    client.call(&[&b"SETRANGE"[..], b"chunks", b"5", &text[5..8]]);
+    client.call(&[&b"SET"[..], b"chunks", &text]).assert_ok();
+    client
+        .call(&[&b"SETRANGE"[..], b"chunks", b"5", &text[5..8]])
+        .assert_no_error();
     let [piece, chunks] = ["piece", "chunks"].map(|key| patient(&mut client, &["DUMP", key]));
     assert!(piece == chunks, "they are the same to others");
     zeros_then(&mut client, "zeros", "x");
@@ -180,10 +188,10 @@ fn compressed_strings_are_dumped_and_restored_without_being_whole_in_memory() {
             payload = dumped.bytes().unwrap().to_vec();
         });
         assert!(payload.len() < LONG / 2, "{}", payload.len());
-        client.call(&["DEL", "copy"]);
+        client.call(&["DEL", "copy"]).assert_no_error();
         takes(&server, LONG + payload.len() + LITTLE, || {
             let command = [&b"RESTORE"[..], b"copy", b"0", &payload];
-            patient(&mut client, &command).ok();
+            patient(&mut client, &command).assert_ok();
         });
         assert_eq!(client.call(&["OBJECT", "ENCODING", "copy"]).text(), "raw");
         let [ours, copy] =
@@ -193,7 +201,7 @@ fn compressed_strings_are_dumped_and_restored_without_being_whole_in_memory() {
     let redis = Launch::redis().start();
     let mut theirs = redis.client();
     let command = [&b"RESTORE"[..], b"chunks", b"0", chunks.bytes().unwrap()];
-    patient(&mut theirs, &command).ok();
+    patient(&mut theirs, &command).assert_ok();
     let digest = ["DEBUG", "DIGEST-VALUE", "chunks"];
     assert_eq!(patient(&mut theirs, &digest), patient(&mut client, &digest));
 }
@@ -209,10 +217,10 @@ fn an_old_value_is_replied_from_where_it_lies() {
             assert!(old.bytes().unwrap().ends_with(b"\0end"), "{line:?}");
         });
         assert_eq!(client.call(&["GET", "k"]).text(), "new");
-        client.call(&["DEL", "k"]);
+        client.call(&["DEL", "k"]).assert_no_error();
     }
     // If the old value cannot be replaced, it must not be returned either.
-    client.call(&["LPUSH", "list", "x"]);
+    client.call(&["LPUSH", "list", "x"]).assert_no_error();
     let refused = client.call(&["SET", "list", "x", "GET"]).expect_error();
     assert!(refused.starts_with("WRONGTYPE "), "{refused}");
 }
@@ -224,7 +232,7 @@ fn long_strings_are_compared_sorted_and_looked_at_in_place() {
     let elements = ["1", "2", "3", "4"];
     for (element, end) in elements.iter().zip(["c", "a", "d", "b"]) {
         zeros_then(&mut client, &format!("w_{element}"), end);
-        client.call(&["RPUSH", "list", element]);
+        client.call(&["RPUSH", "list", element]).assert_no_error();
     }
     let order = |client: &mut Client, line: &str| {
         let words: Vec<&str> = line.split(' ').collect();
@@ -275,8 +283,8 @@ fn strings_in_chunks_are_sorted_as_by_redis() {
         let mut client = server.client();
         let mut set = |key: &str, start: &str, end: &str| {
             // Changing a part of a long string puts it into chunks.
-            client.call(&["SET", key, start]).ok();
-            client.call(&["APPEND", key, end]);
+            client.call(&["SET", key, start]).assert_ok();
+            client.call(&["APPEND", key, end]).assert_no_error();
         };
         let (same, zeros) = ("x".repeat(40_000), "0".repeat(40_000));
         for (number, end) in ["b", "", "a\0z", "a\0y", "a", "ab"].iter().enumerate() {
@@ -294,11 +302,17 @@ fn strings_in_chunks_are_sorted_as_by_redis() {
                 if number == 3 { "1g" } else { end },
             );
         }
-        client.call(&["SETRANGE", "w_5", "16384", "y"]);
+        client
+            .call(&["SETRANGE", "w_5", "16384", "y"])
+            .assert_no_error();
         for number in 0..6 {
-            client.call(&["RPUSH", "list", &number.to_string()]);
+            client
+                .call(&["RPUSH", "list", &number.to_string()])
+                .assert_no_error();
             let value = format!("{}", 9 - number);
-            client.call(&["HSET", &format!("h_{number}"), "f", &value]);
+            client
+                .call(&["HSET", &format!("h_{number}"), "f", &value])
+                .assert_no_error();
         }
         lines.map(|line| client.call(&line.split(' ').collect::<Vec<_>>()))
     });
@@ -324,19 +338,21 @@ fn flushall_leaves_neither_pages_nor_resident_memory() {
     for (number, client) in clients.iter_mut().enumerate() {
         for len in (1..32_000).step_by(40) {
             let key = format!("{number}:{len}");
-            client.call(&["SET", &key, &"x".repeat(len)]).ok();
+            client.call(&["SET", &key, &"x".repeat(len)]).assert_ok();
         }
         let fields: Vec<String> = (0..2000).map(|n| format!("field:{n}")).collect();
         for field in &fields {
-            client.call(&["HSET", &format!("hash:{number}"), field, "value"]);
+            client
+                .call(&["HSET", &format!("hash:{number}"), field, "value"])
+                .assert_no_error();
         }
     }
     client
         .call(&[&b"SET"[..], b"long", &vec![b'x'; 64 * MIB]])
-        .ok();
+        .assert_ok();
     let full = figure(&mut client, "allocator_active");
     assert!(full > empty + 90 * MIB, "{empty} to {full}");
-    client.call(&["FLUSHALL"]).ok();
+    client.call(&["FLUSHALL"]).assert_ok();
     wait_until("all pages to be free", Duration::from_secs(60), || {
         figure(&mut client, "allocator_active") < empty + MIB + MIB / 2
             && figure(&mut client, "used_memory") < empty + MIB

@@ -28,14 +28,16 @@ fn words(line: &str) -> Vec<Vec<u8>> {
 fn fill(client: &mut Client) {
     client
         .call(&["SET", "long", &"0123456789".repeat(LONG / 10 + 1)])
-        .ok();
+        .assert_ok();
     for first in (0..3000).step_by(1000) {
         let mut add = words("SADD many");
         add.extend((first..first + 1000).map(|number| format!("member:{number}").into_bytes()));
         assert_eq!(client.call(&add).int(), 1000);
     }
-    client.call(&["SET", "short", "x"]).ok();
-    client.call(&["PEXPIREAT", "long", "4102444800000"]);
+    client.call(&["SET", "short", "x"]).assert_ok();
+    client
+        .call(&["PEXPIREAT", "long", "4102444800000"])
+        .assert_no_error();
 }
 
 /// The replies to these lines, which are sent at once.
@@ -85,14 +87,16 @@ fn long_values_are_copied_and_moved_as_by_redis() {
         let mut client = server.client();
         fill(&mut client);
         let mut listener = server.client();
-        listener.call(&["PSUBSCRIBE", "__keyevent@*"]);
+        listener
+            .call(&["PSUBSCRIBE", "__keyevent@*"])
+            .assert_no_error();
         let mut watcher = server.client();
-        watcher.call(&["WATCH", "copied"]).ok();
+        watcher.call(&["WATCH", "copied"]).assert_ok();
         let told = replies(&mut client, MOVES);
-        watcher.call(&["MULTI"]).ok();
-        watcher.call(&["PING"]);
+        watcher.call(&["MULTI"]).assert_ok();
+        watcher.call(&["PING"]).assert_no_error();
         assert!(watcher.call(&["EXEC"]).is_nil(), "the watched key was made");
-        client.call(&["SET", "end", "x"]).ok();
+        client.call(&["SET", "end", "x"]).assert_ok();
         let mut events = Vec::new();
         loop {
             let event = listener.message()[2..].join(" ");
@@ -150,7 +154,9 @@ fn long_requests_and_replies_stand_in_a_pipeline_like_others() {
 fn long_values_are_moved_in_a_cluster_and_in_the_stream_of_changes() {
     let mut ours = Launch::eagledb().option("pool-log", "yes").start_alone();
     let mut client = ours.client();
-    client.call(&["SET", "{t}long", &"x".repeat(LONG)]).ok();
+    client
+        .call(&["SET", "{t}long", &"x".repeat(LONG)])
+        .assert_ok();
     let lines = [
         "COPY {t}long {t}copy",
         "COPY {t}long {t}copy",
@@ -185,11 +191,13 @@ fn slow_readers_get_the_value_that_they_asked_for() {
         Vec::from_iter((0..len).map(|at: usize| (at % 251 + number) as u8))
     };
     let readers = Vec::from_iter((0..8).map(|number| {
-        writer.call(&[b"SET", &b"key"[..], &value(number)]).ok();
+        writer
+            .call(&[b"SET", &b"key"[..], &value(number)])
+            .assert_ok();
         let mut reader = server.client();
         // After some short requests the connection is parked, and has no task.
         for _ in 0..number / 4 * 100 {
-            reader.call(&["PING"]);
+            reader.call(&["PING"]).assert_no_error();
         }
         reader.send(&["GET", "key"]).unwrap();
         reader.flush().unwrap();
@@ -201,7 +209,9 @@ fn slow_readers_get_the_value_that_they_asked_for() {
         reader
     }));
     for number in 8..24 {
-        writer.call(&[b"SET", &b"key"[..], &value(number)]).ok();
+        writer
+            .call(&[b"SET", &b"key"[..], &value(number)])
+            .assert_ok();
     }
     for (number, mut reader) in readers.into_iter().enumerate() {
         assert!(
@@ -228,7 +238,9 @@ fn a_lone_get_of_a_long_value_obeys_the_modes_of_its_client() {
     ];
     let [ours, theirs] = pair(&[]).map(|server| {
         let mut client = server.client();
-        client.call(&["SET", "long", &"v".repeat(100_000)]).ok();
+        client
+            .call(&["SET", "long", &"v".repeat(100_000)])
+            .assert_ok();
         // Each of these requests arrives alone, and neither has a reply.
         for line in ["CLIENT REPLY SKIP", "GET long"] {
             let before = server.client().info("keyspace_hits");
@@ -246,7 +258,7 @@ fn a_lone_get_of_a_long_value_obeys_the_modes_of_its_client() {
         }
         assert_eq!(client.call(&["ECHO", "next"]).text(), "next");
         let mut replies = Vec::from(lines.map(|line| client.call(&words(line))));
-        replies.remove(1);
+        replies.remove(1).assert_no_error();
         replies
     });
     assert!(ours == theirs);

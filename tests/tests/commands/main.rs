@@ -1,4 +1,5 @@
 //! What commands do, seen by one client or by many: replies, order, memory and time, beside redis-server 7.0.15.
+#![deny(unused_must_use)]
 
 mod arrays;
 mod before_login;

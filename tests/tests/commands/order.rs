@@ -36,14 +36,16 @@ fn of_two_transactions_that_watch_each_other_one_is_done() {
         let (mut first, mut second) = (server.client(), server.client());
         let fill = "for i = 1, 200 do local t = {} for j = 1, 1000 do t[j] = redis.sha1hex(i * j) end \
                     redis.call('RPUSH', '{x}list', unpack(t)) end";
-        first.call(&["EVAL", fill, "0"]);
+        first.call(&["EVAL", fill, "0"]).assert_no_error();
         for client in [&mut first, &mut second] {
-            client.call(&["WATCH", "x", "y"]).ok();
-            client.call(&["MULTI"]).ok();
+            client.call(&["WATCH", "x", "y"]).assert_ok();
+            client.call(&["MULTI"]).assert_ok();
         }
-        first.call(&["SET", "x", "1"]);
-        first.call(&["SORT", "{x}list", "ALPHA", "LIMIT", "0", "1"]);
-        second.call(&["SET", "y", "1"]);
+        first.call(&["SET", "x", "1"]).assert_no_error();
+        first
+            .call(&["SORT", "{x}list", "ALPHA", "LIMIT", "0", "1"])
+            .assert_no_error();
+        second.call(&["SET", "y", "1"]).assert_no_error();
         start(&mut first, &["EXEC"]);
         let done = [second.call(&["EXEC"]), first.receive().expect("a reply")];
         let count = done.iter().filter(|reply| !reply.is_nil()).count();
@@ -76,10 +78,12 @@ fn nothing_is_written_once_a_pause_is_confirmed() {
         for (key, words) in scripts {
             let mut writer = server.client();
             start(&mut writer, words);
-            client.call(&["CLIENT", "PAUSE", "100000", "WRITE"]).ok();
+            client
+                .call(&["CLIENT", "PAUSE", "100000", "WRITE"])
+                .assert_ok();
             let [now, later] = now_and_later(&mut client, &mut writer, key);
             assert_eq!(now, later, "{kind:?}, {key}");
-            client.call(&["CLIENT", "UNPAUSE"]).ok();
+            client.call(&["CLIENT", "UNPAUSE"]).assert_ok();
         }
     }
 }
@@ -90,16 +94,16 @@ fn a_confirmed_snapshot_has_nothing_that_comes_later() {
     for kind in BOTH {
         let server = patient_server(kind);
         let (mut writer, mut client) = (server.client(), server.client());
-        client.call(&["SET", "deleted", "1"]).ok();
+        client.call(&["SET", "deleted", "1"]).assert_ok();
         let log = "redis.log(redis.LOG_WARNING, 'has begun')";
         let script = format!("{log} {WORK} redis.call('SET', KEYS[1], '1')");
         start(&mut writer, &["EVAL", &script, "1", "written"]);
         wait_until("the script", Duration::from_secs(60), || {
             server.log().contains("has begun")
         });
-        client.call(&["BGSAVE"]);
-        client.call(&["DEL", "deleted"]);
-        client.call(&["SET", "later", "1"]).ok();
+        client.call(&["BGSAVE"]).assert_no_error();
+        client.call(&["DEL", "deleted"]).assert_no_error();
+        client.call(&["SET", "later", "1"]).assert_ok();
         wait_until("the snapshot ends", Duration::from_secs(60), || {
             client.info("rdb_bgsave_in_progress") == "0"
         });
@@ -137,7 +141,9 @@ fn messages_come_only_between_confirmations() {
         std::thread::scope(|scope| {
             let publishing = scope.spawn(|| {
                 for _ in 0..10_000 {
-                    publisher.call(&["PUBLISH", "news", "text"]);
+                    publisher
+                        .call(&["PUBLISH", "news", "text"])
+                        .assert_no_error();
                 }
             });
             while !publishing.is_finished() {
@@ -161,19 +167,19 @@ fn who_has_been_killed_gets_no_message() {
         for _ in 0..50 {
             let mut listener = server.client();
             let id = listener.call(&["CLIENT", "ID"]).int().to_string();
-            listener.call(&["SUBSCRIBE", "news"]);
+            listener.call(&["SUBSCRIBE", "news"]).assert_no_error();
             assert_eq!(client.call(&["CLIENT", "KILL", "ID", &id]), Reply::Int(1));
             let count = client.call(&["PUBLISH", "news", "late"]);
             assert_eq!(count, Reply::Int(0), "{kind:?}");
 
             let user = ["ACL", "SETUSER", "listener", "on", "nopass", "+@all", "&*"];
-            client.call(&user).ok();
+            client.call(&user).assert_ok();
             let mut listener = server.client();
-            listener.call(&["AUTH", "listener", "any"]).ok();
-            listener.call(&["SUBSCRIBE", "news"]);
+            listener.call(&["AUTH", "listener", "any"]).assert_ok();
+            listener.call(&["SUBSCRIBE", "news"]).assert_no_error();
             client
                 .call(&["ACL", "SETUSER", "listener", "resetchannels"])
-                .ok();
+                .assert_ok();
             let count = client.call(&["PUBLISH", "news", "late"]);
             assert_eq!(count, Reply::Int(0), "{kind:?}");
         }
@@ -190,11 +196,11 @@ fn who_reads_an_old_value_is_told_of_the_new_one() {
     {
         let server = patient_server(kind);
         let (mut writer, mut client) = (server.client(), server.client());
-        client.call(&["HELLO", "3"]);
-        client.call(&["SET", "key", "old"]).ok();
+        client.call(&["HELLO", "3"]).assert_no_error();
+        client.call(&["SET", "key", "old"]).assert_ok();
         let mut earlier = server.client();
-        earlier.call(&["CLIENT", "TRACKING", "ON"]).ok();
-        earlier.call(&["GET", "other"]);
+        earlier.call(&["CLIENT", "TRACKING", "ON"]).assert_ok();
+        earlier.call(&["GET", "other"]).assert_no_error();
         drop(earlier);
         wait_until("nobody tracks", Duration::from_secs(60), || {
             writer.info("tracking_clients") == "0"
@@ -202,11 +208,11 @@ fn who_reads_an_old_value_is_told_of_the_new_one() {
         let script = format!("redis.call('SET', KEYS[1], 'new') {WORK}");
         start(&mut writer, &["EVAL", &script, "1", "key"]);
         if in_transaction {
-            client.call(&["MULTI"]).ok();
-            client.call(&["CLIENT", "TRACKING", "ON"]);
-            client.call(&["EXEC"]);
+            client.call(&["MULTI"]).assert_ok();
+            client.call(&["CLIENT", "TRACKING", "ON"]).assert_no_error();
+            client.call(&["EXEC"]).assert_no_error();
         } else {
-            client.call(&["CLIENT", "TRACKING", "ON"]).ok();
+            client.call(&["CLIENT", "TRACKING", "ON"]).assert_ok();
         }
         if client.call(&["GET", "key"]).text() == "old" {
             let told = client.receive().expect("a message");
@@ -254,8 +260,10 @@ fn who_waits_for_a_key_finds_it_as_it_is_then() {
         let server = server_of_many_threads(kind);
         let (mut busy, mut client) = (server.client(), server.client());
         for _ in 0..30 {
-            client.call(&["FLUSHALL"]).ok();
-            client.call(&["SET", "{a}brief", "1", "PX", "1"]).ok();
+            client.call(&["FLUSHALL"]).assert_ok();
+            client
+                .call(&["SET", "{a}brief", "1", "PX", "1"])
+                .assert_ok();
             busy.send(&["EVAL", BRIEF_WORK, "1", "{a}end"])
                 .expect("the server reads");
             busy.flush().expect("the server reads");
@@ -263,7 +271,7 @@ fn who_waits_for_a_key_finds_it_as_it_is_then() {
             let looks = ["MULTI", "GET {a}end", "EXISTS {a}brief", "EXEC"];
             let looks = looks.map(|line| line.split(' ').collect::<Vec<&str>>());
             let found = client.pipeline(&looks).pop().expect("four replies");
-            busy.receive().expect("the script ends");
+            busy.receive().expect("the script ends").assert_no_error();
             if found.items()[0].bytes() == Some(b"done") {
                 assert_eq!(found.items()[1], Reply::Int(0), "{kind:?}");
             }
@@ -281,7 +289,7 @@ fn who_is_served_finds_the_next_one_served() {
         let server = server_of_many_threads(kind);
         let [mut busy, mut first, mut second, mut client] = [(); 4].map(|()| server.client());
         for _ in 0..30 {
-            client.call(&["FLUSHALL"]).ok();
+            client.call(&["FLUSHALL"]).assert_ok();
             for (waiter, from, to) in [(&mut first, "{a}1", "{a}2"), (&mut second, "{a}2", "{b}3")]
             {
                 waiter
@@ -299,7 +307,7 @@ fn who_is_served_finds_the_next_one_served() {
             let pushed = Instant::now();
             client.send(&["RPUSH", "{a}1", "x"]).expect("it reads");
             client.flush().expect("it reads");
-            first.receive().expect("it is served");
+            first.receive().expect("it is served").assert_no_error();
             let took = pushed.elapsed();
             let found = first.call(&["LLEN", "{b}3"]);
             assert!(
@@ -307,7 +315,7 @@ fn who_is_served_finds_the_next_one_served() {
                 "{kind:?}: {found:?} after {took:?}"
             );
             for waiting in [&mut client, &mut second, &mut busy] {
-                waiting.receive().expect("a reply");
+                waiting.receive().expect("a reply").assert_no_error();
             }
         }
     }

@@ -25,9 +25,11 @@ fn limited(kind: Kind) -> Server {
     let value = "v".repeat(ELEMENT_BYTES);
     for number in 0..ELEMENTS {
         let element = format!("{value}{number}");
-        client.call(&["HSET", "hash", &number.to_string(), &element]);
-        client.call(&["RPUSH", "list", &element]);
-        client.call(&["SADD", "set", &element]);
+        client
+            .call(&["HSET", "hash", &number.to_string(), &element])
+            .assert_no_error();
+        client.call(&["RPUSH", "list", &element]).assert_no_error();
+        client.call(&["SADD", "set", &element]).assert_no_error();
     }
     server
 }
@@ -84,7 +86,7 @@ fn long_replies_are_not_built() {
     .enumerate()
     {
         let mut client = server.client();
-        client.call(&["PING"]);
+        client.call(&["PING"]).assert_no_error();
         // The buffer doubles each time it grows. A script has the elements twice, and the whole reply would be a third copy.
         let bytes_max = if line.starts_with("EVAL") {
             (3 * 21 - 1) * ELEMENT_BYTES
@@ -104,7 +106,7 @@ fn long_replies_are_not_built() {
 fn replies_that_nobody_wants_are_not_built() {
     let server = limited(Kind::EagleDb);
     let mut client = server.client();
-    client.call(&["PING"]);
+    client.call(&["PING"]).assert_no_error();
     for (off, line, on) in [
         ("CLIENT REPLY SKIP", "HGETALL hash", "ECHO last"),
         ("CLIENT REPLY OFF", "LRANGE list 0 -1", "CLIENT REPLY ON"),
@@ -175,7 +177,7 @@ fn what_surrounds_a_long_reply_is_done_as_by_redis() {
         client
             .receive_within(Duration::from_secs(60))
             .expect("it is on again")
-            .ok();
+            .assert_ok();
         let three = client
             .receive_within(Duration::from_secs(60))
             .expect("they are not too long");
@@ -188,7 +190,7 @@ fn what_surrounds_a_long_reply_is_done_as_by_redis() {
             "client-output-buffer-limit",
             "normal 0 0 0",
         ])
-        .ok();
+        .assert_ok();
         let all = client.call(&["HGETALL", "hash"]);
         assert_eq!(all.items().len(), 2 * ELEMENTS, "{kind:?}");
         assert_eq!(disconnections(&server), 2, "{kind:?}");
@@ -206,7 +208,9 @@ fn a_waiting_client_that_gets_too_much_is_ended() {
         wait_until("it waits", Duration::from_secs(10), || {
             other.info("blocked_clients") == "1"
         });
-        other.call(&["LPUSH", "none", &"v".repeat(2 * LIMIT)]);
+        other
+            .call(&["LPUSH", "none", &"v".repeat(2 * LIMIT)])
+            .assert_no_error();
         is_ended(&mut client);
         is_told(&server, 1);
         assert_eq!(other.call(&["EXISTS", "none"]).int(), 0, "{kind:?}");
@@ -220,7 +224,7 @@ fn a_transaction_counts_against_the_limit_of_requests() {
         .option("client-query-buffer-limit", "1mb")
         .start();
     let (mut client, value) = (server.client(), "v".repeat(MIB / 10));
-    client.call(&["MULTI"]).ok();
+    client.call(&["MULTI"]).assert_ok();
     let queued = (0..20).take_while(|_| client.try_call(&["SET", "key", &value]).is_ok());
     assert_eq!(queued.count(), 9);
     let mut other = server.client();

@@ -10,7 +10,7 @@ fn sentences(launch: Launch) -> BTreeSet<String> {
     // CLUSTER HELP needs a node of a cluster.
     let server = launch.cluster_node(15_000).start();
     let mut client = server.client();
-    client.call(&["HELLO", "3"]);
+    client.call(&["HELLO", "3"]).assert_no_error();
     let mut texts = Vec::new();
     for request in [["COMMAND", "DOCS"], ["COMMAND", "INFO"], ["DEBUG", "HELP"]] {
         let found = prose_of(client.call(&request));

@@ -26,7 +26,7 @@ fn the_timeline_survives_kill_9_and_a_restart_and_does_not_grow() {
     let file = watched.server.dir().join("eagle.pool.timeline");
     let size = file.metadata().unwrap().len();
     let before = wait_for("commands in the timeline", LONG, || {
-        client.call(&["SET", "a", "1"]).ok();
+        client.call(&["SET", "a", "1"]).assert_ok();
         Some(busy_points(port, 900)).filter(|points| !points.is_empty())
     });
     client
@@ -38,19 +38,19 @@ fn the_timeline_survives_kill_9_and_a_restart_and_does_not_grow() {
             "masterauth",
             "4711471147",
         ])
-        .ok();
+        .assert_ok();
     let marks = wait_mark(port, "maxmemory 1073741824").concat();
     assert!(
         marks.contains("masterauth") && !marks.contains("4711471147"),
         "{marks}"
     );
-    client.call(&["SAVE"]).ok();
+    client.call(&["SAVE"]).assert_ok();
     wait_mark(port, "Snapshot written");
     wait_until("the snapshot to have an age", LONG, || {
         node(port)["snapshot_at_s"].is_u64()
     });
     // A mark is written to the file before the next one is made.
-    client.call(&["CONFIG", "SET", "hz", "11"]).ok();
+    client.call(&["CONFIG", "SET", "hz", "11"]).assert_ok();
     wait_mark(port, "hz 11");
 
     watched.server.kill9();
@@ -95,9 +95,11 @@ fn an_idle_server_writes_its_points_only_with_the_next_mark() {
 fn hot_and_large_keys_are_found_with_their_slots() {
     let watched = Watched::start(Launch::eagledb());
     let (port, mut client) = (watched.port(), watched.server.client());
-    client.call(&["DEBUG", "POPULATE", "2000"]).ok();
-    client.call(&["SET", "bar", &"x".repeat(2_000_000)]).ok();
-    client.call(&["SELECT", "3"]).ok();
+    client.call(&["DEBUG", "POPULATE", "2000"]).assert_ok();
+    client
+        .call(&["SET", "bar", &"x".repeat(2_000_000)])
+        .assert_ok();
+    client.call(&["SELECT", "3"]).assert_ok();
     // A value of each form that has parts outside its entry, the largest first.
     let others = [
         ("list", "list"),
@@ -129,7 +131,7 @@ fn hot_and_large_keys_are_found_with_their_slots() {
         let reads: Vec<_> = (0..50)
             .map(|number| vec!["GET".to_owned(), key(number)])
             .collect();
-        client.pipeline(&reads);
+        client.run_all(&reads);
         let ranking = node(port)["ranking"].take();
         (ranking["hot"][0].is_object() && ranking["seen"].is_null()).then_some(ranking)
     });
@@ -159,7 +161,7 @@ fn hot_and_large_keys_are_found_with_their_slots() {
         );
     }
 
-    client.call(&["FLUSHALL"]).ok();
+    client.call(&["FLUSHALL"]).assert_ok();
     wait_until("deleted keys to go", LONG, || {
         node(port)["ranking"]["largest"] == json!([])
     });
@@ -182,10 +184,10 @@ fn keys_and_arguments_are_shown_only_to_those_who_could_ask_for_them() {
     let (port, mut client) = (watched.port(), watched.server.client());
     client
         .call(&[&b"PRIVATE-SET"[..], b"private<b>\n\xff", b"private value"])
-        .ok();
+        .assert_ok();
     client
         .call(&["CONFIG", "SET", "slowlog-log-slower-than", "-1"])
-        .ok();
+        .assert_ok();
     wait_until("the key to be ranked", LONG, || {
         node(port)["ranking"]["largest"][0].is_object()
     });
@@ -234,10 +236,10 @@ fn a_fault_that_ends_while_another_lasts_is_marked_as_resolved() {
     wait_mark(port, "Started");
     client
         .call(&["CONFIG", "SET", "min-replicas-to-write", "1"])
-        .ok();
+        .assert_ok();
     wait_mark(port, "too few replicas");
     client
         .call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"])
-        .ok();
+        .assert_ok();
     wait_mark(port, "Resolved: cluster down");
 }

@@ -47,11 +47,11 @@ fn words_of_clients_become_no_labels() {
     for script in scripts {
         // The second looks like a code.
         for key in [SECRET, &SECRET.to_uppercase()] {
-            client.call(&["EVAL", script, "1", key]);
+            client.call(&["EVAL", script, "1", key]).assert_no_error();
         }
     }
-    client.call(&["SET", SECRET, SECRET]).ok();
-    client.call(&["CLIENT", "SETNAME", SECRET]).ok();
+    client.call(&["SET", SECRET, SECRET]).assert_ok();
+    client.call(&["CLIENT", "SETNAME", SECRET]).assert_ok();
     let refused: [&[&str]; 4] = [
         &["LPUSH", SECRET, SECRET],
         &[SECRET, SECRET],
@@ -61,7 +61,9 @@ fn words_of_clients_become_no_labels() {
     for line in refused {
         client.call(line).expect_error();
     }
-    client.call(&["CONFIG", "SET", "masteruser", SECRET]).ok();
+    client
+        .call(&["CONFIG", "SET", "masteruser", SECRET])
+        .assert_ok();
     wait_mark(watched.port(), "masteruser");
     assert_no_secret(&watched);
     let count = |code: &str| {
@@ -79,7 +81,7 @@ fn feed(replica: &Server, records: &[u8], stream: &[u8]) -> (TcpListener, TcpStr
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port().to_string();
     let line = ["REPLICAOF", "127.0.0.1", &port];
-    replica.client().call(&line).ok();
+    replica.client().call(&line).assert_ok();
     let (mut link, _) = listener.accept().unwrap();
     for line in BufReader::new(link.try_clone().unwrap()).lines() {
         match line.unwrap().as_str() {

@@ -298,7 +298,7 @@ fn messages_of_one_publisher_keep_their_order_over_all_threads() {
         .start();
     let mut subscribers: Vec<Client> = (0..6).map(|_| server.client()).collect();
     for subscriber in &mut subscribers {
-        subscriber.call(&["SUBSCRIBE", "c"]);
+        subscriber.call(&["SUBSCRIBE", "c"]).assert_no_error();
     }
     let publishers: Vec<_> = (0..PUBLISHERS)
         .map(|publisher| {
@@ -340,13 +340,13 @@ fn messages_of_one_publisher_keep_their_order_over_all_threads() {
 fn monitor_shows_what_runs_without_its_secrets() {
     let server = Launch::eagledb().start();
     let (mut monitor, mut client) = (server.client(), server.client());
-    monitor.call(&["MONITOR"]).ok();
-    client.call(&["SET", "k\n", "\"v\""]).ok();
-    client.call(&["AUTH", "nobody", "secret"]);
-    client.call(&["CONFIG", "GET", "port"]);
-    client.call(&["MULTI"]).ok();
-    client.call(&["GET", "k"]);
-    client.call(&["EXEC"]);
+    monitor.call(&["MONITOR"]).assert_ok();
+    client.call(&["SET", "k\n", "\"v\""]).assert_ok();
+    client.call(&["AUTH", "nobody", "secret"]).assert_no_error();
+    client.call(&["CONFIG", "GET", "port"]).assert_no_error();
+    client.call(&["MULTI"]).assert_ok();
+    client.call(&["GET", "k"]).assert_no_error();
+    client.call(&["EXEC"]).assert_no_error();
     let lines: Vec<String> = (0..5)
         .map(|_| monitor.receive().unwrap().text())
         .map(|line| line.split_once("] ").unwrap().1.to_owned())
@@ -368,7 +368,7 @@ fn a_subscriber_that_does_not_read_is_closed_alone() {
         .start();
     let (mut idle, mut reader, mut client) = (server.client(), server.client(), server.client());
     for subscriber in [&mut idle, &mut reader] {
-        subscriber.call(&["SUBSCRIBE", "c"]);
+        subscriber.call(&["SUBSCRIBE", "c"]).assert_no_error();
     }
     let payload = "x".repeat(100_000);
     wait_until("the limit to be enforced", PATIENCE, || {
@@ -381,17 +381,9 @@ fn a_subscriber_that_does_not_read_is_closed_alone() {
 #[test]
 fn messages_cross_the_bus_of_a_mixed_cluster() {
     let cluster = Cluster::of(&[Kind::Redis, Kind::EagleDb, Kind::EagleDb]);
-    // If a node sends nothing for half the timeout, the link to it is replaced, and messages published meanwhile are
-    // lost.
-    for node in &cluster.nodes {
-        node.client()
-            .call(&["CONFIG", "SET", "cluster-node-timeout", "60000"])
-            .ok();
-    }
-    cluster.wait_agreed();
     let mut subscribers: Vec<Client> = cluster.nodes.iter().map(Server::client).collect();
     for subscriber in &mut subscribers {
-        subscriber.call(&["SUBSCRIBE", "news"]);
+        subscriber.call(&["SUBSCRIBE", "news"]).assert_no_error();
     }
     for (from, node) in cluster.nodes.iter().enumerate() {
         let text = format!("from {from}");
@@ -434,10 +426,10 @@ fn shard_channels_live_and_leave_with_their_slots() {
 fn nodes_that_publish_to_each_other_wait_for_nobody() {
     const MESSAGES: usize = 5000;
     // Turn failure detection off. Otherwise a bus link that is silent for half the node timeout would reconnect, and lose its messages.
-    let cluster = Cluster::of(&[Kind::EagleDb; 3]).without_failures();
+    let cluster = Cluster::of(&[Kind::EagleDb; 3]);
     let listen = |node: &Server| {
         let mut client = node.client();
-        client.call(&["SUBSCRIBE", "channel"]);
+        client.call(&["SUBSCRIBE", "channel"]).assert_no_error();
         client
     };
     let mut listeners: Vec<Client> = cluster.nodes.iter().map(listen).collect();

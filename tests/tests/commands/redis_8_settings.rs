@@ -13,10 +13,10 @@ fn assert_events(classes: &str, cases: &[(&str, &[&str])]) {
         .option("notify-keyspace-events", classes)
         .start();
     let (mut client, mut listener) = (server.client(), server.client());
-    call(&mut listener, "PSUBSCRIBE *");
+    call(&mut listener, "PSUBSCRIBE *").assert_no_error();
     for (line, expected) in cases {
         assert_eq!(call(&mut client, line).error(), None, "{line}");
-        call(&mut client, "PUBLISH end end");
+        call(&mut client, "PUBLISH end end").assert_no_error();
         let heard = std::iter::repeat_with(|| listener.message()[2..].join(" "));
         let heard = heard.take_while(|message| message != "end end");
         let heard: Vec<_> = heard
@@ -91,14 +91,16 @@ fn under_lrm_only_a_change_resets_the_idle_time() {
         .config_file("maxmemory-policy allkeys-lru\n")
         .start();
     let client = &mut server.client();
-    call(client, "CONFIG SET maxmemory-policy allkeys-lrm").ok();
-    call(client, "CONFIG REWRITE").ok();
+    call(client, "CONFIG SET maxmemory-policy allkeys-lrm").assert_ok();
+    call(client, "CONFIG REWRITE").assert_ok();
     let file = std::fs::read_to_string(server.config_path()).expect("the file is there");
     assert!(file.contains("maxmemory-policy allkeys-lrm"), "{file}");
     assert_eq!(client.info("maxmemory_policy"), "allkeys-lrm");
-    client.call(&["XADD", "s", "1-1", "f", "v"]);
+    client
+        .call(&["XADD", "s", "1-1", "f", "v"])
+        .assert_no_error();
     let payload = call(client, "DUMP s");
-    call(client, "DEL s");
+    call(client, "DEL s").assert_no_error();
     for (key, idle_s) in [("read", "1000"), ("changed", "2000")] {
         let words = [
             b"RESTORE",
@@ -108,7 +110,7 @@ fn under_lrm_only_a_change_resets_the_idle_time() {
             b"IDLETIME",
             idle_s.as_bytes(),
         ];
-        client.call(&words).ok();
+        client.call(&words).assert_ok();
     }
     for line in [
         "XRANGE read 5 5",
@@ -116,12 +118,12 @@ fn under_lrm_only_a_change_resets_the_idle_time() {
         "XDEL read 9-9",
         "XGROUP CREATE changed g 0",
     ] {
-        call(client, line);
+        call(client, line).assert_no_error();
     }
     assert!(call(client, "OBJECT IDLETIME read").int() >= 1000);
     assert!(call(client, "OBJECT IDLETIME changed").int() < 1000);
-    call(client, "CONFIG SET maxmemory-policy allkeys-lru").ok();
-    call(client, "XRANGE read 5 5");
+    call(client, "CONFIG SET maxmemory-policy allkeys-lru").assert_ok();
+    call(client, "XRANGE read 5 5").assert_no_error();
     assert!(call(client, "OBJECT IDLETIME read").int() < 1000);
 }
 
@@ -141,7 +143,7 @@ fn directives_of_redis_8_8_work_or_are_logged() {
         [false, true, true]
     );
     let client = &mut server.client();
-    call(client, "SADD abcdef 1 2");
+    call(client, "SADD abcdef 1 2").assert_no_error();
     let entries = call(client, "SLOWLOG GET 1");
     let words = Vec::from_iter(
         entries.items()[0].items()[3]
@@ -157,7 +159,7 @@ fn directives_of_redis_8_8_work_or_are_logged() {
         call(client, "CONFIG GET repl-diskless-load").items()[1].text(),
         "flushdb"
     );
-    call(&mut primary.client(), "SET theirs 1").ok();
+    call(&mut primary.client(), "SET theirs 1").assert_ok();
     follow(&server, &primary);
     assert_eq!(
         [

@@ -54,7 +54,7 @@ fn scripts_may_call_commands_on_data_of_every_kind() {
     for case in cases().0 {
         let errors = servers.each_ref().map(|server| {
             let mut client = server.client();
-            client.call(&["FLUSHALL"]).ok();
+            client.call(&["FLUSHALL"]).assert_ok();
             fill(&mut client);
             let is_known = case.names().iter().any(|name| theirs.contains(name));
             if server.kind() == Kind::Redis && !is_known {
@@ -79,7 +79,7 @@ fn scripts_may_ask_a_cluster_node_about_any_slot() {
     let server = Launch::eagledb().start_alone();
     let mut client = server.client();
     fill(&mut client);
-    client.call(&["SET", "bar", "v", "EX", "1000"]).ok();
+    client.call(&["SET", "bar", "v", "EX", "1000"]).assert_ok();
     for line in [
         "CLUSTER COUNTKEYSINSLOT 5061",
         "CLUSTER GETKEYSINSLOT 5061 10",

@@ -162,11 +162,11 @@ fn the_least_recently_used_eval_script_is_evicted_for_all_threads() {
         let [idle, used, loaded] = ["return 'idle'", "return 'used'", "return 'loaded'"];
         for client in &mut clients {
             for script in [idle, used, loaded] {
-                client.call(&["EVAL", script, "0"]);
+                client.call(&["EVAL", script, "0"]).assert_no_error();
             }
         }
         let mut client = server.client();
-        client.call(&["SCRIPT", "LOAD", loaded]);
+        client.call(&["SCRIPT", "LOAD", loaded]).assert_no_error();
         for number in 0..15 {
             let script = |at| {
                 vec![
@@ -175,8 +175,10 @@ fn the_least_recently_used_eval_script_is_evicted_for_all_threads() {
                     "0".to_owned(),
                 ]
             };
-            client.pipeline(&(0..100).map(script).collect::<Vec<_>>());
-            clients[number % 8].call(&["EVAL", used, "0"]);
+            client.run_all(&(0..100).map(script).collect::<Vec<_>>());
+            clients[number % 8]
+                .call(&["EVAL", used, "0"])
+                .assert_no_error();
         }
         if evicts {
             assert_eq!(client.info("number_of_cached_scripts"), "501");
@@ -198,7 +200,7 @@ fn the_least_recently_used_eval_script_is_evicted_for_all_threads() {
                 text
             );
         }
-        clients[0].call(&["EVAL", idle, "0"]);
+        clients[0].call(&["EVAL", idle, "0"]).assert_no_error();
         let sha = sha(&mut client, idle);
         assert_eq!(clients[1].call(&["EVALSHA", &sha, "0"]).text(), "idle");
     }
@@ -221,7 +223,7 @@ fn settings_of_cjson_hold_on_every_thread_until_scripts_are_flushed() {
         clients[at].call(&["EVAL", set, "0", digits]).int();
         all_encode(&mut clients, expected);
     }
-    clients[2].call(&["SCRIPT", "FLUSH"]).ok();
+    clients[2].call(&["SCRIPT", "FLUSH"]).assert_ok();
     all_encode(&mut clients, "1234");
 }
 

@@ -23,7 +23,7 @@ fn both() -> [Server; 2] {
 fn clients(server: &Server) -> [Client; THREADS] {
     std::array::from_fn(|_| {
         let mut client = server.client();
-        client.call(&["PING"]);
+        client.call(&["PING"]).assert_no_error();
         client
     })
 }
@@ -130,7 +130,7 @@ fn a_script_that_has_just_begun_is_known() {
         );
         load(&mut runs, &code);
         let threshold = ["CONFIG", "SET", "busy-reply-threshold", "500"];
-        runs.call(&threshold).ok();
+        runs.call(&threshold).assert_ok();
         let mut killed = |request: &[&str], meanwhile: &mut dyn FnMut()| {
             begin(&server, &mut runs, request);
             meanwhile();
@@ -139,15 +139,15 @@ fn a_script_that_has_just_begun_is_known() {
         };
 
         killed(&["EVAL", &endless, "0"], &mut || {
-            kills.call(&["SCRIPT", "KILL"]).ok();
+            kills.call(&["SCRIPT", "KILL"]).assert_ok();
         });
         killed(&["FCALL", "endless", "0"], &mut || {
-            kills.call(&["FUNCTION", "KILL"]).ok();
+            kills.call(&["FUNCTION", "KILL"]).assert_ok();
         });
         killed(&["FCALL", "endless", "0"], &mut || {
             let stats = asks.call(&["FUNCTION", "STATS"]);
             assert_eq!(stats.items()[1].items()[1].text(), "endless");
-            kills.call(&["FUNCTION", "KILL"]).ok();
+            kills.call(&["FUNCTION", "KILL"]).assert_ok();
         });
     }
 }
@@ -203,7 +203,9 @@ fn waiting_for_a_script_is_not_the_time_of_the_command() {
             "latency-monitor-threshold",
             "3",
         ];
-        looks.call(&[&["CONFIG", "SET"][..], &limits].concat()).ok();
+        looks
+            .call(&[&["CONFIG", "SET"][..], &limits].concat())
+            .assert_ok();
         for request in [
             &["INCR", "a"][..],
             &["GET", "a"],
@@ -211,12 +213,12 @@ fn waiting_for_a_script_is_not_the_time_of_the_command() {
         ] {
             // A busy machine can make any command slow, but not each time.
             wait_until("a wait that is not in the slow log", PATIENCE, || {
-                looks.pipeline(&[vec!["LATENCY", "RESET"], vec!["SLOWLOG", "RESET"]]);
+                looks.run_all(&[vec!["LATENCY", "RESET"], vec!["SLOWLOG", "RESET"]]);
                 runs.send(&["EVAL", &script, "2", "a", "b"]).unwrap();
                 runs.flush().unwrap();
                 std::thread::sleep(Duration::from_millis(2));
                 assert_eq!(waits.call(request).error(), None);
-                runs.receive().unwrap();
+                runs.receive().unwrap().assert_no_error();
                 let log = looks.call(&["SLOWLOG", "GET"]);
                 let is_request = |entry: &Reply| entry.items()[3].items()[0].text() == request[0];
                 (server.kind() == Kind::Redis || has_waited(&mut looks, 3..10))
@@ -231,12 +233,12 @@ fn a_long_wait_is_shown_as_a_whole() {
     let [_, server] = both();
     let [mut runs, mut waits, ..] = clients(&server);
     let threshold = ["CONFIG", "SET", "latency-monitor-threshold", "50"];
-    waits.call(&threshold).ok();
+    waits.call(&threshold).assert_ok();
     let script = format!("{HAS_BEGUN} {}", runs_for(300));
     wait_until("a request that is put off for long", PATIENCE, || {
         begin(&server, &mut runs, &["EVAL", &script, "1", "a"]);
         waits.call(&["INCR", "a"]).int();
-        runs.receive().unwrap();
+        runs.receive().unwrap().assert_no_error();
         has_waited(&mut waits, 50..i64::MAX)
     });
     assert!(waits.info_number("pool", "lock_waits") >= Some(1));

@@ -98,21 +98,23 @@ fn tables_of_the_server_are_not_written() {
 #[test]
 fn sorting_by_patterns_locks_the_keys_that_they_lead_to() {
     let mut both = Both::start();
-    both.call(&["RPUSH", "l", "3", "1", "2"]);
-    both.call(&["MSET", "w1", "9", "w2", "8", "w3", "7"]);
+    both.call(&["RPUSH", "l", "3", "1", "2"]).assert_no_error();
+    both.call(&["MSET", "w1", "9", "w2", "8", "w3", "7"])
+        .assert_no_error();
     for script in [
         "return redis.call('SORT', KEYS[1], 'BY', 'w*', 'GET', 'w*', 'GET', '#')",
         "return redis.call('SORT', KEYS[1], 'BY', 'w*', 'STORE', 'sorted')",
         "return redis.call('SORT', KEYS[1], 'BY', 'nosort', 'GET', 'w*')",
     ] {
-        both.call(&["EVAL", script, "1", "l"]);
-        both.call(&["MULTI"]);
-        both.call(&["EVAL", script, "1", "l"]);
-        both.call(&["EXEC"]);
+        both.call(&["EVAL", script, "1", "l"]).assert_no_error();
+        both.call(&["MULTI"]).assert_no_error();
+        both.call(&["EVAL", script, "1", "l"]).assert_no_error();
+        both.call(&["EXEC"]).assert_no_error();
     }
     let script = "return redis.call('SORT_RO', KEYS[1], 'BY', 'w*', 'GET', 'w*')";
-    both.call(&["EVAL_RO", script, "1", "l"]);
-    both.call(&["LRANGE", "sorted", "0", "-1"]);
+    both.call(&["EVAL_RO", script, "1", "l"]).assert_no_error();
+    both.call(&["LRANGE", "sorted", "0", "-1"])
+        .assert_no_error();
 }
 
 #[test]
@@ -122,8 +124,9 @@ fn scripts_may_unpack_as_much_as_in_redis() {
         let script = format!(
             "local t = {{}} for i = 1, {count} do t[i] = i end return select('#', unpack(t))"
         );
-        both.eval(&script);
-        both.eval(&format!("return #{{unpack({{}}, 1, {count})}}"));
+        both.eval(&script).assert_no_error();
+        both.eval(&format!("return #{{unpack({{}}, 1, {count})}}"))
+            .assert_no_error();
     }
 }
 
@@ -143,7 +146,7 @@ fn no_function_walks_far_below_a_table() {
     let script = "local t = {1, 2} table.insert(t, -65536, 3) table.insert(t, '2', 4) \
         table.insert(t, 2^53, 5) return {t[-65536], t[0], t[2], #t}";
     let mut both = Both::start();
-    both.eval(script);
+    both.eval(script).assert_no_error();
 }
 
 const LIBRARY: &str = "#!lua name=counters\n\
@@ -156,7 +159,9 @@ fn a_library_survives_kill_9() {
     let mut server = Launch::eagledb().start();
     let pool = server.pool_path();
     let mut client = server.client();
-    client.call(&["FUNCTION", "LOAD", LIBRARY]);
+    client
+        .call(&["FUNCTION", "LOAD", LIBRARY])
+        .assert_no_error();
     let add = ["FCALL", "add", "1", "n", "5"];
     assert_eq!(client.call(&add), Reply::Int(5));
     let dumped = client.call(&["FUNCTION", "DUMP"]);
@@ -174,7 +179,9 @@ fn a_library_survives_kill_9() {
     assert_eq!(client.call(&["FCALL_RO", "look", "1", "n"]).text(), "10");
 
     // Deleted libraries must stay deleted.
-    client.call(&["FUNCTION", "DELETE", "counters"]);
+    client
+        .call(&["FUNCTION", "DELETE", "counters"])
+        .assert_no_error();
     server.kill9();
     server.start();
     let mut client = server.client();

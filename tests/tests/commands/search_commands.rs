@@ -159,7 +159,7 @@ fn definitions_reach_the_append_only_file_and_replicas_that_have_search() {
             &mut client,
             &format!("REPLICAOF 127.0.0.1 {}", primary.port()),
         )
-        .ok();
+        .assert_ok();
         wait_until("the replica to follow", PATIENCE, || {
             client.info("master_link_status") == "up"
         });
@@ -187,7 +187,7 @@ fn definitions_reach_the_append_only_file_and_replicas_that_have_search() {
     wait_until("the warning", PATIENCE, || {
         primary.log().contains("does not get the search index 'i'")
     });
-    call(&mut primary.client(), "DEBUG LOADAOF").ok();
+    call(&mut primary.client(), "DEBUG LOADAOF").assert_ok();
     expect(&mut primary.client(), checks);
 }
 
@@ -326,7 +326,7 @@ fn a_cursor_ends_with_the_rights_that_it_was_opened_with() {
     let (server, mut admin) = filled();
     let login = || {
         let mut client = server.client();
-        call(&mut client, "AUTH u p").ok();
+        call(&mut client, "AUTH u p").assert_ok();
         client
     };
     for (changes, is_kept) in [
@@ -335,7 +335,7 @@ fn a_cursor_ends_with_the_rights_that_it_was_opened_with() {
         (&["ACL SETUSER u -ft.aggregate"], false),
         (&["ACL DELUSER u", CREATE], false),
     ] {
-        call(&mut admin, CREATE).ok();
+        call(&mut admin, CREATE).assert_ok();
         let first = call(&mut login(), "FT.AGGREGATE i * LOAD 1 t WITHCURSOR COUNT 1");
         for change in changes {
             assert_eq!(call(&mut admin, change).error(), None);

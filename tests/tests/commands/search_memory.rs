@@ -29,7 +29,7 @@ fn found(client: &mut Client) -> i64 {
 }
 
 fn set_maxmemory(client: &mut Client, bytes: u64) {
-    call(client, &format!("CONFIG SET maxmemory {bytes}")).ok();
+    call(client, &format!("CONFIG SET maxmemory {bytes}")).assert_ok();
 }
 
 /// Makes an index that is this many times as large as the texts.
@@ -37,7 +37,7 @@ fn create_copies(client: &mut Client, copies: usize) {
     let fields: String = (0..copies)
         .map(|n| format!(" t AS t{n} TEXT SORTABLE UNF NOINDEX"))
         .collect();
-    call(client, &format!("FT.CREATE i SCHEMA{fields}")).ok();
+    call(client, &format!("FT.CREATE i SCHEMA{fields}")).assert_ok();
 }
 
 /// `keys_bytes` plus the size of the built index.
@@ -52,7 +52,7 @@ fn long_texts_are_indexed_in_small_steps_and_a_kill_between_them_loses_none() {
     let (mut server, mut client) = start("64mb", "noeviction");
     write(&mut client, 300, &"x y ".repeat(5000));
     let growth = memory::growth(&server, || {
-        call(&mut client, "FT.CREATE i SCHEMA t TEXT").ok();
+        call(&mut client, "FT.CREATE i SCHEMA t TEXT").assert_ok();
         assert_eq!(found(&mut client), 300);
     });
     assert!((growth as u64) < 64 * MIB, "{growth}");
@@ -131,7 +131,7 @@ fn overwriting_vectors_needs_no_further_room() {
             &mut client,
             "FT.CREATE i SCHEMA t VECTOR FLAT 6 TYPE FLOAT64 DIM 512 DISTANCE_METRIC L2",
         )
-        .ok();
+        .assert_ok();
         let used = settled_bytes(&mut client, keys_bytes);
         set_maxmemory(&mut client, used / 4 * 5);
         for letter in ["b", "c", "d", "e"] {
@@ -146,7 +146,7 @@ fn overwriting_vectors_needs_no_further_room() {
 fn queries_and_cursors_share_a_part_of_maxmemory() {
     let (server, mut client) = start("16mb", "noeviction");
     write(&mut client, 100, &"x".repeat(50_000));
-    call(&mut client, "FT.CREATE i SCHEMA n NUMERIC").ok();
+    call(&mut client, "FT.CREATE i SCHEMA n NUMERIC").assert_ok();
     let growth = memory::growth(&server, || {
         for doublings in [5, 12] {
             let steps = "APPLY format('%s%s',@t,@t) AS t ".repeat(doublings);

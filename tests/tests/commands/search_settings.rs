@@ -111,15 +111,15 @@ fn a_query_that_runs_out_of_time_may_return_a_part() {
     let query = format!("FT.AGGREGATE i * {apply} GROUPBY 0 REDUCE COUNT 0 AS n TIMEOUT 1");
     let server = Launch::eagledb().start();
     let client = &mut server.client();
-    call(client, "FT.CREATE i SCHEMA n NUMERIC").ok();
+    call(client, "FT.CREATE i SCHEMA n NUMERIC").assert_ok();
     let write = |key: i64| {
         ["HSET", &key.to_string(), "n", "1"]
             .map(str::to_owned)
             .to_vec()
     };
-    client.pipeline(&Vec::from_iter((0..KEYS).map(write)));
+    client.run_all(&Vec::from_iter((0..KEYS).map(write)));
     expect(client, &format!("{query} => Timeout limit was reached"));
-    call(client, "FT.CONFIG SET ON_TIMEOUT RETURN").ok();
+    call(client, "FT.CONFIG SET ON_TIMEOUT RETURN").assert_ok();
     // On a busy machine the time may be over before the first row.
     let counted = eagledb_tests::wait_for("a part of the rows", PATIENCE, || {
         let reply = call(client, &query);
@@ -132,7 +132,7 @@ fn a_query_that_runs_out_of_time_may_return_a_part() {
         .filter(|count| *count > 0)
     });
     assert!(counted < KEYS, "{counted}");
-    call(client, "HELLO 3");
+    call(client, "HELLO 3").assert_no_error();
     let reply = call(client, &query);
     assert!(reply.error().is_none() && format!("{reply:?}").contains("Timeout limit was reached"));
 }

@@ -48,7 +48,7 @@ fn a_dictionary_has_the_form_of_redis_and_survives_a_kill() {
     server
         .client()
         .call(&[b"RESTORE", &b"s"[..], b"0", PAYLOAD])
-        .ok();
+        .assert_ok();
     server.kill9();
     server.start();
     let client = &mut server.client();

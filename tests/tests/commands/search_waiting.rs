@@ -18,7 +18,7 @@ fn start() -> (Server, Client) {
 /// Sends a request, and waits until the server has accepted it.
 fn begin(server: &Server, mut client: Client, line: &str) -> Client {
     let mut observer = server.client();
-    call(&mut observer, "CONFIG RESETSTAT").ok();
+    call(&mut observer, "CONFIG RESETSTAT").assert_ok();
     client.send(&Vec::from_iter(line.split(' '))).unwrap();
     client.flush().unwrap();
     wait_until("the request to be accepted", PATIENCE, || {
@@ -60,7 +60,7 @@ fn occupy_threads(server: &Server) -> Vec<Client> {
 /// Makes changes and drops the index `busy`, in one transaction.
 fn free_threads_after(client: &mut Client, changes: &[&str]) {
     for line in [&["MULTI"], changes, &["FT.DROPINDEX busy"]].concat() {
-        call(client, line);
+        call(client, line).assert_no_error();
     }
     for reply in call(client, "EXEC").items() {
         assert_eq!(reply.error(), None);
@@ -195,7 +195,7 @@ fn a_query_ends_with_its_client() {
         fill(&mut client, "i", 1);
         let mut busy = occupy_threads(&server);
         if is_killed {
-            call(&mut client, "CLIENT KILL TYPE normal");
+            call(&mut client, "CLIENT KILL TYPE normal").assert_no_error();
         } else {
             busy.clear();
         }

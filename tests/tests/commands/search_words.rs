@@ -66,7 +66,7 @@ fn each_key_is_split_by_its_own_language() {
 fn shapes_are_found_by_their_relations() {
     let server = Launch::eagledb().start();
     let client = &mut server.client();
-    call(client, "FT.CREATE i SCHEMA s GEOSHAPE FLAT t TAG").ok();
+    call(client, "FT.CREATE i SCHEMA s GEOSHAPE FLAT t TAG").assert_ok();
     for (key, shape) in [
         ("a", "POINT(5 5)"),
         ("b", "POINT(0 5)"),
@@ -75,7 +75,9 @@ fn shapes_are_found_by_their_relations() {
         ("e", "POINT(20 20)"),
         ("f", "POLYGON((0 0,9 9,0 9,9 0))"),
     ] {
-        client.call(&["HSET", key, "s", shape, "t", key]);
+        client
+            .call(&["HSET", key, "s", shape, "t", key])
+            .assert_no_error();
     }
     for (relation, keys) in [
         ("WITHIN", "ac"),

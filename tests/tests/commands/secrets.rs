@@ -50,7 +50,7 @@ fn calm_client(server: &Server) -> Client {
     const CALLS: usize = 20;
     let mut client = server.client();
     for _ in 0..CALLS {
-        client.call(&["PING"]);
+        client.call(&["PING"]).assert_no_error();
     }
     client
 }
@@ -62,7 +62,7 @@ fn passwords_are_wiped_from_where_they_were_read_into() {
     };
     let mut client = calm_client(&server);
     let said = "what-was-said-aloud-stays-until-more-is-said-and-can-be-found";
-    client.call(&["ECHO", said]);
+    client.call(&["ECHO", said]).assert_no_error();
     assert!(remembers(&server, said.as_bytes()));
 
     let word = |number: usize| format!("word-{number}-that-nobody-but-the-two-of-us-is-to-know");
@@ -77,7 +77,9 @@ fn passwords_are_wiped_from_where_they_were_read_into() {
             format!("ACL SETUSER friend <{word}"),
         ];
         for line in lines {
-            client.call(&line.split(' ').collect::<Vec<_>>());
+            client
+                .call(&line.split(' ').collect::<Vec<_>>())
+                .assert_no_error();
             for secret in [&word, &wrong] {
                 assert!(!remembers(&server, secret.as_bytes()), "{line}");
             }
@@ -93,7 +95,7 @@ fn passwords_that_came_over_tls_and_the_text_of_the_key_are_wiped() {
     };
     let word = "word-that-nobody-but-the-two-of-us-is-to-know";
     for mut client in [server.client(), calm_client(&server)] {
-        client.call(&["AUTH", "friend", word]);
+        client.call(&["AUTH", "friend", word]).assert_no_error();
         assert!(!remembers(&server, word.as_bytes()));
     }
     let key = fs::read_to_string(certificates.path("server.key")).unwrap();
@@ -111,7 +113,9 @@ fn passwords_of_refused_requests_are_wiped() {
         "ACL SETUSER friend on >its-own",
         "ACL SETUSER default >another",
     ] {
-        client.call(&line.split(' ').collect::<Vec<_>>()).ok();
+        client
+            .call(&line.split(' ').collect::<Vec<_>>())
+            .assert_ok();
     }
     let word = "word-that-is-said-in-vain-and-is-not-to-be-remembered-for-it";
     let is_refused = |client: &mut Client, line: &str| {
@@ -139,7 +143,7 @@ fn passwords_of_refused_requests_are_wiped() {
     for line in &outside {
         is_refused(&mut nobody, line);
     }
-    nobody.call(&["AUTH", "friend", "its-own"]).ok();
+    nobody.call(&["AUTH", "friend", "its-own"]).assert_ok();
     for line in &outside {
         is_refused(&mut nobody, line);
     }
@@ -176,7 +180,7 @@ fn passwords_are_wiped_when_their_transaction_has_ended() {
     ];
     for (end, lines, word) in rounds {
         for line in lines {
-            client.call(&["MULTI"]).ok();
+            client.call(&["MULTI"]).assert_ok();
             let queued = client.call(&line.split(' ').collect::<Vec<_>>());
             assert_eq!(queued.text(), "QUEUED", "{line}");
             assert!(remembers(&server, word.as_bytes()), "it is queued: {line}");
@@ -185,9 +189,11 @@ fn passwords_are_wiped_when_their_transaction_has_ended() {
         }
     }
     // A transaction that has failed must not keep its commands.
-    client.call(&["MULTI"]).ok();
+    client.call(&["MULTI"]).assert_ok();
     assert!(client.call(&["GET"]).error().is_some());
-    client.call(&["ACL", "SETUSER", "friend", &format!(">{}", word(3))]);
+    client
+        .call(&["ACL", "SETUSER", "friend", &format!(">{}", word(3))])
+        .assert_no_error();
     assert!(!remembers(&server, word(3).as_bytes()));
 }
 
@@ -199,7 +205,7 @@ fn logs_show_no_password_of_a_refused_request() {
         .option("slowlog-max-len", "1000")
         .start();
     let (mut client, mut monitor) = (server.client(), server.client());
-    monitor.call(&["MONITOR"]).ok();
+    monitor.call(&["MONITOR"]).assert_ok();
     let word = "word-that-is-nobodys-business";
     let lines = [
         format!("MIGRATE host 1 key 0 10 AUTH {word} NOSUCH"),
@@ -221,7 +227,7 @@ fn logs_show_no_password_of_a_refused_request() {
             .call(&line.split(' ').collect::<Vec<_>>())
             .expect_error();
     }
-    client.call(&["ECHO", "the-end"]);
+    client.call(&["ECHO", "the-end"]).assert_no_error();
     let log = format!("{:?}", client.call(&["SLOWLOG", "GET", "-1"]));
     assert!(!log.contains(word), "{log}");
     assert!(log.contains("MIGRATE") && log.contains("the-end"), "{log}");

@@ -100,16 +100,21 @@ fn a_pipeline_has_the_replies_events_counts_and_replication_of_single_requests()
                 .start();
             let (mut client, mut listener) = (server.client(), server.client());
             // Only the requests find that a key has expired.
-            client.call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]).ok();
+            client
+                .call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"])
+                .assert_ok();
             let replica = Launch::eagledb().start();
             let port = server.port().to_string();
-            replica.client().call(&["REPLICAOF", "127.0.0.1", &port]);
+            replica
+                .client()
+                .call(&["REPLICAOF", "127.0.0.1", &port])
+                .assert_no_error();
             wait_until("the replica's link", PATIENCE, || {
                 replica.client().info("master_link_status") == "up"
             });
-            listener.call(&["PSUBSCRIBE", "*"]);
+            listener.call(&["PSUBSCRIBE", "*"]).assert_no_error();
             let replies = replies(&mut client, &requests, depth);
-            client.call(&["PUBLISH", "end", "end"]);
+            client.call(&["PUBLISH", "end", "end"]).assert_no_error();
             let messages = std::iter::repeat_with(|| listener.message());
             let events: Vec<_> = messages.take_while(|words| words[2] != "end").collect();
             let counts = counts(&mut client);
@@ -134,12 +139,14 @@ fn a_pipeline_is_refused_for_the_same_slots_and_keys_as_single_requests() {
                 .option("cluster-require-full-coverage", "no")
                 .start();
             let mut client = server.client();
-            client.call(&["CLUSTER", "ADDSLOTSRANGE", "4000", "16383"]);
+            client
+                .call(&["CLUSTER", "ADDSLOTSRANGE", "4000", "16383"])
+                .assert_no_error();
             wait_until("the cluster to serve", PATIENCE, || {
                 client.cluster_info("cluster_state") == "ok"
             });
             let rules = ["ACL", "SETUSER", "default", "resetkeys", rule];
-            client.call(&rules).ok();
+            client.call(&rules).assert_ok();
             replies(&mut client, &requests, depth)
         });
         let is_unserved = |reply: &Reply| reply.error().is_some_and(|text| text.contains("slot"));
@@ -166,10 +173,12 @@ fn a_pipeline_meets_the_same_gates_as_single_requests() {
         let [single, pipelined] = [1, 100].map(|depth| {
             let server = Launch::eagledb().start();
             let mut client = server.client();
-            client.call(&["HELLO", "3"]);
-            client.call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]).ok();
+            client.call(&["HELLO", "3"]).assert_no_error();
+            client
+                .call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"])
+                .assert_ok();
             replies(&mut client, loading, 100);
-            client.call(&Vec::from_iter(setting.split(' '))).ok();
+            client.call(&Vec::from_iter(setting.split(' '))).assert_ok();
             // PING ends a series.
             for part in requests.chunks(depth) {
                 part.iter()
@@ -192,7 +201,7 @@ fn a_blocked_client_is_served_before_the_next_request_of_a_pipeline() {
     let server = Launch::eagledb().start();
     let (mut client, mut waiter) = (server.client(), server.client());
     for keys in [["other", "list", "list"], ["list", "list", "other"]] {
-        client.call(&["FLUSHALL"]).ok();
+        client.call(&["FLUSHALL"]).assert_ok();
         waiter.send(&["BLPOP", "list", "0"]).unwrap();
         waiter.flush().unwrap();
         wait_until("the client to block", PATIENCE, || {
@@ -209,10 +218,12 @@ fn a_pipeline_stops_writing_at_maxmemory() {
     const VALUE_BYTES: usize = 900;
     let server = Launch::eagledb().start();
     let mut client = server.client();
-    client.call(&["SET", "first", "1"]).ok();
+    client.call(&["SET", "first", "1"]).assert_ok();
     let used = client.info_number("memory", "used_memory").unwrap();
     let limit = (used + (1 << 20)).to_string();
-    client.call(&["CONFIG", "SET", "maxmemory", &limit]).ok();
+    client
+        .call(&["CONFIG", "SET", "maxmemory", &limit])
+        .assert_ok();
     let set = |number| {
         vec![
             "SET".into(),
@@ -240,9 +251,11 @@ fn clients_that_are_ready_at_once_each_get_their_replies() {
         let db = (number % 2).to_string();
         // Enough turns for the connection to be parked.
         for _ in 0..10 {
-            client.call(&["SELECT", &db]).ok();
+            client.call(&["SELECT", &db]).assert_ok();
         }
-        client.call(&["SET", &format!("key{number}"), &db]).ok();
+        client
+            .call(&["SET", &format!("key{number}"), &db])
+            .assert_ok();
     }
     // One request, a pipeline, more than a read buffer holds, and half a request.
     let echo = |number: usize| "e".repeat([0, 10, 20_000, 0][number % 4]);

@@ -69,7 +69,9 @@ fn every_info_section_has_the_fields_of_redis_in_their_order() {
     let [redis, eagledb] = both();
     let (mut redis, mut eagledb) = (redis.client(), eagledb.client());
     for client in [&mut redis, &mut eagledb] {
-        client.call(&["SET", "key", "value", "EX", "1000"]).ok();
+        client
+            .call(&["SET", "key", "value", "EX", "1000"])
+            .assert_ok();
         assert!(client.call(&["GET"]).error().is_some());
     }
     for section in [
@@ -117,11 +119,15 @@ fn info_values_are_true() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
     for index in 0..10 {
-        client.call(&["SET", &format!("key:{index}"), "x"]).ok();
+        client
+            .call(&["SET", &format!("key:{index}"), "x"])
+            .assert_ok();
     }
-    client.call(&["PEXPIRE", "key:1", "100000"]);
-    client.call(&["GET", "key:0"]);
-    client.call(&["GET", "nosuch"]);
+    client
+        .call(&["PEXPIRE", "key:1", "100000"])
+        .assert_no_error();
+    client.call(&["GET", "key:0"]).assert_no_error();
+    client.call(&["GET", "nosuch"]).assert_no_error();
     assert!(client.call(&["INCR", "key:0"]).error().is_some());
     assert_eq!(client.info("redis_version"), "7.0.15");
     assert_eq!(client.info("tcp_port"), server.port().to_string());
@@ -359,7 +365,7 @@ fn debug_is_refused_unless_allowed() {
     let server = Launch::eagledb()
         .option("enable-debug-command", "local")
         .start();
-    server.client().call(&["DEBUG", "SLEEP", "0"]).ok();
+    server.client().call(&["DEBUG", "SLEEP", "0"]).assert_ok();
 }
 
 #[test]
@@ -371,7 +377,7 @@ fn debug_sleep_stops_every_worker() {
     // Connections are assigned to the workers in turn.
     let mut clients: Vec<Client> = (0..3).map(|_| server.client()).collect();
     for client in &mut clients {
-        client.call(&["PING"]);
+        client.call(&["PING"]).assert_no_error();
     }
     // The server's clock shows when each command ran, even if it was read or answered late.
     let ran_at = |client: &mut Client| {
@@ -391,7 +397,7 @@ fn debug_sleep_stops_every_worker() {
     }
     let times: Vec<Duration> = clients.iter_mut().map(ran_at).collect();
     let before = ran_at(&mut sleeper);
-    sleeper.receive().unwrap().ok();
+    sleeper.receive().unwrap().assert_ok();
     let after = ran_at(&mut sleeper);
     let second = Duration::from_secs(1);
     assert!(after >= before + second, "{before:?}, {after:?}");
@@ -413,8 +419,8 @@ fn slow_commands_are_logged_and_spikes_recorded() {
         .option("latency-monitor-threshold", "500")
         .start();
     let mut client = server.client();
-    client.call(&["CLIENT", "SETNAME", "tester"]).ok();
-    client.call(&["DEBUG", "SLEEP", "0.6"]).ok();
+    client.call(&["CLIENT", "SETNAME", "tester"]).assert_ok();
+    client.call(&["DEBUG", "SLEEP", "0.6"]).assert_ok();
     assert_eq!(client.call(&["SLOWLOG", "LEN"]).int(), 1);
     let log = client.call(&["SLOWLOG", "GET"]);
     let entry = log.items()[0].items();
@@ -441,7 +447,7 @@ fn slow_commands_are_logged_and_spikes_recorded() {
     assert_eq!(histogram.items()[0].text(), "debug");
     assert_eq!(histogram.items()[1].items()[1].int(), 1);
     assert_eq!(client.call(&["LATENCY", "RESET"]).int(), 1);
-    client.call(&["SLOWLOG", "RESET"]).ok();
+    client.call(&["SLOWLOG", "RESET"]).assert_ok();
     assert_eq!(client.call(&["SLOWLOG", "LEN"]).int(), 0);
 }
 
@@ -449,7 +455,7 @@ fn slow_commands_are_logged_and_spikes_recorded() {
 fn shutdown_ends_the_server_and_keeps_the_data() {
     let mut server = Launch::eagledb().start();
     let mut client = server.client();
-    client.call(&["SET", "a", "1"]).ok();
+    client.call(&["SET", "a", "1"]).assert_ok();
     client.send(&["SHUTDOWN", "NOSAVE"]).unwrap();
     assert!(client.finish().is_empty(), "SHUTDOWN has no reply");
     assert!(server.wait_exit().success());
@@ -476,7 +482,7 @@ fn pages_tell_of_commands_pool_and_cluster() {
         "eagledb_cluster_known_nodes 1",
     ] {
         // A command has a histogram only after it was executed.
-        server.client().call(&["PING"]);
+        server.client().call(&["PING"]).assert_no_error();
         let metrics = if metrics.contains(line) {
             metrics.clone()
         } else {

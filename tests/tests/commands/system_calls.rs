@@ -153,7 +153,9 @@ fn sockets_are_served_in_batches_under_each_ordinary_setting() {
         .option("cluster-lossless", "yes");
     let node = Traced::start(launch.option("cluster-slot-stats-enabled", "yes"));
     let mut admin = node.server.client();
-    admin.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).ok();
+    admin
+        .call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"])
+        .assert_ok();
     wait_until("the node to serve", LONG, || {
         admin.call(&["GET", "key"]).error().is_none()
     });
@@ -191,7 +193,7 @@ fn a_long_value_is_sent_without_a_copy() {
         if number > 0 {
             client
                 .call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"])
-                .ok();
+                .assert_ok();
         }
         // Too long to be compressed.
         let value = "x".repeat(200_000);

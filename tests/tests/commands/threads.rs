@@ -25,7 +25,7 @@ fn launch() -> Launch {
 fn clients<const COUNT: usize>(server: &Server) -> [Client; COUNT] {
     std::array::from_fn(|_| {
         let mut client = server.client();
-        client.call(&["PING"]);
+        client.call(&["PING"]).assert_no_error();
         client
     })
 }
@@ -83,21 +83,23 @@ fn a_script_that_never_ends_holds_up_no_other_client() {
         let launch = launch.option("client-output-buffer-limit", "pubsub 1kb 0 0");
         let server = launch.start();
         let [mut runs, mut writes, mut listens, mut waits, mut is_killed] = clients(&server);
-        listens.call(&["SUBSCRIBE", "news"]);
-        is_killed.call(&["SUBSCRIBE", "flood"]);
+        listens.call(&["SUBSCRIBE", "news"]).assert_no_error();
+        is_killed.call(&["SUBSCRIBE", "flood"]).assert_no_error();
         begin_endless(&server, &mut runs, "a");
 
-        writes.call(&["SET", "b", "1"]).ok();
+        writes.call(&["SET", "b", "1"]).assert_ok();
         assert_eq!(writes.call(&["PUBLISH", "news", "hello"]), Reply::Int(1));
         assert_eq!(listens.message(), ["message", "news", "hello"]);
         send(&mut waits, &["BLPOP", "c", "0"]);
         wait_until("the client to block", PATIENCE, || {
             writes.info("blocked_clients") == "1"
         });
-        writes.call(&["RPUSH", "c", "job"]);
+        writes.call(&["RPUSH", "c", "job"]).assert_no_error();
         assert_eq!(waits.message(), ["c", "job"]);
         // Not by CLIENT KILL, which waits for all slots.
-        writes.call(&["PUBLISH", "flood", &"x".repeat(20_000)]);
+        writes
+            .call(&["PUBLISH", "flood", &"x".repeat(20_000)])
+            .assert_no_error();
         let end = is_killed.receive().expect_err("it is closed").kind();
         assert!(![ErrorKind::WouldBlock, ErrorKind::TimedOut].contains(&end));
         // One of two in a row would have gone to the thread of the script.
@@ -115,7 +117,7 @@ fn a_stall_is_found_without_the_timers_of_workers() {
     assert!(server.log().contains("Can't start the workers' timers"));
     let [mut runs, mut writes] = clients(&server);
     begin_endless(&server, &mut runs, "a");
-    writes.call(&["SET", "b", "1"]).ok();
+    writes.call(&["SET", "b", "1"]).assert_ok();
 }
 
 /// The element takes two moves, and a script holds the last destination.
@@ -150,7 +152,7 @@ fn a_push_waits_for_the_destinations_of_blocked_moves() {
             );
             assert_eq!(watches.call(&["EXISTS", "from", "via"]).int(), 0, "{push}");
         }
-        watches.call(&["PSUBSCRIBE", "end"]);
+        watches.call(&["PSUBSCRIBE", "end"]).assert_no_error();
         assert_eq!(first.receive().unwrap().text(), "job");
         assert_eq!(second.receive().unwrap().text(), "job");
         assert_eq!(first.call(&["LPOP", "to"]).text(), "job");
@@ -174,10 +176,10 @@ fn a_client_that_waits_for_two_slots_is_served_by_the_earlier_packet() {
         packet.send(&["RPUSH", own, "job"]).unwrap();
         packet.send(&["EVAL", until_told, "1", own]).unwrap();
         send(&mut packet, &["RPUSH", &last, "job"]);
-        first.receive().unwrap();
+        first.receive().unwrap().assert_no_error();
         send(&mut first, &["RPUSH", other, "job"]);
         assert!(!both.has_reply_within(Duration::from_millis(200)).unwrap());
-        watches.call(&["PSUBSCRIBE", "end"]);
+        watches.call(&["PSUBSCRIBE", "end"]).assert_no_error();
         assert_eq!(both.receive().unwrap().items()[0].text(), last);
     }
 }
@@ -195,10 +197,10 @@ fn a_transaction_on_both_lists_never_sees_the_job_of_a_blocked_move() {
                     wait_until("the client to block", PATIENCE, || {
                         pushes.info_number("clients", "blocked_clients") == Some(1)
                     });
-                    pushes.call(&["RPUSH", from, "job"]);
+                    pushes.call(&["RPUSH", from, "job"]).assert_no_error();
                     assert_eq!(moves.receive().unwrap().text(), "job");
                 }
-                pushes.call(&["DEL", to]);
+                pushes.call(&["DEL", to]).assert_no_error();
             });
             let look = vec![
                 vec![
@@ -246,8 +248,8 @@ fn the_only_thread_answers_a_request_that_it_has_received_together_with_a_slow_s
     let [mut runs, mut kills] = clients(&server);
     // Connections that only wait for requests are parked, and then they are read together.
     for _ in 0..20 {
-        kills.call(&["PING"]);
-        runs.call(&["PING"]);
+        kills.call(&["PING"]).assert_no_error();
+        runs.call(&["PING"]).assert_no_error();
     }
     stop(&server);
     send(&mut runs, &["EVAL", ENDLESS, "1", "a"]);
@@ -262,7 +264,7 @@ fn the_only_thread_answers_a_request_that_it_has_received_together_with_a_slow_s
         });
     }
     assert!(reply.expect_error().starts_with("BUSY"));
-    kills.call(&["SCRIPT", "KILL"]).ok();
+    kills.call(&["SCRIPT", "KILL"]).assert_ok();
     runs.receive().unwrap().expect_error();
 }
 
@@ -280,7 +282,7 @@ fn scripts_on_all_threads_can_be_killed_by_a_client_from_before() {
     // Only scripts that count as slow are killed.
     for mut client in [first, second] {
         wait_until("the script to end", PATIENCE, || {
-            kills.call(&["SCRIPT", "KILL"]);
+            kills.call(&["SCRIPT", "KILL"]).assert_no_error();
             client.has_reply_within(Duration::from_millis(10)).unwrap()
         });
         client.receive().unwrap().expect_error();
@@ -296,7 +298,7 @@ fn replies_and_messages_keep_their_order_while_clients_change_threads() {
     const DEPTH: usize = 5;
     let server = launch().option("worker-threads", "3").start();
     let [mut listens] = clients(&server);
-    listens.call(&["SUBSCRIBE", "news"]);
+    listens.call(&["SUBSCRIBE", "news"]).assert_no_error();
     let long = "x".repeat(100_000);
     let is_over = AtomicBool::new(false);
     let write = |writer: usize| {
@@ -325,7 +327,9 @@ fn replies_and_messages_keep_their_order_while_clients_change_threads() {
             let mut client = server.client();
             // The bound ends it if the test fails.
             for _ in (0..2000).take_while(|_| !is_over.load(Ordering::Relaxed)) {
-                client.call(&["EVAL", "for i = 1, 500000 do end", "1", "slow"]);
+                client
+                    .call(&["EVAL", "for i = 1, 500000 do end", "1", "slow"])
+                    .assert_no_error();
             }
         });
         for writer in 0..WRITERS {
@@ -347,7 +351,9 @@ fn replies_and_messages_keep_their_order_while_clients_change_threads() {
 fn the_threads_of_an_idle_server_sleep() {
     let server = launch().start();
     let [mut client, _idle] = clients(&server);
-    client.call(&["EVAL", "for i = 1, 3000000 do end", "0"]);
+    client
+        .call(&["EVAL", "for i = 1, 3000000 do end", "0"])
+        .assert_no_error();
     let names = ["worker", "watchdog"];
     assert_eq!(threads(&server, &names).len(), 3);
     wait_until("all of them to sleep through a while", PATIENCE, || {

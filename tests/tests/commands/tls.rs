@@ -35,7 +35,7 @@ fn values_of_every_length_come_back_in_both_versions() {
     for version in ["TLSv1.2", "TLSv1.3"] {
         control
             .call(&["CONFIG", "SET", "tls-protocols", version])
-            .ok();
+            .assert_ok();
         let mut client = server.client();
         let spoken = client.with_tls(|tls| format!("{:?}", tls.protocol_version().unwrap()));
         assert_eq!(spoken.replace('_', "."), version);
@@ -52,7 +52,7 @@ fn values_of_every_length_come_back_in_both_versions() {
         ] {
             let value = value_of(len);
             for _ in 0..2 {
-                client.call(&[&b"SET"[..], b"key", &value]).ok();
+                client.call(&[&b"SET"[..], b"key", &value]).assert_ok();
                 assert!(
                     client.call(&["GET", "key"]).bytes() == Some(&value),
                     "{len}"
@@ -69,7 +69,10 @@ fn clients_that_read_late_lose_no_byte() {
     let launch = Launch::eagledb().option("worker-threads", "1");
     let server = launch.tls(&Certificates::make()).start();
     let value = value_of(15_000);
-    server.client().call(&[&b"SET"[..], b"key", &value]).ok();
+    server
+        .client()
+        .call(&[&b"SET"[..], b"key", &value])
+        .assert_ok();
     let mut clients: Vec<Client> = (0..3).map(|_| calm(server.client())).collect();
     let mut control = server.client();
     let (rounds, mut served) = (500, 0);
@@ -100,7 +103,7 @@ fn messages_blocked_clients_and_new_keys_work() {
     let server = Launch::eagledb().tls(&Certificates::make()).start();
     let (mut writer, mut listener, mut waiter) =
         (server.client(), server.client(), server.client());
-    listener.call(&["SUBSCRIBE", "news"]);
+    listener.call(&["SUBSCRIBE", "news"]).assert_no_error();
     for number in 0..40 {
         let text = "x".repeat(number * 700);
         writer.with_tls(|tls| tls.refresh_traffic_keys().unwrap());
@@ -112,7 +115,7 @@ fn messages_blocked_clients_and_new_keys_work() {
     wait_until("the client to block", PATIENCE, || {
         writer.info("blocked_clients") == "1"
     });
-    writer.call(&["RPUSH", "queue", "job"]);
+    writer.call(&["RPUSH", "queue", "job"]).assert_no_error();
     assert_eq!(waiter.message(), ["queue", "job"]);
 
     // TLS's own goodbye ends a connection whose socket stays open, after the request before it.
@@ -134,7 +137,7 @@ fn a_slow_script_can_be_killed() {
     let server = launch.tls(&Certificates::make()).start();
     let (mut runner, mut parked, mut fresh) =
         (server.client(), calm(server.client()), server.client());
-    fresh.call(&["PING"]);
+    fresh.call(&["PING"]).assert_no_error();
     runner.send(&["EVAL", "while true do end", "0"]).unwrap();
     runner.flush().unwrap();
     let is_busy = |client: &mut Client| {
@@ -145,7 +148,7 @@ fn a_slow_script_can_be_killed() {
     };
     wait_until("the script to be busy", PATIENCE, || is_busy(&mut parked));
     assert!(is_busy(&mut fresh));
-    server.client().call(&["SCRIPT", "KILL"]).ok();
+    server.client().call(&["SCRIPT", "KILL"]).assert_ok();
     assert!(
         runner
             .receive()
@@ -175,7 +178,7 @@ fn redis_follows_over_tls() {
                 format!("key:{}", number % 7).as_bytes(),
                 &value,
             ])
-            .ok();
+            .assert_ok();
     }
     replica.signal(rustix::process::Signal::CONT);
     assert_same(&primary, &replica);
@@ -208,7 +211,7 @@ fn those_who_misbehave_are_closed_and_named() {
 
     client
         .call(&["CONFIG", "SET", "tls-protocols", "TLSv1.2"])
-        .ok();
+        .assert_ok();
     let (cert, key) = (
         certificates.path("client.crt"),
         certificates.path("client.key"),
@@ -266,7 +269,7 @@ fn sessions_are_resumed_until_the_configuration_changes() {
     let mut control = server.client();
     control
         .call(&["ACL", "SETUSER", "client", "on", "+@all"])
-        .ok();
+        .assert_ok();
     let config = certificates.client_config(Some("client"));
     let resumes = || {
         let mut client = Client::connect_tls_with(server.tls_port(), config.clone()).unwrap();
@@ -283,7 +286,7 @@ fn sessions_are_resumed_until_the_configuration_changes() {
                 "tls-session-caching",
                 caching,
             ];
-            control.call(&line).ok();
+            control.call(&line).assert_ok();
             assert_eq!([resumes(), resumes(), resumes()], expected, "{line:?}");
         }
     }
@@ -299,7 +302,7 @@ fn a_certificate_logs_its_user_in() {
         .option("tls-auth-clients", "optional");
     let server = launch.tls_beside_plain(&certificates).start();
     let mut control = server.client();
-    control.call(&["AUTH", "word"]).ok();
+    control.call(&["AUTH", "word"]).assert_ok();
     let who = |name| {
         let config = certificates.client_config(name);
         let reply = Client::connect_tls_with(server.tls_port(), config)
@@ -310,11 +313,13 @@ fn a_certificate_logs_its_user_in() {
             .map_or_else(|| reply.text(), |error| error[..6].to_owned())
     };
     for user in ["alice", "urn:test:alice"] {
-        control.call(&["ACL", "SETUSER", user, "on", "+@all"]).ok();
+        control
+            .call(&["ACL", "SETUSER", user, "on", "+@all"])
+            .assert_ok();
     }
     control
         .call(&["ACL", "SETUSER", "client", "off", "+@all"])
-        .ok();
+        .assert_ok();
     for (field, user) in [
         ("off", "NOAUTH"),
         ("uri", "urn:test:alice"),
@@ -322,7 +327,7 @@ fn a_certificate_logs_its_user_in() {
     ] {
         control
             .call(&["CONFIG", "SET", "tls-auth-clients-user", field])
-            .ok();
+            .assert_ok();
         assert_eq!(who(Some("alice")), user);
     }
     assert_eq!([who(None), who(Some("client"))], ["NOAUTH"; 2]);
@@ -396,7 +401,7 @@ fn idle_clients_cost_little_more_than_plain_ones() {
                     Some(config) => Client::connect_tls_with(server.tls_port(), config.clone()),
                 };
                 kept.push(client.unwrap());
-                kept.last_mut().unwrap().call(&["PING"]);
+                kept.last_mut().unwrap().call(&["PING"]).assert_no_error();
             }
         });
         grown / CLIENTS

@@ -125,9 +125,11 @@ fn clients_are_logged_in_as_by_valkey() {
     for (field, word) in [("CN", "CN="), ("URI", "URI:")] {
         for mut control in servers.iter().map(Server::client) {
             let set = ["CONFIG", "SET", "tls-auth-clients-user", field];
-            control.call(&set).ok();
+            control.call(&set).assert_ok();
             for user in USERS {
-                control.call(&["ACL", "SETUSER", user, "on", "+@all"]).ok();
+                control
+                    .call(&["ACL", "SETUSER", user, "on", "+@all"])
+                    .assert_ok();
             }
         }
         let chains = chosen(|name| has_names(name) && name.contains(word));
@@ -195,7 +197,7 @@ fn intermediates_are_sent_from_the_file_of_authorities() {
         assert!(shown.starts_with(&whole.shown), "{kind:?}: {shown:?}");
         let port = primary.tls_port().to_string();
         let mut control = server.client();
-        control.call(&["REPLICAOF", "127.0.0.1", &port]).ok();
+        control.call(&["REPLICAOF", "127.0.0.1", &port]).assert_ok();
         wait_linked(&server);
     }
 }

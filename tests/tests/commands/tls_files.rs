@@ -178,7 +178,7 @@ fn the_same_certificates_are_trusted_as_by_redis() {
             server
                 .client()
                 .call(&["CONFIG", "SET", "tls-auth-clients", mode])
-                .ok();
+                .assert_ok();
             let shown = [Some(("v1", "any.key")), None, Some(("stranger", "any.key"))];
             let verdicts = shown.map(|shown| is_served(&server, &files, "ca.crt", shown));
             assert_eq!(verdicts, expected, "{kind:?}, {version}: {mode}");
@@ -397,7 +397,7 @@ fn files_are_not_read_before_tls_is_turned_on() {
             "tls-port",
             &number,
         ];
-        control.call(&[pair, rest].concat()).ok();
+        control.call(&[pair, rest].concat()).assert_ok();
         Client::connect_tls(port.number(), &files).is_ok()
     };
     assert!(!turn_on());
@@ -410,7 +410,9 @@ fn files_are_not_read_before_tls_is_turned_on() {
             .log()
             .contains("'tls-protocols' names what EagleDB does not offer: TLSv1.1")
     );
-    control.call(&["CONFIG", "SET", "tls-port", "0"]).ok();
+    control
+        .call(&["CONFIG", "SET", "tls-port", "0"])
+        .assert_ok();
     assert!(Client::connect(port.number()).is_err());
 }
 
@@ -440,7 +442,7 @@ fn files_that_are_renewed_in_place_are_taken_up() {
     sign(&files, "past", "ca", "", "-days 0");
     client
         .call(&["CONFIG", "SET", "tls-cert-file", &files.path("past.crt")])
-        .ok();
+        .assert_ok();
     wait_until("a warning", PATIENCE, || {
         server.log().contains(") has expired at 2")
     });
@@ -459,7 +461,7 @@ fn suites_are_chosen_by_their_names_and_by_whose_order_counts() {
         server
             .client()
             .call(&["CONFIG", "SET", directive, value])
-            .ok();
+            .assert_ok();
         let line = format!("s_client -brief -connect {address} {offer}");
         let text = tool::run(
             "openssl",

@@ -83,7 +83,7 @@ fn other_files_are_refused_with_the_character() {
 fn a_value_with_such_a_character_is_taken_with_a_warning() {
     let launch = Launch::eagledb().config_file("requirepass “secret”\n");
     let server = launch.start();
-    server.client().call(&["AUTH", "“secret”"]).ok();
+    server.client().call(&["AUTH", "“secret”"]).assert_ok();
     let log = server.log();
     assert_says(&log, &["'requirepass' at line 1", "character 13 is U+201C"]);
     assert!(!log.contains("secret"), "{log}");
@@ -93,7 +93,7 @@ fn a_value_with_such_a_character_is_taken_with_a_warning() {
 fn files_of_the_server_are_read_behind_a_byte_order_mark() {
     let mut server = Launch::eagledb().option("appendonly", "yes").start_alone();
     let id = server.client().call(&["CLUSTER", "MYID"]);
-    server.client().call(&["SET", "key", "value"]).ok();
+    server.client().call(&["SET", "key", "value"]).assert_ok();
     assert!(server.stop().success());
     fs::remove_file(server.dir().join("eagle.pool")).unwrap();
     for name in ["nodes.conf", "appendonlydir/appendonly.aof.manifest"] {

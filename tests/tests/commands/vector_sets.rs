@@ -59,7 +59,7 @@ fn copy(from: &mut Client, to: &mut Client) {
         payload.bytes().expect("a payload"),
         b"REPLACE",
     ])
-    .ok();
+    .assert_ok();
     let reads =
         || (0..200).flat_map(|name| [format!("VEMB k {name} RAW"), format!("VGETATTR k {name}")]);
     assert_eq!(run(to, reads()), run(from, reads()));
@@ -82,7 +82,7 @@ fn a_payload_goes_to_redis_changes_there_and_comes_back() {
             ("VALUES", "REDUCE 4 VALUES"),
         ] {
             let vary = |line: String| line.replace(plain, variant);
-            must(&mut ours, "DEL k");
+            must(&mut ours, "DEL k").assert_no_error();
             run(
                 &mut ours,
                 (0..150).map(|name| vary(addition("k", name, name))),
@@ -222,10 +222,12 @@ fn a_search_on_another_thread_is_in_the_slow_log() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
     fill(&mut client, "k", 0..150);
-    must(&mut client, "CONFIG SET slowlog-log-slower-than 1");
-    must(&mut client, "SLOWLOG RESET");
+    must(&mut client, "CONFIG SET slowlog-log-slower-than 1").assert_no_error();
+    must(&mut client, "SLOWLOG RESET").assert_no_error();
     let filter = format!("'{}'", "x".repeat(500_000));
-    client.call(&["VSIM", "k", "ELE", "1", "TRUTH", "FILTER", &filter]);
+    client
+        .call(&["VSIM", "k", "ELE", "1", "TRUTH", "FILTER", &filter])
+        .assert_no_error();
     let log = must(&mut client, "SLOWLOG GET 2");
     // One entry is for the attempt on the client's thread.
     for entry in log.items() {

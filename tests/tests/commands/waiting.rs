@@ -116,13 +116,15 @@ fn a_write_that_is_paused_ends_with_its_client() {
     for kind in [Kind::EagleDb, Kind::Redis] {
         let server = Launch::of(kind).start();
         let (mut client, mut other) = (server.client(), server.client());
-        other.call(&["CLIENT", "PAUSE", "100000", "WRITE"]).ok();
+        other
+            .call(&["CLIENT", "PAUSE", "100000", "WRITE"])
+            .assert_ok();
         client.send(&["SET", "key", "old"]).unwrap();
         client.flush().unwrap();
         wait_blocked(&mut other, 1);
         drop(client);
         wait_alone(&mut other);
-        other.call(&["CLIENT", "UNPAUSE"]).ok();
+        other.call(&["CLIENT", "UNPAUSE"]).assert_ok();
         assert!(other.call(&["GET", "key"]).is_nil(), "{kind:?}");
     }
 }
@@ -149,7 +151,9 @@ fn a_client_that_has_only_asked_blocks_and_asks_again() {
         client.send(&["ECHO", "behind"]).unwrap();
         client.flush().unwrap();
         wait_blocked(&mut other, 1);
-        other.call(&["RPUSH", "list", &round.to_string()]);
+        other
+            .call(&["RPUSH", "list", &round.to_string()])
+            .assert_no_error();
         assert_eq!(client.message(), ["list", &round.to_string()]);
         assert_eq!(client.receive().unwrap().text(), "behind");
         ask(&mut client);
@@ -167,7 +171,7 @@ fn a_client_that_has_only_asked_blocks_and_asks_again() {
 fn messages_and_the_end_reach_a_client_that_only_asks() {
     let server = server();
     let (mut client, mut other) = (asker(&server), asker(&server));
-    client.call(&["HELLO", "3"]);
+    client.call(&["HELLO", "3"]).assert_no_error();
     assert_eq!(client.call(&["SUBSCRIBE", "news"]).items().len(), 3);
     for round in 0..5 {
         ask(&mut client);
@@ -187,13 +191,15 @@ fn messages_and_the_end_reach_a_client_that_only_asks() {
 fn a_pause_holds_clients_that_only_ask() {
     let server = server();
     let (mut client, mut other) = (asker(&server), asker(&server));
-    other.call(&["CLIENT", "PAUSE", "100000", "WRITE"]).ok();
+    other
+        .call(&["CLIENT", "PAUSE", "100000", "WRITE"])
+        .assert_ok();
     client.send(&["SET", "key", "value"]).unwrap();
     client.flush().unwrap();
     wait_blocked(&mut other, 1);
     assert!(other.call(&["GET", "key"]).is_nil());
-    other.call(&["CLIENT", "UNPAUSE"]).ok();
-    client.receive().unwrap().ok();
+    other.call(&["CLIENT", "UNPAUSE"]).assert_ok();
+    client.receive().unwrap().assert_ok();
     assert_eq!(other.call(&["GET", "key"]).text(), "value");
     ask(&mut client);
 }
@@ -202,7 +208,9 @@ fn a_pause_holds_clients_that_only_ask() {
 fn replies_wait_for_a_client_that_does_not_read_them() {
     let server = server();
     let (mut client, mut other) = (asker(&server), asker(&server));
-    other.call(&["SET", "long", &"x".repeat(1_000_000)]).ok();
+    other
+        .call(&["SET", "long", &"x".repeat(1_000_000)])
+        .assert_ok();
     const REPLIES: usize = 64;
     for _ in 0..REPLIES {
         client.send(&["GET", "long"]).unwrap();
@@ -222,7 +230,7 @@ fn clients_that_only_ask_are_answered_beside_a_slow_script() {
     let (mut client, mut other) = (asker(&server), asker(&server));
     other
         .call(&["CONFIG", "SET", "busy-reply-threshold", "10"])
-        .ok();
+        .assert_ok();
     client.send(&["EVAL", "while true do end", "0"]).unwrap();
     client.flush().unwrap();
     wait_for("the script to be slow", PATIENCE, || {
@@ -235,7 +243,7 @@ fn clients_that_only_ask_are_answered_beside_a_slow_script() {
     // Further requests of the client that sent the script run when the script has ended.
     client.send(&["ECHO", "behind"]).unwrap();
     client.flush().unwrap();
-    other.call(&["SCRIPT", "KILL"]).ok();
+    other.call(&["SCRIPT", "KILL"]).assert_ok();
     let killed = client.receive().unwrap().expect_error();
     assert!(killed.contains("killed by user"), "{killed}");
     assert_eq!(client.receive().unwrap().text(), "behind");
@@ -262,7 +270,7 @@ fn each_of_many_clients_that_are_served_together_gets_its_reply() {
             let reply = client.receive().unwrap().text();
             assert_eq!(reply, format!("{round} {number}"));
         }
-        sleeper.receive().unwrap().ok();
+        sleeper.receive().unwrap().assert_ok();
     }
 }
 
@@ -272,7 +280,7 @@ fn a_reply_does_not_wait_for_a_slow_script_that_runs_next() {
     let (mut client, mut other, mut sleeper) = (asker(&server), asker(&server), asker(&server));
     client
         .call(&["CONFIG", "SET", "busy-reply-threshold", "10"])
-        .ok();
+        .assert_ok();
     sleeper.send(&["DEBUG", "SLEEP", "0.3"]).unwrap();
     sleeper.flush().unwrap();
     client.send(&["ECHO", "before"]).unwrap();

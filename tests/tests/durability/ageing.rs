@@ -52,7 +52,7 @@ fn fill(client: &mut Client, name: &str, count: usize, len: impl Fn(usize) -> us
             vec![b"SET".to_vec(), key, vec![b'x'; len(number)]]
         };
         let commands: Vec<_> = (first..count.min(first + 100)).map(set).collect();
-        client.pipeline(&commands);
+        client.run_all(&commands);
     }
 }
 
@@ -121,19 +121,19 @@ fn what_is_freed_in_the_background_is_counted() {
     let server = Launch::eagledb().start_alone();
     let mut client = server.client();
     fill(&mut client, "key", KEYS, |_| 10);
-    client.call(&["DEBUG", "PAUSE-CRON", "1"]).ok();
+    client.call(&["DEBUG", "PAUSE-CRON", "1"]).assert_ok();
     // Lets the background thread finish what it was doing at that moment.
     sleep(Duration::from_millis(300));
-    client.call(&["FLUSHALL", "ASYNC"]).ok();
+    client.call(&["FLUSHALL", "ASYNC"]).assert_ok();
     assert_eq!(client.info("lazyfree_pending_objects"), KEYS.to_string());
-    client.call(&["DEBUG", "PAUSE-CRON", "0"]).ok();
+    client.call(&["DEBUG", "PAUSE-CRON", "0"]).assert_ok();
     let deadline = Instant::now() + Duration::from_secs(60);
     while client.info("lazyfree_pending_objects") != "0" {
         check_deadline(deadline, "the keys to be freed");
         sleep(Duration::from_millis(20));
     }
     fill(&mut client, "key", KEYS, |_| 10);
-    client.call(&["FLUSHALL", "SYNC"]).ok();
+    client.call(&["FLUSHALL", "SYNC"]).assert_ok();
     assert_eq!(client.info("lazyfree_pending_objects"), "0");
 }
 
@@ -149,7 +149,7 @@ fn idle_clients_hold_no_memory() {
     let clients: Vec<Client> = (0..CLIENTS)
         .map(|_| {
             let mut client = server.client();
-            client.call(&["SET", "key", &value]).ok();
+            client.call(&["SET", "key", &value]).assert_ok();
             client
         })
         .collect();

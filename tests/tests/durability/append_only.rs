@@ -136,14 +136,16 @@ fn a_base_of_either_kind_holds_everything() {
     let mut server = Launch::eagledb().start();
     let mut writers = writers();
     let mut client = server.client();
-    client.call(&[
-        "FUNCTION",
-        "LOAD",
-        "#!lua name=f\nredis.register_function('f', function() return 7 end)",
-    ]);
+    client
+        .call(&[
+            "FUNCTION",
+            "LOAD",
+            "#!lua name=f\nredis.register_function('f', function() return 7 end)",
+        ])
+        .assert_no_error();
     client
         .call(&["XGROUP", "CREATE", "empty", "group", "0", "MKSTREAM"])
-        .ok();
+        .assert_ok();
     std::thread::scope(|scope| {
         for (writer, window) in writers.iter_mut().zip(WINDOWS) {
             let mut client = server.client();
@@ -159,14 +161,18 @@ fn a_base_of_either_kind_holds_everything() {
                     "aof-use-rdb-preamble",
                     preamble,
                 ])
-                .ok();
+                .assert_ok();
             wait_for_rewrite(&mut client);
             assert_eq!(client.info("aof_last_bgrewrite_status"), "ok");
             if preamble == "yes" {
-                client.call(&["CONFIG", "SET", "appendonly", "no"]).ok();
+                client
+                    .call(&["CONFIG", "SET", "appendonly", "no"])
+                    .assert_ok();
             }
         }
-        client.call(&["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"]);
+        client
+            .call(&["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"])
+            .assert_no_error();
     });
     let digest = client.call(&["DEBUG", "DIGEST"]).text();
     assert!(server.stop().success());
@@ -183,10 +189,10 @@ fn what_the_ring_cannot_hold_is_in_the_files() {
     let mut client = server.client();
     let value = "0123456789".repeat(400_000);
     for key in ["a", "b"] {
-        client.call(&["SET", "small", key]).ok();
-        client.call(&["SET", key, &value]).ok();
+        client.call(&["SET", "small", key]).assert_ok();
+        client.call(&["SET", key, &value]).assert_ok();
     }
-    client.call(&["APPEND", "small", "!"]);
+    client.call(&["APPEND", "small", "!"]).assert_no_error();
     let digest = client.call(&["DEBUG", "DIGEST"]).text();
     let (redis, _copy) = read_by_redis(server.dir());
     assert_eq!(redis.client().call(&["DEBUG", "DIGEST"]).text(), digest);
@@ -199,7 +205,7 @@ fn is_reported(server: &Server) -> bool {
 
 fn set_key_delay(client: &mut Client, microseconds: &str) {
     let line = ["CONFIG", "SET", "rdb-key-save-delay", microseconds];
-    client.call(&line).ok();
+    client.call(&line).assert_ok();
 }
 
 #[test]
@@ -241,7 +247,7 @@ fn files_that_are_removed_or_changed_are_written_again() {
         client.call(&["INCR", "count"]).int();
         // Start a very slow snapshot. While it runs, the server cannot begin the rewrite that would repair the append-only files.
         set_key_delay(&mut client, "600000000");
-        client.call(&["BGSAVE"]);
+        client.call(&["BGSAVE"]).assert_no_error();
         fault(&server.dir().join("appendonlydir")).unwrap();
         wait_until("the finding", PATIENCE, || is_reported(&server));
         let health = client.call(&["INFO", "health"]).text();
@@ -249,7 +255,7 @@ fn files_that_are_removed_or_changed_are_written_again() {
         client.call(&["INCR", "count"]).int();
         assert_eq!(client.call(&["WAITAOF", "1", "0", "1"]).items()[0].int(), 0);
         set_key_delay(&mut client, "0");
-        client.call(&["BGSAVE", "CANCEL"]);
+        client.call(&["BGSAVE", "CANCEL"]).assert_no_error();
         wait_until("the finding to end", PATIENCE, || !is_reported(&server));
         assert_eq!(client.call(&["WAITAOF", "1", "0", "0"]).items()[0].int(), 1);
         let aside = server.dir().join("appendonlydir.unused-1");
@@ -269,7 +275,7 @@ fn files_that_are_removed_or_changed_are_written_again() {
 fn a_new_time_of_modification_is_no_damage() {
     let server = logged("always").start();
     let (mut client, folder) = (server.client(), server.dir().join("appendonlydir"));
-    client.call(&["SET", "key", "value"]).ok();
+    client.call(&["SET", "key", "value"]).assert_ok();
     let rewrites = client.info("aof_rewrites");
     let mut last_touch = None;
     // Wait until the writer thread has checked the files, which it does once a second. On an idle server, at least every second round of
@@ -297,7 +303,7 @@ fn a_new_time_of_modification_is_no_damage() {
 #[test]
 fn an_intact_pool_is_served_although_an_increment_was_removed() {
     let mut server = logged("always").start();
-    server.client().call(&["SET", "key", "kept"]).ok();
+    server.client().call(&["SET", "key", "kept"]).assert_ok();
     for name in ["appendonlydir/appendonly.aof.1.incr.aof", "eagle.pool"] {
         server.kill9();
         fs::remove_file(server.dir().join(name)).unwrap();
@@ -309,7 +315,10 @@ fn an_intact_pool_is_served_although_an_increment_was_removed() {
 #[test]
 fn a_restart_does_not_continue_a_file_that_was_changed_in_place() {
     let mut server = logged("always").start();
-    server.client().call(&["SET", "key", &"-".repeat(500)]).ok();
+    server
+        .client()
+        .call(&["SET", "key", &"-".repeat(500)])
+        .assert_ok();
     let path = server.dir().join("appendonlydir/appendonly.aof.1.incr.aof");
     let file = fs::File::options().write(true).open(path).unwrap();
     // Slow down snapshots, so that the automatic rewrite cannot finish before the server is killed.
@@ -338,10 +347,10 @@ fn a_restart_does_not_continue_a_file_that_was_changed_in_place() {
 #[test]
 fn a_manifest_that_has_lost_its_last_line_is_reported() {
     let mut server = logged("always").start();
-    server.client().call(&["BGREWRITEAOF"]);
+    server.client().call(&["BGREWRITEAOF"]).assert_no_error();
     let first = server.dir().join("appendonlydir/appendonly.aof.1.incr.aof");
     wait_until("the rewrite", PATIENCE, || !first.exists());
-    server.client().call(&["SET", "key", "value"]).ok();
+    server.client().call(&["SET", "key", "value"]).assert_ok();
     server.kill9();
     let path = server.dir().join("appendonlydir/appendonly.aof.manifest");
     let text = fs::read_to_string(&path).unwrap();

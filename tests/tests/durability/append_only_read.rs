@@ -21,31 +21,47 @@ fn left_by_redis(launch: Launch) -> (Server, String) {
     let mut redis = launch.option("appendonly", "yes").start();
     let mut client = redis.client();
     let library = "#!lua name=lib\nredis.register_function('f', function() return 7 end)";
-    client.call(&["FUNCTION", "LOAD", library]);
-    client.call(&["SET", "balance", "100"]).ok();
-    client.call(&["DEBUG", "POPULATE", "1000", "key"]).ok();
-    client.call(&["BGREWRITEAOF"]);
+    client
+        .call(&["FUNCTION", "LOAD", library])
+        .assert_no_error();
+    client.call(&["SET", "balance", "100"]).assert_ok();
+    client
+        .call(&["DEBUG", "POPULATE", "1000", "key"])
+        .assert_ok();
+    client.call(&["BGREWRITEAOF"]).assert_no_error();
     eagledb_tests::wait_until("the base to be written", PATIENCE, || {
         client.info("aof_rewrite_in_progress") == "0" && client.info("aof_rewrite_scheduled") == "0"
     });
-    client.call(&["INCRBY", "balance", "150"]);
-    client.call(&["RPUSH", "orders", "one", "two"]);
-    client.call(&["EXPIRE", "orders", "10000"]);
-    client.call(&[
-        "EVAL",
-        "redis.call('SET', KEYS[1], 'x') redis.call('APPEND', KEYS[1], 'y')",
-        "1",
-        "s",
-    ]);
-    client.call(&["SELECT", "3"]).ok();
-    client.call(&["XADD", "stream", "5-1", "field", "value"]);
+    client.call(&["INCRBY", "balance", "150"]).assert_no_error();
+    client
+        .call(&["RPUSH", "orders", "one", "two"])
+        .assert_no_error();
+    client
+        .call(&["EXPIRE", "orders", "10000"])
+        .assert_no_error();
+    client
+        .call(&[
+            "EVAL",
+            "redis.call('SET', KEYS[1], 'x') redis.call('APPEND', KEYS[1], 'y')",
+            "1",
+            "s",
+        ])
+        .assert_no_error();
+    client.call(&["SELECT", "3"]).assert_ok();
+    client
+        .call(&["XADD", "stream", "5-1", "field", "value"])
+        .assert_no_error();
     client
         .call(&["XGROUP", "CREATE", "stream", "group", "0"])
-        .ok();
-    client.call(&["MULTI"]).ok();
-    client.call(&["ZADD", "zset", "1.5", "member"]);
-    client.call(&["HSET", "hash", "field", "value"]);
-    client.call(&["EXEC"]);
+        .assert_ok();
+    client.call(&["MULTI"]).assert_ok();
+    client
+        .call(&["ZADD", "zset", "1.5", "member"])
+        .assert_no_error();
+    client
+        .call(&["HSET", "hash", "field", "value"])
+        .assert_no_error();
+    client.call(&["EXEC"]).assert_no_error();
     let digest = digest(&mut client);
     redis.stop();
     (redis, digest)
@@ -74,8 +90,11 @@ fn whoever_moves_here_finds_everything_and_may_go_back() {
     plant(redis.dir(), server.dir());
     // An older snapshot beside them must not be loaded, now or later.
     let snapshot = Launch::redis().start();
-    snapshot.client().call(&["SET", "balance", "100"]).ok();
-    snapshot.client().call(&["SAVE"]).ok();
+    snapshot
+        .client()
+        .call(&["SET", "balance", "100"])
+        .assert_ok();
+    snapshot.client().call(&["SAVE"]).assert_ok();
     fs::copy(
         snapshot.dir().join("dump.rdb"),
         server.dir().join("dump.rdb"),
@@ -89,7 +108,7 @@ fn whoever_moves_here_finds_everything_and_may_go_back() {
     assert!(client.call(&["TTL", "orders"]).int() > 9000);
 
     // From now on the pool has all that is in the files, and more.
-    client.call(&["SET", "after", "1"]).ok();
+    client.call(&["SET", "after", "1"]).assert_ok();
     server.kill9();
     server.start();
     assert_eq!(server.client().call(&["GET", "after"]).text(), "1");
@@ -104,7 +123,7 @@ fn whoever_moves_here_finds_everything_and_may_go_back() {
     // Another server continues the files.
     plant(server.dir(), redis.dir());
     redis.start();
-    redis.client().call(&["SET", "elsewhere", "1"]).ok();
+    redis.client().call(&["SET", "elsewhere", "1"]).assert_ok();
     redis.stop();
     plant(redis.dir(), server.dir());
     server.start();
@@ -182,7 +201,7 @@ fn what_a_crash_has_cut_off_is_left_out_only_if_that_is_allowed() {
         let mut client = server.client();
         assert_eq!(client.call(&["KEYS", "*"]).items().len(), 1);
         assert!(fs::read_to_string(&file).unwrap().starts_with(&whole));
-        client.call(&["SET", "c", "3"]).ok();
+        client.call(&["SET", "c", "3"]).assert_ok();
         server.stop();
         server.start();
         assert_eq!(server.client().call(&["DBSIZE"]).int(), 2);
@@ -199,7 +218,7 @@ fn files_that_are_older_than_the_pool_are_set_aside() {
         return skip("the server has no pool file");
     }
     plant(redis.dir(), server.dir());
-    server.client().call(&["SET", "since", "1"]).ok();
+    server.client().call(&["SET", "since", "1"]).assert_ok();
     server.stop();
     server.set_option("appendonly", "yes");
     server.start();

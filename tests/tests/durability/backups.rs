@@ -65,10 +65,12 @@ fn filled(launch: Launch) -> Server {
         );
     }
     for key in [&b"with a space"[..], b"", b"\xff\r\n\0", b"12"] {
-        client.call(&[b"SET", key, &b"long ".repeat(20_000)]).ok();
+        client
+            .call(&[b"SET", key, &b"long ".repeat(20_000)])
+            .assert_ok();
     }
     let set = |index| vec!["SET".to_owned(), format!("key:{index}"), format!("{index}")];
-    client.pipeline(&(0..2500).map(set).collect::<Vec<_>>());
+    client.run_all(&(0..2500).map(set).collect::<Vec<_>>());
     server
 }
 
@@ -77,8 +79,7 @@ fn all_data_go_from_redis_into_a_cluster_and_from_there_into_fewer_nodes() {
     // Without `repl-diskless-sync`, the length of a snapshot comes before it.
     let source = filled(Launch::redis().option("repl-diskless-sync", "no"));
     let node = at_once(preset::eagledb()).option("cluster-databases", "2");
-    let cluster = Cluster::create(vec![node.clone().option("cluster-routing", "proxy"); 3])
-        .without_failures();
+    let cluster = Cluster::create(vec![node.clone().option("cluster-routing", "proxy"); 3]);
     let smaller = node.start_alone();
     let mut reader = Reader::new(&[], &["/backups"]);
     let backups = reader.path().join("backups");
@@ -90,8 +91,12 @@ fn all_data_go_from_redis_into_a_cluster_and_from_there_into_fewer_nodes() {
     let said = run("restore", &cluster.nodes[1], &backups.join("first"), &[]).success();
     assert!(said.contains("Restored 2518 keys into 3 nodes."), "{said}");
     let mut client = cluster.nodes[0].client();
-    client.call(&["HSET", "timed", "stays", "1", "goes", "2"]);
-    client.call(&["HPEXPIREAT", "timed", FAR_MS, "FIELDS", "1", "goes"]);
+    client
+        .call(&["HSET", "timed", "stays", "1", "goes", "2"])
+        .assert_no_error();
+    client
+        .call(&["HPEXPIREAT", "timed", FAR_MS, "FIELDS", "1", "goes"])
+        .assert_no_error();
     for node in &cluster.nodes {
         assert_eq!(node.client().call(&["FUNCTION", "LIST"]).items().len(), 1);
     }
@@ -126,11 +131,11 @@ fn all_data_go_from_redis_into_a_cluster_and_from_there_into_fewer_nodes() {
     assert_eq!(client.call(&["FCALL", "f", "0"]).int(), 7);
     let pending = ["XPENDING", "big:stream", "group"];
     assert_eq!(client.call(&pending), source.client().call(&pending));
-    client.call(&["DEL", "timed"]);
+    client.call(&["DEL", "timed"]).assert_no_error();
     assert_eq!(digest(&smaller), digest(&source));
 
-    source.client().call(&["DEL", "hash"]);
-    source.client().call(&["SAVE"]).ok();
+    source.client().call(&["DEL", "hash"]).assert_no_error();
+    source.client().call(&["SAVE"]).assert_ok();
     fs::copy(source.dir().join("dump.rdb"), backups.join("dump.rdb")).unwrap();
     reader.follow(&PAGE.block("restore a file"));
     assert_eq!(digest(&smaller), digest(&source));
@@ -150,13 +155,17 @@ fn a_restore_mixes_into_nothing_unless_it_is_told() {
     let target = at_once(Launch::redis()).start();
     let mut client = target.client();
     let library = "#!lua name=own\nredis.register_function('own', function() return 1 end)";
-    client.call(&["FUNCTION", "LOAD", library]);
+    client
+        .call(&["FUNCTION", "LOAD", library])
+        .assert_no_error();
     assert!(
         run("restore", &target, folder, &[])
             .failure()
             .contains("has functions already")
     );
-    client.call(&["MSET", "own", "1", "key:7", "other"]).ok();
+    client
+        .call(&["MSET", "own", "1", "key:7", "other"])
+        .assert_ok();
     let before = digest(&target);
     let said = run("restore", &target, folder, &[]).failure();
     assert!(
@@ -197,7 +206,7 @@ fn a_restore_that_does_not_fit_says_that_it_is_not_complete() {
     source
         .client()
         .call(&["DEBUG", "POPULATE", "1000", "key", "4000"])
-        .ok();
+        .assert_ok();
     let dir = TempDir::new().unwrap();
     run("backup", &source, dir.path(), &[]).success();
     for (policy, cause) in [("noeviction", "OOM"), ("allkeys-lru", "evicted")] {
@@ -219,7 +228,10 @@ fn a_damaged_backup_is_refused_before_anything_is_deleted() {
     let server = at_once(Launch::eagledb())
         .option("rdbchecksum", "no")
         .start();
-    server.client().call(&["SET", "key", "the value"]).ok();
+    server
+        .client()
+        .call(&["SET", "key", "the value"])
+        .assert_ok();
     let dir = TempDir::new().unwrap();
     run("backup", &server, dir.path(), &[]).success();
     let path = dir.path().join("dump.rdb");
@@ -267,7 +279,7 @@ fn a_backup_that_is_cut_short_leaves_nothing_that_looks_whole() {
         server
             .client()
             .call(&["CONFIG", "SET", "rdb-key-save-delay", delay])
-            .ok()
+            .assert_ok()
     };
     set_delay("50000");
     let backup = begin_backup(&server, folder);
@@ -304,19 +316,21 @@ fn a_backup_that_is_cut_short_leaves_nothing_that_looks_whole() {
 #[test]
 fn there_is_no_backup_while_slots_move() {
     let node = Launch::redis().option("repl-diskless-sync-delay", "1000");
-    let cluster = Cluster::create(vec![node; 3]).without_failures();
+    let cluster = Cluster::create(vec![node; 3]);
     let dir = TempDir::new().unwrap();
     let (first, folder) = (&cluster.nodes[0], &dir.path().join("backup"));
     let mut client = cluster.nodes[1].client();
     client
         .call(&["CLUSTER", "SETSLOT", "7", "IMPORTING", &cluster.id(0)])
-        .ok();
+        .assert_ok();
     assert!(
         run("backup", first, folder, &[])
             .failure()
             .contains("slot 7 is migrating")
     );
-    client.call(&["CLUSTER", "SETSLOT", "7", "STABLE"]).ok();
+    client
+        .call(&["CLUSTER", "SETSLOT", "7", "STABLE"])
+        .assert_ok();
 
     // The slot is where it was when the backup ends.
     let backup = begin_backup(first, folder);
@@ -326,7 +340,7 @@ fn there_is_no_backup_while_slots_move() {
     for node in &cluster.nodes {
         node.client()
             .call(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"])
-            .ok();
+            .assert_ok();
     }
     let said = backup.finish().failure();
     assert!(
@@ -341,9 +355,11 @@ fn passwords_are_asked_for_and_not_shown() {
         .option("requirepass", "sesame")
         .start();
     let mut client = server.client();
-    client.call(&["AUTH", "sesame"]).ok();
+    client.call(&["AUTH", "sesame"]).assert_ok();
     let rights = "ACL SETUSER copier on >sesame2 +sync +replconf +info +cluster";
-    client.call(&rights.split(' ').collect::<Vec<_>>()).ok();
+    client
+        .call(&rights.split(' ').collect::<Vec<_>>())
+        .assert_ok();
     let dir = TempDir::new().unwrap();
     assert!(
         run("backup", &server, dir.path(), &[])
@@ -369,14 +385,14 @@ fn an_application_moves_into_its_namespace() {
     let old = at_once(Launch::redis()).start();
     let keys = ["cart:7", "with a space", "{tagged}", "two\nlines"];
     for key in keys {
-        old.client().call(&["SET", key, key]).ok();
+        old.client().call(&["SET", key, key]).assert_ok();
     }
-    let cluster = Cluster::create(vec![preset::eagledb(); 3]).without_failures();
+    let cluster = Cluster::create(vec![preset::eagledb(); 3]);
     cluster
         .client()
         .call(&["SET", "{shop}of another", "stays"])
         .unwrap()
-        .ok();
+        .assert_ok();
     let mut reader = Reader::new(&[], &[]);
     for host in ["10.0.0.1", "10.0.0.9"] {
         reader.replace(host, "127.0.0.1");
@@ -438,7 +454,7 @@ fn compaction_rules_work_in_a_namespace_and_their_loss_in_a_cluster_is_told() {
         .option("ts-compaction-policy", "sum:10m:0")
         .start();
     for line in ["TS.ADD raw 1 5", "TS.ADD {tagged} 1 5", "SAVE"] {
-        must(&mut old.client(), line);
+        must(&mut old.client(), line).assert_no_error();
     }
     let file = old.dir().join("dump.rdb");
     let node = Launch::eagledb()
@@ -450,7 +466,7 @@ fn compaction_rules_work_in_a_namespace_and_their_loss_in_a_cluster_is_told() {
         "{said}"
     );
     let mut client = node.client();
-    must(&mut client, "ACL SETUSER shop on >secret ~* +@all");
+    must(&mut client, "ACL SETUSER shop on >secret ~* +@all").assert_no_error();
     let said = run(
         "restore",
         &node,
@@ -459,8 +475,8 @@ fn compaction_rules_work_in_a_namespace_and_their_loss_in_a_cluster_is_told() {
     )
     .success();
     assert!(!said.contains("rules"), "{said}");
-    must(&mut client, "AUTH shop secret");
-    must(&mut client, "TS.MADD raw 2 6 raw 11 0");
+    must(&mut client, "AUTH shop secret").assert_no_error();
+    must(&mut client, "TS.MADD raw 2 6 raw 11 0").assert_no_error();
     assert_eq!(
         must(&mut client, "TS.GET raw_SUM_10").items()[1].text(),
         "11"

@@ -147,13 +147,13 @@ fn there_are_as_many_databases_as_asked_for() {
     let mut server = start_with(launch(), &dump);
     for _ in 0..2 {
         let mut client = server.client();
-        client.call(&["SELECT", "20"]).ok();
+        client.call(&["SELECT", "20"]).assert_ok();
         assert_eq!(client.call(&["GET", "b"]).text(), "2");
-        client.call(&["SELECT", "31"]).ok();
-        client.call(&["SWAPDB", "31", "0"]).ok();
+        client.call(&["SELECT", "31"]).assert_ok();
+        client.call(&["SWAPDB", "31", "0"]).assert_ok();
         client.call(&["SELECT", "32"]).expect_error();
         // Swap back, and check the same again after a restart from the pool.
-        client.call(&["SWAPDB", "31", "0"]).ok();
+        client.call(&["SWAPDB", "31", "0"]).assert_ok();
         assert!(server.stop().success());
         server.start();
     }
@@ -169,8 +169,8 @@ fn any_number_of_databases_starts_and_the_first_that_cannot_be_had_says_so() {
     let server = Launch::eagledb().option("databases", "10000").start();
     let mut client = server.client();
     assert_eq!(get(&mut client, "databases"), "10000");
-    client.call(&["SELECT", "127"]).ok();
-    client.call(&["SET", "a", "1"]).ok();
+    client.call(&["SELECT", "127"]).assert_ok();
+    client.call(&["SET", "a", "1"]).assert_ok();
     for command in [
         &["SELECT", "128"][..],
         &["SELECT", "9999"],
@@ -238,7 +238,7 @@ fn assert_read(bytes: &[u8]) {
         .config_file(&format!("include {}\n", path.display()))
         .start();
     let mut client = server.client();
-    client.call(&["AUTH", "geheim"]).ok();
+    client.call(&["AUTH", "geheim"]).assert_ok();
     assert_eq!(get(&mut client, "maxmemory"), "104857600");
 }
 
@@ -261,8 +261,8 @@ fn text_files_of_all_editors_are_read() {
         .option("aclfile", &acl.display().to_string())
         .start();
     let mut client = server.client();
-    client.call(&["AUTH", "app", "pw"]).ok();
-    client.call(&["ACL", "LOAD"]).ok();
+    client.call(&["AUTH", "app", "pw"]).assert_ok();
+    client.call(&["ACL", "LOAD"]).assert_ok();
     assert_eq!(client.call(&["ACL", "WHOAMI"]).text(), "app");
     let mut client = server.client();
 
@@ -281,7 +281,7 @@ fn text_files_of_all_editors_are_read() {
     piped
         .send_raw(format!("{mark}SET k v\r\nGET k\r\n").as_bytes())
         .unwrap();
-    piped.receive().unwrap().ok();
+    piped.receive().unwrap().assert_ok();
     assert_eq!(piped.receive().unwrap().text(), "v");
 }
 
@@ -304,7 +304,7 @@ fn configurations_of_later_versions_and_hardened_ones_start() {
             .log()
             .contains("'events-per-io-thread' has no effect")
     );
-    client.call(&["CONFIG", "REWRITE"]).ok();
+    client.call(&["CONFIG", "REWRITE"]).assert_ok();
     let rewritten = fs::read_to_string(server.config_path()).unwrap();
     assert!(!rewritten.contains("primaryauth"), "{rewritten}");
     assert!(rewritten.contains("events-per-io-thread 4"), "{rewritten}");
@@ -374,7 +374,7 @@ fn a_new_installation_loads_the_snapshot_of_redis() {
 #[test]
 fn a_snapshot_that_is_not_loaded_is_kept_and_reported() {
     let mut server = Preset::Durable.launch().start();
-    server.client().call(&["SET", "own", "v"]).ok();
+    server.client().call(&["SET", "own", "v"]).assert_ok();
     assert!(server.stop().success());
     let [path, kept] = ["dump.rdb", "dump.rdb.unused-1"].map(|name| server.dir().join(name));
     fs::write(&path, dump("REDIS0009", ONE_KEY)).unwrap();

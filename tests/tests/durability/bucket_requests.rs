@@ -173,9 +173,12 @@ fn a_backup_outlasts_requests_that_stall_or_time_out() {
     }));
     let (source, mut value) = (server(), vec![0u8; 1 << 20]);
     SmallRng::seed_from_u64(1).fill(&mut value[..]);
-    must(&mut source.client(), "CONFIG SET rdbcompression no");
+    must(&mut source.client(), "CONFIG SET rdbcompression no").assert_no_error();
     for key in 0..17 {
-        source.client().call(&[&b"SET"[..], &[key], &value]).ok();
+        source
+            .client()
+            .call(&[&b"SET"[..], &[key], &value])
+            .assert_ok();
     }
     run(&home.variables(), &format!("backup {PLACE}"), &source).success();
     let said = admin::run_with(&home.variables(), &["backup", "--check", PLACE]).success();
@@ -201,7 +204,7 @@ fn an_archiver_repeats_an_unanswered_segment_and_takes_new_keys() {
     archiver.wait_said("The archive begins at");
 
     *valid.lock().unwrap() = "Credential=second/";
-    must(&mut source.client(), "SET key 1");
+    must(&mut source.client(), "SET key 1").assert_no_error();
     archiver.wait_said("the archive waits");
     home.set_key("second");
     wait_archived(&mut source.client());

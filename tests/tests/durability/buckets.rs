@@ -70,7 +70,7 @@ fn large_backups_go_in_parts_through_faults(bucket: &Bucket) {
         source
             .client()
             .call(&[b"SET", key.to_string().as_bytes(), &value])
-            .ok();
+            .assert_ok();
     }
     let throttles = first(1, |request| request.line.contains("partNumber="));
     let times_out = first(1, |request| request.line.contains("partNumber="));
@@ -250,12 +250,12 @@ fn an_archive_outlasts_an_outage_and_lost_replies(bucket: &Bucket) {
     });
     let mut client = source.client();
     for _ in 0..3 {
-        must(&mut client, "INCR count");
+        must(&mut client, "INCR count").assert_no_error();
         wait_archived(&mut client);
     }
     bucket.misbehave(|_, _| Some(s3_error(403, "AccountProblem")));
     archiver.wait_said("the archive waits");
-    must(&mut client, "INCR count");
+    must(&mut client, "INCR count").assert_no_error();
     bucket.behave();
     archiver.wait_said("The store works again");
     wait_applied(&mut second.client());

@@ -17,7 +17,7 @@ fn assert_refused(directive: &str, limit: &str, lines: &[&str]) {
             &mut client,
             &format!("FLUSHALL; CONFIG SET {directive} 0; {setup}; CONFIG SET {directive} {limit}"),
         )
-        .ok();
+        .assert_ok();
         let before = digest(&server);
         let growth = memory::growth(&server, || {
             let transaction = format!("MULTI; INCR n; {command}; INCR m; EXEC");
@@ -73,14 +73,14 @@ fn a_command_that_takes_too_much_memory_is_refused_and_changes_nothing() {
 fn a_command_may_use_the_room_below_maxmemory() {
     let server = Launch::eagledb().option("maxmemory", "256mb").start();
     let line = format!(r#"JSON.SET j $ [<60000|"{}",>1]"#, "x".repeat(1000));
-    run(&mut server.client(), &line).ok();
+    run(&mut server.client(), &line).assert_ok();
 }
 
 #[test]
 fn a_long_string_is_not_compiled_as_a_pattern() {
     let server = Launch::eagledb().option("maxmemory", "100mb").start();
     let mut client = server.client();
-    run(&mut client, r#"JSON.SET j $ ["<20000000|x>","y"]"#).ok();
+    run(&mut client, r#"JSON.SET j $ ["<20000000|x>","y"]"#).assert_ok();
     let query = || assert_eq!(run(&mut client, "JSON.GET j $[?(@=~@)]").text(), r#"["y"]"#);
     assert!(memory::growth(&server, query) < 32 << 20);
 }
@@ -127,11 +127,11 @@ fn a_large_batch_gives_the_same_value_as_small_ones() {
     run(
         &mut client,
         "CONFIG SET command-timeout 0; BF.RESERVE one 1e-100 12000; BF.MADD one<11000| x#>; COPY one many; BF.MADD one<1100| #>",
-    );
+    ).assert_no_error();
     let adds: Vec<_> = (0..1100)
         .map(|item| words(&format!("BF.ADD many {item}")))
         .collect();
-    client.pipeline(&adds);
+    client.run_all(&adds);
     assert!(run(&mut client, "DUMP one") == run(&mut client, "DUMP many"));
 }
 
@@ -158,7 +158,7 @@ fn filters_and_sketches_stay_near_maxmemory() {
     );
     assert!(scaled.expect_error().starts_with("OOM"));
     // Each of these fits, but not both.
-    run(&mut client, "BF.RESERVE a 0.001 24000000; COPY a b");
+    run(&mut client, "BF.RESERVE a 0.001 24000000; COPY a b").assert_no_error();
     let replies = run(
         &mut client,
         "MULTI; BF.MADD a<1000| #>; BF.MADD b<1000| #>; EXEC",
@@ -183,7 +183,7 @@ fn a_nearly_empty_filter_is_saved_in_few_bytes() {
         &mut client,
         "BF.RESERVE b 0.001 3000000; BF.MADD b x y; SAVE",
     )
-    .ok();
+    .assert_ok();
     assert!(server.dir().join("dump.rdb").metadata().unwrap().len() < 70_000);
     let before = digest(&server);
     let payload = run(&mut client, "DEBUG RELOAD; DUMP b");
@@ -191,7 +191,7 @@ fn a_nearly_empty_filter_is_saved_in_few_bytes() {
     assert!(payload.len() < 70_000);
     client
         .call(&[b"RESTORE", &b"b"[..], b"0", payload, b"REPLACE"])
-        .ok();
+        .assert_ok();
     assert_eq!(digest(&server), before);
 }
 
@@ -203,8 +203,12 @@ fn a_table_is_loaded_in_pieces() {
         &mut client,
         "CMS.INITBYDIM c 4000000 2; CMS.INCRBY c x 7; SAVE",
     )
-    .ok();
-    assert!(memory::growth(&server, || run(&mut client, "DEBUG RELOAD NOSAVE").ok()) < 16 << 20);
+    .assert_ok();
+    assert!(
+        memory::growth(&server, || run(&mut client, "DEBUG RELOAD NOSAVE")
+            .assert_ok())
+            < 16 << 20
+    );
     assert_eq!(run(&mut client, "CMS.QUERY c x").items()[0].int(), 7);
 }
 
@@ -219,7 +223,7 @@ fn the_budget_does_not_stop_a_writer_that_hands_its_key_to_a_snapshot() {
         &mut client,
         "MSET<5| {b}# x>; TOPK.RESERVE t 100000; CONFIG SET command-max-memory 1",
     )
-    .ok();
+    .assert_ok();
     let before = digest(&server);
     let expelled = run(
         &mut client,
@@ -227,7 +231,7 @@ fn the_budget_does_not_stop_a_writer_that_hands_its_key_to_a_snapshot() {
     );
     assert!(expelled.items()[0].is_nil());
     wait_saved(&mut client);
-    run(&mut client, "DEBUG RELOAD NOSAVE").ok();
+    run(&mut client, "DEBUG RELOAD NOSAVE").assert_ok();
     assert_eq!(digest(&server), before);
 }
 
@@ -264,11 +268,11 @@ fn the_writes_that_wait_for_a_slow_replica_stay_out_of_memory() {
     let (primary, replica) = (launch().start(), launch().start());
     follow(&replica, &primary);
     let mut client = primary.client();
-    run(&mut client, "CONFIG SET maxmemory 64mb").ok();
+    run(&mut client, "CONFIG SET maxmemory 64mb").assert_ok();
     replica.signal(Signal::STOP);
     let growth = memory::growth(&primary, || {
         for number in 0..300 {
-            run(&mut client, &format!("RPUSH l {number}; SET s <500000|x>")).ok();
+            run(&mut client, &format!("RPUSH l {number}; SET s <500000|x>")).assert_ok();
         }
     });
     replica.signal(Signal::CONT);

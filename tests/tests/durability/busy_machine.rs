@@ -33,9 +33,9 @@ fn beside_busy_threads<T>(work: impl FnOnce() -> T) -> T {
 
 fn time_of_a_snapshot(server: &Server) -> Duration {
     let mut client = server.client();
-    client.call(&["SET", "key", "value"]).ok();
+    client.call(&["SET", "key", "value"]).assert_ok();
     let begun = Instant::now();
-    client.call(&["BGSAVE"]);
+    client.call(&["BGSAVE"]).assert_no_error();
     wait_until("the snapshot to be written", LONG, || {
         client.info_number("persistence", "rdb_bgsave_in_progress") == Some(0)
     });

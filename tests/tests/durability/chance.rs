@@ -20,9 +20,11 @@ fn a_replica_loses_the_members_that_its_primary_has_popped() {
     ];
     let members = (0..1000).map(|number| format!("member {number}"));
     let words = ["SADD", "set"].map(str::to_owned).into_iter();
-    client.call(&words.chain(members).collect::<Vec<_>>());
+    client
+        .call(&words.chain(members).collect::<Vec<_>>())
+        .assert_no_error();
     for pop in pops {
-        client.call(pop);
+        client.call(pop).assert_no_error();
         assert_same(&primary, &replica);
     }
 }

@@ -69,10 +69,10 @@ fn cold_strings_shrink_unnoticed_and_there_is_a_way_back() {
     let (port, server) = (watched.port(), &mut watched.server);
     let (mut client, mut watcher) = (server.client(), server.client());
     write(&mut client, 0, 0..3000);
-    call(&mut client, "EXPIRE k1 9000");
+    call(&mut client, "EXPIRE k1 9000").assert_no_error();
     assert_eq!(word_at(server, LAYOUT_AT), 4);
     let (dump, data) = (call(&mut client, "DUMP k2"), digest(server));
-    call(&mut watcher, "WATCH k3").ok();
+    call(&mut watcher, "WATCH k3").assert_ok();
     let facts = |client: &mut Client| {
         let lines = ["OBJECT ENCODING k1", "OBJECT FREQ k1", "PEXPIRETIME k1"];
         (
@@ -82,7 +82,7 @@ fn cold_strings_shrink_unnoticed_and_there_is_a_way_back() {
     };
     let (before, used) = (facts(&mut client), number(&mut client, "pool_used_bytes"));
 
-    call(&mut client, "CONFIG SET string-compression yes").ok();
+    call(&mut client, "CONFIG SET string-compression yes").assert_ok();
     wait_figure(&mut client, "compression_saved_bytes", |saved| {
         saved > 1_000_000
     });
@@ -90,7 +90,7 @@ fn cold_strings_shrink_unnoticed_and_there_is_a_way_back() {
     assert!(metric(port, "eagledb_compression_saved_bytes") > 1e6);
     assert_eq!(facts(&mut client), before);
     assert_eq!(call(&mut client, "DUMP k2"), dump);
-    call(&mut watcher, "MULTI").ok();
+    call(&mut watcher, "MULTI").assert_ok();
     assert!(!call(&mut watcher, "EXEC").is_nil());
     assert_eq!(word_at(server, LAYOUT_AT), 9);
 
@@ -108,7 +108,7 @@ fn cold_strings_shrink_unnoticed_and_there_is_a_way_back() {
     server.start();
     assert_eq!(digest(server), data);
     let mut client = server.client();
-    call(&mut client, "CONFIG SET string-compression undo").ok();
+    call(&mut client, "CONFIG SET string-compression undo").assert_ok();
     wait_figure(&mut client, "compression_in_format", |is| is == 0);
     assert_eq!((word_at(server, LAYOUT_AT), digest(server)), (8, data));
     assert!(server.stop().success());
@@ -127,7 +127,7 @@ fn a_load_and_a_replica_take_twice_maxmemory_of_plain_strings() {
     };
     let replica = bounded().start();
     // Pause the replica's background work, so that strings are compressed only at the moment when they are written.
-    call(&mut replica.client(), "DEBUG PAUSE-CRON 1").ok();
+    call(&mut replica.client(), "DEBUG PAUSE-CRON 1").assert_ok();
     follow(&replica, &primary);
     assert!(number(&mut replica.client(), "used_memory") < LIMIT);
     write(&mut primary.client(), 0, 6000..16_000);
@@ -135,7 +135,7 @@ fn a_load_and_a_replica_take_twice_maxmemory_of_plain_strings() {
     let used = number(&mut replica.client(), "used_memory");
     assert!((LIMIT..LIMIT + LIMIT / 5).contains(&used), "{used}");
 
-    call(&mut primary.client(), "SAVE").ok();
+    call(&mut primary.client(), "SAVE").assert_ok();
     let mut loader = bounded().settle();
     fs::copy(
         primary.dir().join("dump.rdb"),
@@ -147,7 +147,7 @@ fn a_load_and_a_replica_take_twice_maxmemory_of_plain_strings() {
     assert_eq!(digest(&loader), digest(&primary));
 
     let (target, file) = (bounded().start(), primary.dir().join("dump.rdb"));
-    call(&mut target.client(), "DEBUG PAUSE-CRON 1").ok();
+    call(&mut target.client(), "DEBUG PAUSE-CRON 1").assert_ok();
     let port = target.port().to_string();
     admin::run(&["restore", "--port", &port, file.to_str().unwrap()]).success();
     assert_eq!(digest(&target), digest(&primary));
@@ -159,13 +159,13 @@ fn with_enough_memory_no_writer_compresses() {
     follow(&replica, &primary);
     let mut clients = [primary.client(), replica.client()];
     for client in &mut clients {
-        call(client, "DEBUG PAUSE-CRON 1").ok();
+        call(client, "DEBUG PAUSE-CRON 1").assert_ok();
     }
     write(&mut clients[0], 0, 0..1);
     restore(&mut clients[0], "restored", &record(0, 1).repeat(4));
     clients[0]
         .call(&["SET", "set", &record(0, 1).repeat(4)])
-        .ok();
+        .assert_ok();
     assert_same(&primary, &replica);
     for client in &mut clients {
         assert!(call(client, "MEMORY USAGE restored").int() > 1800);
@@ -177,21 +177,23 @@ fn with_enough_memory_no_writer_compresses() {
 fn with_little_memory_restore_compresses_only_its_own_string() {
     let server = launch("yes").option("maxmemory", "8mb").start();
     let client = &mut server.client();
-    call(client, "DEBUG PAUSE-CRON 1").ok();
+    call(client, "DEBUG PAUSE-CRON 1").assert_ok();
     write(client, 0, 0..3000);
     restore(client, "restored", &record(0, 1).repeat(4));
-    client.call(&["SET", "set", &record(0, 1).repeat(4)]).ok();
+    client
+        .call(&["SET", "set", &record(0, 1).repeat(4)])
+        .assert_ok();
     assert!(call(client, "MEMORY USAGE restored").int() < 1000);
     assert!(call(client, "MEMORY USAGE set").int() > 1800);
 }
 
 fn restore(client: &mut Client, key: &str, value: &str) {
-    client.call(&["SET", key, value]).ok();
+    client.call(&["SET", key, value]).assert_ok();
     let dump = client.call(&["DUMP", key]);
     let payload = dump.bytes().unwrap();
     client
         .call(&[b"RESTORE", key.as_bytes(), b"0", payload, b"REPLACE"])
-        .ok();
+        .assert_ok();
 }
 
 /// Starts a cache with `maxmemory 4mb` that holds 100 compressed strings. Uncompressed, the strings have 10 MB in total.
@@ -200,7 +202,9 @@ fn with_large_strings() -> (Server, Client) {
     let server = launch.option("maxmemory-policy", "allkeys-lru").start();
     let (mut client, value) = (server.client(), record(0, 1).repeat(200));
     for number in 0..100 {
-        client.call(&["SET", &format!("k{number}"), &value]).ok();
+        client
+            .call(&["SET", &format!("k{number}"), &value])
+            .assert_ok();
     }
     (server, client)
 }
@@ -212,12 +216,12 @@ fn a_transaction_expands_no_more_than_the_memory_of_a_command() {
         &mut client,
         "CONFIG SET string-compression no command-max-memory 3mb",
     )
-    .ok();
+    .assert_ok();
     let data = digest(&server);
     let mut append = |keys: usize| {
-        call(&mut client, "MULTI").ok();
+        call(&mut client, "MULTI").assert_ok();
         for number in 0..keys {
-            call(&mut client, &format!("APPEND k{number} x"));
+            call(&mut client, &format!("APPEND k{number} x")).assert_no_error();
         }
         call(&mut client, "EXEC")
     };
@@ -238,26 +242,28 @@ fn by_default_a_transaction_expands_little_more_than_fits() {
     let (_server, mut client) = with_large_strings();
     let value = record(0, 1).repeat(200);
     for number in 100..300 {
-        client.call(&["SET", &format!("k{number}"), &value]).ok();
+        client
+            .call(&["SET", &format!("k{number}"), &value])
+            .assert_ok();
     }
-    call(&mut client, "CONFIG SET string-compression no").ok();
+    call(&mut client, "CONFIG SET string-compression no").assert_ok();
     let script = "for i = 0, 299 do redis.call('APPEND', 'k' .. i, 'x') end";
     let refusal = format!("{:?}", client.call(&["EVAL", script, "0"]).error());
     assert!(refusal.contains("command-max-memory"), "{refusal}");
     assert_eq!(call(&mut client, "DBSIZE").int(), 300);
-    call(&mut client, "CONFIG SET command-max-memory 64mb").ok();
+    call(&mut client, "CONFIG SET command-max-memory 64mb").assert_ok();
     assert_eq!(client.call(&["EVAL", script, "0"]).error(), None);
 }
 
 #[test]
 fn undo_waits_for_room_and_evicts_nothing() {
     let (server, mut client) = with_large_strings();
-    call(&mut client, "CONFIG SET string-compression undo").ok();
+    call(&mut client, "CONFIG SET string-compression undo").assert_ok();
     wait_until("undo to wait", LONG, || {
         assert_eq!(number(&mut client, "evicted_keys"), 0);
         server.log().contains("waits for room")
     });
-    call(&mut client, "CONFIG SET maxmemory 20mb").ok();
+    call(&mut client, "CONFIG SET maxmemory 20mb").assert_ok();
     wait_figure(&mut client, "compression_in_format", |is| is == 0);
     assert_eq!(call(&mut client, "DBSIZE").int(), 100);
 }
@@ -278,11 +284,13 @@ fn a_load_compresses_appended_strings_even_without_maxmemory() {
 #[test]
 fn the_target_of_a_move_compresses_as_it_writes_if_it_has_little_memory() {
     let node = launch("yes").option("maxmemory", "8mb");
-    let cluster = Cluster::create(vec![node; 3]).without_failures();
+    let cluster = Cluster::create(vec![node; 3]);
     let [mut source, mut target] = [0, 1].map(|place| cluster.nodes[place].client());
-    source.call(&["SET", "bar", &record(0, 1).repeat(4)]).ok();
-    call(&mut target, "DEBUG PAUSE-CRON 1").ok();
-    target.call(&["SET", "c", &"v".repeat(2 << 20)]).ok();
+    source
+        .call(&["SET", "bar", &record(0, 1).repeat(4)])
+        .assert_ok();
+    call(&mut target, "DEBUG PAUSE-CRON 1").assert_ok();
+    target.call(&["SET", "c", &"v".repeat(2 << 20)]).assert_ok();
     call(
         &mut source,
         &format!(
@@ -290,7 +298,7 @@ fn the_target_of_a_move_compresses_as_it_writes_if_it_has_little_memory() {
             cluster.id(1)
         ),
     )
-    .ok();
+    .assert_ok();
     wait_until("the move", LONG, || {
         call(&mut target, "EXISTS bar").error().is_none()
     });
@@ -335,7 +343,7 @@ fn data_of_another_kind_get_another_dictionary() {
             call(&mut client, "MEMORY USAGE k7").int() < 200 && word_at(&server, COPY_AT) == 0
         },
     );
-    call(&mut client, "FLUSHALL ASYNC").ok();
+    call(&mut client, "FLUSHALL ASYNC").assert_ok();
     assert_eq!(number(&mut client, "compression_dictionaries"), 0);
 }
 
@@ -373,7 +381,7 @@ fn commands_treat_compressed_strings_like_plain_ones() {
     let mut clients = [compressed.client(), plain.client()];
     for client in &mut clients {
         write(client, 0, 0..100);
-        call(client, "RPUSH list k missing");
+        call(client, "RPUSH list k missing").assert_no_error();
     }
     for value in [
         String::new(),
@@ -384,7 +392,7 @@ fn commands_treat_compressed_strings_like_plain_ones() {
     ] {
         for line in lines.split('|') {
             let [ours, expected] = clients.each_mut().map(|client| {
-                client.call(&["SET", "k", &value]).ok();
+                client.call(&["SET", "k", &value]).assert_ok();
                 [line, "GET k", "OBJECT ENCODING k"].map(|line| call(client, line))
             });
             assert!(ours == expected, "{line} with {} bytes", value.len());

@@ -36,8 +36,12 @@ fn copy_under_writes(server: &Server) -> (FolderCopy, [u64; 2]) {
                     break;
                 }
                 let old = format!("key:{}", number * 7919 % KEYS);
-                client.call(&["SET", &old, &"changed ".repeat(40)]).ok();
-                client.call(&["SET", &format!("new:{number}"), "1"]).ok();
+                client
+                    .call(&["SET", &old, &"changed ".repeat(40)])
+                    .assert_ok();
+                client
+                    .call(&["SET", &format!("new:{number}"), "1"])
+                    .assert_ok();
                 written.store(number as u64 + 1, Ordering::Relaxed);
             }
         });
@@ -57,13 +61,13 @@ fn a_copy_of_a_running_server_has_its_last_snapshot() {
     let mut client = server.client();
     client
         .call(&["DEBUG", "POPULATE", &KEYS.to_string(), "key", "200"])
-        .ok();
-    client.call(&["SAVE"]).ok();
+        .assert_ok();
+    client.call(&["SAVE"]).assert_ok();
     let saved = digest(&server);
     let (copy, _) = copy_under_writes(&server);
     let mut restored = start_on(&copy, "no");
     assert_eq!(digest(&restored), saved, "{}", restored.log());
-    restored.client().call(&["SAVE"]).ok();
+    restored.client().call(&["SAVE"]).assert_ok();
     restored.kill9();
     restored.start();
     assert_eq!(digest(&restored), saved);
@@ -75,8 +79,8 @@ fn a_copy_of_a_running_server_has_what_its_append_only_files_have() {
     let mut client = server.client();
     client
         .call(&["DEBUG", "POPULATE", &KEYS.to_string(), "key", "200"])
-        .ok();
-    client.call(&["BGREWRITEAOF"]);
+        .assert_ok();
+    client.call(&["BGREWRITEAOF"]).assert_no_error();
     wait_until("the base to be complete", LONG, || {
         client.info("aof_rewrite_in_progress") == "0" && client.info("aof_rewrite_scheduled") == "0"
     });
@@ -90,7 +94,7 @@ fn a_copy_of_a_running_server_has_what_its_append_only_files_have() {
         let key = format!("new:{number}");
         assert_eq!(client.call(&["GET", &key]).text(), "1", "{key} of {new}");
     }
-    client.call(&["SAVE"]).ok();
+    client.call(&["SAVE"]).assert_ok();
 }
 
 #[test]
@@ -99,7 +103,7 @@ fn a_copy_of_a_stopped_server_has_everything() {
     let mut client = server.client();
     client
         .call(&["DEBUG", "POPULATE", &KEYS.to_string(), "key", "200"])
-        .ok();
+        .assert_ok();
     let all = digest(&server);
     assert!(server.stop().success());
     let copy = FolderCopy::of(&server);

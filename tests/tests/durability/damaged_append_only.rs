@@ -266,7 +266,9 @@ fn a_file_that_has_lost_its_end_takes_no_key_without_a_finding() {
             "EXEC",
             "WAITAOF 1 0 0",
         ] {
-            client.call(&Vec::from_iter(line.split(' ')));
+            client
+                .call(&Vec::from_iter(line.split(' ')))
+                .assert_no_error();
         }
         server.kill9();
         let path = server.dir().join(FOLDER).join("appendonly.aof.1.incr.aof");
@@ -310,7 +312,9 @@ fn a_file_that_breaks_off_stays_until_a_new_base_is_complete() {
     let mut server = Launch::eagledb().option("appendonly", "yes").start();
     let mut client = server.client();
     for line in ["SET a 1", "WAITAOF 1 0 0", "SET b 1", "WAITAOF 1 0 0"] {
-        client.call(&Vec::from_iter(line.split(' ')));
+        client
+            .call(&Vec::from_iter(line.split(' ')))
+            .assert_no_error();
     }
     server.kill9();
     let path = server.dir().join(FOLDER).join("appendonly.aof.1.incr.aof");
@@ -334,7 +338,7 @@ fn a_file_that_breaks_off_stays_until_a_new_base_is_complete() {
 fn an_empty_snapshot_is_refused_as_a_base_and_an_unlisted_file_is_kept() {
     let mut server = stopped(Kind::EagleDb);
     server.start();
-    server.client().call(&["SET", "a", "1"]).ok();
+    server.client().call(&["SET", "a", "1"]).assert_ok();
     server.stop();
     let folder = server.dir().join(FOLDER);
     let base = folder.join("appendonly.aof.1.base.rdb");
@@ -363,15 +367,15 @@ fn a_changed_byte_is_refused_in_any_write() {
         .option("pool-path", ""))
     .start();
     let (mut client, folder) = (server.client(), server.dir().join(FOLDER));
-    client.call(&["SET", "old", "in the base"]).ok();
-    client.call(&["BGREWRITEAOF"]);
+    client.call(&["SET", "old", "in the base"]).assert_ok();
+    client.call(&["BGREWRITEAOF"]).assert_no_error();
     wait_until("the rewrite", LONG, || {
         folder.join(LAST).exists() && client.info("aof_rewrite_in_progress") == "0"
     });
     // This value is longer than the part of the replication backlog that the file writer reads at once.
     let long = "-".repeat(17 << 20) + "far behind";
-    client.call(&["SET", "long", &long]).ok();
-    client.call(&["SET", "balance", "100 euros"]).ok();
+    client.call(&["SET", "long", &long]).assert_ok();
+    client.call(&["SET", "balance", "100 euros"]).assert_ok();
     server.kill9();
     for (name, text) in [
         (LAST, "100 euros"),
@@ -394,13 +398,13 @@ fn a_changed_byte_is_refused_in_any_write() {
 fn a_flushall_that_is_removed_from_the_end_is_undone() {
     let mut server = Launch::eagledb().option("appendonly", "yes").start();
     let requests = [vec!["SET", "a", "1"], vec!["FLUSHALL"]];
-    server.client().pipeline(&requests);
+    server.client().run_all(&requests);
     server.stop();
     let path = server.dir().join(FOLDER).join("appendonly.aof.1.incr.aof");
     let text = fs::read_to_string(&path).unwrap();
     fs::write(&path, &text[..text.rfind('*').unwrap()]).unwrap();
     server.start();
-    server.client().call(&["SET", "b", "1"]).ok();
+    server.client().call(&["SET", "b", "1"]).assert_ok();
     server.stop();
     fs::remove_file(server.dir().join("eagle.pool")).unwrap();
     assert_eq!(keys(&mut server), "ab");

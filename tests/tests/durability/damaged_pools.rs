@@ -27,7 +27,7 @@ fn pool_of(server: &Server) -> PathBuf {
 /// Writes the balance, and keys of another size, which lie elsewhere.
 fn write(server: &Server) {
     let mut client = server.client();
-    client.call(&["SET", "{a}balance", BALANCE]).ok();
+    client.call(&["SET", "{a}balance", BALANCE]).assert_ok();
     for_each(&mut client, 0..100, "SET {a}# #");
 }
 
@@ -68,8 +68,8 @@ fn damaged_keys_fail_the_others_are_served_and_no_copy_is_made() {
     let mut watched = Watched::start(Launch::eagledb());
     let server = &mut watched.server;
     write(server);
-    call(&mut server.client(), "SAVE").ok();
-    call(&mut server.client(), "SET later 1").ok();
+    call(&mut server.client(), "SAVE").assert_ok();
+    call(&mut server.client(), "SET later 1").assert_ok();
     damage(server);
     let (pool, snapshot) = (pool_of(server), server.dir().join("dump.rdb"));
     let saved = fs::read(&snapshot).unwrap();
@@ -115,7 +115,7 @@ fn a_server_loads_its_files_if_they_have_all_writes() {
             flip_text(&pool_of(&server), &format!("balance{BALANCE}"));
             server.start();
             wait_mended(&server, None);
-            call(&mut server.client(), "SET more 1").ok();
+            call(&mut server.client(), "SET more 1").assert_ok();
             assert_eq!(call(&mut server.client(), "DBSIZE").int(), 102);
             assert!(server.stop().success());
             check_pool(&pool_of(&server));
@@ -150,7 +150,7 @@ fn a_cut_pool_is_replaced_only_by_files_that_have_all_writes() {
     cut();
     server.start();
     wait_mended(&server, None);
-    call(&mut server.client(), "SET later 1").ok();
+    call(&mut server.client(), "SET later 1").assert_ok();
     let _ = server.client().try_call(&["SHUTDOWN", "NOSAVE"]);
     assert!(server.wait_exit().success());
     cut();
@@ -199,8 +199,8 @@ fn a_replica_synchronises_anew_and_keeps_its_settings_and_users() {
     replica.start();
     let mut client = replica.client();
     wait_checked(&mut client);
-    call(&mut client, "ACL SETUSER reader on nopass +get ~*").ok();
-    call(&mut client, "CONFIG SET requirepass secret").ok();
+    call(&mut client, "ACL SETUSER reader on nopass +get ~*").assert_ok();
+    call(&mut client, "CONFIG SET requirepass secret").assert_ok();
     let _ = client.try_call(&["REPLICAOF", "127.0.0.1", &primary.port().to_string()]);
     wait_mended(&replica, Some("secret"));
     let mut client = replica.client();
@@ -209,10 +209,12 @@ fn a_replica_synchronises_anew_and_keeps_its_settings_and_users() {
             .expect_error()
             .starts_with("NOAUTH")
     );
-    call(&mut client, "AUTH secret").ok();
+    call(&mut client, "AUTH secret").assert_ok();
     assert_eq!(call(&mut client, "ACL USERS").items().len(), 2);
-    client.call(&["CONFIG", "SET", "requirepass", ""]).ok();
-    call(&mut primary.client(), "SET more 1").ok();
+    client
+        .call(&["CONFIG", "SET", "requirepass", ""])
+        .assert_ok();
+    call(&mut primary.client(), "SET more 1").assert_ok();
     assert_same(&primary, &replica);
     assert!(replica.stop().success());
 }
@@ -225,10 +227,9 @@ fn a_primary_hands_over_and_returns_as_a_replica() {
         // The last primary has the slot of the tag.
         assert!(key_slot(b"a") > 11_000);
         let heir = cluster.add_replica(launch, 2);
-        let cluster = cluster.without_failures();
         let (primary, heir) = (&cluster.nodes[2], &cluster.nodes[heir]);
         wait_online(primary);
-        call(&mut primary.client(), "CONFIG SET pool-memory 4mb").ok();
+        call(&mut primary.client(), "CONFIG SET pool-memory 4mb").assert_ok();
         write(primary);
         damage_while_cold(primary);
         wait_mended(primary, None);
@@ -240,13 +241,13 @@ fn a_primary_hands_over_and_returns_as_a_replica() {
 
 #[test]
 fn neither_a_slot_nor_a_new_replica_gets_damaged_data() {
-    let mut cluster = Cluster::of(&[Kind::EagleDb; 3]).without_failures();
+    let mut cluster = Cluster::of(&[Kind::EagleDb; 3]);
     write(&cluster.nodes[2]);
     damage(&mut cluster.nodes[2]);
     cluster.nodes[2].start();
     cluster.wait_agreed();
     let (source, slot) = (&cluster.nodes[2], key_slot(b"a"));
-    moves::begin(&mut source.client(), (slot, slot), &cluster.id(0)).ok();
+    moves::begin(&mut source.client(), (slot, slot), &cluster.id(0)).assert_ok();
     moves::wait_state(source, "failed");
     assert!(moves::field(source, "message").contains("damaged"));
     assert_eq!(call(&mut source.client(), "GET {a}7").text(), "7");
@@ -254,7 +255,7 @@ fn neither_a_slot_nor_a_new_replica_gets_damaged_data() {
     let request = ["REPLICAOF", "127.0.0.1", &source.port().to_string()];
     let failures = || source.log().matches("the pool is damaged").count();
     let before = failures();
-    replica.client().call(&request).ok();
+    replica.client().call(&request).assert_ok();
     wait_until("the synchronisation to fail", LONG, || failures() > before);
     assert_eq!(replica.client().info("master_link_status"), "down");
 }
@@ -316,10 +317,10 @@ fn compare_names_the_slots_in_which_a_replica_differs() {
     assert!(compare().success().contains("Compared 141 keys"));
 
     let mut client = replica.client();
-    call(&mut client, "CONFIG SET replica-read-only no").ok();
+    call(&mut client, "CONFIG SET replica-read-only no").assert_ok();
     for_each(&mut client, 0..30, "HSET hash:# field 2");
     call(&mut client, "DEL {a}7").int();
-    call(&mut client, "SET extra 1").ok();
+    call(&mut client, "SET extra 1").assert_ok();
     let keys = (0..30).map(|number| format!("hash:{number}"));
     let keys = keys.chain(["{a}7", "extra"].map(String::from));
     let slots: BTreeSet<u16> = keys.map(|key| key_slot(key.as_bytes())).collect();

@@ -98,7 +98,7 @@ fn original() -> Original {
         "TOPK.RESERVE top 10",
         "TDIGEST.CREATE digest",
     ] {
-        call(&mut client, line).ok();
+        call(&mut client, line).assert_ok();
     }
     let write = |client: &mut Client, half: usize| {
         for (count, line) in WRITES {
@@ -117,9 +117,9 @@ fn original() -> Original {
         let value = format!("{}{number}", super::compression::filler("x", number, 3500));
         client
             .call(&["SET", &format!("wide:{number}"), &value])
-            .ok();
+            .assert_ok();
     }
-    call(&mut client, "HEXPIRE big:hash 1000000 FIELDS 1 member:1");
+    call(&mut client, "HEXPIRE big:hash 1000000 FIELDS 1 member:1").assert_no_error();
     let digests = key_digests(&mut client);
     let words = |line: &str| Vec::from_iter(line.split(' ').map(|word| word.replace('~', " ")));
     let mut requests = Vec::from_iter(QUESTIONS.map(words));

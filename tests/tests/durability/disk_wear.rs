@@ -46,7 +46,7 @@ fn a_read_changes_no_byte_of_the_pool() {
         b"IDLETIME",
         b"9000",
     ];
-    client.call(&restore).ok();
+    client.call(&restore).assert_ok();
     assert!(client.call(&["OBJECT", "IDLETIME", "0:1"]).int() >= 9000);
     let path = server.pool_path().expect("a pool");
     // Only the heap: the page table before it is mostly a hole, and freed slabs may still leave it.
@@ -63,7 +63,7 @@ fn a_read_changes_no_byte_of_the_pool() {
     for policy in ["noeviction", "allkeys-lru", "volatile-lfu"] {
         client
             .call(&["CONFIG", "SET", "maxmemory-policy", policy])
-            .ok();
+            .assert_ok();
         for requests in [&reads[..], &reads[1..reads.len() - 1]] {
             let replies = client.pipeline(requests);
             assert!(replies.iter().all(|reply| reply.error().is_none()));

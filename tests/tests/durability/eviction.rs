@@ -22,10 +22,12 @@ fn filled(policy: &str) -> (Server, Client) {
     for i in 0..KEYS {
         let key = name(i);
         if i % 2 == 0 {
-            client.call(&["SET", &key, &value]).ok();
+            client.call(&["SET", &key, &value]).assert_ok();
         } else {
             let ttl_s = (10_000 + i).to_string();
-            client.call(&["SET", &key, &value, "EX", &ttl_s]).ok();
+            client
+                .call(&["SET", &key, &value, "EX", &ttl_s])
+                .assert_ok();
         }
     }
     (server, client)
@@ -76,7 +78,7 @@ fn shrink(client: &mut Client, percent: u64) -> u64 {
     let bytes_max = figure(client, "memory", "used_memory") * percent / 100;
     client
         .call(&["CONFIG", "SET", "maxmemory", &bytes_max.to_string()])
-        .ok();
+        .assert_ok();
     for _ in 0..10_000 {
         if figure(client, "memory", "used_memory") <= bytes_max {
             return bytes_max;
@@ -113,7 +115,7 @@ fn every_policy_keeps_memory_within_its_bound() {
         for i in 0..200 {
             client
                 .call(&["SET", &format!("more:{i}"), &value, "EX", "20000"])
-                .ok();
+                .assert_ok();
         }
         let used = figure(&mut client, "memory", "used_memory");
         assert!(
@@ -132,7 +134,7 @@ fn every_policy_keeps_memory_within_its_bound() {
         if policy.starts_with("volatile") {
             assert_eq!(left(&mut client, |i| i % 2 == 0), KEYS / 2, "{policy}");
         }
-        client.call(&["CONFIG", "RESETSTAT"]).ok();
+        client.call(&["CONFIG", "RESETSTAT"]).assert_ok();
         assert_eq!(figure(&mut client, "stats", "evicted_keys"), 0);
     }
 }
@@ -142,8 +144,10 @@ fn without_eviction_writes_are_refused_and_nothing_goes() {
     for policy in ["noeviction", "volatile-lru"] {
         let server = Launch::eagledb().option("maxmemory-policy", policy).start();
         let mut client = server.client();
-        client.call(&["SET", "k", &"x".repeat(100_000)]).ok();
-        client.call(&["CONFIG", "SET", "maxmemory", "1000"]).ok();
+        client.call(&["SET", "k", &"x".repeat(100_000)]).assert_ok();
+        client
+            .call(&["CONFIG", "SET", "maxmemory", "1000"])
+            .assert_ok();
         let refusal = client.call(&["SET", "other", "v"]).error();
         assert_eq!(
             refusal.as_deref(),
@@ -164,7 +168,7 @@ fn keys_in_use_stay() {
         std::thread::sleep(Duration::from_millis(2100));
         for _ in 0..if policy.ends_with("lfu") { 20 } else { 1 } {
             for i in (0..KEYS).filter(|i| used(*i)) {
-                client.call(&["GET", &name(i)]);
+                client.call(&["GET", &name(i)]).assert_no_error();
             }
         }
         shrink(&mut client, 70);
@@ -196,12 +200,14 @@ fn a_large_value_gives_its_memory_back_at_once() {
             .expect("it reads");
     }
     for _ in 0..20_000 {
-        client.receive().expect("it answers");
+        client.receive().expect("it answers").assert_no_error();
     }
     // Otherwise the keyspace thread may be freeing part of it while the memory is measured.
-    client.call(&["DEBUG", "PAUSE-CRON", "1"]).ok();
-    client.call(&["CONFIG", "SET", "maxmemory", "500000"]).ok();
-    client.call(&["SET", "k", "v"]).ok();
+    client.call(&["DEBUG", "PAUSE-CRON", "1"]).assert_ok();
+    client
+        .call(&["CONFIG", "SET", "maxmemory", "500000"])
+        .assert_ok();
+    client.call(&["SET", "k", "v"]).assert_ok();
     assert!(figure(&mut client, "memory", "used_memory") <= 500_000);
     assert_eq!(client.call(&["EXISTS", "large"]).int(), 0);
 }
@@ -221,10 +227,10 @@ fn one_large_value_goes_where_that_is_enough() {
             .map(Vec::from)
             .collect();
         for some in fields.chunks(1000) {
-            client.pipeline(some);
+            client.run_all(some);
         }
     }
-    client.call(&["DEBUG", "PAUSE-CRON", "1"]).ok();
+    client.call(&["DEBUG", "PAUSE-CRON", "1"]).assert_ok();
     shrink(&mut client, 95);
     // The keyspace thread may have been in its last round, so one more is allowed.
     let evicted = figure(&mut client, "stats", "evicted_keys");
@@ -238,11 +244,13 @@ fn a_bound_that_is_not_reached_evicts_nothing_when_it_is_set() {
         .option("hz", "500")
         .start();
     let mut client = server.client();
-    client.call(&["DEBUG", "POPULATE", "2000"]).ok();
+    client.call(&["DEBUG", "POPULATE", "2000"]).assert_ok();
     // The evicting thread must not take the old limit, 0, for a limit of no memory.
     for _ in 0..200 {
         for bytes_max in ["1gb", "0"] {
-            client.call(&["CONFIG", "SET", "maxmemory", bytes_max]).ok();
+            client
+                .call(&["CONFIG", "SET", "maxmemory", bytes_max])
+                .assert_ok();
         }
     }
     assert_eq!(client.call(&["DBSIZE"]).int(), 2000);
@@ -258,10 +266,12 @@ fn nobody_is_refused_memory_that_was_deleted() {
         words.extend((from..from + 1000).flat_map(|i| [format!("field:{i}"), i.to_string()]));
         words
     };
-    client.pipeline(&(0..300).map(|i| fields(i * 1000)).collect::<Vec<_>>());
+    client.run_all(&(0..300).map(|i| fields(i * 1000)).collect::<Vec<_>>());
     let bytes_max = figure(&mut client, "memory", "used_memory") + (1 << 20);
     let limit = bytes_max.to_string();
-    client.call(&["CONFIG", "SET", "maxmemory", &limit]).ok();
+    client
+        .call(&["CONFIG", "SET", "maxmemory", &limit])
+        .assert_ok();
     let value = "x".repeat(4000);
     let sets = |count: usize| -> Vec<Vec<String>> {
         let set = |i| vec!["SET".to_owned(), name(i), value.clone()];
@@ -287,8 +297,10 @@ fn each_use_of_a_value_sets_its_lru_clock() {
     let mut client = server.client();
     let long = format!("HSET key field {}", "v".repeat(100));
     for fill in ["SET key 1", "HSET key field 1", &long, "RPUSH key a b"] {
-        client.call(&["DEL", "key"]);
-        client.call(&Vec::from_iter(fill.split(' ')));
+        client.call(&["DEL", "key"]).assert_no_error();
+        client
+            .call(&Vec::from_iter(fill.split(' ')))
+            .assert_no_error();
         let payload = client.call(&["DUMP", "key"]).bytes().unwrap().to_vec();
         // Reads, changes in place, new blocks, writes without a change, and errors.
         for line in [
@@ -314,8 +326,8 @@ fn each_use_of_a_value_sets_its_lru_clock() {
                 b"IDLETIME",
                 b"9000",
             ];
-            client.call(&restore).ok();
-            client.pipeline(&[vec!["GET", "other"], line.split(' ').collect()]);
+            client.call(&restore).assert_ok();
+            client.run_all(&[vec!["GET", "other"], line.split(' ').collect()]);
             let is_idle = client.call(&["OBJECT", "IDLETIME", "key"]).int() >= 9000;
             assert_eq!(
                 is_idle,
@@ -335,19 +347,19 @@ fn invalidations_that_wait_for_a_busy_thread_evict_nothing() {
     let mut client = server.client();
     let keys = Vec::from_iter((0..300).map(|i| format!("{i:01000}")));
     for key in &keys {
-        client.call(&["SET", key, "x"]).ok();
+        client.call(&["SET", key, "x"]).assert_ok();
     }
     let mut caches = Vec::from_iter((0..10).map(|_| server.client()));
     for cache in &mut caches {
-        cache.call(&["HELLO", "3"]);
-        cache.call(&["CLIENT", "TRACKING", "ON"]).ok();
+        cache.call(&["HELLO", "3"]).assert_no_error();
+        cache.call(&["CLIENT", "TRACKING", "ON"]).assert_ok();
         for key in &keys {
-            cache.call(&["GET", key]);
+            cache.call(&["GET", key]).assert_no_error();
         }
     }
     let limit = (figure(&mut client, "memory", "used_memory") - 60_000).to_string();
     // The only worker sleeps with the invalidations unsent, while the periodic work counts the memory of clients.
-    client.pipeline(&[
+    client.run_all(&[
         vec!["CONFIG", "SET", "maxmemory", &limit],
         vec!["SET", "new", "x"],
         vec!["DEBUG", "SLEEP", "0.3"],

@@ -55,7 +55,7 @@ impl Subject {
         let launch = launch.option("worker-threads", "2");
         let server = launch.option("maxmemory", &MAXMEMORY.to_string()).start();
         let mut client = server.client();
-        run(&mut client, "SELECT 1").ok();
+        run(&mut client, "SELECT 1").assert_ok();
         let store = |(number, line)| {
             run(
                 &mut client,
@@ -67,9 +67,11 @@ impl Subject {
         while client.info_number("memory", "used_memory").unwrap() < MAXMEMORY / 8 * 5 {
             run(&mut client, "RPUSH ballast <1000000|x>").int();
         }
-        run(&mut client, "SELECT 0").ok();
+        run(&mut client, "SELECT 0").assert_ok();
         for directive in ["command-timeout", "search-timeout"] {
-            client.call(&["CONFIG", "SET", directive, timeout_ms]).ok();
+            client
+                .call(&["CONFIG", "SET", directive, timeout_ms])
+                .assert_ok();
         }
         Subject {
             server,
@@ -79,8 +81,8 @@ impl Subject {
     }
 
     fn clear(&mut self) {
-        run(&mut self.client, "FT.DROPINDEX i");
-        run(&mut self.client, "FLUSHDB SYNC").ok();
+        run(&mut self.client, "FT.DROPINDEX i").assert_no_error();
+        run(&mut self.client, "FLUSHDB SYNC").assert_ok();
     }
 
     fn present_types(&mut self) -> Vec<String> {
@@ -178,7 +180,7 @@ fn send(client: &mut Client, line: &str) -> io::Result<bool> {
 fn a_thread_does_not_keep_the_memory_of_a_large_command() {
     let server = Launch::eagledb().option("worker-threads", "1").start();
     let mut client = server.client();
-    run(&mut client, r#"JSON.SET a $ {"a":"<500000|x>"}"#).ok();
+    run(&mut client, r#"JSON.SET a $ {"a":"<500000|x>"}"#).assert_ok();
     let heap = |client: &mut Client| client.info_number("memory", "used_memory_heap").unwrap();
     let before = heap(&mut client);
     for _ in 0..3 {
@@ -195,7 +197,7 @@ fn free_memory_of_an_earlier_command_does_not_add_to_a_large_one() {
     let launch = Launch::eagledb().option("worker-threads", "1");
     let server = launch.option("command-max-memory", "136mb").start();
     let mut client = server.client();
-    run(&mut client, r#"JSON.SET a $ [<1000|1,>"<2000000|x>"]"#).ok();
+    run(&mut client, r#"JSON.SET a $ [<1000|1,>"<2000000|x>"]"#).assert_ok();
     let mut peak_after = |strings: &str| {
         let script = "local t = {} for i = 1, ARGV[1] do t[i] = string.rep('x', 8000 + i) end \
                       local last = string.rep('y', 50000) t = nil collectgarbage() return 1";
@@ -257,7 +259,7 @@ fn each_command_answers_or_refuses_within_its_time_and_memory() {
     assert!(faults.is_empty(), "\n{}", faults.join("\n"));
     let Subject { mut server, .. } = subject;
     let pool = server.pool_path().expect("a pool");
-    run(&mut server.client(), "SET last word").ok();
+    run(&mut server.client(), "SET last word").assert_ok();
     server.kill9();
     server.start();
     assert_eq!(run(&mut server.client(), "GET last").text(), "word");

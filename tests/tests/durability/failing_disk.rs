@@ -52,11 +52,13 @@ fn ends_unstored_and_reboots() {
     disk.sync();
     below.fill();
     for key in 0..KEYS {
-        client.call(&["SET", &key.to_string(), &value(key)]).ok();
+        client
+            .call(&["SET", &key.to_string(), &value(key)])
+            .assert_ok();
     }
     wait_until("the failure to be noticed", PATIENCE, || {
         // It is refused while another one runs.
-        client.call(&["BGSAVE"]);
+        client.call(&["BGSAVE"]).assert_no_error();
         client.info("pool_status").contains("could not write all")
     });
     has_all(&server);
@@ -143,7 +145,7 @@ fn pages_answer_while_frozen(launch: Launch, directive: &str, request: &[&str]) 
         assert!(page(port, path).starts_with("HTTP/1.1 200"), "{path}");
     }
     drop(frozen);
-    client.receive().unwrap().ok();
+    client.receive().unwrap().assert_ok();
     wait_until("its end", PATIENCE, || {
         !client
             .call(&["INFO", "health"])

@@ -35,7 +35,7 @@ fn a_replica_gets_a_snapshot_in_every_way_and_follows() {
         let replica = Launch::eagledb().option("repl-diskless-load", load).start();
         let mut client = replica.client();
         if load != "on-empty-db" {
-            client.call(&["SET", "old", "data"]).ok();
+            client.call(&["SET", "old", "data"]).assert_ok();
         }
         follow(&replica, &primary);
         assert_same(&primary, &replica);
@@ -54,7 +54,7 @@ fn config_set_waits_for_a_short_snapshot_to_be_loaded() {
     let primary = primary(Kind::EagleDb).start();
     let mut client = primary.client();
     for key in 0..50 {
-        client.call(&["SET", &key.to_string(), "value"]).ok();
+        client.call(&["SET", &key.to_string(), "value"]).assert_ok();
     }
     let replica = configured(&primary).option("key-load-delay", "10000");
     let replica = replica.start();
@@ -62,7 +62,7 @@ fn config_set_waits_for_a_short_snapshot_to_be_loaded() {
         replica.log().contains("sync: Loading DB in memory")
     });
     let request = ["CONFIG", "SET", "repl-diskless-load", "swapdb"];
-    replica.client().call(&request).ok();
+    replica.client().call(&request).assert_ok();
 }
 
 #[test]
@@ -125,14 +125,20 @@ fn kill_9_of_the_replica_amid_writes_loses_and_repeats_nothing() {
                     round += 1;
                     let key = (round % 50).to_string();
                     let db = (round / 64 % 3).to_string();
-                    client.call(&["SELECT", &db]).ok();
-                    client.call(&["INCR", &format!("counter:{key}")]);
-                    client.call(&["RPUSH", &format!("list:{key}"), &round.to_string()]);
-                    client.call(&["MULTI"]);
-                    client.call(&["APPEND", &format!("text:{key}"), "x"]);
-                    client.call(&["SELECT", "1"]);
-                    client.call(&["INCR", "in:one"]);
-                    client.call(&["EXEC"]);
+                    client.call(&["SELECT", &db]).assert_ok();
+                    client
+                        .call(&["INCR", &format!("counter:{key}")])
+                        .assert_no_error();
+                    client
+                        .call(&["RPUSH", &format!("list:{key}"), &round.to_string()])
+                        .assert_no_error();
+                    client.call(&["MULTI"]).assert_no_error();
+                    client
+                        .call(&["APPEND", &format!("text:{key}"), "x"])
+                        .assert_no_error();
+                    client.call(&["SELECT", "1"]).assert_no_error();
+                    client.call(&["INCR", "in:one"]).assert_no_error();
+                    client.call(&["EXEC"]).assert_no_error();
                 }
             });
         }
@@ -223,14 +229,14 @@ fn a_promoted_replica_is_followed_by_the_others_from_where_they_are() {
         number(&mut client, "master_repl_offset"),
     );
     assert_eq!(id, old.client().info("master_replid"));
-    client.call(&["REPLICAOF", "NO", "ONE"]).ok();
+    client.call(&["REPLICAOF", "NO", "ONE"]).assert_ok();
     assert_eq!(client.info("role"), "master");
     assert_eq!(client.info("master_replid2"), id);
     assert_eq!(number(&mut client, "second_repl_offset"), offset + 1);
     follow(&replicas[1], &replicas[0]);
     // The old primary has written nothing since, so it can continue from there too.
     follow(&old, &replicas[0]);
-    client.call(&["SET", "by", "the new one"]).ok();
+    client.call(&["SET", "by", "the new one"]).assert_ok();
     assert_same(&replicas[0], &replicas[1]);
     assert_same(&replicas[0], &old);
     let counts = ["sync_full", "sync_partial_ok"].map(|field| client.info(field));
@@ -242,17 +248,19 @@ fn a_promoted_replica_is_followed_by_the_others_from_where_they_are() {
 fn a_replica_tells_clients_what_redis_tells_them() {
     let mut primary = primary(Kind::Redis).start();
     let mut source = primary.client();
-    source.call(&["SET", "key", "value"]).ok();
-    source.call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]).ok();
+    source.call(&["SET", "key", "value"]).assert_ok();
+    source
+        .call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"])
+        .assert_ok();
     let replicas = [Launch::eagledb().start(), Launch::redis().start()];
     for replica in &replicas {
         follow(replica, &primary);
     }
-    source.call(&["HSET", "hash", "a", "1"]);
+    source.call(&["HSET", "hash", "a", "1"]).assert_no_error();
     for replica in &replicas {
         assert_same(&primary, replica);
     }
-    source.call(&["SET", "short", "1", "PX", "50"]).ok();
+    source.call(&["SET", "short", "1", "PX", "50"]).assert_ok();
     let mut clients = replicas.each_ref().map(Server::client);
     for client in &mut clients {
         wait_until("the key to come and to expire", LONG, || {
@@ -287,10 +295,10 @@ fn a_replica_tells_clients_what_redis_tells_them() {
         });
         client
             .call(&["CONFIG", "SET", "replica-serve-stale-data", "no"])
-            .ok();
+            .assert_ok();
         client
             .call(&["CONFIG", "SET", "replica-read-only", "no"])
-            .ok();
+            .assert_ok();
     }
     for words in [
         &["GET", "key"][..],
@@ -312,7 +320,9 @@ fn a_new_timeout_applies_to_the_present_link() {
     wait_linked(&replica);
     primary.signal(rustix::process::Signal::STOP);
     let mut client = replica.client();
-    client.call(&["CONFIG", "SET", "repl-timeout", "1"]).ok();
+    client
+        .call(&["CONFIG", "SET", "repl-timeout", "1"])
+        .assert_ok();
     wait_until("the link to time out", LONG, || {
         client.info("master_link_status") == "down"
     });

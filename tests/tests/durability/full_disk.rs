@@ -176,9 +176,11 @@ fn a_server_without_room_for_its_last_snapshot_ends_when_it_is_told_to() {
         .option("save", "3600 1000000")
         .start();
     let mut client = server.client();
-    client.call(&["SET", "key", "value"]).ok();
+    client.call(&["SET", "key", "value"]).assert_ok();
     let elsewhere = disk.dir().display().to_string();
-    client.call(&["CONFIG", "SET", "dir", &elsewhere]).ok();
+    client
+        .call(&["CONFIG", "SET", "dir", &elsewhere])
+        .assert_ok();
     disk.fill();
     let asked = client.call(&["SHUTDOWN", "SAVE"]).error();
     assert!(asked.is_some(), "whoever wants a snapshot gets one");
@@ -206,10 +208,12 @@ fn files_that_cannot_be_written_stay_as_they_were() {
     std::os::unix::fs::symlink(&config, server.config_path()).unwrap();
     server.start();
     let mut client = server.client();
-    client.call(&["CONFIG", "SET", "maxclients", "900"]).ok();
+    client
+        .call(&["CONFIG", "SET", "maxclients", "900"])
+        .assert_ok();
     client
         .call(&["ACL", "SETUSER", "alice", "on", ">secret", "+get"])
-        .ok();
+        .assert_ok();
     let before = (read(&config), read(&users), disk.names());
     disk.fill();
     let rewrite = client
@@ -227,8 +231,8 @@ fn files_that_cannot_be_written_stay_as_they_were() {
     );
     assert_eq!((read(&config), read(&users), disk.names()), before);
     disk.empty();
-    client.call(&["CONFIG", "REWRITE"]).ok();
-    client.call(&["ACL", "SAVE"]).ok();
+    client.call(&["CONFIG", "REWRITE"]).assert_ok();
+    client.call(&["ACL", "SAVE"]).assert_ok();
     assert!(read(&config).contains("maxclients 900"));
     assert!(read(&users).contains("user alice"));
     assert_eq!(disk.names(), before.2, "no drafts are left");
@@ -245,13 +249,13 @@ fn a_node_notes_its_state_in_reserved_space_and_ends_beyond_that() {
         .option("cluster-config-file", &nodes.display().to_string());
     let mut server = launch.start();
     let mut client = server.client();
-    client.call(&["CLUSTER", "ADDSLOTS", "1", "2"]).ok();
+    client.call(&["CLUSTER", "ADDSLOTS", "1", "2"]).assert_ok();
     let id = client.call(&["CLUSTER", "MYID"]).text();
     disk.fill();
     for change in ["ADDSLOTS", "DELSLOTS", "ADDSLOTS"] {
-        client.call(&["CLUSTER", change, "10001"]).ok();
+        client.call(&["CLUSTER", change, "10001"]).assert_ok();
         for _ in 0..2 {
-            client.call(&["CLUSTER", "SAVECONFIG"]).ok();
+            client.call(&["CLUSTER", "SAVECONFIG"]).assert_ok();
             disk.fill_rest();
         }
     }

@@ -42,8 +42,8 @@ fn a_full_pool_is_flushed_in_all_forms_also_after_a_restart() {
     for (round, flush) in flushes.into_iter().enumerate() {
         let mut client = server.client();
         for db in ["3", "2", "1", "0"] {
-            client.call(&["SELECT", db]).ok();
-            client.call(&["SET", "key", "value"]).ok();
+            client.call(&["SELECT", db]).assert_ok();
+            client.call(&["SET", "key", "value"]).assert_ok();
         }
         assert_eq!(fill_tight(&mut client).1, NO_SIZE);
         if round % 2 == 1 {
@@ -72,9 +72,13 @@ fn keys_and_their_parts_are_deleted_from_a_full_pool() {
     let mut client = server.client();
     let field = "x".repeat(60);
     for number in 0..20 {
-        client.call(&["HSET", "hash", &number.to_string(), &field]);
+        client
+            .call(&["HSET", "hash", &number.to_string(), &field])
+            .assert_no_error();
     }
-    client.call(&["SET", "expires", &"y".repeat(400)]).ok();
+    client
+        .call(&["SET", "expires", &"y".repeat(400)])
+        .assert_ok();
     let (keys, _) = fill_tight(&mut client);
     // Each needs a block of a size of which the pool has none.
     for number in 0..3 {
@@ -105,7 +109,7 @@ fn a_full_replica_keeps_its_data_until_its_primary_fits() {
     });
     assert!(replica.client().call(&["DBSIZE"]).int() > 50);
     assert_eq!(number(&mut client, "sync_full"), 1);
-    client.call(&["FLUSHALL"]).ok();
+    client.call(&["FLUSHALL"]).assert_ok();
     assert_same(&primary, &replica);
 }
 
@@ -124,12 +128,12 @@ fn a_full_replica_keeps_its_data_when_it_falls_out_of_the_backlog() {
     wait_until("the replica to be full", LONG, || {
         replica.log().contains("there is no room")
     });
-    client.call(&["DEBUG", "CHANGE-REPL-ID"]).ok();
+    client.call(&["DEBUG", "CHANGE-REPL-ID"]).assert_ok();
     wait_until("a snapshot that does not fit", LONG, || {
         replica.log().contains("SYNC: there is no room")
     });
     assert!(replica.client().call(&["DBSIZE"]).int() > 50);
-    client.call(&["FLUSHALL"]).ok();
+    client.call(&["FLUSHALL"]).assert_ok();
     assert_same(&primary, &replica);
 }
 
@@ -192,14 +196,18 @@ fn fill_and_flush(server: &mut Server, appendonly: bool, restarts: bool) {
         restart(server);
         client = server.client();
     }
-    client.call(&["CONFIG", "SET", "appendonly", "no"]).ok();
+    client
+        .call(&["CONFIG", "SET", "appendonly", "no"])
+        .assert_ok();
     unlink_small(&mut client, keys);
-    client.call(&["FLUSHALL"]).ok();
+    client.call(&["FLUSHALL"]).assert_ok();
     if appendonly {
-        client.call(&["CONFIG", "SET", "appendonly", "yes"]).ok();
+        client
+            .call(&["CONFIG", "SET", "appendonly", "yes"])
+            .assert_ok();
         wait_for_files(&mut client);
     }
-    client.call(&["SET", "key", "value"]).ok();
+    client.call(&["SET", "key", "value"]).assert_ok();
 }
 
 /// Kills a server on a full disk, and starts it. It needs a new base if its files have fallen too far behind.
@@ -224,7 +232,7 @@ fn overrun(replica: &Server, primary: &Server, disk_bytes: usize) {
     let (mut client, before) = (primary.client(), failures());
     write_all(&mut client, "key", string::<100_000>, disk_bytes);
     wait_until("the replica to be full", LONG, || failures() > before);
-    client.call(&["FLUSHALL"]).ok();
+    client.call(&["FLUSHALL"]).assert_ok();
     assert_same(primary, replica);
     let mut client = replica.client();
     if client.info("aof_enabled") == "1" {
@@ -284,7 +292,7 @@ fn a_server_whose_snapshots_fail_is_emptied_as_the_docs_say() {
     let mut client = server.client();
     let (keys, _) = fill_tight(&mut client);
     disk.fill();
-    client.call(&["BGSAVE"]);
+    client.call(&["BGSAVE"]).assert_no_error();
     wait_until("the snapshot to fail", LONG, || {
         client.info("rdb_last_bgsave_status") == "err"
     });
@@ -296,16 +304,16 @@ fn a_server_whose_snapshots_fail_is_emptied_as_the_docs_say() {
     );
     client
         .call(&["CONFIG", "SET", "stop-writes-on-bgsave-error", "no"])
-        .ok();
+        .assert_ok();
     unlink_small(&mut client, keys);
-    client.call(&["FLUSHALL"]).ok();
+    client.call(&["FLUSHALL"]).assert_ok();
     wait_until("a snapshot to succeed", LONG, || {
         client.call(&["SAVE"]).error().is_none()
     });
     client
         .call(&["CONFIG", "SET", "stop-writes-on-bgsave-error", "yes"])
-        .ok();
-    client.call(&["SET", "key", "value"]).ok();
+        .assert_ok();
+    client.call(&["SET", "key", "value"]).assert_ok();
 }
 
 #[test]
@@ -334,7 +342,7 @@ fn a_full_pool_gets_its_first_backup_and_replica() {
     unlink_small(&mut client, keys);
     await_keys(&primary);
     assert_eq!(number(&mut client, "sync_full"), 0);
-    client.call(&["FLUSHALL"]).ok();
+    client.call(&["FLUSHALL"]).assert_ok();
     wait_until("the backlog to get its size", LONG, || {
         number(&mut client, "allocator_allocated") > 8 << 20
             && number(&mut client, "lazyfree_pending_objects") == 0

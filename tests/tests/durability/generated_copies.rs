@@ -91,9 +91,9 @@ impl Run<'_> {
         let mut client = primary.client();
         client
             .call(&["CONFIG", "SET", "aof-use-rdb-preamble", "no"])
-            .ok();
+            .assert_ok();
         assert_eq!(client.call(&["EVAL", DELETE_EMPTY, "0"]).error(), None);
-        client.call(&["BGREWRITEAOF"]);
+        client.call(&["BGREWRITEAOF"]).assert_no_error();
         wait_until("the rewrite to end", LONG, || {
             client.info("aof_rewrite_in_progress") == "0"
                 && client.info("aof_rewrite_scheduled") == "0"
@@ -111,7 +111,7 @@ impl Run<'_> {
             replica
                 .client()
                 .call(&["CLUSTER", "MEET", "127.0.0.1", &port])
-                .ok();
+                .assert_ok();
         }
         for replica in &replicas {
             let mut client = replica.client();

@@ -48,7 +48,9 @@ fn groups_equal_single_writes(prefix: &str, slot_count: usize) {
         let launch = logging().cluster_node(60_000);
         let mut node = Watched::start(launch.option("cluster-slot-stats-enabled", "yes"));
         let mut client = serving(&node.server);
-        client.call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]).ok();
+        client
+            .call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"])
+            .assert_ok();
         let replies: Vec<Reply> = (requests.chunks(depth))
             .flat_map(|part| client.pipeline(part))
             .collect();
@@ -108,8 +110,10 @@ fn a_pipeline_in_a_namespace_forms_groups_and_stays_inside() {
     let [single, pipelined] = [1, 100].map(|depth| {
         let mut node = Watched::start(logging());
         let mut client = node.server.client();
-        client.call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]).ok();
-        client.call(&["CLIENT", "NAMESPACE", "shop"]).ok();
+        client
+            .call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"])
+            .assert_ok();
+        client.call(&["CLIENT", "NAMESPACE", "shop"]).assert_ok();
         let replies: Vec<Reply> = (requests.chunks(depth))
             .flat_map(|part| client.pipeline(part))
             .collect();
@@ -125,11 +129,13 @@ fn a_pipeline_in_a_namespace_forms_groups_and_stays_inside() {
 /// Gives a cluster node all slots.
 fn serving(server: &Server) -> Client {
     let mut client = server.client();
-    client.call(&words("CLUSTER ADDSLOTSRANGE 0 16383")).ok();
+    client
+        .call(&words("CLUSTER ADDSLOTSRANGE 0 16383"))
+        .assert_ok();
     wait_until("the node to serve", LONG, || {
         client.call(&["GET", "key0"]).error().is_none()
     });
-    client.call(&["CONFIG", "RESETSTAT"]).ok();
+    client.call(&["CONFIG", "RESETSTAT"]).assert_ok();
     client
 }
 
@@ -148,7 +154,7 @@ fn lossless_shard() -> [Watched; 2] {
     );
     other
         .call(&words(&format!("CLUSTER MEET 127.0.0.1 {port}")))
-        .ok();
+        .assert_ok();
     wait_until("the nodes to meet", LONG, || {
         other.call(&["CLUSTER", "REPLICATE", &id]).error().is_none()
     });
@@ -163,13 +169,15 @@ fn a_full_cache_in_a_namespace_stays_exact_with_forwarding_and_lossless_failover
     let mut admin = primary.server.client();
     let mut clients = [&primary, &replica].map(|node| {
         let mut client = node.server.client();
-        client.call(&words("CONFIG SET cluster-routing proxy")).ok();
+        client
+            .call(&words("CONFIG SET cluster-routing proxy"))
+            .assert_ok();
         // Wait until the cluster is up before entering the namespace. While the cluster is down, the node closes the connections of clients
         // in a namespace.
         wait_until("the shard to serve", LONG, || {
             client.call(&words("SET {shop}:count 0")).error().is_none()
         });
-        client.call(&words("CLIENT NAMESPACE shop")).ok();
+        client.call(&words("CLIENT NAMESPACE shop")).assert_ok();
         client
     });
     let mut count = 0;
@@ -177,7 +185,7 @@ fn a_full_cache_in_a_namespace_stays_exact_with_forwarding_and_lossless_failover
         if round == ROUNDS {
             let limit = number(&mut admin, "used_memory");
             let setting = format!("CONFIG SET maxmemory-policy volatile-random maxmemory {limit}");
-            admin.call(&words(&setting)).ok();
+            admin.call(&words(&setting)).assert_ok();
         }
         let requests = (0..50).flat_map(|at| {
             let set = format!("SET key{round}:{at} {} EX 9999", "v".repeat(100));
@@ -191,8 +199,8 @@ fn a_full_cache_in_a_namespace_stays_exact_with_forwarding_and_lossless_failover
             assert_eq!((pair[0].error(), &pair[1]), (None, &Reply::Int(count)));
         }
     }
-    admin.call(&words("CONFIG SET maxmemory 0")).ok();
-    admin.call(&words("SET {shop}:last 1")).ok();
+    admin.call(&words("CONFIG SET maxmemory 0")).assert_ok();
+    admin.call(&words("SET {shop}:last 1")).assert_ok();
     assert_eq!(admin.call(&["WAIT", "1", "0"]), Reply::Int(1));
     assert_eq!(digest(&primary.server), digest(&replica.server));
     assert!(grouped(&primary) > 1000.0 && number(&mut admin, "evicted_keys") > 1000);
@@ -219,12 +227,12 @@ fn no_ordinary_setting_ends_the_groups() {
     ] {
         assert_eq!(client.call(&words(setting)).error(), None);
         if setting.starts_with("CONFIG") {
-            other.call(&words(setting)).ok();
+            other.call(&words(setting)).assert_ok();
         }
         // A snapshot, such as that for a new append-only file, ends groups while it lasts.
         wait_until(&format!("groups after {setting}"), LONG, || {
             let before = [&primary, &replica].map(grouped);
-            client.pipeline(&requests);
+            client.run_all(&requests);
             assert_eq!(client.call(&["WAIT", "1", "0"]), Reply::Int(1));
             grouped(&primary) - before[0] > 40.0 && grouped(&replica) - before[1] > 40.0
         });
@@ -240,16 +248,16 @@ fn generated_pipelines_reach_the_replica_and_the_file() {
     for seed in Seeds::new("EAGLEDB_GROUP_SECONDS", "EAGLEDB_SEED", 1, 3) {
         let mut generator = Generator::new(seed, [].into());
         let mut client = primary.server.client();
-        client.call(&["FLUSHALL"]).ok();
+        client.call(&["FLUSHALL"]).assert_ok();
         // Each generated command stands between two that may share its commit.
         let steps = std::iter::repeat_with(|| generator.data_step(1));
         for step in steps.filter(|step| !step.expires).take(1500) {
             let [before, after] = ["before", "after"].map(|key| vec![b"INCR".to_vec(), key.into()]);
-            client.pipeline(&[before, step.args, after]);
+            client.run_all(&[before, step.args, after]);
         }
         assert_same(&primary.server, &replica.server);
         let (mut client, written) = (primary.server.client(), digest(&primary.server));
-        client.call(&["DEBUG", "LOADAOF"]).ok();
+        client.call(&["DEBUG", "LOADAOF"]).assert_ok();
         assert_eq!(digest(&primary.server), written, "seed {seed}");
     }
     assert!(grouped(&primary) > 300.0 && grouped(&replica) > 300.0);
@@ -316,9 +324,9 @@ fn readers_and_kills_find_the_writes_of_each_pipeline_in_order() {
     let [mut primary, mut replica] = [(); 2].map(|()| Watched::start(launch()));
     let mut client = primary.server.client();
     for list in LISTS {
-        client.call(&["RPUSH", list, "a"]);
+        client.call(&["RPUSH", list, "a"]).assert_no_error();
     }
-    counters().for_each(|key| client.call(&["SET", &key, "0"]).ok());
+    counters().for_each(|key| client.call(&["SET", &key, "0"]).assert_ok());
     follow(&replica.server, &primary.server);
     let address = format!("127.0.0.1 {}", primary.server.port());
     replica.server.set_option("replicaof", &address);
@@ -369,9 +377,11 @@ impl Drop for KillOnDrop<'_> {
 fn a_group_stops_at_maxmemory() {
     let server = logging().start();
     let mut client = server.client();
-    client.call(&["SET", "first", "1"]).ok();
+    client.call(&["SET", "first", "1"]).assert_ok();
     let limit = (number(&mut client, "used_memory") + (1 << 20)).to_string();
-    client.call(&["CONFIG", "SET", "maxmemory", &limit]).ok();
+    client
+        .call(&["CONFIG", "SET", "maxmemory", &limit])
+        .assert_ok();
     // Short requests that allocate much, which the pool counts only at the commit.
     let request = |at| words(&format!("SETRANGE key{at} 3000 x"));
     let requests: Vec<_> = (0..8000).map(request).collect();
@@ -399,19 +409,21 @@ fn evictions_that_share_a_commit_are_counted_announced_and_replicated_one_by_one
             client
                 .pipeline(part)
                 .into_iter()
-                .for_each(|reply| reply.ok());
+                .for_each(|reply| reply.assert_ok());
         }
     };
     fill(&mut client, 0);
-    listener.call(&["SUBSCRIBE", "__keyevent@0__:evicted"]);
+    listener
+        .call(&["SUBSCRIBE", "__keyevent@0__:evicted"])
+        .assert_no_error();
     let limit = number(&mut client, "used_memory");
     client
         .call(&words(&format!(
             "CONFIG SET maxmemory-policy allkeys-random maxmemory {limit}"
         )))
-        .ok();
+        .assert_ok();
     fill(&mut client, KEYS);
-    client.call(&words("CONFIG SET maxmemory 0")).ok();
+    client.call(&words("CONFIG SET maxmemory 0")).assert_ok();
     assert_same(&primary, &replica);
     // That comparison has added a key.
     let left = client.call(&["DBSIZE"]).int() as usize - 1;

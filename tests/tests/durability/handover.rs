@@ -25,7 +25,8 @@ fn a_primary_and_its_replica_change_places() {
             wait_online(from);
             let (mut old, mut new) = (from.client(), to.client());
             let port = to.port().to_string();
-            old.call(&["FAILOVER", "TO", "127.0.0.1", &port]).ok();
+            old.call(&["FAILOVER", "TO", "127.0.0.1", &port])
+                .assert_ok();
             wait_until("the replica to take over", LONG, || {
                 old.info("master_failover_state") == "no-failover" && is_primary(&mut new)
             });
@@ -72,7 +73,7 @@ fn sentinels_find_a_dead_primary_and_bring_it_back() {
             (count("sentinels"), count("replicas")) == (2, 2)
         })
     });
-    primary.client().call(&["SET", "key", "value"]).ok();
+    primary.client().call(&["SET", "key", "value"]).assert_ok();
     assert_same(&primary, &replicas[0]);
     assert_same(&primary, &replicas[1]);
     primary.kill9();

@@ -9,7 +9,7 @@ use eagledb_tests::replicas::{LONG, follow, wait_online};
 use eagledb_tests::{Client, Launch, wait_until};
 
 fn set(client: &mut Client, name: &str, value: &str) {
-    client.call(&["CONFIG", "SET", name, value]).ok();
+    client.call(&["CONFIG", "SET", name, value]).assert_ok();
 }
 
 /// Writes values of 100 KB until one is refused, or `is_enough`. Returns how many were stored.
@@ -103,7 +103,7 @@ fn a_snapshot_that_fails_is_critical_while_it_stops_writes() {
     let mut client = watched.server.client();
     let in_the_way = watched.server.dir().join("dump.rdb");
     fs::create_dir_all(in_the_way.join("full")).unwrap();
-    client.call(&["BGSAVE"]);
+    client.call(&["BGSAVE"]).assert_no_error();
     let line = watched.wait_finding("snapshot_failed", "critical", true);
     assert!(line.contains("MISCONF"), "{line}");
     assert!(
@@ -115,7 +115,7 @@ fn a_snapshot_that_fails_is_critical_while_it_stops_writes() {
     set(&mut client, "stop-writes-on-bgsave-error", "no");
     watched.wait_finding("snapshot_failed", "warning", true);
     fs::remove_dir_all(in_the_way).unwrap();
-    client.call(&["SAVE"]).ok();
+    client.call(&["SAVE"]).assert_ok();
     watched.wait_well();
 }
 
@@ -152,7 +152,7 @@ fn a_failed_rewrite_is_a_finding_only_while_the_files_need_one() {
         watched.server.pid().as_raw_nonzero()
     );
     fs::create_dir(watched.server.dir().join("appendonlydir").join(name)).unwrap();
-    client.call(&["SET", "a", &"x".repeat(10_000)]).ok();
+    client.call(&["SET", "a", &"x".repeat(10_000)]).assert_ok();
     client.call(&["BGREWRITEAOF"]).text();
     wait_until("the rewrite to fail", LONG, || {
         client.info("aof_last_bgrewrite_status") == "err"
@@ -168,9 +168,11 @@ fn clients_scripts_and_the_pools_file_are_judged() {
     let watched = Watched::start(Launch::eagledb().option("busy-reply-threshold", "10"));
     let (mut client, port) = (watched.server.client(), watched.port());
 
-    client.call(&["CLIENT", "PAUSE", "600000", "WRITE"]).ok();
+    client
+        .call(&["CLIENT", "PAUSE", "600000", "WRITE"])
+        .assert_ok();
     watched.wait_finding("paused", "warning", true);
-    client.call(&["CLIENT", "UNPAUSE"]).ok();
+    client.call(&["CLIENT", "UNPAUSE"]).assert_ok();
     watched.wait_well();
 
     // From here on INFO would be refused.
@@ -181,7 +183,7 @@ fn clients_scripts_and_the_pools_file_are_judged() {
         let readyz = page(port, "/readyz");
         readyz.starts_with("HTTP/1.1 503") && readyz.ends_with("a script blocks the server\n")
     });
-    client.call(&["SCRIPT", "KILL"]).ok();
+    client.call(&["SCRIPT", "KILL"]).assert_ok();
     watched.wait_well();
 
     set(&mut client, "maxclients", "2");
@@ -222,7 +224,7 @@ fn a_replica_without_its_primary_sends_clients_away_only_if_it_cannot_serve_them
     new.server
         .client()
         .call(&["REPLICAOF", "127.0.0.1", &port])
-        .ok();
+        .assert_ok();
     new.wait_finding("primary_lost", "critical", false);
 }
 
@@ -247,7 +249,7 @@ fn a_primary_misses_its_replica() {
     set(&mut client, "min-replicas-to-write", "0");
     replica.kill9();
     watched.wait_finding("replica_lost", "warning", true);
-    client.call(&["CONFIG", "RESETSTAT"]).ok();
+    client.call(&["CONFIG", "RESETSTAT"]).assert_ok();
     watched.wait_well();
 }
 

@@ -30,12 +30,12 @@ fn produce(client: &mut Client, key: &str, range: std::ops::Range<u32>) -> Vec<S
 
 /// Makes a stream whose messages outlast the test.
 fn make(client: &mut Client, key: &str) {
-    call(client, &format!("XGROUP CREATE {key} g 0 MKSTREAM")).ok();
+    call(client, &format!("XGROUP CREATE {key} g 0 MKSTREAM")).assert_ok();
     call(
         client,
         &format!("XCFGSET {key} IDMP-DURATION 9000 IDMP-MAXSIZE 5000"),
     )
-    .ok();
+    .assert_ok();
 }
 
 /// The figures of XINFO: duration, size, producers, messages, added messages, duplicates.
@@ -97,7 +97,7 @@ fn messages_are_bounded_and_expire() {
     ] {
         assert_eq!(call(client, line).expect_error(), format!("ERR {error}"));
     }
-    call(client, "XCFGSET s IDMP-DURATION 1").ok();
+    call(client, "XCFGSET s IDMP-DURATION 1").assert_ok();
     assert_eq!(figures(client, "s"), [1, 2, 0, 0, 5, 2]);
     let brief = produce(client, "s", 0..1);
     server.kill9();
@@ -119,17 +119,17 @@ fn messages_survive_a_kill_copies_and_files() {
         let client = &mut server.client();
         make(client, "s");
         let mut ids = produce(client, "s", 0..2500);
-        call(client, "BGREWRITEAOF");
+        call(client, "BGREWRITEAOF").assert_no_error();
         wait_until("the rewrite", PATIENCE, || {
             client.info("aof_rewrite_in_progress") == "0"
                 && client.info("aof_rewrite_scheduled") == "0"
         });
         ids.extend(produce(client, "s", 2500..2510));
-        call(client, "DEBUG LOADAOF").ok();
+        call(client, "DEBUG LOADAOF").assert_ok();
         server.kill9();
         server.start();
         let client = &mut server.client();
-        call(client, "DEBUG RELOAD").ok();
+        call(client, "DEBUG RELOAD").assert_ok();
         let payload = call(client, "DUMP s");
         client
             .call(&[
@@ -138,12 +138,12 @@ fn messages_survive_a_kill_copies_and_files() {
                 b"0",
                 payload.bytes().expect("a payload"),
             ])
-            .ok();
-        call(client, "COPY restored copied");
-        call(client, "RENAME copied renamed").ok();
+            .assert_ok();
+        call(client, "COPY restored copied").assert_no_error();
+        call(client, "RENAME copied renamed").assert_ok();
         assert_eq!(figures(client, "renamed"), [9000, 5000, 8, 2510, 2510, 0]);
         assert_eq!(produce(client, "renamed", 0..2510), ids);
-        call(client, "DEL s");
+        call(client, "DEL s").assert_no_error();
         let pool = server.pool_path().expect("it has a pool");
         server.stop();
         check_pool(&pool);
@@ -153,7 +153,7 @@ fn messages_survive_a_kill_copies_and_files() {
 /// Each server takes over from the other one, and recognises the messages of its snapshot and of its stream.
 fn assert_handed_over(primary: &Server, replica: &Server) {
     let client = &mut primary.client();
-    call(client, "FLUSHALL").ok();
+    call(client, "FLUSHALL").assert_ok();
     make(client, "s");
     let mut ids = produce(client, "s", 0..10);
     follow(replica, primary);
@@ -162,7 +162,7 @@ fn assert_handed_over(primary: &Server, replica: &Server) {
     wait_applied(primary, replica);
     let other = &mut replica.client();
     assert_eq!(number(other, "unexpected_error_replies"), 0);
-    call(other, "REPLICAOF NO ONE").ok();
+    call(other, "REPLICAOF NO ONE").assert_ok();
     assert_eq!(call(other, "XRANGE s - +"), call(client, "XRANGE s - +"));
     assert_eq!(figures(other, "s")[..5], [9000, 5000, 8, 20, 20]);
     assert_eq!(produce(other, "s", 0..20), ids);
@@ -211,11 +211,11 @@ fn redis_7_0_gets_the_entries_and_is_no_full_copy() {
 
 #[test]
 fn messages_move_with_their_slot() {
-    let cluster = Cluster::of(&[Kind::EagleDb; 3]).without_failures();
+    let cluster = Cluster::of(&[Kind::EagleDb; 3]);
     let [mut first, mut second] = [0, 1].map(|node| cluster.nodes[node].client());
     make(&mut first, "{b}s");
     let ids = produce(&mut first, "{b}s", 0..20);
-    moves::begin(&mut first, (3300, 3300), &cluster.id(1)).ok();
+    moves::begin(&mut first, (3300, 3300), &cluster.id(1)).assert_ok();
     wait_until("the move", PATIENCE, || {
         call(&mut second, "XLEN {b}s").error().is_none()
     });

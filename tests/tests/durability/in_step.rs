@@ -48,7 +48,7 @@ fn count_old(primary: &Server, replica: &Server, key: &str, rounds: u64) -> u64 
             follower.send(&["PING"]).unwrap();
             follower.flush().unwrap();
         }
-        client.call(&["SET", key, &value.to_string()]).ok();
+        client.call(&["SET", key, &value.to_string()]).assert_ok();
         let mut shown = follower.call(&["GET", key]);
         if is_shared {
             // The first reply was that of PING.
@@ -89,8 +89,8 @@ fn write_beside(mut client: Client, name: usize, is_over: &AtomicBool) {
         })
         .collect();
     while !is_over.load(Ordering::Relaxed) {
-        client.pipeline(&commands);
-        client.call(&["WAIT", "1", "1000"]);
+        client.run_all(&commands);
+        client.call(&["WAIT", "1", "1000"]).assert_no_error();
     }
 }
 
@@ -106,7 +106,7 @@ fn a_replica_has_all_that_a_killed_primary_had_acknowledged() {
             let mut last = String::new();
             for number in 0..20 + round % 7 {
                 last = format!("{round}.{number}");
-                client.call(&["SET", "key", &last]).ok();
+                client.call(&["SET", "key", &last]).assert_ok();
             }
             primary.kill9();
             wait_until("the replica to see the end of the link", LONG, || {
@@ -161,7 +161,9 @@ fn nobody_waits_for_a_replica_that_takes_nothing() {
         // More than its socket holds, and than the log ring.
         for number in 0..400 {
             let key = format!("key:{number}");
-            client.call(&["SET", &key, &"x".repeat(100 << 10)]).ok();
+            client
+                .call(&["SET", &key, &"x".repeat(100 << 10)])
+                .assert_ok();
         }
         replica.signal(Signal::CONT);
         assert_same(&primary, &replica);

@@ -25,7 +25,7 @@ fn wait_acknowledged(primary: &mut Client) {
     let offset = number(primary, "master_repl_offset");
     wait_until("the acknowledgement", LONG, || {
         // WAIT asks for it.
-        call(primary, "WAIT 2 10");
+        call(primary, "WAIT 2 10").assert_no_error();
         let line = primary.info("slave0");
         let mut fields = line.split(',');
         let acknowledged = fields.find_map(|field| field.strip_prefix("offset="));
@@ -55,7 +55,7 @@ fn a_replica_that_lacks_something_is_not_counted_until_a_snapshot_has_brought_it
         "SET gone 1",
         "BITOP ONE gone none",
     ] {
-        call(&mut client, line);
+        call(&mut client, line).assert_no_error();
     }
     assert_eq!(call(&mut client, "WAIT 1 60000").int(), 1);
     for line in ["MGET a b c gone", "HGETALL hash"] {
@@ -63,8 +63,8 @@ fn a_replica_that_lacks_something_is_not_counted_until_a_snapshot_has_brought_it
     }
     assert!(client.info("older_replica0").contains("copy=whole"));
 
-    call(&mut client, "ARSET array 0 x");
-    call(&mut client, "ARSET array 1 y");
+    call(&mut client, "ARSET array 0 x").assert_no_error();
+    call(&mut client, "ARSET array 1 y").assert_no_error();
     wait_acknowledged(&mut client);
     assert_eq!(call(&mut client, "WAIT 1 10").int(), 0);
     wait_reported(
@@ -83,17 +83,17 @@ fn a_replica_that_lacks_something_is_not_counted_until_a_snapshot_has_brought_it
     );
     let refusal = client.call(&["FAILOVER", "TO", "127.0.0.1", &old.port().to_string()]);
     assert!(refusal.expect_error().contains("lacks data"));
-    call(&mut client, "CONFIG SET min-replicas-to-write 1");
+    call(&mut client, "CONFIG SET min-replicas-to-write 1").assert_no_error();
     assert!(
         client
             .call(&["SET", "a", "1"])
             .expect_error()
             .starts_with("NOREPLICAS")
     );
-    call(&mut client, "CONFIG SET min-replicas-to-write 0");
+    call(&mut client, "CONFIG SET min-replicas-to-write 0").assert_no_error();
 
     // Neither a new connection nor a restart of the primary forgets it.
-    call(&mut client, "CLIENT KILL TYPE replica");
+    call(&mut client, "CLIENT KILL TYPE replica").assert_no_error();
     wait_reported(
         &primary,
         "copy=incomplete,keys_left_out=1,writes_left_out=2",
@@ -107,8 +107,8 @@ fn a_replica_that_lacks_something_is_not_counted_until_a_snapshot_has_brought_it
     let mut client = primary.client();
     assert_eq!(number(&mut client, "sync_full"), 0);
 
-    call(&mut client, "DEL array");
-    call(&mut client, "CLIENT KILL TYPE replica");
+    call(&mut client, "DEL array").assert_no_error();
+    call(&mut client, "CLIENT KILL TYPE replica").assert_no_error();
     wait_reported(&primary, "copy=whole");
     assert_eq!(number(&mut client, "sync_full"), 1);
     assert_eq!(call(&mut client, "WAIT 1 60000").int(), 1);
@@ -120,7 +120,7 @@ fn keys_that_a_snapshot_lacks_are_counted() {
         let primary = at_once(Launch::eagledb().option("repl-diskless-sync", diskless));
         let mut client = primary.client();
         for line in ["SET plain 1", "ARSET one 0 x", "ARSET two 0 x"] {
-            call(&mut client, line);
+            call(&mut client, line).assert_no_error();
         }
         let old = Launch::redis().start();
         follow(&old, &primary);
@@ -140,11 +140,11 @@ fn arrays_go_back_to_redis_8_8() {
         return;
     };
     let (old, new) = (at_once(redis.clone()), at_once(preset::eagledb()));
-    call(&mut old.client(), "ARSET before 0 x");
+    call(&mut old.client(), "ARSET before 0 x").assert_no_error();
     run_move(&old, &new, &["--yes"]).success();
     let mut client = new.client();
-    call(&mut client, "ARSET before 1 y");
-    call(&mut client, "ARSET after 0 z");
+    call(&mut client, "ARSET before 1 y").assert_no_error();
+    call(&mut client, "ARSET after 0 z").assert_no_error();
     let assert_has_arrays = |server: &Server| {
         let mut client = server.client();
         assert_eq!(client.info("role"), "master");
@@ -162,9 +162,9 @@ fn arrays_go_back_to_redis_8_8() {
 
     // This replica was set up by hand, and has been without arrays so far.
     let (source, target) = (at_once(preset::eagledb()), at_once(redis));
-    call(&mut source.client(), "ARSET before 0 x y");
+    call(&mut source.client(), "ARSET before 0 x y").assert_no_error();
     follow(&target, &source);
-    call(&mut source.client(), "ARSET after 0 z");
+    call(&mut source.client(), "ARSET after 0 z").assert_no_error();
     run_move(&source, &target, &["--yes"]).success();
     assert_has_arrays(&target);
 }
@@ -173,9 +173,9 @@ fn arrays_go_back_to_redis_8_8() {
 fn there_is_no_handover_to_a_server_that_cannot_hold_everything() {
     let (source, target) = (at_once(preset::eagledb()), at_once(Launch::redis()));
     let mut client = source.client();
-    call(&mut client, "HSETEX hash EX 1000 FIELDS 1 f v");
-    call(&mut client, "CONFIG RESETSTAT");
-    call(&mut target.client(), "SET own 1");
+    call(&mut client, "HSETEX hash EX 1000 FIELDS 1 f v").assert_no_error();
+    call(&mut client, "CONFIG RESETSTAT").assert_no_error();
+    call(&mut target.client(), "SET own 1").assert_no_error();
     for options in [&["--replace", "--check"], &["--replace", "--yes"]] {
         let said = run_move(&source, &target, options).failure();
         assert!(
@@ -184,7 +184,7 @@ fn there_is_no_handover_to_a_server_that_cannot_hold_everything() {
         );
         assert_eq!(call(&mut target.client(), "GET own").text(), "1");
     }
-    call(&mut client, "DEL hash");
+    call(&mut client, "DEL hash").assert_no_error();
 
     // The write comes after all checks, while the command waits for its answer.
     let ends = [
@@ -197,14 +197,14 @@ fn there_is_no_handover_to_a_server_that_cannot_hold_everything() {
     ];
     let mut running = Running::start(&ends);
     running.wait_said("Type yes");
-    call(&mut client, "ARSET array 0 x");
+    call(&mut client, "ARSET array 0 x").assert_no_error();
     running.answer("yes");
     let said = running.finish().failure();
     assert!(said.contains("it lacks arrays"), "{said}");
     assert_eq!(client.info("role"), "master");
 
-    call(&mut client, "DEL array");
-    call(&mut client, "CONFIG RESETSTAT");
+    call(&mut client, "DEL array").assert_no_error();
+    call(&mut client, "CONFIG RESETSTAT").assert_no_error();
     wait_linked(&target);
     run_move(&source, &target, &["--yes"]).success();
     assert_eq!(target.client().info("role"), "master");

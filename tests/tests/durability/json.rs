@@ -16,8 +16,10 @@ fn start(launch: Launch) -> Server {
 }
 
 fn fill(client: &mut Client) {
-    client.call(&["JSON.SET", "small", "$", RECORD]).ok();
-    client.call(&["JSON.SET", "large", "$", &records(200)]).ok();
+    client.call(&["JSON.SET", "small", "$", RECORD]).assert_ok();
+    client
+        .call(&["JSON.SET", "large", "$", &records(200)])
+        .assert_ok();
 }
 
 /// Writes that the two modules would run differently.
@@ -38,7 +40,7 @@ fn change(client: &mut Client) {
         r#"JSON.MSET one $ {"a":1} large $.list[3] 4"#,
         "JSON.DEL one $.a",
     ] {
-        call(client, line);
+        call(client, line).assert_no_error();
     }
 }
 
@@ -51,8 +53,8 @@ fn acknowledged_changes_survive_kill_9_and_none_is_half_done() {
     for round in 0..4 {
         let mut client = server.client();
         // A copy is on its way through the trash, and changes of many pieces are in flight.
-        call(&mut client, "COPY large copy");
-        call(&mut client, "DEL copy");
+        call(&mut client, "COPY large copy").assert_no_error();
+        call(&mut client, "DEL copy").assert_no_error();
         for _ in 0..20 {
             client
                 .send(&["JSON.NUMINCRBY", "large", "$.*.*.age", "1"])
@@ -82,22 +84,22 @@ fn files_payloads_and_backups_have_the_documents() {
         fill(&mut client);
         change(&mut client);
         let due = digest(&server);
-        call(&mut client, "DEBUG LOADAOF");
+        call(&mut client, "DEBUG LOADAOF").assert_no_error();
         assert_eq!(digest(&server), due, "the writes of the append-only file");
-        call(&mut client, "BGREWRITEAOF");
+        call(&mut client, "BGREWRITEAOF").assert_no_error();
         wait_until("the rewrite", LONG, || {
             client.info("aof_rewrite_in_progress") == "0"
                 && client.info("aof_rewrite_scheduled") == "0"
         });
         for way in ["DEBUG LOADAOF", "DEBUG RELOAD"] {
-            call(&mut client, way);
+            call(&mut client, way).assert_no_error();
             assert_eq!(digest(&server), due, "{way}");
         }
         let payload = call(&mut client, "DUMP large");
         let payload = payload.bytes().expect("a payload");
         client
             .call(&[b"RESTORE", &b"large"[..], b"0", payload, b"REPLACE"])
-            .ok();
+            .assert_ok();
         let (folder, other) = (tempfile::tempdir().expect("a folder"), launch.start());
         let backup = folder.path().join("backup").display().to_string();
         admin::run(&["backup", "--port", &server.port().to_string(), &backup]).success();
@@ -122,7 +124,7 @@ fn payloads_of_the_modules_load_and_ours_are_the_same() {
     ] {
         client
             .call(&[b"RESTORE", &b"k"[..], b"0", payload, b"REPLACE"])
-            .ok();
+            .assert_ok();
         assert_eq!(call(&mut client, "JSON.GET k").text(), text);
     }
     assert_eq!(call(&mut client, "DUMP k").bytes(), Some(VALKEY_JSON));
@@ -159,7 +161,7 @@ fn a_server_without_the_module_is_no_full_copy_and_gets_no_handover() {
 
     follow(&redis, &primary);
     wait_online(&primary);
-    call(&mut client, "JSON.SET small $.age 1");
+    call(&mut client, "JSON.SET small $.age 1").assert_no_error();
     let wait_reported = |client: &mut Client, words: &str| {
         wait_until(words, LONG, || {
             call(client, "INFO replication").text().contains(words)
@@ -173,8 +175,8 @@ fn a_server_without_the_module_is_no_full_copy_and_gets_no_handover() {
     assert!(primary.log().contains("set repl-modules"));
 
     // The replica is now taken to have the module, so it gets a new snapshot. This one has no document.
-    call(&mut client, "DEL small large");
-    call(&mut client, "CONFIG SET repl-modules ReJSON");
+    call(&mut client, "DEL small large").assert_no_error();
+    call(&mut client, "CONFIG SET repl-modules ReJSON").assert_no_error();
     wait_reported(&mut client, "copy=whole");
     assert_eq!(number(&mut client, "sync_full"), 2);
 }
@@ -183,7 +185,7 @@ fn a_server_without_the_module_is_no_full_copy_and_gets_no_handover() {
 fn a_restart_with_more_repl_modules_sends_a_snapshot_if_there_are_documents() {
     for (write, snapshots) in [("SET text 1", 0), ("JSON.SET document $ 1", 1)] {
         let (mut primary, redis) = (start(Launch::eagledb()), Launch::redis().start());
-        call(&mut primary.client(), write);
+        call(&mut primary.client(), write).assert_no_error();
         follow(&redis, &primary);
         wait_online(&primary);
         primary.kill9();
@@ -225,7 +227,7 @@ fn documents_on_the_disk_are_read_and_changed() {
         return skip("the pool is not on a disk");
     }
     let text = records(200);
-    client.call(&["JSON.SET", "k", "$", &text]).ok();
+    client.call(&["JSON.SET", "k", "$", &text]).assert_ok();
     let keys: Vec<String> = (0..150).map(|number| format!("k{number}")).collect();
     for key in &keys {
         client.call(&["COPY", "k", key]).int();
@@ -258,7 +260,8 @@ fn documents_are_evicted_or_refused_at_maxmemory() {
     call(
         &mut client,
         &format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru"),
-    );
+    )
+    .assert_no_error();
     let text = format!(
         r#"[{}]"#,
         vec![format!("\"{}\"", "x".repeat(5000)); 10].join(",")
@@ -266,14 +269,15 @@ fn documents_are_evicted_or_refused_at_maxmemory() {
     for key in 0..100 {
         client
             .call(&["JSON.SET", &key.to_string(), "$", &text])
-            .ok();
+            .assert_ok();
     }
     assert!(number(&mut client, "evicted_keys") > 30);
-    call(&mut client, "JSON.SET k $ [1,2]");
+    call(&mut client, "JSON.SET k $ [1,2]").assert_no_error();
     call(
         &mut client,
         "CONFIG SET maxmemory-policy noeviction maxmemory 1",
-    );
+    )
+    .assert_no_error();
     let refusal = client.call(&["JSON.ARRAPPEND", "k", "$", "3"]);
     assert!(refusal.expect_error().starts_with("OOM"));
     assert_eq!(call(&mut client, "JSON.DEL k $[0]").int(), 1);
@@ -319,7 +323,7 @@ fn a_document_that_an_old_redis_has_emptied_takes_its_later_writes() {
             call(&mut client, "EXISTS empty").int(),
             i64::from(keeps_empty)
         );
-        call(&mut client, "JSON.DEL object $.b");
+        call(&mut client, "JSON.DEL object $.b").assert_no_error();
         assert_eq!(call(&mut client, "EXISTS object").int(), 0);
     }
 }

@@ -215,7 +215,7 @@ fn filled(keys: u32) -> Server {
         client
             .pipeline(&commands)
             .iter()
-            .for_each(|reply| reply.ok());
+            .for_each(|reply| reply.assert_ok());
     }
     server
 }

@@ -160,14 +160,16 @@ fn receive(client: &mut Client) -> Option<Reply> {
 
 fn call(client: &mut Client, step: &Step) {
     client.send(&step.args).expect("the reference listens");
-    receive(client).expect("the reference answers");
+    receive(client)
+        .expect("the reference answers")
+        .assert_no_error();
 }
 
 fn empty(server: &Server) {
     let mut client = server.client();
-    client.call(&["FLUSHALL"]).ok();
-    client.call(&["FUNCTION", "FLUSH"]).ok();
-    client.call(&default_settings(server)).ok();
+    client.call(&["FLUSHALL"]).assert_ok();
+    client.call(&["FUNCTION", "FLUSH"]).assert_ok();
+    client.call(&default_settings(server)).assert_ok();
 }
 
 /// The data of a server.
@@ -189,7 +191,7 @@ impl State {
         let digest = client.call(&["DEBUG", "DIGEST"]);
         let (mut keys, mut times, mut values) = (Vec::new(), Vec::new(), Vec::new());
         for db in 0..16 {
-            client.call(&["SELECT", &db.to_string()]).ok();
+            client.call(&["SELECT", &db.to_string()]).assert_ok();
             keys.push(client.call(&["KEYS", "*"]));
             if db < 3 {
                 let names: Vec<String> = (0..8).map(|key| format!("k{key}")).collect();

@@ -24,7 +24,7 @@ fn replica_of(primary: &Server, launch: Launch) -> Server {
         &mut primary.client(),
         "CONFIG SET repl-diskless-sync-delay 0",
     )
-    .ok();
+    .assert_ok();
     let replica = launch.start();
     follow(&replica, primary);
     wait_online(primary);
@@ -45,7 +45,7 @@ fn five_hundred_and_twelve_threads_serve_a_released_pool_and_starve_no_job() {
     for thread in 0..THREADS {
         let mut client = server.client();
         call(&mut client, "INCR threads").int();
-        call(&mut client, &format!("SET brief{thread} v PX 1")).ok();
+        call(&mut client, &format!("SET brief{thread} v PX 1")).assert_ok();
     }
     wait_until("the keys to expire", PATIENCE, || {
         number(&mut client, "expired_keys") >= expired + THREADS as u64
@@ -69,7 +69,7 @@ fn five_hundred_and_twelve_threads_serve_a_released_pool_and_starve_no_job() {
     server.start();
     let mut client = server.client();
     assert_eq!(call(&mut client, "GET threads").text(), THREADS.to_string());
-    call(&mut client, "FLUSHALL ASYNC").ok();
+    call(&mut client, "FLUSHALL ASYNC").assert_ok();
     wait_until("the keys to be freed", PATIENCE, || {
         number(&mut client, "lazyfree_pending_objects") == 0
     });
@@ -116,7 +116,7 @@ fn commits_larger_than_the_ring_reach_a_chain_of_replicas_the_files_and_the_arch
                 for round in 1..8 {
                     client
                         .call(&["SET", name, &name.repeat(round * 500_000)])
-                        .ok();
+                        .assert_ok();
                     call(&mut client, "INCR rounds").int();
                 }
             });
@@ -133,7 +133,7 @@ fn commits_larger_than_the_ring_reach_a_chain_of_replicas_the_files_and_the_arch
     let restored = Launch::eagledb().start();
     restore(&restored, text(folder.path()), "latest", &[]).success();
     assert_eq!(digest(&restored), digest(&primary));
-    call(&mut primary.client(), "DEBUG LOADAOF").ok();
+    call(&mut primary.client(), "DEBUG LOADAOF").assert_ok();
     assert_eq!(call(&mut primary.client(), "GET rounds").text(), "14");
 }
 
@@ -150,7 +150,9 @@ fn a_large_commit_waits_for_an_archiver_that_stalls() {
         let idle_s = |line: &str| line.split_once(" idle=")?.1.split(' ').next()?.parse().ok();
         clients.lines().any(|line| idle_s(line) >= Some(2_u64))
     });
-    client.call(&["SET", "large", &"x".repeat(3 << 20)]).ok();
+    client
+        .call(&["SET", "large", &"x".repeat(3 << 20)])
+        .assert_ok();
     archiver.signal(Signal::CONT);
     wait_archived(&mut client);
     assert_eq!(client.info_number("archive", "archive_gaps"), Some(0));
@@ -166,7 +168,7 @@ fn the_ring_displaces_no_key() {
         let mut client = server.client();
         for_each(&mut client, 0..1000, "SET key# v");
         let _replica = replica_of(&server, Launch::eagledb());
-        call(&mut client, "CONFIG SET appendonly yes").ok();
+        call(&mut client, "CONFIG SET appendonly yes").assert_ok();
         for_each(&mut client, 1000..2000, "SET key# v");
         assert_eq!(call(&mut client, "DBSIZE").int(), 2000);
         assert!(number(&mut client, "used_memory_dataset") < 1 << 20);
@@ -180,7 +182,7 @@ fn a_large_namespace_is_flushed_without_its_neighbours_in_the_slot() {
     let replica = replica_of(&server, Launch::eagledb());
     let [mut client, mut watches, mut waits] = [(); 3].map(|()| {
         let mut client = server.client();
-        call(&mut client, "CLIENT NAMESPACE shop").ok();
+        call(&mut client, "CLIENT NAMESPACE shop").assert_ok();
         client
     });
     let mut outside = server.client();
@@ -193,9 +195,9 @@ fn a_large_namespace_is_flushed_without_its_neighbours_in_the_slot() {
     );
     call(&mut outside, "TS.ADD {shop}series 1 1 LABELS kind kept").int();
     call(&mut client, "HSETEX hash EX 1000 FIELDS 1 field v").int();
-    call(&mut client, "XGROUP CREATE stream group $ MKSTREAM").ok();
+    call(&mut client, "XGROUP CREATE stream group $ MKSTREAM").assert_ok();
     assert!(client.info("db0").starts_with("keys=5002,expires=5000,"));
-    call(&mut watches, "WATCH key7").ok();
+    call(&mut watches, "WATCH key7").assert_ok();
     waits
         .send_raw(b"XREADGROUP GROUP group me BLOCK 0 STREAMS stream >\r\n")
         .unwrap();
@@ -204,12 +206,12 @@ fn a_large_namespace_is_flushed_without_its_neighbours_in_the_slot() {
         number(&mut outside, "blocked_clients") == 1
     });
 
-    call(&mut client, "FLUSHALL ASYNC").ok();
+    call(&mut client, "FLUSHALL ASYNC").assert_ok();
     assert!(matches!(
         waits.receive().unwrap(),
         eagledb_tests::Reply::Error(_)
     ));
-    watches.pipeline(&[vec!["MULTI"], vec!["SET", "late", "v"], vec!["EXEC"]]);
+    watches.run_all(&[vec!["MULTI"], vec!["SET", "late", "v"], vec!["EXEC"]]);
     assert_eq!(call(&mut client, "DBSIZE").int(), 0);
     assert_eq!(call(&mut outside, "HLEN {shop}hash").int(), 1000);
     assert_eq!(
@@ -226,8 +228,8 @@ fn a_large_namespace_is_flushed_without_its_neighbours_in_the_slot() {
 fn a_job_that_is_stuck_is_a_finding() {
     let watched = Watched::start(Launch::eagledb().option("rdb-key-save-delay", "1000000000"));
     let mut client = watched.server.client();
-    call(&mut client, "SET key v").ok();
-    call(&mut client, "BGSAVE");
+    call(&mut client, "SET key v").assert_ok();
+    call(&mut client, "BGSAVE").assert_no_error();
     wait_until("the finding", PATIENCE, || {
         call(&mut client, "INFO health")
             .text()
@@ -240,7 +242,7 @@ fn a_job_that_is_stuck_is_a_finding() {
             .text()
             .contains("job_keyspace:steps=")
     );
-    call(&mut client, "FLUSHALL").ok();
+    call(&mut client, "FLUSHALL").assert_ok();
     watched.wait_well();
 }
 
@@ -248,7 +250,7 @@ fn a_job_that_is_stuck_is_a_finding() {
 fn the_append_only_writer_and_the_merger_report_their_steps() {
     let server = Launch::eagledb().option("appendonly", "yes").start();
     let mut client = server.client();
-    call(&mut client, "FT.CREATE index SCHEMA word TEXT").ok();
+    call(&mut client, "FT.CREATE index SCHEMA word TEXT").assert_ok();
     for job in ["job_append:steps=", "job_merger:steps="] {
         wait_until(job, PATIENCE, || {
             let jobs = call(&mut client, "INFO jobs").text();
@@ -258,7 +260,7 @@ fn the_append_only_writer_and_the_merger_report_their_steps() {
             steps.is_some_and(|(steps, _)| steps.parse::<u64>().unwrap() > 1)
         });
     }
-    call(&mut client, "CONFIG SET appendonly no").ok();
+    call(&mut client, "CONFIG SET appendonly no").assert_ok();
     wait_until("the writer's end", PATIENCE, || {
         !call(&mut client, "INFO jobs").text().contains("job_append")
     });
@@ -271,10 +273,10 @@ fn a_worker_takes_little_heap() {
     let [few, many] = [2, 130].map(|threads| {
         let server = with_threads(threads).start();
         for _ in 0..threads {
-            call(&mut server.client(), "SET key v").ok();
+            call(&mut server.client(), "SET key v").assert_ok();
         }
         let mut client = server.client();
-        call(&mut client, "CONFIG RESETSTAT").ok();
+        call(&mut client, "CONFIG RESETSTAT").assert_ok();
         client.info_number("memory", "used_memory_heap").unwrap()
     });
     assert!(many < few + 128 * WORKER_BYTES_MAX, "{few} and {many}");
@@ -290,14 +292,14 @@ fn all_clients_connect_beside_the_descriptors_of_many_workers() {
     for client in &mut clients {
         call(client, "INCR clients").int();
     }
-    call(&mut clients[0], "SAVE").ok();
+    call(&mut clients[0], "SAVE").assert_ok();
 }
 
 #[test]
 fn a_lack_of_descriptors_is_a_finding() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
-    call(&mut client, "PING");
+    call(&mut client, "PING").assert_no_error();
     let set_limit = |files| {
         let limit = Rlimit {
             current: files,
@@ -337,7 +339,7 @@ fn a_worker_that_cannot_start_ends_the_server_with_an_error() {
 fn sizes_beyond_the_limits_of_ring_and_pool_are_logged() {
     let mut server = Launch::eagledb().option("pool-size", "1gb").start();
     let mut client = server.client();
-    call(&mut client, "CONFIG SET repl-backlog-size 2gb").ok();
+    call(&mut client, "CONFIG SET repl-backlog-size 2gb").assert_ok();
     assert_eq!(number(&mut client, "repl_backlog_size"), 512 << 20);
     wait_until("the warning", PATIENCE, || {
         server.log().contains("The backlog holds at most")
@@ -359,7 +361,7 @@ fn reads_of_many_keys_do_not_outgrow_the_tracking_table() {
         .option("tracking-table-max-keys", "1000")
         .start();
     let mut client = server.client();
-    call(&mut client, "CLIENT TRACKING ON").ok();
+    call(&mut client, "CLIENT TRACKING ON").assert_ok();
     for first in (0..100_000).step_by(1000) {
         let keys = Vec::from_iter((first..first + 1000).map(|key| key.to_string()));
         call(&mut client, &format!("MGET {}", keys.join(" "))).items();

@@ -127,7 +127,7 @@ fn start_from(launch: Launch, snapshot: &[u8]) -> Server {
 }
 
 fn saved(server: &Server) -> Vec<u8> {
-    server.client().call(&["SAVE"]).ok();
+    server.client().call(&["SAVE"]).assert_ok();
     fs::read(server.dir().join("dump.rdb")).unwrap()
 }
 
@@ -165,7 +165,9 @@ fn heap_growth(process: Pid, work: impl FnOnce()) -> usize {
 }
 
 fn rewrite(client: &mut Client) {
-    client.call(&["CONFIG", "SET", "appendonly", "yes"]).ok();
+    client
+        .call(&["CONFIG", "SET", "appendonly", "yes"])
+        .assert_ok();
     wait_until("the base to be written", LONG, || {
         client.info("aof_rewrite_in_progress") == "0" && client.info("aof_rewrite_scheduled") == "0"
     });
@@ -187,13 +189,13 @@ fn saving_and_loading_take_a_bounded_heap() {
         server.start();
         let mut client = server.client();
         let growth = heap_growth(server.pid(), || {
-            client.call(&["DEBUG", "RELOAD"]).ok();
+            client.call(&["DEBUG", "RELOAD"]).assert_ok();
             if key == "list" {
                 // Compressed, a short part of the file stands for much of the value.
                 client
                     .call(&["CONFIG", "SET", "rdbcompression", "yes"])
-                    .ok();
-                client.call(&["DEBUG", "RELOAD"]).ok();
+                    .assert_ok();
+                client.call(&["DEBUG", "RELOAD"]).assert_ok();
                 rewrite(&mut client);
             }
         });
@@ -271,7 +273,9 @@ fn writers_go_on_beside_large_keys_and_a_stalled_replica() {
     consume(&server);
     let (mut writer, mut other) = (server.client(), server.client());
     // This key is in slot 0, and more than sockets hold. So the walk gets no further.
-    writer.call(&["SETRANGE", "{06S}", &(24 * MIB).to_string(), "x"]);
+    writer
+        .call(&["SETRANGE", "{06S}", &(24 * MIB).to_string(), "x"])
+        .assert_no_error();
     let at_cut = state(&server);
     let (mut replica, mut served) = (None, 0);
     let growth = heap_growth(server.pid(), || {
@@ -301,7 +305,7 @@ fn writers_go_on_beside_large_keys_and_a_stalled_replica() {
     // If a write kept the thread, only an INCR just before it and one just after it would be counted.
     assert!(served > 4 * TYPES.len(), "{served}");
     assert!(growth < GROWTH_MAX, "{} MiB", growth / MIB);
-    writer.call(&["FLUSHALL"]).ok();
+    writer.call(&["FLUSHALL"]).assert_ok();
     let snapshot = replica.unwrap().read_snapshot();
     assert_state(&start_from(Launch::eagledb(), &snapshot), &at_cut);
 }
@@ -317,7 +321,9 @@ fn a_write_that_cannot_wait_finishes_the_key() {
         .start();
     fill(&server, &TYPES[1..2], 1000, 1000);
     let mut client = server.client();
-    client.call(&["SETRANGE", "{06S}", &(24 * MIB).to_string(), "x"]);
+    client
+        .call(&["SETRANGE", "{06S}", &(24 * MIB).to_string(), "x"])
+        .assert_no_error();
     let at_cut = digest(&server);
     let replica = StalledReplica::begin(&server);
     let script = "redis.call('SETRANGE', '{06S}', 20000000, 'y') return redis.call('DEL', 'list')";
@@ -340,8 +346,10 @@ fn other_servers_read_and_write_large_values() {
     let noise: Vec<u8> = (0..20_000).map(|_| rng.random()).collect();
     // Compression does not look that far back.
     let noise = noise.repeat(110);
-    client.call(&[&b"SET"[..], b"noise", &noise]).ok();
-    client.call(&[&b"SETRANGE"[..], b"mixed", b"1000000", &noise]);
+    client.call(&[&b"SET"[..], b"noise", &noise]).assert_ok();
+    client
+        .call(&[&b"SETRANGE"[..], b"mixed", b"1000000", &noise])
+        .assert_no_error();
     let (expected, snapshot) = (state(&server), saved(&server));
     for peer in [Peer::Redis70, Peer::Valkey91] {
         let Some(launch) = peer.launch() else {
@@ -360,7 +368,7 @@ fn other_servers_read_and_write_large_values() {
     follow(&replica, &server);
     assert_state(&replica, &expected);
     rewrite(&mut client);
-    client.call(&["DEBUG", "LOADAOF"]).ok();
+    client.call(&["DEBUG", "LOADAOF"]).assert_ok();
     assert_state(&server, &expected);
 }
 

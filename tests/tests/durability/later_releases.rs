@@ -139,12 +139,12 @@ fn replicas_of_redis_7_get_later_payloads_and_commands_in_their_own_form() {
     // For the payloads' checksums.
     client
         .call(&["DEBUG", "SET-SKIP-CHECKSUM-VALIDATION", "1"])
-        .ok();
+        .assert_ok();
     for (key, (kind, value)) in values_with_names().into_iter().enumerate() {
         let payload = [&[kind], &value[..], b"\x0f\0", &[0; 8]].concat();
         client
             .call(&[&b"RESTORE"[..], key.to_string().as_bytes(), b"0", &payload])
-            .ok();
+            .assert_ok();
     }
     assert_hashes(&mut client, 4);
     for line in [
@@ -188,8 +188,8 @@ fn directives_are_accepted_unless_ignoring_them_is_unsafe() {
     );
     client
         .call(&["CONFIG", "SET", "cluster-bus-secret", "0123456789abcdef"])
-        .ok();
-    client.call(&protect).ok();
+        .assert_ok();
+    client.call(&protect).assert_ok();
     client
         .call(&["CONFIG", "SET", "cluster-bus-secret", ""])
         .expect_error();
@@ -223,18 +223,20 @@ fn the_dialect_of_redis_8_8_names_its_version_everywhere() {
             .text(),
         "8.8.0"
     );
-    client.call(&["CONFIG", "SET", "maxmemory", "1gb"]).ok();
+    client
+        .call(&["CONFIG", "SET", "maxmemory", "1gb"])
+        .assert_ok();
     assert_eq!(
         client.call(&["CONFIG", "GET", "dialect"]).items()[1].text(),
         "redis-8.8"
     );
-    client.call(&["CONFIG", "REWRITE"]).ok();
+    client.call(&["CONFIG", "REWRITE"]).assert_ok();
     assert!(
         std::fs::read_to_string(server.config_path())
             .unwrap()
             .contains("dialect redis-8.8")
     );
-    client.call(&["SAVE"]).ok();
+    client.call(&["SAVE"]).assert_ok();
     assert!(
         std::fs::read(server.dir().join("dump.rdb"))
             .unwrap()

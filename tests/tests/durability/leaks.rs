@@ -60,7 +60,7 @@ fn run(server: &Server, peer: &Server, cycle: &str, number: usize) {
         } else if line.starts_with('&') {
             // The reply to PING shows that the server has read the packet.
             client.send(&["PING"]).unwrap();
-            client.call(&words);
+            client.call(&words).assert_no_error();
         } else {
             let reply = client.call(&words);
             assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");

@@ -16,9 +16,9 @@ fn loading_slowly() -> Server {
     let mut client = redis.client();
     for i in 0..KEYS {
         let key = format!("key:{i}");
-        client.call(&["SET", &key, &"x".repeat(1000)]).ok();
+        client.call(&["SET", &key, &"x".repeat(1000)]).assert_ok();
     }
-    client.call(&["SAVE"]).ok();
+    client.call(&["SAVE"]).assert_ok();
     let mut server = Launch::eagledb()
         .option("save", "3600 1")
         .option("loading-process-events-interval-bytes", "1024")
@@ -56,9 +56,13 @@ fn clients_are_told_of_a_file_being_loaded() {
         assert_eq!(error.as_deref(), Some(LOADING), "{refused:?}");
     }
     // A transaction runs if all of its commands are allowed while loading.
-    client.call(&["MULTI"]).ok();
-    client.call(&["CONFIG", "SET", "loglevel", "debug"]);
-    client.call(&["CONFIG", "GET", "loglevel"]);
+    client.call(&["MULTI"]).assert_ok();
+    client
+        .call(&["CONFIG", "SET", "loglevel", "debug"])
+        .assert_no_error();
+    client
+        .call(&["CONFIG", "GET", "loglevel"])
+        .assert_no_error();
     let done = client.call(&["EXEC"]);
     assert_eq!(done.items()[1].items()[1].text(), "debug");
     assert_eq!(client.info("loading"), "1");
@@ -95,18 +99,20 @@ fn a_file_that_is_loaded_anew_shows_too() {
     let mut client = server.client();
     client
         .call(&["DEBUG", "POPULATE", "100", "key", "1000"])
-        .ok();
+        .assert_ok();
     client
         .call(&["CONFIG", "SET", "key-load-delay", "50000"])
-        .ok();
+        .assert_ok();
     let reload = {
         let mut client = server.client();
-        thread::spawn(move || client.call(&["DEBUG", "RELOAD"]).ok())
+        thread::spawn(move || client.call(&["DEBUG", "RELOAD"]).assert_ok())
     };
     wait_until("the loading", Duration::from_secs(60), || {
         client.call(&["GET", "key:1"]).error().as_deref() == Some(LOADING)
     });
-    client.call(&["CONFIG", "SET", "key-load-delay", "0"]).ok();
+    client
+        .call(&["CONFIG", "SET", "key-load-delay", "0"])
+        .assert_ok();
     reload.join().expect("it was reloaded");
     assert_eq!(client.call(&["DBSIZE"]).int(), 100);
 }
@@ -119,11 +125,11 @@ fn flushall_leaves_nothing_in_memory_nor_on_disk() {
     let before = used(&mut client);
     client
         .call(&["DEBUG", "POPULATE", "5000", "key", "100"])
-        .ok();
-    client.call(&["SAVE"]).ok();
+        .assert_ok();
+    client.call(&["SAVE"]).assert_ok();
     assert!(used(&mut client) > before + 500_000);
-    client.call(&["SET", "one", "more"]).ok();
-    client.call(&["FLUSHALL"]).ok();
+    client.call(&["SET", "one", "more"]).assert_ok();
+    client.call(&["FLUSHALL"]).assert_ok();
     let after = used(&mut client);
     assert!(after < before + 200_000, "{before} before, {after} after");
     assert_eq!(client.info("rdb_changes_since_last_save"), "0");
@@ -135,9 +141,9 @@ fn flushall_leaves_nothing_in_memory_nor_on_disk() {
     redis.start();
     assert_eq!(redis.client().call(&["DBSIZE"]).int(), 0);
     // Also within a transaction.
-    client.call(&["SET", "key", "1"]).ok();
-    client.call(&["MULTI"]).ok();
-    client.call(&["FLUSHALL"]);
+    client.call(&["SET", "key", "1"]).assert_ok();
+    client.call(&["MULTI"]).assert_ok();
+    client.call(&["FLUSHALL"]).assert_no_error();
     assert_eq!(client.call(&["EXEC"]).items()[0].text(), "OK");
     assert_eq!(client.call(&["DBSIZE"]).int(), 0);
     assert!(server.stop().success());
@@ -149,12 +155,12 @@ fn a_shutdown_that_was_scheduled_can_be_called_off() {
     let mut client = server.client();
     let refused = client.call(&["SHUTDOWN", "ABORT"]).error();
     assert_eq!(refused.as_deref(), Some("ERR No shutdown in progress."));
-    client.call(&["DEBUG", "PAUSE-CRON", "1"]).ok();
+    client.call(&["DEBUG", "PAUSE-CRON", "1"]).assert_ok();
     server.signal(rustix::process::Signal::TERM);
     wait_until("the signal", Duration::from_secs(20), || {
         client.call(&["SHUTDOWN", "ABORT"]).error().is_none()
     });
-    client.call(&["DEBUG", "PAUSE-CRON", "0"]).ok();
+    client.call(&["DEBUG", "PAUSE-CRON", "0"]).assert_ok();
     assert_eq!(client.call(&["PING"]).text(), "PONG");
     assert!(server.log().contains("Shutdown manually aborted"));
     assert!(server.stop().success());
@@ -168,13 +174,13 @@ fn no_share_is_shown_of_a_snapshot_whose_length_is_not_known() {
         .option("rdb-key-save-delay", "20000")
         .start();
     let fill = ["DEBUG", "POPULATE", "5000", "key", "10000"];
-    primary.client().call(&fill).ok();
+    primary.client().call(&fill).assert_ok();
     let replica = Launch::eagledb()
         .option("repl-diskless-load", "on-empty-db")
         .start();
     let mut client = replica.client();
     let port = primary.port().to_string();
-    client.call(&["REPLICAOF", "127.0.0.1", &port]).ok();
+    client.call(&["REPLICAOF", "127.0.0.1", &port]).assert_ok();
     for (section, read, share) in [
         ("replication", "master_sync_read_bytes", "master_sync_perc"),
         ("persistence", "loading_loaded_bytes", "loading_loaded_perc"),

@@ -103,8 +103,10 @@ fn first_seed() -> u64 {
 /// Disables active expiry, because each server would delete keys at other times.
 fn quiet(server: &Server) -> [Client; 2] {
     let mut clients = [server.client(), server.client()];
-    clients[0].call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]).ok();
-    clients[0].call(&["FLUSHALL"]).ok();
+    clients[0]
+        .call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"])
+        .assert_ok();
+    clients[0].call(&["FLUSHALL"]).assert_ok();
     clients
 }
 
@@ -130,21 +132,27 @@ fn it_has_what_redis_logs() {
         while !is_over(rounds) {
             let mut generator = Generator::new(seed + rounds, [].into());
             for connection in 0..2 {
-                a[connection].call(&["RESET"]);
-                b[connection].call(&["RESET"]);
+                a[connection].call(&["RESET"]).assert_no_error();
+                b[connection].call(&["RESET"]).assert_no_error();
             }
             for client in [&mut a[0], &mut b[0]] {
-                client.call(&["FLUSHALL"]).ok();
-                client.call(&["SET", "round", &rounds.to_string()]).ok();
+                client.call(&["FLUSHALL"]).assert_ok();
+                client
+                    .call(&["SET", "round", &rounds.to_string()])
+                    .assert_ok();
                 // A blocking command that finds an element is logged as it was sent, with the same upper and lower
                 // case.
-                client.call(&["RPUSH", "spelt", "a", "b"]);
-                client.call(&["blmove", "spelt", "spelt", "Left", "right", "1"]);
+                client.call(&["RPUSH", "spelt", "a", "b"]).assert_no_error();
+                client
+                    .call(&["blmove", "spelt", "spelt", "Left", "right", "1"])
+                    .assert_no_error();
                 // The same for PFCOUNT when it stores its result in the key. When it finds a stored result, it is not
                 // logged.
-                client.call(&["PFADD", "counted", "a", "b"]);
-                client.call(&["PFCOUNT", "counted"]);
-                client.call(&["PFCOUNT", "counted"]);
+                client
+                    .call(&["PFADD", "counted", "a", "b"])
+                    .assert_no_error();
+                client.call(&["PFCOUNT", "counted"]).assert_no_error();
+                client.call(&["PFCOUNT", "counted"]).assert_no_error();
             }
             for _ in 0..300 {
                 let step = generator.data_step(2);
@@ -244,7 +252,7 @@ fn its_replay_is_the_pool_after_kill_9() {
             server
                 .client()
                 .call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"])
-                .ok();
+                .assert_ok();
         }
         for command in &stream {
             let command = &obeyed(command);
@@ -256,9 +264,11 @@ fn its_replay_is_the_pool_after_kill_9() {
             let mut client = server.client();
             // Expired keys do not count, and accessing them deletes them.
             for db in 0..16 {
-                client.call(&["SELECT", &db.to_string()]).ok();
+                client.call(&["SELECT", &db.to_string()]).assert_ok();
                 for key in client.call(&["KEYS", "*"]).items() {
-                    client.call(&[b"EXISTS".as_slice(), key.bytes().unwrap()]);
+                    client
+                        .call(&[b"EXISTS".as_slice(), key.bytes().unwrap()])
+                        .assert_no_error();
                 }
             }
             client.call(&["DEBUG", "DIGEST"]).text()

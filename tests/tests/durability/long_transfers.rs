@@ -21,11 +21,11 @@ fn limited(kind: Kind, diskless: &str) -> Launch {
 
 fn fill(client: &mut Client) {
     let value = vec![b'v'; VALUE_BYTES];
-    client.call(&[&b"SET"[..], b"long", &value]).ok();
+    client.call(&[&b"SET"[..], b"long", &value]).assert_ok();
     for first in (0..200_000).step_by(1000) {
         let mut add = vec!["SADD".to_owned(), "many".to_owned()];
         add.extend((first..first + 1000).map(|number| format!("a member of the set: {number}")));
-        client.call(&add);
+        client.call(&add).assert_no_error();
     }
 }
 
@@ -50,7 +50,9 @@ fn stream_too_much(primary: &Server) {
     let mut client = primary.client();
     let port = primary.port().to_string();
     let mut follower = replica.client();
-    follower.call(&["REPLICAOF", "127.0.0.1", &port]).ok();
+    follower
+        .call(&["REPLICAOF", "127.0.0.1", &port])
+        .assert_ok();
     wait_until("the snapshot to be on its way", LONG, || {
         let line = client.call(&["INFO", "replication"]).text();
         line.contains("state=send_bulk") || line.contains("state=wait_bgsave")
@@ -58,7 +60,7 @@ fn stream_too_much(primary: &Server) {
     replica.signal(Signal::STOP);
     for number in 0..24 {
         let key = format!("key:{number}");
-        client.call(&["SET", &key, &"x".repeat(MIB)]).ok();
+        client.call(&["SET", &key, &"x".repeat(MIB)]).assert_ok();
     }
     let told = "scheduled to be closed ASAP for overcoming of output buffer limits";
     wait_until("the link to be closed", LONG, || {

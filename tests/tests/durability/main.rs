@@ -1,4 +1,5 @@
 //! What lasts: the pool, files and replicas, through restarts, kill -9, full disks and failed links.
+#![deny(unused_must_use)]
 
 mod ageing;
 mod append_only;

@@ -40,7 +40,7 @@ fn the_keys_cost_together_what_the_pool_has_allocated() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
     for (name, how) in kinds {
-        client.call(&["FLUSHALL", "SYNC"]).ok();
+        client.call(&["FLUSHALL", "SYNC"]).assert_ok();
         let before = allocated(&mut client);
         let keys = write_all(&mut client, name, how, 1);
         let taken = allocated(&mut client) - before;
@@ -77,7 +77,7 @@ fn the_overheads_are_all_that_is_not_keys_and_values() {
                 .collect::<Vec<_>>(),
         )
     };
-    client.pipeline(&(0..2000).map(set).collect::<Vec<_>>());
+    client.run_all(&(0..2000).map(set).collect::<Vec<_>>());
     let stats = client.call(&["MEMORY", "STATS"]);
     let int = |name| figure(&stats, name).int();
     assert_eq!(int("dataset.bytes"), 2000 * 32);
@@ -133,7 +133,7 @@ fn the_read_buffers_of_idle_clients_take_little_of_a_cache() {
     let mut clients = Vec::from_iter((0..10).map(|_| server.client()));
     let value = "v".repeat(3 << 20);
     for client in &mut clients {
-        client.call(&["SET", "large", &value]).ok();
+        client.call(&["SET", "large", &value]).assert_ok();
     }
     let bytes = number(&mut server.client(), "mem_clients_normal");
     assert!(bytes < 16 << 20, "{bytes}");
@@ -145,7 +145,9 @@ fn a_limit_below_what_is_used_is_warned_of() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
     for bytes in ["1gb", "0", "1000"] {
-        client.call(&["CONFIG", "SET", "maxmemory", bytes]).ok();
+        client
+            .call(&["CONFIG", "SET", "maxmemory", bytes])
+            .assert_ok();
     }
     assert_eq!(server.log().matches("new maxmemory value").count(), 1);
     assert!(server.log().contains(WARNING), "{}", server.log());

@@ -19,13 +19,13 @@ fn redis() -> Launch {
 
 /// Starts two clusters: three Redis shards with some keys, and four empty EagleDB shards that forward commands.
 fn clusters() -> (Cluster, Cluster) {
-    let old = Cluster::create(vec![redis(); 3]).without_failures();
+    let old = Cluster::create(vec![redis(); 3]);
     let mut client = old.client();
     for key in (0..600).map(|number| format!("key:{number}")) {
-        client.call(&["SET", &key, &key]).unwrap().ok();
+        client.call(&["SET", &key, &key]).unwrap().assert_ok();
     }
     let launch = preset::eagledb().option("cluster-routing", "proxy");
-    (old, Cluster::create(vec![launch; 4]).without_failures())
+    (old, Cluster::create(vec![launch; 4]))
 }
 
 fn begin(from: &Server, to: &Server, more: &str) -> Running {
@@ -45,7 +45,7 @@ fn digests(primaries: &[Server]) -> BTreeMap<String, String> {
     let mut all = BTreeMap::new();
     for mut client in primaries.iter().map(Server::client) {
         // After a client has sent CLUSTER INFO, a forwarding node treats it as a cluster client. KEYS then lists only the node's own keys.
-        client.call(&["CLUSTER", "INFO"]);
+        client.call(&["CLUSTER", "INFO"]).assert_no_error();
         for key in must(&mut client, "KEYS *").items() {
             let digest = client.call(&["DEBUG", "DIGEST-VALUE", &key.text()]);
             assert_eq!(all.insert(key.text(), digest.items()[0].text()), None);
@@ -58,7 +58,10 @@ fn digests(primaries: &[Server]) -> BTreeMap<String, String> {
 fn a_cluster_moves_amid_writers_to_other_shards_and_to_a_single_server() {
     let ((old, new), single) = (clusters(), [preset::eagledb().start()]);
     let library = "#!lua name=lib\nredis.register_function('f', function() return 7 end)";
-    old.nodes[2].client().call(&["FUNCTION", "LOAD", library]);
+    old.nodes[2]
+        .client()
+        .call(&["FUNCTION", "LOAD", library])
+        .assert_no_error();
     let mut moves = Vec::new();
     old.while_writing(|| {
         moves.extend([&new.nodes[1], &single[0]].map(|to| until_asked(&old.nodes[1], to, LOGIN)));
@@ -79,7 +82,10 @@ fn a_cluster_moves_amid_writers_to_other_shards_and_to_a_single_server() {
     let said = begin(&new.nodes[0], &new.nodes[1], "--replace").finish();
     assert!(said.failure().contains("the same cluster"));
     for key in KEYS_OF_ALL {
-        new.client().call(&["SET", key, "stale"]).unwrap().ok();
+        new.client()
+            .call(&["SET", key, "stale"])
+            .unwrap()
+            .assert_ok();
     }
     let mut running = until_asked(&single[0], &new.nodes[0], "--replace");
     running.answer("yes");
@@ -94,7 +100,7 @@ fn a_failover_or_a_moved_slot_ends_the_move_with_that_cause() {
     wait_online(&old.nodes[2]);
     let fail_over = || {
         let mut client = old.nodes[heir].client();
-        must(&mut client, "CLUSTER FAILOVER TAKEOVER");
+        must(&mut client, "CLUSTER FAILOVER TAKEOVER").assert_no_error();
         wait_until("the failover", LONG, || client.info("role") == "master");
     };
     // Choose a slot that has no keys, so that moving it cannot misplace a key.
@@ -121,11 +127,14 @@ fn a_failover_or_a_moved_slot_ends_the_move_with_that_cause() {
 fn a_write_that_no_shard_reports_is_found() {
     let (old, new) = clusters();
     for node in &old.nodes {
-        must(&mut node.client(), "ACL SETUSER shop -client");
+        must(&mut node.client(), "ACL SETUSER shop -client").assert_no_error();
     }
     let mut running = until_asked(&old.nodes[0], &new.nodes[0], LOGIN);
-    old.client().call(&["SET", "foo", "1"]).unwrap().ok();
-    new.client().call(&["SET", "{foo}extra", "1"]).unwrap().ok();
+    old.client().call(&["SET", "foo", "1"]).unwrap().assert_ok();
+    new.client()
+        .call(&["SET", "{foo}extra", "1"])
+        .unwrap()
+        .assert_ok();
     running.answer("yes");
     let said = running.finish().failure();
     let causes = ["\"foo\" of database 0 is missing", "\"{foo}extra\" of"];
@@ -138,7 +147,7 @@ fn a_user_with_a_namespace_deletes_no_key_of_others() {
     let new = (preset::eagledb().config_file("user shop on >secret ~* &* +@all\n"))
         .option("user-namespaces", "shop")
         .start_alone();
-    must(&mut new.client(), "SET precious 1");
+    must(&mut new.client(), "SET precious 1").assert_no_error();
     let mut running = begin(&old, &new, "--to-user shop --to-pass secret --replace");
     running.answer_unless_ended("yes");
     let said = running.finish().text;
@@ -155,7 +164,7 @@ fn the_checks_do_not_warn_of_their_own_commands() {
 
 #[test]
 fn libraries_that_differ_between_shards_stop_the_move() {
-    let old = Cluster::create(vec![redis(); 3]).without_failures();
+    let old = Cluster::create(vec![redis(); 3]);
     let new = preset::eagledb().start();
     let load = |shard: usize, name: &str, value: u8| {
         let code = format!(
@@ -211,15 +220,19 @@ fn a_name_may_stand_for_all_nodes_of_a_shard() {
     must(
         &mut replica.client(),
         &format!("CLUSTER MEET 127.0.0.1 {port}"),
-    );
+    )
+    .assert_no_error();
     wait_until("the primary to know its replica", LONG, || {
-        replica.client().call(&["CLUSTER", "REPLICATE", &id]);
+        replica
+            .client()
+            .call(&["CLUSTER", "REPLICATE", &id])
+            .assert_no_error();
         must(&mut primary.client(), "CLUSTER NODES")
             .text()
             .contains("slave")
     });
     wait_online(&primary);
-    must(&mut primary.client(), "SET key value");
+    must(&mut primary.client(), "SET key value").assert_no_error();
     let ports = [port, replica.port()];
     let name = crate::move_by_scan::proxy(move |number| ports[number.min(1)], |_| ());
     let new = preset::eagledb().start();

@@ -39,7 +39,7 @@ fn until_asked(from: &Server, to: &Server, options: &[&str]) -> Running {
 
 fn signed_in(server: &Server, password: &str) -> Client {
     let mut client = server.client();
-    client.call(&["AUTH", password]).ok();
+    client.call(&["AUTH", password]).assert_ok();
     client
 }
 
@@ -62,7 +62,7 @@ fn users_are_copied_on_request() {
         .start();
     let new = preset::eagledb().start();
     let rules = ["ACL", "SETUSER", "shop", "on", ">word", "~shop:*", "+@read"];
-    old.client().call(&rules).ok();
+    old.client().call(&rules).assert_ok();
     let (from, to) = (old.address(), new.address());
     let said = admin::run(&[
         "move",
@@ -76,7 +76,7 @@ fn users_are_copied_on_request() {
     .success();
     assert!(said.contains("only until a restart"), "{said}");
     let mut client = new.client();
-    client.call(&["AUTH", "shop", "word"]).ok();
+    client.call(&["AUTH", "shop", "word"]).assert_ok();
     assert!(client.call(&["GET", "shop:1"]).is_nil());
     assert!(
         client
@@ -187,12 +187,12 @@ fn all_obstacles_are_named_and_nothing_is_changed() {
             "-psync",
             "-replconf",
         ])
-        .ok();
+        .assert_ok();
     let new = preset::eagledb()
         .option("databases", "1")
         .config_file("rename-command RPUSH \"\"\n")
         .start();
-    new.client().call(&["SET", "own", "1"]).ok();
+    new.client().call(&["SET", "own", "1"]).assert_ok();
     let said = run(
         &old,
         &new,
@@ -229,7 +229,9 @@ fn there_is_no_handover_to_a_server_that_has_left_out_a_write() {
         .config_file("rename-command RPUSH \"\"\n")
         .start();
     let mut running = until_asked(&old, &new, &[]);
-    old.client().call(&["RPUSH", "list", "lost"]);
+    old.client()
+        .call(&["RPUSH", "list", "lost"])
+        .assert_no_error();
     running.answer("yes");
     assert!(
         running
@@ -259,7 +261,7 @@ fn the_old_server_stays_the_primary_if_it_cannot_reach_the_new_one() {
     let said = run(&old, &new, &options).failure();
     assert!(said.contains("is still the primary"), "{said}");
     let mut client = old.client();
-    client.call(&["SET", "taken", "again"]).ok();
+    client.call(&["SET", "taken", "again"]).assert_ok();
     assert_eq!(
         client.call(&["CONFIG", "GET", "masterauth"]).items()[1].text(),
         ""
@@ -280,7 +282,7 @@ fn a_server_that_ends_before_the_handover_changes_no_role() {
             .failure()
             .contains("The old server was not changed")
     );
-    old.client().call(&["SET", "still", "taken"]).ok();
+    old.client().call(&["SET", "still", "taken"]).assert_ok();
 }
 
 #[test]
@@ -304,7 +306,7 @@ fn servers_that_speak_only_tls_are_moved() {
         server
             .client()
             .call(&["CONFIG", "SET", "tls-replication", "yes"])
-            .ok();
+            .assert_ok();
     }
     for (from, to) in [(&old, &new), (&new, &old)] {
         assert!(run(from, to, &options).success().contains(&given.join(" ")));
@@ -318,9 +320,13 @@ fn the_warning_of_unknown_commands_leaves_out_what_nodes_send_each_other() {
         .option("repl-diskless-sync-delay", "0")
         .start();
     let mut client = old.client();
-    client.call(&["CLIENT", "ROUTING", "REDIRECT"]);
-    client.call(&["FT._LIST"]);
-    client.call(&["BF.EXISTS", "filter", "item"]);
+    client
+        .call(&["CLIENT", "ROUTING", "REDIRECT"])
+        .assert_no_error();
+    client.call(&["FT._LIST"]).assert_no_error();
+    client
+        .call(&["BF.EXISTS", "filter", "item"])
+        .assert_no_error();
     assert!(client.info("cmdstat_client|routing").starts_with("calls=1"));
     let said = run(&old, &Launch::redis().start(), &["--check"]).success();
     assert!(
@@ -348,8 +354,8 @@ fn a_replica_with_other_data_does_not_take_over() {
     ];
     let write = |server: &Server, line| {
         let mut client = server.client();
-        must(&mut client, "SELECT 2");
-        must(&mut client, line);
+        must(&mut client, "SELECT 2").assert_no_error();
+        must(&mut client, line).assert_no_error();
     };
     cases.iter().for_each(|(line, _)| write(&old, line));
     let mut running = until_asked(&old, &new, &[]);
@@ -414,13 +420,13 @@ fn the_arguments_and_the_version_of_a_module_are_checked_first() {
         "{said}"
     );
     let mut client = ours.client();
-    must(&mut client, "CONFIG SET ts-compaction-policy MAX:1000m:0");
+    must(&mut client, "CONFIG SET ts-compaction-policy MAX:1000m:0").assert_no_error();
     run(&stack, &ours.address(), "--check").success();
-    must(&mut client, "TS.ADD plain 1 1");
-    must(&mut client, "CONFIG RESETSTAT");
+    must(&mut client, "TS.ADD plain 1 1").assert_no_error();
+    must(&mut client, "CONFIG RESETSTAT").assert_no_error();
     run(&ours.address(), &stack, "--check").success();
-    must(&mut client, "TS.ADD later 1 nan");
-    must(&mut client, "CONFIG RESETSTAT");
+    must(&mut client, "TS.ADD later 1 nan").assert_no_error();
+    must(&mut client, "CONFIG RESETSTAT").assert_no_error();
     for option in ["--check", "--yes"] {
         let said = run(&ours.address(), &stack, option).failure();
         assert!(

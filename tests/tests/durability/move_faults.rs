@@ -102,7 +102,8 @@ fn run(preset: Preset, fault: Fault, is_by_scan: bool, step: usize) {
         must(
             &mut old.client(),
             "ACL SETUSER default -client|tracking -config",
-        );
+        )
+        .assert_no_error();
     }
     let (from, to) = (old.address(), new.address());
     let mut line = vec!["move", "--from", &from, "--to", &to];
@@ -123,13 +124,14 @@ fn run(preset: Preset, fault: Fault, is_by_scan: bool, step: usize) {
         Fault::SourceRebooted => restart(&mut old),
         Fault::SourceFailsOver => {
             let heir = heir.as_ref().unwrap();
-            must(&mut heir.client(), "REPLICAOF NO ONE");
+            must(&mut heir.client(), "REPLICAOF NO ONE").assert_no_error();
             // Give the former primary a wrong password, so that it cannot replicate the writes of its successor.
-            must(&mut old.client(), "CONFIG SET masterauth wrong");
+            must(&mut old.client(), "CONFIG SET masterauth wrong").assert_no_error();
             must(
                 &mut old.client(),
                 &format!("REPLICAOF 127.0.0.1 {}", heir.port()),
-            );
+            )
+            .assert_no_error();
         }
         Fault::TargetKilled | Fault::TargetRebooted => restart(&mut new),
         Fault::TargetFull => drop(must(&mut target, "CONFIG SET maxmemory 1mb")),
@@ -137,11 +139,12 @@ fn run(preset: Preset, fault: Fault, is_by_scan: bool, step: usize) {
             must(
                 &mut target,
                 "CONFIG SET maxmemory 1mb maxmemory-policy allkeys-random",
-            );
+            )
+            .assert_no_error();
         }
         Fault::TargetDamaged => {
-            must(&mut target, "CONFIG SET replica-read-only no");
-            must(&mut target, "SETRANGE key:7 2000 x");
+            must(&mut target, "CONFIG SET replica-read-only no").assert_no_error();
+            must(&mut target, "SETRANGE key:7 2000 x").assert_no_error();
         }
     }
     if fault != Fault::EventsOff {

@@ -22,9 +22,9 @@ fn ready(port: u16) -> Client {
 fn fill(client: &mut Client) {
     for index in 0..500 {
         let key = format!("key:{index}");
-        client.call(&["SET", &key, &"v".repeat(index)]).ok();
+        client.call(&["SET", &key, &"v".repeat(index)]).assert_ok();
         if index % 3 == 0 {
-            client.call(&["EXPIRE", &key, "100000"]);
+            client.call(&["EXPIRE", &key, "100000"]).assert_no_error();
         }
     }
     let rest = "HSET hash a 1 b 2|RPUSH list 1 2 3|SADD set x y|ZADD zset 1 a 2 b|XADD stream 1-1 f v|PFADD log x y";
@@ -67,7 +67,7 @@ fn by_file() {
         for round in 0..2 {
             for (block, ours) in [(there, true), (back, false)] {
                 let mut client = ready(port);
-                client.call(&["INCR", "moves"]);
+                client.call(&["INCR", "moves"]).assert_no_error();
                 let before = digest(&mut client);
                 drop(client);
                 reader.follow(block);
@@ -103,8 +103,8 @@ fn by_replica() {
         let mut client = ready(ports[at]);
         assert_eq!(is_eagledb(&mut client), at == 1);
         assert_eq!(digest(&mut client), before);
-        client.call(&["SET", "new", "write"]).ok();
-        client.call(&["DEL", "new"]);
+        client.call(&["SET", "new", "write"]).assert_ok();
+        client.call(&["DEL", "new"]).assert_no_error();
     }
 }
 
@@ -125,7 +125,10 @@ fn by_slot() {
     let mut client = cluster.client();
     for index in 0..2000 {
         let key = format!("key:{index}");
-        client.call(&["SET", &key, &index.to_string()]).unwrap();
+        client
+            .call(&["SET", &key, &index.to_string()])
+            .unwrap()
+            .assert_no_error();
     }
     reader.follow(&PAGE.block("by slot"));
     reader.follow(&PAGE.block("by slot empty"));
@@ -176,7 +179,7 @@ fn a_cluster_with_one_command_while_clients_write() {
         let launch = launch.option("cluster-allow-replica-migration", "no");
         launch.option("repl-diskless-sync-delay", "0")
     };
-    let mut cluster = Cluster::create(vec![at_once(Launch::redis()); 3]).without_failures();
+    let mut cluster = Cluster::create(vec![at_once(Launch::redis()); 3]);
     let own_replica = cluster.add_replica(at_once(Launch::redis()), 0);
     eagledb_tests::replicas::wait_linked(&cluster.nodes[own_replica]);
     cluster.wait_agreed();

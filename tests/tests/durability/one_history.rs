@@ -19,7 +19,7 @@ fn write(server: &Server, prefix: &str, count: usize) {
     for at in 0..count {
         client
             .call(&["SET", &format!("{prefix}:{at}"), prefix])
-            .ok();
+            .assert_ok();
     }
 }
 
@@ -120,7 +120,7 @@ fn a_primary_that_was_replaced_continues_from_its_end() {
     write(&old, "key", 100);
     assert_same(&old, &new);
     old.kill9();
-    new.client().call(&["REPLICAOF", "NO", "ONE"]).ok();
+    new.client().call(&["REPLICAOF", "NO", "ONE"]).assert_ok();
     write(&new, "later", 100);
     old.start();
     follow(&old, &new);

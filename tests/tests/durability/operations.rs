@@ -138,7 +138,7 @@ fn configuration_comes_from_file_then_command_line_and_is_rewritten() {
             "maxclients",
             "400",
         ])
-        .ok();
+        .assert_ok();
     let error = client
         .call(&[
             "CONFIG",
@@ -155,7 +155,7 @@ fn configuration_comes_from_file_then_command_line_and_is_rewritten() {
         "77",
         "a refused CONFIG SET changes nothing"
     );
-    client.call(&["CONFIG", "REWRITE"]).ok();
+    client.call(&["CONFIG", "REWRITE"]).assert_ok();
     let rewritten = std::fs::read_to_string(server.config_path()).unwrap();
     assert!(
         rewritten.contains("# kept\n") && rewritten.contains("maxclients 400\n"),
@@ -197,8 +197,8 @@ fn passwords_unix_socket_and_client_limits() {
         wrong.as_deref(),
         Some("WRONGPASS invalid username-password pair or user is disabled.")
     );
-    client.call(&["AUTH", "secret"]).ok();
-    client.call(&["SET", "a", "1"]).ok();
+    client.call(&["AUTH", "secret"]).assert_ok();
+    client.call(&["SET", "a", "1"]).assert_ok();
 
     let mut socket = UnixStream::connect(server.dir().join("server.sock")).unwrap();
     socket.write_all(b"AUTH secret\r\nGET a\r\n").unwrap();
@@ -229,7 +229,9 @@ fn metrics_and_health_are_served() {
     assert!(page(number, "/nosuch").starts_with("HTTP/1.1 404"));
     let mut client = server.client();
     for index in 0..100 {
-        client.call(&["SET", &format!("key:{index}"), "x"]).ok();
+        client
+            .call(&["SET", &format!("key:{index}"), "x"])
+            .assert_ok();
     }
     let metrics = page(number, "/metrics");
     let body = metrics.split_once("\r\n\r\n").expect("a body").1;
@@ -268,7 +270,7 @@ fn metrics_and_health_are_served() {
 #[test]
 fn damaged_foreign_and_locked_pools_are_refused_and_left_alone() {
     let mut server = Launch::eagledb().start();
-    server.client().call(&["SET", "a", "1"]).ok();
+    server.client().call(&["SET", "a", "1"]).assert_ok();
     let pool = server.pool_path().expect("EagleDB keeps a pool");
     let dir = pool.parent().unwrap().to_owned();
     let line = |port: &Port| {
@@ -366,7 +368,7 @@ fn a_client_that_sends_slowly_or_waits_for_a_script_is_not_idle() {
     let closed = || server.log().matches("Closing idle client").count();
     let known_client = || {
         let mut client = server.client();
-        client.call(&["CONFIG", "SET", "timeout", "5"]).ok();
+        client.call(&["CONFIG", "SET", "timeout", "5"]).assert_ok();
         client
     };
     let [mut sends, _idle] = [(); 2].map(|()| known_client());
@@ -379,7 +381,7 @@ fn a_client_that_sends_slowly_or_waits_for_a_script_is_not_idle() {
         .send_raw(b"\r\n")
         .and_then(|()| sends.flush())
         .unwrap();
-    sends.receive().unwrap().ok();
+    sends.receive().unwrap().assert_ok();
 
     let mut waits = known_client();
     let slow = "redis.log(redis.LOG_WARNING, 'has begun') local last = redis.call('TIME')[1] + 7 \
@@ -391,7 +393,7 @@ fn a_client_that_sends_slowly_or_waits_for_a_script_is_not_idle() {
     wait_until("the script", Duration::from_secs(60), || {
         server.log().contains("has begun")
     });
-    waits.call(&["SET", "key", "v"]).ok();
+    waits.call(&["SET", "key", "v"]).assert_ok();
     assert_eq!(sends.receive().unwrap().int(), 1);
 }
 
@@ -400,7 +402,7 @@ fn idle_clients_and_slow_readers_are_let_go() {
     let server = Launch::eagledb().start();
     let mut idle = server.client();
     // Set only now, because a client whose first request is delayed would count as idle too.
-    idle.call(&["CONFIG", "SET", "timeout", "1"]).ok();
+    idle.call(&["CONFIG", "SET", "timeout", "1"]).assert_ok();
     assert!(
         idle.receive_within(Duration::from_secs(30)).is_err(),
         "nothing is said to an idle client"
@@ -411,7 +413,9 @@ fn idle_clients_and_slow_readers_are_let_go() {
         .option("client-output-buffer-limit", "normal 1mb 0 0")
         .start();
     let mut control = server.client();
-    control.call(&["SET", "big", &"x".repeat(512 * 1024)]).ok();
+    control
+        .call(&["SET", "big", &"x".repeat(512 * 1024)])
+        .assert_ok();
     let mut slow = server.client();
     for _ in 0..100 {
         slow.send(&["GET", "big"]).unwrap();

@@ -36,8 +36,8 @@ fn wait_applied(primary: &mut Client, replica: &Server) {
 
 /// Makes the hash of [`OF_VALKEY`].
 fn timed_hash(client: &mut Client, key: &str) {
-    call(client, &format!("HSET {key} f a g b"));
-    call(client, &format!("HPEXPIREAT {key} {LATER_MS} FIELDS 1 g"));
+    call(client, &format!("HSET {key} f a g b")).assert_no_error();
+    call(client, &format!("HPEXPIREAT {key} {LATER_MS} FIELDS 1 g")).assert_no_error();
 }
 
 fn dumped(client: &mut Client, key: &str) -> Vec<u8> {
@@ -53,17 +53,17 @@ fn files_and_payloads_have_the_version_of_the_dialect() {
     ] {
         let server = Launch::eagledb().option("dialect", dialect).start();
         let mut client = server.client();
-        call(&mut client, "SET string v");
-        call(&mut client, "XADD stream 1-1 a b");
-        call(&mut client, "XGROUP CREATE stream g 0");
-        call(&mut client, "XREADGROUP GROUP g c STREAMS stream >");
+        call(&mut client, "SET string v").assert_no_error();
+        call(&mut client, "XADD stream 1-1 a b").assert_no_error();
+        call(&mut client, "XGROUP CREATE stream g 0").assert_no_error();
+        call(&mut client, "XREADGROUP GROUP g c STREAMS stream >").assert_no_error();
         timed_hash(&mut client, "hash");
         let payloads = ["string", "stream", "hash"].map(|key| dumped(&mut client, key));
         let form = |payload: &Vec<u8>| (payload[0], payload[payload.len() - 10]);
         assert_eq!(payloads.each_ref().map(form), forms, "{dialect}");
         assert_eq!(payloads[2] == OF_VALKEY, dialect == "valkey-9.1");
         let digest = call(&mut client, "DEBUG DIGEST").text();
-        call(&mut client, "DEBUG RELOAD");
+        call(&mut client, "DEBUG RELOAD").assert_no_error();
         assert_eq!(call(&mut client, "DEBUG DIGEST").text(), digest);
         let file = fs::read(server.dir().join("dump.rdb")).unwrap();
         assert!(file.starts_with(signature), "{dialect}");
@@ -74,29 +74,31 @@ fn files_and_payloads_have_the_version_of_the_dialect() {
 fn write_later_things(client: &mut Client) {
     let (fields, long) = ("FIELDS 1 f", "x".repeat(100_000));
     timed_hash(client, "stream");
-    call(client, &format!("HSETEX plain {fields} 1"));
+    call(client, &format!("HSETEX plain {fields} 1")).assert_no_error();
     call(
         client,
         &format!("HSETEX fields FNX EX 1000 {fields} {long}"),
-    );
-    call(client, "MULTI");
-    call(client, "INCR counter");
-    call(client, &format!("HSETEX float EX 1000 {fields} 1"));
-    call(client, "HINCRBYFLOAT float f 0.5");
-    call(client, "HPERSIST stream FIELDS 1 g");
-    call(client, "EXEC");
-    call(client, "HSET short f 1");
-    call(client, "HPEXPIRE short 50 FIELDS 1 f");
-    restore(client, "valkey", OF_VALKEY).ok();
+    )
+    .assert_no_error();
+    call(client, "MULTI").assert_no_error();
+    call(client, "INCR counter").assert_no_error();
+    call(client, &format!("HSETEX float EX 1000 {fields} 1")).assert_no_error();
+    call(client, "HINCRBYFLOAT float f 0.5").assert_no_error();
+    call(client, "HPERSIST stream FIELDS 1 g").assert_no_error();
+    call(client, "EXEC").assert_no_error();
+    call(client, "HSET short f 1").assert_no_error();
+    call(client, "HPEXPIRE short 50 FIELDS 1 f").assert_no_error();
+    restore(client, "valkey", OF_VALKEY).assert_ok();
     // Packed, it is much shorter than in any other form.
     for field in 0..50 {
         call(
             client,
             &format!("HSETEX packed PXAT {LATER_MS} FIELDS 1 a-long-name-{field} value"),
-        );
+        )
+        .assert_no_error();
     }
     let payload = dumped(client, "packed");
-    restore(client, "restored", &payload).ok();
+    restore(client, "restored", &payload).assert_ok();
     restore_streams(client);
     wait_until("the fields to expire", LONG, || {
         call(client, "HGETALL short").items().is_empty()
@@ -124,8 +126,8 @@ fn redis_7_0_follows_whatever_is_stored_and_has_the_same_offsets() {
     wait_online(&primary);
     follow(&own, &primary);
     write_later_things(&mut client);
-    call(&mut client, "CLIENT KILL TYPE replica");
-    call(&mut client, "HSETEX last EX 1000 FIELDS 1 f v");
+    call(&mut client, "CLIENT KILL TYPE replica").assert_no_error();
+    call(&mut client, "HSETEX last EX 1000 FIELDS 1 f v").assert_no_error();
     wait_applied(&mut client, &old);
     wait_applied(&mut client, &own);
     let (mut theirs, mut ours) = (old.client(), own.client());
@@ -147,12 +149,13 @@ fn redis_7_0_follows_whatever_is_stored_and_has_the_same_offsets() {
     );
 
     // It lacks the expiry of fields, so it takes over only by force. The others go on from their own offsets.
-    call(&mut client, "CONFIG SET repl-ping-replica-period 3600");
+    call(&mut client, "CONFIG SET repl-ping-replica-period 3600").assert_no_error();
     wait_applied(&mut client, &old);
     call(
         &mut client,
         &format!("FAILOVER TO 127.0.0.1 {} FORCE TIMEOUT 1", old.port()),
-    );
+    )
+    .assert_no_error();
     wait_until("the handover", LONG, || theirs.info("role") == "master");
     wait_linked(&primary);
     assert_eq!(number(&mut theirs, "sync_full"), 0);
@@ -168,17 +171,17 @@ fn arrays_are_left_out_by_name_for_a_replica_without_them() {
         .start();
     follow(&old, &primary);
     let mut client = primary.client();
-    call(&mut client, "SET replaced 1");
+    call(&mut client, "SET replaced 1").assert_no_error();
     let words = ["DEBUG", "REPLICATE", "RESTORE", "replaced", "0"].map(str::as_bytes);
     client
         .call(&[&words[..], &[ARRAY, b"REPLACE"]].concat())
-        .ok();
+        .assert_ok();
     // Requests of each length, around those that need another stand-in.
     for len in (1..10).chain(80..100) {
         let value = "v".repeat(len);
-        call(&mut client, &format!("DEBUG REPLICATE ARSET a 0 {value}"));
+        call(&mut client, &format!("DEBUG REPLICATE ARSET a 0 {value}")).assert_no_error();
     }
-    call(&mut client, "SET last 1");
+    call(&mut client, "SET last 1").assert_no_error();
     wait_applied(&mut client, &old);
     let keys = old.client().call(&["KEYS", "*"]);
     assert_eq!(
@@ -247,7 +250,8 @@ fn a_replica_gets_the_version_that_its_handshake_shows() {
         call(
             &mut client,
             &format!("CONFIG SET repl-oldest-redis {oldest}"),
-        );
+        )
+        .assert_no_error();
         let (snapshot, mut stream) = join(&primary, options);
         assert!(snapshot.starts_with(signature), "{options}");
         let key = snapshot.windows(6).find(|key| key.ends_with(b"\x04hash"));
@@ -255,9 +259,9 @@ fn a_replica_gets_the_version_that_its_handshake_shows() {
         // The RDB type 16 is a hash without the expiry times of its fields. A replica that gets this type lacks data, so it must also get a
         // CONFIG command that prevents its promotion.
         if kind == 16 {
-            next_request(&mut stream, "CONFIG");
+            next_request(&mut stream, "CONFIG").assert_no_error();
         }
-        restore(&mut client, "hash", &payload).ok();
+        restore(&mut client, "hash", &payload).assert_ok();
         let request = next_request(&mut stream, "RESTORE");
         let sent = request.items()[3].bytes().unwrap();
         assert_eq!((sent[0], sent[sent.len() - 10]), restored, "{options}");
@@ -272,7 +276,7 @@ fn a_payload_without_room_for_an_older_form_costs_one_snapshot() {
     let old = Launch::redis().start();
     follow(&old, &primary);
     let mut theirs = old.client();
-    call(&mut theirs, "REPLICAOF 127.0.0.1 0");
+    call(&mut theirs, "REPLICAOF 127.0.0.1 0").assert_no_error();
     wait_until("the replica to be gone", LONG, || {
         number(&mut client, "connected_slaves") == 0
     });
@@ -280,14 +284,16 @@ fn a_payload_without_room_for_an_older_form_costs_one_snapshot() {
         call(
             &mut client,
             &format!("HSETEX packed PXAT {LATER_MS} FIELDS 1 a-long-name-{field} value"),
-        );
+        )
+        .assert_no_error();
     }
     let payload = dumped(&mut client, "packed");
-    restore(&mut client, "restored", &payload).ok();
+    restore(&mut client, "restored", &payload).assert_ok();
     call(
         &mut theirs,
         &format!("REPLICAOF 127.0.0.1 {}", primary.port()),
-    );
+    )
+    .assert_no_error();
     wait_until("the key to arrive", LONG, || {
         theirs.call(&["HLEN", "restored"]) == client.call(&["HLEN", "restored"])
     });

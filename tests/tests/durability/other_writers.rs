@@ -22,8 +22,8 @@ pub fn restore(client: &mut Client, key: &str, payload: &[u8]) -> Reply {
 
 /// Restores both streams of Redis 8.8.
 pub fn restore_streams(client: &mut Client) {
-    restore(client, "given", GIVEN_BACK).ok();
-    restore(client, "produced", PRODUCED).ok();
+    restore(client, "given", GIVEN_BACK).assert_ok();
+    restore(client, "produced", PRODUCED).assert_ok();
 }
 
 #[track_caller]
@@ -54,7 +54,7 @@ fn streams_of_redis_8_8_are_read() {
     let server = start_with(Launch::eagledb(), &dump("REDIS0014", &records));
     let mut client = server.client();
     assert_streams(&mut client);
-    client.call(&["FLUSHALL"]).ok();
+    client.call(&["FLUSHALL"]).assert_ok();
     restore_streams(&mut client);
     assert_streams(&mut client);
 }
@@ -80,8 +80,8 @@ fn the_version_check_concerns_payloads_and_in_valkeys_dialect_files() {
     assert_eq!(text, "ERR DUMP payload version or checksum are wrong");
     client
         .call(&["CONFIG", "SET", "rdb-version-check", "relaxed"])
-        .ok();
-    restore(&mut client, "b", VERSION_222).ok();
+        .assert_ok();
+    restore(&mut client, "b", VERSION_222).assert_ok();
     assert_eq!(client.call(&["EXISTS", "a", "b"]).int(), 2);
 
     let mut valkey = Launch::eagledb().option("dialect", "valkey-9.1").settle();

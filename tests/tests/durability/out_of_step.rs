@@ -225,7 +225,7 @@ fn what_is_unknown_here_ends_the_link_by_name_and_nothing_after_it_is_applied() 
         // Only now it comes again, and asks for the transaction.
         client
             .call(&["CONFIG", "SET", "replica-skip-unknown-commands", "yes"])
-            .ok();
+            .assert_ok();
         let (mut replica, asked) = Replica::accept(&listener);
         assert_eq!(asked[1..], [ID, &(known.len() + 1).to_string()]);
         assert_eq!(server.log().matches(name).count(), 1);

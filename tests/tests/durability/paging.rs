@@ -36,7 +36,7 @@ fn write_all(client: &mut Client, version: usize) {
     for first in (0..KEYS).step_by(50) {
         let set = |number| vec!["SET".to_owned(), key(number), value(number, version)];
         let sets: Vec<_> = (first..first + 50).map(set).collect();
-        client.pipeline(&sets).iter().for_each(Reply::ok);
+        client.pipeline(&sets).iter().for_each(Reply::assert_ok);
     }
 }
 
@@ -108,7 +108,9 @@ fn cold_keys_are_read_aside_and_survive_kill_9() {
     wait_within_bound(&server);
     let mut client = server.client();
     read_all(&mut client, 1);
-    client.call(&["CONFIG", "SET", "pool-memory", "1gb"]).ok();
+    client
+        .call(&["CONFIG", "SET", "pool-memory", "1gb"])
+        .assert_ok();
     wait_until("paging to end", LONG, || client.info("pool_paging") == "0");
     read_all(&mut client, 1);
 }
@@ -126,7 +128,7 @@ fn random_writes_use_the_same_space_again() {
             let number = (chance >> 8) % KEYS;
             vec!["SET".to_owned(), key(number), value(number, 0)]
         };
-        client.pipeline(&Vec::from_iter((0..50).map(set)));
+        client.run_all(&Vec::from_iter((0..50).map(set)));
     }
     let [used, cold] = ["pool_used_bytes", "pool_cold_bytes"].map(|name| number(&mut client, name));
     assert!(cold < used * 3 / 2, "{cold} bytes for {used}");
@@ -142,7 +144,7 @@ fn blocks_are_packed_while_nothing_is_written() {
     };
     let mut client = server.client();
     let populate = ["DEBUG", "POPULATE", &MANY.to_string(), "key", "8000"];
-    client.call(&populate).ok();
+    client.call(&populate).assert_ok();
     let pages = number(&mut client, "allocator_active");
     let deleted = (0..MANY).step_by(3).map(|number| format!("key:{number}"));
     let delete: Vec<String> = ["DEL".to_owned()].into_iter().chain(deleted).collect();
@@ -166,7 +168,7 @@ fn a_request_that_waits_for_the_disk_keeps_its_place() {
     // Requests of a client that has left still run, and its replies are sent.
     for number in (0..KEYS).step_by(50) {
         let mut client = server.client();
-        client.call(&["PING"]);
+        client.call(&["PING"]).assert_no_error();
         client.send(&["APPEND", &key(number), "!"]).unwrap();
         client.send(&["STRLEN", &key(number + 1)]).unwrap();
         client.send(&["STRLEN", &key(number)]).unwrap();
@@ -174,12 +176,12 @@ fn a_request_that_waits_for_the_disk_keeps_its_place() {
     }
     // One wake-up may be for a message and for the pages.
     let (mut subscriber, mut publisher) = (server.client(), server.client());
-    subscriber.call(&["HELLO", "3"]);
-    subscriber.call(&["SUBSCRIBE", "news"]);
+    subscriber.call(&["HELLO", "3"]).assert_no_error();
+    subscriber.call(&["SUBSCRIBE", "news"]).assert_no_error();
     for number in (10..KEYS).step_by(25) {
         subscriber.send(&["STRLEN", &key(number)]).unwrap();
         subscriber.flush().unwrap();
-        publisher.call(&["PUBLISH", "news", "x"]);
+        publisher.call(&["PUBLISH", "news", "x"]).assert_no_error();
         let both = [(); 2].map(|()| subscriber.receive().unwrap());
         assert!(both.contains(&Reply::Int(8000)), "{both:?}");
     }
@@ -190,8 +192,8 @@ fn a_request_that_waits_for_the_disk_keeps_its_place() {
         client.call(&Vec::from_iter(words("EXISTS"))).int(),
         KEYS as i64
     );
-    client.call(&["MULTI"]).ok();
-    client.call(&Vec::from_iter(words("DEL")));
+    client.call(&["MULTI"]).assert_ok();
+    client.call(&Vec::from_iter(words("DEL"))).assert_no_error();
     assert_eq!(client.call(&["EXEC"]).items(), [Reply::Int(KEYS as i64)]);
 }
 
@@ -237,7 +239,7 @@ fn all_types_are_replicated_and_saved_from_the_disk() {
     assert_same(&primary, &replica);
     wait_within_bound(&replica);
     let before = digest(&primary);
-    primary.client().call(&["DEBUG", "RELOAD"]).ok();
+    primary.client().call(&["DEBUG", "RELOAD"]).assert_ok();
     assert_eq!(digest(&primary), before);
     generate(&primary, 34, 500);
     assert_same(&primary, &replica);

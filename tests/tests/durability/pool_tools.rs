@@ -78,7 +78,7 @@ fn the_tools_read_a_killed_pool_its_copy_and_a_pool_from_before_a_reboot() {
 fn a_salvaged_standby_has_no_position() {
     let (mut server, pool) = filled();
     let right = digest(&server);
-    call(&mut server.client(), "SET eagledb-standby:{a} position").ok();
+    call(&mut server.client(), "SET eagledb-standby:{a} position").assert_ok();
     assert!(server.stop().success());
     let (report, salvaged) = salvage(&pool);
     assert!(report.contains("left out: the position"), "{report}");
@@ -106,7 +106,7 @@ fn the_tools_work_on_a_read_only_file_system() {
 fn a_cut_pool_is_salvaged_also_after_a_kill() {
     let (mut server, pool) = filled();
     let long = "the-last-value".repeat(10_000);
-    server.client().call(&["SET", "last", &long]).ok();
+    server.client().call(&["SET", "last", &long]).assert_ok();
     server.kill9();
     let at = *PoolImage::read(&pool)
         .places_of("the-last-value")
@@ -128,8 +128,8 @@ fn a_cut_pool_is_salvaged_also_after_a_kill() {
 fn damaged_roots_cost_only_what_they_named() {
     let (mut server, pool) = filled();
     let mut client = server.client();
-    call(&mut client, "SELECT 1").ok();
-    call(&mut client, "SET other 1").ok();
+    call(&mut client, "SELECT 1").assert_ok();
+    call(&mut client, "SET other 1").assert_ok();
     assert!(server.stop().success());
     let image = PoolImage::read(&pool);
     let overwrite = |at: u64| {
@@ -212,7 +212,7 @@ fn salvage_keeps_the_readable_elements_of_large_collections() {
         for_each(&mut client, 0..LEN, write);
     }
     call(&mut client, "EXPIRE set 100000").int();
-    call(&mut client, "HEXPIRE hash 100000 FIELDS 1 hash:7:");
+    call(&mut client, "HEXPIRE hash 100000 FIELDS 1 hash:7:").assert_no_error();
     assert!(server.stop().success());
     for key in ["hash", "zset", "list"] {
         flip_text(&pool, &format!("{key}:2500:"));

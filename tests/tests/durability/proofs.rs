@@ -20,7 +20,7 @@ fn pool_of(server: &Server) -> PathBuf {
 
 fn write(server: &Server) {
     let mut client = server.client();
-    client.call(&["SET", "{a}balance", BALANCE]).ok();
+    client.call(&["SET", "{a}balance", BALANCE]).assert_ok();
     for_each(&mut client, 0..100, "SET {a}# #");
 }
 
@@ -107,7 +107,7 @@ fn append_only_files_that_lack_a_write_replace_no_pool() {
         let mut server = launch.option("replica-read-only", "no").start();
         write(&server);
         for request in requests {
-            server.client().call(request);
+            server.client().call(request).assert_no_error();
         }
         for_each(&mut server.client(), 0..500, "HSET later:# field #");
         damage(&mut server);
@@ -132,10 +132,10 @@ fn a_pool_is_replaced_only_in_its_place() {
     wait_info(&server, "no file has all writes");
     let go_to = |dir: &Path| {
         let request = ["CONFIG", "SET", "dir", dir.to_str().unwrap()];
-        server.client().call(&request).ok();
+        server.client().call(&request).assert_ok();
     };
     go_to(&other);
-    call(&mut server.client(), "FLUSHALL").ok();
+    call(&mut server.client(), "FLUSHALL").assert_ok();
     wait_info(&server, "has changed since the start");
     let renamed = server.dir().join("renamed");
     fs::rename(pool_of(&server), &renamed).unwrap();
@@ -185,7 +185,10 @@ fn an_append_only_file_with_a_changed_bit_is_neither_loaded_nor_changed() {
     let launch = Launch::eagledb().option("appendonly", "yes");
     let mut server = launch.option("pool-path", "").start();
     let value = "x".repeat(1000) + BALANCE;
-    server.client().call(&["SET", "balance", &value]).ok();
+    server
+        .client()
+        .call(&["SET", "balance", &value])
+        .assert_ok();
     assert!(server.stop().success());
     let file = last_increment(&server);
     flip_in_file(&file, BALANCE);
@@ -199,7 +202,10 @@ fn an_append_only_file_with_a_changed_bit_is_neither_loaded_nor_changed() {
 #[test]
 fn damaged_files_replace_no_intact_pool() {
     let mut server = Launch::eagledb().option("appendonly", "yes").start();
-    server.client().call(&["SET", "balance", BALANCE]).ok();
+    server
+        .client()
+        .call(&["SET", "balance", BALANCE])
+        .assert_ok();
     assert!(server.stop().success());
     flip_in_file(&last_increment(&server), BALANCE);
     server.start();
@@ -224,8 +230,8 @@ fn a_damaged_pool_is_served_although_no_append_only_file_can_be_made_of_it() {
 #[test]
 fn a_pool_knows_its_own_snapshot_without_a_checksum() {
     let mut server = Launch::eagledb().option("rdbchecksum", "no").start();
-    call(&mut server.client(), "SAVE").ok();
-    call(&mut server.client(), "SET later 1").ok();
+    call(&mut server.client(), "SAVE").assert_ok();
+    call(&mut server.client(), "SET later 1").assert_ok();
     server.kill9();
     server.start();
     assert_eq!(call(&mut server.client(), "GET later").text(), "1");
@@ -236,8 +242,8 @@ fn a_pool_returns_if_the_snapshot_that_was_put_beside_it_does_not_load() {
     let [mut server, other] = [(); 2].map(|()| Launch::eagledb().option("save", "").start());
     write(&server);
     write(&other);
-    call(&mut server.client(), "SET own 1").ok();
-    call(&mut other.client(), "SAVE").ok();
+    call(&mut server.client(), "SET own 1").assert_ok();
+    call(&mut other.client(), "SAVE").assert_ok();
     assert!(server.stop().success());
     let snapshot = server.dir().join("dump.rdb");
     fs::copy(other.dir().join("dump.rdb"), &snapshot).unwrap();
@@ -274,8 +280,8 @@ fn a_refused_reload_keeps_the_data() {
         .start();
     let (mut client, snapshot) = (server.client(), server.dir().join("dump.rdb"));
     write(&server);
-    call(&mut client, "SAVE").ok();
-    call(&mut client, "SET later 1").ok();
+    call(&mut client, "SAVE").assert_ok();
+    call(&mut client, "SET later 1").assert_ok();
     let (saved, before) = (fs::read(&snapshot).unwrap(), digest(&server));
     let newer = [b"REDIS0099", &saved[9..]].concat();
     for text in [&newer[..], &saved[..saved.len() / 2], b""] {
@@ -284,7 +290,7 @@ fn a_refused_reload_keeps_the_data() {
         assert_eq!(digest(&server), before);
     }
     fs::write(&snapshot, saved).unwrap();
-    call(&mut client, "DEBUG RELOAD NOSAVE").ok();
+    call(&mut client, "DEBUG RELOAD NOSAVE").assert_ok();
     assert_eq!(call(&mut client, "DBSIZE").int(), 101);
 }
 
@@ -294,16 +300,16 @@ fn flushall_gives_a_damaged_cache_a_new_pool() {
         let mut server = Launch::eagledb().option("save", "").start();
         server.client().call(&["FUNCTION", "LOAD", LIBRARY]).text();
         for_each(&mut server.client(), 0..10, "HSET saved:# field 1");
-        call(&mut server.client(), "SAVE").ok();
+        call(&mut server.client(), "SAVE").assert_ok();
         write(&server);
         damage(&mut server);
         server.set_option("save", save);
         server.start();
         wait_info(&server, "no file has all writes");
         call(&mut server.client(), "DEL {a}1").expect_error();
-        call(&mut server.client(), "FLUSHALL").ok();
+        call(&mut server.client(), "FLUSHALL").assert_ok();
         wait_info(&server, "pool_replaced:1");
-        call(&mut server.client(), "SET new 1").ok();
+        call(&mut server.client(), "SET new 1").assert_ok();
         server.kill9();
         server.start();
         assert_eq!(call(&mut server.client(), "DBSIZE").int(), 1);
@@ -347,13 +353,13 @@ fn no_sentinel_promotes_a_replica_that_has_nothing() {
         &mut replica.client(),
         &format!("REPLICAOF 127.0.0.1 {}", primary.port()),
     )
-    .ok();
+    .assert_ok();
     assert_eq!(replica.client().info("slave_priority"), "0");
     call(
         &mut primary.client(),
         "CONFIG SET repl-diskless-sync-delay 0",
     )
-    .ok();
+    .assert_ok();
     wait_info(&replica, "slave_priority:100");
 }
 
@@ -363,11 +369,11 @@ fn a_replica_that_has_nothing_completes_no_manual_failover() {
     let mut cluster = Cluster::create(vec![launch.clone(); 3]);
     write(&cluster.nodes[2]);
     let empty = cluster.add_master(launch);
-    let nodes = &cluster.without_failures().nodes;
+    let nodes = &cluster.nodes;
     let (mut primary, mut replica) = (nodes[2].client(), nodes[empty].client());
     let id = call(&mut primary, "CLUSTER MYID").text();
-    call(&mut replica, &format!("CLUSTER REPLICATE {id}")).ok();
-    call(&mut replica, "CLUSTER FAILOVER").ok();
+    call(&mut replica, &format!("CLUSTER REPLICATE {id}")).assert_ok();
+    call(&mut replica, "CLUSTER FAILOVER").assert_ok();
     wait_until("the end of the failover", LONG, || {
         let log = nodes[empty].log();
         log.contains("Manual failover timed out") || log.contains("manual failover can start")
@@ -380,13 +386,13 @@ fn a_replica_that_has_nothing_completes_no_manual_failover() {
 fn a_flushall_in_the_files_starts_no_snapshot_during_a_repair() {
     let launch = Launch::eagledb().option("appendonly", "yes");
     let mut server = launch.option("save", "3600 1").start();
-    call(&mut server.client(), "FLUSHALL").ok();
+    call(&mut server.client(), "FLUSHALL").assert_ok();
     write(&server);
     for_each(&mut server.client(), 0..500, "HSET later:# field #");
     damage(&mut server);
     server.start();
     wait_info(&server, "pool_replaced:1");
-    call(&mut server.client(), "SET new 1").ok();
+    call(&mut server.client(), "SET new 1").assert_ok();
 }
 
 #[test]
@@ -394,7 +400,7 @@ fn a_damaged_primary_asks_again_for_a_failover() {
     let launch = Launch::eagledb().option("save", "");
     let mut cluster = Cluster::create(vec![launch.clone(); 3]);
     let heir = cluster.add_replica(launch, 2);
-    let nodes = &mut cluster.without_failures().nodes;
+    let nodes = &mut cluster.nodes;
     write(&nodes[2]);
     wait_info(&nodes[2], "state=online");
     // Kill the other primaries, so that the first failover request gets no votes and fails.
@@ -421,7 +427,7 @@ fn a_repaired_primary_does_not_yield_to_a_stale_replica() {
             .option("cluster-lossless", lossless);
         let mut cluster = Cluster::create(vec![launch.clone(); 3]);
         let stale = cluster.add_replica(launch, 2);
-        let nodes = &mut cluster.without_failures().nodes;
+        let nodes = &mut cluster.nodes;
         let wait_served = |node: &Server| {
             wait_until("the primary to serve", LONG, || {
                 call(&mut node.client(), "SET {a}0 0").error().is_none()
@@ -457,10 +463,10 @@ fn a_replica_that_ends_amid_a_load_keeps_its_data_and_its_files() {
         let (before, mut client) = (digest(&replica), primary.client());
         let slow_load =
             "CONFIG SET key-load-delay 10000 loading-process-events-interval-bytes 1024";
-        call(&mut replica.client(), slow_load).ok();
-        call(&mut client, "DEBUG POPULATE 20000").ok();
-        call(&mut client, "DEBUG CHANGE-REPL-ID").ok();
-        call(&mut client, "CLIENT KILL TYPE replica");
+        call(&mut replica.client(), slow_load).assert_ok();
+        call(&mut client, "DEBUG POPULATE 20000").assert_ok();
+        call(&mut client, "DEBUG CHANGE-REPL-ID").assert_ok();
+        call(&mut client, "CLIENT KILL TYPE replica").assert_no_error();
         wait_until("the second load", LONG, || {
             replica.log().matches("Loading DB in memory").count() > 1
         });
@@ -518,7 +524,7 @@ fn a_repair_waits_for_the_folder_of_the_unix_socket() {
     server.start();
     wait_info(&server, "no file has all writes");
     fs::remove_dir_all(&folder).unwrap();
-    call(&mut server.client(), "FLUSHALL").ok();
+    call(&mut server.client(), "FLUSHALL").assert_ok();
     wait_info(&server, "the folder of 'unixsocket'");
     fs::create_dir(&folder).unwrap();
     wait_info(&server, "pool_replaced:1");
@@ -535,7 +541,7 @@ fn a_damaged_replica_serves_its_keys_while_its_primary_refuses_it() {
     write(&primary);
     assert_same(&primary, &replica);
     damage(&mut replica);
-    call(&mut primary.client(), "ACL SETUSER default -psync -sync").ok();
+    call(&mut primary.client(), "ACL SETUSER default -psync -sync").assert_ok();
     replica.start();
     wait_until("the refusal", LONG, || {
         let log = replica.log();
@@ -543,7 +549,7 @@ fn a_damaged_replica_serves_its_keys_while_its_primary_refuses_it() {
         log.contains("refuses to send its data: -NOPERM")
     });
     assert_eq!(call(&mut replica.client(), "GET {a}7").text(), "7");
-    call(&mut primary.client(), "ACL SETUSER default +psync").ok();
+    call(&mut primary.client(), "ACL SETUSER default +psync").assert_ok();
     wait_info(&replica, "pool_replaced:1");
     assert_eq!(digest(&replica), digest(&primary));
 }
@@ -554,7 +560,7 @@ fn a_primary_without_a_backlog_names_the_setting() {
     let primary = launch.option("pool-log", "no").start();
     let error = call(&mut primary.client(), "PSYNC ? -1").expect_error();
     assert!(error.contains("pool-log"), "{error}");
-    call(&mut primary.client(), "CONFIG SET appendonly yes").ok();
+    call(&mut primary.client(), "CONFIG SET appendonly yes").assert_ok();
     follow(&Launch::eagledb().start(), &primary);
 }
 
@@ -586,12 +592,12 @@ fn a_damaged_pool_that_seems_empty_after_a_kill_stays_until_flushall() {
     wait_info(&server, "no file has all writes");
     // While `dbfilename` differs from its value at startup, the server cannot replace its pool. The change is not saved, so it lasts only
     // until the server is killed.
-    call(&mut server.client(), "CONFIG SET dbfilename other.rdb").ok();
-    call(&mut server.client(), "FLUSHALL").ok();
+    call(&mut server.client(), "CONFIG SET dbfilename other.rdb").assert_ok();
+    call(&mut server.client(), "FLUSHALL").assert_ok();
     server.kill9();
     server.start();
     wait_info(&server, "no file has all writes");
-    call(&mut server.client(), "FLUSHALL").ok();
+    call(&mut server.client(), "FLUSHALL").assert_ok();
     wait_info(&server, "pool_replaced:1");
-    call(&mut server.client(), "SET new 1").ok();
+    call(&mut server.client(), "SET new 1").assert_ok();
 }

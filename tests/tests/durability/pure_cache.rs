@@ -67,7 +67,7 @@ fn a_pure_cache_needs_no_disk() {
             .under(&powerless())
             .start();
         let mut client = server.client();
-        client.call(&["SET", "key", "value"]).ok();
+        client.call(&["SET", "key", "value"]).assert_ok();
         assert_eq!(client.call(&["GET", "key"]).text(), "value");
         if kind == Kind::EagleDb {
             let told = server.log().matches("The data are in memory alone").count();

@@ -68,7 +68,7 @@ fn a_primary_and_its_replica_become_quiet_and_still_expire_keys() {
     for server in [&primary, &replica] {
         wait_for(server, "quiet", are_few);
     }
-    client.call(&["SET", "key", "v", "EX", "1000"]).ok();
+    client.call(&["SET", "key", "v", "EX", "1000"]).assert_ok();
     wait_for(&primary, "only expiry", |woken| {
         woken["keyspace"] >= 10 && woken["space"] <= 3
     });
@@ -85,11 +85,11 @@ fn a_cluster_node_becomes_quiet_and_wakes_for_requests() {
     let mut client = server.client();
     client
         .call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"])
-        .ok();
+        .assert_ok();
     wait_for(&server, "quiet", are_few);
     let client = std::cell::RefCell::new(client);
     wait_for(&server, "all threads", |woken| {
-        client.borrow_mut().call(&["DBSIZE"]);
+        client.borrow_mut().call(&["DBSIZE"]).assert_no_error();
         ["keyspace", "space", "memory", "moves", "disk"]
             .iter()
             .all(|name| woken[*name] >= 8)
@@ -104,10 +104,13 @@ fn the_watchdog_of_a_paged_server_looks_by_the_clock_unless_that_is_idle() {
     let server = launch.option("pool-memory", "4mb").start();
     let client = std::cell::RefCell::new(server.client());
     let value = "x".repeat(10 << 20);
-    client.borrow_mut().call(&["SET", "large", &value]).ok();
+    client
+        .borrow_mut()
+        .call(&["SET", "large", &value])
+        .assert_ok();
     wait_for(&server, "no look", |woken| woken["watchdog"] == 0);
     wait_for(&server, "many looks", |woken| {
-        client.borrow_mut().call(&["GET", "key"]);
+        client.borrow_mut().call(&["GET", "key"]).assert_no_error();
         woken["watchdog"] >= 100
     });
 }

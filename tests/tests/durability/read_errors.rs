@@ -82,8 +82,8 @@ fn a_cold_key_that_cannot_be_read_is_an_error() {
             ),
         }
     }
-    client.call(&["MULTI"]).ok();
-    client.call(&gets[1]);
+    client.call(&["MULTI"]).assert_ok();
+    client.call(&gets[1]).assert_no_error();
     assert!(client.call(&["EXEC"]).error().unwrap().contains("IOERR"));
     // These do not ask for their pages first.
     let script = format!("return redis.call('GET', '{first}')");

@@ -126,9 +126,9 @@ fn repeat(
 fn start_site(site: &str, launch: impl Fn(usize) -> Launch) -> Vec<Server> {
     match site {
         "cluster" => {
-            let mut cluster = Cluster::create((0..3).map(&launch).collect()).without_failures();
+            let mut cluster = Cluster::create((0..3).map(&launch).collect());
             cluster.add_replica(launch(3), 0);
-            cluster.without_failures().nodes
+            cluster.nodes
         }
         "sentinel" => {
             let start = |(node, role)| {
@@ -301,7 +301,7 @@ impl<'a> Trial<'a> {
             }
             if named.is_err() && shortage == Shortage::Threads {
                 // The tested task did not need a new thread, so health has no shortage to report. Send BGSAVE, which needs a thread.
-                call(&mut self.clients[victim], "BGSAVE");
+                call(&mut self.clients[victim], "BGSAVE").assert_no_error();
             }
             named
         });

@@ -59,7 +59,7 @@ fn a_released_pool_is_served() {
 
 #[test]
 fn the_indexes_of_a_released_pool_can_be_changed_without_a_rebuild() {
-    for name in ["2eb158e", "7791d8e", "5fc0e84", "5efc78a"] {
+    for name in ["2eb158e", "7791d8e", "5fc0e84", "5efc78a", "ae9e7b3"] {
         let recording = &Recording::all(&format!("server-{name}-indexes"))[0];
         let mut server = start(recording, "no", &["eagle.pool"]);
         for line in [
@@ -67,7 +67,10 @@ fn the_indexes_of_a_released_pool_can_be_changed_without_a_rebuild() {
             "FT.CREATE new SCHEMA more TAG",
             "FT.DROPINDEX new",
         ] {
-            server.client().call(&Vec::from_iter(line.split(' '))).ok();
+            server
+                .client()
+                .call(&Vec::from_iter(line.split(' ')))
+                .assert_ok();
         }
         read_change_and_kill(recording, &mut server);
         assert!(!server.log().contains("built again"));

@@ -51,9 +51,9 @@ fn wait_same_offset(primary: &Server, replica: &Server) {
 }
 
 fn transaction(client: &mut Client, commands: &[&[&str]]) {
-    client.call(&["MULTI"]).ok();
+    client.call(&["MULTI"]).assert_ok();
     for command in commands {
-        client.call(command);
+        client.call(command).assert_no_error();
     }
     assert_eq!(client.call(&["EXEC"]).items().len(), commands.len());
 }
@@ -72,12 +72,16 @@ fn what_a_replica_refuses_is_not_in_its_file() {
     let mut client = primary.client();
     let long = "x".repeat(5000);
     transaction(&mut client, &[&["INCR", "a"], &["INCR", "b"]]);
-    client.call(&["XSET", "unknown", &long]).ok();
-    client.call(&["SELECT", "3"]).ok();
-    client.call(&["APPEND", "text", "1"]);
-    client.call(&["HSET", "hash", "field", "value"]);
-    client.call(&["FLUSHALL"]).ok();
-    client.call(&["RPUSH", "list", "1", "2", "3"]);
+    client.call(&["XSET", "unknown", &long]).assert_ok();
+    client.call(&["SELECT", "3"]).assert_ok();
+    client.call(&["APPEND", "text", "1"]).assert_no_error();
+    client
+        .call(&["HSET", "hash", "field", "value"])
+        .assert_no_error();
+    client.call(&["FLUSHALL"]).assert_ok();
+    client
+        .call(&["RPUSH", "list", "1", "2", "3"])
+        .assert_no_error();
     for server in [&theirs, &ours] {
         wait_same_offset(&primary, server);
     }
@@ -112,9 +116,9 @@ fn a_transaction_with_an_unknown_command_is_not_in_the_file() {
     let theirs = replica(Kind::Redis, settings, &primary);
     let mut ours = replica(Kind::EagleDb, settings, &primary);
     let mut client = primary.client();
-    client.call(&["INCR", "before"]);
+    client.call(&["INCR", "before"]).assert_no_error();
     transaction(&mut client, &[&["INCR", "a"], &["APPEND", "b", "1"]]);
-    client.call(&["INCR", "after"]);
+    client.call(&["INCR", "after"]).assert_no_error();
     for server in [&theirs, &ours] {
         wait_same_offset(&primary, server);
     }
@@ -138,10 +142,12 @@ fn a_server_reads_its_own_file_whatever_is_renamed() {
         .start();
     let mut client = server.client();
     let script = "redis.call('SET', KEYS[1], 1) redis.call('INCR', KEYS[1])";
-    client.call(&["EVAL", script, "1", "counter"]);
-    client.call(&["SET", "gone", "1"]).ok();
-    client.call(&["GETDEL", "gone"]);
-    client.call(&["SET", "short", "1", "PX", "1"]).ok();
+    client
+        .call(&["EVAL", script, "1", "counter"])
+        .assert_no_error();
+    client.call(&["SET", "gone", "1"]).assert_ok();
+    client.call(&["GETDEL", "gone"]).assert_no_error();
+    client.call(&["SET", "short", "1", "PX", "1"]).assert_ok();
     wait_until("the key to expire", LONG, || {
         client.call(&["DBSIZE"]).int() == 1
     });

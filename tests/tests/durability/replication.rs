@@ -51,9 +51,9 @@ fn a_dropped_link_and_a_killed_primary_cost_no_snapshot() {
         });
     };
     let mut client = primary.client();
-    client.call(&["SET", "a", "1"]).ok();
+    client.call(&["SET", "a", "1"]).assert_ok();
     assert_eq!(client.call(&["CLIENT", "KILL", "TYPE", "replica"]).int(), 1);
-    client.call(&["SET", "b", "2"]).ok();
+    client.call(&["SET", "b", "2"]).assert_ok();
     resumed(&primary);
     assert_eq!(client.info("sync_full"), "1");
     assert_same(&primary, &replica);
@@ -63,7 +63,7 @@ fn a_dropped_link_and_a_killed_primary_cost_no_snapshot() {
     primary.start();
     let mut client = primary.client();
     assert_eq!(client.info("master_replid2"), id);
-    client.call(&["SET", "c", "3"]).ok();
+    client.call(&["SET", "c", "3"]).assert_ok();
     resumed(&primary);
     assert_eq!(client.info("sync_full"), "0");
     assert_same(&primary, &replica);
@@ -88,10 +88,12 @@ fn replicas_go_on_with_a_server_that_was_started_from_a_snapshot() {
         generate(&former, 3, 300);
         assert_same(&former, &replica);
         let mut client = former.client();
-        client.call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]).ok();
+        client
+            .call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"])
+            .assert_ok();
         for number in 0..20 {
             let key = format!("short:{number}");
-            client.call(&["SET", &key, "v", "PX", "1"]).ok();
+            client.call(&["SET", &key, "v", "PX", "1"]).assert_ok();
         }
         let id = client.info("master_replid");
         assert!(former.stop().success());
@@ -125,7 +127,9 @@ fn as_much_of_the_stream_is_offered_as_the_configuration_says_now() {
     let mut client = primary.client();
     let id = client.info("master_replid");
     let head: u64 = client.info("master_repl_offset").parse().unwrap();
-    client.call(&["SET", "a", &"x".repeat(100 << 10)]).ok();
+    client
+        .call(&["SET", "a", &"x".repeat(100 << 10)])
+        .assert_ok();
     let ask = || {
         let next = (head + 1).to_string();
         let answer = primary.client().call(&["PSYNC", &id, &next]).text();
@@ -134,7 +138,7 @@ fn as_much_of_the_stream_is_offered_as_the_configuration_says_now() {
     assert_eq!(ask(), "CONTINUE");
     client
         .call(&["CONFIG", "SET", "repl-backlog-size", "16kb"])
-        .ok();
+        .assert_ok();
     assert_eq!(ask(), "FULLRESYNC");
 }
 
@@ -148,10 +152,10 @@ fn a_replica_that_takes_its_time_loses_nothing_of_the_stream() {
     let mut client = primary.client();
     client
         .call(&["DEBUG", "POPULATE", "3000", "key", "100"])
-        .ok();
+        .assert_ok();
     client
         .call(&["CONFIG", "SET", "rdb-key-save-delay", "500"])
-        .ok();
+        .assert_ok();
     let is_over = AtomicBool::new(false);
     let replica = Launch::redis().start();
     std::thread::scope(|threads| {
@@ -162,8 +166,12 @@ fn a_replica_that_takes_its_time_loses_nothing_of_the_stream() {
                 let mut round = 0u64;
                 while !is_over.load(Ordering::Relaxed) {
                     let key = format!("key:{}", round * 7 % 4000);
-                    client.call(&["APPEND", &key, &value[..(round % 900) as usize]]);
-                    client.call(&["LPUSH", &format!("list:{writer}"), &value]);
+                    client
+                        .call(&["APPEND", &key, &value[..(round % 900) as usize]])
+                        .assert_no_error();
+                    client
+                        .call(&["LPUSH", &format!("list:{writer}"), &value])
+                        .assert_no_error();
                     round += 1;
                 }
             });
@@ -181,11 +189,11 @@ fn a_replica_that_takes_its_time_loses_nothing_of_the_stream() {
 fn writes_wait_for_and_depend_on_acknowledgements() {
     let primary = primary().start();
     let mut client = primary.client();
-    client.call(&["SET", "a", "1"]).ok();
+    client.call(&["SET", "a", "1"]).assert_ok();
     assert_eq!(client.call(&["WAIT", "1", "10"]).int(), 0);
     client
         .call(&["CONFIG", "SET", "min-replicas-to-write", "1"])
-        .ok();
+        .assert_ok();
     let refused = client.call(&["SET", "a", "2"]).expect_error();
     assert_eq!(refused, "NOREPLICAS Not enough good replicas to write.");
     let script = ["EVAL", "return redis.call('set', 'a', '3')", "0"];
@@ -200,7 +208,7 @@ fn writes_wait_for_and_depend_on_acknowledgements() {
     wait_until("the replica to be good", LONG, || {
         client.info("min_slaves_good_slaves") == "1"
     });
-    client.call(&["SET", "a", "4"]).ok();
+    client.call(&["SET", "a", "4"]).assert_ok();
     assert_eq!(client.call(&["WAIT", "1", "0"]).int(), 1);
     assert_eq!(replica.client().call(&["GET", "a"]).text(), "4");
 
@@ -226,7 +234,9 @@ fn writes_wait_for_and_depend_on_acknowledgements() {
 fn wait_is_for_all_that_a_client_was_told() {
     let primary = primary().option("pool-log", "yes").start();
     let mut client = primary.client();
-    client.call(&["SET", "long", &"x".repeat(2 << 20)]).ok();
+    client
+        .call(&["SET", "long", &"x".repeat(2 << 20)])
+        .assert_ok();
     let (id, offset) = (
         client.info("master_replid"),
         client.info("master_repl_offset"),
@@ -260,17 +270,19 @@ fn messages_scripts_and_ends_of_keys_go_to_replicas() {
     let primary = primary().start();
     let replica = new_replica(&primary);
     let (mut client, mut listener) = (primary.client(), replica.client());
-    listener.call(&["SUBSCRIBE", "channel"]);
-    client.call(&["PUBLISH", "channel", "hello"]);
+    listener.call(&["SUBSCRIBE", "channel"]).assert_no_error();
+    client
+        .call(&["PUBLISH", "channel", "hello"])
+        .assert_no_error();
     assert_eq!(listener.message(), ["message", "channel", "hello"]);
     let script = "redis.call('set', KEYS[1], ARGV[1]); return redis.call('incr', KEYS[1])";
     assert_eq!(client.call(&["EVAL", script, "1", "n", "41"]).int(), 42);
-    client.call(&["SET", "short", "1", "PX", "1"]).ok();
+    client.call(&["SET", "short", "1", "PX", "1"]).assert_ok();
     let mut follower = replica.client();
     // A replica only hides expired keys, and deletes them when the primary says so.
     wait_until("the key to be removed there", LONG, || {
-        client.call(&["GET", "short"]);
-        client.call(&["WAIT", "1", "0"]);
+        client.call(&["GET", "short"]).assert_no_error();
+        client.call(&["WAIT", "1", "0"]).assert_no_error();
         follower.info("db0").starts_with("keys=1,")
     });
     assert_same(&primary, &replica);
@@ -301,7 +313,7 @@ fn a_replica_that_does_not_read_is_ended() {
     assert!(head.trim_start_matches('\n').starts_with('$'), "{head:?}");
     let value = "x".repeat(1 << 20);
     wait_until("the replica to be ended", LONG, || {
-        client.call(&["SET", "big", &value]).ok();
+        client.call(&["SET", "big", &value]).assert_ok();
         client.info("connected_slaves") == "0"
     });
     wait_until("it to be told", LONG, || {
@@ -332,11 +344,11 @@ fn a_server_does_not_end_before_its_replicas_have_everything() {
     let mut primary = primary().option("shutdown-timeout", "300").start();
     let (mut stream, _) = raw_replica(&primary, "PSYNC ? -1\r\n");
     let mut client = primary.client();
-    client.call(&["SET", "a", "1"]).ok();
+    client.call(&["SET", "a", "1"]).assert_ok();
     // If the shutdown is aborted, a running BGSAVE must be completed.
     let slowly = ["CONFIG", "SET", "rdb-key-save-delay", "1000000"];
-    client.call(&slowly).ok();
-    client.call(&["BGSAVE"]);
+    client.call(&slowly).assert_ok();
+    client.call(&["BGSAVE"]).assert_no_error();
     let mut ending = primary.client();
     for is_called_off in [true, false] {
         ending.send(&["SHUTDOWN", "NOSAVE"]).unwrap();
@@ -349,10 +361,10 @@ fn a_server_does_not_end_before_its_replicas_have_everything() {
         let left_ms = client.info_number("server", "shutdown_in_milliseconds");
         assert!(left_ms.is_some_and(|left_ms| left_ms <= 300_000));
         if is_called_off {
-            client.call(&["SHUTDOWN", "ABORT"]).ok();
+            client.call(&["SHUTDOWN", "ABORT"]).assert_ok();
             let refused = ending.receive().unwrap().expect_error();
             assert_eq!(refused, "ERR Errors trying to SHUTDOWN. Check logs.");
-            client.call(&["SET", "a", "2"]).ok();
+            client.call(&["SET", "a", "2"]).assert_ok();
             wait_until("the backup", LONG, || {
                 client.info("rdb_bgsave_in_progress") == "0"
             });
@@ -371,20 +383,20 @@ fn a_shutdown_fails_if_the_first_rewrite_begins_while_it_waits_for_a_replica() {
     let primary = launch.option("shutdown-timeout", "300").start();
     let (mut stream, _) = raw_replica(&primary, "PSYNC ? -1\r\n");
     let (mut client, mut ending) = (primary.client(), primary.client());
-    client.call(&["SET", "a", "1"]).ok();
+    client.call(&["SET", "a", "1"]).assert_ok();
     ending.send(&["SHUTDOWN"]).unwrap();
     ending.flush().unwrap();
     wait_until("the replica to be waited for", LONG, || {
         primary.log().contains("Waiting for replicas")
     });
     for (name, value) in [("rdb-key-save-delay", "300000000"), ("appendonly", "yes")] {
-        client.call(&["CONFIG", "SET", name, value]).ok();
+        client.call(&["CONFIG", "SET", name, value]).assert_ok();
     }
     stream.write_all(b"REPLCONF ACK 1000000000\r\n").unwrap();
     let refused = ending.receive().unwrap().expect_error();
     assert_eq!(refused, "ERR Errors trying to SHUTDOWN. Check logs.");
     assert!(primary.log().contains("Writing initial AOF, can't exit"));
-    client.call(&["SET", "b", "2"]).ok();
+    client.call(&["SET", "b", "2"]).assert_ok();
 }
 
 #[test]
@@ -450,7 +462,9 @@ fn handshakes_are_answered_as_redis_answers_them() {
     // The end of a filtered snapshot is shown by a mark, which the replica must support.
     for server in &servers {
         let mut client = server.client();
-        client.call(&["REPLCONF", "rdb-filter-only", ""]).ok();
+        client
+            .call(&["REPLCONF", "rdb-filter-only", ""])
+            .assert_ok();
         let refused = client.call(&["PSYNC", "?", "-1"]).expect_error();
         assert_eq!(refused, "ERR Filtered replica requires EOF capability");
     }
@@ -485,17 +499,18 @@ fn redis_cli_takes_snapshots() {
 
 #[test]
 fn a_redis_replica_takes_over_from_a_killed_eagledb_primary() {
-    let mut cluster = Cluster::of(&[Kind::EagleDb, Kind::EagleDb, Kind::Redis]);
+    let mut cluster =
+        Cluster::of(&[Kind::EagleDb, Kind::EagleDb, Kind::Redis]).detecting_failures();
     let mut client = cluster.client();
     for index in 0..200 {
         let key = format!("key:{index}");
-        client.call(&["SET", &key, "before"]).unwrap().ok();
+        client.call(&["SET", &key, "before"]).unwrap().assert_ok();
     }
     let replica = cluster.add_replica(Launch::redis(), 0);
     wait_linked(&cluster.nodes[replica]);
     for index in 100..300 {
         let key = format!("key:{index}");
-        client.call(&["SET", &key, "after"]).unwrap().ok();
+        client.call(&["SET", &key, "after"]).unwrap().assert_ok();
     }
     // The replica may see the link as up before the primary does.
     assert_eq!(cluster.nodes[0].client().call(&["WAIT", "1", "0"]).int(), 1);

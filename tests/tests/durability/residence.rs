@@ -9,7 +9,7 @@ fn filled(launch: Launch) -> Option<Server> {
     let mut client = server.client();
     client
         .call(&["DEBUG", "POPULATE", "4500", "key", "1000"])
-        .ok();
+        .assert_ok();
     (number(&mut client, "pool_memory_max_bytes") > 0).then_some(server)
 }
 
@@ -33,7 +33,9 @@ fn the_pool_is_locked_until_it_must_be_paged() {
     let mut client = server.client();
     wait_until("the lock", LONG, || client.info("pool_locked") == "1");
     assert!(locked_kb(&server) > 0);
-    client.call(&["CONFIG", "SET", "pool-memory", "4mb"]).ok();
+    client
+        .call(&["CONFIG", "SET", "pool-memory", "4mb"])
+        .assert_ok();
     wait_until("pages to be dropped", LONG, || {
         number(&mut client, "pool_pages_dropped") > 0
     });
@@ -41,7 +43,9 @@ fn the_pool_is_locked_until_it_must_be_paged() {
         (client.info("pool_locked").as_str(), locked_kb(&server)),
         ("0", 0)
     );
-    client.call(&["CONFIG", "SET", "pool-memory", "0"]).ok();
+    client
+        .call(&["CONFIG", "SET", "pool-memory", "0"])
+        .assert_ok();
     wait_until("the lock", LONG, || client.info("pool_locked") == "1");
 }
 
@@ -59,7 +63,7 @@ fn pages_that_the_system_takes_are_reported() {
     let mut client = server.client();
     client
         .call(&["DEBUG", "POPULATE", "30000", "more", "1000"])
-        .ok();
+        .assert_ok();
     let pool = std::fs::File::open(server.pool_path().unwrap()).unwrap();
     wait_until("the warning", LONG, || {
         pool.sync_all().unwrap();
@@ -93,7 +97,7 @@ fn a_ring_that_has_left_the_memory_is_overwritten_without_harm() {
     let value = "v".repeat(1000);
     for bytes in [3 << 20, 1 << 20] {
         let mut client = server.client();
-        client.pipeline(&vec![vec!["SET", "key", &value]; bytes / 1000]);
+        client.run_all(&vec![vec!["SET", "key", &value]; bytes / 1000]);
         assert!(server.stop().success());
         eagledb_tests::server::check_pool(&pool);
         let file = std::fs::File::open(&pool).unwrap();

@@ -19,14 +19,17 @@ const BALANCE: &str = "the-balance-is-100";
 
 fn set_period(server: &Server, seconds: u32) {
     let line = format!("CONFIG SET pool-checksum-period {seconds}");
-    call(&mut server.client(), &line).ok();
+    call(&mut server.client(), &line).assert_ok();
 }
 
 /// Starts a server, and waits until the value of the key `balance` has a checksum. Returns the server and the value's offset in the pool.
 fn rested(launch: Launch) -> (Server, u64) {
     let server = launch.start();
     set_period(&server, 1);
-    server.client().call(&["SET", "balance", BALANCE]).ok();
+    server
+        .client()
+        .call(&["SET", "balance", BALANCE])
+        .assert_ok();
     for_each(&mut server.client(), 0..100, "SET # #");
     let at = wait_sealed(&server, &format!("balance{BALANCE}"));
     (server, at + 20)
@@ -61,7 +64,9 @@ fn damage_is_found_while_the_server_runs_and_after_a_kill() {
 fn the_check_goes_on_after_the_first_damage() {
     let (server, at) = rested(Launch::eagledb().option("save", ""));
     let (mut client, other) = (server.client(), "o".repeat(3 * FRAME_BYTES as usize));
-    client.call(&["SET", "other", &(other + "second")]).ok();
+    client
+        .call(&["SET", "other", &(other + "second")])
+        .assert_ok();
     let second = wait_sealed(&server, "oooosecond");
     for (frames, at) in (1..).zip([second, at]) {
         flip(&server.pool_path().unwrap(), at);
@@ -84,10 +89,10 @@ fn a_damaged_page_gets_into_no_copy() {
         let launch = Launch::eagledb().option("repl-diskless-sync-delay", "0");
         let mut server = launch.start();
         let (pool, mut client) = (server.pool_path().unwrap(), server.client());
-        client.call(&["SET", "balance", BALANCE]).ok();
+        client.call(&["SET", "balance", BALANCE]).assert_ok();
         for_each(&mut client, 0..100, "SET # #");
-        call(&mut client, "SAVE").ok();
-        call(&mut client, "SET later 1").ok();
+        call(&mut client, "SAVE").assert_ok();
+        call(&mut client, "SET later 1").assert_ok();
         assert!(server.stop().success());
         server.set_option("pool-memory", memory);
         server.start();
@@ -103,7 +108,7 @@ fn a_damaged_page_gets_into_no_copy() {
         match how {
             "snapshot" => _ = call(&mut client, "SAVE").expect_error(),
             "rewrite" => {
-                call(&mut client, "BGREWRITEAOF");
+                call(&mut client, "BGREWRITEAOF").assert_no_error();
                 wait_until("the rewrite to end", LONG, || {
                     number(&mut client, "aof_rewrite_in_progress") == 0
                 });
@@ -116,7 +121,7 @@ fn a_damaged_page_gets_into_no_copy() {
             _ => {
                 let replica = Launch::eagledb().start();
                 let mut reader = replica.client();
-                reader.call(&["REPLICAOF", "127.0.0.1", &port]).ok();
+                reader.call(&["REPLICAOF", "127.0.0.1", &port]).assert_ok();
                 wait_until("the synchronisation to fail", LONG, || {
                     assert_eq!(reader.info("master_link_status"), "down");
                     number(&mut client, "pool_damaged_bytes") > 0
@@ -159,7 +164,7 @@ fn kills_amid_sealing_raise_no_alarm() {
         // Keep writing while the server adds checksums to the unchanged data. Some of these writes hit the frames that are getting
         // checksums.
         let (text, mut next) = (format!("rests-{round}-").repeat(900), 0);
-        client.call(&["SET", "rests", &text]).ok();
+        client.call(&["SET", "rests", &text]).assert_ok();
         std::thread::scope(|scope| {
             let waiter = scope.spawn(|| wait_sealed(&server, &format!("rests{}", &text[..16])));
             while !waiter.is_finished() {
@@ -184,7 +189,7 @@ fn damage_in_free_space_stops_nothing() {
     // blocks.
     let [first, second, third] = ["first", "other", "third"].map(|text| text.repeat(1800));
     let request = ["MSET", "first", &first, "other", &second, "third", &third];
-    client.call(&request).ok();
+    client.call(&request).assert_ok();
     call(&mut client, "DEL other third").int();
     assert!(server.stop().success());
     let image = PoolImage::read(&pool);
@@ -199,7 +204,7 @@ fn damage_in_free_space_stops_nothing() {
     let mut client = server.client();
     assert_eq!(number(&mut client, "pool_harmless_damage_bytes"), 4096);
     for_each(&mut client, 0..10, &format!("SET # {}", "x".repeat(9000)));
-    call(&mut client, "SAVE").ok();
+    call(&mut client, "SAVE").assert_ok();
 }
 
 #[test]
@@ -207,7 +212,7 @@ fn a_damaged_index_is_built_again_and_stops_nothing() {
     for is_running in [false, true] {
         let mut server = Launch::eagledb().start();
         let (pool, mut client) = (server.pool_path().unwrap(), server.client());
-        call(&mut client, "FT.CREATE i SCHEMA tag TAG").ok();
+        call(&mut client, "FT.CREATE i SCHEMA tag TAG").assert_ok();
         // Write all documents in one script, so that they are committed together. The index then has a single part, which no merge will
         // free.
         let fill = "for n = 0, 999 do redis.call('HSET', 'k' .. n, 'tag', 'NEEDLE' .. n .. ('X'):rep(100)) end return 1";
@@ -239,7 +244,7 @@ fn a_damaged_index_is_built_again_and_stops_nothing() {
             let reply = call(&mut client, "FT.SEARCH i * LIMIT 0 0");
             reply.error().is_none() && reply.items()[0].int() == 1001
         });
-        call(&mut client, "SAVE").ok();
+        call(&mut client, "SAVE").assert_ok();
         assert!(server.stop().success());
         check_pool(&pool);
     }

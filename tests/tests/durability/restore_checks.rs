@@ -31,7 +31,7 @@ fn backup_of(launch: Launch, lines: &[&str]) -> TempDir {
     let (source, dir) = (at_once(launch).start(), TempDir::new().unwrap());
     let mut client = source.client();
     for line in lines {
-        call(&mut client, line);
+        call(&mut client, line).assert_no_error();
     }
     run("backup", &source, dir.path(), &[]).success();
     dir
@@ -41,9 +41,11 @@ fn backup_of(launch: Launch, lines: &[&str]) -> TempDir {
 fn occupied(launch: Launch) -> Server {
     let server = launch.start();
     let mut client = server.client();
-    call(&mut client, "SET own 1");
+    call(&mut client, "SET own 1").assert_no_error();
     let library = "#!lua name=own\nredis.register_function('own', function() return 1 end)";
-    client.call(&["FUNCTION", "LOAD", library]);
+    client
+        .call(&["FUNCTION", "LOAD", library])
+        .assert_no_error();
     server
 }
 
@@ -129,7 +131,8 @@ fn missing_rights_and_commands_are_found_before_the_target_is_emptied() {
             call(
                 &mut target.client(),
                 &format!("ACL SETUSER u reset on >p +@all {rules}"),
-            );
+            )
+            .assert_no_error();
             assert_refused(
                 &target,
                 backup.path(),
@@ -169,7 +172,7 @@ fn a_lack_of_room_is_found_before_the_target_is_emptied() {
         .failure();
         assert!(said.contains("NOT COMPLETE"), "{said}");
         // The keys that it has now do not count, as they are deleted first.
-        call(&mut target.client(), "CONFIG SET maxmemory 7mb");
+        call(&mut target.client(), "CONFIG SET maxmemory 7mb").assert_no_error();
         run("restore", &target, backup.path(), &["--replace"]).success();
     }
 }
@@ -180,16 +183,16 @@ fn a_shard_that_waits_for_another_is_not_cut_off_as_idle() {
     let mut client = source.client();
     // Several batches for each node, in two databases.
     for line in ["DEBUG POPULATE 3000", "SELECT 1", "DEBUG POPULATE 7000"] {
-        call(&mut client, line);
+        call(&mut client, line).assert_no_error();
     }
     let dir = TempDir::new().unwrap();
     run("backup", &source, dir.path(), &[]).success();
     let node = Launch::eagledb().option("cluster-databases", "2");
-    let cluster = Cluster::create(vec![node; 3]).without_failures();
+    let cluster = Cluster::create(vec![node; 3]);
     let (slow, waiting) = (&cluster.nodes[0], &cluster.nodes[1]);
-    call(&mut waiting.client(), "CONFIG SET timeout 1");
+    call(&mut waiting.client(), "CONFIG SET timeout 1").assert_no_error();
     let mut pauser = slow.client();
-    call(&mut pauser, "CLIENT PAUSE 600000 WRITE");
+    call(&mut pauser, "CLIENT PAUSE 600000 WRITE").assert_no_error();
     let port = slow.port().to_string();
     let restore = Running::start(&["restore", "-p", &port, dir.path().to_str().unwrap()]);
     wait_until("the restore to wait", LONG, || {
@@ -198,12 +201,12 @@ fn a_shard_that_waits_for_another_is_not_cut_off_as_idle() {
     wait_until("its other connection to be closed", LONG, || {
         waiting.client().info("connected_clients") == "1"
     });
-    call(&mut pauser, "CLIENT UNPAUSE");
+    call(&mut pauser, "CLIENT UNPAUSE").assert_no_error();
     restore.finish().success();
     let keys_in = |db: &str| -> i64 {
         let count = |node: &Server| {
             let mut client = node.client();
-            client.call(&["SELECT", db]).ok();
+            client.call(&["SELECT", db]).assert_ok();
             call(&mut client, "DBSIZE").int()
         };
         cluster.nodes.iter().map(count).sum()
@@ -215,8 +218,8 @@ fn a_shard_that_waits_for_another_is_not_cut_off_as_idle() {
 fn a_backup_that_lacks_slots_is_not_called_whole() {
     let node = at_once(Launch::redis()).start_alone();
     let mut client = node.client();
-    call(&mut client, &format!("SET {} 1", KEYS_OF_ALL[0]));
-    call(&mut client, "CLUSTER DELSLOTSRANGE 10923 16383");
+    call(&mut client, &format!("SET {} 1", KEYS_OF_ALL[0])).assert_no_error();
+    call(&mut client, "CLUSTER DELSLOTSRANGE 10923 16383").assert_no_error();
     let dir = TempDir::new().unwrap();
     let folder = &dir.path().join("backup");
     let said = run("backup", &node, folder, &[]).failure();

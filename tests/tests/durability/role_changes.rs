@@ -46,17 +46,17 @@ fn whoever_waits_is_told_that_the_node_is_a_replica_now() {
         let mut admin = server.client();
         admin
             .call(&["XGROUP", "CREATE", "groups", "g", "$", "MKSTREAM"])
-            .ok();
+            .assert_ok();
         let mut clients: Vec<Client> = waits.iter().map(|_| server.client()).collect();
         for (client, wait) in clients.iter_mut().zip(waits) {
-            client.call(&["SET", "written", "1"]).ok();
+            client.call(&["SET", "written", "1"]).assert_ok();
             client.send(wait).unwrap();
             // What was sent behind it is not run.
             send(client, &["INCR", "behind"]);
         }
         wait_blocked(&server, waits.len());
         let port = primary.port().to_string();
-        admin.call(&["REPLICAOF", "127.0.0.1", &port]).ok();
+        admin.call(&["REPLICAOF", "127.0.0.1", &port]).assert_ok();
         for (client, wait) in clients.iter_mut().zip(waits) {
             let error = client.receive().unwrap().expect_error();
             assert!(
@@ -83,7 +83,9 @@ fn paused_writes_go_on_waiting_and_are_refused_then() {
     for kind in [Kind::Redis, Kind::EagleDb] {
         let (server, primary) = (Launch::of(kind).start(), Launch::of(kind).start());
         let mut admin = server.client();
-        admin.call(&["CLIENT", "PAUSE", "1000000", "WRITE"]).ok();
+        admin
+            .call(&["CLIENT", "PAUSE", "1000000", "WRITE"])
+            .assert_ok();
         let (mut writer, mut script) = (server.client(), server.client());
         send(&mut writer, &["SET", "key", "1"]);
         send(
@@ -92,9 +94,9 @@ fn paused_writes_go_on_waiting_and_are_refused_then() {
         );
         wait_blocked(&server, 2);
         let port = primary.port().to_string();
-        admin.call(&["REPLICAOF", "127.0.0.1", &port]).ok();
+        admin.call(&["REPLICAOF", "127.0.0.1", &port]).assert_ok();
         wait_blocked(&server, 2);
-        admin.call(&["CLIENT", "UNPAUSE"]).ok();
+        admin.call(&["CLIENT", "UNPAUSE"]).assert_ok();
         for client in [&mut writer, &mut script] {
             let error = client.receive().unwrap().expect_error();
             assert!(error.contains("READONLY"), "{kind:?}: {error}");
@@ -111,7 +113,7 @@ fn wait_for_replicas_of_other_nodes_can_be_ended() {
     let id = client.call(&["CLIENT", "ID"]).int().to_string();
     for how in ["TIMEOUT", "ERROR"] {
         for key in KEYS_OF_ALL {
-            client.call(&["SET", key, "1"]).ok();
+            client.call(&["SET", key, "1"]).assert_ok();
         }
         send(&mut client, &["WAIT", "1", "0"]);
         wait_until("the client to be unblocked", PATIENCE, || {
@@ -139,11 +141,13 @@ fn scripts_of_a_replica_ignore_maxmemory_as_its_commands_do() {
         let replica = launch.option("replica-read-only", "no").start();
         follow(&replica, &primary);
         let mut client = replica.client();
-        client.call(&["CONFIG", "SET", "maxmemory", "1"]).ok();
+        client
+            .call(&["CONFIG", "SET", "maxmemory", "1"])
+            .assert_ok();
         for reply in client.pipeline(&writes) {
             assert_eq!(reply.error(), None, "{kind:?}");
         }
-        client.call(&["REPLICAOF", "NO", "ONE"]).ok();
+        client.call(&["REPLICAOF", "NO", "ONE"]).assert_ok();
         for reply in client.pipeline(&writes) {
             assert!(
                 reply.expect_error().starts_with("OOM"),

@@ -86,11 +86,13 @@ fn a_cache_takes_values_of_changing_sizes_and_so_does_its_replica() {
             "client-output-buffer-limit",
             "replica 0 0 0",
         ])
-        .ok();
+        .assert_ok();
     change_values(&primary);
     // Remove the memory limit before comparing. Otherwise the requests of the comparison could evict keys between the two digests.
     let mut client = primary.client();
-    client.call(&["CONFIG", "SET", "maxmemory", "0"]).ok();
+    client
+        .call(&["CONFIG", "SET", "maxmemory", "0"])
+        .assert_ok();
     assert_same(&primary, &replica);
     assert!(!replica.log().contains("no room"), "{}", replica.log());
     check(primary);
@@ -134,7 +136,9 @@ fn evicted_for_backlog(launch: Launch, pool_bytes: usize, backlog_bytes: usize) 
     write_all(client, "old", string::<1000>, pool_bytes);
     let before = number(client, "used_memory");
     let size = backlog_bytes.to_string();
-    client.call(&["CONFIG", "SET", "pool-log-size", &size]).ok();
+    client
+        .call(&["CONFIG", "SET", "pool-log-size", &size])
+        .assert_ok();
     wait_until("the backlog to grow", LONG, || {
         let stats = client.call(&["MEMORY", "STATS"]);
         figure(&stats, "replication.backlog").int() as usize >= backlog_bytes
@@ -164,7 +168,9 @@ fn a_full_cache_evicts_nothing_for_a_small_change_of_its_backlog() {
     write_all(client, "old", string::<1000>, POOL_BYTES);
     let before = number(client, "used_memory");
     for size in ["5mb", "3mb"] {
-        client.call(&["CONFIG", "SET", "pool-log-size", size]).ok();
+        client
+            .call(&["CONFIG", "SET", "pool-log-size", size])
+            .assert_ok();
         wait_settled(client);
         let after = number(client, "used_memory");
         assert!(after + 2 * MIB as u64 > before, "{after} of {before}");
@@ -179,8 +185,10 @@ fn no_volatile_key_is_evicted_for_a_backlog_that_may_never_fit() {
     write_all(client, "lasting", string::<1000>, 9 * MIB);
     client
         .call(&["SET", "volatile", "value", "EX", "9000"])
-        .ok();
-    client.call(&["CONFIG", "SET", "pool-log-size", "6mb"]).ok();
+        .assert_ok();
+    client
+        .call(&["CONFIG", "SET", "pool-log-size", "6mb"])
+        .assert_ok();
     wait_settled(client);
     assert_eq!(number(client, "evicted_keys"), 0);
 }
@@ -229,7 +237,7 @@ fn transactions_and_scripts_that_wait_for_room_run_once() {
     write_all(&mut client, "old", string::<1000>, POOL_BYTES);
     assert_eq!(client.call(&["EVAL", SCRIPT, "0"]).text(), "1");
     write_all(&mut client, "more", string::<1000>, POOL_BYTES / 4);
-    client.call(&["WATCH", "untouched"]).ok();
+    client.call(&["WATCH", "untouched"]).assert_ok();
     let filling =
         (0..30).map(|i| words(&["SETRANGE", &format!("padded:{i}"), "50000", &"x".repeat(10)]));
     let copies = (0..30).map(|i| words(&["SET", &format!("copy:{i}"), &"y".repeat(50_000)]));
@@ -238,7 +246,7 @@ fn transactions_and_scripts_that_wait_for_room_run_once() {
         words(&["INCR", "executions"]),
         words(&["SELECT", "1"]),
     ];
-    client.pipeline(
+    client.run_all(
         &first
             .into_iter()
             .chain(filling)
@@ -259,8 +267,10 @@ fn a_script_may_write_while_eviction_catches_up() {
         .start();
     let mut client = server.client();
     write_all(&mut client, "old", string::<1000>, POOL_BYTES / 2);
-    client.call(&["DEBUG", "PAUSE-CRON", "1"]).ok();
-    client.call(&["CONFIG", "SET", "maxmemory", "2mb"]).ok();
+    client.call(&["DEBUG", "PAUSE-CRON", "1"]).assert_ok();
+    client
+        .call(&["CONFIG", "SET", "maxmemory", "2mb"])
+        .assert_ok();
     write_all(&mut client, "new", by_script, 1);
 }
 
@@ -279,5 +289,5 @@ fn a_value_larger_than_the_pool_is_refused_and_evicts_nothing() {
         assert_eq!(refusal, "OOM the pool cannot grow: 'pool-size' is reached");
         assert_eq!(client.call(&["DBSIZE"]).int(), keys as i64);
     }
-    client.call(&["SET", "small", "value"]).ok();
+    client.call(&["SET", "small", "value"]).assert_ok();
 }

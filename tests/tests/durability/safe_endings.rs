@@ -19,7 +19,7 @@ fn with_data(kind: Kind, data: &Path, save: &str) -> Server {
         .option("dir", &data.display().to_string())
         .option("save", save)
         .start();
-    server.client().call(&["SET", "key", "value"]).ok();
+    server.client().call(&["SET", "key", "value"]).assert_ok();
     server
 }
 
@@ -58,7 +58,7 @@ fn a_server_without_a_place_for_its_data_does_not_end() {
             refused.as_deref(),
             Some("ERR Errors trying to SHUTDOWN. Check logs.")
         );
-        client.call(&["SET", "key", "value"]).ok();
+        client.call(&["SET", "key", "value"]).assert_ok();
         client.send(&["SHUTDOWN", "NOSAVE"]).unwrap();
         client.flush().unwrap();
         assert!(server.wait_exit().success());
@@ -79,14 +79,14 @@ fn a_pool_that_lost_its_name_is_replaced_by_a_snapshot() {
         let home = TempDir::new().unwrap();
         let data = home.path().join("data");
         let mut server = with_data(Kind::EagleDb, &data, "");
-        server.client().call(&["SET", "key", "before"]).ok();
+        server.client().call(&["SET", "key", "before"]).assert_ok();
         let pool = data.join("eagle.pool");
         match way {
             "removed" => fs::remove_file(pool).unwrap(),
             "renamed" => fs::rename(&pool, pool.with_extension("old")).unwrap(),
             _ => copy_over(&pool),
         }
-        server.client().call(&["SET", "key", "value"]).ok();
+        server.client().call(&["SET", "key", "value"]).assert_ok();
         wait_until("the warning", PATIENCE, || {
             server
                 .log()

@@ -149,7 +149,8 @@ impl Model {
         self.call(&format!(
             "FT.CREATE {name} PREFIX 1 {prefix}{option} SCHEMA {}",
             declared(&field)
-        ));
+        ))
+        .assert_no_error();
         let (fields, written) = (vec![field], skips.then(BTreeSet::new));
         self.indexes.insert(
             name,
@@ -175,12 +176,14 @@ impl Model {
             self.call(&format!(
                 "FT.ALTER {name} SKIPINITIALSCAN SCHEMA ADD {}",
                 declared(&field)
-            ));
+            ))
+            .assert_no_error();
             return self.fields.push(field);
         };
         index.fields.push(field.to_string());
         let grows = index.written.take().is_some();
-        self.call(&format!("FT.ALTER {name} SCHEMA ADD {}", declared(field)));
+        self.call(&format!("FT.ALTER {name} SCHEMA ADD {}", declared(field)))
+            .assert_no_error();
         // The keys that were left out appear one by one.
         wait_until("the end of the scan", LONG, || {
             !grows || self.client.info("search_number_of_active_indexes_indexing") == "0"
@@ -194,11 +197,12 @@ impl Model {
         }
         match self.rng.random_range(0..8) {
             0 => {
-                self.call(&format!("FT.DROPINDEX {name}"));
+                self.call(&format!("FT.DROPINDEX {name}")).assert_no_error();
                 self.indexes.remove(&name);
             }
             1 if self.indexes[&name].prefix == "k21" || self.indexes[&name].written.is_some() => {
-                self.call(&format!("FT.DROPINDEX {name} DD"));
+                self.call(&format!("FT.DROPINDEX {name} DD"))
+                    .assert_no_error();
                 for key in self.scan(&name, |_| true) {
                     self.hashes.remove(&key);
                 }

@@ -131,7 +131,7 @@ fn a_dictionary_in_a_namespace_is_its_own_also_after_a_move() {
     let cluster = Cluster::forwarding();
     let inside = |node: usize, name: &str, line: &str| {
         let client = &mut cluster.nodes[node].client();
-        client.call(&["CLIENT", "NAMESPACE", name]).ok();
+        client.call(&["CLIENT", "NAMESPACE", name]).assert_ok();
         call(client, line)
     };
     assert_eq!(inside(2, "bar", "FT.CREATE i SCHEMA t TEXT"), "OK");

@@ -33,11 +33,12 @@ fn create(client: &mut Client) {
     call(
         client,
         "FT.CREATE hashes PREFIX 1 doc: SCHEMA n NUMERIC tag TAG text TEXT",
-    );
+    )
+    .assert_no_error();
     call(
         client,
         "FT.CREATE documents ON JSON PREFIX 1 doc: SCHEMA $.n AS n NUMERIC $.tag AS tag TAG $.text AS text TEXT",
-    );
+    ).assert_no_error();
 }
 
 /// A write that may be refused for the key's type. Expiries are in the past or far away, so that a scan and a search agree.
@@ -171,28 +172,28 @@ fn searches_equal_a_scan_at_once_after_kill_9() {
     let pool = server.pool_path().expect("a pool");
     server
         .client()
-        .pipeline(&writes(&mut StdRng::seed_from_u64(0), 1500, 1500));
+        .run_all(&writes(&mut StdRng::seed_from_u64(0), 1500, 1500));
     create(&mut server.client());
     let (mut kills, mut found) = (0, 0);
     for seed in Seeds::new("EAGLEDB_INDEX_SECONDS", "EAGLEDB_INDEX_SEED", 1, 4) {
         let rng = &mut StdRng::seed_from_u64(seed);
         let mut clients = [server.client(), server.client()];
         for _ in 0..rng.random_range(1..20) {
-            clients[0].pipeline(&writes(rng, 1500, 500));
+            clients[0].run_all(&writes(rng, 1500, 500));
         }
         if seed % 2 == 0 {
             found += assert_like_scan(&server, rng);
         }
         if seed % 4 == 0 {
-            call(&mut clients[0], "FT.DROPINDEX hashes");
-            call(&mut clients[0], "FT.DROPINDEX documents");
+            call(&mut clients[0], "FT.DROPINDEX hashes").assert_no_error();
+            call(&mut clients[0], "FT.DROPINDEX documents").assert_no_error();
             create(&mut clients[0]);
         }
         for (number, request) in writes(rng, 1500, 1000).iter().enumerate() {
             clients[number % 2].send(request).expect("sent");
         }
         clients[1].flush().expect("sent");
-        clients[0].receive().expect("a reply");
+        clients[0].receive().expect("a reply").assert_no_error();
         server.kill9();
         check_pool(&pool);
         server.start();
@@ -214,11 +215,11 @@ fn a_search_finds_the_last_write_and_returns_only_values_that_match() {
         scope.spawn(|| {
             let rng = &mut StdRng::seed_from_u64(1);
             for _ in (0..5000).take_while(|_| !is_done.load(Relaxed)) {
-                writer.pipeline(&writes(rng, 40, 10));
+                writer.run_all(&writes(rng, 40, 10));
             }
         });
         for round in 0..150 {
-            call(&mut client, &format!("HSET doc:mine tag round{round}"));
+            call(&mut client, &format!("HSET doc:mine tag round{round}")).assert_no_error();
             assert_eq!(
                 search(&mut client, "hashes", &format!("@tag:{{round{round}}}")).len(),
                 1
@@ -237,13 +238,13 @@ fn expired_keys_and_fields_are_not_found_while_they_are_still_stored() {
     let mut server = launch().start();
     let client = &mut server.client();
     create(client);
-    call(client, "DEBUG SET-ACTIVE-EXPIRE 0");
+    call(client, "DEBUG SET-ACTIVE-EXPIRE 0").assert_no_error();
     for key in ["doc:key", "doc:field", "doc:stays"] {
-        call(client, &format!("HSET {key} tag a n 1"));
+        call(client, &format!("HSET {key} tag a n 1")).assert_no_error();
     }
-    call(client, "PEXPIRE doc:key 300");
-    call(client, "HPEXPIRE doc:field 300 FIELDS 1 tag");
-    call(client, "SET clock 1 PX 300");
+    call(client, "PEXPIRE doc:key 300").assert_no_error();
+    call(client, "HPEXPIRE doc:field 300 FIELDS 1 tag").assert_no_error();
+    call(client, "SET clock 1 PX 300").assert_no_error();
     count(client, "hashes");
     wait_until("the time is up", LONG, || {
         call(client, "EXISTS clock").int() == 0
@@ -275,13 +276,13 @@ fn a_transaction_searches_its_own_writes_and_indexes_go_with_their_database() {
         client.pipeline(&lines.map(words))[5].items()[3].items()[0].int(),
         2
     );
-    call(client, "HSET doc:3 n 3");
-    call(client, "SWAPDB 0 1");
+    call(client, "HSET doc:3 n 3").assert_no_error();
+    call(client, "SWAPDB 0 1").assert_no_error();
     assert!(call(client, "FT._LIST").items().is_empty());
-    call(client, "HSET doc:4 n 4");
-    call(client, "SELECT 1");
+    call(client, "HSET doc:4 n 4").assert_no_error();
+    call(client, "SELECT 1").assert_no_error();
     assert_eq!(count(client, "new"), 3);
-    call(client, "FLUSHDB");
+    call(client, "FLUSHDB").assert_no_error();
     assert!(call(client, "FT._LIST").items().is_empty());
 }
 
@@ -307,17 +308,18 @@ fn files_and_replicas_carry_the_definitions() {
         .option("appendonly", "yes")
         .start();
     create(&mut primary.client());
-    call(&mut primary.client(), "FT.ALIASADD alias hashes");
-    call(&mut primary.client(), "FT.SYNUPDATE hashes group all every");
+    call(&mut primary.client(), "FT.ALIASADD alias hashes").assert_no_error();
+    call(&mut primary.client(), "FT.SYNUPDATE hashes group all every").assert_no_error();
     for preamble in [None, Some("yes"), Some("no")] {
         let client = &mut primary.client();
-        client.pipeline(&writes(rng, 100, 200));
+        client.run_all(&writes(rng, 100, 200));
         if let Some(preamble) = preamble {
             call(
                 client,
                 &format!("CONFIG SET aof-use-rdb-preamble {preamble}"),
-            );
-            call(client, "BGREWRITEAOF");
+            )
+            .assert_no_error();
+            call(client, "BGREWRITEAOF").assert_no_error();
             let fields = ["aof_rewrite_scheduled", "aof_rewrite_in_progress"];
             wait_until("the rewrite has ended", LONG, || {
                 fields.map(|field| client.info(field)) == ["0"; 2]
@@ -328,12 +330,12 @@ fn files_and_replicas_carry_the_definitions() {
         assert!(assert_like_scan(&primary, rng) > 0);
         assert!(!search(&mut primary.client(), "alias", "every").is_empty());
     }
-    call(&mut primary.client(), "DEBUG RELOAD");
+    call(&mut primary.client(), "DEBUG RELOAD").assert_no_error();
     let mut replica = launch().start();
-    call(&mut replica.client(), "FT.CREATE former SCHEMA n NUMERIC");
+    call(&mut replica.client(), "FT.CREATE former SCHEMA n NUMERIC").assert_no_error();
     follow(&replica, &primary);
     wait_online(&primary);
-    primary.client().pipeline(&writes(rng, 100, 200));
+    primary.client().run_all(&writes(rng, 100, 200));
     replica.kill9();
     replica.start();
     follow(&replica, &primary);
@@ -353,7 +355,7 @@ fn a_full_pool_is_searched_and_emptied() {
     let pool = server.pool_path().expect("a pool");
     let client = &mut server.client();
     create(client);
-    client.pipeline(&writes(rng, 2000, 2000));
+    client.run_all(&writes(rng, 2000, 2000));
     let long = "x".repeat(3000);
     let mut fill = (0..)
         .map(|number| client.call(&["HSET", &format!("doc:f{number}"), "n", "1", "long", &long]));
@@ -362,7 +364,7 @@ fn a_full_pool_is_searched_and_emptied() {
             .expect("a refusal")
             .starts_with("OOM")
     );
-    call(client, "DEL doc:f1");
+    call(client, "DEL doc:f1").assert_no_error();
     assert_like_scan(&server, rng);
     server.kill9();
     check_pool(&pool);
@@ -372,7 +374,8 @@ fn a_full_pool_is_searched_and_emptied() {
     call(
         client,
         "CONFIG SET maxmemory-policy allkeys-random maxmemory 8mb",
-    );
+    )
+    .assert_no_error();
     wait_until("keys are evicted", LONG, || {
         call(client, "DBSIZE").int() < 3000
     });
@@ -381,8 +384,8 @@ fn a_full_pool_is_searched_and_emptied() {
     server.start();
     let client = &mut server.client();
     assert_like_scan(&server, rng);
-    call(client, "FT.DROPINDEX documents");
-    call(client, "FLUSHALL");
+    call(client, "FT.DROPINDEX documents").assert_no_error();
+    call(client, "FLUSHALL").assert_no_error();
     assert!(server.stop().success());
     check_pool(&pool);
 }
@@ -402,11 +405,13 @@ fn an_index_with_a_damaged_part_is_built_anew() {
         call(
             client,
             "FT.CREATE i SCHEMA tag TAG long TAG SORTABLE NOINDEX",
-        );
+        )
+        .assert_no_error();
         call(
             client,
             &format!("HSET k tag NEEDLE long x{}", "x".repeat(padding)),
-        );
+        )
+        .assert_no_error();
         assert_eq!(count(client, "i"), 1);
         assert!(server.stop().success());
         // Only the index has the tag in lower case.
@@ -427,8 +432,8 @@ fn an_index_with_a_damaged_part_is_built_anew() {
 fn indexes_with_a_damaged_list_of_parts_are_built_anew() {
     let mut server = unsealed().start();
     let (pool, client) = (server.pool_path().expect("a pool"), &mut server.client());
-    call(client, "FT.CREATE i SCHEMA tag TAG");
-    call(client, "HSET k tag a");
+    call(client, "FT.CREATE i SCHEMA tag TAG").assert_no_error();
+    call(client, "HSET k tag a").assert_no_error();
     assert_eq!(count(client, "i"), 1);
     assert!(server.stop().success());
     // A list has these words for the walk of a built index with one field. `eagle-core/FORMAT.md` has the words around them.
@@ -489,6 +494,6 @@ fn a_definition_that_redis_has_imported_with_slots_is_taken() {
     let mut server = launch().option("appendonly", "yes").settle();
     std::fs::write(server.dir().join("appendonly.aof"), request.repeat(2)).unwrap();
     server.start();
-    call(&mut server.client(), "HSET k n 7");
+    call(&mut server.client(), "HSET k n 7").assert_no_error();
     assert_eq!(search(&mut server.client(), "store", "@n>6").len(), 1);
 }

@@ -130,7 +130,7 @@ fn backed_up(db: u8) -> (Server, TempDir) {
 fn backed_up_from(launch: Launch, db: u8) -> (Server, TempDir) {
     let server = launch.option("repl-diskless-sync-delay", "0").start();
     let (mut client, backup) = (server.client(), TempDir::new().unwrap());
-    call(&mut client, &format!("SELECT {db}"));
+    call(&mut client, &format!("SELECT {db}")).assert_no_error();
     for line in [
         "FT.CREATE shop SCHEMA t TEXT",
         "FT.ALIASADD store shop",
@@ -139,7 +139,7 @@ fn backed_up_from(launch: Launch, db: u8) -> (Server, TempDir) {
         "HSET b t car",
         "HSET c t car",
     ] {
-        call(&mut client, line);
+        call(&mut client, line).assert_no_error();
     }
     run("backup", &server, backup.path(), &[]).success();
     (server, backup)
@@ -149,8 +149,8 @@ fn backed_up_from(launch: Launch, db: u8) -> (Server, TempDir) {
 fn a_backup_restores_indexes_into_their_database() {
     let ((_, backup), target) = (backed_up(3), Launch::eagledb().start());
     let mut client = target.client();
-    call(&mut client, "SELECT 3");
-    call(&mut client, "FT.CREATE shop SCHEMA other TEXT");
+    call(&mut client, "SELECT 3").assert_no_error();
+    call(&mut client, "FT.CREATE shop SCHEMA other TEXT").assert_no_error();
     let said = run("restore", &target, backup.path(), &[]).success();
     assert_eq!(count(&mut client, "shop car"), 0, "{said}");
     for option in ["--merge", "--replace"] {
@@ -181,7 +181,7 @@ fn indexes_that_redis_will_not_get_are_named() {
         said.contains("search index shop") && said.contains("Nothing was changed"),
         "{said}"
     );
-    call(&mut source.client(), "CONFIG RESETSTAT");
+    call(&mut source.client(), "CONFIG RESETSTAT").assert_no_error();
     let said = admin::run(&[
         "move",
         "--from",
@@ -212,11 +212,11 @@ fn a_move_waits_for_the_graph_which_has_no_copy_of_the_vectors() {
     let put = |(key, vector)| [words(&format!("HSET {key} v")), vec![bytes(vector)]].concat();
     source
         .client()
-        .pipeline(&Vec::from_iter(vectors.iter().enumerate().map(put)));
+        .run_all(&Vec::from_iter(vectors.iter().enumerate().map(put)));
     call(
         &mut source.client(),
         "FT.CREATE i SCHEMA v VECTOR HNSW 10 TYPE FLOAT32 DIM 64 DISTANCE_METRIC L2 M 4 EF_CONSTRUCTION 16",
-    );
+    ).assert_no_error();
     admin::run(&[
         "move",
         "--from",
@@ -232,7 +232,7 @@ fn a_move_waits_for_the_graph_which_has_no_copy_of_the_vectors() {
     assert!(vector_bytes(&target) < COUNT * 64 * 2);
 
     // Keys without an added field keep their place in the graph.
-    call(&mut target.client(), "FT.ALTER i SCHEMA ADD t TAG");
+    call(&mut target.client(), "FT.ALTER i SCHEMA ADD t TAG").assert_no_error();
     assert!(target.stop().success());
     target.start();
     assert_eq!(

@@ -165,8 +165,8 @@ impl Trial {
         let mut server = launch.start();
         if source == Source::Primary {
             // Save a snapshot with an outdated value. The replica must not serve that value while it repairs itself.
-            call(&mut server.client(), "SET balance old").ok();
-            call(&mut server.client(), "SAVE").ok();
+            call(&mut server.client(), "SET balance old").assert_ok();
+            call(&mut server.client(), "SAVE").assert_ok();
             server.set_option("replicaof", &format!("127.0.0.1 {}", other.port()));
         }
         let (primary, replica) = match source {
@@ -180,10 +180,10 @@ impl Trial {
             if key == "balance" && source == Source::AppendOnly {
                 call(&mut client, "WAITAOF 1 0 0").items();
             }
-            client.call(&["SET", &key, &value]).ok();
+            client.call(&["SET", &key, &value]).assert_ok();
         }
         // Write another key last. At startup the server checks the end of the append-only file, and `balance` must not be in that part.
-        call(&mut client, &format!("SET last {}", "x".repeat(100))).ok();
+        call(&mut client, &format!("SET last {}", "x".repeat(100))).assert_ok();
         assert_same(primary, replica);
         assert!(server.stop().success());
         match place {

@@ -123,11 +123,11 @@ fn failovers_between_redis_8_8_and_eagledb_keep_every_type() {
         ("3", &redis, &ours),
     ] {
         wait_until("the failover", LONG, || {
-            call(&sentinel, "SENTINEL FAILOVER data");
+            call(&sentinel, "SENTINEL FAILOVER data").assert_no_error();
             named_port(&sentinel) == new.port()
         });
         // The sentinel would wait some seconds before it does this.
-        call(old, &format!("REPLICAOF 127.0.0.1 {}", new.port()));
+        call(old, &format!("REPLICAOF 127.0.0.1 {}", new.port())).assert_no_error();
         wait_follows(old, new);
         reads.extend(write_all_types(new, round));
         wait_has(new, &reads);
@@ -141,15 +141,15 @@ fn no_sentinel_promotes_a_replica_that_lacks_keys() {
     let (ours, old) = (start(Launch::eagledb()), start(Launch::redis()));
     let priority = || call(&old, "CONFIG GET replica-priority").items()[1].text();
     follow(&old, &ours);
-    call(&ours, "SET plain 1");
+    call(&ours, "SET plain 1").assert_no_error();
     wait_until("the key", LONG, || !call(&old, "GET plain").is_nil());
     assert_eq!(priority(), "100");
-    call(&ours, "ARSET array 0 x");
+    call(&ours, "ARSET array 0 x").assert_no_error();
     wait_until("the priority of a stream", LONG, || priority() == "0");
 
-    call(&old, "REPLICAOF NO ONE");
-    call(&old, "CONFIG SET replica-priority 1");
-    call(&old, "SET own 1");
+    call(&old, "REPLICAOF NO ONE").assert_no_error();
+    call(&old, "CONFIG SET replica-priority 1").assert_no_error();
+    call(&old, "SET own 1").assert_no_error();
     follow(&old, &ours);
     wait_until("the priority after a snapshot", LONG, || priority() == "0");
     let sentinel = watch(&ours, "");
@@ -159,8 +159,8 @@ fn no_sentinel_promotes_a_replica_that_lacks_keys() {
     let refusal = call(&sentinel, "SENTINEL FAILOVER data").expect_error();
     assert!(refusal.starts_with("NOGOODSLAVE"), "{refusal}");
     // The offsets have stayed equal.
-    call(&ours, "CLIENT KILL TYPE replica");
-    call(&ours, "SET last 1");
+    call(&ours, "CLIENT KILL TYPE replica").assert_no_error();
+    call(&ours, "SET last 1").assert_no_error();
     wait_until("the last key", LONG, || !call(&old, "GET last").is_nil());
     assert_eq!(ours.client().info("sync_full"), "2");
 }
@@ -184,18 +184,20 @@ fn each_replica_gets_what_it_has_reported_also_behind_a_password() {
                 "masterauth",
                 "secret",
             ])
-            .ok();
+            .assert_ok();
     }
     let [primary, new_client, old_client] = &mut clients;
     for replica in [&mut *old_client, &mut *new_client] {
         replica
             .call(&["REPLICAOF", "127.0.0.1", &ours.port().to_string()])
-            .ok();
+            .assert_ok();
         wait_until("the link", LONG, || {
             replica.info("master_link_status") == "up"
         });
     }
-    primary.call(&["COPY", "vectors0", "copy"]);
+    primary
+        .call(&["COPY", "vectors0", "copy"])
+        .assert_no_error();
     assert_eq!(primary.call(&["WAIT", "1", "60000"]).int(), 1);
     assert_eq!(new_client.call(&["DBSIZE"]).int(), reads.len() as i64 + 1);
     assert!(
@@ -323,7 +325,7 @@ fn move_goes_into_a_shard_without_sentinels_and_back_without_losing_a_write() {
     sentinel
         .client()
         .call(&["SENTINEL", "SET", "data", "down-after-milliseconds", "3000"])
-        .ok();
+        .assert_ok();
     let priority = |server: &Server| call(server, "CONFIG GET replica-priority").items()[1].text();
     let go = |from: &Server, to: &Server| {
         admin::run(&[
@@ -415,9 +417,9 @@ fn move_changes_no_role_unless_it_may_ask_for_a_failover() {
 fn move_needs_the_users_at_the_new_server_and_not_at_the_sentinel() {
     let (old, new) = (start(Launch::redis()), start(preset::eagledb()));
     for server in [&old, &new] {
-        call(server, "ACL SETUSER mover on >word ~* &* +@all").ok();
+        call(server, "ACL SETUSER mover on >word ~* &* +@all").assert_ok();
     }
-    call(&old, "ACL SETUSER shop on >other ~* +@read").ok();
+    call(&old, "ACL SETUSER shop on >other ~* +@read").assert_ok();
     let sentinel = watch(&old, "");
     wait_watches(&sentinel, &old);
     let (from, to) = (old.address(), new.address());

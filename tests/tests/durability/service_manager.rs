@@ -103,7 +103,10 @@ fn long_starts_and_ends_get_the_time_they_need() {
         .option("rdb-key-save-delay", KEY_US)
         .option("key-load-delay", KEY_US)
         .start();
-    server.client().call(&["DEBUG", "POPULATE", KEYS]).ok();
+    server
+        .client()
+        .call(&["DEBUG", "POPULATE", KEYS])
+        .assert_ok();
     manager.heard();
     assert!(server.stop().success());
     let heard = manager.heard();

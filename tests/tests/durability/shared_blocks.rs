@@ -19,7 +19,9 @@ fn xfs() -> Option<(Disk, Disk)> {
 fn with_keys(server: &Server) {
     let mut client = server.client();
     assert_eq!(write(&mut client, 0..KEYS, 0), KEYS);
-    client.call(&["SET", "small", &"x".repeat(1000)]).ok();
+    client
+        .call(&["SET", "small", &"x".repeat(1000)])
+        .assert_ok();
 }
 
 fn copy(disk: &Disk, option: &str) {
@@ -98,7 +100,10 @@ fn writes_wait_or_are_refused_while_shared_blocks_cannot_be_replaced() {
     let mut watched = Watched::start(launch);
     follow(&watched.server, &primary);
     let wait_followed = |replica: &Server, version| {
-        primary.client().call(&["SET", "version", version]).ok();
+        primary
+            .client()
+            .call(&["SET", "version", version])
+            .assert_ok();
         wait_until("the replica to follow", LONG, || {
             replica.client().call(&["GET", "version"]).bytes() == Some(version.as_bytes())
         });

@@ -21,7 +21,7 @@ fn keys(server: &Server) -> i64 {
 }
 
 fn set(server: &Server, key: &str) {
-    server.client().call(&["SET", key, "value"]).ok();
+    server.client().call(&["SET", key, "value"]).assert_ok();
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn each_server_has_its_own_keys() {
             server.start();
         }
         assert_eq!([&first, &second].map(keys), [1, 2], "{kind:?}");
-        second.client().call(&["FLUSHALL"]).ok();
+        second.client().call(&["FLUSHALL"]).assert_ok();
         assert!(second.stop().success());
         first.kill9();
         // One with the default name is a third server.
@@ -95,21 +95,21 @@ fn another_name_for_snapshots_loses_no_data() {
     let launch = Launch::eagledb().config_file("enable-protected-configs yes\n");
     let mut server = launch.start();
     let mut client = server.client();
-    client.call(&["SET", "a", "1"]).ok();
+    client.call(&["SET", "a", "1"]).assert_ok();
     client
         .call(&["CONFIG", "SET", "dbfilename", "other.rdb"])
-        .ok();
-    client.call(&["SAVE"]).ok();
-    client.call(&["SET", "b", "2"]).ok();
+        .assert_ok();
+    client.call(&["SAVE"]).assert_ok();
+    client.call(&["SET", "b", "2"]).assert_ok();
     server.kill9();
     server.start();
     assert_eq!(keys(&server), 2, "as it was started before");
     let mut client = server.client();
     client
         .call(&["CONFIG", "SET", "dbfilename", "other.rdb"])
-        .ok();
-    client.call(&["CONFIG", "REWRITE"]).ok();
-    client.call(&["SET", "c", "3"]).ok();
+        .assert_ok();
+    client.call(&["CONFIG", "REWRITE"]).assert_ok();
+    client.call(&["SET", "c", "3"]).assert_ok();
     let pool = server.pool_path();
     server.kill9();
     server.start();

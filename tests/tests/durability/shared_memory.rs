@@ -22,7 +22,7 @@ fn in_memory(server: &Server) -> PathBuf {
 }
 
 fn set(server: &Server, value: &str) {
-    server.client().call(&["SET", "key", value]).ok();
+    server.client().call(&["SET", "key", value]).assert_ok();
 }
 
 fn get(server: &Server) -> String {
@@ -41,7 +41,7 @@ fn the_data_outlast_any_end_and_any_change_of_the_directive() {
     let mut server = launch().start();
     let home = server.dir().join("eagle.pool");
     let populate = ["DEBUG", "POPULATE", "5000", "key", "200"];
-    server.client().call(&populate).ok();
+    server.client().call(&populate).assert_ok();
     assert!(home.metadata().unwrap().blocks() * 512 <= 64 << 10);
     let second = run_to_exit(server.dir(), &["--port", "0", "--unixsocket", "second"]);
     assert!(second.text.contains("in use"), "{}", second.text);
@@ -88,7 +88,7 @@ fn after_a_reboot_the_other_files_are_served_and_no_older_pool() {
         stop(&mut server);
         server.start();
         set(&server, "saved");
-        server.client().call(&["SAVE"]).ok();
+        server.client().call(&["SAVE"]).assert_ok();
         set(&server, "last");
         let file = in_memory(&server);
         server.kill9();
@@ -108,13 +108,13 @@ fn after_a_reboot_the_other_files_are_served_and_no_older_pool() {
 fn a_copy_of_the_directory_does_not_take_the_pool_and_its_snapshot_can_be_restored() {
     let mut server = launch().start();
     set(&server, "saved");
-    server.client().call(&["SAVE"]).ok();
+    server.client().call(&["SAVE"]).assert_ok();
     let mut other = launch().start();
     assert_ne!(in_memory(&other), in_memory(&server));
     stop(&mut other);
     FolderCopy::of(&server).put_into(&other);
     set(&server, "last");
-    server.client().call(&["SAVE"]).ok();
+    server.client().call(&["SAVE"]).assert_ok();
     server.kill9();
     other.start();
     assert_eq!(get(&other), "saved");

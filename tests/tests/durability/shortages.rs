@@ -34,11 +34,11 @@ fn snapshot_in_background(client: &mut Client) {
 fn without_new_threads_a_server_syncs_saves_searches_and_shuts_down() {
     let mut server = limitable().option("appendonly", "yes").start();
     let mut client = server.client();
-    call(&mut client, "FT.CREATE index SCHEMA tag TAG").ok();
+    call(&mut client, "FT.CREATE index SCHEMA tag TAG").assert_ok();
     allow_threads(&server, false);
     call(&mut client, "HSET key tag a").int();
     assert_eq!(call(&mut client, "WAITAOF 1 0 50000").items()[0].int(), 1);
-    call(&mut client, "SAVE").ok();
+    call(&mut client, "SAVE").assert_ok();
     assert_eq!(
         call(&mut client, "FT.SEARCH index @tag:{a}").items()[0].int(),
         1
@@ -57,7 +57,7 @@ fn replication_that_begins_without_new_threads_goes_on_later() {
     let replica = limitable().start();
     allow_threads(&replica, false);
     let line = format!("REPLICAOF 127.0.0.1 {}", primary.port());
-    call(&mut replica.client(), &line).ok();
+    call(&mut replica.client(), &line).assert_ok();
     wait_finding(&mut replica.client(), "threads_refused");
     allow_threads(&replica, true);
     wait_linked(&replica);
@@ -92,10 +92,10 @@ fn replication_that_begins_without_new_threads_goes_on_later() {
 fn without_new_threads_a_server_resolves_names() {
     let (source, target) = (limitable().start(), Launch::eagledb().start());
     let mut client = source.client();
-    call(&mut client, "SET key value").ok();
+    call(&mut client, "SET key value").assert_ok();
     allow_threads(&source, false);
     let line = format!("MIGRATE localhost {} key 0 30000", target.port());
-    call(&mut client, &line).ok();
+    call(&mut client, &line).assert_ok();
 }
 
 /// Connects clients until one is refused.
@@ -112,7 +112,8 @@ fn fill(server: &Server) -> Vec<Client> {
 fn a_node_that_is_full_of_clients_saves_and_sees_a_failover() {
     let limited = Launch::eagledb().option("worker-threads", "2");
     let limited = limited.under(&["prlimit", "--nofile=200:200"]);
-    let mut cluster = Cluster::create(vec![limited, Launch::eagledb(), Launch::eagledb()]);
+    let mut cluster =
+        Cluster::create(vec![limited, Launch::eagledb(), Launch::eagledb()]).detecting_failures();
     let heir = cluster.add_replica(Launch::eagledb(), 2);
     let heir_id = cluster.id(heir);
     let mut clients = fill(&cluster.nodes[0]);
@@ -129,7 +130,7 @@ fn a_node_that_is_full_of_clients_saves_and_sees_a_failover() {
         let is_heir = |line: &str| line.starts_with(&heir_id) && line.contains(" master ");
         nodes.lines().any(is_heir)
     });
-    call(client, "CLUSTER SAVECONFIG").ok();
+    call(client, "CLUSTER SAVECONFIG").assert_ok();
     assert!(number(client, "rejected_connections") > 0);
 }
 
@@ -140,8 +141,7 @@ fn health_names_the_descriptors_that_forwarded_commands_lack() {
         .option("worker-threads", "2")
         .option("cluster-routing", "proxy");
     let limited = limited.under(&["prlimit", "--nofile=200:200"]);
-    let cluster =
-        Cluster::create(vec![limited, Launch::eagledb(), Launch::eagledb()]).without_failures();
+    let cluster = Cluster::create(vec![limited, Launch::eagledb(), Launch::eagledb()]);
     let mut client = cluster.nodes[0].client();
     let mut waiting = Vec::from_iter((0..90).map(|_| cluster.nodes[0].client()));
     for waiter in &mut waiting {
@@ -217,7 +217,7 @@ fn gaps_in_the_pages_do_not_count_as_data_after_a_restart() {
     for policy in ["allkeys-lru", "noeviction"] {
         let mut server = Launch::eagledb().option("save", "").start();
         let mut client = server.client();
-        call(&mut client, "CONFIG SET activedefrag no").ok();
+        call(&mut client, "CONFIG SET activedefrag no").assert_ok();
         for_each(
             &mut client,
             0..20_000,
@@ -231,7 +231,7 @@ fn gaps_in_the_pages_do_not_count_as_data_after_a_restart() {
         server.spawn();
         // Send the first write as soon as the port is open. It waits in the socket until the server is ready.
         let mut client = wait_for("the port", LONG, || Client::connect(server.port()).ok());
-        call(&mut client, "SET first 1").ok();
+        call(&mut client, "SET first 1").assert_ok();
         wait_until("the memory to be counted", LONG, || {
             number(&mut client, "used_memory") < used + used / 16
         });

@@ -17,7 +17,9 @@ fn slow_to_save(keys: u32, key_us: u32) -> Server {
         .option("rdb-key-save-delay", &key_us.to_string())
         .start();
     let mut client = server.client();
-    client.call(&["DEBUG", "POPULATE", &keys.to_string()]).ok();
+    client
+        .call(&["DEBUG", "POPULATE", &keys.to_string()])
+        .assert_ok();
     server
 }
 
@@ -36,7 +38,7 @@ fn begin(server: &Server, command: &[&str]) -> Client {
 /// Makes later snapshots fast.
 fn hurry(client: &mut Client) {
     let quickly = ["CONFIG", "SET", "rdb-key-save-delay", "0"];
-    client.call(&quickly).ok();
+    client.call(&quickly).assert_ok();
 }
 
 /// A shutdown that cancels a client's SAVE must wait until that has ended, and then write its own snapshot.
@@ -59,12 +61,12 @@ fn what_is_flushed_while_a_client_saves_is_gone_from_the_file() {
         let file = fs::read(server.dir().join("dump.rdb")).expect("it was written");
         file.windows(4).any(|bytes| bytes == b"key:")
     };
-    client.call(&["SAVE"]).ok();
+    client.call(&["SAVE"]).assert_ok();
     assert!(is_in_file());
     let slowly = ["CONFIG", "SET", "rdb-key-save-delay", "1000000"];
-    client.call(&slowly).ok();
+    client.call(&slowly).assert_ok();
     let mut saving = begin(&server, &["SAVE"]);
-    client.call(&["FLUSHALL"]).ok();
+    client.call(&["FLUSHALL"]).assert_ok();
     assert!(!is_in_file());
     assert!(saving.receive().expect("a reply").error().is_some());
 }
@@ -96,13 +98,13 @@ fn a_server_goes_on_at_once_when_its_end_is_called_off() {
     let mut server = slow_to_save(100, 1_000_000);
     let mut ending = begin(&server, &["SHUTDOWN", "SAVE"]);
     let mut client = server.client();
-    client.call(&["SHUTDOWN", "ABORT"]).ok();
+    client.call(&["SHUTDOWN", "ABORT"]).assert_ok();
     let refused = ending.receive().expect("the server stays").error();
     assert_eq!(
         refused.as_deref(),
         Some("ERR Errors trying to SHUTDOWN. Check logs.")
     );
-    client.call(&["SET", "key", "1"]).ok();
+    client.call(&["SET", "key", "1"]).assert_ok();
     let again = client.call(&["SHUTDOWN", "ABORT"]).error();
     assert_eq!(again.as_deref(), Some("ERR No shutdown in progress."));
     hurry(&mut client);
@@ -115,7 +117,7 @@ fn the_next_server_may_start_once_the_client_that_ended_the_last_one_knows() {
     let mut server = Launch::eagledb().option("save", "3600 1000000").start();
     for how in ["SAVE", "NOSAVE", "SAVE", "NOSAVE"] {
         let mut client = server.client();
-        client.call(&["SET", "key", how]).ok();
+        client.call(&["SET", "key", how]).assert_ok();
         assert!(client.try_call(&["SHUTDOWN", how]).is_err());
         let port = TcpListener::bind(("0.0.0.0", server.port()));
         assert!(port.is_ok(), "{how}: {port:?}");
@@ -130,11 +132,11 @@ fn the_next_server_may_start_once_the_client_that_ended_the_last_one_knows() {
 fn a_signal_that_came_before_is_called_off() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
-    client.call(&["DEBUG", "PAUSE-CRON", "1"]).ok();
+    client.call(&["DEBUG", "PAUSE-CRON", "1"]).assert_ok();
     for _ in 0..100 {
         server.signal(Signal::TERM);
-        client.call(&["SHUTDOWN", "ABORT"]).ok();
+        client.call(&["SHUTDOWN", "ABORT"]).assert_ok();
     }
-    client.call(&["DEBUG", "PAUSE-CRON", "0"]).ok();
-    client.call(&["SET", "key", "1"]).ok();
+    client.call(&["DEBUG", "PAUSE-CRON", "0"]).assert_ok();
+    client.call(&["SET", "key", "1"]).assert_ok();
 }

@@ -16,44 +16,68 @@ fn fill(client: &mut Client) {
     let many: Vec<String> = (0..700).map(|i| format!("member:{i}")).collect();
     let numbers: Vec<String> = (0..700).map(|i| (i * 7).to_string()).collect();
     for db in ["0", "3"] {
-        client.call(&["SELECT", db]).ok();
-        client.call(&["SET", "text", "hello"]).ok();
-        client.call(&["SET", "number", "12345"]).ok();
-        client.call(&["SET", "long", &long]).ok();
-        client.call(&["SET", "expiring", "1", "EX", "10000"]).ok();
+        client.call(&["SELECT", db]).assert_ok();
+        client.call(&["SET", "text", "hello"]).assert_ok();
+        client.call(&["SET", "number", "12345"]).assert_ok();
+        client.call(&["SET", "long", &long]).assert_ok();
+        client
+            .call(&["SET", "expiring", "1", "EX", "10000"])
+            .assert_ok();
         for (i, (member, number)) in many.iter().zip(&numbers).enumerate() {
             if i < 5 {
-                client.call(&["RPUSH", "list", member, number]);
-                client.call(&["SADD", "set", member]);
-                client.call(&["ZADD", "zset", number, member]);
-                client.call(&["HSET", "hash", member, number]);
+                client
+                    .call(&["RPUSH", "list", member, number])
+                    .assert_no_error();
+                client.call(&["SADD", "set", member]).assert_no_error();
+                client
+                    .call(&["ZADD", "zset", number, member])
+                    .assert_no_error();
+                client
+                    .call(&["HSET", "hash", member, number])
+                    .assert_no_error();
             }
-            client.call(&["RPUSH", "list:large", member, number]);
-            client.call(&["SADD", "set:large", member]);
-            client.call(&["SADD", "set:intset", &number[..number.len().min(2)]]);
-            client.call(&["ZADD", "zset:large", number, member]);
-            client.call(&["HSET", "hash:large", member, number]);
-            client.call(&["XADD", "stream", &format!("{}-1", i + 1), "field", member]);
+            client
+                .call(&["RPUSH", "list:large", member, number])
+                .assert_no_error();
+            client
+                .call(&["SADD", "set:large", member])
+                .assert_no_error();
+            client
+                .call(&["SADD", "set:intset", &number[..number.len().min(2)]])
+                .assert_no_error();
+            client
+                .call(&["ZADD", "zset:large", number, member])
+                .assert_no_error();
+            client
+                .call(&["HSET", "hash:large", member, number])
+                .assert_no_error();
+            client
+                .call(&["XADD", "stream", &format!("{}-1", i + 1), "field", member])
+                .assert_no_error();
         }
         client
             .call(&["XGROUP", "CREATE", "stream", "group", "5"])
-            .ok();
-        client.call(&[
-            "XREADGROUP",
-            "GROUP",
-            "group",
-            "consumer",
-            "COUNT",
-            "9",
-            "STREAMS",
-            "stream",
-            ">",
-        ]);
-        client.call(&["XDEL", "stream", "7-1"]);
+            .assert_ok();
+        client
+            .call(&[
+                "XREADGROUP",
+                "GROUP",
+                "group",
+                "consumer",
+                "COUNT",
+                "9",
+                "STREAMS",
+                "stream",
+                ">",
+            ])
+            .assert_no_error();
+        client.call(&["XDEL", "stream", "7-1"]).assert_no_error();
     }
-    client.call(&["SELECT", "0"]).ok();
+    client.call(&["SELECT", "0"]).assert_ok();
     let library = "#!lua name=lib\nredis.register_function('f', function() return 7 end)";
-    client.call(&["FUNCTION", "LOAD", library]);
+    client
+        .call(&["FUNCTION", "LOAD", library])
+        .assert_no_error();
 }
 
 fn digest(client: &mut Client) -> String {
@@ -79,7 +103,7 @@ fn snapshots_are_exchanged_with_redis_in_both_directions() {
         };
         let mut source = from.client();
         fill(&mut source);
-        source.call(&["SAVE"]).ok();
+        source.call(&["SAVE"]).assert_ok();
         plant(&from, &mut to);
         let mut target = to.client();
         assert_eq!(
@@ -97,10 +121,10 @@ fn snapshots_are_exchanged_with_redis_in_both_directions() {
 #[test]
 fn a_planted_snapshot_is_served_and_the_pool_set_aside() {
     let redis = Launch::redis().start();
-    redis.client().call(&["SET", "planted", "yes"]).ok();
-    redis.client().call(&["SAVE"]).ok();
+    redis.client().call(&["SET", "planted", "yes"]).assert_ok();
+    redis.client().call(&["SAVE"]).assert_ok();
     let mut server = Launch::eagledb().start();
-    server.client().call(&["SET", "before", "1"]).ok();
+    server.client().call(&["SET", "before", "1"]).assert_ok();
     plant(&redis, &mut server);
     assert_eq!(
         server.client().call(&["KEYS", "*"]).items()[0].text(),
@@ -110,7 +134,7 @@ fn a_planted_snapshot_is_served_and_the_pool_set_aside() {
     check_pool(&aside);
 
     // From then on the file is older than the pool, and must not undo later writes.
-    server.client().call(&["SET", "after", "1"]).ok();
+    server.client().call(&["SET", "after", "1"]).assert_ok();
     server.kill9();
     server.start();
     assert_eq!(server.client().call(&["DBSIZE"]).int(), 2);
@@ -132,24 +156,24 @@ fn an_earlier_snapshot_that_is_put_back_is_served() {
     let elsewhere = server.dir().join("elsewhere");
     fs::create_dir(&elsewhere).expect("the directory is there");
     let mut client = server.client();
-    client.call(&["SET", "key", "lost"]).ok();
-    client.call(&["SAVE"]).ok();
+    client.call(&["SET", "key", "lost"]).assert_ok();
+    client.call(&["SAVE"]).assert_ok();
     fs::copy(&snapshot, &copies[0]).expect("it was just written");
     let streamed = copies[1].to_str().expect("its name is text");
     server.cli(&["--rdb", streamed]).success();
-    client.call(&["DEL", "key"]);
-    client.call(&["SAVE"]).ok();
+    client.call(&["DEL", "key"]).assert_no_error();
+    client.call(&["SAVE"]).assert_ok();
     for copy in copies {
         // Snapshots in other folders must not affect the next start.
         let mut client = server.client();
         for folder in [elsewhere.as_path(), server.dir()] {
             let folder = folder.to_str().expect("its name is text");
-            client.call(&["CONFIG", "SET", "dir", folder]).ok();
+            client.call(&["CONFIG", "SET", "dir", folder]).assert_ok();
             if folder.ends_with("elsewhere") {
-                client.call(&["SAVE"]).ok();
+                client.call(&["SAVE"]).assert_ok();
             }
         }
-        client.call(&["SET", "late", "1"]).ok();
+        client.call(&["SET", "late", "1"]).assert_ok();
         server.kill9();
         server.start();
         assert_eq!(server.client().call(&["GET", "late"]).text(), "1");
@@ -160,8 +184,8 @@ fn an_earlier_snapshot_that_is_put_back_is_served() {
         let mut client = server.client();
         assert_eq!(client.call(&["GET", "key"]).text(), "lost");
         assert!(client.call(&["GET", "late"]).is_nil());
-        client.call(&["DEL", "key"]);
-        client.call(&["SAVE"]).ok();
+        client.call(&["DEL", "key"]).assert_no_error();
+        client.call(&["SAVE"]).assert_ok();
     }
 }
 
@@ -169,10 +193,10 @@ fn an_earlier_snapshot_that_is_put_back_is_served() {
 fn the_pool_wins_over_its_own_snapshots() {
     let mut server = Launch::eagledb().start();
     let mut client = server.client();
-    client.call(&["SET", "old", "1"]).ok();
-    client.call(&["SAVE"]).ok();
-    client.call(&["SET", "new", "1"]).ok();
-    client.call(&["DEL", "old"]);
+    client.call(&["SET", "old", "1"]).assert_ok();
+    client.call(&["SAVE"]).assert_ok();
+    client.call(&["SET", "new", "1"]).assert_ok();
+    client.call(&["DEL", "old"]).assert_no_error();
     server.kill9();
     server.start();
     assert_eq!(
@@ -204,7 +228,7 @@ fn without_a_pool_the_snapshot_is_the_memory() {
         before,
         "SIGTERM saves while there are save points"
     );
-    server.client().call(&["SET", "unsaved", "1"]).ok();
+    server.client().call(&["SET", "unsaved", "1"]).assert_ok();
     let mut client = server.client();
     client
         .send(&["SHUTDOWN", "NOSAVE"])
@@ -221,13 +245,13 @@ fn a_background_snapshot_is_of_one_instant() {
         .option("rdb-key-save-delay", "150")
         .start();
     let mut client = server.client();
-    client.call(&["DEBUG", "POPULATE", "20000"]).ok();
+    client.call(&["DEBUG", "POPULATE", "20000"]).assert_ok();
     // Two counters in different slots, always equal.
     let twice = |client: &mut Client| {
-        client.call(&["MULTI"]).ok();
-        client.call(&["INCR", "one"]);
-        client.call(&["INCR", "two"]);
-        client.call(&["EXEC"]);
+        client.call(&["MULTI"]).assert_ok();
+        client.call(&["INCR", "one"]).assert_no_error();
+        client.call(&["INCR", "two"]).assert_no_error();
+        client.call(&["EXEC"]).assert_no_error();
     };
     for _ in 0..100 {
         twice(&mut client);
@@ -241,7 +265,9 @@ fn a_background_snapshot_is_of_one_instant() {
     let mut rounds = 100;
     while client.info("rdb_bgsave_in_progress") == "1" {
         twice(&mut client);
-        client.call(&["DEL", &format!("key:{rounds}")]);
+        client
+            .call(&["DEL", &format!("key:{rounds}")])
+            .assert_no_error();
         rounds += 1;
     }
     assert!(
@@ -262,15 +288,15 @@ fn a_background_snapshot_is_of_one_instant() {
 fn a_snapshot_that_cannot_be_written_stops_writes_and_shutdowns() {
     let mut server = Launch::eagledb().option("save", "3600 1000000").start();
     let mut client = server.client();
-    client.call(&["SET", "key", "1"]).ok();
+    client.call(&["SET", "key", "1"]).assert_ok();
     // A folder with the name of the file.
     let in_the_way = server.dir().join("dump.rdb");
     fs::create_dir(&in_the_way).expect("the directory is writable");
     fs::write(in_the_way.join("file"), "").expect("the directory is writable");
     // If SAVE fails, its client gets the error, and nothing else happens, as in Redis.
     assert!(client.call(&["SAVE"]).error().is_some());
-    client.call(&["SET", "key", "1"]).ok();
-    client.call(&["BGSAVE"]);
+    client.call(&["SET", "key", "1"]).assert_ok();
+    client.call(&["BGSAVE"]).assert_no_error();
     wait_until("the failure", PATIENCE, || {
         client.info("rdb_last_bgsave_status") == "err"
     });
@@ -291,13 +317,13 @@ fn a_snapshot_that_cannot_be_written_stops_writes_and_shutdowns() {
     assert_eq!(refused, "ERR Errors trying to SHUTDOWN. Check logs.");
     client
         .call(&["CONFIG", "SET", "stop-writes-on-bgsave-error", "no"])
-        .ok();
-    client.call(&["SET", "key", "2"]).ok();
+        .assert_ok();
+    client.call(&["SET", "key", "2"]).assert_ok();
     client
         .call(&["CONFIG", "SET", "stop-writes-on-bgsave-error", "yes"])
-        .ok();
+        .assert_ok();
     fs::remove_dir_all(&in_the_way).expect("the directory is writable");
-    client.call(&["BGSAVE"]);
+    client.call(&["BGSAVE"]).assert_no_error();
     wait_until("the snapshot", PATIENCE, || {
         server.client().call(&["SET", "key", "3"]).error().is_none()
     });
@@ -315,7 +341,7 @@ fn a_snapshot_that_cannot_be_written_stops_writes_and_shutdowns() {
 fn a_damaged_snapshot_is_refused_and_left_alone() {
     let redis = Launch::redis().start();
     fill(&mut redis.client());
-    redis.client().call(&["SAVE"]).ok();
+    redis.client().call(&["SAVE"]).assert_ok();
     let good = fs::read(redis.dir().join("dump.rdb")).expect("it was just written");
     let server = Launch::eagledb().start();
     for (what, damaged) in [
@@ -353,7 +379,7 @@ fn the_file_of_a_snapshot_that_a_crash_has_interrupted_is_deleted() {
     let mut server = Launch::eagledb().start();
     let mut client = server.client();
     fill(&mut client);
-    client.call(&["SAVE"]).ok();
+    client.call(&["SAVE"]).assert_ok();
     let snapshot = fs::read(server.dir().join("dump.rdb")).unwrap();
     server.kill9();
     // These temporary files have the IDs of processes that are not running. The server may delete only the first file. The second is so new

@@ -25,7 +25,7 @@ fn samples_rules_and_labels_survive_kill_9() {
         .option("ts-compaction-policy", "sum:7m:0")
         .start();
     let pool = server.pool_path().expect("a pool");
-    must(&mut server.client(), "TS.ADD k 0 0 LABELS a b");
+    must(&mut server.client(), "TS.ADD k 0 0 LABELS a b").assert_no_error();
     let mut count = 1;
     for _ in 0..3 {
         let mut client = server.client();
@@ -60,9 +60,9 @@ fn replicas_and_files_need_neither_the_clock_nor_the_defaults() {
     must(
         &mut client,
         "CONFIG SET ts-compaction-policy sum:7m:0;twa:9m:1s ts-duplicate-policy max ts-chunk-size-bytes 128",
-    );
-    must(&mut client, "TS.ADD k 0 0 LABELS a b");
-    must(&mut client, &samples(1..8000));
+    ).assert_no_error();
+    must(&mut client, "TS.ADD k 0 0 LABELS a b").assert_no_error();
+    must(&mut client, &samples(1..8000)).assert_no_error();
     assert_eq!(
         must(&mut replica.client(), "TS.QUERYINDEX a=b")
             .items()
@@ -81,7 +81,7 @@ fn replicas_and_files_need_neither_the_clock_nor_the_defaults() {
         "TS.DECRBY counter 3 TIMESTAMP *",
         "CONFIG SET ts-compaction-policy min:1s:0 ts-duplicate-policy block",
     ] {
-        must(&mut client, line);
+        must(&mut client, line).assert_no_error();
     }
     assert_same(&primary, &replica);
     assert_target_fits(&mut replica.client());
@@ -98,7 +98,7 @@ fn replicas_and_files_need_neither_the_clock_nor_the_defaults() {
         "DEBUG LOADAOF",
         "DEBUG RELOAD",
     ] {
-        must(&mut client, way);
+        must(&mut client, way).assert_no_error();
         wait_until("the rewrite", LONG, || {
             client.info("aof_rewrite_in_progress") == "0"
                 && client.info("aof_rewrite_scheduled") == "0"
@@ -114,8 +114,8 @@ fn a_full_pool_refuses_samples_together_with_their_buckets() {
         .option("ts-compaction-policy", "sum:7m:0")
         .start();
     let mut client = server.client();
-    must(&mut client, "TS.ADD k 0 0");
-    must(&mut client, &samples(1..10_000));
+    must(&mut client, "TS.ADD k 0 0").assert_no_error();
+    must(&mut client, &samples(1..10_000)).assert_no_error();
     (0..).find(|copy: &u32| {
         client
             .call(&["COPY", "k", &copy.to_string()])
@@ -141,8 +141,8 @@ fn a_full_pool_refuses_samples_together_with_their_buckets() {
 fn a_series_is_written_in_the_oldest_version_that_holds_it() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
-    must(&mut client, "TS.CREATE sums");
-    must(&mut client, "TS.CREATE counts");
+    must(&mut client, "TS.CREATE sums").assert_no_error();
+    must(&mut client, "TS.CREATE counts").assert_no_error();
     for (line, version) in [
         ("TS.CREATE k", 7),
         ("TS.CREATERULE k sums AGGREGATION sum 10", 7),
@@ -152,7 +152,7 @@ fn a_series_is_written_in_the_oldest_version_that_holds_it() {
         ("TS.ALTER k IGNORE 1 1", 8),
         ("TS.CREATERULE k counts AGGREGATION countall 10", 9),
     ] {
-        must(&mut client, line);
+        must(&mut client, line).assert_no_error();
         // The version ends the module type ID.
         assert_eq!(
             must(&mut client, "DUMP k").bytes().unwrap()[9],
@@ -160,7 +160,7 @@ fn a_series_is_written_in_the_oldest_version_that_holds_it() {
             "{line}"
         );
         let before = must(&mut client, "DEBUG DIGEST");
-        must(&mut client, "DEBUG RELOAD");
+        must(&mut client, "DEBUG RELOAD").assert_no_error();
         assert_eq!(must(&mut client, "DEBUG DIGEST"), before, "{line}");
     }
 }

@@ -26,19 +26,19 @@ fn data_and_roles_go_both_ways() {
         let long = ["SETRANGE", "long", "3000000", "x"];
         one.client()
             .call(&["DEBUG", "POPULATE", "2000", "key", "500"])
-            .ok();
+            .assert_ok();
         follow(&other, &one);
         for (from, to) in [(&one, &other), (&other, &one)] {
             from.client().call(&long).int();
             let value = from.client().call(&["GET", "long"]).text();
-            from.client().call(&["SET", "copy", &value]).ok();
+            from.client().call(&["SET", "copy", &value]).assert_ok();
             assert_same(from, to);
             wait_online(from);
             // The primary knows the replica by the port that it has announced.
             let port = to.port().to_string();
             from.client()
                 .call(&["FAILOVER", "TO", "127.0.0.1", &port])
-                .ok();
+                .assert_ok();
             wait_until("the replica to take over", LONG, || is_primary(to));
             wait_linked(from);
         }
@@ -69,7 +69,7 @@ fn a_replica_says_why_it_has_no_link() {
     ] {
         let port = primary.port().to_string();
         let mut client = replica.client();
-        client.call(&["REPLICAOF", "127.0.0.1", &port]).ok();
+        client.call(&["REPLICAOF", "127.0.0.1", &port]).assert_ok();
         wait_until(why, LONG, || replica.log().contains(why));
         assert_eq!(client.info("master_link_status"), "down");
         assert!(!replica.log().contains("out of sync"));
@@ -86,8 +86,10 @@ fn migrate_follows_tls_cluster_and_logs_why_it_fails() {
     let [friend, stranger] = [&own, &foreign].map(|of| Launch::redis().tls(of).start());
     let mut client = source.client();
     let long = "x".repeat(8 << 20);
-    client.call(&["SET", "key", &long]).ok();
-    client.call(&["CONFIG", "SET", "rdbcompression", "no"]).ok();
+    client.call(&["SET", "key", &long]).assert_ok();
+    client
+        .call(&["CONFIG", "SET", "rdbcompression", "no"])
+        .assert_ok();
     let mut migrate = |to: &Server| {
         client.call(&[
             "MIGRATE",
@@ -104,7 +106,7 @@ fn migrate_follows_tls_cluster_and_logs_why_it_fails() {
             .log()
             .contains("has failed: certificate verify failed")
     );
-    migrate(&friend).ok();
+    migrate(&friend).assert_ok();
     assert!(friend.client().call(&["GET", "key"]).text() == long);
 }
 

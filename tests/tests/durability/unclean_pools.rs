@@ -17,7 +17,7 @@ fn fill(server: &Server, prefix: &str) {
     for key in 0..KEYS {
         client
             .call(&["SET", &format!("{prefix}{key}"), &value])
-            .ok();
+            .assert_ok();
     }
 }
 
@@ -31,7 +31,7 @@ fn start_on(disk: &Disk, launch: Launch) -> Server {
 fn cut_power(server: &mut Server, pool: &Path) {
     let mut client = server.client();
     if client.info("aof_enabled") == "1" {
-        client.call(&["WAITAOF", "1", "0", "0"]);
+        client.call(&["WAITAOF", "1", "0", "0"]).assert_no_error();
     }
     server.kill9();
     reboot(pool);
@@ -94,7 +94,7 @@ fn a_start_takes_its_room() {
         };
         let mut server = start_on(&disk, launch);
         if keys > 0 {
-            server.client().call(&["SAVE"]).ok();
+            server.client().call(&["SAVE"]).assert_ok();
         }
         cut_power(&mut server, &disk.path("pool"));
         disk.reserve_all_but(left_bytes);

@@ -18,12 +18,15 @@ fn counts(reply: &Reply) -> (i64, i64) {
 }
 
 fn write_and_wait(client: &mut Client, words: [&str; 3]) -> (i64, i64) {
-    client.call(&["INCR", "n"]);
+    client.call(&["INCR", "n"]).assert_no_error();
     counts(&client.call(&[&["WAITAOF"], &words[..]].concat()))
 }
 
 fn set(server: &Server, name: &str, value: &str) {
-    server.client().call(&["CONFIG", "SET", name, value]).ok();
+    server
+        .client()
+        .call(&["CONFIG", "SET", name, value])
+        .assert_ok();
 }
 
 /// Makes a replica, and waits until it has written a base of the primary's data.
@@ -39,7 +42,7 @@ fn follow_with_base(replica: &Server, primary: &Server) {
 /// Sends a WAITAOF that must block.
 fn begin_wait(server: &Server, words: [&str; 2]) -> Client {
     let mut client = server.client();
-    client.call(&["INCR", "n"]);
+    client.call(&["INCR", "n"]).assert_no_error();
     client.send(&["WAITAOF", words[0], words[1], "0"]).unwrap();
     client.flush().unwrap();
     let mut other = server.client();
@@ -92,7 +95,7 @@ fn files_count_only_with_their_base() {
         client.send(&["SET", &number.to_string(), "v"]).unwrap();
     }
     client.flush().unwrap();
-    (0..2000).for_each(|_| client.receive().unwrap().ok());
+    (0..2000).for_each(|_| client.receive().unwrap().assert_ok());
     set(&server, "rdb-key-save-delay", "100000");
     set(&server, "appendonly", "yes");
     assert_eq!(write_and_wait(&mut client, ["1", "0", "1100"]), (0, 0));
@@ -132,8 +135,8 @@ fn only_replicas_that_sync_are_counted() {
         refusal.starts_with("ERR WAITAOF cannot be used with replica"),
         "{refusal}"
     );
-    client.call(&["MULTI"]).ok();
-    client.call(&["WAITAOF", "1", "3", "0"]);
+    client.call(&["MULTI"]).assert_ok();
+    client.call(&["WAITAOF", "1", "3", "0"]).assert_no_error();
     assert!(counts(&client.call(&["EXEC"]).items()[0]).1 < 3);
 }
 
@@ -145,11 +148,13 @@ fn a_former_history_confirms_nothing() {
         logging(Kind::EagleDb, "always"),
     );
     let mut former = replica.client();
-    former.call(&["SET", "long", &"x".repeat(100_000)]).ok();
+    former
+        .call(&["SET", "long", &"x".repeat(100_000)])
+        .assert_ok();
     assert_eq!(write_and_wait(&mut former, ["1", "0", FOREVER]), (1, 0));
     set(&replica, "appendfsync", "no");
     let mut client = primary.client();
-    client.call(&["INCR", "n"]);
+    client.call(&["INCR", "n"]).assert_no_error();
     follow_with_base(&replica, &primary);
     // The base has it, although nothing else is synced.
     assert_eq!(counts(&client.call(&["WAITAOF", "0", "1", FOREVER])).1, 1);
@@ -164,7 +169,7 @@ fn a_primary_of_7_0_takes_the_longer_acknowledgement() {
     // It does not know `REPLCONF version`, by which a replica asks Valkey for its own format.
     let errors = client.info("total_error_replies");
     for _ in 0..3 {
-        client.call(&["INCR", "n"]);
+        client.call(&["INCR", "n"]).assert_no_error();
         assert_eq!(client.call(&["WAIT", "1", FOREVER]).int(), 1);
     }
     assert_same(&primary, &replica);
@@ -178,8 +183,8 @@ fn a_cancelled_snapshot_leaves_no_file_and_stops_no_writes() {
         .start();
     let mut client = server.client();
     let set = |number: u32| vec!["SET".to_owned(), number.to_string(), "v".to_owned()];
-    client.pipeline(&(0..2000).map(set).collect::<Vec<_>>());
-    client.call(&["BGSAVE"]);
+    client.run_all(&(0..2000).map(set).collect::<Vec<_>>());
+    client.call(&["BGSAVE"]).assert_no_error();
     assert_eq!(
         client.call(&["BGSAVE", "CANCEL"]).text(),
         "Background saving cancelled"

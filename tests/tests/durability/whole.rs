@@ -86,7 +86,7 @@ impl Site {
             &mut primary.client(),
             r#"MSET from 0 to 0; JSON.SET doc $ "<20000|x>""#,
         )
-        .ok();
+        .assert_ok();
         Site {
             primary,
             replica,
@@ -107,14 +107,16 @@ impl Site {
                 .to_vec()
         };
         let mut client = self.primary.client();
-        run(&mut client, &format!("{PREPARE}; AUTH teller any")).ok();
+        run(&mut client, &format!("{PREPARE}; AUTH teller any")).assert_ok();
         let last = match way {
             Way::Script => script("EVAL", &body),
             Way::Function => {
                 let library = format!(
                     "#!lua name=bank\nredis.register_function('transfer', function() {body} end)"
                 );
-                client.call(&["FUNCTION", "LOAD", "REPLACE", &library]);
+                client
+                    .call(&["FUNCTION", "LOAD", "REPLACE", &library])
+                    .assert_no_error();
                 script("FCALL", "transfer")
             }
             _ => {
@@ -162,7 +164,7 @@ impl Site {
     fn interrupt(&mut self, way: Way, point: usize, event: &str, revert: &str) -> bool {
         let [mut admin, mut subscriber] = [(); 2].map(|()| self.primary.client());
         for client in [&mut admin, &mut subscriber] {
-            client.call(&["PING"]);
+            client.call(&["PING"]).assert_no_error();
         }
         let mut teller = self.begin(way, point, None);
         admin.send(&words(event)).unwrap();
@@ -195,7 +197,7 @@ impl Site {
                 "{case}: {moved} have arrived, the sum is {}, the error {error:?}",
                 from + to
             ));
-            run(&mut client, &format!("SET from {}", -to));
+            run(&mut client, &format!("SET from {}", -to)).assert_no_error();
         }
     }
 
@@ -210,7 +212,7 @@ impl Site {
                 .all(|field| client.info(field) == "0")
         });
         let in_pool = digest(&self.primary);
-        run(&mut client, "DEBUG LOADAOF").ok();
+        run(&mut client, "DEBUG LOADAOF").assert_ok();
         assert_eq!(digest(&self.primary), in_pool, "the append-only file");
     }
 }
@@ -293,7 +295,9 @@ fn the_loss_of_a_needed_replica_does_not_halve_a_transfer() {
         wait_until("the replica to be missed", LONG, || {
             admin.info_number("replication", "connected_slaves") == Some(0)
         });
-        admin.call(&["SUBSCRIBE", &site.channel()]);
+        admin
+            .call(&["SUBSCRIBE", &site.channel()])
+            .assert_no_error();
         let reply = teller.receive().ok();
         site.replica.start();
         follow(&site.replica, &site.primary);
@@ -311,7 +315,7 @@ fn no_signal_halves_a_transfer() {
             .option("save", "3600 1"),
     );
     let (setup, _) = split_last(SLOW);
-    run(&mut site.primary.client(), setup).ok();
+    run(&mut site.primary.client(), setup).assert_ok();
     for way in WAYS {
         for (signal, slow) in [
             (Signal::TERM, Some(SLOW_WRITE)),
@@ -368,8 +372,8 @@ fn assert_undone(site: &mut Site, step: &Step, cause: &str) {
 fn a_limit_that_redis_lacks_undoes_the_whole_transfer() {
     let mut site = Site::start(launch().option("pool-size", "64mb"));
     let mut admin = site.primary.client();
-    run(&mut admin, split_last(SLOW).0).ok();
-    run(&mut admin, r#"JSON.SET wide $ "<100000|x>""#).ok();
+    run(&mut admin, split_last(SLOW).0).assert_ok();
+    run(&mut admin, r#"JSON.SET wide $ "<100000|x>""#).assert_ok();
     for (limit, command, cause) in [
         ("command-timeout 20", SLOW_WRITE, "command-timeout"),
         (
@@ -387,10 +391,10 @@ fn a_limit_that_redis_lacks_undoes_the_whole_transfer() {
             &mut admin,
             &format!("CONFIG SET command-timeout 0 command-max-memory 0; CONFIG SET {limit}"),
         )
-        .ok();
+        .assert_ok();
         assert_undone(&mut site, &Step::Command(command), cause);
     }
-    run(&mut admin, "CONFIG SET maxmemory 0").ok();
+    run(&mut admin, "CONFIG SET maxmemory 0").assert_ok();
     let fill =
         "local text = string.rep('x', 1e5) for key = 1, 1000 do redis.pcall('SET', key, text) end";
     assert_undone(&mut site, &Step::Lua(fill.into()), "the pool cannot grow");
@@ -430,6 +434,9 @@ fn a_transaction_that_cannot_be_undone_has_no_budget() {
 fn a_write_for_the_append_only_file_alone_reaches_it() {
     let site = Site::start(launch());
     let script = "redis.set_repl(redis.REPL_AOF) return redis.call('SET', 'k', 'v')";
-    site.primary.client().call(&["EVAL", script, "0"]).ok();
+    site.primary
+        .client()
+        .call(&["EVAL", script, "0"])
+        .assert_ok();
     site.check_copies();
 }

@@ -72,11 +72,11 @@ fn holds_the_law(load: Load) {
     let server = Launch::eagledb().option("preset", "cache").start();
     let mut client = server.client();
     for db in 0..3 {
-        must(&mut client, &format!("SELECT {db}"));
-        must(&mut client, "SET first 1");
+        must(&mut client, &format!("SELECT {db}")).assert_no_error();
+        must(&mut client, "SET first 1").assert_no_error();
     }
     let limit = figure(&mut client, "memory", "used_memory") + CACHE_BYTES;
-    must(&mut client, &format!("CONFIG SET maxmemory {limit}"));
+    must(&mut client, &format!("CONFIG SET maxmemory {limit}")).assert_no_error();
     let mut random = StdRng::seed_from_u64(1);
     let text = String::from_iter((0..1 << 20).map(|_| random.random_range('0'..'p')));
     let mut application = Application { client, text };

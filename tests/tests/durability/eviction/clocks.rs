@@ -27,7 +27,7 @@ fn start(policy: &str) -> Server {
 
 /// Writes keys with long idle times, and then reads the oldest of them.
 fn fill(client: &mut Client) {
-    client.call(&["SET", "k", &"v".repeat(1000)]).ok();
+    client.call(&["SET", "k", &"v".repeat(1000)]).assert_ok();
     let payload = must(client, "DUMP k");
     for (prefix, count, idle) in [("hot", HOT, b"9000"), ("cold", 15 * HOT, b"5000")] {
         let keys = Vec::from_iter((0..count).map(|number| format!("{prefix}:{number}")));
@@ -35,7 +35,7 @@ fn fill(client: &mut Client) {
         let requests = keys
             .iter()
             .map(|key| vec![b"RESTORE", key.as_bytes(), b"0", payload, b"IDLETIME", idle]);
-        client.pipeline(&Vec::from_iter(requests));
+        client.run_all(&Vec::from_iter(requests));
     }
     for _ in 0..150 {
         each(client, "STRLEN", "hot", 0..HOT, &[]);
@@ -78,7 +78,7 @@ fn a_stale_or_damaged_file_is_harmless() {
     server.stop();
     let saved = fs::read(file(&server)).unwrap();
     server.start();
-    must(&mut server.client(), "FLUSHALL");
+    must(&mut server.client(), "FLUSHALL").assert_no_error();
     each(
         &mut server.client(),
         "SADD",
@@ -112,11 +112,13 @@ fn a_promoted_replica_keeps_the_popular_keys() {
         must(
             &mut primary.client(),
             "ACL SETUSER copier on >word +psync +replconf +ping",
-        );
+        )
+        .assert_no_error();
         must(
             &mut replica.client(),
             "CONFIG SET masteruser copier masterauth word",
-        );
+        )
+        .assert_no_error();
         follow(&replica, &primary);
         wait_linked(&replica);
         fill(&mut primary.client());
@@ -140,7 +142,7 @@ fn a_promoted_replica_keeps_the_popular_keys() {
         wait_until("the replica to have the clocks", LONG, || {
             clocks(&replica) == wanted
         });
-        must(&mut replica.client(), "REPLICAOF NO ONE");
+        must(&mut replica.client(), "REPLICAOF NO ONE").assert_no_error();
         assert_keeps_hot_keys(&replica, policy);
     }
 }
@@ -159,10 +161,10 @@ fn clocks_are_told_only_to_a_possible_replica() {
     }
     client.call(&["REPLCONF", "clocks", "-1"]).expect_error();
     for line in ["MULTI", "SET k v", "REPLCONF clocks 0"] {
-        must(client, line);
+        must(client, line).assert_no_error();
     }
     client.call(&["EXEC"]).items()[1].expect_error();
-    must(client, "ACL SETUSER default -psync");
+    must(client, "ACL SETUSER default -psync").assert_no_error();
     assert!(
         client
             .call(&["REPLCONF", "clocks", "0"])

@@ -74,7 +74,7 @@ fn slow_readers_of_large_replies_evict_few_keys() {
         readers.push(reader);
     }
     wait_until("eviction to end", LONG, || {
-        client.call(&["SET", "k", "v"]).ok();
+        client.call(&["SET", "k", "v"]).assert_ok();
         let uncounted = figure(client, "memory", "mem_not_counted_for_evict");
         figure(client, "memory", "used_memory") <= (33 << 20) + uncounted
     });
@@ -99,10 +99,12 @@ fn written_keys_outlast_those_that_were_all_used_just_before() {
         let keys = Vec::from_iter(keys.items().iter().map(|key| key.clone().text()));
         let keys = Vec::from_iter(keys.iter().map(String::as_str));
         for key in &keys {
-            client.call(&match command {
-                "TOUCH" => [vec![command], vec![*key; times]].concat(),
-                _ => vec![command, key, "0", "w"],
-            });
+            client
+                .call(&match command {
+                    "TOUCH" => [vec![command], vec![*key; times]].concat(),
+                    _ => vec![command, key, "0", "w"],
+                })
+                .assert_no_error();
         }
         each(client, "SET", "new", 0..15, &[&value]);
         write_a_twentieth(client, &value);
@@ -116,10 +118,10 @@ fn written_keys_outlast_those_from_another_policy() {
     for policy in ["allkeys-lfu", "allkeys-lru"] {
         let (_server, mut client, value) = full();
         let client = &mut client;
-        must(client, &format!("CONFIG SET maxmemory-policy {policy}"));
-        must(client, "FLUSHALL");
+        must(client, &format!("CONFIG SET maxmemory-policy {policy}")).assert_no_error();
+        must(client, "FLUSHALL").assert_no_error();
         each(client, "SET", "old", 0..2000, &[&value]);
-        must(client, "CONFIG SET maxmemory-policy allkeys-density");
+        must(client, "CONFIG SET maxmemory-policy allkeys-density").assert_no_error();
         each(client, "SET", "new", 0..15, &[&value]);
         write_a_twentieth(client, &value);
         let left = each(client, "EXISTS", "new", 0..15, &[]);
@@ -130,8 +132,8 @@ fn written_keys_outlast_those_from_another_policy() {
 #[test]
 fn a_snapshot_has_the_uses_of_a_new_key() {
     let (_server, mut client, _) = full();
-    must(&mut client, "SET k v");
-    must(&mut client, "DEBUG RELOAD");
+    must(&mut client, "SET k v").assert_no_error();
+    must(&mut client, "DEBUG RELOAD").assert_no_error();
     assert!(must(&mut client, "OBJECT FREQ k").int() <= 2);
 }
 
@@ -141,9 +143,9 @@ fn object_freq_tells_a_thousand_reads_from_a_hundred_thousand() {
     let server = launch.start();
     let client = &mut server.client();
     let [rare, frequent] = [("rare", 1), ("frequent", 100)].map(|(key, thousands)| {
-        client.call(&["SET", key, "v"]).ok();
+        client.call(&["SET", key, "v"]).assert_ok();
         let reads = [vec!["MGET"], vec![key; 1000]].concat();
-        client.pipeline(&vec![reads; thousands]);
+        client.run_all(&vec![reads; thousands]);
         client.call(&["OBJECT", "FREQ", key]).int()
     });
     assert!(rare < frequent, "{rare}, {frequent}");
@@ -152,11 +154,15 @@ fn object_freq_tells_a_thousand_reads_from_a_hundred_thousand() {
 #[test]
 fn a_large_key_in_constant_use_stays() {
     let (_server, mut client, _) = full();
-    client.call(&["SET", "hot", &"v".repeat(300_000)]).ok();
+    client
+        .call(&["SET", "hot", &"v".repeat(300_000)])
+        .assert_ok();
     for round in 0..1500 {
         // In the first rounds, the key has too few uses to be safe from eviction. So write it again in each of them.
         if round < 500 {
-            client.call(&["SETRANGE", "hot", "299999", "v"]);
+            client
+                .call(&["SETRANGE", "hot", "299999", "v"])
+                .assert_no_error();
         }
         let lengths = client.pipeline(&vec![vec!["STRLEN", "hot"]; 4]);
         assert!(round < 500 || lengths[0].int() > 0, "round {round}");
@@ -191,7 +197,7 @@ fn large_values_go_before_older_small_ones_while_old_keys_are_read() {
         each(client, command, command, 0..3, rest);
     }
     // With the default number of samples, the scan may end before each large key has been sampled.
-    must(client, "CONFIG SET maxmemory-samples 20");
+    must(client, "CONFIG SET maxmemory-samples 20").assert_no_error();
     scan(client, 60..70, &value);
     assert!(each(client, "EXISTS", "small", 0..100, &[]) > 95);
     for (command, _) in kinds {
@@ -219,7 +225,7 @@ fn an_evicted_key_comes_back_with_its_uses() {
                 b"FREQ",
                 b"9",
             ])
-            .ok();
+            .assert_ok();
         assert_eq!(client.call(&["OBJECT", "FREQ", &key]).int(), 9);
         each(client, "SET", &key, 0..1900, &[&value]);
         client.call(&["SETNX", &key, "v"]).int() == 1
@@ -232,11 +238,11 @@ fn an_evicted_key_comes_back_with_its_uses() {
 fn uses_survive_a_snapshot_and_a_crash_without_saved_clocks() {
     let (mut server, mut client, value) = full();
     each(&mut client, "SET", "later", 0..10_000, &[&value]);
-    must(&mut client, "SET k v");
-    client.pipeline(&vec![vec!["GET", "k"]; 2000]);
+    must(&mut client, "SET k v").assert_no_error();
+    client.run_all(&vec![vec!["GET", "k"]; 2000]);
     let uses = must(&mut client, "OBJECT FREQ k").int();
     assert!(uses >= 31);
-    must(&mut client, "DEBUG RELOAD");
+    must(&mut client, "DEBUG RELOAD").assert_no_error();
     assert_eq!(must(&mut client, "OBJECT FREQ k").int(), uses);
     server.kill9();
     let _ = std::fs::remove_file(super::clocks::file(&server));
@@ -246,7 +252,7 @@ fn uses_survive_a_snapshot_and_a_crash_without_saved_clocks() {
     // After the restart, the restored keys must count as older than new keys, so most of the new keys must survive.
     each(client, "SET", "new", 0..800, &[&value]);
     assert!(each(client, "EXISTS", "new", 0..800, &[]) > 740);
-    must(client, "CONFIG SET maxmemory-policy allkeys-lfu");
-    must(client, "SET lfu v");
+    must(client, "CONFIG SET maxmemory-policy allkeys-lfu").assert_no_error();
+    must(client, "SET lfu v").assert_no_error();
     assert!(must(client, "OBJECT FREQ lfu").int() >= 4);
 }
