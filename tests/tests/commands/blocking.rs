@@ -119,6 +119,44 @@ fn the_dialect_chooses_among_keys_that_become_ready_together() {
 }
 
 #[test]
+fn a_woken_client_fails_if_an_earlier_key_has_got_another_type() {
+    // The keys `a` and `b` are in different slots.
+    let waits = [
+        ("BLPOP KEYS 0", "RPUSH b 1"),
+        ("BRPOP KEYS 0", "RPUSH b 1"),
+        ("BLMPOP 0 2 KEYS LEFT", "RPUSH b 1"),
+        ("BZPOPMIN KEYS 0", "ZADD b 1 m"),
+        ("BZPOPMAX KEYS 0", "ZADD b 1 m"),
+        ("BZMPOP 0 2 KEYS MIN", "ZADD b 1 m"),
+        ("XREAD BLOCK 0 STREAMS KEYS $ $", "XADD b 1-1 f v"),
+    ];
+    for dialect in ["redis-7.0", "redis-8.0", "redis-8.8", "valkey-9.1"] {
+        let server = Launch::eagledb().option("dialect", dialect).start();
+        let (mut own, mut waiting) = (server.client(), server.client());
+        for (wait, write) in waits {
+            for (keys, other, ready) in [("a b", "a", "b"), ("b a", "b", "a"), ("b a", "a", "b")] {
+                let wait = wait.replace("KEYS", keys);
+                let case = format!("{dialect}: {wait}, and {other} is a string");
+                run(&mut own, "FLUSHALL").assert_ok();
+                send(&mut waiting, &wait.split(' ').collect::<Vec<_>>());
+                wait_blocked(&mut own, 1);
+                let write = write.replace(" b ", &format!(" {ready} "));
+                run(&mut own, &format!("SET {other} text; {write}")).assert_no_error();
+
+                // XREAD looks at all of its keys, and a pop only at those before the ready one.
+                let is_read = wait.starts_with("XREAD");
+                let fails = dialect != "redis-7.0" && (is_read || keys.starts_with(other));
+                let error = waiting.receive_within(PATIENCE).expect("a reply").error();
+                let code = error.as_ref().and_then(|error| error.split(' ').next());
+                assert_eq!(code, fails.then_some("WRONGTYPE"), "{case}");
+                let is_left = own.call(&["EXISTS", ready]).int() == 1;
+                assert_eq!(is_left, fails || is_read, "{case}");
+            }
+        }
+    }
+}
+
+#[test]
 fn no_element_is_lost_or_given_twice() {
     const PRODUCERS: usize = 4;
     const CONSUMERS: usize = 8;

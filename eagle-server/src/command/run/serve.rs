@@ -31,6 +31,10 @@ use tokio::sync::oneshot;
 /// The pause before posted keys are looked at again.
 const RETRY_WAIT: Duration = Duration::from_millis(1);
 
+/// How long to wait for the slot of a key that a client names before the ready one. It is nearly always free, because its writers need the
+/// client's common slot too, and the section has that.
+const EARLIER_KEY_WAIT_MAX: Duration = Duration::from_millis(1);
+
 /// Serves the clients blocked on the batch's ready keys, and on keys that this makes ready in turn. It runs in the
 /// section of the command that made the keys ready, so other clients see one atomic step. Keys that cannot be served
 /// now are posted to a worker.
@@ -38,10 +42,8 @@ pub(in crate::command) fn serve(batch: &mut Batch<'_>, section: &Section<'_>) {
     // Hold the answers back until all are served: a thread that they wake would only wait for the section.
     let mut answers = Answers::default();
     while !batch.ready.is_empty() {
-        let round = distinct_keys(std::mem::take(&mut batch.ready));
-        let is_alone = round.len() == 1;
-        for (db, key) in round {
-            if !serve_key(batch, section, (db, &key), is_alone, &mut answers) {
+        for (db, key) in distinct_keys(std::mem::take(&mut batch.ready)) {
+            if !serve_key(batch, section, (db, &key), &mut answers) {
                 batch.thread.node.blocked.post([(db, key)]);
             }
         }
@@ -61,13 +63,11 @@ impl Drop for Answers {
     }
 }
 
-/// Serves the clients that are blocked on one key. `is_alone` says that no other key has become ready with it. Returns false if the
-/// writes of a client must wait.
+/// Serves the clients that are blocked on one key. Returns false if the writes of a client must wait.
 fn serve_key(
     batch: &mut Batch<'_>,
     section: &Section<'_>,
     (db, key): (u8, &[u8]),
-    is_alone: bool,
     answers: &mut Answers,
 ) -> bool {
     let thread = batch.thread;
@@ -108,19 +108,19 @@ fn serve_key(
             continue;
         }
         after = waiter.turn();
+        // As in a new request, the first key that exists serves the client, or gives it WRONGTYPE.
+        let exists = |other: &&[u8]| {
+            let slot = [key_slot(other)];
+            !node.slots_in_transfer.any_of(&slot)
+                && section.extend(&slot, EARLIER_KEY_WAIT_MAX)
+                && view.peek(db, other).is_some()
+        };
+        let named = waiter.keys().iter().map(|named| &**named);
+        let mut earlier = named.take_while(|named| *named != key);
+        let source = prefers_first.then(|| earlier.find(exists)).flatten();
         let Some(claim) = waiter.claim() else {
             continue;
         };
-        // Another key of the client can serve it only if that key has become ready too.
-        let may_choose = prefers_first && !(is_alone && batch.ready.is_empty());
-        let can_serve = |other: &&[u8]| {
-            let slot = [key_slot(other)];
-            section.covers(&slot)
-                && !node.slots_in_transfer.any_of(&slot)
-                && kind_in(&view, other) == Some(waiter.awaited.kind)
-        };
-        let mut named = waiter.keys().iter().map(|named| &**named);
-        let source = may_choose.then(|| named.find(can_serve)).flatten();
         let mut out = Writer::new(waiter.protocol);
         let limits = &batch.config.clients.client_output_buffer_limit;
         out.set_bytes_max(waiter.client.output_bytes_max(limits));
