@@ -429,6 +429,15 @@ pub(super) const KNOWN: &[Known] = &[
         ..REPLY
     },
     Known {
+        name: "RESTORE refuses a time to live that overflows",
+        references: ALL,
+        requests: &["restore* 922337203685477*"],
+        ours: &["-ERR invalid expire time in 'restore*' command"],
+        theirs: &["+OK"],
+        example: "RESTORE k 9223372036854775807 0x:000176",
+        ..STATE
+    },
+    Known {
         name: "RESTORE refuses an inconsistent stream",
         references: ALL,
         requests: &["restore*"],
@@ -614,28 +623,7 @@ pub(super) const KNOWN: &[Known] = &[
         example: "SET k 'HYLL\x01\0\0\0\0\0\0\0\0\0\0\0\x5f\x7f' ; PFADD k d e f g h i j ; GET k",
         ..REPLY
     },
-    Known {
-        name: "a restored key whose time to live overflows has expired, as in 7.0",
-        references: &[Redis80],
-        part: Part::Data,
-        requests: &["restore* 922337203685477*"],
-        ours: &["+OK"],
-        theirs: &["+OK"],
-        example: "RESTORE k 9223372036854775807 0x:000176 ; EXISTS k",
-        ..STATE
-    },
     // Blocked clients, and clients that cache.
-    Known {
-        name: "a blocked client is served even if another of its keys has got the wrong type",
-        references: LATER,
-        part: Part::Served,
-        requests: BLOCKING,
-        ours: &["[*]", "{*}"],
-        theirs: &[WRONG_TYPE],
-        effect: Effect::StateSeldom,
-        example: "3> BZPOPMIN a b 0 ; SET a v ; ZADD b 1 m",
-        ..REPLY
-    },
     Known {
         name: "a stored result that replaces a value of another type serves blocked clients",
         references: ALL,

@@ -6,6 +6,7 @@ use crate::command::notify::replaced::{replaced_notices, type_at};
 use crate::command::request::args::Args;
 use crate::command::request::budget;
 use crate::command::request::context::{Context, Flow, Outcome};
+use crate::command::request::deadline::count_past_value;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::event::Notice;
 use crate::command::request::spec::{
@@ -256,16 +257,21 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let ttl = crate::command::request::args::parse_integer(ttl)?;
     let ttl =
         u64::try_from(ttl).map_err(|_| CommandError::new("ERR Invalid TTL value, must be >= 0"))?;
+    let overflows = !options.absolute && ttl.saturating_add(cx.now_ms) > TIME_MS_MAX;
+    let checked_ttl = match overflows && !cx.origin().has_run_before() {
+        true => Err(errors::invalid_expire(&cx.entry.full_name)),
+        false => Ok(ttl),
+    };
     foreign_keys::note_transfer(cx.node, key, cx.now_ms);
     let is_long = payload.len() >= bulk::PAYLOAD_BYTES_MIN;
     if cx.may_block
         && (is_long
             || cx.origin().may_wait() && cx.node.restore_needs_training(payload.len() as u64))
     {
-        return Ok(restore_later(cx, args.argv(), options, ttl));
+        return Ok(restore_later(cx, args.argv(), options, checked_ttl?));
     }
     let value = read(cx.node, payload, cx.origin().has_run_before())?;
-    let expiry = options.expiry(ttl, cx.now_ms);
+    let expiry = options.expiry(checked_ttl?, cx.now_ms);
     if matches!(expiry, Ttl::At(at_ms) if cx.is_past(at_ms)) {
         // The new value would have expired already, so only the existing one is deleted.
         if cx.view.remove(db, key)? {
@@ -273,6 +279,7 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             cx.effects
                 .removal_instead(db, key, deletes_lazily(&cx.config));
         }
+        count_past_value(cx.node);
         return cx.reply_ok();
     }
     let old = type_at(&cx.view, db, key);
@@ -299,6 +306,9 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     cx.reply_ok()
 }
+
+/// The latest expiry time, in Unix milliseconds.
+const TIME_MS_MAX: u64 = i64::MAX as u64;
 
 const BUSY_KEY: CommandError = CommandError::new("BUSYKEY Target key name already exists.");
 
@@ -513,6 +523,7 @@ impl Restoration {
                 notify(EventClasses::GENERIC, "del");
                 stream.push_removal(db, key, deletes_lazily(&config));
             }
+            count_past_value(node);
             return Ok(());
         }
         value.store(view, db, key, expiry)?;
@@ -575,16 +586,12 @@ impl RestoreOptions {
         Ok(options)
     }
 
-    /// When the key expires. `ttl` is the command's argument; 0 means never. As in Redis, a time too far away to be
-    /// represented counts as long past.
+    /// When the key expires. `ttl` is the command's argument; 0 means never.
     fn expiry(&self, ttl: u64, now_ms: u64) -> Ttl {
         match ttl {
             0 => Ttl::Clear,
             at_ms if self.absolute => Ttl::At(at_ms),
-            left_ms => {
-                let at_ms = (now_ms as i64).checked_add_unsigned(left_ms);
-                Ttl::At(at_ms.map_or(0, |at_ms| at_ms as u64))
-            }
+            left_ms => Ttl::At(now_ms.saturating_add(left_ms).min(TIME_MS_MAX)),
         }
     }
 

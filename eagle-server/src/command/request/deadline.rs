@@ -6,6 +6,7 @@
 use super::args::{Args, parse_integer};
 use super::context::Context;
 use super::errors::{self, CommandError};
+use crate::node::Node;
 use eagle_base::config::special::EventClasses;
 
 /// The unit of an expiry argument.
@@ -76,6 +77,13 @@ impl Unit {
         } else {
             ms.checked_add_unsigned(now_ms)
         }
+    }
+}
+
+/// Counts a value that was not stored because its expiry time is in the past, if the dialect does so.
+pub(in crate::command) fn count_past_value(node: &Node) {
+    if node.dialect().counts_past_values {
+        node.keyspace.add_expired(1);
     }
 }
 

@@ -364,7 +364,7 @@ differences! {
     /// OBJECT REFCOUNT says that small integers are shared.
     shares_small_integers: bool = [true, true, false];
     /// A key or field that gets an expiry time in the past counts as expired, in statistics and keyspace events.
-    /// Otherwise it counts as deleted, and SET stores such a key.
+    /// Otherwise its event is that of a deletion.
     past_time_expires: bool = [false, false, true];
     /// Replicas get a SET whose only option is PXAT as it was written.
     set_with_unix_time_is_kept: bool = [false, true, true];
@@ -511,7 +511,15 @@ differences! {
     reports_muzzy_memory: bool = [false, true, true];
     /// Failure reports about a node are added and renewed also after it was marked as failed.
     takes_reports_after_failure: bool = [true, true, false];
-    /// If several keys of a blocked pop become ready at once, it takes from the one that it names first. Otherwise it takes from the
-    /// one that was written first.
+    /// A blocked pop that is woken uses the first of its keys that exists, and fails if that has another type. Otherwise it takes from
+    /// the key that became ready first.
     blocked_pop_prefers_first_key: bool = [false, true, true];
+    /// SET with an expiry time in the past removes the key at once. Otherwise it stores a key that has expired.
+    set_removes_past_key: bool = [false, false, true], redis_8_8 true;
+    /// `expired_keys` counts each value that SET, INCREX or RESTORE does not store because its expiry time is in the past.
+    counts_past_values: bool = [false, false, false], redis_8_8 true;
+    /// MSETEX raises the event `expire` before `set`.
+    msetex_raises_expire_first: bool = [true, true, false];
+    /// KEYS, ARGV and the arrays of replies are created with their length, and do not grow to it. `#` shows that if they have holes.
+    sizes_script_arrays_exactly: bool = [false, false, true];
 }

@@ -64,6 +64,7 @@ pub(super) fn note_past(cx: &mut Context<'_>, key: &[u8], fields: &[&[u8]]) {
         note_expired(cx, key, fields);
     } else {
         delete_instead(cx, key, fields);
+        cx.node.keyspace.add_expired_fields(fields.len());
         cx.notify_fields("hdel", key, fields.iter().copied());
     }
     notify_if_gone(cx, key);

@@ -4,6 +4,7 @@ use super::set_options::Lifetime;
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::deadline::Unit;
+use crate::command::request::deadline::count_past_value;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, UPDATED_KEY};
 use eagle_base::config::special::EventClasses;
@@ -113,7 +114,10 @@ fn store(
         .find(db, key)
         .is_some_and(|entry| entry.ttl_at().is_some());
     let ttl = match at_ms.filter(|_| !(expires && options.keeps_expiry)) {
-        Some(at_ms) if cx.is_past(at_ms) => return cx.remove_past(key),
+        Some(at_ms) if cx.is_past(at_ms) => {
+            count_past_value(cx.node);
+            return cx.remove_past(key);
+        }
         Some(at_ms) => Ttl::At(at_ms),
         None if expires && options.lifetime != Lifetime::Forever => Ttl::Keep,
         None => Ttl::Clear,

@@ -4,7 +4,7 @@ use super::compare::Comparison;
 use super::set_options::{Condition, Lifetime, SetOptions, parse_getex};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::deadline::Unit;
+use crate::command::request::deadline::{Unit, count_past_value};
 use crate::command::request::errors::CommandError;
 use crate::command::request::keys::KeyRef;
 use crate::command::request::keys::KeyRefs;
@@ -75,9 +75,10 @@ fn set(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         cx.reply_string(key)?;
     }
     let written = options.condition.holds(cx, key)?;
-    let has_expired = |at_ms| cx.is_past(at_ms) && cx.config.manners().past_time_expires;
+    let has_expired = |at_ms| cx.is_past(at_ms) && cx.node.dialect().set_removes_past_key;
     if written && matches!(ttl, Ttl::At(at_ms) if has_expired(at_ms)) {
         cx.remove_past(key)?;
+        count_past_value(cx.node);
     } else if written {
         cx.view
             .set_string(cx.session.db, key, value, StringForm::Auto, ttl)?;
