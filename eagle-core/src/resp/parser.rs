@@ -21,6 +21,8 @@
 //! Some behaviour of Redis is kept, since clients depend on it: the byte after a `\r` and the two bytes after an
 //! argument are skipped unchecked, a line end after a NUL byte is not found, and an inline command may end with just
 //! `\n`. With [`Syntax::Valkey`] those bytes are checked, once the request is complete.
+//!
+//! Unlike in Redis, the comment lines of an append-only file count as blank, so that a client can send such a file as it is.
 
 use memchr::memchr2;
 
@@ -30,6 +32,9 @@ use super::protocol_error::ProtocolError;
 use crate::text::integer::parse_i64;
 use crate::text::plain::unmarked;
 use crate::text::split_args::{split_args_into, split_joined_args_into};
+
+/// How the comment lines of an append-only file begin.
+const FILE_COMMENTS: [&[u8]; 4] = [b"#SUM:", b"#OFFSET:", b"#HISTORY:", b"#TS:"];
 
 /// The most bytes that a hint asks for at once, so that buffers grow only with the data that arrives.
 const NEED_HINT_MAX: usize = 1024 * 1024;
@@ -173,6 +178,9 @@ impl Parser {
             Syntax::Valkey => split_joined_args_into(line, &mut self.unquoted, found),
         }
         .map_err(|_| ProtocolError::UnbalancedQuotes)?;
+        if FILE_COMMENTS.iter().any(|mark| line.starts_with(mark)) {
+            self.spans.clear();
+        }
         self.pos = line_feed + 1;
         Ok(self.complete())
     }

@@ -227,3 +227,45 @@ fn files_that_are_older_than_the_pool_are_set_aside() {
     let aside = server.dir().join(format!("{FOLDER}.unused-1"));
     assert!(aside.join("appendonly.aof.manifest").exists());
 }
+
+#[test]
+fn an_incremental_file_can_be_piped_into_a_server() {
+    let launch = ours().option("aof-timestamp-enabled", "yes");
+    // A cluster node also writes its offset and its replication ID.
+    let mut source = launch.start_alone();
+    let mut client = source.client();
+    client
+        .call(&["SET", "{a}text", "#SUM:in a value\r\n#TS:1\r\n"])
+        .assert_ok();
+    client
+        .call(&["RPUSH", "{a}list", &"long".repeat(1000)])
+        .assert_no_error();
+    let script = "redis.call('INCR', KEYS[1]) return redis.call('INCR', KEYS[1])";
+    client
+        .call(&["EVAL", script, "1", "{a}count"])
+        .assert_no_error();
+    let expected = digest(&mut client);
+    assert!(source.stop().success());
+
+    let files = fs::read_dir(source.dir().join(FOLDER)).unwrap();
+    let mut paths = files.map(|file| file.unwrap().path());
+    let path = paths.find(|path| path.to_string_lossy().ends_with(".incr.aof"));
+    let text = fs::read_to_string(path.expect("an incremental file")).unwrap();
+    for mark in ["#SUM:", "#OFFSET:", "#HISTORY:", "#TS:"] {
+        assert!(text.contains(mark), "{mark}");
+    }
+    let target = Launch::eagledb().start();
+    let line = ["-p", &target.port().to_string(), "--pipe"];
+    let said = eagledb_tests::tool::run("redis-cli", &line, &text, PATIENCE).success();
+    assert!(said.contains("errors: 0"), "{said}");
+    let mut client = target.client();
+    assert_eq!(digest(&mut client), expected);
+
+    // Other lines, and requests in the usual form, are still answered.
+    client.send_raw(b"#comment\r\n").unwrap();
+    client.send(&["#SUM:1:0:0"]).unwrap();
+    for _ in 0..2 {
+        let refusal = client.receive().unwrap().expect_error();
+        assert!(refusal.starts_with("ERR unknown command"), "{refusal}");
+    }
+}
