@@ -28,7 +28,7 @@ impl Node {
     ) -> Node {
         let history = History::open(&keyspace);
         let append_log = AppendLog::new(keyspace.clone());
-        let manners = eagle_base::config::Differences::served_by(&config);
+        let dialect = eagle_base::config::Differences::served_by(&config);
         Node {
             config,
             config_file,
@@ -64,7 +64,7 @@ impl Node {
             tap: Default::default(),
             sources: command::SOURCES,
             latency: Default::default(),
-            scripts: eagle_script::Shared::new(manners),
+            scripts: eagle_script::Shared::in_dialect(dialect),
             rates: Default::default(),
             used_peak: Default::default(),
             shutdown: Default::default(),

@@ -147,3 +147,70 @@ fn undeclared_slots_take_steps_in_proportion_to_their_number() {
     let (few, many) = (steps(400), steps(4000));
     assert!(many < 12 * few, "{few} and {many} steps");
 }
+
+/// Ten times as many strings take at most fifteen times the steps, wherever the few bytes are in which they differ.
+#[test]
+fn similar_strings_take_steps_in_proportion_to_their_number() {
+    const USES: [(&str, &str); 3] = [
+        ("reading", "return #list"),
+        (
+            "comparing",
+            "local same = 0 for i, text in ipairs(list) do \
+             if text == redis.call('LINDEX', KEYS[1], 0) or text > list[i - 1] then same = same + 1 end end return same",
+        ),
+        (
+            "keys",
+            "local seen, count = {}, 0 for _, text in ipairs(list) do seen[text] = 1 end \
+             for _, text in ipairs(list) do count = count + seen[text] end return count",
+        ),
+    ];
+    /// The length of the strings, and the positions of the four digits of their numbers.
+    const SHAPES: [(usize, [usize; 4]); 5] = [
+        (40, [0, 2, 4, 6]),
+        (313, [3, 4, 5, 6]),
+        (313, [308, 309, 310, 311]),
+        (313, [7, 39, 71, 135]),
+        (2000, [1000, 1001, 1002, 1003]),
+    ];
+    let counted = Counted::start();
+    let mut client = counted.server.client();
+    for (length, positions) in SHAPES {
+        client.call(&["FLUSHALL"]).assert_ok();
+        let mut push = vec![b"RPUSH".to_vec(), b"list".to_vec()];
+        push.extend((0..3000).map(|number| {
+            let mut text = vec![b'x'; length];
+            for (position, digit) in positions.into_iter().zip(format!("{number:04}").bytes()) {
+                text[position] = digit;
+            }
+            text
+        }));
+        client.call(&push).assert_no_error();
+        for (name, code) in USES {
+            let script =
+                format!("local list = redis.call('LRANGE', KEYS[1], 0, ARGV[1] - 1) {code}");
+            let mut steps = |count: i64| {
+                // Compiles the script, and frees the strings of the last run.
+                client
+                    .call(&["EVAL", &script, "1", "list", "1"])
+                    .assert_no_error();
+                client
+                    .call(&["EVAL", "collectgarbage()", "0"])
+                    .assert_no_error();
+                let before = counted.steps();
+                let reply = client.call(&["EVAL", &script, "1", "list", &count.to_string()]);
+                assert_eq!(reply, Reply::Int(count));
+                counted.steps() - before
+            };
+            let (few, mut many) = (steps(300), steps(3000));
+            // The server's periodic work adds steps to some runs.
+            for _ in 0..5 {
+                if many > 12 * few {
+                    many = many.min(steps(3000));
+                }
+            }
+            let case = format!("{name}, {length} bytes, {positions:?}: {few} and {many} steps");
+            println!("{case}");
+            assert!(many <= 15 * few, "{case}");
+        }
+    }
+}

@@ -142,7 +142,7 @@ impl Engine {
             Mode::Eval => OwnJson::new(shared.json_of_scripts.clone(), shared.sources.generation()),
             Mode::Functions => OwnJson::new(shared.json_of_functions.clone(), 0),
         };
-        let lua = Interpreter::new(InterpreterState::new(shared.manners, json), limit)?;
+        let lua = Interpreter::new(InterpreterState::new(shared, json), limit)?;
         lua.enter(|stack| sandbox::make(stack, mode))?;
         Ok(Engine {
             lua,

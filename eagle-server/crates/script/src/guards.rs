@@ -15,8 +15,8 @@ pub(super) const READ_ONLY: &str = "Attempt to modify a readonly table";
 /// The longest result of `string.rep`, and the longest code for `load`.
 const STRING_BYTES_MAX: usize = 512 << 20;
 
-/// The matcher recurses once for each item of a pattern.
-const PATTERN_BYTES_MAX: usize = 4096;
+/// The matcher recurses once for each item of a pattern that is followed by `*`, `+`, `-` or `?`. It limits the captures itself.
+const REPEATED_ITEMS_MAX: usize = 4096;
 
 /// The arguments and the results of a C function share this many places on the stack.
 const PLACES: i64 = 8000;
@@ -283,9 +283,41 @@ fn find(stack: &mut Stack<'_>) -> Result<Option<usize>> {
 
 fn check_pattern(stack: &mut Stack<'_>) -> Result<Option<usize>> {
     match stack.argument(2) {
-        Some(Value::String(pattern)) if pattern.len() > PATTERN_BYTES_MAX => {
+        Some(Value::String(pattern))
+            if pattern.len() > REPEATED_ITEMS_MAX
+                && repeated_items(c_string(pattern)) > REPEATED_ITEMS_MAX =>
+        {
             Err(raise::text(stack, "pattern too complex"))
         }
         _ => PASS,
+    }
+}
+
+/// Counts the bytes `*`, `+`, `-` and `?` that are neither escaped, nor in a set, nor the delimiters of `%b`.
+fn repeated_items(mut pattern: &[u8]) -> usize {
+    let mut count = 0;
+    loop {
+        pattern = match pattern {
+            [] => return count,
+            [b'%', b'b', _, _, rest @ ..] | [b'%', _, rest @ ..] => rest,
+            [b'[', b'^', set @ ..] | [b'[', set @ ..] => after_set(set),
+            [byte, rest @ ..] => {
+                count += usize::from(b"*+-?".contains(byte));
+                rest
+            }
+        };
+    }
+}
+
+/// The rest of a pattern after the set whose members begin here. The first member may be `]`.
+fn after_set(mut members: &[u8]) -> &[u8] {
+    loop {
+        members = match members {
+            [] => return members,
+            [b'%', _, rest @ ..] | [_, rest @ ..] => rest,
+        };
+        if let [b']', rest @ ..] = members {
+            return rest;
+        }
     }
 }

@@ -40,7 +40,7 @@ mod state;
 mod tests;
 mod variables;
 
-use eagle_base::config::{Config, Manners};
+use eagle_base::config::{Config, Differences, Manners};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -58,6 +58,8 @@ pub use source::{Sha, Source, Sources, declared_flags, sha_text, sha1_hex};
 pub struct Shared {
     /// The node's dialect, which never changes.
     manners: &'static Manners,
+    /// See [`Differences::sizes_script_arrays_exactly`].
+    sizes_arrays_exactly: bool,
     pub sources: Sources,
     pub functions: Registry,
     pub common: CommonEngine,
@@ -81,6 +83,7 @@ impl Shared {
     pub fn new(manners: &'static Manners) -> Shared {
         Shared {
             manners,
+            sizes_arrays_exactly: false,
             sources: Sources::default(),
             functions: Registry::default(),
             common: CommonEngine::default(),
@@ -89,6 +92,15 @@ impl Shared {
             memory: engine::Memory::default(),
             json_of_scripts: Arc::default(),
             json_of_functions: Arc::default(),
+        }
+    }
+
+    /// The same with all rows of a dialect.
+    #[doc(hidden)]
+    pub fn in_dialect(dialect: &'static Differences) -> Shared {
+        Shared {
+            sizes_arrays_exactly: dialect.sizes_script_arrays_exactly,
+            ..Shared::new(dialect)
         }
     }
 

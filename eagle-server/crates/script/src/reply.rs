@@ -26,6 +26,19 @@ fn wrapped<'s>(
     stack.set(table)
 }
 
+/// Replaces the table on top by one that has room for only its `len` elements so far. From its first nil on, an array must grow as in
+/// Redis, because `#` depends on which of its elements are in the table's array part.
+#[cold]
+fn shrink(stack: &mut Stack<'_>, table: usize, len: i32) -> Result<()> {
+    let smaller = stack.push_array(len as usize)?;
+    for position in 1..=len {
+        stack.push_element(table, position)?;
+        stack.set_element(smaller, position)?;
+    }
+    stack.replace(table);
+    Ok(())
+}
+
 /// The rest of a reply.
 struct Reading<'r>(&'r [u8]);
 
@@ -58,8 +71,12 @@ impl<'r> Reading<'r> {
             (b':', _) => stack.push_number(number.unwrap_or(0) as f64),
             (b'+', _) => wrapped(stack, Held::Ok, |stack| stack.push_string(line)),
             (b'*' | b'>', Some(len)) => {
-                let table = stack.push_table(len, 0)?;
+                let table = stack.push_array(len)?;
+                let mut must_grow = !stack.state().sizes_arrays_exactly;
                 for position in 0..len as i32 {
+                    if self.0.first() == Some(&b'_') && std::mem::take(&mut must_grow) {
+                        shrink(stack, table, position)?;
+                    }
                     self.value(stack, depth + 1)?;
                     stack.set_element(table, position + 1)?;
                 }

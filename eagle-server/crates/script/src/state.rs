@@ -1,5 +1,6 @@
 //! The state that an interpreter shares with the server's Lua functions, and the check whether a script must end.
 
+use super::Shared;
 use super::functions::Function;
 use super::host;
 use super::library::{OwnJson, Random};
@@ -15,6 +16,7 @@ const BUFFER_BYTES_KEPT: usize = 64 * 1024;
 /// The state of one interpreter outside of Lua.
 pub(super) struct InterpreterState {
     pub(super) manners: &'static Manners,
+    pub(super) sizes_arrays_exactly: bool,
     pub(super) random: Random,
     pub(super) json: OwnJson,
     loading: RefCell<Option<Loading>>,
@@ -35,9 +37,10 @@ pub(super) struct Registered {
 }
 
 impl InterpreterState {
-    pub(super) fn new(manners: &'static Manners, json: OwnJson) -> InterpreterState {
+    pub(super) fn new(shared: &Shared, json: OwnJson) -> InterpreterState {
         InterpreterState {
-            manners,
+            manners: shared.manners,
+            sizes_arrays_exactly: shared.sizes_arrays_exactly,
             random: Random::new(),
             json,
             loading: RefCell::default(),

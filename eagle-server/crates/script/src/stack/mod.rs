@@ -5,7 +5,7 @@
 //!   values       the stack of one call: reading and pushing           tables    reading and writing tables
 //!   calls        calls from Rust to Lua: loading, running, frames     natives   calls from Lua to Rust; the hook
 //!   catching     `pcall` and `xpcall`                                 error     errors as Rust values
-//!   lua/         builds Lua, with shorter paths for its common cases
+//!   lua/         builds Lua, with shorter paths for its common cases, and hashes of whole strings
 //! ```
 //!
 //! # Why it is sound
@@ -41,7 +41,8 @@
 //! `loadstring`.
 //!
 //! **The changes to Lua keep its invariants.** The functions of `lua/shortcuts.h` neither allocate nor raise an error. They write only to
-//! slots that already exist, and then call the collector's write barrier, as Lua's own code does.
+//! slots that already exist, and then call the collector's write barrier, as Lua's own code does. `lua/hashes.h` changes the
+//! hash of a string only while no table has it as a key, and the interpreter's list of strings keeps it at the place of its first hash.
 
 #![allow(unsafe_code)]
 

@@ -35,10 +35,25 @@ impl<'a> Stack<'a> {
         Ok(self.top)
     }
 
+    /// Pushes a table for `len` arguments or elements of a reply, and returns its index. Unless the dialect sizes it exactly, it has the
+    /// room to which it would have grown.
+    #[inline]
+    pub(crate) fn push_array(&mut self, len: usize) -> Result<usize> {
+        let is_exact = len == 0 || self.state().sizes_arrays_exactly;
+        self.push_table(
+            if is_exact {
+                len
+            } else {
+                len.next_power_of_two()
+            },
+            0,
+        )
+    }
+
     /// Pushes a table of strings.
     #[inline]
     pub(crate) fn push_strings(&mut self, strings: &[&[u8]]) -> Result<()> {
-        let table = self.push_table(strings.len(), 0)?;
+        let table = self.push_array(strings.len())?;
         for (position, string) in (1..).zip(strings) {
             self.push_string(string)?;
             // SAFETY: the table is still at its index.

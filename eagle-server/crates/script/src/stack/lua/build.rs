@@ -1,4 +1,4 @@
-//! Compiles Lua 5.1 from the crate `lua-src`, with the shorter paths of `shortcuts.h`.
+//! Compiles Lua 5.1 from the crate `lua-src`, with the shorter paths of `shortcuts.h` and the hashes of `hashes.h`.
 //!
 //! The script copies Lua's source into the build directory, applies [`EDITS`] there, and compiles all files as one unit, so that the
 //! compiler can inline across them. With `EAGLEDB_STOCK_LUA` set, it compiles Lua unchanged, for comparisons.
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{env, fs};
 
-/// The folder of this script and of `shortcuts.h`.
+/// The folder of this script and of its headers.
 const FOLDER: &str = "src/stack/lua";
 
 /// The files of the interpreter and of the libraries that scripts get.
@@ -17,7 +17,9 @@ const FILES: &str = "lapi lcode ldebug ldo ldump lfunc lgc llex lmem lobject lop
 
 /// The text that precedes Lua's files in the single compilation unit.
 const PRELUDE: &str = "#define luaall_c\n#define LUA_CORE\n#include <math.h>\n#include <stdio.h>\n#include <string.h>\n\
-                       #include \"lua.h\"\n#include \"lgc.h\"\n#include \"lstate.h\"\n#include \"ltable.h\"\n#include \"shortcuts.h\"\n";
+                       #include <locale.h>\n#include <stdint.h>\n\
+                       #include \"lua.h\"\n#include \"lgc.h\"\n#include \"lstate.h\"\n#include \"ltable.h\"\n#include \"shortcuts.h\"\n\
+                       #include \"hashes.h\"\n";
 
 /// Each edit has a file, a text that occurs exactly once in that file, and its replacement. In the replacement, `@` stands for that text.
 #[rustfmt::skip]
@@ -31,10 +33,13 @@ const EDITS: &[(&str, &str, &str)] = &[
     ("lvm", "case OP_SETTABLE: {", "@ if (eagle_set(L, ra, RKB(i), RKC(i))) continue;"),
     ("lvm", "case OP_LT: {", "@ eagle_compare_numbers(<);"),
     ("lvm", "case OP_LE: {", "@ eagle_compare_numbers(<=);"),
-    ("lvm", "const char *l = getstr(ls);", "return eagle_compare(ls, rs); @"),
+    ("lvm", "const char *l = getstr(ls);", "if (eagle_orders_by_bytes()) return eagle_compare(ls, rs); @"),
     ("lvm", "lua_number2str(s, n);", "if (!eagle_write_integer(s, n)) @"),
     ("lobject", "char *endptr;", "@ if (eagle_read_integer(s, result)) return 1;"),
-    ("lstring", "ts->tsv.len == l &&", "ts->tsv.hash == h && @"),
+    ("lstring", "ts->tsv.len == l &&", "(ts->tsv.hash == h || eagle_is_long_key(ts)) && @"),
+    ("lstring", "for (l1=l; l1>=step; l1-=step)", "h = eagle_text_hash(str, l); if (0)"),
+    ("lstring", "gco2ts(p)->hash", "eagle_string_hash(rawgco2ts(p))"),
+    ("ltable", "Node *mp = mainposition(t, key);", "eagle_prepare_key(key); @"),
     ("lstrlib", "case 'd':  case 'i': {", "@ if (form[2] == 0 && eagle_write_integer(buff, luaL_checknumber(L, arg))) break;"),
     // Lua copies a string of 100 bytes or more whole. It formats a shorter one, which a zero byte cuts short.
     ("lstrlib", "if (!strchr(form, '.') && l >= 100) {", "if (form[2] == 0 && l < 100) { memcpy(buff, s, l + 1); break; } @"),
@@ -56,7 +61,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     match (!is_stock).then(|| find_source(&out)) {
         Some(Ok(source)) => return compile(&source, &out),
         Some(Err(error)) => {
-            println!("cargo::warning=Lua is built unchanged, so scripts run slower: {error}");
+            println!(
+                "cargo::warning=Lua is built unchanged, so scripts run slower, and far slower on similar long strings: {error}"
+            );
         }
         None => {}
     }

@@ -59,7 +59,10 @@ eagle_inline int eagle_set(lua_State *L, const TValue *object, const TValue *key
   return 1;
 }
 
-/* Orders two strings by their bytes, as `strcoll` does in the C locale. The server never sets another locale. */
+/* The process keeps the C locale. A thread has another one only while it applies `locale-collate`. */
+#define eagle_orders_by_bytes() (uselocale((locale_t)0) == LC_GLOBAL_LOCALE)
+
+/* Orders two strings by their bytes, as `strcoll` does in the C locale. */
 static int eagle_compare(const TString *left, const TString *right) {
   size_t left_len = left->tsv.len, right_len = right->tsv.len;
   int order = memcmp(getstr(left), getstr(right), left_len < right_len ? left_len : right_len);
