@@ -45,6 +45,8 @@ if (($# == 0)); then
   needs python3=python3 valgrind=valgrind strace=strace ip=iproute2 nft=nftables setpriv=util-linux
   # For disks that fail or fill up.
   needs mkfs.ext4=e2fsprogs mkfs.xfs=xfsprogs mkfs.btrfs=btrfs-progs losetup=mount
+  # For `locale-collate`.
+  [[ -e /usr/share/i18n/locales/en_US ]] || missing+=(locales)
   # For the status page.
   needs chromium=chromium
   python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)

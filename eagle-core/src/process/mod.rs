@@ -1,6 +1,7 @@
-//! Process-level functions: signals, sockets, errors of syncs, the heap, processor time, and the title that `ps` shows.
+//! Process-level functions: signals, sockets, errors of syncs, the heap, processor time, locales, and the title that `ps` shows.
 
 mod bus_error;
+mod collation;
 mod hangup;
 mod heap;
 mod processor_timer;
@@ -13,6 +14,8 @@ pub mod title;
 pub mod usage;
 
 pub use bus_error::report_bus_errors;
+#[doc(hidden)]
+pub use collation::Collation;
 pub use hangup::{has_unread, hung_up, hung_up_or_closed};
 pub use heap::{CountingAllocator, give_back_heap, keep_heap_small};
 #[doc(hidden)]

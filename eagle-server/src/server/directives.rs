@@ -9,6 +9,7 @@ use eagle_base::config::topic::search::Search;
 use eagle_base::config::{Config, Settings};
 use eagle_base::log;
 use eagle_cluster as cluster;
+use eagle_core::process::Collation;
 use eagle_core::store::Keyspace;
 use eagle_search::schema::TermRules;
 use std::sync::atomic::Ordering;
@@ -115,6 +116,39 @@ fn follow_compression(node: &Arc<Node>) {
         });
 }
 
+/// Loads the locale of `locale-collate`. CONFIG SET refuses a missing one, but that does not keep a server from starting.
+fn follow_collation(node: &Arc<Node>) {
+    fn apply(node: &Node, name: &str) -> Option<()> {
+        let collation = match name {
+            "" | "C" | "POSIX" => None,
+            name => Some(Arc::new(Collation::load(name)?)),
+        };
+        node.services().collation.store(collation);
+        Some(())
+    }
+    let name = &node.config.load().inert.locale_collate;
+    if apply(node, name).is_none() {
+        tracing::warn!(
+            "This machine lacks the locale '{name}' of locale-collate, so SORT and scripts compare strings byte by byte"
+        );
+    }
+    let weak = Arc::downgrade(node);
+    node.config.on_apply(&["locale-collate"], move |change| {
+        let Some(node) = weak.upgrade() else {
+            return Ok(());
+        };
+        match apply(&node, &change.new.inert.locale_collate) {
+            Some(()) => Ok(()),
+            // The server has started with this locale, and so without any.
+            None if change.is_undo => {
+                node.services().collation.store(None);
+                Ok(())
+            }
+            None => Err("Invalid locale name".into()),
+        }
+    });
+}
+
 /// Switches the observers of commands that directives ask for.
 fn switch_observers(node: &Node, settings: &Settings) {
     let events = settings.config.monitoring.notify_keyspace_events;
@@ -175,6 +209,7 @@ pub(super) fn follow_config(node: &Arc<Node>) {
     follow_modules_at_replicas(node);
     follow_term_rules(node);
     follow_compression(node);
+    follow_collation(node);
     let acl = node.acl.clone();
     node.config.on_apply(&["requirepass"], move |change| {
         acl.set_default_password(change.new.security.requirepass.as_bytes());

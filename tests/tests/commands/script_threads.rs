@@ -244,3 +244,56 @@ fn a_long_wait_is_shown_as_a_whole() {
     assert!(waits.info_number("pool", "lock_waits") >= Some(1));
     assert!(waits.info_number("pool", "lock_wait_usec") >= Some(50_000));
 }
+
+/// A rate limiter calls TIME, and compares it with the time that it has stored in a key.
+#[test]
+fn time_does_not_go_backwards_between_scripts_that_use_an_undeclared_key() {
+    const NOW: &str = "local time = redis.call('TIME') local now = time[1] * 1e6 + time[2]";
+    const STORE: &str =
+        "return now - (redis.call('SET', ARGV[1], string.format('%d', now), 'GET') or 0)";
+    let quick = format!("{NOW} {STORE}");
+    // It waits for a subscriber, because that takes no lock.
+    let waits =
+        format!("{NOW} {HAS_BEGUN} while redis.call('PUBSUB', 'NUMSUB', 'go')[2] == 0 do end");
+    let slow = format!("{waits} {STORE}");
+    let locks_all = format!("{waits} redis.call('KEYS', '*') {STORE}");
+    for dialect in ["redis-7.0", "redis-8.8"] {
+        let launch = Launch::eagledb().option("dialect", dialect);
+        let launch = launch.option("worker-threads", &THREADS.to_string());
+        let server = launch
+            .option("busy-reply-threshold", "600000")
+            .on_all_threads()
+            .start();
+        let [mut first, mut second, ..] = clients(&server);
+        load(
+            &mut first,
+            &format!("redis.register_function('slow', function(_, ARGV) {slow} end)"),
+        );
+        for (request, key_of_second, runs) in [
+            (["EVAL", &slow], "last", 2),
+            (["EVAL", &locks_all], "last", 2),
+            (["FCALL", "slow"], "last", 2),
+            (["EVAL", &slow], "other", 1),
+        ] {
+            let begun = || server.log().matches("has begun").count();
+            let before = begun();
+            begin(
+                &server,
+                &mut first,
+                &[request[0], request[1], "1", "first", "last"],
+            );
+            assert!(
+                second
+                    .call(&["EVAL", &quick, "1", "second", key_of_second])
+                    .int()
+                    >= 0
+            );
+            second.call(&["SUBSCRIBE", "go"]).assert_no_error();
+            let elapsed_us = first.receive().unwrap().int();
+            second.call(&["UNSUBSCRIBE"]).assert_no_error();
+            assert!(elapsed_us >= 0, "{dialect}: {elapsed_us} µs in {request:?}");
+            wait_until("the log", PATIENCE, || begun() >= before + runs);
+            assert_eq!(begun() - before, runs, "{dialect}: {request:?}");
+        }
+    }
+}

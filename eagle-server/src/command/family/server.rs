@@ -6,6 +6,7 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags};
+use crate::command::run::script_time;
 use crate::command::service::ending;
 use crate::command::service::replication::primary;
 use crate::node::Node;
@@ -13,7 +14,6 @@ use crate::node::shutdown::ShutdownRequest;
 use crate::repl::Phase;
 use eagle_base::config::Product;
 use eagle_base::process::threads::offload;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 pub const FAMILY: Family = Family {
     name: "server",
@@ -38,18 +38,7 @@ const TIME: Command = Command::new(
 
 /// The only handler that reads the clock itself, as the time that a batch of commands shares has no microseconds.
 fn time(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    let mut now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    if cx.session.in_script && cx.config.manners().time_stands_in_scripts {
-        // TIME normally returns the same value throughout a script. Once the script counts as busy, TIME advances again, as in Redis. So a
-        // script that loops until a certain time can end.
-        let first = *cx.session.script_time.get_or_insert(now);
-        let busy_ms = u128::from(cx.config.process.busy_reply_threshold);
-        if busy_ms == 0 || now.saturating_sub(first).as_millis() < busy_ms {
-            now = first;
-        }
-    }
+    let now = script_time::read(cx);
     cx.out.array(2);
     cx.out.bulk_display(now.as_secs());
     cx.out.bulk_display(now.subsec_micros());

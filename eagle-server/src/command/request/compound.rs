@@ -2,6 +2,7 @@
 
 use super::context::{Again, Context};
 use super::errors::CommandError;
+use crate::node::services::UsedSlots;
 
 /// The node's closed gates: the number of each in `run/gates.rs`, and its error.
 pub(in crate::command) type ClosedGates = Vec<(usize, CommandError)>;
@@ -18,6 +19,9 @@ pub(in crate::command) struct Compound {
     pub aborted: Option<CommandError>,
     /// The bytes by which filters and sketches have grown. The pool does not count them before the commit.
     pub sketch_growth: u64,
+    /// The first and the last reply of TIME, in Unix microseconds.
+    pub times_us: Option<(u64, u64)>,
+    pub used_slots: UsedSlots,
 }
 
 impl Context<'_> {

@@ -15,11 +15,13 @@ use bytes::Bytes;
 use eagle_base::clock::Moment;
 use eagle_base::config::Snapshot;
 use eagle_base::propagation::Stream;
+use eagle_core::process::Collation;
 use eagle_core::resp::Writer;
 use eagle_core::store::View;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// What the connection does after a handler returned. Every command hands one through all layers, so what few need is
@@ -152,6 +154,15 @@ impl Context<'_> {
     /// The same holds in `import-mode`.
     pub fn is_past(&self, at_ms: u64) -> bool {
         at_ms <= self.now_ms && self.origin().sees_expiry() && !self.config.memory.import_mode
+    }
+
+    /// The order of `locale-collate`. `None` if strings are compared byte by byte.
+    #[inline]
+    pub(in crate::command) fn collation(&self) -> Option<Arc<Collation>> {
+        match self.config.inert.locale_collate.is_empty() {
+            true => None,
+            false => self.node.services().collation.load_full(),
+        }
     }
 
     /// The database the client has selected.

@@ -7,8 +7,11 @@
 //! - A function of a library with variables, since changes of variables cannot be undone. Its request takes the
 //!   keyspace's [right of way](RightOfWay) before it locks any slot. So such functions run one at a time, and the
 //!   holder of a slot that the function needs never waits for the function in turn.
+//!
+//! A script also runs again if it gets the slot, but [too late for its TIME](super::script_time).
 
 use super::batch::Batch;
+use super::script_time;
 use crate::command::request::context::Context;
 use eagle_core::store::{Access, RightOfWay, SLOTS, Turn};
 use eagle_core::sync::waiting;
@@ -42,7 +45,7 @@ pub(super) fn take_right_of_way<'a>(
     keyspace.try_right_of_way(wait_max)
 }
 
-/// Locks `slot` and the destinations of its blocked clients, or all slots if it is `None`; returns whether they are locked now.
+/// Locks `slot` and the destinations of its blocked clients, or all slots if it is `None`; returns whether the script may go on.
 #[inline]
 pub(super) fn extend(cx: &mut Context<'_>, slot: Option<u16>, has_variables: bool) -> bool {
     if slot.is_some_and(|slot| cx.view.covers(slot)) {
@@ -60,6 +63,13 @@ pub(super) fn extend(cx: &mut Context<'_>, slot: Option<u16>, has_variables: boo
 }
 
 fn lock(cx: &mut Context<'_>, slot: Option<u16>, has_variables: bool) -> bool {
+    let is_new = slot.is_none_or(|slot| !cx.view.covers(slot));
+    let may_run_again = !has_variables && cx.session.may_repeat_request();
+    acquire(cx, slot, has_variables)
+        && !(is_new && may_run_again && script_time::is_overtaken(cx, slot))
+}
+
+fn acquire(cx: &mut Context<'_>, slot: Option<u16>, has_variables: bool) -> bool {
     let waits_in_exec = cx.session.in_exec && (cx.is_clustered() || !cx.session.exec_may_repeat);
     if !has_variables && !waits_in_exec {
         return !must_yield(cx, slot) && cx.view.try_extend(slot);

@@ -21,6 +21,7 @@ pub(in crate::command) mod routing;
 pub(in crate::command) mod script;
 mod script_calls;
 mod script_slots;
+pub(in crate::command) mod script_time;
 mod section;
 pub(in crate::command) mod series;
 pub(in crate::command) mod serve;

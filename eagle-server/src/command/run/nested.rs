@@ -7,6 +7,7 @@
 
 use super::gates;
 use super::invoke::invoke_within;
+use super::script_time;
 use crate::command::request::Request;
 use crate::command::request::compound::Compound;
 use crate::command::request::context::{Context, Flow, reply_error};
@@ -51,6 +52,9 @@ pub(super) fn enclose<'a, T>(
         cx.session.select(db);
     }
     if is_outermost {
+        if !is_undone {
+            script_time::record(cx.node, state(cx));
+        }
         (cx.compound, cx.session.fixed_rights) = (None, None);
     }
     outcome

@@ -145,7 +145,10 @@ fn run_enclosed(
         run: None,
         cx,
     };
-    let finished = run(&mut host);
+    let finished = match host.cx.collation() {
+        None => run(&mut host),
+        Some(collation) => collation.apply(|| run(&mut host)),
+    };
     let ScriptHost {
         mut scratch,
         run,

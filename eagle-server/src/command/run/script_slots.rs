@@ -155,6 +155,7 @@ impl ScriptHost<'_, '_> {
     }
 
     fn extend(&mut self, slot: Option<u16>) -> bool {
+        nested::state(self.cx).used_slots.add(slot);
         late_slots::extend(self.cx, slot, self.script.has_variables)
     }
 }

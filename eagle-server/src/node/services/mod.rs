@@ -7,21 +7,25 @@ mod files;
 mod foreign_keys;
 mod measurements;
 mod replication;
+mod script_times;
 mod search;
 mod sentinel;
 mod start;
 
 pub(crate) use measurements::Forecast;
 pub(crate) use replication::AncestryFile;
+pub(crate) use script_times::UsedSlots;
 pub(crate) use search::{IndexNames, Shared};
 pub(crate) use sentinel::{SentinelClients, SentinelEvent};
 pub(crate) use start::FilesEnd;
 
 use super::Node;
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use eagle_base::config::Differences;
 use eagle_base::config::kind::Secret;
 use eagle_cluster::Entrance;
+use eagle_core::process::Collation;
 use eagle_core::resp::Protocol;
 use eagle_core::store::Turn;
 use eagle_persist::shm_pool::ShmPool;
@@ -49,8 +53,12 @@ pub(crate) struct Services {
     pub slots_replies: Mutex<SlotsReplies>,
     pub sentinel_clients: Mutex<SentinelClients>,
 
+    /// The order of `locale-collate`, if that is set.
+    pub collation: ArcSwapOption<Collation>,
+
     // The following fields coordinate the server's threads.
     pub turns: Turns,
+    pub script_times: script_times::ScriptTimes,
     pub quiet: super::quiet::Quiet,
 
     // The following fields belong to the health report and the statistics.

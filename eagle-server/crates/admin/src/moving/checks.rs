@@ -121,6 +121,7 @@ impl Findings {
             ));
         }
         self.check_dialect((old, &old_info), (new, &new_info))?;
+        super::collation::check(self, old, new)?;
         for name in ["maxmemory-policy", "appendonly", "notify-keyspace-events"] {
             if let (Some(before), Some(after)) = (old.setting(name)?, new.setting(name)?)
                 && before != after

@@ -7,6 +7,7 @@ mod by_scan;
 mod checks;
 mod clients;
 mod cluster;
+mod collation;
 mod command;
 mod follow;
 mod handover;

@@ -1,8 +1,9 @@
 //! SORT and SORT_RO: sort the elements of a list, set or sorted set, and return them or values of other keys.
 //!
-//! `options` parses the arguments, `pattern` looks up the values for BY and GET, and this file sorts and replies.
+//! `options` parses the arguments, `pattern` looks up the values for BY and GET, `order` compares texts, and this file sorts and replies.
 
 mod options;
+mod order;
 mod pattern;
 
 use crate::command::request::args::Args;
@@ -17,6 +18,7 @@ use eagle_core::store::{Ttl, ValueType};
 use eagle_core::text::c_string::c_string;
 use eagle_core::text::double::parse_f64;
 use options::{By, Options};
+use order::TextOrder;
 use pattern::PatternValue;
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -301,13 +303,7 @@ fn sorted<'e>(
     for element in elements {
         weighed.push((weight(&element)?, element));
     }
-    // As in Redis: with STORE all bytes are compared. Otherwise the values are compared as C strings in the order of
-    // the locale, which is always "C" here.
-    let as_c = options.store.is_none();
-    let compare = |a: &[u8], b: &[u8]| match as_c {
-        false => a.cmp(b),
-        true => c_string(a).cmp(c_string(b)),
-    };
+    let texts = TextOrder::of(cx, options.store.is_some());
     weighed.sort_by(|(a, a_element), (b, b_element)| {
         let order = match (a, b) {
             (Weight::Number(a), Weight::Number(b)) => a
@@ -316,11 +312,11 @@ fn sorted<'e>(
                 .then_with(|| a_element.cmp(b_element)),
             (Weight::Value(a), Weight::Value(b)) if matches!(options.by, By::Pattern(_)) => {
                 match (a, b) {
-                    (Some(a), Some(b)) => a.compare(cx, b, as_c),
+                    (Some(a), Some(b)) => a.compare(cx, b, &texts),
                     (a, b) => a.is_some().cmp(&b.is_some()),
                 }
             }
-            _ => compare(a_element, b_element),
+            _ => texts.compare(a_element, b_element),
         };
         if options.descending {
             order.reverse()

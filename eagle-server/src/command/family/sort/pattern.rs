@@ -4,6 +4,7 @@
 //! Joining the chunks would take too much memory, because many elements may have such values.
 
 use super::number;
+use super::order::TextOrder;
 use crate::command::request::context::Context;
 use crate::command::request::lookup::write_string;
 use eagle_core::store::{LARGE_STRING_BYTES_MIN, StringValue};
@@ -115,21 +116,22 @@ impl PatternValue<'_> {
         number(&text)
     }
 
-    /// Compares two values, as C strings (`as_c`) or with all their bytes.
+    /// Compares two values part by part. In a locale, the first part that differs decides.
     pub(super) fn compare(
         &self,
         cx: &Context<'_>,
         other: &PatternValue<'_>,
-        as_c: bool,
+        texts: &TextOrder,
     ) -> Ordering {
-        if let (PatternValue::Bytes(a), PatternValue::Bytes(b)) = (self, other) {
-            return cut(a, as_c).cmp(cut(b, as_c));
+        if let (PatternValue::Bytes(a), PatternValue::Bytes(b)) = (self, other)
+            && a.len().max(b.len()) as u64 <= PART_BYTES
+        {
+            return texts.compare(a, b);
         }
         for at in (0..).step_by(PART_BYTES as usize) {
             let (a, b) = (self.part(cx, at), other.part(cx, at));
-            let (a, b) = (cut(&a, as_c), cut(&b, as_c));
-            let order = a.cmp(b);
-            if order != Ordering::Equal || (a.len() as u64) < PART_BYTES {
+            let order = texts.compare(&a, &b);
+            if order != Ordering::Equal || (texts.cut(&a).len() as u64) < PART_BYTES {
                 return order;
             }
         }
@@ -147,10 +149,6 @@ impl PatternValue<'_> {
             PatternValue::Long(key) => Cow::Owned(part_of(cx, key, at)),
         }
     }
-}
-
-fn cut(bytes: &[u8], as_c: bool) -> &[u8] {
-    if as_c { c_string(bytes) } else { bytes }
 }
 
 fn part_of(cx: &Context<'_>, key: &[u8], at: u64) -> Vec<u8> {

@@ -3,6 +3,8 @@
 //! They are accepted, checked and shown, so that configuration files and tools keep working; if one is not at its
 //! default, the server logs once that it has no effect. They concern Redis's allocator, its I/O threads and child processes, incremental
 //! rehashing, and OpenSSL.
+//!
+//! `locale-collate` does have an effect. It stands here because its field is part of the released struct.
 
 use crate::config::directive::topic;
 use crate::config::kind::{INT_MAX, LONG_MAX, PORT, TEXT, YesNo, int, memory};
@@ -32,8 +34,9 @@ topic! {
     active_defrag_cycle_us: u32 = 500, "active-defrag-cycle-us", int(0, 100_000), INERT, LATER;
     /// The pool has a seed of its own, which stays the same across restarts.
     hash_seed: String = String::new(), "hash-seed", TEXT, IMMUTABLE, INERT, LATER;
-    /// Strings are compared byte by byte.
-    locale_collate: String = String::new(), "locale-collate", TEXT, INERT, LATER;
+    /// The locale, such as `en_US.UTF-8`, in whose order SORT ALPHA and scripts compare strings. If it is empty, they compare bytes,
+    /// whatever `LANG` is.
+    locale_collate: String = String::new(), "locale-collate", TEXT, LATER;
     /// Clients are served by TCP, TLS and Unix sockets only.
     mptcp: bool = false, "mptcp", YesNo, IMMUTABLE, INERT, LATER;
     rdma_bind: String = String::new(), "rdma-bind", TEXT, INERT, LATER;
