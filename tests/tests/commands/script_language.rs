@@ -8,7 +8,7 @@
 //! | `unpack` and the lookup of an integer key do not overflow | the same |
 //! | the collector does not free the name of a chunk that is being loaded | the same |
 //! | the stack has room for the parameters of a function with `...` | the same |
-//! | the libraries `cjson`, `cmsgpack`, `struct` and `bit`, with their checks of sizes | the same, and `generated_scripts.rs` |
+//! | the libraries `cjson`, `cmsgpack`, `struct` and `bit`, with their checks and read-only tables | the same, and `generated_scripts.rs` |
 //! | the length of a long bracket is not an `int` | the same; an interpreter's memory is too small for a bracket that overflows |
 
 use eagledb_tests::differential::Reference;
@@ -67,6 +67,9 @@ fn the_changes_of_redis_have_their_effect() {
             "return {tostring(pcall(cmsgpack.unpack, '\\219\\255\\255\\255\\255x')), \
              tostring(pcall(cmsgpack.unpack, ('\\1'):rep(9000)))}",
             "local json = cjson.new() json.decode_array_with_array_mt(true) return json.encode(json.decode('[[], {}]'))",
+            "local json = cjson.new() json.decode_array_with_array_mt(true) local meta = getmetatable(json.decode('[]')) \
+             return {tostring(pcall(function() meta.x = 1 end)), tostring(pcall(rawset, meta, 'x', 1)), next(meta), \
+             json.encode(meta), json.encode(setmetatable({}, meta)), json.encode(setmetatable(json.decode('[]'), nil))}",
         ],
     );
 }

@@ -41,4 +41,4 @@ reals[face] = G
 metas[face] = undeclared_meta
 G._G = face
 
-return { face, globals, loading }
+return { face, globals, loading, protect({ __is_cjson_array = true }) }

@@ -28,7 +28,7 @@ pub(super) fn make(stack: &mut Stack<'_>, mode: Mode) -> Result<()> {
     let made = stack.top();
     stack.push_element(made, 1)?;
     stack.set_globals()?;
-    for (position, held) in [(2, Held::GlobalsMeta), (3, Held::LoadingGlobals)] {
+    for (position, held) in (2..).zip([Held::GlobalsMeta, Held::LoadingGlobals, Held::ArrayMeta]) {
         stack.push_element(made, position)?;
         stack.hold(held)?;
     }

@@ -18,7 +18,7 @@ impl InvalidNumbers {
     const ALL: [InvalidNumbers; 3] = [Self::Refused, Self::AsTheyAre, Self::AsNull];
 }
 
-/// A table is an array if this field of its metatable is true.
+/// A table is an array if this field of its metatable is true. `sandbox.lua` creates such a metatable.
 pub(super) const ARRAY_MARK: &str = "__is_cjson_array";
 
 /// The settings of one module table.

@@ -4,8 +4,8 @@
 //! ends at its first zero byte.
 
 use super::super::raise;
-use super::super::stack::{Error, Result, Stack};
-use super::cjson::{ARRAY_MARK, Settings};
+use super::super::stack::{Error, Held, Result, Stack};
+use super::cjson::Settings;
 use super::filling::{Array, Map};
 use super::numbers;
 
@@ -370,10 +370,8 @@ impl<'t> Decoder<'t> {
         self.depth -= 1;
         array.finish(stack)?;
         if self.settings.marks_arrays {
-            let meta = stack.push_table(0, 1)?;
-            stack.push_boolean(true)?;
-            stack.set_named(meta, ARRAY_MARK)?;
-            stack.set_metatable(meta - 1);
+            stack.push_held(Held::ArrayMeta)?;
+            stack.set_metatable(stack.top() - 1);
         }
         Ok(())
     }

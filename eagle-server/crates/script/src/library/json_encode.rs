@@ -82,7 +82,8 @@ impl Encoder<'_> {
         }
         let mut is_marked = false;
         if stack.push_metatable(table)? {
-            is_marked = stack.push_named(top + 1, ARRAY_MARK)?.is_true();
+            push_real(stack, top + 1)?;
+            is_marked = stack.push_named(stack.top(), ARRAY_MARK)?.is_true();
             stack.truncate(top);
             if push_real(stack, table)? {
                 table = top + 1;

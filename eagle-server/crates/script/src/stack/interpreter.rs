@@ -48,6 +48,8 @@ pub(crate) enum Held {
     Reals,
     /// The result of `getmetatable` for each face.
     Metas,
+    /// The read-only metatable with which cjson marks the arrays that it has decoded.
+    ArrayMeta,
     /// The outermost error handler.
     Handler,
     // The rest are the strings of `Held::NAMES`.
