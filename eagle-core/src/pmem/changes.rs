@@ -57,6 +57,27 @@ impl Changes {
         Some(change)
     }
 
+    /// Removes and returns the changes from number `first` on.
+    pub fn split_off(&mut self, first: usize) -> Vec<BlockChange> {
+        for change in self.list.get(first..self.indexed).unwrap_or_default() {
+            self.index.remove(&(change.block.at, change.freed));
+        }
+        self.indexed = self.indexed.min(first);
+        self.list.drain(first..).collect()
+    }
+
+    /// Removes a change, and puts the last one in its place.
+    pub fn swap_remove(&mut self, at: usize) -> BlockChange {
+        let change = self.list.swap_remove(at);
+        if at < self.indexed {
+            self.index.remove(&(change.block.at, change.freed));
+            self.index
+                .extend(self.list.get(at).map(|last| (last.block.at, last.freed)));
+            self.indexed = self.indexed.min(self.list.len());
+        }
+        change
+    }
+
     #[inline]
     pub fn len(&self) -> usize {
         self.list.len()

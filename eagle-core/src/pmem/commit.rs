@@ -39,13 +39,13 @@ use std::sync::atomic::Ordering;
 /// A point of a transaction to which it can be rolled back.
 #[derive(Debug, Clone, Copy)]
 pub struct Savepoint {
-    stores: usize,
-    changes: usize,
-    names: usize,
+    pub(super) stores: usize,
+    pub(super) changes: usize,
+    pub(super) names: usize,
     names_logged: usize,
-    position: Offset,
+    pub(super) position: Offset,
     chunk_end: Offset,
-    chunks: usize,
+    pub(super) chunks: usize,
 }
 
 impl Tx<'_> {
@@ -72,12 +72,21 @@ impl Tx<'_> {
             "the savepoint was rolled back"
         );
         self.publish = None;
-        if (savepoint.stores, savepoint.changes) == (stores, changes) {
+        if (savepoint.stores, savepoint.changes) == (stores, changes) && self.lane.reuse.is_none() {
             return;
         }
-        let medium = self.medium();
         self.undo_down_to(savepoint.stores, savepoint.changes);
-        // Truncates the log here. The entries after this point keep lower numbers than all later ones.
+        self.cut_log(savepoint);
+        self.lane.names.truncate(savepoint.names);
+        self.forget(savepoint.stores, savepoint.changes);
+        if savepoint.names == 0 && savepoint.position == self.lane.log_start() {
+            self.end_reuse();
+        }
+    }
+
+    /// Truncates the log at a savepoint. The entries after this point keep lower numbers than all later ones.
+    pub(super) fn cut_log(&mut self, savepoint: &Savepoint) {
+        let medium = self.medium();
         medium.store(savepoint.position, 0);
         medium.flush(savepoint.position, 8, Site::Log);
         medium.fence(Site::Log);
@@ -85,9 +94,7 @@ impl Tx<'_> {
         self.lane.chunk_end = savepoint.chunk_end;
         self.drop_chunks(savepoint.chunks);
         // Names from before the savepoint may be in an entry after it, which is cut off now.
-        self.lane.names.truncate(savepoint.names);
         self.lane.names_logged = savepoint.names_logged;
-        self.forget(savepoint.stores, savepoint.changes);
     }
 
     /// Makes the transaction permanent. Cannot fail.
@@ -126,13 +133,15 @@ impl Tx<'_> {
     /// Whether the value of the published word shows if the transaction has committed. If the word has that value
     /// already, recovery would take the transaction for committed while other stores may be missing. If the
     /// transaction has changed it from that value, the same would happen after recovery has undone that store and
-    /// there is another crash. Without other stores, neither matters.
+    /// there is another crash. Without other stores, neither matters. The list of a [long transaction](super::steps) lacks some
+    /// of the stores in its log, so there the word never decides.
     #[inline]
     fn decides(&self, (at, value): (Offset, u64)) -> bool {
         let stores = &self.lane.stores;
-        stores.is_empty()
-            || self.medium().load(at, Ordering::Relaxed) != value
-                && !stores.iter().any(|store| store.covers(at))
+        self.lane.reuse.is_none()
+            && (stores.is_empty()
+                || self.medium().load(at, Ordering::Relaxed) != value
+                    && !stores.iter().any(|store| store.covers(at)))
     }
 
     /// Makes the transaction permanent together with a record of the log ring, if there is a ring. Returns the ring's
@@ -260,15 +269,22 @@ impl Tx<'_> {
         medium.fence(Site::Generation);
         self.lane.rewind();
         self.drop_chunks(0);
+        if self.lane.reuse.is_some() {
+            self.end_reuse();
+        }
     }
 
     fn drop_chunks(&mut self, keep: usize) {
         while self.lane.chunks.len() > keep {
-            if let Some((at, pages)) = self.lane.chunks.pop() {
-                self.pool.heap().free_log_chunk(at, pages);
-                self.pool.log_pages_sub(pages);
+            if let Some(chunk) = self.lane.chunks.pop() {
+                self.free_chunk(chunk);
             }
         }
+    }
+
+    pub(super) fn free_chunk(&self, (at, pages): (Offset, u32)) {
+        self.pool.heap().free_log_chunk(at, pages);
+        self.pool.log_pages_sub(pages);
     }
 
     /// Makes a block available again after the grace period. The caller counts it.

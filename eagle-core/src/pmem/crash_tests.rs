@@ -7,6 +7,7 @@
 
 mod bitmaps;
 mod lanes;
+mod steps;
 
 use super::{
     Offset, Pool, RingRecord, Savepoint, Sim, Site, Tx, check,
@@ -729,18 +730,22 @@ fn the_clean_flag_is_gone_before_the_first_change() {
     ))));
 }
 
-/// Runs in a process of its own. All pools of a process share one epoch, so pins of other tests would delay the reuse
-/// of freed blocks, and some errors show only when blocks are reused.
 #[test]
 fn every_missing_flush_or_fence_is_noticed() {
-    const ALONE: &str = "EAGLE_TEST_MISSING_ALONE";
+    alone("every_missing_flush_or_fence_is_noticed", look_without_each);
+}
+
+/// Runs the test `name` in a process of its own. All pools of a process share one epoch, so pins of other tests would delay the
+/// reuse of freed blocks, and some errors show only when blocks are reused.
+fn alone(name: &str, test: fn()) {
+    const ALONE: &str = "EAGLE_TEST_ALONE";
     if std::env::var_os(ALONE).is_some() {
-        return look_without_each();
+        return test();
     }
     let output = Command::new(std::env::current_exe().unwrap())
         .args([
             "--exact",
-            "pmem::crash_tests::every_missing_flush_or_fence_is_noticed",
+            &format!("pmem::crash_tests::{name}"),
             "--nocapture",
         ])
         .env(ALONE, "1")

@@ -12,6 +12,7 @@ use super::{
     layout::{LANE_BYTES, LANE_HEADER_BYTES, PageEntry},
     log::Identity,
     pool::Shared,
+    reuse::Reuse,
     tx::Undo,
 };
 use crate::sync::Guard;
@@ -125,11 +126,15 @@ pub(super) struct LaneState {
     pub seq: u32,
     /// Additional chunks of the log, with their sizes in pages.
     pub chunks: Vec<(Offset, u32)>,
+    /// Chunks that a long transaction has cut off its log, and uses again. The last one comes first.
+    pub spare_chunks: Vec<(Offset, u32)>,
     /// The stores of the transaction in flight.
     pub stores: Vec<Undo>,
     /// The blocks it has allocated and freed.
     pub changes: Changes,
-    /// The bytes of the blocks that it has allocated, even before a rollback to a savepoint.
+    /// The blocks that it may use again. Only a long transaction has this.
+    pub reuse: Option<Box<Reuse>>,
+    /// The bytes of the blocks that it has taken from the allocator, even before a rollback to a savepoint.
     pub allocated_bytes: u64,
     /// The names of the changed blocks that are in slabs, and how many of them are in the log already.
     pub names: Vec<u64>,
@@ -151,8 +156,10 @@ impl LaneState {
             chunk_end: Offset::NULL,
             seq: 0,
             chunks: Vec::new(),
+            spare_chunks: Vec::new(),
             stores: Vec::new(),
             changes: Changes::default(),
+            reuse: None,
             allocated_bytes: 0,
             names: Vec::new(),
             names_logged: 0,
@@ -165,10 +172,16 @@ impl LaneState {
         lane
     }
 
+    /// The position of the first entry.
+    #[inline]
+    pub fn log_start(&self) -> Offset {
+        self.header.plus(LANE_HEADER_BYTES)
+    }
+
     /// Returns to the start of the first chunk.
     #[inline]
     pub fn rewind(&mut self) {
-        self.position = self.header.plus(LANE_HEADER_BYTES);
+        self.position = self.log_start();
         self.chunk_end = self.header.plus(LANE_BYTES);
         self.seq = 0;
         self.allocated_bytes = 0;

@@ -15,6 +15,7 @@
 //! - `clocks` keeps the times of reads beside the pool.
 //! - `ring` is the log ring, which holds the replication stream.
 //! - `tx` is how everything above changes anything; `recovery` completes or undoes what a crash cut off.
+//! - `steps` and `reuse` keep a long transaction small.
 //! - `outside` has the two uses of the pool that need neither a transaction nor a pin.
 //! - `open` puts all this together; the result is `pool`. `summary` reads what a pool says of itself without opening it,
 //!   `inspect` opens it for tools without writing to it, and `copy` copies a closed one.
@@ -62,6 +63,7 @@ mod recovery;
 #[cfg(test)]
 mod recovery_tests;
 mod reserve;
+mod reuse;
 pub mod ring;
 #[cfg(test)]
 mod ring_tests;
@@ -71,6 +73,7 @@ pub mod sim;
 mod sim_image;
 mod slab;
 mod space;
+mod steps;
 mod summary;
 mod superblock;
 #[cfg(test)]
@@ -99,5 +102,6 @@ pub use ring::{ANY_STATE, Lapped, Rebased, RingReader, RingRecord, RingState};
 pub use room::{Headroom, Lack};
 pub use seals::{Damaged, try_undamaged};
 pub use sim::Sim;
+pub(crate) use steps::Steps;
 pub use summary::{Summary, closing_note, distrust, is_unstored, rename};
 pub use tx::Tx;

@@ -589,7 +589,7 @@ impl Shared {
         self.deferred_bytes
             .fetch_add(bytes as i64, Ordering::Relaxed);
         let shared = self.clone();
-        guard.defer(move || {
+        crate::sync::hold::defer(guard, move || {
             for block in retired.iter().filter(|block| block.frames == 0) {
                 shared.heap.prefetch_release(block.at);
             }

@@ -42,6 +42,14 @@ pub(super) enum Undo {
 }
 
 impl Undo {
+    /// The start and the length of the bytes that the store has changed.
+    pub fn range(&self) -> (Offset, u64) {
+        match *self {
+            Undo::Word { at, .. } => (at, 8),
+            Undo::Bytes { at, len, .. } => (at, u64::from(len)),
+        }
+    }
+
     /// Whether the store changed any part of the word at `word`.
     #[inline]
     pub fn covers(&self, word: Offset) -> bool {
@@ -114,10 +122,10 @@ impl<'p> Tx<'p> {
     #[cfg_attr(test, track_caller)]
     pub fn alloc(&mut self, size: usize) -> Result<Offset, OutOfSpace> {
         self.reserve_name()?;
-        let block = self
-            .pool
-            .heap()
-            .alloc(&mut self.lane.claims, size, self.draw)?;
+        let block = match self.lane.reuse {
+            None => self.take_block(size)?,
+            Some(_) => self.reuse_or_take_block(size)?,
+        };
         let is_logged = !self.medium().leaves_out(Part::Entry);
         match block.extent {
             PageEntry::Slab { class } if is_logged => self.name(block.at, class, false),
@@ -128,8 +136,39 @@ impl<'p> Tx<'p> {
             block,
             freed: false,
         });
-        self.lane.allocated_bytes += block.bytes();
         Ok(block.at)
+    }
+
+    #[inline]
+    fn take_block(&mut self, size: usize) -> Result<Block, OutOfSpace> {
+        let heap = self.pool.heap();
+        let block = heap.alloc(&mut self.lane.claims, size, self.draw)?;
+        self.lane.allocated_bytes += block.bytes();
+        Ok(block)
+    }
+
+    #[cold]
+    fn reuse_or_take_block(&mut self, size: usize) -> Result<Block, OutOfSpace> {
+        let Some(block) = self.lane.reuse.as_mut().and_then(|reuse| reuse.take(size)) else {
+            return self.take_block(size);
+        };
+        // SAFETY: the block is busy, since the allocator has not got it back.
+        unsafe { self.pool.heap().clocks.clear(block.at) };
+        Ok(block)
+    }
+
+    /// Whether this transaction has allocated the block at `at`.
+    pub(crate) fn has_allocated(&mut self, at: Offset) -> bool {
+        self.lane.changes.has(at, false)
+    }
+
+    /// The bytes of the chunks that the log has got in addition to its first one.
+    #[inline]
+    pub(crate) fn log_bytes(&self) -> u64 {
+        let chunks = self.lane.chunks.iter().chain(&self.lane.spare_chunks);
+        chunks
+            .map(|(_, pages)| u64::from(*pages) * PAGE_BYTES)
+            .sum()
     }
 
     /// An upper bound for the bytes that the commit adds to the pool.
@@ -170,11 +209,12 @@ impl<'p> Tx<'p> {
         Ok(())
     }
 
-    /// Logs the blocks remembered so far, in an entry of their own.
+    /// Logs as many of the remembered blocks as one entry can name. There must be that many.
     #[cold]
-    fn log_names(&mut self) -> Result<(), OutOfSpace> {
+    pub(super) fn log_names(&mut self) -> Result<(), OutOfSpace> {
         self.reserve(log::NAMES_BYTES)?;
-        self.append_names(LogEntryKind::Blocks, Offset::NULL, 0);
+        let end = self.lane.names_logged + log::NAMES_MAX;
+        self.append_names_up_to(end, LogEntryKind::Blocks, Offset::NULL, 0);
         Ok(())
     }
 
@@ -446,7 +486,7 @@ impl<'p> Tx<'p> {
     /// The same, ignoring a waiting publish.
     #[inline]
     pub(super) fn has_done_nothing(&self) -> bool {
-        self.lane.stores.is_empty() && self.lane.changes.is_empty()
+        self.lane.stores.is_empty() && self.lane.changes.is_empty() && self.lane.reuse.is_none()
     }
 
     /// Frees a block when the transaction commits. It can be reused after the grace period. Panics if the block is not
@@ -537,17 +577,22 @@ impl<'p> Tx<'p> {
     }
 
     /// Appends an entry that names the blocks not logged yet, for which there must be room.
-    #[inline(never)]
+    #[inline]
     pub(super) fn append_names(&mut self, kind: LogEntryKind, at: Offset, value: u64) {
+        self.append_names_up_to(self.lane.names.len(), kind, at, value);
+    }
+
+    #[inline(never)]
+    fn append_names_up_to(&mut self, end: usize, kind: LogEntryKind, at: Offset, value: u64) {
         let lane = &mut *self.lane;
         let position = lane.position;
         lane.seq += 1;
         let medium = self.pool.medium();
         let (identity, seq) = (lane.identity, lane.seq);
-        let names = &lane.names[lane.names_logged..];
+        let names = &lane.names[lane.names_logged..end];
         log::write_words(medium, identity, position, seq, kind, (at, value), names);
         lane.position = position.plus(log::entry_bytes(8 * names.len()));
-        lane.names_logged = lane.names.len();
+        lane.names_logged = end;
     }
 
     /// The same at the end of a transaction without a publish, if any blocks are left.
@@ -561,18 +606,13 @@ impl<'p> Tx<'p> {
     /// Adds another chunk to the log, with a link to it.
     #[cold]
     fn extend(&mut self) -> Result<(), OutOfSpace> {
-        const DOUBLINGS_MAX: usize = 6;
         // No pool has room for that many entries, but the numbers must never wrap.
         if self.lane.seq > u32::MAX / 2 {
             return Err(OutOfSpace);
         }
-        let pages = 1 << self.lane.chunks.len().min(DOUBLINGS_MAX);
-        let (chunk, pages) = match self.pool.take_log_chunk(pages, Draw::Nothing) {
-            // The reserve has no long ranges.
-            Err(OutOfSpace) if self.draw != Draw::Nothing => {
-                (self.pool.take_log_chunk(1, Draw::All)?, 1)
-            }
-            chunk => (chunk?, pages),
+        let (chunk, pages) = match self.lane.spare_chunks.pop() {
+            Some(spare) => spare,
+            None => self.take_chunk()?,
         };
         let bytes = u64::from(pages) * PAGE_BYTES;
         self.append_short(LogEntryKind::Link, chunk, bytes);
@@ -580,5 +620,18 @@ impl<'p> Tx<'p> {
         self.lane.position = chunk;
         self.lane.chunk_end = chunk.plus(bytes);
         Ok(())
+    }
+
+    /// Takes a chunk for the log from the pool. Returns its start, and its pages.
+    fn take_chunk(&self) -> Result<(Offset, u32), OutOfSpace> {
+        const DOUBLINGS_MAX: usize = 2;
+        let pages = 1 << self.lane.chunks.len().min(DOUBLINGS_MAX);
+        match self.pool.take_log_chunk(pages, Draw::Nothing) {
+            // The reserve has no long ranges.
+            Err(OutOfSpace) if self.draw != Draw::Nothing => {
+                Ok((self.pool.take_log_chunk(1, Draw::All)?, 1))
+            }
+            chunk => Ok((chunk?, pages)),
+        }
     }
 }

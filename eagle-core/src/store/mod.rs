@@ -125,6 +125,8 @@ pub use types::zset::read::{MemberHash, SOUGHT_MAX, ZsetIter, ZsetRef};
 pub use view::commit::Committed;
 pub use view::found_expired::{ExpiredField, ExpiredKey, FoundExpired};
 pub use view::read_set::ReadSet;
+#[doc(hidden)]
+pub use view::steps::Steps;
 pub use view::{Savepoint, SlotHeld, View};
 
 pub use crate::pmem::{

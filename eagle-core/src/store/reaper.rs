@@ -4,6 +4,7 @@
 
 use super::blocks::{Blob, PoolWriter, WriterState};
 use super::btree::Tree;
+use super::change::Change;
 use super::dash::layout::Record;
 use super::dash::{Words, WordsMut, walk};
 use super::error::StoreError;
@@ -13,6 +14,7 @@ use super::locks::Access;
 use super::root::{self, TRASH_LISTS};
 use super::trash::{TrashKind, Trashed, follow, push};
 use super::{SLOTS, types};
+use crate::pmem::Offset;
 
 /// About how many blocks one transaction of the reaper frees.
 const REAP_BLOCKS: usize = 256;
@@ -93,6 +95,20 @@ impl Keyspace {
         }
         left
     }
+}
+
+/// Frees a piece of the value on top of a trash list, if the change's own transaction has created that value. Returns whether it has freed
+/// anything. The work is at most that of creating the value, and a long transaction can then reuse the blocks.
+pub(super) fn free_own(change: &mut Change<'_, '_>, list: usize) -> Result<bool, StoreError> {
+    let (writer, head_at) = (
+        &mut change.writer,
+        root::trash_at(change.keyspace.root(), list),
+    );
+    let is_own = follow(writer, writer.load(head_at)).is_some_and(|(kind, node, _)| {
+        kind.value_type(writer, node).is_some()
+            && writer.state.tx.has_allocated(Offset::from_raw(node))
+    });
+    Ok(is_own && step(writer, head_at, 1, &|_| true)?.0 > 0)
 }
 
 /// Frees about `blocks_min` blocks of the list at `head_at`, or all if there are fewer; at most a segment's worth

@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::mem::MaybeUninit;
 use std::ptr;
 
-use super::{Guard, pin};
+use super::{Guard, hold, pin};
 
 const BLOCK_BYTES: usize = 4096;
 
@@ -38,12 +38,30 @@ pub(crate) fn digits(guard: &Guard, number: i64) -> &[u8] {
 /// Keeps `bytes` alive until the epoch pin `guard` ends.
 pub(crate) fn bytes(guard: &Guard, bytes: Vec<u8>) -> &[u8] {
     let bytes = Box::into_raw(bytes.into_boxed_slice());
-    // SAFETY: The pointer is from `Box::into_raw`, and nothing writes through it. The deferred closure frees the bytes only after the
-    // caller's pin has ended, and the returned slice does not outlive that pin. Any thread may free plain bytes.
+    // SAFETY: The pointer is from `Box::into_raw`, and nothing writes through it. The bytes are freed only after the caller's pin has
+    // ended, and the returned slice does not outlive that pin.
     unsafe {
-        guard.defer_unchecked(move || drop(Box::from_raw(bytes)));
+        free_later(guard, bytes);
         &*bytes
     }
+}
+
+/// Frees a box after the present pins.
+///
+/// # Safety
+/// `raw` is from [`Box::into_raw`], nothing else frees it, and only the present pins use it.
+unsafe fn free_later<T: Send + ?Sized + 'static>(guard: &Guard, raw: *mut T) {
+    struct Owner<T: ?Sized>(*mut T);
+    // SAFETY: It owns the box, whose content may be sent.
+    unsafe impl<T: Send + ?Sized> Send for Owner<T> {}
+    impl<T: ?Sized> Drop for Owner<T> {
+        fn drop(&mut self) {
+            // SAFETY: the duty of the caller of `free_later`.
+            drop(unsafe { Box::from_raw(self.0) });
+        }
+    }
+    let owner = Owner(raw);
+    hold::defer(guard, move || drop(owner));
 }
 
 impl Lender {
@@ -78,8 +96,8 @@ impl Lender {
         self.used.set(0);
         if !block.is_null() {
             // SAFETY: The block came from `Box::into_raw`, and no lender has it any longer. Its texts belong to pins that
-            // exist now, and the function runs after those. Any thread may free plain bytes.
-            unsafe { pin().defer_unchecked(move || drop(Box::from_raw(block))) };
+            // exist now.
+            unsafe { free_later(&pin(), block) };
         }
     }
 }

@@ -7,6 +7,8 @@
 
 mod bias;
 #[cfg(not(loom))]
+pub(crate) mod hold;
+#[cfg(not(loom))]
 pub(crate) mod loan;
 pub(crate) mod lock_queue;
 mod prefetch;

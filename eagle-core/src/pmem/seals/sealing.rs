@@ -7,7 +7,7 @@ use crate::pmem::Offset;
 use crate::pmem::layout::{FRAME_BYTES, PageEntry};
 use crate::pmem::medium::Site;
 use crate::pmem::page_walk::PageWalk;
-use crate::sync::pin;
+use crate::sync::{hold, pin};
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
@@ -44,7 +44,7 @@ impl Grace {
         }
         let has_ended = self.has_ended.insert(Arc::default()).clone();
         let flag = has_ended.clone();
-        pin().defer(move || flag.store(true, Ordering::Release));
+        hold::defer(&pin(), move || flag.store(true, Ordering::Release));
         (0..GRACE_ATTEMPTS).any(|attempt| {
             if attempt >= QUICK_ATTEMPTS {
                 std::thread::sleep(GRACE_PAUSE);

@@ -230,7 +230,7 @@ impl Keyspace {
 
     /// Pins the reclamation epoch. Cheap when already pinned by this thread.
     pub fn pin(&self) -> Guard {
-        crate::sync::pin()
+        crate::sync::hold::pin_anew()
     }
 
     /// Keys in database `db` (expired ones that were not yet removed included, as in Redis). Transactions that are just

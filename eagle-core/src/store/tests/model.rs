@@ -657,7 +657,14 @@ pub(in crate::store) fn exec_logged(
         .as_ref()
         .map_or(Access::All, |slots| Access::Slots(slots));
     let mut view = keyspace.view(worker, &guard, access, now_ms);
-    ops.iter().try_for_each(|op| op.run(&mut view))?;
+    // Half of the transactions of several commands reuse their blocks, as long ones do.
+    let mut steps = (ops.len() > 1 && body.len().is_multiple_of(2)).then(|| view.begin_steps());
+    for op in ops {
+        op.run(&mut view)?;
+        if let Some(steps) = &mut steps {
+            view.end_step(steps);
+        }
+    }
     view.commit_logged(&RingRecord {
         enters: 0,
         bring: b"",

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::super::Access;
+use super::super::{Access, Steps, View};
 use super::model::{Model, Op, exec, op, open};
 use crate::pmem::Sim;
 use crate::pmem::sim::Survivors;
@@ -14,6 +14,12 @@ pub(super) enum Step {
     Exec(Vec<Op>, bool),
     /// Part of a transaction undone.
     Savepoint(Vec<Op>, Vec<Op>, Vec<Op>),
+    /// A transaction that reuses its blocks. It runs the commands several times, and then as a nested script, which is kept or undone.
+    Long {
+        ops: Vec<Op>,
+        keeps_script: bool,
+        commits: bool,
+    },
     Tick(u16),
     Expire,
     Reap,
@@ -27,6 +33,7 @@ pub(super) fn step(op: BoxedStrategy<Op>) -> impl Strategy<Value = Step> {
         20 => op.clone().prop_map(Step::One),
         4 => (ops(), any::<bool>()).prop_map(|(ops, commit)| Step::Exec(ops, commit)),
         2 => (ops(), ops(), ops()).prop_map(|(a, b, c)| Step::Savepoint(a, b, c)),
+        2 => (ops(), any::<[bool; 2]>()).prop_map(|(ops, [keeps_script, commits])| Step::Long { ops, keeps_script, commits }),
         1 => (1..200u16).prop_map(Step::Tick),
         1 => Just(Step::Expire),
         1 => Just(Step::Reap),
@@ -74,6 +81,29 @@ pub(super) fn agrees(steps: Vec<Step>) -> Result<(), TestCaseError> {
                 }
                 view.commit();
             }
+            Step::Long {
+                ops,
+                keeps_script,
+                commits,
+            } => {
+                let guard = keyspace.pin();
+                let mut view = keyspace.view(&mut worker, &guard, Access::All, now_ms);
+                let (mut after, mut outer) = (model.clone(), view.begin_steps());
+                repeat(&ops, &mut view, &mut outer, &mut after)?;
+                let (savepoint, before_script) = (view.savepoint(), after.clone());
+                let mut inner = view.begin_steps();
+                repeat(&ops, &mut view, &mut inner, &mut after)?;
+                if !keeps_script {
+                    view.rollback_to(savepoint);
+                    after = before_script;
+                }
+                view.end_step(&mut outer);
+                repeat(&ops, &mut view, &mut outer, &mut after)?;
+                if commits {
+                    view.commit();
+                    model = after;
+                }
+            }
             Step::Tick(ms) => now_ms += u64::from(ms),
             Step::Expire => {
                 keyspace.expire_step(&mut worker, now_ms, 1000, &mut super::commit);
@@ -96,6 +126,20 @@ pub(super) fn agrees(steps: Vec<Step>) -> Result<(), TestCaseError> {
     prop_assert_eq!(&Model::of(&keyspace, &mut worker), &model);
     let report = keyspace.check();
     prop_assert_eq!(report.faults, Vec::<String>::new());
+    Ok(())
+}
+
+/// Runs the commands twice, each as a step.
+fn repeat(
+    ops: &[Op],
+    view: &mut View<'_>,
+    steps: &mut Steps,
+    model: &mut Model,
+) -> Result<(), TestCaseError> {
+    for op in ops.iter().chain(ops) {
+        prop_assert_eq!(op.run(view), model.apply(op, view.now_ms()));
+        view.end_step(steps);
+    }
     Ok(())
 }
 

@@ -9,6 +9,7 @@ pub(super) mod key_ref;
 mod notes;
 pub(super) mod read_set;
 mod ring;
+pub(super) mod steps;
 
 use parking_lot::MutexGuard;
 use smallvec::SmallVec;

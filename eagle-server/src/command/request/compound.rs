@@ -3,6 +3,7 @@
 use super::context::{Again, Context};
 use super::errors::CommandError;
 use crate::node::services::UsedSlots;
+use eagle_core::store::Steps;
 
 /// The node's closed gates: the number of each in `run/gates.rs`, and its error.
 pub(in crate::command) type ClosedGates = Vec<(usize, CommandError)>;
@@ -18,6 +19,8 @@ pub(in crate::command) struct Compound {
     /// The error with which the whole request is undone.
     pub aborted: Option<CommandError>,
     /// The bytes by which filters and sketches have grown. The pool does not count them before the commit.
+    /// The commands of the innermost transaction or script.
+    pub steps: Steps,
     pub sketch_growth: u64,
     /// The first and the last reply of TIME, in Unix microseconds.
     pub times_us: Option<(u64, u64)>,

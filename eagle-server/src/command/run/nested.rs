@@ -39,9 +39,12 @@ pub(super) fn enclose<'a, T>(
     let outer = (cx.entry, cx.may_block, cx.session.in_exec);
     cx.may_block = false;
     cx.session.in_exec |= caller != Caller::Script;
+    let steps = cx.view.begin_steps();
+    let outer_steps = std::mem::replace(&mut state(cx).steps, steps);
 
     let outcome = work(cx);
 
+    state(cx).steps = outer_steps;
     (cx.entry, cx.may_block, cx.session.in_exec) = outer;
     let outcome = state(cx).aborted.clone().map_or(outcome, Err);
     let is_undone = outcome.is_err() || cx.again.is_some();
@@ -56,8 +59,19 @@ pub(super) fn enclose<'a, T>(
             script_time::record(cx.node, state(cx));
         }
         (cx.compound, cx.session.fixed_rights) = (None, None);
+        note_peak(cx);
     }
     outcome
+}
+
+/// Lets `used_memory_peak` show the room that a large request has taken. The commit frees much of it, before any sample sees it.
+#[inline]
+fn note_peak(cx: &Context<'_>) {
+    const NOTED_BYTES_MIN: u64 = 64 << 10;
+    let taken = cx.view.taken_bytes();
+    if taken >= NOTED_BYTES_MIN {
+        cx.node.used_peak.note(cx.node.bounded_bytes() + taken);
+    }
 }
 
 #[inline]
@@ -118,6 +132,9 @@ pub(super) fn call(cx: &mut Context<'_>, caller: Caller, request: &Request<'_>) 
     cx.session.take_redacted();
     cx.session.put_redacted(redacted);
     cx.session.in_script = was_in_script;
+    if let Some(compound) = &mut cx.compound {
+        cx.view.end_step(&mut compound.steps);
+    }
 }
 
 /// Whether a command may change settings, libraries, indexes or another server.
