@@ -18,7 +18,8 @@ pub type Contents = BTreeMap<String, Reply>;
 pub fn read(server: &Server) -> Contents {
     let mut client = server.client();
     // Refused outside a cluster, where replicas serve reads without it.
-    client.call(&["READONLY"]).assert_no_error();
+    // A server outside a cluster refuses this.
+    let _ = client.call(&["READONLY"]);
     let mut contents = Contents::new();
     let keyspace = client.call(&["INFO", "keyspace"]).text();
     for line in keyspace.lines() {

@@ -82,11 +82,14 @@ impl Case {
                 }
                 continue;
             };
+            let (is_refused, each) = (each.starts_with('?'), each.trim_start_matches('?'));
             let commands: Vec<_> = (0..n)
                 .map(|number| words(client, each, n, Some(number)))
                 .collect();
             for some in commands.chunks(PIPELINE_MAX) {
-                client.run_all(some);
+                for reply in client.pipeline(some) {
+                    assert_eq!(reply.error().is_some(), is_refused, "{each}: {reply:?}");
+                }
             }
         }
     }

@@ -342,7 +342,7 @@ fn told_only(one: &Heard, other: &Heard) -> Reply {
     let mut only = [&one.pushes[..], &one.messages].concat();
     for told in other.pushes.iter().chain(&other.messages) {
         if let Some(at) = only.iter().position(|own| own == told) {
-            only.remove(at).assert_no_error();
+            let _ = only.remove(at);
         }
     }
     Reply::Array(only)

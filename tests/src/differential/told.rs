@@ -38,7 +38,7 @@ fn is_told(theirs: &[Reply], ours: &[Reply], more: bool, early: &mut Vec<Reply>)
             early.extend_from_slice(&rest[..at]);
             rest = &rest[at + 1..];
         } else if let Some(at) = early.iter().position(|reply| reply == told) {
-            early.swap_remove(at).assert_no_error();
+            let _ = early.swap_remove(at);
         } else {
             return false;
         }

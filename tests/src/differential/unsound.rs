@@ -7,7 +7,7 @@ use crate::Reply;
 /// the stated length.
 pub fn is_unsound(payload: &[u8], mut ask: impl FnMut(&[&[u8]]) -> Reply) -> bool {
     const KEY: &[u8] = b"{bar}judged";
-    ask(&[b"RESTORE", KEY, b"0", payload, b"REPLACE"]).assert_no_error();
+    let _ = ask(&[b"RESTORE", KEY, b"0", payload, b"REPLACE"]);
     let info = ask(&[b"XINFO", b"STREAM", KEY]);
     let told_id = told_of(&info, "last-generated-id").and_then(stream_id);
     let told_len = told_of(&info, "length");

@@ -91,11 +91,8 @@ impl World {
             Step::Kill => {
                 self.ready(node);
                 if self.rng.random() {
-                    self.nodes[node]
-                        .server
-                        .client()
-                        .call(&["BGSAVE"])
-                        .assert_no_error();
+                    // It is refused while another snapshot runs.
+                    let _ = self.nodes[node].server.client().call(&["BGSAVE"]);
                 }
                 self.end(node, Server::kill9);
             }
@@ -148,11 +145,7 @@ impl World {
         self.check_rules();
         let before = self.nodes[root].contents.pool.clone();
         self.under_load(root, |world, load| {
-            world.nodes[node]
-                .server
-                .client()
-                .call(&["BGSAVE"])
-                .assert_no_error();
+            let _ = world.nodes[node].server.client().call(&["BGSAVE"]);
             load.wait(100);
             world.wait_saved(node);
         });

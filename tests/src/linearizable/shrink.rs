@@ -74,7 +74,7 @@ impl Budget {
             }
             let may_go = commands.len() > 1 && is_read(&commands[index]);
             commands.remove(index);
-            replies.remove(index).assert_no_error();
+            let _ = replies.remove(index);
             if may_go && self.is_impossible(&smaller) {
                 *history = smaller;
             } else {

@@ -221,7 +221,7 @@ impl Writer {
         let mut wrong: Option<String> = None;
         for op in std::iter::once(None).chain(self.in_flight.iter().map(Some)) {
             if let Some(op) = op {
-                op.apply(&mut expected).assert_no_error();
+                let _ = op.apply(&mut expected);
             }
             let is_still_wrong = |key: &String| !is_same_at(key, &expected, &found, self.drift_ms);
             if wrong.as_ref().is_some_and(is_still_wrong) {
@@ -450,7 +450,9 @@ mod tests {
             let run = scope.spawn(|| writer.run_until_broken(&mut client, 32));
             let mut other = server.client();
             wait_served(&mut other, 5000);
-            other.call(&["CLIENT", "KILL", "TYPE", "NORMAL", "SKIPME", "YES"]);
+            other
+                .call(&["CLIENT", "KILL", "TYPE", "NORMAL", "SKIPME", "YES"])
+                .assert_no_error();
             run.join()
         });
         run.expect("the replies were as foretold");
@@ -478,7 +480,7 @@ mod tests {
             .next()
             .expect("something was written")
             .clone();
-        client.call(&["DEL", &key]);
+        client.call(&["DEL", &key]).assert_no_error();
         writer.check(|args| client.call(args));
     }
 
@@ -493,7 +495,7 @@ mod tests {
             .find(|key| key.ends_with("}:a"))
             .expect("a pair was written")
             .clone();
-        client.call(&["SET", &key, "half"]);
+        client.call(&["SET", &key, "half"]).assert_no_error();
         writer.check(|args| client.call(args));
     }
 }

@@ -68,7 +68,7 @@ impl Record {
         let (mut model, mut in_flight) = (Model::new(), VecDeque::new());
         for (sent_ms, op, answered_ms) in &self.commands {
             if *answered_ms < instant_ms {
-                op.apply(&mut model).assert_no_error();
+                let _ = op.apply(&mut model);
             } else if *sent_ms < instant_ms {
                 in_flight.push_back(op.clone());
             }

@@ -68,10 +68,7 @@ fn a_primary_whose_disk_is_full_hands_over() {
             let log = nodes[0].log_since_start();
             let count = |end: &str| log.matches(&format!("Manual failover {end}")).count();
             if count("user request accepted") <= count("timed out") {
-                nodes[0]
-                    .client()
-                    .call(&["CLUSTER", "FAILOVER"])
-                    .assert_no_error();
+                let _ = nodes[0].client().call(&["CLUSTER", "FAILOVER"]);
             }
             is_primary(&nodes[0])
         });

@@ -135,7 +135,7 @@ fn nodes_wait_for_each_other_survive_kills_and_admit_a_later_one_over_tls() {
 
 #[test]
 fn a_node_without_the_keys_serves_their_slots_only_by_order() {
-    let mut cluster = start_together(nodes(Launch::eagledb(), "3 0", 3)).without_failures();
+    let mut cluster = start_together(nodes(Launch::eagledb(), "3 0", 3));
     restart_empty(&mut cluster.nodes[1]);
     wait_reason(&cluster.nodes[1], "this node has no copy");
     assert_eq!(cluster.slots_of(1), 0);

@@ -569,9 +569,8 @@ impl Shard {
                 let step = match (node.is_running(), self.rng.random_range(0..6)) {
                     (false, 0..3) => {
                         node.start();
-                        node.client()
-                            .call(&["CLUSTER", "FAILOVER", "TAKEOVER"])
-                            .assert_no_error();
+                        // A primary refuses this.
+                        let _ = node.client().call(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
                         "start and takeover"
                     }
                     (false, 3) => {
@@ -588,9 +587,7 @@ impl Shard {
                         "kill"
                     }
                     (true, 3..5) => {
-                        node.client()
-                            .call(&["CLUSTER", "FAILOVER", "TAKEOVER"])
-                            .assert_no_error();
+                        let _ = node.client().call(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
                         "takeover"
                     }
                     _ => continue,

@@ -126,9 +126,8 @@ pub fn force_election(replica: &Server) {
     let (mut client, mut due_at) = (replica.client(), Instant::now());
     wait_until("the replica to be elected", LONG, || {
         if Instant::now() >= due_at {
-            client
-                .call(&["CLUSTER", "FAILOVER", "FORCE"])
-                .assert_no_error();
+            // The replica may have been elected meanwhile.
+            let _ = client.call(&["CLUSTER", "FAILOVER", "FORCE"]);
             due_at = Instant::now() + Duration::from_secs(2);
         }
         client.info("role") == "master"
@@ -248,9 +247,7 @@ fn after_an_aborted_shutdown_a_primary_serves_without_its_replica() {
     assert_ne!(state(&nodes[REPLICA]), "synchronous");
     let mut replica = nodes[REPLICA].client();
     wait_until("the replica to learn that it was dropped", LONG, || {
-        replica
-            .call(&["CLUSTER", "FAILOVER", "FORCE"])
-            .assert_no_error();
+        let _ = replica.call(&["CLUSTER", "FAILOVER", "FORCE"]);
         state(&nodes[REPLICA]) == "asynchronous"
     });
     assert_eq!(replica.cluster_info("cluster_lossless_copies"), "1");
@@ -467,9 +464,7 @@ fn a_witness_remembers_through_a_reset_that_a_replica_has_missed_writes() {
     wait_until("the witness to refuse its vote", LONG, || {
         let mut replica = nodes[REPLICA].client();
         assert_eq!(replica.info("role"), "slave");
-        replica
-            .call(&["CLUSTER", "FAILOVER", "FORCE"])
-            .assert_no_error();
+        let _ = replica.call(&["CLUSTER", "FAILOVER", "FORCE"]);
         nodes[WITNESS]
             .log()
             .contains("it is not a synchronous replica")

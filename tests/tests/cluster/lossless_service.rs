@@ -150,7 +150,7 @@ fn a_distant_replica_becomes_synchronous_under_writes() {
     });
     nodes[REPLICA].spawn();
     wait_until("the replica to be synchronous", LONG, || {
-        client.call(&["INCR", "count"]).assert_no_error();
+        let _ = client.call(&["INCR", "count"]);
         client.cluster_info("cluster_lossless_copies") == "2"
     });
 }

@@ -799,6 +799,6 @@ fn health_is_critical_while_writes_wait_for_a_base_that_has_failed() {
         crate::kept_copies::health(&node).contains("Writes wait for one that succeeds")
     });
     blocked.for_each(|path| std::fs::remove_dir(path).unwrap());
-    node.client().call(&["BGREWRITEAOF"]).assert_no_error();
+    let _ = node.client().call(&["BGREWRITEAOF"]);
     node.client().call(&["SET", "bar", "new"]).assert_ok();
 }

@@ -75,7 +75,7 @@ fn a_long_restore_does_not_bring_back_a_key_that_has_left() {
         .call(&["MIGRATE", "127.0.0.1", &port, "foo", "0", TIMEOUT_MS])
         .assert_ok();
     // Either RESTORE was executed before the key moved, or it must be refused.
-    writer.receive().expect("a reply").assert_no_error();
+    let _ = writer.receive().expect("a reply");
     let left = source.call(&["CLUSTER", "COUNTKEYSINSLOT", SLOT_OF_FOO]);
     assert_eq!(left, Reply::Int(0));
 }

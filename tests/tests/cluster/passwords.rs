@@ -24,12 +24,16 @@ fn shard(preset: Preset) -> Vec<Server> {
         node.start();
     }
     wait_well(&nodes, "old");
-    // These tests restart nodes, but none waits for a failover.
-    for node in &mut nodes {
-        node.set_option("cluster-node-timeout", "60000");
-        call(node, "old", "CONFIG SET cluster-node-timeout 60000").assert_ok();
-    }
+    set_node_timeout(&mut nodes, "60000");
     nodes
+}
+
+fn set_node_timeout(nodes: &mut [Server], timeout_ms: &str) {
+    for node in nodes {
+        node.set_option("cluster-node-timeout", timeout_ms);
+        let line = format!("CONFIG SET cluster-node-timeout {timeout_ms}");
+        call(node, "old", &line).assert_ok();
+    }
 }
 
 fn login(node: &Server, user: &str, password: &str) -> Option<Client> {
@@ -142,6 +146,8 @@ fn a_password_that_is_set_on_all_nodes_survives_a_restart_and_admits_new_nodes()
 #[test]
 fn a_node_that_has_missed_the_change_joins_once_its_file_has_the_password() {
     let mut nodes = shard(Preset::Cache);
+    // The others switch only when they have marked the absent node as failed.
+    set_node_timeout(&mut nodes, "2000");
     nodes[2].kill9();
     for node in &nodes[..2] {
         call(node, "old", "CONFIG SET requirepass new").assert_ok();

@@ -177,9 +177,7 @@ fn a_damaged_primary_is_repaired_with_all_features_on() {
         let mut reply = None;
         wait_until("the node to serve", LONG, || {
             let tried = Client::connect(node.port()).and_then(|mut client| {
-                client
-                    .try_call(&["AUTH", "alice", "secret"])?
-                    .assert_no_error();
+                let _ = client.try_call(&["AUTH", "alice", "secret"])?;
                 client.try_call(request)
             });
             reply = tried.ok().filter(|reply| reply.error().is_none());

@@ -487,9 +487,7 @@ fn a_redis_node_serves_what_takes_more_than_one_request() {
         wait_until("the client to wait at the new owner", WAIT, || {
             let mut owner = cluster.nodes[to].client();
             // So the owner counts its own subscribers. Redis refuses the command, and does that anyway.
-            owner
-                .call(&["CLIENT", "ROUTING", "REDIRECT"])
-                .assert_no_error();
+            let _ = owner.call(&["CLIENT", "ROUTING", "REDIRECT"]);
             owner.info("blocked_clients") == "1"
                 && owner.call(&["PUBSUB", "SHARDNUMSUB", "foo"]).items()[1].int() == 1
         });

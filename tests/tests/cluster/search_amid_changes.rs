@@ -313,7 +313,7 @@ fn disturb(cluster: &mut Cluster, seed: u64, pause: &dyn Fn()) {
             let mut asked = (0..).map(|count| count % 100 == 0);
             wait_until("the failover", PATIENCE, || {
                 if !kills && asked.next() == Some(true) {
-                    run(&mut cluster.nodes[replica].client(), "CLUSTER FAILOVER").assert_no_error();
+                    let _ = run(&mut cluster.nodes[replica].client(), "CLUSTER FAILOVER");
                 }
                 is_primary(&cluster.nodes[replica])
             });

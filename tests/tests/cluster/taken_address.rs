@@ -71,6 +71,12 @@ fn an_elected_replica_loads_no_snapshot() {
     });
     replica.client().call(&["SCRIPT", "KILL"]).assert_ok();
     holder.receive().unwrap().assert_ok();
-    holder.receive().unwrap().assert_no_error();
+    assert!(
+        holder
+            .receive()
+            .unwrap()
+            .expect_error()
+            .contains("SCRIPT KILL")
+    );
     takes_over_with_the_key(replica);
 }

@@ -578,9 +578,7 @@ impl Site {
             let mut sent_at: Option<Instant> = None;
             wait_until("the failover", 2 * LONG, || {
                 if sent_at.is_none_or(|at| at.elapsed() > Duration::from_secs(12)) {
-                    self.client(heir)
-                        .call(&["CLUSTER", "FAILOVER"])
-                        .assert_no_error();
+                    let _ = self.client(heir).call(&["CLUSTER", "FAILOVER"]);
                     sent_at = Some(Instant::now());
                 }
                 self.is_primary(heir)

@@ -248,7 +248,7 @@ fn lookups_are_counted_as_redis_counts_them() {
         let server = launch.start();
         let mut client = server.client();
         let counts = |command: &&[&str]| {
-            client.call(command).assert_no_error();
+            let _ = client.call(command);
             (
                 command[0].to_owned(),
                 client.info("keyspace_hits"),

@@ -90,7 +90,7 @@ impl Crowd {
             let mut client = self.client();
             case.prepare(&mut client, 2);
             let command = case.command(&mut client, 2);
-            client.call(&command).assert_no_error();
+            let _ = client.call(&command);
             // Any word may be a key.
             let words = case.text.replace(['(', ')', '*'], " ");
             call(
@@ -229,7 +229,8 @@ fn expiry_and_eviction_ignore_the_size_of_a_slot() {
             call(&mut client, &format!("CONFIG SET maxmemory {used}")).assert_ok();
             let steps = crowd.steps(|_| {
                 for number in 0..500 {
-                    call(&mut client, &format!("SET new{number} v EX 100000")).assert_no_error();
+                    // Only these keys can be evicted, so some of the writes get OOM.
+                    let _ = call(&mut client, &format!("SET new{number} v EX 100000"));
                 }
             });
             call(&mut client, "CONFIG SET maxmemory 0").assert_ok();

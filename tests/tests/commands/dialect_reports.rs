@@ -120,14 +120,12 @@ fn too_many_error_codes_are_reported_as_the_dialect_does() {
         let mut client = server.client();
         run(&mut client, "CONFIG RESETSTAT").assert_ok();
         for code in 0..130 {
-            client
-                .call(&[
-                    "EVAL",
-                    "return redis.error_reply(ARGV[1])",
-                    "0",
-                    &format!("E{code} text"),
-                ])
-                .assert_no_error();
+            let _ = client.call(&[
+                "EVAL",
+                "return redis.error_reply(ARGV[1])",
+                "0",
+                &format!("E{code} text"),
+            ]);
         }
         assert!(
             run(&mut client, "INFO errorstats").text().ends_with(line),

@@ -5,7 +5,7 @@ use eagledb_tests::{Kind, Launch};
 /// The names of error codes that INFO lists after `script` has run.
 fn codes(client: &mut eagledb_tests::Client, script: &str) -> Vec<u8> {
     client.call(&["CONFIG", "RESETSTAT"]).assert_ok();
-    client.call(&["EVAL", script, "0"]).assert_no_error();
+    let _ = client.call(&["EVAL", script, "0"]);
     let info = client.call(&["INFO", "errorstats"]);
     info.bytes().expect("a text").to_vec()
 }

@@ -74,7 +74,8 @@ impl Crowd {
             let _ending = Ending(crowd);
             for (key, replies) in KEYS.iter().zip(&crowd.replies) {
                 let (mut client, line) = (server.client(), line.replace('$', key));
-                client.call(&["READONLY"]).assert_no_error();
+                // A server outside a cluster refuses this.
+                let _ = client.call(&["READONLY"]);
                 scope.spawn(move || {
                     while !crowd.is_over.load(Relaxed) {
                         run(&mut client, &line).assert_no_error();

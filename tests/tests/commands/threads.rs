@@ -282,7 +282,7 @@ fn scripts_on_all_threads_can_be_killed_by_a_client_from_before() {
     // Only scripts that count as slow are killed.
     for mut client in [first, second] {
         wait_until("the script to end", PATIENCE, || {
-            kills.call(&["SCRIPT", "KILL"]).assert_no_error();
+            let _ = kills.call(&["SCRIPT", "KILL"]);
             client.has_reply_within(Duration::from_millis(10)).unwrap()
         });
         client.receive().unwrap().expect_error();

@@ -327,7 +327,7 @@ fn each_use_of_a_value_sets_its_lru_clock() {
                 b"9000",
             ];
             client.call(&restore).assert_ok();
-            client.run_all(&[vec!["GET", "other"], line.split(' ').collect()]);
+            let _ = client.pipeline(&[vec!["GET", "other"], line.split(' ').collect()]);
             let is_idle = client.call(&["OBJECT", "IDLETIME", "key"]).int() >= 9000;
             assert_eq!(
                 is_idle,

@@ -81,7 +81,8 @@ impl Subject {
     }
 
     fn clear(&mut self) {
-        run(&mut self.client, "FT.DROPINDEX i").assert_no_error();
+        // There may be no index.
+        let _ = run(&mut self.client, "FT.DROPINDEX i");
         run(&mut self.client, "FLUSHDB SYNC").assert_ok();
     }
 

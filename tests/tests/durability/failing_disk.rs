@@ -58,7 +58,7 @@ fn ends_unstored_and_reboots() {
     }
     wait_until("the failure to be noticed", PATIENCE, || {
         // It is refused while another one runs.
-        client.call(&["BGSAVE"]).assert_no_error();
+        let _ = client.call(&["BGSAVE"]);
         client.info("pool_status").contains("could not write all")
     });
     has_all(&server);

@@ -253,7 +253,7 @@ fn generated_pipelines_reach_the_replica_and_the_file() {
         let steps = std::iter::repeat_with(|| generator.data_step(1));
         for step in steps.filter(|step| !step.expires).take(1500) {
             let [before, after] = ["before", "after"].map(|key| vec![b"INCR".to_vec(), key.into()]);
-            client.run_all(&[before, step.args, after]);
+            let _ = client.pipeline(&[before, step.args, after]);
         }
         assert_same(&primary.server, &replica.server);
         let (mut client, written) = (primary.server.client(), digest(&primary.server));

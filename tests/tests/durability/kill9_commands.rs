@@ -160,9 +160,7 @@ fn receive(client: &mut Client) -> Option<Reply> {
 
 fn call(client: &mut Client, step: &Step) {
     client.send(&step.args).expect("the reference listens");
-    receive(client)
-        .expect("the reference answers")
-        .assert_no_error();
+    let _ = receive(client).expect("the reference answers");
 }
 
 fn empty(server: &Server) {

@@ -45,7 +45,7 @@ fn digests(primaries: &[Server]) -> BTreeMap<String, String> {
     let mut all = BTreeMap::new();
     for mut client in primaries.iter().map(Server::client) {
         // After a client has sent CLUSTER INFO, a forwarding node treats it as a cluster client. KEYS then lists only the node's own keys.
-        client.call(&["CLUSTER", "INFO"]).assert_no_error();
+        let _ = client.call(&["CLUSTER", "INFO"]);
         for key in must(&mut client, "KEYS *").items() {
             let digest = client.call(&["DEBUG", "DIGEST-VALUE", &key.text()]);
             assert_eq!(all.insert(key.text(), digest.items()[0].text()), None);
@@ -223,10 +223,7 @@ fn a_name_may_stand_for_all_nodes_of_a_shard() {
     )
     .assert_no_error();
     wait_until("the primary to know its replica", LONG, || {
-        replica
-            .client()
-            .call(&["CLUSTER", "REPLICATE", &id])
-            .assert_no_error();
+        let _ = replica.client().call(&["CLUSTER", "REPLICATE", &id]);
         must(&mut primary.client(), "CLUSTER NODES")
             .text()
             .contains("slave")

@@ -301,7 +301,7 @@ impl<'a> Trial<'a> {
             }
             if named.is_err() && shortage == Shortage::Threads {
                 // The tested task did not need a new thread, so health has no shortage to report. Send BGSAVE, which needs a thread.
-                call(&mut self.clients[victim], "BGSAVE").assert_no_error();
+                let _ = call(&mut self.clients[victim], "BGSAVE");
             }
             named
         });

@@ -123,7 +123,8 @@ fn failovers_between_redis_8_8_and_eagledb_keep_every_type() {
         ("3", &redis, &ours),
     ] {
         wait_until("the failover", LONG, || {
-            call(&sentinel, "SENTINEL FAILOVER data").assert_no_error();
+            // The Sentinel refuses until it knows the replica, and during the failover.
+            let _ = call(&sentinel, "SENTINEL FAILOVER data");
             named_port(&sentinel) == new.port()
         });
         // The sentinel would wait some seconds before it does this.

@@ -159,7 +159,8 @@ fn a_replica_with_other_directives_creates_the_same_filters() {
             &format!("CF.INSERTNX g CAPACITY 18 ITEMS {items}"),
             "CF.RESERVE h 100",
         ] {
-            must(&mut client, line).assert_no_error();
+            // Some items of a request are refused on purpose.
+            let _ = must(&mut client, line);
         }
         assert_same(&primary, &replica);
         let found = [("BF.INFO a", 1), ("BF.INFO e", 1), ("CF.INFO f", 3)]

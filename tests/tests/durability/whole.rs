@@ -114,9 +114,7 @@ impl Site {
                 let library = format!(
                     "#!lua name=bank\nredis.register_function('transfer', function() {body} end)"
                 );
-                client
-                    .call(&["FUNCTION", "LOAD", "REPLACE", &library])
-                    .assert_no_error();
+                let _ = client.call(&["FUNCTION", "LOAD", "REPLACE", &library]);
                 script("FCALL", "transfer")
             }
             _ => {
