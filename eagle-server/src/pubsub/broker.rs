@@ -209,9 +209,8 @@ impl Broker {
             let matching = patterns
                 .iter()
                 .filter(|(pattern, _)| glob::matches(pattern, channel, Case::Sensitive));
-            count += matching
-                .map(|(_, listeners)| listeners.len())
-                .sum::<usize>();
+            let listeners = matching.flat_map(|(_, listeners)| listeners.values());
+            count += listeners.filter(|client| gets_published(client)).count();
         }
         count
     }
@@ -307,10 +306,15 @@ impl Broker {
     }
 }
 
+/// Whether a subscriber gets the messages of PUBLISH. Another node that subscribes to events does not, as the bus brings them to it.
+fn gets_published(client: &ClientInfo) -> bool {
+    !client.is_node()
+}
+
 impl PublishGuard<'_> {
     /// Sends a message to the subscribers of `channel` and of matching patterns. Returns how many copies were sent.
     pub fn publish(&self, channel: &[u8], payload: &[u8], to: Receipt<'_>) -> usize {
-        self.publish_among(channel, payload, |_| true, to)
+        self.publish_among(channel, payload, gets_published, to)
     }
 
     /// Like `publish`, but only clients for which `are_meant` is true get the message.
@@ -337,7 +341,7 @@ impl PublishGuard<'_> {
         let shard_channels = &self.broker.shard_channels;
         match is_sharded {
             true => shard_channels.publish(channel, payload, |_| true, to),
-            false => self.lend_among(channel, payload, |_| true, to),
+            false => self.lend_among(channel, payload, gets_published, to),
         }
     }
 

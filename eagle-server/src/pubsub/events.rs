@@ -1,8 +1,9 @@
 //! Keyspace events as pub/sub messages, and which clients get them.
 //!
-//! Only the node that has a key sends its events. A client that sees the cluster as one server gets the events of all
-//! nodes: this node subscribes at the others for it, through its [relay](eagle_cluster::proxy::Relay). A client in a
-//! [namespace](eagle_cluster::Namespace) gets only the events of that namespace's keys, without the prefix.
+//! Each node publishes the events of its own keys. A client that sees the cluster as one server gets the events of all nodes: this node
+//! subscribes at the others for it, through its [relay](eagle_cluster::proxy::Relay). Such a client hears each event from the node where
+//! it first happened, and never from one that replays the change. A client in a [namespace](eagle_cluster::Namespace) gets only the events
+//! of that namespace's keys, without the prefix.
 
 use super::message::Topic;
 use super::{PublishGuard, Receipt};
@@ -11,6 +12,35 @@ use eagle_cluster::parted;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
+
+/// Together, these patterns match the channels of all events. Each is a prefix and a `*`.
+const EVENT_PATTERNS: [&str; 3] = ["__keyspace@*", "__keyevent@*", "__subkey*"];
+
+/// Where an event comes from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum EventSource {
+    /// It first happened at this node.
+    Here,
+    /// This node has replayed a change of its primary, of a file, or of a slot that moves here. The event may differ from the original:
+    /// an expiry or an eviction arrives as DEL, and INCRBYFLOAT as SET.
+    Replay,
+    /// The relay has brought it from another node.
+    Elsewhere,
+}
+
+impl EventSource {
+    /// Whether a subscriber gets an event from this source that is published for the namespace with `prefix`. An empty prefix stands for
+    /// the clients without a namespace.
+    pub(super) fn reaches(self, client: &ClientInfo, prefix: &[u8]) -> bool {
+        let scope = client.subscriptions.event_scope();
+        scope.namespace.map_or(&b""[..], |own| own.prefix()) == prefix
+            && match self {
+                EventSource::Here => true,
+                EventSource::Replay => !scope.of_all_nodes && !client.is_node(),
+                EventSource::Elsewhere => scope.of_all_nodes,
+            }
+    }
+}
 
 /// The two kinds of channels that an event is published to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,31 +63,40 @@ impl EventChannel {
 
     /// The pattern that all such channels match.
     pub fn pattern(self) -> &'static str {
-        match self {
-            EventChannel::Keyspace => "__keyspace@*",
-            EventChannel::Keyevent => "__keyevent@*",
-        }
+        EVENT_PATTERNS[self as usize]
     }
 
-    /// Whether a subscription may bring such events.
-    fn is_meant_by(self, topic: Topic, name: &[u8]) -> bool {
-        let prefix = self.prefix().as_bytes();
-        match topic {
-            Topic::Channel => name.starts_with(prefix),
-            Topic::Pattern => {
-                let is_plain = |byte: &&u8| !b"*?[\\".contains(*byte);
-                let plain = &name[..name.iter().take_while(is_plain).count()];
-                plain.starts_with(prefix) || prefix.starts_with(plain)
-            }
-            Topic::ShardChannel => false,
-        }
+    fn among(patterns: &[&str]) -> Vec<EventChannel> {
+        let is_among = |kind: &EventChannel| patterns.contains(&kind.pattern());
+        EventChannel::ALL.into_iter().filter(is_among).collect()
     }
+}
+
+/// Whether a subscription to `name` may bring messages of channels that begin with `prefix`.
+fn may_bring(topic: Topic, name: &[u8], prefix: &[u8]) -> bool {
+    match topic {
+        Topic::Channel => name.starts_with(prefix),
+        Topic::Pattern => {
+            let is_plain = |byte: &&u8| !b"*?[\\".contains(*byte);
+            let plain = &name[..name.iter().take_while(is_plain).count()];
+            plain.starts_with(prefix) || prefix.starts_with(plain)
+        }
+        Topic::ShardChannel => false,
+    }
+}
+
+/// The patterns that match all events that subscriptions to `names` may bring.
+pub(crate) fn event_patterns(topic: Topic, names: &[&[u8]]) -> Vec<&'static str> {
+    let is_meant = |pattern: &&str| {
+        let prefix = pattern.trim_end_matches('*').as_bytes();
+        names.iter().any(|name| may_bring(topic, name, prefix))
+    };
+    EVENT_PATTERNS.into_iter().filter(is_meant).collect()
 }
 
 /// The kinds of events that subscriptions to `names` may bring.
 pub fn events_meant(topic: Topic, names: &[&[u8]]) -> Vec<EventChannel> {
-    let is_meant = |kind: &EventChannel| names.iter().any(|name| kind.is_meant_by(topic, name));
-    EventChannel::ALL.into_iter().filter(is_meant).collect()
+    EventChannel::among(&event_patterns(topic, names))
 }
 
 /// A keyspace event.
@@ -106,11 +145,21 @@ impl<'e> KeyEvent<'e> {
 impl PublishGuard<'_> {
     /// Publishes a keyspace event. Events of other nodes go only to clients that listen to all nodes.
     pub fn publish_event(&self, event: &KeyEvent<'_>, is_from_elsewhere: bool, to: Receipt<'_>) {
-        let hears = |client: &ClientInfo, prefix: &[u8]| {
-            let scope = client.subscriptions.event_scope();
-            let own = scope.namespace.map_or(&b""[..], |own| own.prefix());
-            own == prefix && (scope.of_all_nodes || !is_from_elsewhere)
+        let source = match is_from_elsewhere {
+            true => EventSource::Elsewhere,
+            false => EventSource::Here,
         };
+        self.publish_key_event(event, source, to);
+    }
+
+    /// Publishes a keyspace event to the clients that its `source` reaches.
+    pub(crate) fn publish_key_event(
+        &self,
+        event: &KeyEvent<'_>,
+        source: EventSource,
+        to: Receipt<'_>,
+    ) {
+        let hears = |client: &ClientInfo, prefix: &[u8]| source.reaches(client, prefix);
         let (channel, payload) = event.message(event.key);
         self.publish_among(&channel, payload, |client| hears(client, b""), to);
         if let Some((prefix, key)) = parted(event.key) {
@@ -142,7 +191,12 @@ impl RemoteListeners {
 
     /// The kinds of events that any of them has subscribed to.
     pub fn wanted(&self) -> Vec<EventChannel> {
-        let mut wanted = Vec::new();
+        EventChannel::among(&self.wanted_patterns())
+    }
+
+    /// The patterns that match all events that any of them has subscribed to.
+    pub(crate) fn wanted_patterns(&self) -> Vec<&'static str> {
+        let mut wanted: Vec<&str> = Vec::new();
         self.keep(|client| {
             let scope = client.subscriptions.event_scope();
             let topics = client.subscriptions.lock();
@@ -150,13 +204,13 @@ impl RemoteListeners {
             let patterns = topics.patterns.keys().map(|name| scope.said(name));
             let (channels, patterns): (Vec<&[u8]>, Vec<&[u8]>) =
                 (channels.collect(), patterns.collect());
-            let mut meant = events_meant(Topic::Channel, &channels);
-            meant.extend(events_meant(Topic::Pattern, &patterns));
+            let mut meant = event_patterns(Topic::Channel, &channels);
+            meant.extend(event_patterns(Topic::Pattern, &patterns));
             wanted.extend(&meant);
             !meant.is_empty()
         });
-        let is_wanted = |kind: &EventChannel| wanted.contains(kind);
-        EventChannel::ALL.into_iter().filter(is_wanted).collect()
+        let is_wanted = |pattern: &&str| wanted.contains(pattern);
+        EVENT_PATTERNS.into_iter().filter(is_wanted).collect()
     }
 }
 

@@ -7,6 +7,7 @@ mod message;
 
 pub use broker::{Broker, PublishGuard, Receipt};
 pub use events::{EventChannel, KeyEvent, RemoteListeners, events_meant};
+pub(crate) use events::{EventSource, event_patterns};
 pub(crate) use field_events::FieldEvent;
 pub use message::{Confirmation, Topic};
 

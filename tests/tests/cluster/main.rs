@@ -54,6 +54,7 @@ mod presets;
 mod proxy;
 mod proxy_caching;
 mod proxy_channels;
+mod proxy_events;
 mod proxy_feeds;
 mod proxy_login;
 mod proxy_sessions;

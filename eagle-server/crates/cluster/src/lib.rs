@@ -40,4 +40,4 @@ pub use slot_cleaner::{SlotCleaner, TopologySource};
 pub use slot_set::{SLOT_COUNT, SlotSet};
 pub use state::ReplicationView;
 pub use topology::TopologyBuilder;
-pub use topology::{NodeIndex, Topology, TopologyNode, holdings};
+pub use topology::{NodeIndex, Topology, TopologyNode, holdings, sends_only_own_events};

@@ -172,6 +172,7 @@ pub fn apply_profile(cluster: &Arc<Cluster>, settings: &Settings) {
                 tls: added.cluster_announce_client_tls_port,
             },
             zone: settings.config.process.availability_zone.as_str().into(),
+            ..Details::default()
         },
         forget_ms: added.cluster_blacklist_ttl.saturating_mul(1000),
         manual_timeout_ms: added.cluster_manual_failover_timeout,

@@ -285,6 +285,12 @@ impl Topology {
     }
 }
 
+/// Whether a node keeps the keyspace events of replayed changes from other nodes that subscribe. Redis, Valkey and EagleDB up to 0.5.0 do
+/// not, so as replicas they would repeat the events of their primary.
+pub fn sends_only_own_events(topology: &Topology, index: NodeIndex) -> bool {
+    topology.details[usize::from(index.0)].sends_only_own_events
+}
+
 /// The slots of nodes as sets, for requests about many slots.
 pub mod holdings {
     use super::{BTreeMap, NodeIndex, SlotSet, Topology};

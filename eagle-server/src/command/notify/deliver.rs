@@ -7,7 +7,7 @@ use crate::command::request::event::{Event, EventsMark, Notice};
 use crate::command::request::keys;
 use crate::command::request::spec::{KeyFlags, Traits};
 use crate::node::Node;
-use crate::pubsub::{EventChannel, FieldEvent, KeyEvent, PublishGuard};
+use crate::pubsub::{EventChannel, EventSource, FieldEvent, KeyEvent, PublishGuard, Receipt};
 use crate::session::{ClientInfo, ReplyMode, Session};
 use crate::tracking;
 use bytes::Bytes;
@@ -328,19 +328,29 @@ pub(in crate::command) fn deliver(
         .manners()
         .own_messages_follow_reply
         .then(|| out.mark());
+    let source = match session.origin().has_run_before() {
+        true => EventSource::Replay,
+        false => EventSource::Here,
+    };
     for event in &events {
         let at = behind_reply.unwrap_or(event.at);
-        send(node, &guard, &event.notice, &mut |client, message| {
-            // A client that has turned replies off still gets messages, but not through the reply buffer.
-            if client.id == session.info.id && session.reply == ReplyMode::On {
-                // Messages that others have sent to it before come first, as for any other client.
-                let earlier = client.outbox.take_any();
-                own.extend(earlier.into_iter().map(|message| (at, message)));
-                own.push((at, message));
-            } else {
-                node.clients.send(client, message, limits);
-            }
-        });
+        send(
+            node,
+            &guard,
+            &event.notice,
+            source,
+            &mut |client, message| {
+                // A client that has turned replies off still gets messages, but not through the reply buffer.
+                if client.id == session.info.id && session.reply == ReplyMode::On {
+                    // Messages that others have sent to it before come first, as for any other client.
+                    let earlier = client.outbox.take_any();
+                    own.extend(earlier.into_iter().map(|message| (at, message)));
+                    own.push((at, message));
+                } else {
+                    node.clients.send(client, message, limits);
+                }
+            },
+        );
     }
     if !own.is_empty() {
         own.sort_by_key(|(at, _)| *at);
@@ -364,11 +374,13 @@ pub fn publish_event(node: &Node, class: EventClasses, db: u8, name: &'static st
 }
 
 /// Sends a keyspace event of another node to the clients that subscribe to the events of all nodes.
-pub(in crate::command) fn deliver_event(node: &Node, event: &KeyEvent<'_>) {
-    let guard = node.broker.lock();
-    guard.publish_event(event, true, &mut |client, message| {
-        node.send(client, message);
-    });
+pub(in crate::command) fn deliver_event(node: &Node, channel: &[u8], payload: &[u8]) {
+    let (guard, source) = (node.broker.lock(), EventSource::Elsewhere);
+    let to: Receipt<'_> = &mut |client, message| node.send(client, message);
+    match KeyEvent::parse(channel, payload) {
+        Some(event) => guard.publish_key_event(&event, source, to),
+        None => guard.publish_field_message(channel, payload, source, to),
+    }
 }
 
 /// Sends notices that need no place among a client's replies.
@@ -378,9 +390,13 @@ pub(in crate::command) fn send_all(node: &Node, notices: &[Notice]) {
     }
     let guard = node.broker.lock();
     for notice in notices {
-        send(node, &guard, notice, &mut |client, message| {
-            node.send(client, message)
-        });
+        send(
+            node,
+            &guard,
+            notice,
+            EventSource::Here,
+            &mut |client, message| node.send(client, message),
+        );
     }
 }
 
@@ -424,6 +440,7 @@ fn send(
     node: &Node,
     guard: &PublishGuard<'_>,
     notice: &Notice,
+    source: EventSource,
     to: &mut dyn FnMut(&Arc<ClientInfo>, Bytes),
 ) {
     match notice {
@@ -445,14 +462,14 @@ fn send(
                 key,
             };
             if wanted.has(EventClasses::KEYSPACE) {
-                guard.publish_event(&event(EventChannel::Keyspace), false, to);
+                guard.publish_key_event(&event(EventChannel::Keyspace), source, to);
             }
             if wanted.has(EventClasses::KEYEVENT) {
-                guard.publish_event(&event(EventChannel::Keyevent), false, to);
+                guard.publish_key_event(&event(EventChannel::Keyevent), source, to);
             }
         }
         Notice::Fields(_) if node.broker.is_idle() => {}
-        Notice::Fields(event) => guard.publish_field_event(event, to),
+        Notice::Fields(event) => guard.publish_field_event(event, source, to),
         Notice::Message {
             channel,
             payload,

@@ -8,7 +8,7 @@ use crate::command::request::forwarding::Forwarding;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::Entry;
 use crate::node::Node;
-use crate::pubsub::{EventChannel, Topic, events_meant};
+use crate::pubsub::{Topic, event_patterns};
 use crate::session::{ClientInfo, EventScope, Routing, Session, WatchedElsewhere};
 use eagle_base::config::Config;
 use eagle_base::config::topic::{ProxyScope, Routing as ConfiguredRouting, RoutingClient};
@@ -117,19 +117,19 @@ pub(in crate::command) fn wants_one_server(config: &Config, session: &Session) -
 }
 
 /// Records the client's namespace and the scope of its keyspace events, before it subscribes to `names`. Returns the
-/// kinds of events that it also wants from other nodes: see [`listen_elsewhere`].
+/// patterns of the events that it also wants from other nodes: see [`listen_elsewhere`].
 pub(in crate::command) fn scope_events(
     node: &Node,
     config: &Config,
     session: &Session,
     topic: Topic,
     names: &[&[u8]],
-) -> Vec<EventChannel> {
+) -> Vec<&'static str> {
     let subscriptions = &session.info.subscriptions;
     let mut scope = subscriptions.event_scope();
     scope.namespace = session.namespace();
     let said: SmallVec<[&[u8]; 4]> = names.iter().map(|name| scope.said(name)).collect();
-    let meant = events_meant(topic, &said);
+    let meant = event_patterns(topic, &said);
     if meant.is_empty() {
         subscriptions.set_event_scope(scope);
         return meant;

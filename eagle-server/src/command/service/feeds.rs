@@ -4,7 +4,7 @@
 use crate::node::Node;
 use crate::session::{CachingFlags, ClientInfo};
 use eagle_cluster::proxy::{Address, Subject, are_beginning};
-use eagle_cluster::{NodeFlags, NodeIndex, Topology};
+use eagle_cluster::{NodeFlags, NodeIndex, Topology, sends_only_own_events};
 use std::sync::Arc;
 
 /// Where to reach a node, unless it has failed.
@@ -16,9 +16,32 @@ pub(in crate::command) fn address(topology: &Topology, index: NodeIndex) -> Opti
 }
 
 /// The nodes that may have keys. A primary without slots may be importing its first one, which only the source knows.
-pub(in crate::command) fn primaries(topology: &Topology) -> impl Iterator<Item = NodeIndex> {
+fn primaries(topology: &Topology) -> impl Iterator<Item = NodeIndex> {
     let nodes = topology.nodes();
     nodes.filter_map(|(index, node)| node.flags.contains(NodeFlags::PRIMARY).then_some(index))
+}
+
+/// The feeds for the keyspace events that match `patterns`.
+///
+/// They include this node's own primary, because its replication stream raises other events than the original changes did. They also
+/// include each replica that sends only its own events. So its feed is ready when it is promoted, and a failover loses no event.
+pub(in crate::command) fn events(node: &Node, patterns: &[&'static str]) -> Vec<Subject> {
+    let Some(cluster) = node.cluster.as_ref().filter(|_| !patterns.is_empty()) else {
+        return Vec::new();
+    };
+    let topology = cluster.topology();
+    let sources = topology.nodes().filter(|(index, other)| {
+        *index != topology.myself()
+            && (other.flags.contains(NodeFlags::PRIMARY)
+                || sends_only_own_events(&topology, *index))
+    });
+    let of = |at: Address| {
+        patterns
+            .iter()
+            .map(move |pattern| Subject::Events(at.clone(), pattern))
+    };
+    let addresses = sources.filter_map(|(index, _)| address(&topology, index));
+    addresses.flat_map(of).collect()
 }
 
 /// Whether the changes of a node happen here too: it is this node, or its primary while replication works.

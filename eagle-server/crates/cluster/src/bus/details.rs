@@ -21,6 +21,8 @@ pub(crate) struct Details {
     pub ports: Ports,
     /// `availability-zone`; empty if it is not set.
     pub zone: Box<str>,
+    /// See [`crate::sends_only_own_events`]. This is a flag of the header, and no extension.
+    pub sends_only_own_events: bool,
 }
 
 impl Details {

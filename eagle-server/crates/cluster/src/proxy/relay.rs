@@ -8,8 +8,8 @@
 //! ```
 //!
 //! The relay has one subscription per subject for all clients of this node; the `Host` knows which clients those are.
-//! It subscribes to a shard channel at the owner of its slot, and to keyspace events at each node that has keys. One
-//! task finds the owners, and one [`Feed`](super::feed::Feed) per owner holds the connection.
+//! It subscribes to a shard channel at the owner of its slot, and to keyspace events at each node that may raise some.
+//! One task finds the owners, and one [`Feed`](super::feed::Feed) per owner holds the connection.
 //!
 //! In what follows a *channel* is any subject.
 //!

@@ -6,7 +6,7 @@
 use super::effect::{Effect, LinkId};
 use super::node::NodeKey;
 use super::open::ClusterState;
-use super::profile::TAKES_DETAILS;
+use super::profile::{SENDS_ONLY_OWN_EVENTS, TAKES_DETAILS};
 use super::rounds::Tally;
 use crate::NodeFlags;
 use crate::address::IpText;
@@ -257,6 +257,7 @@ impl ClusterState {
             cluster_ok: self.health.ok,
             message_flags: message_flags
                 .with(MessageFlags::EXT_DATA)
+                .with(SENDS_ONLY_OWN_EVENTS)
                 .with(TAKES_DETAILS),
             has_networks: !me.networks.is_empty(),
         }

@@ -14,6 +14,9 @@ use eagle_base::config::{Dialect, Differences};
 /// In each message of EagleDB: the sender knows all extensions of details. Redis and Valkey use only the three lowest flags.
 pub(super) const TAKES_DETAILS: MessageFlags = MessageFlags(0x40);
 
+/// In each message of EagleDB after 0.5.0: the sender [sends only its own events](crate::sends_only_own_events).
+pub(super) const SENDS_ONLY_OWN_EVENTS: MessageFlags = MessageFlags(0x20);
+
 /// A flag that Valkey sets in its headers since 8.0, the version that brought the addresses for clients.
 const VALKEY_8: NodeFlags = NodeFlags::from_bits(1 << 11);
 
@@ -89,7 +92,10 @@ impl ClusterState {
         header: &Header,
         extensions: &[Extension],
     ) {
-        let details = Details::read(extensions);
+        let details = Details {
+            sends_only_own_events: header.message_flags.contains(SENDS_ONLY_OWN_EVENTS),
+            ..Details::read(extensions)
+        };
         let node = self.node_mut(key);
         node.takes = if header.message_flags.contains(TAKES_DETAILS) || !details.zone.is_empty() {
             Takes::All

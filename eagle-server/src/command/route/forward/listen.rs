@@ -14,11 +14,10 @@ use crate::command::route::dispatch::Dispatch;
 use crate::command::run::routing::{WAIT, listen_elsewhere, scope_events};
 use crate::command::service::feeds;
 use crate::node::{Node, Thread};
-use crate::pubsub::{Confirmation, EventChannel, KeyEvent, Topic};
+use crate::pubsub::{Confirmation, Topic};
 use crate::session::{ClientInfo, ReplyMode};
 use eagle_acl::Identity;
-use eagle_cluster::NodeIndex;
-use eagle_cluster::proxy::{Address, Channel, Host, Login, Owner, Subject, try_to_listen};
+use eagle_cluster::proxy::{Channel, Host, Login, Owner, Subject, try_to_listen};
 use eagle_cluster::route::{DOWN, UNBOUND};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::key_slot;
@@ -70,8 +69,8 @@ impl Dispatch<'_, '_> {
             return None;
         }
         let (node, names) = (&batch.thread.node, &self.request.argv[1..]);
-        let kinds = scope_events(node, &batch.config, session, topic, names);
-        let subjects = events_elsewhere(node, &kinds);
+        let patterns = scope_events(node, &batch.config, session, topic, names);
+        let subjects = feeds::events(node, &patterns);
         if subjects.is_empty() {
             return None;
         }
@@ -95,24 +94,6 @@ impl Dispatch<'_, '_> {
         };
         Flow::Later(Box::pin(listener.subscribe(subjects)))
     }
-}
-
-/// These keyspace events of all other shards. A replica raises the events of its primary itself.
-fn events_elsewhere(node: &Node, kinds: &[EventChannel]) -> Vec<Subject> {
-    let Some(cluster) = node.cluster.as_ref().filter(|_| !kinds.is_empty()) else {
-        return Vec::new();
-    };
-    let topology = cluster.topology();
-    let is_other = |at: &NodeIndex| *at != topology.myself() && Some(*at) != topology.my_primary();
-    let of = |address: Address| {
-        let subject = move |kind: &EventChannel| Subject::Events(address.clone(), kind.pattern());
-        kinds.iter().map(subject)
-    };
-    feeds::primaries(&topology)
-        .filter(is_other)
-        .filter_map(|index| feeds::address(&topology, index))
-        .flat_map(of)
-        .collect()
 }
 
 /// A client that is subscribed once the relay has subscribed at the other nodes for it.
@@ -209,9 +190,12 @@ impl Host for RelayHost {
 
     fn events(&self) -> Option<Vec<Subject>> {
         let node = &self.0.node;
-        let (kinds, caches) = (node.event_listeners.wanted(), feeds::has_caches(node));
-        (caches || !kinds.is_empty()).then(|| {
-            let mut subjects = events_elsewhere(node, &kinds);
+        let (patterns, caches) = (
+            node.event_listeners.wanted_patterns(),
+            feeds::has_caches(node),
+        );
+        (caches || !patterns.is_empty()).then(|| {
+            let mut subjects = feeds::events(node, &patterns);
             if caches {
                 subjects.extend(feeds::changes(node));
             }
@@ -224,9 +208,7 @@ impl Host for RelayHost {
     }
 
     fn deliver_event(&self, channel: &[u8], payload: &[u8]) {
-        if let Some(event) = KeyEvent::parse(channel, payload) {
-            deliver_event(&self.0.node, &event);
-        }
+        deliver_event(&self.0.node, channel, payload);
     }
 
     fn login(&self) -> Login {

@@ -177,6 +177,7 @@ fn details() -> Details {
             tls: 6401,
         },
         zone: "north".into(),
+        ..Details::default()
     }
 }
 
