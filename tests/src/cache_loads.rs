@@ -1,15 +1,25 @@
-//! Workloads for a cache, and an exact LRU cache to compare an eviction policy with. Each access reads a key, and writes the key if it is
-//! missing.
+//! Workloads for a cache, and an exact LRU cache to compare an eviction policy with.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 const SMALL_BYTES: u64 = 300;
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Reads the key, and writes it if it is missing.
+    Fetch,
+    /// Reads the key, and leaves it missing if it is.
+    Read,
+    /// Lets the key expire. This is never a miss.
+    Expire,
+}
+
 #[derive(Clone, Copy, Debug)]
 pub struct Access {
+    pub action: Action,
     /// The number of the key. No two keys have the same number, even in different databases.
     pub key: u64,
     pub bytes: u64,
@@ -40,6 +50,11 @@ pub enum Load {
     SmallAfterLarge,
     /// The application moves from one working set to the next. Each working set fits into the cache.
     Shifts,
+    /// Sessions are read all along, while pages that nobody reads come and expire, and nothing is evicted. Then many pages come at once.
+    SessionsAmidExpiry,
+    /// Large results are written, and read once some time later. A result that is missing then never returns. In between, small popular
+    /// keys are read.
+    ReadOnce,
 }
 
 struct Script {
@@ -50,10 +65,20 @@ struct Script {
 }
 
 impl Script {
+    fn new(cache_bytes: u64, seed: u64) -> Script {
+        Script {
+            accesses: Vec::new(),
+            cache_bytes,
+            random: StdRng::seed_from_u64(seed),
+            last_key: 0,
+        }
+    }
+
     /// Returns an access to a new key with a value of `bytes` bytes.
     fn new_key(&mut self, bytes: u64) -> Access {
         self.last_key += 1;
         Access {
+            action: Action::Fetch,
             key: self.last_key,
             bytes,
             db: 0,
@@ -94,6 +119,15 @@ impl Script {
         }
     }
 
+    /// Adds an access to each of `keys`, whose miss is not counted.
+    fn uncounted(&mut self, action: Action, keys: &[Access]) {
+        self.accesses.extend(keys.iter().map(|key| Access {
+            action,
+            counts: false,
+            ..*key
+        }));
+    }
+
     fn end_warm_up(&mut self) {
         for access in &mut self.accesses {
             access.counts = false;
@@ -128,7 +162,7 @@ fn drawn_bytes(random: &mut StdRng, max: u64) -> u64 {
 }
 
 impl Load {
-    pub const ALL: [Load; 8] = [
+    pub const ALL: [Load; 10] = [
         Load::Popular,
         Load::Scans,
         Load::Sessions,
@@ -137,20 +171,19 @@ impl Load {
         Load::Pages,
         Load::SmallAfterLarge,
         Load::Shifts,
+        Load::SessionsAmidExpiry,
+        Load::ReadOnce,
     ];
 
     /// Generates the accesses of this workload for a cache of `cache_bytes` bytes. No value is larger than a hundredth of the cache.
     pub fn accesses(self, cache_bytes: u64, seed: u64) -> Vec<Access> {
-        let mut script = Script {
-            accesses: Vec::new(),
-            cache_bytes,
-            random: StdRng::seed_from_u64(seed),
-            last_key: 0,
-        };
+        let mut script = Script::new(cache_bytes, seed);
         let (large, small_keys) = (cache_bytes / 100, (cache_bytes / SMALL_BYTES) as usize);
         let drawn = |random: &mut StdRng| drawn_bytes(random, large);
         // First fill the cache with keys that are never read, so that the workload starts with a full cache.
-        script.litter(1200, SMALL_BYTES);
+        if self != Load::SessionsAmidExpiry {
+            script.litter(1200, SMALL_BYTES);
+        }
         match self {
             Load::Popular | Load::Scans => {
                 let keys = script.new_keys(1000, drawn);
@@ -206,6 +239,58 @@ impl Load {
                     }
                 }
             }
+            Load::SessionsAmidExpiry => {
+                let (sessions, mut pages) = (script.new_keys(10, |_| SMALL_BYTES), Vec::new());
+                for round in 0..16 {
+                    pages.push(script.new_keys(10, |_| large / 2));
+                    script.uncounted(Action::Fetch, &pages[round]);
+                    if let Some(oldest) = round.checked_sub(6) {
+                        script.uncounted(Action::Expire, &pages[oldest]);
+                    }
+                    script.accesses.extend(&sessions);
+                }
+                script.litter(500, large / 2);
+                script.accesses.extend(&sessions);
+            }
+            Load::ReadOnce => {
+                let (keys, mut results) = (script.new_keys(300, |_| SMALL_BYTES), Vec::new());
+                let (bytes, waiting) = (cache_bytes / 256, 110);
+                for _ in 0..2500 {
+                    let result = script.new_key(bytes);
+                    script.uncounted(Action::Fetch, &[result]);
+                    results.push(Access {
+                        action: Action::Read,
+                        ..result
+                    });
+                    script.accesses.extend(results.iter().rev().nth(waiting));
+                    script.popular(&keys, 1);
+                }
+            }
+        }
+        script.accesses
+    }
+
+    /// The same accesses, amid pages that nobody reads and that soon expire. They take 30 % of the cache, and have
+    /// `times` as many bytes as the other writes.
+    pub fn amid_expiry(self, cache_bytes: u64, seed: u64, times: u64) -> Vec<Access> {
+        let mut script = Script::new(cache_bytes, seed);
+        script.last_key = u64::MAX / 2;
+        let (mut lru, mut due_bytes, mut living) = (Lru::new(cache_bytes), 0, VecDeque::new());
+        let page_bytes = cache_bytes / 500;
+        for access in self.accesses(cache_bytes, seed) {
+            script.accesses.push(access);
+            if lru.misses(&access) && access.action == Action::Fetch {
+                due_bytes += times * access.bytes;
+            }
+            while due_bytes >= page_bytes {
+                due_bytes -= page_bytes;
+                let page = script.new_key(page_bytes);
+                script.uncounted(Action::Fetch, &[page]);
+                living.push_back(page);
+                if living.len() > 150 {
+                    script.uncounted(Action::Expire, living.pop_front().as_slice());
+                }
+            }
         }
         script.accesses
     }
@@ -229,8 +314,18 @@ impl Lru {
         }
     }
 
-    /// Reads a key, and inserts it if it is missing. Returns whether it was missing.
+    /// Makes an access. Returns whether it is a miss.
     pub fn misses(&mut self, access: &Access) -> bool {
+        if access.action == Action::Expire {
+            if let Some(before) = self.used_at.remove(&access.key) {
+                self.by_use.remove(&before);
+                self.free_bytes += access.bytes as i64;
+            }
+            return false;
+        }
+        if access.action == Action::Read && !self.used_at.contains_key(&access.key) {
+            return true;
+        }
         self.now += 1;
         self.by_use.insert(self.now, *access);
         if let Some(before) = self.used_at.insert(access.key, self.now) {

@@ -356,7 +356,11 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
             continue;
         }
         headroom::follow_soft_ceiling(node);
-        density.follow(&node.keyspace, node.config.load().memory.maxmemory);
+        let (maxmemory, evicted) = (
+            node.config.load().memory.maxmemory,
+            node.stats.evicted_keys.value(),
+        );
+        density.follow(&node.keyspace, &mut worker, maxmemory, evicted);
         namespaces.begin_round(node);
         let started = Instant::now();
         let budget = period / DUTY;

@@ -17,14 +17,16 @@ use eagle_core::store::Density;
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-const TICKS: usize = Density::TURNOVER_TICKS as usize;
+/// The statistics tell this many ages apart. Where writes [without eviction](super::ticks) advance the clock too, LRU keeps keys for
+/// several turnovers. If it would keep them even longer than this, nothing speaks for density, and keys are ranked by age.
+const TICKS: usize = 8 * Density::TURNOVER_TICKS as usize;
 
 /// In each tick of the eviction clock, a positive credit (the misses avoided compared with LRU) is multiplied by this factor.
 /// `SAMPLE_FADING` reduces the weight of earlier samples in the same way.
 const CREDIT_FADING: f64 = 0.875;
 const SAMPLE_FADING: f64 = 0.5;
 
-/// The credit (lead over LRU) that is added when an evicted key is written again so late that LRU would have evicted it too. No miss was
+/// The credit (lead over LRU) that is added when an evicted key is read or written so late that LRU would have evicted it too. No miss was
 /// avoided, but the key's return shows that old keys are worth keeping. While keys are ranked by age, this is the only way to gain credit.
 const LATE_RETURN_CREDIT: f64 = 0.5;
 
@@ -154,7 +156,7 @@ impl Credit {
     /// Adds an evicted key to the statistics, and advances the density clock in proportion to the key's size.
     pub(crate) fn note_victim(&self, density: &Density, clock: u32, bytes: u64) {
         let age = density.age(clock);
-        if age < Density::TURNOVER_TICKS {
+        if (age as usize) < TICKS {
             self.victims.bytes[(clock >> 8) as usize % TICKS].fetch_add(bytes, Relaxed);
         }
         if age < density.horizon() && self.is_positive.load(Relaxed) {
@@ -207,7 +209,7 @@ impl Credit {
             share += self.victim_bytes(books.tick, *age).load(Relaxed) as f64 / turnover_bytes;
             share >= FULL
         };
-        (0..TICKS).find(fills).unwrap_or(TICKS) as u32
+        (0..TICKS).find(fills).map_or(u32::MAX, |age| age as u32)
     }
 }
 

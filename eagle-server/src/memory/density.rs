@@ -4,8 +4,10 @@
 //! - It resizes their table of recently evicted keys (*ghosts*).
 //! - It decides which client buffers count towards `maxmemory`.
 
+use super::ticks::{Figures, Ticker};
 use eagle_core::pmem::try_undamaged;
-use eagle_core::store::{Access, Among, DATABASES_MAX, Density, Keyspace};
+use eagle_core::store::{Access, Among, DATABASES_MAX, KeyInfo, Keyspace, View, Worker, key_slot};
+use std::time::Duration;
 
 /// The `*-density` eviction policies sample this many times as many keys as the other policies, because the large keys that they look for
 /// are rare.
@@ -22,13 +24,33 @@ const SWITCH_TICKS: u16 = 2;
 const GHOST_BYTES_PER_KEY: u64 = 4;
 const GHOST_SHARE: u64 = 64;
 
-/// The eviction clock measures how often the cache's content has been replaced. Without `maxmemory`, nothing is evicted, so growth counts
-/// instead: one replacement is a growth by the size of the data, but at least by this many bytes.
-const TURNOVER_BYTES_MIN: u64 = 16 << 20;
+/// The number of keys that are sampled to estimate how much of the data was written in the current tick.
+pub(super) const WRITTEN_SAMPLES: u64 = 256;
 
-/// One measurement of the data's growth advances the eviction clock by at most this many ticks. A larger step would make keys look old that
-/// were written just before the measurement.
-const GROWTH_TICKS_MAX: u64 = 4;
+/// The approximate bytes that a key takes in its slot's table and for its access time.
+const RECORD_BYTES: u64 = 20;
+
+/// Estimates the memory of a key. A large value that is stored separately from its key is counted only if `view` has locked the key's slot.
+#[inline]
+pub(crate) fn rough_bytes(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> u64 {
+    let is_measured = entry.is_apart() && view.may_write();
+    let apart = is_measured.then(|| view.rough_value_bytes(db, entry.key()));
+    (apart.flatten().unwrap_or(0)).saturating_add(entry.bytes() + RECORD_BYTES)
+}
+
+/// Returns the access data and the estimated memory of a key whose value is stored separately. Returns `None` if the key is gone, or if
+/// another thread has locked its slot.
+pub(crate) fn measure_apart(
+    keyspace: &Keyspace,
+    worker: &mut Worker,
+    db: u8,
+    key: &[u8],
+) -> Option<(u32, u64)> {
+    let (guard, slots) = (keyspace.pin(), [key_slot(key)]);
+    let view = keyspace.try_view(worker, &guard, Access::Slots(&slots), 0, Duration::ZERO)?;
+    let entry = view.find(db, key)?;
+    Some((entry.clock(), rough_bytes(&view, db, &entry)))
+}
 
 /// Returns the bytes to allocate for the table in which a full cache remembers its evicted keys (*ghosts*).
 pub(super) fn ghost_bytes(keys: u64, maxmemory: u64) -> u64 {
@@ -74,16 +96,13 @@ pub(crate) fn switch(keyspace: &Keyspace, is_on: bool) {
 }
 
 fn newest_tick(keyspace: &Keyspace) -> Option<u16> {
-    let keys = Some(key_count(keyspace)).filter(|keys| *keys > 0)?;
-    let (mut worker, guard) = (keyspace.worker(), keyspace.pin());
-    let view = keyspace.view(&mut worker, &guard, Access::LockFree, 0);
     let mut ticks = Vec::new();
-    for db in 0..DATABASES_MAX as u8 {
-        let count = (TICK_SAMPLES * keyspace.len(db)).div_ceil(keys) as usize;
-        view.sample(db, Among::All, count, &mut rand::random::<u64>, |entry| {
-            ticks.push((entry.clock() >> 8) as u16)
-        });
-    }
+    sample(
+        keyspace,
+        &mut keyspace.worker(),
+        TICK_SAMPLES,
+        |_, _, entry| ticks.push((entry.clock() >> 8) as u16),
+    );
     // The clock wraps around, so the highest value need not be the newest. Choose as the current time the value that gives the sampled keys
     // the lowest total age.
     let ages = |now: &u16| -> u64 {
@@ -95,34 +114,77 @@ fn newest_tick(keyspace: &Keyspace) -> Option<u16> {
     ticks.iter().copied().min_by_key(ages)
 }
 
-/// Advances the clock of the `*-density` eviction policies while the data grows. In a full cache, evictions advance that clock instead.
+/// Shows about `count` random keys, each with its database.
+fn sample(
+    keyspace: &Keyspace,
+    worker: &mut Worker,
+    count: u64,
+    mut show: impl FnMut(&View<'_>, u8, &KeyInfo<'_>),
+) {
+    let (keys, guard) = (key_count(keyspace).max(1), keyspace.pin());
+    let view = keyspace.view(worker, &guard, Access::LockFree, 0);
+    for db in 0..DATABASES_MAX as u8 {
+        let count = (count * keyspace.len(db)).div_ceil(keys) as usize;
+        view.sample(db, Among::All, count, &mut rand::random::<u64>, |entry| {
+            show(&view, db, entry)
+        });
+    }
+}
+
+/// Returns the access data and the estimated memory of some random keys.
+fn sample_sizes(keyspace: &Keyspace, worker: &mut Worker) -> Vec<(u32, u64)> {
+    let (mut keys, mut large) = (Vec::new(), Vec::new());
+    sample(
+        keyspace,
+        worker,
+        WRITTEN_SAMPLES,
+        |view, db, entry| match entry.is_apart() {
+            true => large.push((db, entry.key().to_vec())),
+            false => keys.push((entry.clock(), rough_bytes(view, db, entry))),
+        },
+    );
+    keys.extend(
+        large
+            .iter()
+            .filter_map(|(db, key)| measure_apart(keyspace, worker, *db, key)),
+    );
+    keys
+}
+
+/// The periodic work for the `*-density` eviction policies.
 #[derive(Default)]
 pub(crate) struct Upkeep {
-    /// The largest recent size of the data. Only growth beyond this size advances the eviction clock. Smaller changes do not count, because
-    /// compression makes the data of a full cache shrink and grow all the time.
-    peak_bytes: Option<u64>,
+    ticker: Ticker,
 }
 
 impl Upkeep {
-    /// Advances the density clock by the growth of the data, and resizes the table of records of evicted keys. Call this periodically.
-    pub(crate) fn follow(&mut self, keyspace: &Keyspace, maxmemory: u64) {
+    /// Advances the density clock for writes that need no eviction, and resizes the table of records of evicted keys. Call this
+    /// periodically.
+    pub(crate) fn follow(
+        &mut self,
+        keyspace: &Keyspace,
+        worker: &mut Worker,
+        maxmemory: u64,
+        evicted_keys: u64,
+    ) {
         let density = keyspace.density();
         if !density.is_on() {
-            self.peak_bytes = None;
+            self.ticker = Ticker::default();
             return density.size_ghosts(0);
         }
         let used = keyspace.counted_bytes();
-        let peak = self.peak_bytes.filter(|peak| used >= peak / 4 * 3);
-        let grown = used.saturating_sub(peak.unwrap_or(used));
-        self.peak_bytes = peak.max(Some(used));
-        let whole = if maxmemory == 0 {
-            TURNOVER_BYTES_MIN
-        } else {
-            maxmemory
+        let figures = Figures {
+            maxmemory,
+            used_bytes: used,
+            written_bytes: keyspace.used_bytes() + keyspace.released_bytes(),
+            evicted_keys,
         };
-        let whole = whole.max(used);
-        let grown_max = whole / u64::from(Density::TURNOVER_TICKS) * GROWTH_TICKS_MAX;
-        density.advance(grown.min(grown_max), whole);
+        self.ticker
+            .follow(density, figures, || match keyspace.is_paging() {
+                // Each sample could read the disk.
+                true => Vec::new(),
+                false => try_undamaged(|| sample_sizes(keyspace, worker)).unwrap_or_default(),
+            });
         if maxmemory == 0 || used < maxmemory / 4 {
             density.size_ghosts(0);
         } else if used > maxmemory / 4 * 3 {

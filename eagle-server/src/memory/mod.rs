@@ -5,3 +5,4 @@ pub(crate) mod density;
 pub mod eviction;
 pub mod pressure;
 pub mod release;
+mod ticks;

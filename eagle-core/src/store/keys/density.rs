@@ -5,9 +5,10 @@
 //!   23..8 tick of the last use | 7 created in that tick | 6 overwritten in that tick | 5..0 uses
 //! ```
 //!
-//! This is the layout of LFU, except that age is counted in *ticks* instead of minutes. Ticks advance with eviction, not with time. A
-//! *turnover* is the period in which the cache evicts as many bytes as it holds, and one turnover has 64 ticks. So keys are ranked in the
-//! same way at any request rate. When the tick counter wraps around, the only effect is that a long unused key looks recent again.
+//! This is the layout of LFU, except that age is counted in *ticks* instead of minutes. Ticks advance as the cache's content is replaced,
+//! not with time. A *turnover* is the period in which the cache evicts as many bytes as it holds, and one turnover has 64 ticks. So keys
+//! are ranked in the same way at any request rate. The caller also advances the ticks for writes that need no eviction. When the tick
+//! counter wraps around, the only effect is that a long unused key looks recent again.
 //!
 //! Reads do not advance the tick, so all keys may have the same tick. In that case, the flags "created" and "overwritten" keep newly
 //! written keys from being evicted first.
@@ -16,8 +17,8 @@
 //! again, it continues with its old count of uses.
 //!
 //! The *horizon* is the age up to which plain LRU would keep a key. This module counts the reads of keys that are older than the horizon.
-//! It also counts the evicted keys that are created again, separately for ages below and above the horizon. With these counts, the caller
-//! can compare this policy with LRU.
+//! It also counts the evicted keys that are read or created again, separately for ages below and above the horizon. With these counts, the
+//! caller can compare this policy with LRU.
 
 use crate::store::dash::hash::Hash;
 use crate::store::hashed_key::HashedKey;
@@ -92,9 +93,9 @@ struct Counters {
 pub struct Reuses {
     /// The number of reads of keys that were older than the horizon. Under LRU, these reads would have been misses.
     pub late_reads: u32,
-    /// The number of evicted keys that were created again at an age within the horizon. LRU would not have evicted these keys.
+    /// The number of evicted keys that were read or created again at an age within the horizon. LRU would not have evicted these keys.
     pub early_returns: u32,
-    /// The number of evicted keys that were created again at an age beyond the horizon. LRU would have evicted these keys too.
+    /// The number of evicted keys that were read or created again at an age beyond the horizon. LRU would have evicted these keys too.
     pub late_returns: u32,
 }
 
@@ -103,7 +104,7 @@ pub struct Reuses {
 pub struct Density {
     is_on: AtomicBool,
     tick: AtomicU16,
-    /// The length of a turnover minus the horizon, in ticks. The horizon is the age up to which LRU would keep a key.
+    /// The length of a turnover minus the horizon, in ticks, with wrapping. The horizon is the age up to which LRU would keep a key.
     horizon_lack: AtomicU32,
     counters: Box<Counters>,
     /// The records of recently evicted keys, indexed by the key's hash. On a collision, the new record replaces the old one.
@@ -136,7 +137,7 @@ impl Density {
         self.is_on.store(is_on, Relaxed);
     }
 
-    /// The current tick. Ticks are the unit of a key's age. They advance with eviction, not with time.
+    /// The current tick. Ticks are the unit of a key's age. They advance with writes, not with time.
     #[inline]
     pub fn tick(&self) -> u16 {
         self.tick.load(Relaxed)
@@ -158,17 +159,17 @@ impl Density {
         }
     }
 
-    /// The age in ticks up to which plain LRU would keep a key. It is at most `TURNOVER_TICKS`.
+    /// The age in ticks up to which plain LRU would keep a key. It is `TURNOVER_TICKS` until it is set.
     #[doc(hidden)]
     #[inline]
     pub fn horizon(&self) -> u32 {
-        TURNOVER_TICKS - self.horizon_lack.load(Relaxed)
+        TURNOVER_TICKS.wrapping_sub(self.horizon_lack.load(Relaxed))
     }
 
     /// Sets the horizon: the age in ticks up to which plain LRU would keep a key.
     #[doc(hidden)]
     pub fn set_horizon(&self, ticks: u32) {
-        let lack = TURNOVER_TICKS.saturating_sub(ticks);
+        let lack = TURNOVER_TICKS.wrapping_sub(ticks);
         self.horizon_lack.store(lack, Relaxed);
     }
 
@@ -224,6 +225,12 @@ impl Density {
         }
     }
 
+    /// Returns true if a key was created or overwritten in the current tick. `clock` is the key's access data.
+    #[doc(hidden)]
+    pub fn is_just_written(&self, clock: u32) -> bool {
+        Density::flag(clock, self.age(clock)) != 0
+    }
+
     #[inline]
     fn clock(&self, uses: u32) -> u32 {
         u32::from(self.tick()) << 8 | uses.min(COUNTER_MAX)
@@ -271,17 +278,23 @@ impl Density {
     /// Returns the access data for a new key with this hash. It is safe for a command to call this several times for the same key.
     #[inline(never)]
     pub(in crate::store) fn of_new_key(&self, hash: Hash) -> u32 {
-        self.clock(self.uses_of_new_key(hash)) | IS_CREATED
+        let uses = self.count_return(hash).map_or(1, |uses| uses + 1);
+        self.clock(uses.min(USES_MAX)) | IS_CREATED
     }
 
-    fn uses_of_new_key(&self, hash: Hash) -> u32 {
+    /// Notes that a client has read a key that is missing. If the key was evicted, that counts as its return, even if nobody writes it.
+    #[doc(hidden)]
+    pub fn note_missed(&self, key: &HashedKey<'_>) {
+        self.count_return(key.hash());
+    }
+
+    /// Counts the return of an evicted key, once for each eviction. Returns the uses that the key had, or `None` if it has no ghost.
+    fn count_return(&self, hash: Hash) -> Option<u32> {
         let ghosts = self.ghosts.load();
-        let Some((place, tag)) = ghost_of(&ghosts, hash) else {
-            return 1;
-        };
+        let (place, tag) = ghost_of(&ghosts, hash)?;
         let ghost = place.load(Relaxed);
         if ghost >> GHOST_TAG_SHIFT != tag {
-            return 1;
+            return None;
         }
         if ghost & GHOST_IS_AWAY != 0 {
             place.store(ghost & !GHOST_IS_AWAY, Relaxed);
@@ -292,7 +305,7 @@ impl Density {
             };
             returns.fetch_add(1, Relaxed);
         }
-        USES_MAX.min((ghost & USES_MAX) + 1)
+        Some(ghost & USES_MAX)
     }
 
     /// A key's eviction score. The key with the highest score is evicted first. A key in constant use has the score 0.

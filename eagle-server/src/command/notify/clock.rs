@@ -113,6 +113,20 @@ impl Context<'_> {
         }
     }
 
+    /// Tells the density policies that a command has looked for a key in vain. All its keys are reported, because the policies ignore those
+    /// that they have not evicted.
+    #[inline(never)]
+    pub(in crate::command) fn count_misses(&self, request: &Request<'_>) {
+        let (keyspace, density) = (&self.node.keyspace, self.node.keyspace.density());
+        if density.ghost_count() == 0 {
+            return;
+        }
+        match request.only_key() {
+            Some(key) => density.note_missed(key),
+            None => (request.keys()).for_each(|key| density.note_missed(&keyspace.know(key.name))),
+        }
+    }
+
     /// Updates the clocks of the keys that a write has changed, for the LRM policies.
     pub(super) fn note_modified(&self, request: &Request<'_>) {
         // RESTORE sets the clock itself.

@@ -197,6 +197,9 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow
     if counts_use {
         cx.count_last_use(request);
     }
+    if cx.events.missed(&before.events) {
+        cx.count_misses(request);
+    }
     if caches && cx.view.may_write() {
         cold_path();
         cx.remember_reads(request);

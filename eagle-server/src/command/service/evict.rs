@@ -15,7 +15,9 @@ use crate::command::notify::deliver::publish_event;
 use crate::command::notify::end;
 use crate::command::request::blocking::post_ready;
 use crate::memory::credit::Evictable;
-use crate::memory::density::{SAMPLES_FACTOR, key_count, uncounted_client_bytes};
+use crate::memory::density::{
+    SAMPLES_FACTOR, key_count, measure_apart, rough_bytes, uncounted_client_bytes,
+};
 use crate::memory::eviction::{Candidate, Candidates, time_max};
 use crate::node::{Node, Thread};
 use crate::tracking::TurnChanges;
@@ -69,9 +71,6 @@ const FRUITLESS_MAX: usize = 1000;
 
 /// How long a thread that serves clients waits for the slot lock of a key that it wants to evict.
 const VICTIM_WAIT_MAX: Duration = Duration::from_millis(1);
-
-/// The approximate bytes that a key takes in its slot's table and for its access time.
-const RECORD_BYTES: u64 = 20;
 
 /// While eviction cannot keep up, the data may grow by 1/`GROWTH_SHARE` of `maxmemory`, but at least by `GROWTH_BYTES_MIN`. Beyond that,
 /// writes must wait.
@@ -387,13 +386,8 @@ impl Evictor<'_> {
         drop(view);
         if let Some(mut round) = round {
             for (db, key) in large {
-                let slots = [key_slot(&key)];
-                let access = Access::Slots(&slots);
-                let view = keyspace.try_view(self.worker, &guard, access, 0, Duration::ZERO);
-                let score = view.and_then(|view| {
-                    let entry = view.find(db, &key)?;
-                    Some(round.sample(entry.clock(), rough_bytes(&view, db, &entry)))
-                });
+                let measured = measure_apart(keyspace, self.worker, db, &key);
+                let score = measured.map(|(clock, bytes)| round.sample(clock, bytes));
                 // If the key could not be measured because its slot is locked, give it the score 0, so that it is evicted last.
                 self.candidates.offer(score.unwrap_or(0), db, &key);
             }
@@ -486,14 +480,6 @@ fn is_random(policy: EvictionPolicy) -> bool {
         policy,
         EvictionPolicy::AllkeysRandom | EvictionPolicy::VolatileRandom
     )
-}
-
-/// Estimates the memory of a key. A large value that is stored separately from its key is counted only if `view` has locked the key's slot.
-#[inline]
-fn rough_bytes(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> u64 {
-    let is_measured = entry.is_apart() && view.may_write();
-    let apart = is_measured.then(|| view.rough_value_bytes(db, entry.key()));
-    (apart.flatten().unwrap_or(0)).saturating_add(entry.bytes() + RECORD_BYTES)
 }
 
 /// How good a candidate a key is: the highest score is evicted first.

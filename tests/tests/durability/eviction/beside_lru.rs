@@ -1,9 +1,10 @@
 //! Compares the misses of a real server with `preset cache` with those of an exact LRU cache. The workloads are the same as in the
 //! simulation of the eviction policy.
 
-use eagledb_tests::cache_loads::{Access, Load, Lru};
+use eagledb_tests::cache_loads::{Access, Action, Load, Lru};
+use eagledb_tests::replicas::LONG;
 use eagledb_tests::sketches::must;
-use eagledb_tests::{Client, Launch};
+use eagledb_tests::{Client, Launch, wait_until};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -31,8 +32,20 @@ impl Application {
         ["RPUSH".into(), key].into_iter().chain(elements).collect()
     }
 
-    /// Reads the keys of `batch`, and writes those that are missing. Returns the accesses that missed. The keys must all be different, and
-    /// in the same database.
+    /// Lets keys of database 0 expire, and waits until the server has removed them.
+    fn expire(&mut self, keys: &[Access]) {
+        let expire =
+            |access: &Access| vec!["PEXPIRE".to_owned(), access.key.to_string(), "1".to_owned()];
+        must(&mut self.client, "SELECT 0").assert_ok();
+        self.client
+            .run_all(&Vec::from_iter(keys.iter().map(expire)));
+        wait_until("the keys to expire", LONG, || {
+            self.client.info("db0").contains("expires=0")
+        });
+    }
+
+    /// Reads the keys of `batch`, and writes the missing ones that are fetched. Returns the accesses that missed. The keys must all be
+    /// different, and in the same database.
     fn misses(&mut self, batch: &[Access]) -> Vec<Access> {
         let mut reads = vec![vec!["SELECT".to_owned(), batch[0].db.to_string()]];
         reads.extend(batch.iter().map(|access| {
@@ -46,7 +59,10 @@ impl Application {
         let lengths = self.client.pipeline(&reads);
         let missed = batch.iter().zip(&lengths[1..]);
         let missed = Vec::from_iter(missed.filter(|(_, len)| len.int() == 0).map(|it| *it.0));
-        let writes = Vec::from_iter(missed.iter().map(|access| self.write(access)));
+        let fetched = missed
+            .iter()
+            .filter(|access| access.action == Action::Fetch);
+        let writes = Vec::from_iter(fetched.map(|access| self.write(access)));
         for reply in self.client.pipeline(&writes) {
             assert_eq!(reply.error(), None);
         }
@@ -63,6 +79,7 @@ fn first_batch(accesses: &[Access]) -> &[Access] {
         bytes += accesses[place - 1].bytes;
         bytes >= CACHE_BYTES / 200
             || access.db != accesses[0].db
+            || access.action == Action::Expire
             || accesses[..*place].iter().any(|it| it.key == access.key)
     };
     &accesses[..(1..accesses.len()).find(ends).unwrap_or(accesses.len())]
@@ -83,6 +100,15 @@ fn holds_the_law(load: Load) {
     let (accesses, mut lru) = (load.accesses(CACHE_BYTES, 1), Lru::new(CACHE_BYTES));
     let (mut rest, mut misses) = (&accesses[..], 0);
     while !rest.is_empty() {
+        let expiring = rest
+            .iter()
+            .take_while(|access| access.action == Action::Expire)
+            .count();
+        if expiring > 0 {
+            application.expire(&rest[..expiring]);
+            rest = &rest[expiring..];
+            continue;
+        }
         let batch = first_batch(rest);
         for access in application.misses(batch) {
             assert!(!access.is_fresh, "{access:?} is lost");
@@ -135,4 +161,14 @@ fn small_values_after_large_ones() {
 #[test]
 fn a_shifting_working_set() {
     holds_the_law(Load::Shifts);
+}
+
+#[test]
+fn sessions_amid_pages_that_expire() {
+    holds_the_law(Load::SessionsAmidExpiry);
+}
+
+#[test]
+fn results_that_are_read_once() {
+    holds_the_law(Load::ReadOnce);
 }
