@@ -9,6 +9,7 @@
 //!
 //! Command routing never takes the lock; it reads the topology snapshot.
 
+use super::bus::send_queue::SendQueue;
 use super::bus::shell::{self, Links};
 use super::config_store::ConfigStore;
 use super::lossless::{self, Gate, Rules};
@@ -215,9 +216,10 @@ impl Cluster {
         {
             keeper.hold(&slots);
         }
+        let mut filled = Vec::new();
         let mut effects = state.drain_effects().into_iter().peekable();
         if let Some(save) = effects.next_if(|effect| matches!(effect, Effect::SaveConfig { .. })) {
-            self.carry_out(store, save);
+            self.carry_out(store, save, &mut filled);
         }
         let role = state.lossless_role();
         self.gate.prepare(&role);
@@ -226,10 +228,12 @@ impl Cluster {
                 // Otherwise a restart would find slots of this node without their keys.
                 write_or_exit(store, |store| store.keep(&state.config_text()));
             }
-            self.carry_out(store, effect);
+            self.carry_out(store, effect, &mut filled);
         }
         self.gate.settle(&role);
         self.gate.set_may_lack_writes(state.may_lack_writes());
+        drop(inner);
+        SendQueue::wake_all(filled, &self.runtime);
         result
     }
 
@@ -296,7 +300,13 @@ impl Cluster {
         &self.links
     }
 
-    fn carry_out(self: &Arc<Self>, store: &mut ConfigStore, effect: Effect) {
+    /// Adds the queues of links to `filled` whose tasks the caller must wake.
+    fn carry_out(
+        self: &Arc<Self>,
+        store: &mut ConfigStore,
+        effect: Effect,
+        filled: &mut Vec<Arc<SendQueue>>,
+    ) {
         match effect {
             Effect::SaveConfig { text, fsync } => {
                 write_or_exit(store, |store| store.save(&text, fsync));
@@ -314,7 +324,7 @@ impl Cluster {
                     .spawn(shell::connect(self.clone(), link, ip, cport, frames));
             }
             Effect::Close { link } => self.links.close(link),
-            Effect::Send { link, frame } => self.links.send(link, frame),
+            Effect::Send { link, frame } => filled.extend(self.links.queue(link, frame)),
             Effect::SlotsLost(slots) => self.cleaner.clean(&slots),
             Effect::Publish {
                 channel,

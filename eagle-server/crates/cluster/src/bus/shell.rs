@@ -5,6 +5,7 @@ use super::FrameSplitter;
 use super::complaints::Complaints;
 use super::gate::End;
 use super::secret::{Admission, Guard};
+use super::send_queue::SendQueue;
 use crate::outbound::{ConnectError, Dial};
 use crate::service::Cluster;
 use crate::sharing::{Sharing, wire};
@@ -18,12 +19,12 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 /// Buffer space to reserve before each read.
 const READ_BYTES: usize = 16 * 1024;
@@ -49,17 +50,14 @@ pub(crate) struct Links {
 }
 
 struct Queue {
-    /// Bounded by `cluster-link-sendbuf-limit`, and by the state machine, which closes a link that does not answer.
-    frames: mpsc::UnboundedSender<Bytes>,
-    bytes: Arc<AtomicU64>,
+    frames: Arc<SendQueue>,
     /// Dropping it closes the link.
     _open: oneshot::Sender<Infallible>,
 }
 
 /// The receiving end of a link's queue.
 pub(crate) struct Frames {
-    queue: mpsc::UnboundedReceiver<Bytes>,
-    bytes: Arc<AtomicU64>,
+    queue: Arc<SendQueue>,
     /// Completes when the link is closed.
     closed: oneshot::Receiver<Infallible>,
 }
@@ -84,22 +82,16 @@ impl Links {
 
     /// Makes the queue of a new link.
     pub fn open(&self, link: LinkId) -> Frames {
-        let (frames, queue) = mpsc::unbounded_channel();
-        let (open, closed) = oneshot::channel();
-        let bytes = Arc::new(AtomicU64::new(0));
+        let (queue, (open, closed)) = (Arc::<SendQueue>::default(), oneshot::channel());
+        let frames = queue.clone();
         self.queues.lock().insert(
             link,
             Queue {
                 frames,
-                bytes: bytes.clone(),
                 _open: open,
             },
         );
-        Frames {
-            queue,
-            bytes,
-            closed,
-        }
+        Frames { queue, closed }
     }
 
     pub fn len(&self) -> usize {
@@ -111,25 +103,28 @@ impl Links {
     }
 
     pub fn send(&self, link: LinkId, frame: Bytes) {
-        if let Some(queue) = self.queues.lock().get(&link) {
-            queue.bytes.fetch_add(frame.len() as u64, Ordering::Relaxed);
-            // If the writing task has ended, the state machine will soon learn of it.
-            let _ = queue.frames.send(frame);
+        if let Some(queue) = self.queue(link, frame) {
+            queue.wake();
         }
+    }
+
+    /// Like `send`, but leaves it to the caller to wake the link's task. Returns the link's queue if that is necessary.
+    pub fn queue(&self, link: LinkId, frame: Bytes) -> Option<Arc<SendQueue>> {
+        let queues = self.queues.lock();
+        let frames = &queues.get(&link)?.frames;
+        frames.push(frame).then(|| frames.clone())
     }
 
     pub fn queued_bytes(&self, link: LinkId) -> u64 {
         self.queues
             .lock()
             .get(&link)
-            .map_or(0, |queue| queue.bytes.load(Ordering::Relaxed))
+            .map_or(0, |queue| queue.frames.bytes())
     }
 
     pub fn all_queued_bytes(&self) -> u64 {
         let queues = self.queues.lock();
-        let bytes = queues
-            .values()
-            .map(|queue| queue.bytes.load(Ordering::Relaxed));
+        let bytes = queues.values().map(|queue| queue.frames.bytes());
         bytes.sum()
     }
 
@@ -138,7 +133,7 @@ impl Links {
         let queues = self.queues.lock();
         let long = queues
             .iter()
-            .filter(|(_, queue)| queue.bytes.load(Ordering::Relaxed) > bytes_max);
+            .filter(|(_, queue)| queue.frames.bytes() > bytes_max);
         long.map(|(link, _)| *link).collect()
     }
 }
@@ -305,11 +300,7 @@ async fn run(
     guard: &Guard<'_>,
     hear: impl Fn(&Bytes),
 ) -> io::Result<()> {
-    let Frames {
-        mut queue,
-        bytes,
-        closed,
-    } = frames;
+    let Frames { queue, closed } = frames;
     let (mut reader, mut writer) = tokio::io::split(stream);
     let sending = async {
         loop {
@@ -319,15 +310,17 @@ async fn run(
                 writer.flush().await?;
                 continue;
             }
-            let frame = tokio::select! {
-                biased;
-                () = guard.news.notified() => continue,
-                frame = queue.recv(), if is_open => frame,
+            let Some(frames) = is_open.then(|| queue.take()).flatten() else {
+                tokio::select! {
+                    biased;
+                    () = guard.news.notified() => {}
+                    () = queue.filled(), if is_open => {}
+                }
+                continue;
             };
-            let Some(frame) = frame else { return Ok(()) };
-            writer.write_all(&frame).await?;
+            writer.write_all(&frames).await?;
             writer.flush().await?;
-            bytes.fetch_sub(frame.len() as u64, Ordering::Relaxed);
+            queue.note_written(frames.len());
         }
     };
     let receiving = async {
