@@ -7,6 +7,7 @@
 use crate::command::request::compound::Compound;
 use crate::command::request::context::Context;
 use crate::node::Node;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 fn clock() -> Duration {
@@ -23,7 +24,8 @@ pub(in crate::command) fn read(cx: &mut Context<'_>) -> Duration {
         // script that loops until a certain time can end.
         let first = *cx.session.script_time.get_or_insert(now);
         let busy_ms = u128::from(cx.config.process.busy_reply_threshold);
-        if busy_ms == 0 || now.saturating_sub(first).as_millis() < busy_ms {
+        let is_busy = cx.thread.stuck.load(Relaxed);
+        if !is_busy || busy_ms == 0 || now.saturating_sub(first).as_millis() < busy_ms {
             now = first;
         }
     }
