@@ -395,7 +395,9 @@ fn with_old_module(redis: &Server) -> String {
             let line = match words.join(" ").as_str() {
                 "INFO" => format!("EVAL {INFO:?} 0\r\n"),
                 "MODULE LIST" => format!("EVAL {LIST:?} 0\r\n"),
-                other => format!("{other}\r\n"),
+                _ => {
+                    Vec::from_iter(words.iter().map(|word| format!("{word:?}"))).join(" ") + "\r\n"
+                }
             };
             server.write_all(line.as_bytes())?;
         }
